@@ -11,19 +11,6 @@ export CARGO_INCREMENTAL ?= 0
 endif
 TARGET_DIR = $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 
-# Looked up when a recipe runs, not when make starts: `deps` may just have installed it.
-ccache = $(if $(shell command -v ccache 2>/dev/null),ccache )
-ifneq ($(filter default undefined,$(origin CC)),)
-export CC = $(ccache)gcc
-endif
-ifneq ($(filter default undefined,$(origin CXX)),)
-export CXX = $(ccache)g++
-endif
-# ccache takes several words for several programs.
-ifeq ($(words $(CURDIR)),1)
-export CCACHE_PREFIX = $(CURDIR)/scripts/read-headers-once.sh
-endif
-
 # Seeds of the simulator, rounds of the tests with real processes, rows in those of restarts and at each
 # level in those of copies, processes that die around splits and merges, cases of the crash matrix (`all`
 # for every one), minutes of the storm: in `make sim` and `make chaos`.

@@ -1,14 +1,13 @@
 #!/bin/sh
 # Installs what the build needs and the machine lacks; does nothing when all is there.
 #
-# clang and libclang: bindings of RocksDB. g++: RocksDB itself. protobuf-compiler: the
-# masters' Raft library. ccache: RocksDB is compiled once, not once per profile. curl: tests run
-# the commands of docs/http.md.
+# clang and libclang: RocksDB and its bindings. g++: the C++ library, and files that clang cannot compile.
+# protobuf-compiler: the masters' Raft library. curl: tests run the commands of docs/http.md.
 # `deps.sh check` adds what only `make check` needs, `deps.sh deb` what packs a Debian package,
 # `deps.sh partitions` hosts on one machine, `deps.sh instructions` valgrind.
 set -eu
 
-needed="clang libclang-dev protobuf-compiler ccache g++ curl"
+needed="clang libclang-dev protobuf-compiler g++ curl"
 if [ "${1:-}" = deb ] || [ "${1:-}" = check ]; then
     needed="$needed dpkg-dev help2man"
 fi

@@ -23,7 +23,7 @@ esac
 
 # RocksDB is most of a read, so its compiler counts too.
 made_with="$(rustc -vV | awk '/^release:/ { release = $2 } /^host:/ { host = $2 }
-    END { print "rustc " release " for " host }'), g++ $(g++ -dumpfullversion)"
+    END { print "rustc " release " for " host }'), clang $(clang++ -dumpversion)"
 
 binary=$(cargo test --locked --release -p ebla-tabletserver --lib --no-run \
     --message-format=json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' | tail -n 1)

@@ -1,4 +1,7 @@
-// Headers that nearly every file of RocksDB includes: read-headers-once.sh.
+// Headers that most files of RocksDB include. compile-rocksdb.sh precompiles them.
+#include <cstdint>
+
+#include "db/db_impl/db_impl.h"
 #include "db/dbformat.h"
 #include "file/filename.h"
 #include "monitoring/perf_context_imp.h"
