@@ -21,6 +21,10 @@ use std::time::Duration;
 /// How often the thread that extends the bound looks whether the server stops.
 const BOUND_LOOK_EVERY: Duration = Duration::from_millis(200);
 
+/// A bound that is so many milliseconds ahead is not reached within a round. While timestamps are issued, the
+/// bound is extended long before.
+const BOUND_AHEAD_MS_MIN: u64 = 100;
+
 /// The clock of one server.
 pub struct Clock {
     hlc: Mutex<HlcClock>,
@@ -203,6 +207,12 @@ impl Clock {
     #[must_use]
     pub fn restarts_above(&self, ts: Hlc) -> bool {
         self.lock().restarts_above(ts)
+    }
+
+    /// Whether timestamps are issued without a sync, for longer than any round of the sequencer takes.
+    #[must_use]
+    pub fn has_bound_ahead(&self) -> bool {
+        self.restarts_above(Hlc::new(self.now_ms() + BOUND_AHEAD_MS_MIN, 0))
     }
 
     fn lock(&self) -> MutexGuard<'_, HlcClock> {

@@ -156,7 +156,7 @@ impl Server {
 
     /// Does to groups what the log thread and the apply thread do.
     fn commit(&self, groups: Vec<Group>) {
-        let (control, oplog) = (&self.node.sequencer.control, &self.opened.oplog);
+        let (sequencer, oplog) = (&self.node.sequencer, &self.opened.oplog);
         let (to_log, sequenced) = channel::unbounded();
         groups.into_iter().for_each(|group| to_log.send(group).unwrap());
         // Both stages end with what is there.
@@ -167,7 +167,7 @@ impl Server {
             groups: sequenced,
             durable,
             bell,
-            control: control.clone(),
+            sequencer: sequencer.clone(),
             oplog: Arc::clone(oplog),
             disk: None,
         };
@@ -178,7 +178,7 @@ impl Server {
             durable: to_apply,
             bell: rung,
             orders: ordered,
-            control: control.clone(),
+            sequencer: sequencer.clone(),
             cuts: channel::unbounded().0,
             store: Arc::clone(&self.node.reader.store),
             cache: Arc::clone(&self.node.reader.cache),

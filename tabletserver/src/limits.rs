@@ -251,11 +251,11 @@ pub const SEQUENCER_TAKE_MAX: usize = 8 * 1024;
 /// fsync of this much takes tens of milliseconds on an ordinary disk.
 pub const GROUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// How often the sequencer checks deadlines while there are any.
-pub const SEQUENCER_TIMER: Duration = Duration::from_millis(20);
+/// How often the sequencer checks deadlines while there are any, in milliseconds.
+pub const SEQUENCER_TIMER_MS: u64 = 20;
 
 /// How often it does when tablets have just taken another's place: writes wait for their leader.
-pub const SEQUENCER_TIMER_HURRY: Duration = Duration::from_millis(1);
+pub const SEQUENCER_HURRY_MS: u64 = 1;
 
 /// How long that lasts, in milliseconds.
 pub const HURRY_MS: u64 = 100;
@@ -283,8 +283,15 @@ pub const EARLY_PROBES_MAX: usize = 4 * 1024;
 /// How long they are kept, in milliseconds.
 pub const EARLY_PROBES_MS: u64 = 1_000;
 
-/// How long an idle sequencer sleeps: tokens leave their window at this pace.
-pub const SEQUENCER_IDLE_WAIT: Duration = Duration::from_secs(5);
+/// How long an idle sequencer sleeps, in milliseconds: tokens leave their window at this pace.
+pub const SEQUENCER_IDLE_MS: u64 = 5_000;
+
+/// Steps of cores that a thread runs itself, where it would otherwise wake the sequencer's thread. They take about
+/// a tenth of a millisecond, in which that thread's other work waits.
+pub const VISIT_STEPS_MAX: usize = 64;
+
+/// Bytes of keys and values that are about as much work as one step.
+pub const STEP_BYTES: usize = 1024;
 
 /// How often tokens that left their window are dropped, in milliseconds.
 pub const TOKENS_CHECK_MS: u64 = 10_000;

@@ -452,15 +452,14 @@ fn start_stages(
     syncs: &Arc<SyncWatch>,
     failed: &Arc<Failure>,
 ) -> Vec<JoinHandle<()>> {
-    // No queue before the log: a group grows in the sequencer until the log takes it.
-    let (groups, to_log) = channel::bounded(0);
-    let (memory_groups, to_memory_log) = channel::bounded(0);
+    // No queue before the log: a group grows in the sequencer until the log has ended the one before.
+    let (groups, to_log) = channel::bounded(1);
+    let (memory_groups, to_memory_log) = channel::bounded(1);
     let (durable, to_apply) = channel::bounded(limits::GROUPS_DURABLE_MAX);
     // With one ring a log is never further ahead of the apply thread than by one group of rows for it.
     let (bell, rung) = channel::bounded(1);
     let (orders, ordered) = channel::unbounded();
     let (cuts, to_cut) = channel::unbounded();
-    let control = &node.sequencer.control;
     let (store, cache, oplog) = (&node.reader.store, &node.reader.cache, &opened.oplog);
     let sequencer = Sequencer::new(SequencerParts {
         requests,
@@ -479,7 +478,7 @@ fn start_stages(
         groups,
         durable: durable.clone(),
         bell: bell.clone(),
-        control: control.clone(),
+        sequencer: node.sequencer.clone(),
         oplog: Arc::clone(oplog),
         disk,
     };
@@ -492,7 +491,7 @@ fn start_stages(
         durable: to_apply,
         bell: rung,
         orders: ordered,
-        control: control.clone(),
+        sequencer: node.sequencer.clone(),
         cuts,
         store: Arc::clone(store),
         cache: Arc::clone(cache),
@@ -503,12 +502,10 @@ fn start_stages(
         unsummed: 0,
     };
     let (cache, stores) = (Arc::clone(cache), opened.cut_stores());
-    let cutter = Cutter { work: to_cut, control: control.clone(), orders, cache, stores };
+    let handle = node.sequencer.clone();
+    let cutter = Cutter { work: to_cut, control: handle.control.clone(), orders, cache, stores };
     vec![
-        spawn_thread("sequencer", failed, move || {
-            sequencer.run();
-            Ok(())
-        }),
+        spawn_thread("sequencer", failed, move || handle.run(sequencer)),
         spawn_thread("log", failed, move || {
             stay_out_of_profiles();
             log.run().map_err(Error::from)

@@ -5,6 +5,7 @@
 //! versions that it names. A write that is reverted within the same batch never enters the store.
 
 use super::cut::{Job, Work, version_name};
+use super::handle::SequencerHandle;
 use super::messages::Control;
 use super::unapplied::{Unapplied, Window};
 use super::{Group, TabletEntries};
@@ -52,7 +53,7 @@ pub struct Apply {
     /// Where orders come from.
     pub orders: Receiver<Order>,
     /// Where completions go.
-    pub control: Sender<Control>,
+    pub sequencer: SequencerHandle,
     /// Where cuts continue.
     pub cuts: Sender<Work>,
     /// The rows.
@@ -100,16 +101,16 @@ impl Apply {
                 self.slow.applies.note(began.elapsed());
                 // The log has told the sequencer of the others.
                 let applied: Vec<&Group> = groups.iter().filter(|group| !group.waits_for_orders()).collect();
-                let ends = applied.iter().flat_map(|group| group.ends()).collect();
-                let word = Control::Applied { groups: applied.len(), ends };
-                if !applied.is_empty() && self.control.send(word).is_err() {
+                let ends: Vec<_> = applied.iter().flat_map(|group| group.ends()).collect();
+                let groups = applied.len();
+                if groups > 0 && !self.sequencer.tell(ends.len(), Control::Applied { groups, ends }) {
                     break;
                 }
             }
             let began = Instant::now();
             let settled = self.obey(orders)?;
             self.slow.applies.note(began.elapsed());
-            if !settled.is_empty() && self.control.send(Control::Settled(settled)).is_err() {
+            if !settled.is_empty() && !self.sequencer.tell(settled.len(), Control::Settled(settled)) {
                 break;
             }
             self.spill();

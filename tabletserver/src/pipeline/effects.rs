@@ -17,7 +17,6 @@ use crate::replication::Outgoing;
 use crate::succession::Staging;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::ids::{Epoch, Pos, ReplicaId, Seq, TabletId};
-use ebla_kernel::meta::TableKind;
 use ebla_kernel::op::Change;
 use ebla_kernel::tablet::{ApplyWhen, Effect, PeerMessage, Stream};
 use ebla_proto::replication::{Envelope, message_to_wire};
@@ -105,11 +104,7 @@ impl Sequencer {
             slot.handle.tail.push(Arc::clone(&logged));
             self.with_tails.insert(id);
         }
-        let lane = match slot.handle.kind {
-            TableKind::Durable => &mut self.disk,
-            TableKind::Memory => &mut self.memory,
-        };
-        lane.push(&slot.handle, Item { logged, when }, bytes);
+        self.lanes.of(slot.handle.kind).push(&slot.handle, Item { logged, when }, bytes);
     }
 
     fn stream(&mut self, id: TabletId, stream: Stream) {

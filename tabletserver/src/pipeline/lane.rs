@@ -5,10 +5,27 @@
 use super::{Group, Item, TabletEntries};
 use crate::id_map::{IdMap, IdSet};
 use crate::tablets::TabletHandle;
-use crossbeam::channel::{Sender, TrySendError};
+use crossbeam::channel::Sender;
 use ebla_kernel::ids::{Seq, TabletId};
+use ebla_kernel::meta::TableKind;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
+
+/// The ways to both log threads.
+pub(super) struct Lanes {
+    pub(super) disk: Lane,
+    pub(super) memory: Lane,
+}
+
+impl Lanes {
+    /// The lane of tablets of this kind.
+    pub(super) fn of(&mut self, kind: TableKind) -> &mut Lane {
+        match kind {
+            TableKind::Durable => &mut self.disk,
+            TableKind::Memory => &mut self.memory,
+        }
+    }
+}
 
 /// The way to one log thread.
 pub(super) struct Lane {
@@ -16,15 +33,13 @@ pub(super) struct Lane {
     /// Where a tablet's entries stand in `group`.
     parts: IdMap<TabletId, usize>,
     log: Sender<Group>,
+    /// The log has a group, and has not told how that ended.
+    is_busy: bool,
 }
 
 impl Lane {
     pub(super) fn new(log: Sender<Group>) -> Self {
-        Self { group: Group::default(), parts: IdMap::default(), log }
-    }
-
-    pub(super) fn log(&self) -> &Sender<Group> {
-        &self.log
+        Self { group: Group::default(), parts: IdMap::default(), log, is_busy: false }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -50,26 +65,21 @@ impl Lane {
         self.group.permits.push(permits);
     }
 
-    /// Takes the group out for the log thread.
-    pub(super) fn take(&mut self) -> Group {
-        self.parts.clear();
-        std::mem::take(&mut self.group)
-    }
-
     /// Hands the group on if the log is free; whether it was.
     pub(super) fn hand_on(&mut self) -> bool {
-        if self.is_empty() {
+        if self.is_busy || self.is_empty() {
             return false;
         }
-        let group = self.take();
-        match self.log.try_send(group) {
-            Ok(()) => true,
-            Err(TrySendError::Full(group) | TrySendError::Disconnected(group)) => {
-                self.group = group;
-                self.number();
-                false
-            }
-        }
+        self.is_busy = true;
+        self.parts.clear();
+        // Without that thread the server ends.
+        let _ = self.log.send(std::mem::take(&mut self.group));
+        true
+    }
+
+    /// The log has told how its group ended.
+    pub(super) fn set_free(&mut self) {
+        self.is_busy = false;
     }
 
     /// Entries that were sequenced after ones that could not be written are never written.
@@ -80,10 +90,6 @@ impl Lane {
             // An empty group never goes to the log thread. Its bytes and permits would keep writes out.
             self.group = Group::default();
         }
-        self.number();
-    }
-
-    fn number(&mut self) {
         self.parts = self.group.parts.iter().enumerate().map(|(at, part)| (part.handle.id, at)).collect();
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The log wakes the apply thread only for a group with rows that are applied at once, and for a large one.
 
+use super::handle::SequencerHandle;
 use super::messages::Control;
 use super::{Group, TabletEntries};
 use crate::disk::{DiskGauge, SyncWatch};
@@ -27,7 +28,7 @@ pub struct Log {
     /// thread has heard the one before.
     pub bell: Sender<()>,
     /// Where completions go.
-    pub control: Sender<Control>,
+    pub sequencer: SequencerHandle,
     /// The log of all tablets.
     pub oplog: Arc<Oplog>,
     /// The disk that groups go to; none for groups of tablets in memory.
@@ -81,7 +82,7 @@ impl Log {
                 Err(error) => {
                     error!(%error, "an append failed; the tablets of the group give up leadership");
                     uncertain.extend(group.parts.iter().map(|part| part.handle.id));
-                    if self.control.send(Control::AppendFailed(group.starts())).is_err() {
+                    if self.sequencer.control.send(Control::AppendFailed(group.kind(), group.starts())).is_err() {
                         break;
                     }
                 }
@@ -93,19 +94,20 @@ impl Log {
     /// Tells the sequencer of a durable group, and passes it to the apply thread. False when the other
     /// threads are gone.
     fn pass_on(&self, group: Group) -> bool {
-        let ends = group.ends();
+        let (kind, ends) = (group.kind(), group.ends());
+        let tell = |word: fn(_, _) -> Control| self.sequencer.tell(ends.len(), word(kind, ends));
         if !group.waits_for_orders() {
             // m38: said before the rows of the group can be applied.
-            return self.control.send(Control::Persisted(ends)).is_ok() && self.wake_apply(group);
+            return tell(Control::Persisted) && self.wake_apply(group);
         }
         let is_large = group.bytes > limits::HELD_ASLEEP_BYTES_MAX;
         match self.durable.try_send(group) {
             // The orders that it waits for follow from this word, and find it.
             Ok(()) => {
-                self.control.send(Control::Held(ends)).is_ok() && (!is_large || self.bell.send(()).is_ok())
+                tell(Control::Held) && (!is_large || self.bell.send(()).is_ok())
             }
             Err(TrySendError::Full(group)) => {
-                self.control.send(Control::Held(ends)).is_ok() && self.wake_apply(group)
+                tell(Control::Held) && self.wake_apply(group)
             }
             Err(TrySendError::Disconnected(_)) => false,
         }

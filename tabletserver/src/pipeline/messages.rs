@@ -2,14 +2,14 @@
 
 use crate::limits;
 use crate::succession::Staging;
-use crossbeam::channel::Sender;
 use ebla_kernel::entry::{LogEnd, SealRecord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{
     Attempt, ConfigVersion, Epoch, Incarnation, ReplicaId, Seq, ServerId, TabletId, Tick,
 };
 use ebla_kernel::journal::marks::Record;
-use ebla_kernel::op::{AckLevel, Op, Token};
+use ebla_kernel::meta::TableKind;
+use ebla_kernel::op::{AckLevel, Action, Op, Token};
 use ebla_kernel::sealing::Sealer;
 use ebla_kernel::sequence::Evidence;
 use ebla_kernel::tablet::token::TokenTable;
@@ -136,8 +136,8 @@ pub enum Control {
     Silent(ServerId),
     /// Higher epochs are known; tell when the lower ones are given up.
     Superseded(Vec<(TabletId, Epoch)>, oneshot::Sender<()>),
-    /// Entries have left for copies, and more wait for the same way.
-    MoreToSend,
+    /// A round is due: entries have left for copies and more wait, or the thread sleeps for too long.
+    Round,
     /// Entries could not be sent to copies.
     StreamFailed(Vec<(TabletId, ReplicaId)>),
     /// The next entries for copies are no longer in the log.
@@ -150,9 +150,9 @@ pub enum Control {
     /// A reader of a copy wants that nothing up to here can follow.
     CloseWanted(TabletId, Hlc),
     /// Entries of a group up to these are durable, and some of them are about to be applied.
-    Persisted(Vec<(TabletId, Seq)>),
+    Persisted(TableKind, Vec<(TabletId, Seq)>),
     /// Entries of a group up to these are durable, and all of them wait for orders.
-    Held(Vec<(TabletId, Seq)>),
+    Held(TableKind, Vec<(TabletId, Seq)>),
     /// What was to be applied at once is in the store.
     Applied {
         /// How many groups.
@@ -167,7 +167,7 @@ pub enum Control {
     /// Logs were cut: where they end now, and how far they are applied.
     Truncated(Vec<(TabletId, LogEnd, Seq)>),
     /// Entries from these on were not written.
-    AppendFailed(Vec<(TabletId, Seq)>),
+    AppendFailed(TableKind, Vec<(TabletId, Seq)>),
     /// Hand every epoch over to an in-sync copy elsewhere; tell which can be.
     HandOver(oneshot::Sender<Vec<TabletId>>),
     /// Finish what was asked, then give up every epoch, then tell.
@@ -230,6 +230,33 @@ pub struct Requests {
     _places: Places,
 }
 
+impl Requests {
+    /// Takes places for requests, of which `taken` counts all. None while too many wait.
+    pub(super) fn new(all: Vec<Request>, taken: &Arc<AtomicUsize>) -> Option<Self> {
+        Places::take(taken, all.len()).map(|places| Self { all, _places: places })
+    }
+
+    /// For about how many steps of a core they are work.
+    pub(super) fn steps(&self) -> usize {
+        let steps = |request: &Request| match &request.ask {
+            Ask::Write { ops, .. } => 1 + ops.iter().map(bytes_of).sum::<usize>() / limits::STEP_BYTES,
+            // Its caller may hold a journal, which a round looks at.
+            Ask::Fold { .. } => usize::MAX,
+            Ask::Barrier | Ask::GetOutcome { .. } => 1,
+        };
+        self.all.iter().map(steps).fold(0, usize::saturating_add)
+    }
+}
+
+/// About what the log gets of an operation.
+fn bytes_of(op: &Op) -> usize {
+    match &op.action {
+        Action::Set { key, value, .. } | Action::Append { route: key, value, .. } => key.len() + value.len(),
+        Action::Delete { key, .. } | Action::Add { key, .. } | Action::Room { key, .. } => key.len(),
+        Action::DeleteRange { .. } => limits::STEP_BYTES * limits::VISIT_STEPS_MAX,
+    }
+}
+
 /// Space for requests that wait.
 struct Places {
     taken: Arc<AtomicUsize>,
@@ -248,63 +275,5 @@ impl Places {
 impl Drop for Places {
     fn drop(&mut self) {
         self.taken.fetch_sub(self.count, Ordering::Relaxed);
-    }
-}
-
-/// The way in, for request tasks.
-#[derive(Clone)]
-pub struct SequencerHandle {
-    /// Requests. Their number is bounded, not that of messages.
-    pub requests: Sender<Requests>,
-    /// Completions and orders; bounded by the groups and tablets there are.
-    pub control: Sender<Control>,
-    places: Arc<AtomicUsize>,
-}
-
-impl SequencerHandle {
-    /// The way to a sequencer that has the other ends.
-    #[must_use]
-    pub fn new(requests: Sender<Requests>, control: Sender<Control>) -> Self {
-        Self { requests, control, places: Arc::default() }
-    }
-
-    /// Hands requests over without waiting. The sequencer wakes up once, and takes all of them before it
-    /// hands a group to the log.
-    ///
-    /// # Errors
-    /// `Full` or `Stopped`; nothing was done.
-    pub fn submit(&self, requests: Vec<Request>) -> Result<(), SubmitError> {
-        let places = Places::take(&self.places, requests.len()).ok_or(SubmitError::Full)?;
-        let requests = Requests { all: requests, _places: places };
-        self.requests.send(requests).map_err(|_| SubmitError::Stopped)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crossbeam::channel;
-
-    fn requests(count: usize) -> Vec<Request> {
-        let ask = || Request {
-            tablet: TabletId(1),
-            ask: Ask::Barrier,
-            deadline: Tick(0),
-            reply: Reply::Once(oneshot::channel().0),
-        };
-        std::iter::repeat_with(ask).take(count).collect()
-    }
-
-    #[test]
-    fn requests_wait_together_and_are_bounded_one_by_one() {
-        let (requests_to, waiting) = channel::unbounded();
-        let sequencer = SequencerHandle::new(requests_to, channel::unbounded().0);
-        assert_eq!(sequencer.submit(requests(limits::REQUESTS_WAITING_MAX - 1)), Ok(()));
-        assert_eq!(sequencer.submit(requests(2)), Err(SubmitError::Full));
-        assert_eq!(sequencer.submit(requests(1)), Ok(()));
-        assert_eq!(waiting.recv().unwrap().all.len(), limits::REQUESTS_WAITING_MAX - 1);
-        assert_eq!(sequencer.submit(requests(2)), Ok(()));
-        drop(waiting);
-        assert_eq!(sequencer.submit(requests(1)), Err(SubmitError::Stopped));
     }
 }

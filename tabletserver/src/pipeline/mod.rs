@@ -11,8 +11,8 @@
 //!                               └──▶ orders to apply                  undo, flush, cut)
 //! ```
 //!
-//! Only the sequencer uses the tablet cores. There is no lock over I/O and no latch: one thread makes
-//! the order. A group waits in the sequencer and grows while the log is busy, so the time of an fsync
+//! Only the sequencer uses the tablet cores. There is no lock over I/O and no latch: one thread at a time makes
+//! the order, for a short input the thread that brings it. A group waits in the sequencer and grows while the log is busy, so the time of an fsync
 //! sets the size of groups.
 //!
 //! Rows of level `leader` are applied with their group. The apply stage holds entries that may still be
@@ -23,7 +23,9 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `messages.rs` | requests and orders to the sequencer, and its answers |
-//! | `sequencer.rs` | the thread that owns the cores |
+//! | `handle.rs` | the way to the sequencer, and which thread runs its rounds |
+//! | `sequencer.rs` | owns the cores and feeds them, round by round |
+//! | `deadlines.rs` | when the cores want to be called again |
 //! | `slot.rs` | one copy as the sequencer holds it, and what readers are told of it |
 //! | `effects.rs` | carries out the effects of the cores, all in one place |
 //! | `answers.rs` | answers on their way to clients |
@@ -38,9 +40,11 @@
 mod answers;
 mod apply;
 mod cut;
+mod deadlines;
 mod departures;
 mod early_probes;
 mod effects;
+mod handle;
 mod lane;
 mod leaving;
 mod log;
@@ -53,16 +57,18 @@ mod unapplied;
 
 pub use apply::Apply;
 pub use cut::{CutStores, Cutter, finish as finish_cuts};
+pub use handle::SequencerHandle;
 pub use log::{Log, LogDisk};
 pub use messages::{
     Answered, Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests,
-    SequencerHandle, SubmitError,
+    SubmitError,
 };
 pub use sequencer::{Sequencer, SequencerParts};
 
 use crate::oplog::Logged;
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::{Seq, TabletId};
+use ebla_kernel::meta::TableKind;
 use ebla_kernel::tablet::ApplyWhen;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
@@ -109,6 +115,12 @@ pub struct Group {
 }
 
 impl Group {
+    /// The kind of all its tablets, which names its log.
+    #[must_use]
+    pub fn kind(&self) -> TableKind {
+        self.parts.first().expect("no empty group leaves the sequencer").handle.kind
+    }
+
     /// Last index of each tablet.
     #[must_use]
     pub fn ends(&self) -> Vec<(TabletId, Seq)> {

@@ -1,16 +1,19 @@
-//! The sequencer thread: owns the tablet cores and feeds them. `effects.rs` carries out their effects.
+//! The sequencer: owns the tablet cores and feeds them. `effects.rs` carries out their effects, and `handle.rs`
+//! says on which thread.
 //!
-//! A round takes all waiting inputs, steps the cores, sends the messages that gathered for other servers
-//! (`Input::Flush`), and only then gives the group to the log: entries are on their way to other copies
-//! before the sync here begins.
+//! A round takes inputs, steps the cores, sends the messages that gathered for other servers (`Input::Flush`), and
+//! only then gives the group to the log: entries are on their way to other copies before the sync here begins. A
+//! round of the sequencer's own thread takes all waiting inputs and looks at the time. That of a visitor takes the
+//! input that the visitor brings.
 
 use super::Group;
 use super::answers::Answers;
 use super::apply::Order;
 use super::cut::Work;
+use super::deadlines::Deadlines;
 use super::departures::Departures;
 use super::early_probes::EarlyProbes;
-use super::lane::Lane;
+use super::lane::{Lane, Lanes};
 use super::leaving::{Heir, LeavingCopies};
 use super::messages::{Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests};
 use super::slot::Slot;
@@ -21,10 +24,11 @@ use crate::promises::Leases;
 use crate::replication::Peers;
 use crate::succession::Staging;
 use crate::tablets::TabletHandle;
-use crossbeam::channel::{Receiver, Select, Sender};
+use crossbeam::channel::{Receiver, Sender};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, ReplicaId, RequestId, Seq, TabletId, Tick};
 use ebla_kernel::limits::{SEAL_CONTACT_MS, TOKEN_WINDOW_MS, TOKENS_PER_SERVER_MAX};
+use ebla_kernel::meta::TableKind;
 use ebla_kernel::tablet::{
     Answer, Appointment, Effect, FenceAnswer, FoldRequest, Input, PeerInput, PeerMessage, Proposal, Refusal,
     SuccessionProposal, Tablet, WriteRequest,
@@ -60,14 +64,12 @@ pub struct SequencerParts {
     pub group_bytes_max: usize,
 }
 
-/// The sequencer thread.
+/// The sequencer.
 pub struct Sequencer {
     requests: Receiver<Requests>,
     control: Receiver<Control>,
-    /// What gathers for the log on disk.
-    pub(super) disk: Lane,
-    /// What gathers for the log in memory.
-    pub(super) memory: Lane,
+    /// What gathers for the logs.
+    pub(super) lanes: Lanes,
     pub(super) orders: Sender<Order>,
     /// Orders that have not left yet.
     pub(super) ordered: Vec<Order>,
@@ -87,10 +89,11 @@ pub struct Sequencer {
     /// Groups that are on their way and not applied yet.
     in_flight: usize,
     leaving: LeavingCopies,
-    /// When cores want to be called again, of those that do. A look at all of them takes no core.
-    timed: IdMap<TabletId, Tick>,
-    /// When deadlines were last looked at.
-    deadlines_seen: Tick,
+    deadlines: Deadlines,
+    /// When its thread wakes up at the latest.
+    rests_until: Tick,
+    /// Whether requests wake its thread up.
+    waits_for_requests: bool,
     /// Tablets that remember tokens, and how many there are in all.
     with_tokens: IdSet<TabletId>,
     tokens: usize,
@@ -104,9 +107,6 @@ pub struct Sequencer {
     /// Tablets that keep entries in memory for other copies.
     pub(super) with_tails: IdSet<TabletId>,
     tails_swept: Tick,
-    /// Until then the sequencer checks timers often: tablets have just taken another's place, and their
-    /// copies on other servers appear any moment.
-    hurry_until: Tick,
     /// Until then so many tablets are written that copies hear of safe entries with the next ones.
     crowded_until: Tick,
     /// Questions for copies that may be about to come.
@@ -123,12 +123,12 @@ pub struct Sequencer {
     pub(super) serving_changed: bool,
 }
 
-enum Wake {
-    Control(Control),
-    Requests(Requests),
-    Handed,
-    Timeout,
-    Stopped,
+/// How the thread of the sequencer waits for its next round.
+pub(super) struct Rest {
+    /// For how long at most.
+    pub(super) time: Duration,
+    /// Whether requests end the wait, too.
+    pub(super) takes_requests: bool,
 }
 
 impl Sequencer {
@@ -152,8 +152,7 @@ impl Sequencer {
         Self {
             requests,
             control,
-            disk: Lane::new(log),
-            memory: Lane::new(memory_log),
+            lanes: Lanes { disk: Lane::new(log), memory: Lane::new(memory_log) },
             orders,
             ordered: Vec::new(),
             cuts,
@@ -169,8 +168,9 @@ impl Sequencer {
             issued: Hlc::MIN,
             in_flight: 0,
             leaving,
-            timed: IdMap::default(),
-            deadlines_seen: Tick(0),
+            deadlines: Deadlines::default(),
+            rests_until: Tick(0),
+            waits_for_requests: false,
             with_tokens: IdSet::default(),
             tokens: 0,
             tokens_checked: Tick(0),
@@ -180,7 +180,6 @@ impl Sequencer {
             touched: Vec::new(),
             with_tails: IdSet::default(),
             tails_swept: Tick(0),
-            hurry_until: Tick(0),
             crowded_until: Tick(0),
             early_probes: EarlyProbes::default(),
             departures: Departures::default(),
@@ -194,25 +193,34 @@ impl Sequencer {
         }
     }
 
-    /// Runs until every way in is closed.
-    pub fn run(mut self) {
-        while self.round() {}
+    /// The channels in which requests and all other inputs wait.
+    pub(super) fn inputs(&self) -> (Receiver<Requests>, Receiver<Control>) {
+        (self.requests.clone(), self.control.clone())
     }
 
-    /// Waits for something to do, then does it with everything else that waits. False when nothing may
-    /// follow.
+    /// Does everything that waits or is due. False when nothing may follow.
     pub fn round(&mut self) -> bool {
-        let wake = self.wait();
+        self.round_with(|sequencer| {
+            sequencer.take_waiting();
+            sequencer.tick();
+        });
+        !self.stopped
+    }
+
+    /// The round of a visitor that brings requests.
+    pub(super) fn round_for_requests(&mut self, requests: Requests) {
+        self.round_with(|sequencer| sequencer.all_of(requests));
+    }
+
+    /// The round of a visitor that brings anything else.
+    pub(super) fn round_for(&mut self, control: Control) {
+        self.round_with(|sequencer| sequencer.control(control));
+    }
+
+    fn round_with(&mut self, take_inputs: impl FnOnce(&mut Self)) {
         // First, because what copies say now came later.
         self.note_sent();
-        match wake {
-            Wake::Control(control) => self.control(control),
-            Wake::Requests(requests) => self.all_of(requests),
-            Wake::Handed | Wake::Timeout => {}
-            Wake::Stopped => return false,
-        }
-        self.take_waiting();
-        self.tick();
+        take_inputs(self);
         self.note_sent();
         self.flush();
         self.pass_orders_on();
@@ -220,39 +228,29 @@ impl Sequencer {
         self.finish_if_idle();
         self.answers.leave();
         self.send_outward();
-        !self.stopped
     }
 
-    /// Waits for the first input; passes the pending group on when the log is free.
-    fn wait(&mut self) -> Wake {
-        // Clones: the lanes change while the selection still holds these.
-        let (disk_log, memory_log) = (self.disk.log().clone(), self.memory.log().clone());
-        let mut select = Select::new();
-        let control = select.recv(&self.control);
-        let requests = self.takes_requests().then(|| select.recv(&self.requests));
-        let disk = (!self.disk.is_empty()).then(|| select.send(&disk_log));
-        let memory = (!self.memory.is_empty()).then(|| select.send(&memory_log));
-        let Ok(ready) = select.select_timeout(self.patience()) else { return Wake::Timeout };
-        let index = ready.index();
-        if index == control {
-            return ready.recv(&self.control).map_or(Wake::Stopped, Wake::Control);
-        }
-        if Some(index) == requests {
-            return ready.recv(&self.requests).map_or(Wake::Stopped, Wake::Requests);
-        }
-        debug_assert!(Some(index) == disk || Some(index) == memory);
-        self.in_flight += 1;
-        let (group, log) = match Some(index) == disk {
-            true => (self.disk.take(), &disk_log),
-            false => (self.memory.take(), &memory_log),
-        };
-        match ready.send(log, group) {
-            Ok(()) => Wake::Handed,
-            Err(_) => Wake::Stopped,
-        }
+    /// Says how its thread waits for the next round.
+    pub(super) fn begin_rest(&mut self) -> Rest {
+        let now = self.clock.tick();
+        (self.rests_until, self.waits_for_requests) = (self.deadlines.next_look(now), self.takes_requests());
+        let time = Duration::from_millis(self.rests_until.ms_since(now));
+        Rest { time, takes_requests: self.waits_for_requests }
     }
 
-    /// Takes what else is waiting, up to a full group.
+    /// Whether a visitor has left work for which the thread would not wake up in time.
+    pub(super) fn needs_its_thread(&self) -> bool {
+        self.deadlines.latest_look(self.clock.tick()) < self.rests_until
+            || self.takes_requests() && !self.waits_for_requests
+            || self.tokens > TOKENS_PER_SERVER_MAX
+    }
+
+    /// Whether it takes requests now, and has their timestamps without a sync.
+    pub(super) fn takes_requests_at_once(&self) -> bool {
+        self.takes_requests() && self.clock.has_bound_ahead()
+    }
+
+    /// Takes what is waiting, up to a full group.
     fn take_waiting(&mut self) {
         let mut taken = 0;
         while taken < limits::SEQUENCER_TAKE_MAX {
@@ -285,20 +283,12 @@ impl Sequencer {
     }
 
     fn takes_requests(&self) -> bool {
-        self.disk.bytes() + self.memory.bytes() < self.group_bytes_max
+        self.lanes.disk.bytes() + self.lanes.memory.bytes() < self.group_bytes_max
             && self.waiting.len() < limits::REQUESTS_IN_FLIGHT_MAX
     }
 
-    fn patience(&self) -> Duration {
-        match (self.timed.is_empty(), self.clock.tick() < self.hurry_until) {
-            (true, _) => limits::SEQUENCER_IDLE_WAIT,
-            (false, true) => limits::SEQUENCER_TIMER_HURRY,
-            (false, false) => limits::SEQUENCER_TIMER,
-        }
-    }
-
     fn hand_on(&mut self) {
-        for lane in [&mut self.memory, &mut self.disk] {
+        for lane in [&mut self.lanes.memory, &mut self.lanes.disk] {
             self.in_flight += usize::from(lane.hand_on());
         }
     }
@@ -344,8 +334,7 @@ impl Sequencer {
                 // The waiting task may have ended with its connection.
                 let _ = done.send(());
             }
-            // Each round looks at what has left.
-            Control::MoreToSend => {}
+            Control::Round => {}
             Control::StreamFailed(failed) => self.each(failed, |to| Input::StreamFailed { to }),
             Control::Purged(replicas) => self.each(replicas, |to| Input::Purged { to }),
             Control::Distrust(replicas) => self.each(replicas, |replica| Input::Distrust { replica }),
@@ -357,11 +346,11 @@ impl Sequencer {
                 let _ = answer.send(tokens);
             }
             Control::CloseWanted(tablet, ts) => self.close_wanted(tablet, ts),
-            Control::Persisted(ends) => self.persisted(ends),
-            Control::Held(ends) => {
+            Control::Persisted(kind, ends) => self.persisted(kind, ends),
+            Control::Held(kind, ends) => {
                 self.in_flight -= 1;
                 self.leaving.passed(&ends);
-                self.persisted(ends);
+                self.persisted(kind, ends);
             }
             Control::Applied { groups, ends } => {
                 self.in_flight -= groups;
@@ -374,7 +363,7 @@ impl Sequencer {
                 let ends = ends.into_iter().map(|(id, end, applied)| (id, (end, applied)));
                 self.each(ends, |(end, applied)| Input::Truncated { end, applied });
             }
-            Control::AppendFailed(starts) => self.append_failed(starts),
+            Control::AppendFailed(kind, starts) => self.append_failed(kind, starts),
             Control::HandOver(done) => self.hand_over(done),
             Control::Finish(done) => self.finishing = Some(done),
         }
@@ -386,7 +375,7 @@ impl Sequencer {
     fn install(&mut self, tablet: Box<Tablet>, handle: Arc<TabletHandle>) {
         let id = tablet.id();
         if handle.base.pos.seq > Seq(0) {
-            self.hurry_until = self.clock.tick().plus_ms(limits::HURRY_MS);
+            self.deadlines.hurry(self.clock.tick());
         }
         self.tokens += tablet.token_count();
         if tablet.token_count() > 0 {
@@ -429,7 +418,7 @@ impl Sequencer {
     fn forget(&mut self, id: TabletId) -> Option<Box<Tablet>> {
         let slot = self.slots.remove(&id)?;
         self.tokens -= slot.tablet.token_count();
-        self.timed.remove(&id);
+        self.deadlines.note(id, None);
         self.with_tokens.remove(&id);
         self.with_tails.remove(&id);
         Some(slot.tablet)
@@ -469,7 +458,8 @@ impl Sequencer {
         for (tablet, to, peer) in said.messages {
             self.peer_says(tablet, to, peer);
         }
-        let lane = if self.disk.is_empty() { &mut self.memory } else { &mut self.disk };
+        let Lanes { disk, memory } = &mut self.lanes;
+        let lane = if disk.is_empty() { memory } else { disk };
         if !lane.is_empty() {
             lane.hold(said.permits);
         }
@@ -503,7 +493,8 @@ impl Sequencer {
         }
     }
 
-    fn persisted(&mut self, ends: Vec<(TabletId, Seq)>) {
+    fn persisted(&mut self, kind: TableKind, ends: Vec<(TabletId, Seq)>) {
+        self.lanes.of(kind).set_free();
         for (id, upto) in &ends {
             if let Some(slot) = self.slots.get(id).filter(|slot| slot.has_peers) {
                 slot.handle.tail.durable(*upto);
@@ -512,9 +503,11 @@ impl Sequencer {
         self.each(ends, |upto| Input::Persisted { upto });
     }
 
-    fn append_failed(&mut self, starts: Vec<(TabletId, Seq)>) {
+    fn append_failed(&mut self, kind: TableKind, starts: Vec<(TabletId, Seq)>) {
         self.in_flight -= 1;
-        self.drop_pending(&starts);
+        let lane = self.lanes.of(kind);
+        lane.set_free();
+        lane.drop_after(&starts);
         for (id, from) in &starts {
             if let Some(slot) = self.slots.get(id) {
                 slot.handle.tail.cut_from(*from);
@@ -571,15 +564,9 @@ impl Sequencer {
         }
     }
 
-    /// Entries that were sequenced after ones that could not be written are never written.
-    fn drop_pending(&mut self, starts: &[(TabletId, Seq)]) {
-        self.disk.drop_after(starts);
-        self.memory.drop_after(starts);
-    }
-
     /// Steps down once every request that was taken is answered.
     fn finish_if_idle(&mut self) {
-        let has_groups = self.in_flight > 0 || !self.disk.is_empty() || !self.memory.is_empty();
+        let has_groups = self.in_flight > 0 || !self.lanes.disk.is_empty() || !self.lanes.memory.is_empty();
         let is_busy = has_groups || !self.waiting.is_empty();
         if is_busy || !self.requests.is_empty() {
             return;
@@ -691,12 +678,7 @@ impl Sequencer {
 
     fn tick(&mut self) {
         let now = self.clock.tick();
-        // A busy sequencer has thousands of rounds in a second, and many tablets with deadlines.
-        let is_late = now.ms_since(self.deadlines_seen) >= limits::DEADLINES_SEEN_MS;
-        if is_late || now < self.hurry_until {
-            self.deadlines_seen = now;
-            self.look_at_deadlines(now);
-        }
+        self.deadlines.due(now).into_iter().for_each(|id| self.step(id, Input::Tick));
         if now.ms_since(self.tails_swept) >= limits::TAIL_SWEEP_MS && !self.with_tails.is_empty() {
             self.tails_swept = now;
             let slots = &self.slots;
@@ -709,21 +691,9 @@ impl Sequencer {
         }
     }
 
-    fn look_at_deadlines(&mut self, now: Tick) {
-        let due: Vec<TabletId> = self.timed.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
-        due.into_iter().for_each(|id| self.step(id, Input::Tick));
-    }
-
     /// Notes when a core wants to be called again, after the last step of a round.
     fn note_deadline(&mut self, id: TabletId) {
-        match self.slots.get(&id).and_then(|slot| slot.tablet.next_deadline()) {
-            Some(at) => {
-                self.timed.insert(id, at);
-            }
-            None => {
-                self.timed.remove(&id);
-            }
-        }
+        self.deadlines.note(id, self.slots.get(&id).and_then(|slot| slot.tablet.next_deadline()));
     }
 
     /// Drops tokens that left the window, and more of the oldest while there are too many.

@@ -3,7 +3,7 @@
 
 use super::apply::{Apply, Order};
 use super::cut::{CutStores, Cutter, Work, finish};
-use super::{Control, Group, Item, Log, TabletEntries};
+use super::{Control, Group, Item, Log, SequencerHandle, TabletEntries};
 use crate::ledger::Ledger;
 use crate::oplog::{Append, Fsync, Logged, Oplog, OplogConfig, Tail};
 use crate::registry::{Registry, RegistryContent, ReplicaRecord, Truncation};
@@ -129,7 +129,7 @@ impl Bench {
             durable,
             bell: rung,
             orders: ordered,
-            control,
+            sequencer: SequencerHandle::new(channel::unbounded().0, control),
             cuts: to_cut,
             store: Arc::clone(&self.store),
             cache: Arc::clone(&self.cache),
@@ -266,19 +266,20 @@ fn a_group_that_waits_for_orders_wakes_the_sequencer_alone() {
     let (durable, to_apply) = channel::bounded(1);
     let (bell, rung) = channel::unbounded();
     let (control, told) = channel::unbounded();
-    let stage = Log { groups, durable, bell, control, oplog: Arc::clone(&bench.oplog), disk: None };
+    let sequencer = SequencerHandle::new(channel::unbounded().0, control);
+    let stage = Log { groups, durable, bell, sequencer, oplog: Arc::clone(&bench.oplog), disk: None };
     to_log.send(group(&bench, &log[..1], "S")).unwrap();
     let stage = std::thread::spawn(move || stage.run().unwrap());
-    assert!(matches!(told.recv().unwrap(), Control::Held(ends) if ends == [(TABLET, Seq(1))]));
+    assert!(matches!(told.recv().unwrap(), Control::Held(_, ends) if ends == [(TABLET, Seq(1))]));
     assert!(rung.is_empty() && to_apply.len() == 1, "the group is there before the word of it");
     // There is no space for a second one: the apply thread has to make some.
     to_log.send(group(&bench, &log[1..2], "S")).unwrap();
-    assert!(matches!(told.recv().unwrap(), Control::Held(_)));
+    assert!(matches!(told.recv().unwrap(), Control::Held(..)));
     rung.recv().unwrap();
     assert_eq!(to_apply.iter().take(2).count(), 2);
     // The row of this one is applied at once.
     to_log.send(group(&bench, &log[2..], "D")).unwrap();
-    assert!(matches!(told.recv().unwrap(), Control::Persisted(_)));
+    assert!(matches!(told.recv().unwrap(), Control::Persisted(..)));
     assert_eq!(to_apply.recv().unwrap().ends(), [(TABLET, Seq(3))]);
     drop(to_log);
     stage.join().unwrap();

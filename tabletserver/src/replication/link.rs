@@ -10,7 +10,7 @@ use crate::pipeline::{Control, PeerMessages};
 use crate::request::Node;
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::{Incarnation, ReplicaId, Seq, ServerId, ServerRun};
-use ebla_kernel::tablet::Stream;
+use ebla_kernel::tablet::{PeerMessage, Stream};
 use ebla_proto::access::Line;
 use ebla_proto::error::ApiError;
 use ebla_proto::message::WIRE_FRAME_BYTES;
@@ -145,7 +145,10 @@ async fn take_frame(links: &Links, run: ServerRun, frame: v1::ReplicaFrame) -> R
     let permits = permits.expect("the semaphore is never closed");
     let messages = frame.messages.into_iter().map(|message| peer_input(message, run));
     let messages = messages.collect::<Result<Vec<_>, ApiError>>()?;
-    let _ = links.node.sequencer.control.send(Control::Peers(PeerMessages { messages, permits }));
+    let needs_timestamp =
+        messages.iter().any(|(_, _, peer)| matches!(peer.message, PeerMessage::CloseWanted { .. }));
+    let steps = if needs_timestamp { usize::MAX } else { messages.len() + bytes / limits::STEP_BYTES };
+    links.node.sequencer.tell(steps, Control::Peers(PeerMessages { messages, permits }));
     Ok(())
 }
 
@@ -245,7 +248,7 @@ impl Writing<'_> {
             self.links.node.peers.note_sent(sent);
             // Looked at after the note: a round that adds an entry later finds the note, and sends the entry.
             if self.unsent.iter().any(|(handle, _, looked)| looked.leaves_more(handle)) {
-                let _ = control.send(Control::MoreToSend);
+                self.links.node.sequencer.tell(self.unsent.len(), Control::Round);
             }
         }
         if !failed.is_empty() {
