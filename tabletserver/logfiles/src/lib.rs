@@ -11,6 +11,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `log.rs` | an open log, also beside others in one process |
+//! | `zeroing.rs` | zeros ahead of short batches, which shorten their syncs |
 //! | `batches.rs`, `lz4.rs` | damage in files of raft-engine, and in their compressed blocks |
 //! | `numbers.rs` | gaps in the numbers of entries |
 //! | `reach.rs` | from where to where a log reaches |
@@ -25,6 +26,7 @@ mod numbers;
 mod reach;
 mod sectors;
 mod store;
+mod zeroing;
 
 pub use batches::cut_damage;
 pub use log::Log;
@@ -33,13 +35,17 @@ pub use store::inspect as inspect_store;
 
 use batches::{inspect, lost_of, remove_unbegun};
 use raft_engine::internals::{EventListener, LogQueue};
-use raft_engine::{Config, Engine, Error, RecoveryMode};
+use raft_engine::{Config, Error, RecoveryMode};
 use std::any::Any;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
+use zeroing::ZeroingFiles;
+
+/// The engine that keeps a log.
+type Engine = raft_engine::Engine<ZeroingFiles>;
 
 /// Why a log is not opened.
 #[derive(Debug, thiserror::Error)]
@@ -93,8 +99,8 @@ pub fn open_whole(config: Config, wanted: Extent) -> Result<Opened, LogError> {
 
 /// Number of the first file that a log has now.
 #[must_use]
-pub fn first_file(engine: &Engine) -> u64 {
-    engine.file_span(LogQueue::Append).0
+pub fn first_file(log: &Log) -> u64 {
+    log.file_span(LogQueue::Append).0
 }
 
 fn open_with(
@@ -113,11 +119,12 @@ fn open_with(
     }
     let config =
         Config { recovery_mode: RecoveryMode::TolerateTailCorruption, enable_log_recycle: false, ..config };
-    let engine = catch_unwind(AssertUnwindSafe(|| Engine::open_with_listeners(config, listeners)))
-        .map_err(|panic| LogError::Damaged(panic_message(&*panic)))?
-        .map_err(
-            |error| if is_damage(&error) { LogError::Damaged(error.to_string()) } else { failed(error) },
-        )?;
+    let engine =
+        catch_unwind(AssertUnwindSafe(|| Engine::open_with(config, Arc::new(ZeroingFiles), listeners)))
+            .map_err(|panic| LogError::Damaged(panic_message(&*panic)))?
+            .map_err(
+                |error| if is_damage(&error) { LogError::Damaged(error.to_string()) } else { failed(error) },
+            )?;
     // The first files of a new log are there after a power cut, too.
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)?;
     Ok((Log::new(engine), found))

@@ -3,7 +3,8 @@
 //! The engine keeps the block that a thread has read last, and knows it again by its file and place, not by
 //! its log. In a process with several logs a thread would take the entries of one for those of another.
 
-use raft_engine::{Engine, MessageExt, Result};
+use crate::Engine;
+use raft_engine::{MessageExt, Result};
 use std::cell::Cell;
 use std::ops::Deref;
 use std::panic::resume_unwind;
