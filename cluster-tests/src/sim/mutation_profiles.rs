@@ -4,14 +4,17 @@
 use super::archivist::BackupFaults;
 use super::fault::{Profile, SECOND_US, WipeBudget};
 use super::rng::Rng;
-use super::scenarios::{DEPOSED_LEADER_FOLLOWS, LEADER_WAS_AHEAD, Scenario};
+use super::scenarios::{DEPOSED_LEADER_FOLLOWS, LEADER_WAS_AHEAD, ONLY_COPY_WAS_AHEAD, Scenario};
 use super::subscribers::RoomFaults;
 use ebla_kernel::meta::Policy;
 use ebla_kernel::mutation::Mutation;
 
 /// Seeded bugs that chance shows too seldom, and the scenarios that show them.
-const SCENARIOS: [(Mutation, Scenario); 2] =
-    [(Mutation::FollowedIsLost, DEPOSED_LEADER_FOLLOWS), (Mutation::LogRaisesNoClock, LEADER_WAS_AHEAD)];
+const SCENARIOS: [(Mutation, Scenario); 3] = [
+    (Mutation::FollowedIsLost, DEPOSED_LEADER_FOLLOWS),
+    (Mutation::LogRaisesNoClock, LEADER_WAS_AHEAD),
+    (Mutation::ClockBoundIgnored, ONLY_COPY_WAS_AHEAD),
+];
 
 impl Scenario {
     /// The scenario that shows a seeded bug, if it needs one.
@@ -24,14 +27,6 @@ impl Profile {
     /// Makes the world suit a seeded bug.
     pub fn suit(&mut self, mutation: Mutation, (backups, rooms): (Rng, Rng)) {
         match mutation {
-            Mutation::ClockBoundIgnored => {
-                self.copies(1, 1);
-                self.crashes();
-                self.wall_jump_us = Some((50_000, 400_000));
-                self.wall_jump_ms_max = 600;
-                // A master that continues running knows the time without the server.
-                self.meta_crash_us = Some((100_000, 700_000));
-            }
             Mutation::MasterHearsNoClock => {
                 self.wall_jump_us = Some((100_000, SECOND_US));
                 self.wall_jump_ms_max = 10_000;

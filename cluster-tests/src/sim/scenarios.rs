@@ -84,3 +84,31 @@ pub const LEADER_WAS_AHEAD: Scenario = Scenario {
         cluster.play(1_500_000)
     },
 };
+
+/// The only copy of a tablet reads a snapshot while its clock is far ahead, and dies before its log has an entry
+/// of that time. Only the persisted bound of its clock remembers the read. Without it, later writes change the
+/// snapshot.
+///
+/// ```text
+/// a snapshot before the crash                          12:00:10.1
+/// writes after the restart, without the rule   12:00:01
+/// ```
+pub const ONLY_COPY_WAS_AHEAD: Scenario = Scenario {
+    suit: |profile| {
+        (profile.spec.replicas, profile.spec.min_in_sync) = (1, 1);
+        (profile.clients, profile.follower_read_pm, profile.wait_pm, profile.keys) = (3, 0, 0, 2);
+    },
+    play: |cluster| {
+        let only = cluster.leader_of_row(0).unwrap_or_default();
+        // In some round a snapshot comes before the crash, and no write.
+        for round in 1..=8 {
+            cluster.put_ahead(only, AHEAD_MS);
+            cluster.play(round * 2_000)?;
+            cluster.crash(only);
+            cluster.start(only);
+            cluster.wait("it serves again", |cluster| cluster.serves_row(only, 0))?;
+            cluster.play(500_000)?;
+        }
+        Ok(())
+    },
+};

@@ -3,7 +3,7 @@
 
 use ebla_cluster_tests::sim::directed::{Directed, Masters, Step};
 use ebla_cluster_tests::sim::fault::Machine;
-use ebla_cluster_tests::sim::scenarios::{DEPOSED_LEADER_FOLLOWS, LEADER_WAS_AHEAD};
+use ebla_cluster_tests::sim::scenarios::{DEPOSED_LEADER_FOLLOWS, LEADER_WAS_AHEAD, ONLY_COPY_WAS_AHEAD};
 use ebla_kernel::meta::{Policy, TableKind};
 
 /// Moments after a wish at which something breaks: from its record to long after its end.
@@ -234,6 +234,11 @@ fn a_deposed_leader_that_has_followed_another_calls_none_of_its_writes_lost() {
 #[test]
 fn a_leader_reads_what_one_with_a_clock_ahead_of_its_own_has_written() {
     (1..=4).for_each(|seed| holds("a clock ahead", seed, LEADER_WAS_AHEAD.run(seed)));
+}
+
+#[test]
+fn an_only_copy_writes_above_the_snapshots_that_it_read_before_a_crash() {
+    (1..=4).for_each(|seed| holds("a clock bound", seed, ONLY_COPY_WAS_AHEAD.run(seed)));
 }
 
 #[test]
