@@ -9,7 +9,7 @@
 //! Not here: the server's identity (a text file, [`crate::identity`]), table settings
 //! (metadata has them), anything per row.
 
-use crate::full_disk::{Patience, says_full};
+use crate::full_disk::{ALLOCATED_AHEAD_BYTES, Patience, says_full};
 use crate::limits::{
     EPOCHS_PER_REPLICA_MAX, REGISTRY_BLOCK_CACHE_BYTES, REGISTRY_FILES_OPEN_MAX, REGISTRY_WRITE_BUFFER_BYTES,
 };
@@ -552,6 +552,9 @@ fn db_options() -> Options {
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_write_buffer_size(REGISTRY_WRITE_BUFFER_BYTES);
     options.set_max_open_files(REGISTRY_FILES_OPEN_MAX);
+    options.set_manifest_preallocation_size(ALLOCATED_AHEAD_BYTES);
+    // With one column family, this only bounds the space that is allocated ahead.
+    options.set_max_total_wal_size(ALLOCATED_AHEAD_BYTES as u64);
     options.set_keep_log_file_num(2);
     options.set_stats_dump_period_sec(0);
     let mut table = BlockBasedOptions::default();

@@ -5,8 +5,13 @@ use std::time::Duration;
 /// With less space a write is rarely tried again: each try of a log makes small files while there is any.
 pub const ROOM_BYTES: u64 = 8 * 1024 * 1024;
 
-/// What a server keeps for its next start. A start with 40 tablets and 40 MB of log takes less than 1 MiB.
-pub const RESERVE_BYTES: u64 = 8 * 1024 * 1024;
+/// What a server keeps for its next start. A start with 40 tablets and 40 MB of log writes less than 1 MiB. But the
+/// engines allocate 7 MiB ahead: two for the log, and one each for three manifests and the logs of two registries.
+pub const RESERVE_BYTES: u64 = 12 * 1024 * 1024;
+
+/// Space that a store allocates ahead for its manifest, and a registry for its log. With it, a server can still drop
+/// tables on a full disk.
+pub const ALLOCATED_AHEAD_BYTES: usize = 1024 * 1024;
 
 /// How soon it is tried all the same: another write may have had the space for a moment. The pause doubles each
 /// time.

@@ -8,6 +8,8 @@
 mod limits;
 pub mod reserve;
 
+pub(crate) use limits::ALLOCATED_AHEAD_BYTES;
+
 use crate::disk::statvfs;
 use crate::limits::DISK_FULL_PAUSE;
 use std::error::Error;

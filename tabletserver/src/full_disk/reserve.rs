@@ -44,6 +44,22 @@ mod tests {
     use super::*;
     use std::os::unix::fs::MetadataExt as _;
 
+    fn allocated_bytes(path: &Path) -> u64 {
+        let inside =
+            fs::read_dir(path).into_iter().flatten().map(|file| allocated_bytes(&file.unwrap().path()));
+        fs::metadata(path).map_or(0, |file| file.blocks() * 512) + inside.sum::<u64>()
+    }
+
+    #[test]
+    fn a_start_and_what_its_engines_allocate_ahead_fit_into_the_space() {
+        let dir = tempfile::tempdir().unwrap();
+        drop(crate::shared_by_tests::open_server(dir.path()));
+        let (_opened, node) = crate::shared_by_tests::open_server(dir.path());
+        node.clock.extend_bound().unwrap();
+        let bytes = allocated_bytes(dir.path());
+        assert!(bytes <= RESERVE_BYTES * 5 / 6, "{bytes} bytes");
+    }
+
     #[test]
     fn space_is_kept_while_the_disk_has_more() {
         let dir = tempfile::tempdir().unwrap();

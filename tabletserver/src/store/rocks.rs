@@ -11,7 +11,7 @@ use super::leftovers::{Leftovers, Span};
 use super::page_bytes::PageBytes;
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
 use crate::budget::MemoryShares;
-use crate::full_disk::Patience;
+use crate::full_disk::{ALLOCATED_AHEAD_BYTES, Patience};
 use crate::limits::{
     BLOCK_CACHE_SHARD_BITS, COLD_READ_BYTES, DATA_FILE_BYTES, DATA_FILE_IN_ZSTD_LEVEL, DATA_FILES_OPEN_MAX,
     DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN,
@@ -550,6 +550,7 @@ fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilterFactory) -
     // Data files go to the disk as they are written, not all at once when they are synced: that
     // would hold up every log's sync meanwhile.
     options.set_bytes_per_sync(DATA_SYNC_BYTES);
+    options.set_manifest_preallocation_size(ALLOCATED_AHEAD_BYTES);
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(4 * 1024 * 1024);
     options.set_stats_dump_period_sec(0);
