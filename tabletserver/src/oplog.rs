@@ -4,6 +4,7 @@
 //! is `raft-engine`; it is named nowhere else. Invariants:
 //! - the records of a tablet are consecutive: a hole is refused before anything is written;
 //! - an append at or below the end cuts the tail, but only when the caller says so;
+//! - a purge holds up no append, however long it takes;
 //! - after a failed fsync nothing is appended any more: the content of the disk is unknown;
 //! - damage before the last record is an error of [`Oplog::open`], never a shorter log.
 //!
@@ -182,6 +183,9 @@ pub struct Oplog {
     memory: MemoryLog,
     /// One writer at a time: the records behind a record were written after its fsync.
     writer: Mutex<()>,
+    /// Held by a purge and by a removal, before `writer`. The engine would put entries that it moves into a log
+    /// that was removed meanwhile.
+    purging: Mutex<()>,
     /// Up to where the log is written.
     written: Arc<Follower>,
     /// Up to where this process has synced it.
@@ -217,6 +221,7 @@ impl Oplog {
             engine,
             memory: MemoryLog::default(),
             writer: Mutex::default(),
+            purging: Mutex::default(),
             written,
             synced: Mutex::default(),
             found,
@@ -430,7 +435,9 @@ impl Oplog {
                 batch.add_command(tablet.0, Command::Compact { index: seq.0 });
             }
         }
-        self.write(writing, batch, Fsync::Now, "forget entries").map(drop)
+        self.write(writing, batch, Fsync::Now, "forget entries")?;
+        self.count_entries();
+        Ok(())
     }
 
     /// Forgets everything about `tablets`.
@@ -444,6 +451,7 @@ impl Oplog {
         if disk.is_empty() {
             return Ok(());
         }
+        let _no_purge = self.exclude_purges();
         let writing = self.begin_write()?;
         let mut batch = LogBatch::with_capacity(disk.len());
         for tablet in disk {
@@ -452,24 +460,28 @@ impl Oplog {
         self.write(writing, batch, Fsync::Now, "remove tablets").map(drop)
     }
 
-    /// Deletes files that hold nothing any more, rewriting the few entries that hold an old
-    /// file back. Gives the tablets whose many old entries still do: flush and compact them.
+    /// Deletes files that hold nothing any more, and rewrites the few entries that hold an old file back.
+    ///
+    /// If a tablet has many entries in the oldest fifth of the files ten times in a row, the engine rewrites most of
+    /// its log. So call this seldom enough that such entries are forgotten in between.
     ///
     /// # Errors
     /// `Write` or `SyncFailed`.
-    pub fn purge(&self) -> Result<Vec<TabletId>, OplogError> {
-        let _writing = self.begin_write()?;
-        let may_take_files = self.bytes_on_disk() > self.purge_bytes;
-        if may_take_files {
+    pub fn purge(&self) -> Result<(), OplogError> {
+        let _only_one = self.exclude_purges();
+        drop(self.begin_write()?);
+        if self.bytes_on_disk() > self.purge_bytes {
             self.note_first_file(0)?;
-        }
-        let purged = catch_unwind(AssertUnwindSafe(|| self.engine.purge_expired_files()));
-        let behind = self.not_panicked(purged)?.map_err(|error| write_failed("purge files", error))?;
-        if may_take_files {
+            let purged = catch_unwind(AssertUnwindSafe(|| self.engine.purge_expired_files()));
+            self.not_panicked(purged)?.map_err(|error| write_failed("purge files", error))?;
             self.note_first_file(first_file(&self.engine))?;
         }
         self.count_entries();
-        Ok(behind.into_iter().filter(|group| !is_journal(*group)).map(TabletId).collect())
+        Ok(())
+    }
+
+    fn exclude_purges(&self) -> MutexGuard<'_, ()> {
+        self.purging.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Bytes of all files.
@@ -479,17 +491,17 @@ impl Oplog {
     }
 
     /// Entries in the files, about: the engine keeps the place of each in memory. Those that were cut or
-    /// forgotten count until the next purge.
+    /// removed count until others are forgotten, or until the next purge.
     #[must_use]
     pub fn entries_on_disk(&self) -> u64 {
         self.entries.load(Ordering::Relaxed)
     }
 
-    /// Counts them again; nothing may be written meanwhile.
+    /// Counts them again. It may miss those that are appended meanwhile.
     fn count_entries(&self) {
         let of = |tablet: u64| {
             let (first, last) = (self.engine.first_index(tablet)?, self.engine.last_index(tablet)?);
-            Some(last - first + 1)
+            Some((last + 1).saturating_sub(first))
         };
         let entries: u64 = self.engine.raft_groups().into_iter().filter_map(of).sum();
         self.entries.store(entries, Ordering::Relaxed);

@@ -46,8 +46,10 @@ impl Oplog {
     /// `GroupTooLarge` and `Write`: nothing was written. `SyncFailed`: end the process.
     pub fn change_journals<'a>(
         &self,
-        changes: impl Iterator<Item = (TabletId, &'a JournalChange)>,
+        changes: impl Iterator<Item = (TabletId, &'a JournalChange)> + Clone,
     ) -> Result<bool, OplogError> {
+        let removes = changes.clone().any(|(_, change)| *change == JournalChange::Remove);
+        let _no_purge = removes.then(|| self.exclude_purges());
         let writing = self.begin_write()?;
         let (mut batch, mut bytes, mut begins) = (LogBatch::default(), 0, false);
         for (tablet, change) in changes {

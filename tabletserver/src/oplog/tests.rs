@@ -235,6 +235,9 @@ fn entries_are_counted_over_appends_purges_and_starts() {
     append(&oplog, T, Tail::Continue, &entries(30)).unwrap();
     assert_eq!(oplog.entries_on_disk(), 30);
     oplog.compact_to(&[(T, Seq(11))]).unwrap();
+    assert_eq!(oplog.entries_on_disk(), 20);
+    append(&oplog, TabletId(9), Tail::Continue, &entries(5)).unwrap();
+    oplog.remove(&[TabletId(9)]).unwrap();
     oplog.purge().unwrap();
     assert_eq!(oplog.entries_on_disk(), 20);
     drop(oplog);
@@ -277,6 +280,63 @@ fn what_was_noted_of_a_log_outlives_purges() {
     let first = format!("{:016}.raftlog", first_file());
     fs::remove_file(dir.path().join("oplog").join(first)).unwrap();
     assert!(matches!(reopen(last), Err(OplogError::Damaged { .. })), "the first file is gone");
+}
+
+#[test]
+fn appends_go_on_during_a_purge_and_removals_wait_for_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Arc::new(Mutex::new(DataDir::open(&dir.path().join("server")).unwrap()));
+    let (registry, _) = Registry::open(&dir.path().join("registry")).unwrap();
+    let oplog = open(&dir).unwrap();
+    oplog.keep_marks(Marks::new(Arc::clone(&server), Arc::new(registry))).unwrap();
+    let old = entries_after(LogEnd::default(), 20, 10_000);
+    let new = entries_after(old[19].end(), 2, 10);
+    for chunk in old.chunks(2).chain([&new[..1]]) {
+        append(&oplog, T, Tail::Continue, chunk).unwrap();
+    }
+    // The purge stands still where it notes that files may go.
+    let identity = server.lock().unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| oplog.purge().unwrap());
+        while oplog.purging.try_lock().is_ok() {
+            std::thread::yield_now();
+        }
+        let removal = scope.spawn(|| oplog.remove(&[TabletId(9)]).unwrap());
+        append(&oplog, T, Tail::Continue, &new[1..]).unwrap();
+        assert!(!removal.is_finished());
+        drop(identity);
+    });
+    drop(oplog);
+    assert_eq!(read_all(&open(&dir).unwrap(), T), [old, new].concat());
+}
+
+#[test]
+fn what_is_appended_cut_and_forgotten_during_purges_is_there_after_a_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let oplog = open(&dir).unwrap();
+    let all = entries_after(LogEnd::default(), 60, 4_000);
+    let tablets = || (1..=4).map(TabletId);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for (end, tablet) in (4..=60_usize).step_by(4).flat_map(|end| tablets().map(move |id| (end, id)))
+            {
+                let seq = |back: usize| Seq(end.saturating_sub(back) as u64);
+                append(&oplog, tablet, Tail::Continue, &all[end - 4..end]).unwrap();
+                oplog.cut_after(tablet, seq(2)).unwrap();
+                append(&oplog, tablet, Tail::Continue, &all[end - 2..end]).unwrap();
+                oplog.compact_to(&[(tablet, seq(19))]).unwrap();
+            }
+        });
+        while !writer.is_finished() {
+            oplog.purge().unwrap();
+        }
+    });
+    assert!(first_file(&oplog.engine) > 1, "files were purged");
+    drop(oplog);
+    let oplog = open(&dir).unwrap();
+    for tablet in tablets() {
+        assert_eq!(oplog.read(tablet, Seq(41), usize::MAX).unwrap(), all[40..]);
+    }
 }
 
 /// The state in which a purge is between moving entries and deleting the files that they stood in, and

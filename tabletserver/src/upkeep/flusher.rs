@@ -29,6 +29,10 @@ use tracing::{debug, warn};
 /// How long writes' tokens are remembered.
 const TOKEN_WINDOW: Duration = Duration::from_millis(TOKEN_WINDOW_MS);
 
+/// How often files of the log are purged. In this time more than a fifth of a busy log leaves the token window, so
+/// that no purge rewrites it ([`Oplog::purge`]).
+const PURGE_EVERY: Duration = Duration::from_millis(TOKEN_WINDOW_MS * 2 / 5);
+
 /// Marks per tablet that say which entries left the token window.
 const MARKS_PER_TABLET_MAX: usize = 16;
 
@@ -70,6 +74,8 @@ struct Marks {
     tablets: HashMap<TabletId, Progress>,
     /// Since when the rows of a retired tablet are known to be durable.
     retired: HashMap<TabletId, Instant>,
+    /// When files of the log were last purged.
+    purged: Option<Instant>,
 }
 
 impl Flusher {
@@ -205,7 +211,7 @@ impl Flusher {
             }
         }
         failpoint!("flush.purge");
-        self.purge(&directory, progress);
+        self.purge(&directory, marks);
         failpoint!("flush.done");
         self.tokens.release();
         if !retired.is_empty() {
@@ -224,10 +230,7 @@ impl Flusher {
 
     /// Lets the logs of retired tablets go that nothing needs.
     fn release_retired(&self, flushed: &mut HashMap<TabletId, Instant>) -> Result<(), Error> {
-        let disk_is_over = match self.disk_log() {
-            DiskLog::Within | DiskLog::Long => false,
-            DiskLog::Over | DiskLog::Full => true,
-        };
+        let disk_is_over = self.disk_log().is_over();
         let memory_is_over = self.memory_log_is_full();
         let retired = self.replicas.retired();
         for retired in retired.iter().filter(|retired| retired.flushed == retired.seal) {
@@ -258,10 +261,19 @@ impl Flusher {
         Ok(())
     }
 
-    /// Lets entries go that nothing needs, and the files that held them.
-    fn purge(&self, directory: &Directory, progress: &mut HashMap<TabletId, Progress>) {
-        let unneeded = self.unneeded(directory, progress);
-        warn_if_kept(self.oplog.compact_to(&unneeded).and_then(|()| self.oplog.purge().map(drop)));
+    /// Lets entries go that nothing needs. The files that held them go now and then, and at once if space is short.
+    fn purge(&self, directory: &Directory, marks: &mut Marks) {
+        if self.disk_log().is_over() {
+            // First the files that hold nothing: they must not cost entries that a copy needs.
+            warn_if_kept(self.oplog.purge());
+        }
+        let is_short = self.disk_log().is_over() || !self.node.disk.takes_replicas();
+        let unneeded = self.unneeded(directory, &mut marks.tablets);
+        warn_if_kept(self.oplog.compact_to(&unneeded));
+        if is_short || marks.purged.is_none_or(|at| at.elapsed() >= PURGE_EVERY) {
+            marks.purged = Some(Instant::now());
+            warn_if_kept(self.oplog.purge());
+        }
     }
 
     /// The first entries that stay, of tablets whose entries below them are flushed, safe, out of the token
@@ -356,6 +368,14 @@ enum DiskLog {
 }
 
 impl DiskLog {
+    /// Whether it has more bytes than its limit.
+    fn is_over(self) -> bool {
+        match self {
+            Self::Within | Self::Long => false,
+            Self::Over | Self::Full => true,
+        }
+    }
+
     fn of(size: LogSize, limit: LogSize) -> Self {
         let pinned = (limit.bytes / limits::OPLOG_PINNED_SHARE).max(limits::OPLOG_PINNED_BYTES_MIN);
         if size.bytes > limit.bytes.saturating_add(pinned) {
@@ -466,8 +486,21 @@ mod tests {
         let first_file = || opened.dir.lock().unwrap().identity().log_first_file;
         flusher.purge_memory(&mut Marks::default());
         assert_eq!(first_file(), 1);
-        flusher.purge(&Directory::default(), &mut HashMap::new());
+        flusher.purge(&Directory::default(), &mut Marks::default());
         assert!(first_file() > 1, "a flush lets them go");
+    }
+
+    #[test]
+    fn files_of_the_log_go_now_and_then_and_at_once_above_its_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut flusher, opened) = flusher(dir.path());
+        let first_file = || opened.dir.lock().unwrap().identity().log_first_file;
+        let mut marks = Marks { purged: Some(Instant::now()), ..Marks::default() };
+        flusher.purge(&Directory::default(), &mut marks);
+        assert_eq!(first_file(), 1);
+        flusher.oplog_bytes_max = 1;
+        flusher.purge(&Directory::default(), &mut marks);
+        assert!(first_file() > 1);
     }
 
     #[test]
