@@ -9,11 +9,11 @@ use crate::budget::MemoryShares;
 use crate::config::Config;
 use crate::limits;
 use crate::pipeline::{
-    Answered, Apply, Appointed, Control, Group, Log, Reply, Sequencer, SequencerHandle, SequencerParts,
+    Answered, Apply, Appointed, Control, Group, Log, Reply, Rounds as _, Sequencer, SequencerHandle,
 };
 use crate::recovery::Opened;
 use crate::request::{Node, Place, SCAN_PAGE, SubmittedWrite};
-use crate::shared_by_tests::{open_server_with, settings};
+use crate::shared_by_tests::{open_sequencing_server, settings};
 use crate::store::scan::{Order, Projection, ScanSpec, Scanner, scan_page};
 use crate::tablets::{Directory, HandleSpec, TabletHandle};
 use bytes::Bytes;
@@ -85,26 +85,9 @@ impl Server {
         let dir = tempfile::tempdir().unwrap();
         let memory = MemoryShares { row_cache_bytes, ..MemoryShares::default() };
         let settings = Config { memory, ..settings(dir.path()) };
-        let (requests, asked) = channel::unbounded();
-        let (control, told) = channel::unbounded();
         // Its clock hears no time and stands still. One that runs syncs a higher bound now and then, and how
         // often would depend on the machine.
-        let (opened, node) = open_server_with(&settings, SequencerHandle::new(requests, control));
-        let (log, groups) = channel::unbounded();
-        let sequencer = Sequencer::new(SequencerParts {
-            requests: asked,
-            control: told,
-            log,
-            // These have no receiver: the tablet is on disk, has one copy, and its log is never cut.
-            memory_log: channel::unbounded().0,
-            orders: channel::unbounded().0,
-            cuts: channel::unbounded().0,
-            outward: mpsc::unbounded_channel().0,
-            clock: Arc::clone(&node.clock),
-            leases: Arc::clone(&node.leases),
-            peers: Arc::clone(&node.peers),
-            group_bytes_max: settings.memory.group_bytes(),
-        });
+        let (opened, node, sequencer, groups) = open_sequencing_server(&settings);
         let (answers, answered) = mpsc::unbounded_channel();
         let mut server =
             Self { node, opened, sequencer, groups, tablet: handle(), answers, answered, _dir: dir };

@@ -207,6 +207,12 @@ pub const FLUSH_INTERVAL_DEFAULT: Duration = Duration::from_secs(60);
 /// How often the janitor looks for dead tombstones and expired rows.
 pub const GC_INTERVAL_DEFAULT: Duration = Duration::from_secs(60);
 
+/// Copies that the janitor looks at in a second, for a thousandth of a core.
+pub const COPIES_LOOKED_AT_PER_S: usize = 2_500;
+
+/// With many copies, floors, loads and metrics are at most about this old.
+pub const LOOKS_APART_MAX: Duration = Duration::from_secs(5);
+
 /// How often the flusher looks whether something is due.
 pub const FLUSHER_PACE: Duration = Duration::from_millis(200);
 
@@ -251,18 +257,6 @@ pub const SEQUENCER_TAKE_MAX: usize = 8 * 1024;
 /// fsync of this much takes tens of milliseconds on an ordinary disk.
 pub const GROUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// How often the sequencer checks deadlines while there are any, in milliseconds.
-pub const SEQUENCER_TIMER_MS: u64 = 20;
-
-/// How often it does when tablets have just taken another's place: writes wait for their leader.
-pub const SEQUENCER_HURRY_MS: u64 = 1;
-
-/// How long that lasts, in milliseconds.
-pub const HURRY_MS: u64 = 100;
-
-/// How long a busy sequencer does not look at deadlines, in milliseconds: each tablet takes time.
-pub const DEADLINES_SEEN_MS: u64 = 5;
-
 /// Tablets with news in one round of the sequencer from which on it tells copies less often what is safe.
 pub const CROWD_TABLETS: usize = 32;
 
@@ -283,12 +277,9 @@ pub const EARLY_PROBES_MAX: usize = 4 * 1024;
 /// How long they are kept, in milliseconds.
 pub const EARLY_PROBES_MS: u64 = 1_000;
 
-/// How long an idle sequencer sleeps, in milliseconds: tokens leave their window at this pace.
-pub const SEQUENCER_IDLE_MS: u64 = 5_000;
-
 /// Steps of cores that a thread runs itself, where it would otherwise wake the sequencer's thread. They take about
 /// a tenth of a millisecond, in which that thread's other work waits.
-pub const VISIT_STEPS_MAX: usize = 64;
+pub const COURIER_STEPS_MAX: usize = 64;
 
 /// Bytes of keys and values that are about as much work as one step.
 pub const STEP_BYTES: usize = 1024;

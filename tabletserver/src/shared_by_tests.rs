@@ -2,7 +2,7 @@
 
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::pipeline::{Requests, SequencerHandle};
+use crate::pipeline::{Group, Requests, Sequencer, SequencerHandle, SequencerParts};
 use crate::recovery::{self, Opened};
 use crate::request::Node;
 use crate::server::make_node;
@@ -13,6 +13,7 @@ use ebla_proto::access::{Mode, Secret, wire};
 use ebla_tls::Transport;
 use std::path::Path;
 use std::sync::Arc;
+use tokio::sync::mpsc;
 
 /// The settings of a server that has its files in `dir`.
 pub(crate) fn settings(dir: &Path) -> Config {
@@ -30,6 +31,29 @@ pub(crate) fn open_server_with(settings: &Config, sequencer: SequencerHandle) ->
     let (clock, _) = Clock::new(Arc::clone(&opened.registry), opened.hlc_bound);
     let node = make_node(settings, &opened, Arc::new(clock), Transport::default(), sequencer);
     (opened, node)
+}
+
+/// Opens a server whose sequencer has no thread, and gives what that hands to the log on disk. Nobody takes its
+/// other messages.
+pub(crate) fn open_sequencing_server(settings: &Config) -> (Opened, Node, Sequencer, Receiver<Group>) {
+    let (requests, asked) = channel::unbounded();
+    let (control, told) = channel::unbounded();
+    let (opened, node) = open_server_with(settings, SequencerHandle::new(requests, control));
+    let (log, groups) = channel::unbounded();
+    let sequencer = Sequencer::new(SequencerParts {
+        requests: asked,
+        control: told,
+        log,
+        memory_log: channel::unbounded().0,
+        orders: channel::unbounded().0,
+        cuts: channel::unbounded().0,
+        outward: mpsc::unbounded_channel().0,
+        clock: Arc::clone(&node.clock),
+        leases: Arc::clone(&node.leases),
+        peers: Arc::clone(&node.peers),
+        group_bytes_max: settings.memory.group_bytes(),
+    });
+    (opened, node, sequencer, groups)
 }
 
 /// A server that asks for tokens and has heard of no table, the secret of a token with one right, and the

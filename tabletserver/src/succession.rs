@@ -14,6 +14,7 @@ use crate::bootstrap::Past;
 use crate::error::Error;
 use crate::limits;
 use crate::oplog::Oplog;
+use crate::pipeline::Staging;
 use crate::registry::{ReplicaRecord, RetiredRecord, StagedRecord};
 use crate::replica_records::{Ancestor, ReplicaRecords};
 use crate::store::{Applied, Store, StoreError, VersionName};
@@ -26,16 +27,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::{RangeTombstone, RangeTombstones, within};
 use ebla_kernel::tablet::token::TokenTable;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
-
-/// The new tablets that a core wants to be recorded in the registry.
-pub struct Staging {
-    /// The tablet.
-    pub handle: Arc<TabletHandle>,
-    /// Its seal; none when that was reverted.
-    pub seal: Option<(SealRecord, LogEnd)>,
-}
 
 /// Does what cores want staged: first the rows, then the records, all of them in one batch.
 /// Gives what to tell the cores.
@@ -152,13 +144,6 @@ fn parts(known: &RangeTombstones, ranges: &[KeyRange]) -> Vec<RangeTombstone> {
     let times: BTreeSet<Hlc> = known.iter().filter(is_cut).map(|tombstone| tombstone.ts).collect();
     let cut = || known.iter().filter(|tombstone| times.contains(&tombstone.ts));
     ranges.iter().flat_map(|range| within(cut(), range)).collect()
-}
-
-impl fmt::Debug for Staging {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let attempt = self.seal.as_ref().map(|(seal, _)| seal.attempt);
-        write!(f, "{} {attempt:?}", self.handle.id)
-    }
 }
 
 /// The range tombstones of a child, out of those of its parents.

@@ -89,6 +89,7 @@ pub struct TabletHandle {
     pub epochs: ArcSwap<Vec<(Epoch, Seq)>>,
     lease: ArcSwap<LeaseConditions>,
     leading: AtomicU64,
+    has_led: AtomicBool,
     serving: AtomicU64,
     gave_up: Mutex<(Epoch, Option<ReplicaId>)>,
     safe_seq: AtomicU64,
@@ -193,6 +194,7 @@ impl TabletHandle {
             epochs: ArcSwap::from_pointee(spec.epochs),
             lease: ArcSwap::default(),
             leading: AtomicU64::new(0),
+            has_led: AtomicBool::new(false),
             serving: AtomicU64::new(0),
             gave_up: Mutex::default(),
             safe_seq: AtomicU64::new(0),
@@ -259,6 +261,7 @@ impl TabletHandle {
     pub fn set_leading(&self, epoch: Option<Epoch>) {
         let epoch = epoch.map_or(0, |epoch| epoch.0);
         if self.leading.swap(epoch, Ordering::AcqRel) != epoch {
+            self.has_led.store(true, Ordering::Release);
             self.note_news();
         }
     }
@@ -267,6 +270,13 @@ impl TabletHandle {
     #[must_use]
     pub fn leading(&self) -> Option<Epoch> {
         Some(Epoch(self.leading.load(Ordering::Acquire))).filter(|epoch| epoch.0 > 0)
+    }
+
+    /// Whether the row cache may have rows of this copy: it is on disk, and has led. A leader serves only after
+    /// everything is applied that it had before.
+    #[must_use]
+    pub fn may_be_cached(&self) -> bool {
+        self.kind == TableKind::Durable && self.has_led.load(Ordering::Acquire)
     }
 
     /// The epoch that this copy leads and serves.

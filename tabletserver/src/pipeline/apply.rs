@@ -21,7 +21,6 @@ use ebla_kernel::entry::{Entry, LogEnd, RevertedRow};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Seq, TabletId};
 use ebla_kernel::journal::operation::Row;
-use ebla_kernel::meta::TableKind;
 use ebla_kernel::op::{Body, Change, Version};
 use ebla_kernel::range_tombstones::RangeTombstones;
 use std::borrow::Borrow;
@@ -285,34 +284,31 @@ impl Apply {
         if changes.is_empty() {
             return Ok(());
         }
-        for (handle, entries) in puts.iter().filter(|(handle, _)| handle.kind == TableKind::Durable) {
+        // Asked once: a copy may begin to lead meanwhile.
+        let cached: Vec<bool> = puts.iter().map(|(handle, _)| handle.may_be_cached()).collect();
+        for ((handle, entries), _) in puts.iter().zip(&cached).filter(|(_, is_cached)| **is_cached) {
             let keys = entries.iter().flat_map(|logged| keys_of(&(*logged).borrow().entry));
             self.cache.before_apply(handle.generation, keys);
         }
         self.store.apply(&changes)?;
         let has_room = self.cache.has_room();
-        for (handle, entries) in puts {
+        for ((handle, entries), is_cached) in puts.iter().zip(cached) {
             // Copies that do not lead are hardly read.
             let may_enter = has_room && handle.leading().is_some();
             let entries = || entries.iter().map(|logged| &(*logged).borrow().entry);
             add_range_tombstones(handle, entries());
-            each_put(entries(), |key, version| {
-                let is_row = !matches!(version.body, Body::Tombstone(_));
-                handle.size.put(is_row, key.len() + version.body.bytes());
-                if !is_row {
-                    handle.size.gone_from(version.ts);
+            for entry in entries() {
+                let is_newest = !entry.changes().is_empty() && handle.note_put(entry.ts);
+                for change in entry.changes() {
+                    let Change::Put { key, body, expires_ms } = change else { continue };
+                    count_put(handle, (key, body, *expires_ms), entry.ts);
+                    if is_cached {
+                        let version = Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms };
+                        let enters = is_newest && may_enter && !matches!(body, Body::Tombstone(_));
+                        self.cache.after_apply(handle.generation, key, &version, enters);
+                    }
                 }
-                if let Some(expires_ms) = version.expires_ms {
-                    handle.size.gone_from(Hlc::new(expires_ms, 0));
-                }
-                if may_expire(handle, version) {
-                    handle.size.may_expire.store(true, std::sync::atomic::Ordering::Relaxed);
-                }
-                if handle.kind == TableKind::Durable {
-                    let is_newest = handle.note_put(version.ts);
-                    self.cache.after_apply(handle.generation, key, version, is_newest && may_enter && is_row);
-                }
-            });
+            }
         }
         Ok(())
     }
@@ -413,23 +409,24 @@ fn keys_of(entry: &Entry) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-fn each_put<'a>(entries: impl Iterator<Item = &'a Entry>, mut visit: impl FnMut(&[u8], &Version)) {
-    for entry in entries {
-        for change in entry.changes() {
-            if let Change::Put { key, body, expires_ms } = change {
-                visit(key, &Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms });
-            }
-        }
+/// Notes in the size of a tablet that a version was put.
+fn count_put(handle: &TabletHandle, (key, body, expires_ms): (&[u8], &Body, Option<u64>), ts: Hlc) {
+    let is_row = !matches!(body, Body::Tombstone(_));
+    handle.size.put(is_row, key.len() + body.bytes());
+    if !is_row {
+        handle.size.gone_from(ts);
     }
-}
-
-/// Whether a row, or one of its values, may have a time to end.
-fn may_expire(handle: &TabletHandle, version: &Version) -> bool {
-    let has_several = match &version.body {
+    if let Some(expires_ms) = expires_ms {
+        handle.size.gone_from(Hlc::new(expires_ms, 0));
+    }
+    // Each of several values of a row may have a time to end.
+    let has_several = match body {
         Body::Value(row) => handle.journal().is_some() && Row::has_several(row),
         Body::Counter(_) | Body::Sealed(_) | Body::Tombstone(_) => false,
     };
-    version.expires_ms.is_some() || has_several
+    if expires_ms.is_some() || has_several {
+        handle.size.may_expire.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
 }
 
 /// Publishes the range tombstones of `entries`, all at once.

@@ -1,7 +1,7 @@
 //! When the cores want to be called again, and so how long the thread of the sequencer may sleep.
 
+use super::limits::{DEADLINES_SEEN_MS, HURRY_MS, SEQUENCER_HURRY_MS, SEQUENCER_IDLE_MS, SEQUENCER_TIMER_MS};
 use crate::id_map::IdMap;
-use crate::limits::{DEADLINES_SEEN_MS, HURRY_MS, SEQUENCER_HURRY_MS, SEQUENCER_IDLE_MS, SEQUENCER_TIMER_MS};
 use ebla_kernel::ids::{TabletId, Tick};
 
 /// The deadlines of all cores that have one. A look at all of them touches no core.

@@ -11,10 +11,10 @@
 use super::Item;
 use super::apply::Order;
 use super::cut::{Job, Work};
+use super::messages::Staging;
 use super::sequencer::Sequencer;
 use crate::oplog::Logged;
 use crate::replication::Outgoing;
-use crate::succession::Staging;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::ids::{Epoch, Pos, ReplicaId, Seq, TabletId};
 use ebla_kernel::op::Change;

@@ -5,18 +5,61 @@
 //! timers. Invariants:
 //!
 //! - One thread at a time has the sequencer. No other thread than its own ever waits for it.
-//! - No input passes an earlier one: inputs leave the channels only while the sequencer is taken, and a visitor
+//! - No input passes an earlier one: inputs leave the channels only while the sequencer is taken, and a courier
 //!   runs no round while one waits there.
-//! - A visitor waits for no disk. If its round may need a higher bound of the clock, it runs none.
+//! - A courier waits for no disk. If its round may need a higher bound of the clock, it runs none.
 
 use super::messages::{Control, Request, Requests, SubmitError};
-use super::sequencer::{Rest, Sequencer};
 use crate::error::Error;
 use crate::limits;
-use crossbeam::channel::{Select, Sender};
+use crossbeam::channel::{Receiver, Select, Sender};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// What threads do with a sequencer.
+pub trait Rounds: Send {
+    /// The round of its own thread: does everything that waits or is due. False when nothing may follow.
+    fn round(&mut self) -> bool;
+
+    /// The round of a courier that brings requests.
+    fn round_for_requests(&mut self, requests: Requests);
+
+    /// The round of a courier that brings anything else.
+    fn round_for(&mut self, control: Control);
+
+    /// Whether it takes requests now, and has their timestamps without a sync.
+    fn takes_requests_at_once(&self) -> bool;
+
+    /// Says how its thread waits for the next round.
+    fn begin_rest(&mut self) -> Rest;
+
+    /// Whether a courier has left work for which the thread would not wake up in time.
+    fn needs_its_thread(&self) -> bool;
+}
+
+/// How the thread of the sequencer waits for its next round.
+pub struct Rest {
+    /// For how long at most.
+    pub(super) time: Duration,
+    /// Any input here ends the wait.
+    pub(super) control: Receiver<Control>,
+    /// So does one here, while the sequencer takes requests.
+    pub(super) requests: Option<Receiver<Requests>>,
+}
+
+impl Rest {
+    /// Takes no input: the next round does.
+    fn wait(&self) {
+        let mut inputs = Select::new();
+        inputs.recv(&self.control);
+        if let Some(requests) = &self.requests {
+            inputs.recv(requests);
+        }
+        let _ = inputs.ready_timeout(self.time);
+    }
+}
 
 /// The way in, for all other threads and tasks.
 #[derive(Clone)]
@@ -27,7 +70,7 @@ pub struct SequencerHandle {
     pub control: Sender<Control>,
     places: Arc<AtomicUsize>,
     /// The sequencer between two rounds; none before its thread begins, and after it has ended.
-    seat: Arc<Mutex<Option<Box<Sequencer>>>>,
+    seat: Arc<Mutex<Option<Box<dyn Rounds>>>>,
 }
 
 impl SequencerHandle {
@@ -43,8 +86,10 @@ impl SequencerHandle {
     /// `Full` or `Stopped`; nothing was done.
     pub fn submit(&self, requests: Vec<Request>) -> Result<(), SubmitError> {
         let requests = Requests::new(requests, &self.places).ok_or(SubmitError::Full)?;
-        let is_next = |sequencer: &Sequencer| self.requests.is_empty() && sequencer.takes_requests_at_once();
-        match self.visit(requests.steps(), requests, is_next, Sequencer::round_for_requests) {
+        let is_next = |sequencer: &dyn Rounds| self.requests.is_empty() && sequencer.takes_requests_at_once();
+        match self
+            .deliver(requests.steps(), requests, is_next, |sequencer, all| sequencer.round_for_requests(all))
+        {
             None => Ok(()),
             Some(requests) => self.requests.send(requests).map_err(|_| SubmitError::Stopped),
         }
@@ -53,29 +98,29 @@ impl SequencerHandle {
     /// Tells the sequencer something that takes about so many steps of cores, and no timestamp. False when the
     /// sequencer has ended.
     pub fn tell(&self, steps: usize, control: Control) -> bool {
-        let left = self.visit(steps, control, |_| true, Sequencer::round_for);
+        let left = self.deliver(steps, control, |_| true, |sequencer, control| sequencer.round_for(control));
         left.is_none_or(|control| self.control.send(control).is_ok())
     }
 
     /// Runs the round for an input on this thread, or gives the input back.
-    fn visit<T>(
+    fn deliver<T>(
         &self,
         steps: usize,
         input: T,
-        is_next: impl FnOnce(&Sequencer) -> bool,
-        round: impl FnOnce(&mut Sequencer, T),
+        is_next: impl FnOnce(&dyn Rounds) -> bool,
+        round: impl FnOnce(&mut dyn Rounds, T),
     ) -> Option<T> {
-        if steps > limits::VISIT_STEPS_MAX {
+        if steps > limits::COURIER_STEPS_MAX {
             return Some(input);
         }
         let Ok(mut seat) = self.seat.try_lock() else { return Some(input) };
-        let Some(mut sequencer) = seat.take_if(|sequencer| self.control.is_empty() && is_next(sequencer))
+        let Some(mut sequencer) = seat.take_if(|sequencer| self.control.is_empty() && is_next(&**sequencer))
         else {
             return Some(input);
         };
         // After a panic the seat stays empty, and the sequencer's thread ends the server.
         *seat = catch_unwind(AssertUnwindSafe(move || {
-            round(&mut sequencer, input);
+            round(&mut *sequencer, input);
             sequencer
         }))
         .ok();
@@ -88,12 +133,11 @@ impl SequencerHandle {
         None
     }
 
-    /// The sequencer's own thread: runs the rounds that no visitor runs, until it is told to stop.
+    /// The sequencer's own thread: runs the rounds that no courier runs, until it is told to stop.
     ///
     /// # Errors
-    /// When the round of a visitor has panicked.
-    pub fn run(&self, sequencer: Sequencer) -> Result<(), Error> {
-        let (requests, control) = sequencer.inputs();
+    /// When the round of a courier has panicked.
+    pub fn run(&self, sequencer: impl Rounds + 'static) -> Result<(), Error> {
         let lock = || self.seat.lock().unwrap_or_else(PoisonError::into_inner);
         *lock() = Some(Box::new(sequencer));
         loop {
@@ -102,16 +146,10 @@ impl SequencerHandle {
             if !sequencer.round() {
                 return Ok(());
             }
-            let Rest { time, takes_requests } = sequencer.begin_rest();
+            let rest = sequencer.begin_rest();
             *seat = Some(sequencer);
             drop(seat);
-            let mut inputs = Select::new();
-            inputs.recv(&control);
-            if takes_requests {
-                inputs.recv(&requests);
-            }
-            // The next round finds out what it was.
-            let _ = inputs.ready_timeout(time);
+            rest.wait();
         }
     }
 }
@@ -120,8 +158,11 @@ impl SequencerHandle {
 mod tests {
     use super::super::messages::{Ask, Reply};
     use super::*;
+    use crate::request::Node;
+    use crate::shared_by_tests::{open_sequencing_server, settings};
     use crossbeam::channel;
     use ebla_kernel::ids::{TabletId, Tick};
+    use std::path::Path;
     use tokio::sync::oneshot;
 
     fn requests(count: usize) -> Vec<Request> {
@@ -132,6 +173,103 @@ mod tests {
             reply: Reply::Once(oneshot::channel().0),
         };
         std::iter::repeat_with(ask).take(count).collect()
+    }
+
+    /// A server whose sequencer is free and has no thread. Its clock stands still, without a bound ahead.
+    fn server(dir: &Path) -> Node {
+        let (_opened, node, mut sequencer, _groups) = open_sequencing_server(&settings(dir));
+        sequencer.begin_rest();
+        *node.sequencer.seat.lock().unwrap() = Some(Box::new(sequencer));
+        node
+    }
+
+    /// Submits so many requests, and tells whether they were answered at once.
+    fn are_answered(node: &Node, count: usize) -> bool {
+        let (mut all, (reply, mut answer)) = (requests(count), oneshot::channel());
+        all[0].reply = Reply::Once(reply);
+        node.sequencer.submit(all).unwrap();
+        answer.try_recv().is_ok()
+    }
+
+    /// Does what the sequencer's thread does when it wakes up.
+    fn wake(node: &Node) {
+        assert!(node.sequencer.seat.lock().unwrap().as_mut().unwrap().round());
+    }
+
+    #[test]
+    fn a_courier_runs_short_rounds_that_need_no_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = server(dir.path());
+        assert!(!are_answered(&node, 1), "a timestamp would need a sync");
+        wake(&node);
+        node.clock.extend_bound().unwrap();
+        assert!(are_answered(&node, limits::COURIER_STEPS_MAX));
+        assert!(
+            node.sequencer.requests.is_empty() && node.sequencer.control.is_empty(),
+            "its thread sleeps on"
+        );
+        assert!(!are_answered(&node, limits::COURIER_STEPS_MAX + 1));
+    }
+
+    #[test]
+    fn a_courier_passes_no_input_that_waits_and_waits_for_no_round() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = server(dir.path());
+        node.clock.extend_bound().unwrap();
+        let round = node.sequencer.seat.lock().unwrap();
+        assert!(!are_answered(&node, 1));
+        drop(round);
+        assert!(!are_answered(&node, 1), "the first request still waits");
+        wake(&node);
+
+        node.sequencer.control.send(Control::Round).unwrap();
+        assert!(node.sequencer.tell(1, Control::Round) && !are_answered(&node, 1));
+        assert_eq!(node.sequencer.control.len(), 2);
+        wake(&node);
+        assert!(are_answered(&node, 1));
+    }
+
+    /// A sequencer that panics at every input of a courier.
+    struct Broken(Receiver<Control>);
+
+    impl Rounds for Broken {
+        fn round(&mut self) -> bool {
+            self.0.try_iter().for_each(drop);
+            true
+        }
+
+        fn round_for_requests(&mut self, _: Requests) {
+            panic!("an invariant is broken");
+        }
+
+        fn round_for(&mut self, _: Control) {
+            panic!("an invariant is broken");
+        }
+
+        fn takes_requests_at_once(&self) -> bool {
+            true
+        }
+
+        fn begin_rest(&mut self) -> Rest {
+            Rest { time: Duration::from_secs(3_600), control: self.0.clone(), requests: None }
+        }
+
+        fn needs_its_thread(&self) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn a_panic_in_the_round_of_a_courier_ends_the_thread_with_an_error() {
+        let (control, told) = channel::unbounded();
+        let handle = SequencerHandle::new(channel::unbounded().0, control);
+        std::thread::scope(|scope| {
+            let thread = scope.spawn(|| handle.run(Broken(told)));
+            while handle.tell(1, Control::Round) {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            assert!(matches!(thread.join().unwrap(), Err(Error::Fatal { .. })));
+        });
     }
 
     #[test]

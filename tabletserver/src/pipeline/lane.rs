@@ -105,12 +105,30 @@ mod tests {
     use ebla_kernel::tablet::ApplyWhen;
     use tokio::sync::Semaphore;
 
+    fn item() -> Item {
+        let entry = LogEnd::default().follow(Epoch(1), Hlc(1), Payload::Close);
+        Item { logged: Arc::new(entry.into()), when: ApplyWhen::Safe }
+    }
+
+    #[test]
+    fn a_group_grows_until_the_log_has_ended_the_one_before() {
+        let (log, groups) = channel::bounded(1);
+        let mut lane = Lane::new(log);
+        let mut push = || {
+            lane.push(&handle(), item(), 1);
+            lane.hand_on()
+        };
+        assert!(push() && groups.recv().unwrap().bytes == 1);
+        assert!(!push() && !push());
+        lane.set_free();
+        assert!(lane.hand_on() && groups.recv().unwrap().bytes == 2);
+    }
+
     #[test]
     fn entries_that_are_never_written_give_their_room_back() {
         let permits = Arc::new(Semaphore::new(5));
         let mut lane = Lane::new(channel::unbounded().0);
-        let entry = LogEnd::default().follow(Epoch(1), Hlc(1), Payload::Close);
-        lane.push(&handle(), Item { logged: Arc::new(entry.into()), when: ApplyWhen::Safe }, 5);
+        lane.push(&handle(), item(), 5);
         lane.hold(Arc::clone(&permits).try_acquire_many_owned(5).unwrap());
         assert_eq!((lane.bytes(), permits.available_permits()), (5, 0));
         lane.drop_after(&[(TABLET, Seq(1))]);

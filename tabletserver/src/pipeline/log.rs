@@ -9,7 +9,7 @@ use crate::disk::{DiskGauge, SyncWatch};
 use crate::limits;
 use crate::oplog::{Append, Fsync, Oplog, OplogError, Tail};
 use crate::slow_log::SlowLog;
-use crossbeam::channel::{Receiver, Sender, TrySendError};
+use crossbeam::channel::{Receiver, Select, Sender, TrySendError};
 use ebla_failpoints::failpoint;
 use ebla_kernel::entry::Payload;
 use ebla_kernel::ids::TabletId;
@@ -55,7 +55,7 @@ impl Log {
     /// A failed fsync is final: nothing unsynced may be acknowledged, the server must end.
     pub fn run(self) -> Result<(), OplogError> {
         let mut uncertain = HashSet::new();
-        while let Ok(mut group) = self.groups.recv() {
+        while let Some(mut group) = self.next_group() {
             let parts: Vec<_> = group.parts.iter().map(|part| append(part, &uncertain)).collect();
             let appended = match &self.disk {
                 Some(LogDisk { gauge, syncs, slow }) => {
@@ -82,13 +82,26 @@ impl Log {
                 Err(error) => {
                     error!(%error, "an append failed; the tablets of the group give up leadership");
                     uncertain.extend(group.parts.iter().map(|part| part.handle.id));
-                    if self.sequencer.control.send(Control::AppendFailed(group.kind(), group.starts())).is_err() {
+                    if self
+                        .sequencer
+                        .control
+                        .send(Control::AppendFailed(group.kind(), group.starts()))
+                        .is_err()
+                    {
                         break;
                     }
                 }
             }
         }
         Ok(())
+    }
+
+    /// Waits for the next group; none when the sequencer is gone.
+    fn next_group(&self) -> Option<Group> {
+        // A plain `recv` would spin and yield first, and take the processor from the threads that make that group.
+        let mut groups = Select::new();
+        groups.recv(&self.groups);
+        groups.select().recv(&self.groups).ok()
     }
 
     /// Tells the sequencer of a durable group, and passes it to the apply thread. False when the other
@@ -103,12 +116,8 @@ impl Log {
         let is_large = group.bytes > limits::HELD_ASLEEP_BYTES_MAX;
         match self.durable.try_send(group) {
             // The orders that it waits for follow from this word, and find it.
-            Ok(()) => {
-                tell(Control::Held) && (!is_large || self.bell.send(()).is_ok())
-            }
-            Err(TrySendError::Full(group)) => {
-                tell(Control::Held) && self.wake_apply(group)
-            }
+            Ok(()) => tell(Control::Held) && (!is_large || self.bell.send(()).is_ok()),
+            Err(TrySendError::Full(group)) => tell(Control::Held) && self.wake_apply(group),
             Err(TrySendError::Disconnected(_)) => false,
         }
     }

@@ -1,7 +1,6 @@
 //! Messages to the sequencer and its answers.
 
 use crate::limits;
-use crate::succession::Staging;
 use ebla_kernel::entry::{LogEnd, SealRecord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{
@@ -14,6 +13,7 @@ use ebla_kernel::sealing::Sealer;
 use ebla_kernel::sequence::Evidence;
 use ebla_kernel::tablet::token::TokenTable;
 use ebla_kernel::tablet::{Answer, FenceAnswer, Membership, PeerInput, Proposal, SuccessionProposal, Tablet};
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -213,6 +213,21 @@ pub enum Outward {
     ServingChanged,
 }
 
+/// The new tablets that a core wants to be recorded in the registry.
+pub struct Staging {
+    /// The tablet.
+    pub handle: Arc<TabletHandle>,
+    /// Its seal; none when that was reverted.
+    pub seal: Option<(SealRecord, LogEnd)>,
+}
+
+impl fmt::Debug for Staging {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let attempt = self.seal.as_ref().map(|(seal, _)| seal.attempt);
+        write!(f, "{} {attempt:?}", self.handle.id)
+    }
+}
+
 /// The request cannot be taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SubmitError {
@@ -253,7 +268,7 @@ fn bytes_of(op: &Op) -> usize {
     match &op.action {
         Action::Set { key, value, .. } | Action::Append { route: key, value, .. } => key.len() + value.len(),
         Action::Delete { key, .. } | Action::Add { key, .. } | Action::Room { key, .. } => key.len(),
-        Action::DeleteRange { .. } => limits::STEP_BYTES * limits::VISIT_STEPS_MAX,
+        Action::DeleteRange { .. } => limits::STEP_BYTES * limits::COURIER_STEPS_MAX,
     }
 }
 

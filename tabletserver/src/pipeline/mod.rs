@@ -25,7 +25,7 @@
 //! | `messages.rs` | requests and orders to the sequencer, and its answers |
 //! | `handle.rs` | the way to the sequencer, and which thread runs its rounds |
 //! | `sequencer.rs` | owns the cores and feeds them, round by round |
-//! | `deadlines.rs` | when the cores want to be called again |
+//! | `deadlines.rs`, `limits.rs` | when the cores want to be called again; the bounds of these timers |
 //! | `slot.rs` | one copy as the sequencer holds it, and what readers are told of it |
 //! | `effects.rs` | carries out the effects of the cores, all in one place |
 //! | `answers.rs` | answers on their way to clients |
@@ -47,6 +47,7 @@ mod effects;
 mod handle;
 mod lane;
 mod leaving;
+mod limits;
 mod log;
 mod messages;
 mod sequencer;
@@ -57,10 +58,12 @@ mod unapplied;
 
 pub use apply::Apply;
 pub use cut::{CutStores, Cutter, finish as finish_cuts};
+#[cfg(test)]
+pub use handle::Rounds;
 pub use handle::SequencerHandle;
 pub use log::{Log, LogDisk};
 pub use messages::{
-    Answered, Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests,
+    Answered, Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests, Staging,
     SubmitError,
 };
 pub use sequencer::{Sequencer, SequencerParts};

@@ -3,8 +3,8 @@
 //!
 //! A round takes inputs, steps the cores, sends the messages that gathered for other servers (`Input::Flush`), and
 //! only then gives the group to the log: entries are on their way to other copies before the sync here begins. A
-//! round of the sequencer's own thread takes all waiting inputs and looks at the time. That of a visitor takes the
-//! input that the visitor brings.
+//! round of the sequencer's own thread takes all waiting inputs and looks at the time. That of a courier takes the
+//! input that the courier brings.
 
 use super::Group;
 use super::answers::Answers;
@@ -13,16 +13,18 @@ use super::cut::Work;
 use super::deadlines::Deadlines;
 use super::departures::Departures;
 use super::early_probes::EarlyProbes;
+use super::handle::{Rest, Rounds};
 use super::lane::{Lane, Lanes};
 use super::leaving::{Heir, LeavingCopies};
-use super::messages::{Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests};
+use super::messages::{
+    Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests, Staging,
+};
 use super::slot::Slot;
 use crate::clock::Clock;
 use crate::id_map::{IdMap, IdSet};
 use crate::limits;
 use crate::promises::Leases;
 use crate::replication::Peers;
-use crate::succession::Staging;
 use crate::tablets::TabletHandle;
 use crossbeam::channel::{Receiver, Sender};
 use ebla_kernel::hlc::Hlc;
@@ -123,14 +125,6 @@ pub struct Sequencer {
     pub(super) serving_changed: bool,
 }
 
-/// How the thread of the sequencer waits for its next round.
-pub(super) struct Rest {
-    /// For how long at most.
-    pub(super) time: Duration,
-    /// Whether requests end the wait, too.
-    pub(super) takes_requests: bool,
-}
-
 impl Sequencer {
     /// A sequencer of no tablets.
     #[must_use]
@@ -193,30 +187,6 @@ impl Sequencer {
         }
     }
 
-    /// The channels in which requests and all other inputs wait.
-    pub(super) fn inputs(&self) -> (Receiver<Requests>, Receiver<Control>) {
-        (self.requests.clone(), self.control.clone())
-    }
-
-    /// Does everything that waits or is due. False when nothing may follow.
-    pub fn round(&mut self) -> bool {
-        self.round_with(|sequencer| {
-            sequencer.take_waiting();
-            sequencer.tick();
-        });
-        !self.stopped
-    }
-
-    /// The round of a visitor that brings requests.
-    pub(super) fn round_for_requests(&mut self, requests: Requests) {
-        self.round_with(|sequencer| sequencer.all_of(requests));
-    }
-
-    /// The round of a visitor that brings anything else.
-    pub(super) fn round_for(&mut self, control: Control) {
-        self.round_with(|sequencer| sequencer.control(control));
-    }
-
     fn round_with(&mut self, take_inputs: impl FnOnce(&mut Self)) {
         // First, because what copies say now came later.
         self.note_sent();
@@ -228,26 +198,6 @@ impl Sequencer {
         self.finish_if_idle();
         self.answers.leave();
         self.send_outward();
-    }
-
-    /// Says how its thread waits for the next round.
-    pub(super) fn begin_rest(&mut self) -> Rest {
-        let now = self.clock.tick();
-        (self.rests_until, self.waits_for_requests) = (self.deadlines.next_look(now), self.takes_requests());
-        let time = Duration::from_millis(self.rests_until.ms_since(now));
-        Rest { time, takes_requests: self.waits_for_requests }
-    }
-
-    /// Whether a visitor has left work for which the thread would not wake up in time.
-    pub(super) fn needs_its_thread(&self) -> bool {
-        self.deadlines.latest_look(self.clock.tick()) < self.rests_until
-            || self.takes_requests() && !self.waits_for_requests
-            || self.tokens > TOKENS_PER_SERVER_MAX
-    }
-
-    /// Whether it takes requests now, and has their timestamps without a sync.
-    pub(super) fn takes_requests_at_once(&self) -> bool {
-        self.takes_requests() && self.clock.has_bound_ahead()
     }
 
     /// Takes what is waiting, up to a full group.
@@ -735,5 +685,43 @@ impl Sequencer {
         tell(proposals.is_empty(), Outward::Proposals(proposals));
         tell(stagings.is_empty(), Outward::Stage(stagings));
         tell(commits.is_empty(), Outward::Commits(commits));
+    }
+}
+
+impl Rounds for Sequencer {
+    fn round(&mut self) -> bool {
+        self.round_with(|sequencer| {
+            sequencer.take_waiting();
+            sequencer.tick();
+        });
+        !self.stopped
+    }
+
+    fn round_for_requests(&mut self, requests: Requests) {
+        self.round_with(|sequencer| sequencer.all_of(requests));
+    }
+
+    fn round_for(&mut self, control: Control) {
+        self.round_with(|sequencer| sequencer.control(control));
+    }
+
+    fn takes_requests_at_once(&self) -> bool {
+        self.takes_requests() && self.clock.has_bound_ahead()
+    }
+
+    fn begin_rest(&mut self) -> Rest {
+        let now = self.clock.tick();
+        (self.rests_until, self.waits_for_requests) = (self.deadlines.next_look(now), self.takes_requests());
+        Rest {
+            time: Duration::from_millis(self.rests_until.ms_since(now)),
+            control: self.control.clone(),
+            requests: self.waits_for_requests.then(|| self.requests.clone()),
+        }
+    }
+
+    fn needs_its_thread(&self) -> bool {
+        self.deadlines.latest_look(self.clock.tick()) < self.rests_until
+            || self.takes_requests() && !self.waits_for_requests
+            || self.tokens > TOKENS_PER_SERVER_MAX
     }
 }

@@ -3,7 +3,7 @@
 
 use super::apply::{Apply, Order};
 use super::cut::{CutStores, Cutter, Work, finish};
-use super::{Control, Group, Item, Log, SequencerHandle, TabletEntries};
+use super::{Control, Group, Item, Log, SequencerHandle, Staging, TabletEntries};
 use crate::ledger::Ledger;
 use crate::oplog::{Append, Fsync, Logged, Oplog, OplogConfig, Tail};
 use crate::registry::{Registry, RegistryContent, ReplicaRecord, Truncation};
@@ -11,7 +11,7 @@ use crate::replica_records::ReplicaRecords;
 use crate::store::Store;
 use crate::store::cache::RowCache;
 use crate::store::memory::MemoryStore;
-use crate::succession::{Staging, stage};
+use crate::succession::stage;
 use crate::tablets::{HandleSpec, TabletHandle};
 use bytes::Bytes;
 use crossbeam::channel::{self, Receiver, Sender};

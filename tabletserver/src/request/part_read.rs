@@ -4,6 +4,7 @@
 //! exactly that version, so it needs no pin, and any copy that has the version can answer. A version
 //! that is no longer kept is an error, never a part of another one.
 
+use super::file_reads::from_file;
 use super::node::Node;
 use super::refusal::store_error;
 use crate::heat::Counts;
@@ -26,7 +27,8 @@ impl Node {
     ) -> Result<v1::GetResponse, ApiError> {
         let reader = ReaderLimit::new(request.message_bytes_max)?;
         if is_part(request) {
-            return self.get_part(request, reader);
+            let (node, request) = (Arc::clone(self), request.clone());
+            return from_file(move || node.get_part(&request, reader)).await?;
         }
         Ok(reader.first(self.get(request).await?))
     }
@@ -38,7 +40,8 @@ impl Node {
     pub fn get_fitting_at_once(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, Unread<ApiError>> {
         let reader = ReaderLimit::new(request.message_bytes_max)?;
         if is_part(request) {
-            return Ok(self.get_part(request, reader)?);
+            // Long values seldom stay in memory.
+            return Err(Unread::InFile);
         }
         Ok(reader.first(self.get_newest_at_once(request)?))
     }

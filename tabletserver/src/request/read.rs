@@ -8,6 +8,7 @@ use crate::heat::Counts;
 use crate::routes::TableInfo;
 use crate::store::{Unread, scan};
 use crate::tablets::TabletHandle;
+use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::journal::operation::Row;
 use ebla_kernel::op::{self, Body, Cause, Version};
@@ -59,11 +60,28 @@ impl Node {
         let at = Hlc(request.at_ts);
         let _pin = self.pin(&table, at)?;
         self.reach(&tablet, at).await?;
-        let version = self.reader.at(&tablet, &request.key, at).map_err(store_error)?;
+        let version = self.version_at(&tablet, &request.key, at).await?;
         self.note_read(&tablet, &request.key, version.as_ref());
         self.check_floor(&table, at)?;
         self.check_serving(&table, &tablet, &request.key)?;
         self.get_response(&tablet, &request.key, shown(&table, version, at)?, at)
+    }
+
+    /// The version of a key at a timestamp, whatever it says. Another thread waits if it is in a file.
+    pub(super) async fn version_at(
+        &self,
+        tablet: &Arc<TabletHandle>,
+        key: &Bytes,
+        at: Hlc,
+    ) -> Result<Option<Version>, ApiError> {
+        match self.reader.at_in_memory(tablet, key, at) {
+            Ok(version) => Ok(version),
+            Err(Unread::Failed(error)) => Err(store_error(error)),
+            Err(Unread::InFile) => {
+                let (reader, tablet, key) = (self.reader.clone(), Arc::clone(tablet), key.clone());
+                from_file(move || reader.at(&tablet, &key, at)).await?.map_err(store_error)
+            }
+        }
     }
 
     /// Reads the newest version of a row. Waits for a file if it must, as a thread may that has nothing else
@@ -229,11 +247,11 @@ pub fn folded(version: Option<&Version>, at: Hlc) -> Result<Option<Version>, Api
 
 /// A row's value, and whether it is a counter. The value must be open already if it was sealed.
 #[must_use]
-pub fn body_to_wire(body: Body) -> (bytes::Bytes, bool) {
+pub fn body_to_wire(body: Body) -> (Bytes, bool) {
     match body {
-        Body::Tombstone(_) | Body::Sealed(_) => (bytes::Bytes::new(), false),
+        Body::Tombstone(_) | Body::Sealed(_) => (Bytes::new(), false),
         Body::Value(value) => (value, false),
-        Body::Counter(count) => (bytes::Bytes::copy_from_slice(&count.to_be_bytes()), true),
+        Body::Counter(count) => (Bytes::copy_from_slice(&count.to_be_bytes()), true),
     }
 }
 

@@ -83,11 +83,11 @@ impl Reader {
         if let Some(version) = self.cache.get(tablet.generation, key) {
             return Ok(Some(version).filter(is_seen));
         }
-        let stamp = self.cache.begin_fill(tablet.generation, key);
+        let stamp = tablet.serving().map(|_| self.cache.begin_fill(tablet.generation, key));
         // A hidden row is not cached: a garbage pass of the tablet before a split may still remove it, and the
         // cache would not hear of that.
         let version = read()?.filter(is_seen);
-        if let Some(version) = &version {
+        if let (Some(stamp), Some(version)) = (stamp, &version) {
             self.cache.fill(stamp, tablet.generation, key, version);
         }
         Ok(version)
@@ -98,10 +98,20 @@ impl Reader {
     /// # Errors
     /// When the store cannot be read.
     pub fn at(&self, tablet: &TabletHandle, key: &[u8], at: Hlc) -> Result<Option<Version>, StoreError> {
-        // Before the row, as above.
-        let tombstones = tablet.tombstones.load();
-        let version = self.store.get(tablet.table, key, at)?;
-        Ok(version.filter(|version| !tombstones.hides(key, version.ts, at)))
+        seen_at(tablet, (key, at), || self.store.get(tablet.table, key, at))
+    }
+
+    /// As [`Self::at`], for callers that must not wait for a file.
+    ///
+    /// # Errors
+    /// `InFile` if a file may have the row, and when the store cannot be read.
+    pub fn at_in_memory(
+        &self,
+        tablet: &TabletHandle,
+        key: &[u8],
+        at: Hlc,
+    ) -> Result<Option<Version>, Unread<StoreError>> {
+        seen_at(tablet, (key, at), || self.store.get_in_memory(tablet.table, key, at))
     }
 
     /// The rows that the sequencer needs to run `ops`.
@@ -131,6 +141,9 @@ impl Reader {
         ops: &[Op],
         newest: impl Fn(&[u8]) -> Result<Option<Version>, E>,
     ) -> Result<Evidence, E> {
+        if !needs_evidence(ops) {
+            return Ok(Evidence::default());
+        }
         let mut evidence = Evidence { as_of: tablet.applied_seq(), ..Evidence::default() };
         for op in ops {
             match &op.action {
@@ -178,6 +191,17 @@ impl Reader {
         let page = scan_page(&*self.store, &tablet.tombstones.load(), &spec, &limits)?;
         Ok(RangeEvidence { keys: page.rows.into_iter().map(|row| row.key).collect() })
     }
+}
+
+/// The version of a key at a timestamp that `read` finds, unless a range tombstone hides it.
+fn seen_at<E>(
+    tablet: &TabletHandle,
+    (key, at): (&[u8], Hlc),
+    read: impl FnOnce() -> Result<Option<Version>, E>,
+) -> Result<Option<Version>, E> {
+    // Before the row: garbage collection removes a range tombstone after what it hid, never before.
+    let tombstones = tablet.tombstones.load();
+    Ok(read()?.filter(|version| !tombstones.hides(key, version.ts, at)))
 }
 
 /// Whether running `ops` needs what [`Reader::evidence`] reads.

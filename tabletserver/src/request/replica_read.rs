@@ -9,7 +9,6 @@
 
 use super::node::Node;
 use super::read::shown;
-use super::refusal::store_error;
 use crate::limits;
 use crate::pipeline::Control;
 use crate::routes::TableInfo;
@@ -50,7 +49,7 @@ impl Node {
             // A split or merge may replace the tablet while the read waits.
             let tablet = self.replica_of(&table, &request.key)?;
             if let Some(end) = wanted.found_in(&tablet, tablet.may_answer(&self.leases))? {
-                return self.read_replica(&table, &tablet, request, end.ts);
+                return self.read_replica(&table, &tablet, request, end.ts).await;
             }
             if Instant::now() >= patience {
                 return Err(self.too_slow(&table, &request.key));
@@ -129,15 +128,15 @@ impl Node {
         handle.map(Arc::clone).ok_or_else(|| self.elsewhere(table, key))
     }
 
-    fn read_replica(
+    async fn read_replica(
         &self,
         table: &TableInfo,
-        tablet: &TabletHandle,
+        tablet: &Arc<TabletHandle>,
         request: &v1::GetRequest,
         at: Hlc,
     ) -> Result<v1::GetResponse, ApiError> {
         let _pin = self.pin(table, at)?;
-        let version = self.reader.at(tablet, &request.key, at).map_err(store_error)?;
+        let version = self.version_at(tablet, &request.key, at).await?;
         self.note_read(tablet, &request.key, version.as_ref());
         self.check_floor(table, at)?;
         // The copy may have gone meanwhile, and its rows been cleared under the read.

@@ -9,13 +9,12 @@
 
 use super::file_reads::from_file;
 use super::node::Node;
-use super::reader::needs_evidence;
 use super::refusal::{self, store_error};
 use crate::heat::Counts;
 use crate::pipeline::{Ask, Reply, Request};
 use crate::routes::TableInfo;
-use crate::store::Unread;
 use crate::store::memory_tables::Reserved;
+use crate::store::{StoreError, Unread};
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
@@ -235,19 +234,15 @@ impl Node {
 
     /// The same as [`Self::evidence`]. Another thread waits for rows in files.
     async fn evidence_anywhere(&self, tablet: &Arc<TabletHandle>, ops: &[Op]) -> Result<Evidence, ApiError> {
-        if !needs_evidence(ops) {
-            return Ok(Evidence::default());
-        }
-        let mut evidence = match self.reader.evidence_in_memory(tablet, ops) {
-            Ok(evidence) => evidence,
-            Err(Unread::Failed(error)) => return Err(store_error(error)),
+        let read = match self.reader.evidence_in_memory(tablet, ops) {
+            Ok(evidence) => Ok(evidence),
+            Err(Unread::Failed(error)) => Err(error),
             Err(Unread::InFile) => {
                 let (reader, tablet, ops) = (self.reader.clone(), Arc::clone(tablet), ops.to_vec());
-                from_file(move || reader.evidence(&tablet, &ops)).await?.map_err(store_error)?
+                from_file(move || reader.evidence(&tablet, &ops)).await?
             }
         };
-        self.keys.open_evidence(tablet.table, ops, &mut evidence)?;
-        Ok(evidence)
+        self.opened(tablet, ops, read)
     }
 
     /// The rows that the sequencer needs to run `ops`.
@@ -255,10 +250,17 @@ impl Node {
     /// # Errors
     /// When the store cannot be read, or a sealed value not opened.
     pub fn evidence(&self, tablet: &TabletHandle, ops: &[Op]) -> Result<Evidence, ApiError> {
-        if !needs_evidence(ops) {
-            return Ok(Evidence::default());
-        }
-        let mut evidence = self.reader.evidence(tablet, ops).map_err(store_error)?;
+        self.opened(tablet, ops, self.reader.evidence(tablet, ops))
+    }
+
+    /// What was read for `ops`, with its sealed values opened.
+    fn opened(
+        &self,
+        tablet: &TabletHandle,
+        ops: &[Op],
+        read: Result<Evidence, StoreError>,
+    ) -> Result<Evidence, ApiError> {
+        let mut evidence = read.map_err(store_error)?;
         self.keys.open_evidence(tablet.table, ops, &mut evidence)?;
         Ok(evidence)
     }

@@ -6,7 +6,10 @@
 //! writes and, after it has written, raises them again and replaces what is cached; a fill
 //! counts only if the counter is what it was before the reader looked into the store.
 //! Raising twice is what refuses the fill that began between the two and still read the old
-//! version. Check and insert happen under the stripe's lock, as does the replacing.
+//! version. Check and insert happen under the stripe's lock, as does the replacing. No fill counts between the two
+//! either: another reader may have seen the new version already.
+//!
+//! Only copies that serve fill the cache. So the apply step leaves it alone for a copy that has never led.
 //!
 //! While there is room, a write also caches rows that nobody has read yet: what was just written is often read
 //! next. A full cache keeps what is read. Such a row waits for the last write that is under way in its stripe:
@@ -23,12 +26,16 @@ use bytes::Bytes;
 use ebla_kernel::op::{Body, Version};
 use quick_cache::sync::Cache;
 use quick_cache::{Equivalent, Weighter};
+use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// What an entry costs beside its key and value, about.
 const ENTRY_BYTES: usize = 128;
+
+/// A key up to this length stands in its entry, so that a lookup misses the processor's caches once less.
+const KEY_BYTES_INLINE: usize = 32;
 
 /// Expected size of an entry, for the first size of the table.
 const ENTRY_BYTES_EXPECTED: usize = 512;
@@ -97,9 +104,9 @@ impl RowCache {
         if weight(key, version) > self.row_bytes_max {
             return false;
         }
-        let key = CacheKey { generation, key: Bytes::copy_from_slice(key) };
+        let key = CacheKey { generation, key: SmallVec::from_slice(key) };
         let stripe = self.stripe(stamp.stripe);
-        if stripe.counter != stamp.counter {
+        if stripe.counter != stamp.counter || stripe.under_way > 0 {
             return false;
         }
         self.rows.insert(key, version.clone());
@@ -133,7 +140,7 @@ impl RowCache {
         if weight(key, version) > self.row_bytes_max {
             self.rows.remove(&lookup);
         } else {
-            let key = CacheKey { generation, key: Bytes::copy_from_slice(key) };
+            let key = CacheKey { generation, key: SmallVec::from_slice(key) };
             self.rows.insert(key, detach(version));
         }
     }
@@ -225,7 +232,7 @@ impl Weighter<CacheKey, Version> for ByteWeight {
 #[derive(Clone, PartialEq, Eq)]
 struct CacheKey {
     generation: u64,
-    key: Bytes,
+    key: SmallVec<[u8; KEY_BYTES_INLINE]>,
 }
 
 /// A key to look up without owning it; hashes as `CacheKey` does.
@@ -323,6 +330,17 @@ mod tests {
         assert!(!cache.fill(during, 1, b"k", &version(5)));
         let after = cache.begin_fill(1, b"k");
         assert!(cache.fill(after, 1, b"k", &version(6)));
+    }
+
+    #[test]
+    fn no_reader_brings_the_old_version_back_while_a_write_is_under_way() {
+        let cache = RowCache::default();
+        cache.before_apply(1, [&b"k"[..]]);
+        // One reader looks into the store before the write, another one after it.
+        let (slow, fast) = (cache.begin_fill(1, b"k"), cache.begin_fill(1, b"k"));
+        cache.fill(fast, 1, b"k", &version(6));
+        cache.fill(slow, 1, b"k", &version(5));
+        assert_ne!(cache.get(1, b"k"), Some(version(5)));
     }
 
     #[test]

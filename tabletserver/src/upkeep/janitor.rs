@@ -43,13 +43,15 @@ impl Janitor {
         let mut last_look = Instant::now();
         while !self.stop.load(Ordering::Relaxed) {
             self.node.disk.read();
-            self.look_at_load(std::mem::replace(&mut last_look, Instant::now()));
             // Before, the server does not know the time of the cluster.
             if self.node.has_replicas.load(Ordering::Acquire) {
                 self.node.heat.history.look(self.node.clock.now_ms());
             }
-            self.publish_floors();
-            self.publish_metrics();
+            if last_look.elapsed() >= pause_between_looks(self.node.directory.load().count()) {
+                self.look_at_load(std::mem::replace(&mut last_look, Instant::now()));
+                self.publish_floors();
+                self.publish_metrics();
+            }
             if last_count.elapsed() >= limits::COUNT_INTERVAL {
                 self.log_failure("counting rows", counter.round(&self.node));
                 last_count = Instant::now();
@@ -213,6 +215,11 @@ impl Janitor {
     }
 }
 
+/// The least time between two looks at all copies of a server that has so many.
+fn pause_between_looks(copies: usize) -> Duration {
+    Duration::from_secs((copies / limits::COPIES_LOOKED_AT_PER_S) as u64).min(limits::LOOKS_APART_MAX)
+}
+
 /// The floor of every table.
 fn floors(
     routes: &Routes,
@@ -323,6 +330,7 @@ mod tests {
         let (_opened, node) = open_server(dir.path());
         let node = Arc::new(node);
         let copy = Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(1), TABLE, ReplicaId(1))));
+        copy.set_serving(Some(ebla_kernel::ids::Epoch(1)));
         let is_seen = || node.reader.newest(&copy, b"k").unwrap().is_some();
         let body = Body::Value(Bytes::from_static(b"v"));
         let row = Change::Put { key: Bytes::from_static(b"k"), body, expires_ms: None };
