@@ -181,13 +181,9 @@ fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     [&[(number << 3) | 2, bytes.len() as u8][..], bytes].concat()
 }
 
-fn varint(mut number: u64) -> Vec<u8> {
+fn varint(number: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
-    while number >= 0x80 {
-        bytes.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    bytes.push(number as u8);
+    prost::encoding::encode_varint(number, &mut bytes);
     bytes
 }
 
