@@ -13,6 +13,7 @@
 //! a full disk each step waits until there is space.
 
 use super::apply::{Order, remove_versions};
+use super::handle::Inlet;
 use super::messages::Control;
 use crate::clock::wall_ms;
 use crate::error::Error;
@@ -68,7 +69,7 @@ pub struct Cutter {
     /// What is to be done.
     pub work: Receiver<Work>,
     /// Where completions go.
-    pub control: Sender<Control>,
+    pub control: Inlet<Control>,
     /// Where the apply thread hears of them.
     pub orders: Sender<Order>,
     /// Newest rows.

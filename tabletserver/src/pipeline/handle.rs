@@ -12,10 +12,11 @@
 use super::messages::{Control, Request, Requests, SubmitError};
 use crate::error::Error;
 use crate::limits;
-use crossbeam::channel::{Receiver, Select, Sender};
+use crossbeam::channel::{SendError, Sender};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::thread::{self, Thread};
 use std::time::Duration;
 
 /// What threads do with a sequencer.
@@ -32,32 +33,48 @@ pub trait Rounds: Send {
     /// Whether it takes requests now, and has their timestamps without a sync.
     fn takes_requests_at_once(&self) -> bool;
 
-    /// Says how its thread waits for the next round.
-    fn begin_rest(&mut self) -> Rest;
+    /// Says how long its thread may sleep if no input comes.
+    fn begin_rest(&mut self) -> Duration;
 
     /// Whether a courier has left work for which the thread would not wake up in time.
     fn needs_its_thread(&self) -> bool;
 }
 
-/// How the thread of the sequencer waits for its next round.
-pub struct Rest {
-    /// For how long at most.
-    pub(super) time: Duration,
-    /// Any input here ends the wait.
-    pub(super) control: Receiver<Control>,
-    /// So does one here, while the sequencer takes requests.
-    pub(super) requests: Option<Receiver<Requests>>,
+/// A channel to the sequencer's thread. That thread cannot sleep on the channels themselves: to wait for one without
+/// taking its input, it would spin and yield first, which takes milliseconds on a busy machine.
+pub struct Inlet<T> {
+    channel: Sender<T>,
+    thread: Arc<OnceLock<Thread>>,
 }
 
-impl Rest {
-    /// Takes no input: the next round does.
-    fn wait(&self) {
-        let mut inputs = Select::new();
-        inputs.recv(&self.control);
-        if let Some(requests) = &self.requests {
-            inputs.recv(requests);
+impl<T> Inlet<T> {
+    /// Lets an input wait, and wakes the thread.
+    ///
+    /// # Errors
+    /// When the sequencer has ended.
+    pub fn send(&self, input: T) -> Result<(), SendError<T>> {
+        self.channel.send(input)?;
+        self.wake();
+        Ok(())
+    }
+
+    /// Whether no input waits.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.channel.is_empty()
+    }
+
+    fn wake(&self) {
+        // A thread that has not begun looks at its inputs first.
+        if let Some(thread) = self.thread.get() {
+            thread.unpark();
         }
-        let _ = inputs.ready_timeout(self.time);
+    }
+}
+
+impl<T> Clone for Inlet<T> {
+    fn clone(&self) -> Self {
+        Self { channel: self.channel.clone(), thread: Arc::clone(&self.thread) }
     }
 }
 
@@ -65,9 +82,9 @@ impl Rest {
 #[derive(Clone)]
 pub struct SequencerHandle {
     /// Requests. Their number is bounded, not that of messages.
-    pub requests: Sender<Requests>,
+    pub requests: Inlet<Requests>,
     /// Completions and orders; bounded by the groups and tablets there are.
-    pub control: Sender<Control>,
+    pub control: Inlet<Control>,
     places: Arc<AtomicUsize>,
     /// The sequencer between two rounds; none before its thread begins, and after it has ended.
     seat: Arc<Mutex<Option<Box<dyn Rounds>>>>,
@@ -77,6 +94,8 @@ impl SequencerHandle {
     /// The way to a sequencer that has the other ends.
     #[must_use]
     pub fn new(requests: Sender<Requests>, control: Sender<Control>) -> Self {
+        let requests = Inlet { channel: requests, thread: Arc::default() };
+        let control = Inlet { channel: control, thread: Arc::clone(&requests.thread) };
         Self { requests, control, places: Arc::default(), seat: Arc::default() }
     }
 
@@ -87,12 +106,9 @@ impl SequencerHandle {
     pub fn submit(&self, requests: Vec<Request>) -> Result<(), SubmitError> {
         let requests = Requests::new(requests, &self.places).ok_or(SubmitError::Full)?;
         let is_next = |sequencer: &dyn Rounds| self.requests.is_empty() && sequencer.takes_requests_at_once();
-        match self
-            .deliver(requests.steps(), requests, is_next, |sequencer, all| sequencer.round_for_requests(all))
-        {
-            None => Ok(()),
-            Some(requests) => self.requests.send(requests).map_err(|_| SubmitError::Stopped),
-        }
+        let round = |sequencer: &mut dyn Rounds, requests| sequencer.round_for_requests(requests);
+        let left = self.deliver(requests.steps(), requests, is_next, round);
+        left.map_or(Ok(()), |requests| self.requests.send(requests).map_err(|_| SubmitError::Stopped))
     }
 
     /// Tells the sequencer something that takes about so many steps of cores, and no timestamp. False when the
@@ -127,8 +143,7 @@ impl SequencerHandle {
         let is_due = seat.as_ref().is_none_or(|sequencer| sequencer.needs_its_thread());
         drop(seat);
         if is_due {
-            // Without that thread the server ends.
-            let _ = self.control.send(Control::Round);
+            self.control.wake();
         }
         None
     }
@@ -138,6 +153,7 @@ impl SequencerHandle {
     /// # Errors
     /// When the round of a courier has panicked.
     pub fn run(&self, sequencer: impl Rounds + 'static) -> Result<(), Error> {
+        self.control.thread.get_or_init(thread::current);
         let lock = || self.seat.lock().unwrap_or_else(PoisonError::into_inner);
         *lock() = Some(Box::new(sequencer));
         loop {
@@ -149,7 +165,7 @@ impl SequencerHandle {
             let rest = sequencer.begin_rest();
             *seat = Some(sequencer);
             drop(seat);
-            rest.wait();
+            thread::park_timeout(rest);
         }
     }
 }
@@ -160,7 +176,7 @@ mod tests {
     use super::*;
     use crate::request::Node;
     use crate::shared_by_tests::{open_sequencing_server, settings};
-    use crossbeam::channel;
+    use crossbeam::channel::{self, Receiver};
     use ebla_kernel::ids::{TabletId, Tick};
     use std::path::Path;
     use tokio::sync::oneshot;
@@ -177,8 +193,7 @@ mod tests {
 
     /// A server whose sequencer is free and has no thread. Its clock stands still, without a bound ahead.
     fn server(dir: &Path) -> Node {
-        let (_opened, node, mut sequencer, _groups) = open_sequencing_server(&settings(dir));
-        sequencer.begin_rest();
+        let (_opened, node, sequencer, _groups) = open_sequencing_server(&settings(dir));
         *node.sequencer.seat.lock().unwrap() = Some(Box::new(sequencer));
         node
     }
@@ -204,10 +219,6 @@ mod tests {
         wake(&node);
         node.clock.extend_bound().unwrap();
         assert!(are_answered(&node, limits::COURIER_STEPS_MAX));
-        assert!(
-            node.sequencer.requests.is_empty() && node.sequencer.control.is_empty(),
-            "its thread sleeps on"
-        );
         assert!(!are_answered(&node, limits::COURIER_STEPS_MAX + 1));
     }
 
@@ -222,9 +233,9 @@ mod tests {
         assert!(!are_answered(&node, 1), "the first request still waits");
         wake(&node);
 
-        node.sequencer.control.send(Control::Round).unwrap();
-        assert!(node.sequencer.tell(1, Control::Round) && !are_answered(&node, 1));
-        assert_eq!(node.sequencer.control.len(), 2);
+        node.sequencer.control.send(Control::MoreToSend).unwrap();
+        assert!(node.sequencer.tell(1, Control::MoreToSend) && !are_answered(&node, 1));
+        assert_eq!(node.sequencer.control.channel.len(), 2);
         wake(&node);
         assert!(are_answered(&node, 1));
     }
@@ -250,8 +261,8 @@ mod tests {
             true
         }
 
-        fn begin_rest(&mut self) -> Rest {
-            Rest { time: Duration::from_secs(3_600), control: self.0.clone(), requests: None }
+        fn begin_rest(&mut self) -> Duration {
+            Duration::from_secs(3_600)
         }
 
         fn needs_its_thread(&self) -> bool {
@@ -263,10 +274,10 @@ mod tests {
     fn a_panic_in_the_round_of_a_courier_ends_the_thread_with_an_error() {
         let (control, told) = channel::unbounded();
         let handle = SequencerHandle::new(channel::unbounded().0, control);
-        std::thread::scope(|scope| {
+        thread::scope(|scope| {
             let thread = scope.spawn(|| handle.run(Broken(told)));
-            while handle.tell(1, Control::Round) {
-                std::thread::sleep(Duration::from_millis(1));
+            while handle.tell(1, Control::MoreToSend) {
+                thread::sleep(Duration::from_millis(1));
             }
             assert!(matches!(thread.join().unwrap(), Err(Error::Fatal { .. })));
         });

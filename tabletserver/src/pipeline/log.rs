@@ -82,12 +82,8 @@ impl Log {
                 Err(error) => {
                     error!(%error, "an append failed; the tablets of the group give up leadership");
                     uncertain.extend(group.parts.iter().map(|part| part.handle.id));
-                    if self
-                        .sequencer
-                        .control
-                        .send(Control::AppendFailed(group.kind(), group.starts()))
-                        .is_err()
-                    {
+                    let failed = Control::AppendFailed(group.kind(), group.starts());
+                    if self.sequencer.control.send(failed).is_err() {
                         break;
                     }
                 }

@@ -136,8 +136,8 @@ pub enum Control {
     Silent(ServerId),
     /// Higher epochs are known; tell when the lower ones are given up.
     Superseded(Vec<(TabletId, Epoch)>, oneshot::Sender<()>),
-    /// A round is due: entries have left for copies and more wait, or the thread sleeps for too long.
-    Round,
+    /// Entries have left for copies, and more wait for the same way.
+    MoreToSend,
     /// Entries could not be sent to copies.
     StreamFailed(Vec<(TabletId, ReplicaId)>),
     /// The next entries for copies are no longer in the log.

@@ -13,7 +13,7 @@ use super::cut::Work;
 use super::deadlines::Deadlines;
 use super::departures::Departures;
 use super::early_probes::EarlyProbes;
-use super::handle::{Rest, Rounds};
+use super::handle::Rounds;
 use super::lane::{Lane, Lanes};
 use super::leaving::{Heir, LeavingCopies};
 use super::messages::{
@@ -94,8 +94,6 @@ pub struct Sequencer {
     deadlines: Deadlines,
     /// When its thread wakes up at the latest.
     rests_until: Tick,
-    /// Whether requests wake its thread up.
-    waits_for_requests: bool,
     /// Tablets that remember tokens, and how many there are in all.
     with_tokens: IdSet<TabletId>,
     tokens: usize,
@@ -164,7 +162,6 @@ impl Sequencer {
             leaving,
             deadlines: Deadlines::default(),
             rests_until: Tick(0),
-            waits_for_requests: false,
             with_tokens: IdSet::default(),
             tokens: 0,
             tokens_checked: Tick(0),
@@ -237,6 +234,11 @@ impl Sequencer {
             && self.waiting.len() < limits::REQUESTS_IN_FLIGHT_MAX
     }
 
+    /// Whether something waits that a round would take.
+    fn has_inputs(&self) -> bool {
+        !self.control.is_empty() || !self.requests.is_empty() && self.takes_requests()
+    }
+
     fn hand_on(&mut self) {
         for lane in [&mut self.lanes.memory, &mut self.lanes.disk] {
             self.in_flight += usize::from(lane.hand_on());
@@ -284,7 +286,8 @@ impl Sequencer {
                 // The waiting task may have ended with its connection.
                 let _ = done.send(());
             }
-            Control::Round => {}
+            // Each round looks at what has left.
+            Control::MoreToSend => {}
             Control::StreamFailed(failed) => self.each(failed, |to| Input::StreamFailed { to }),
             Control::Purged(replicas) => self.each(replicas, |to| Input::Purged { to }),
             Control::Distrust(replicas) => self.each(replicas, |replica| Input::Distrust { replica }),
@@ -709,19 +712,15 @@ impl Rounds for Sequencer {
         self.takes_requests() && self.clock.has_bound_ahead()
     }
 
-    fn begin_rest(&mut self) -> Rest {
+    fn begin_rest(&mut self) -> Duration {
         let now = self.clock.tick();
-        (self.rests_until, self.waits_for_requests) = (self.deadlines.next_look(now), self.takes_requests());
-        Rest {
-            time: Duration::from_millis(self.rests_until.ms_since(now)),
-            control: self.control.clone(),
-            requests: self.waits_for_requests.then(|| self.requests.clone()),
-        }
+        self.rests_until = if self.has_inputs() { now } else { self.deadlines.next_look(now) };
+        Duration::from_millis(self.rests_until.ms_since(now))
     }
 
     fn needs_its_thread(&self) -> bool {
-        self.deadlines.latest_look(self.clock.tick()) < self.rests_until
-            || self.takes_requests() && !self.waits_for_requests
+        self.has_inputs()
+            || self.deadlines.latest_look(self.clock.tick()) < self.rests_until
             || self.tokens > TOKENS_PER_SERVER_MAX
     }
 }

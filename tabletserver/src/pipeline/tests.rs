@@ -337,7 +337,7 @@ fn cut(bench: &Bench, stages: &Stages, keep: LogEnd, last: Pos) -> Vec<(TabletId
     let (control, told) = channel::unbounded();
     let cutter = Cutter {
         work: jobs,
-        control,
+        control: SequencerHandle::new(channel::unbounded().0, control).control,
         orders: stages.orders.clone(),
         cache: Arc::clone(&bench.cache),
         stores: bench.stores(),

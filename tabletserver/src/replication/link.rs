@@ -248,7 +248,7 @@ impl Writing<'_> {
             self.links.node.peers.note_sent(sent);
             // Looked at after the note: a round that adds an entry later finds the note, and sends the entry.
             if self.unsent.iter().any(|(handle, _, looked)| looked.leaves_more(handle)) {
-                self.links.node.sequencer.tell(self.unsent.len(), Control::Round);
+                self.links.node.sequencer.tell(self.unsent.len(), Control::MoreToSend);
             }
         }
         if !failed.is_empty() {
