@@ -17,7 +17,6 @@ use crate::oplog::Logged;
 use crate::replication::Outgoing;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::ids::{Epoch, Pos, ReplicaId, Seq, TabletId};
-use ebla_kernel::op::Change;
 use ebla_kernel::tablet::{ApplyWhen, Effect, PeerMessage, Stream};
 use ebla_proto::replication::{Envelope, message_to_wire};
 use std::sync::Arc;
@@ -94,7 +93,6 @@ impl Sequencer {
 
     fn append(&mut self, id: TabletId, entry: Entry, when: ApplyWhen) {
         let Some(slot) = self.slots.get(&id) else { return };
-        let bytes = entry.changes().iter().map(Change::bytes).sum::<usize>();
         if !entry.reverts().is_empty() {
             metrics::counter!("ebla_reverted_writes_total").increment(entry.reverts().len() as u64);
         }
@@ -104,7 +102,7 @@ impl Sequencer {
             slot.handle.tail.push(Arc::clone(&logged));
             self.with_tails.insert(id);
         }
-        self.lanes.of(slot.handle.kind).push(&slot.handle, Item { logged, when }, bytes);
+        self.lanes.of(slot.handle.kind).push(&slot.handle, Item { logged, when });
     }
 
     fn stream(&mut self, id: TabletId, stream: Stream) {

@@ -25,7 +25,7 @@
 //! | `messages.rs` | requests and orders to the sequencer, and its answers |
 //! | `handle.rs` | the way to the sequencer, and which thread runs its rounds |
 //! | `sequencer.rs` | owns the cores and feeds them, round by round |
-//! | `deadlines.rs`, `limits.rs` | when the cores want to be called again; the bounds of these timers |
+//! | `deadlines.rs` | when the cores want to be called again |
 //! | `slot.rs` | one copy as the sequencer holds it, and what readers are told of it |
 //! | `effects.rs` | carries out the effects of the cores, all in one place |
 //! | `answers.rs` | answers on their way to clients |
@@ -36,6 +36,7 @@
 //! | `apply.rs`, `unapplied.rs` | puts rows into the store; the entries that wait for that |
 //! | `cut.rs` | cuts the tail of a deposed leader, rows and log |
 //! | `early_probes.rs` | probes for copies that are not here yet |
+//! | `limits.rs` | bounds of timers and groups |
 
 mod answers;
 mod apply;
@@ -72,6 +73,7 @@ use crate::oplog::Logged;
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::{Seq, TabletId};
 use ebla_kernel::meta::TableKind;
+use ebla_kernel::op::Change;
 use ebla_kernel::tablet::ApplyWhen;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
@@ -82,6 +84,14 @@ pub struct Item {
     pub logged: Arc<Logged>,
     /// When its rows may be applied.
     pub when: ApplyWhen,
+}
+
+impl Item {
+    /// Bytes of its keys and values.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.logged.entry.changes().iter().map(Change::bytes).sum()
+    }
 }
 
 /// Entries of one tablet in a group, in log order.
