@@ -237,6 +237,8 @@ async function run() {
   await call('POST', 'tables', { name: 'shop', shape: 'log' })
   await call('POST', 'tables/shop:append?topic=paid', 'order 12')
   makeHeat()
+  // The overview asks for it only every 15 seconds.
+  await until('the cluster has seen its load', async () => (await get('heat/history?by_minute=true')).reads_per_s.findLast(rate => rate !== null) >= 10)
 
   const screens = [{ colorScheme: 'light', viewport: { width: 1280, height: 800 } }, { colorScheme: 'dark', viewport: { width: 380, height: 780 } }]
   for (const [name, step] of Object.entries(steps)) {
