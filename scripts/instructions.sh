@@ -25,7 +25,8 @@ esac
 made_with="$(rustc -vV | awk '/^release:/ { release = $2 } /^host:/ { host = $2 }
     END { print "rustc " release " for " host }'), clang $(clang++ -dumpversion)"
 
-binary=$(cargo test --locked --release -p ebla-tabletserver --lib --no-run \
+# Without the feature, rustix asks the kernel where its clocks are, and reads memory that valgrind has unmapped.
+binary=$(cargo test --locked --release -p ebla-tabletserver --features rustix/use-libc-auxv --lib --no-run \
     --message-format=json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' | tail -n 1)
 if [ -z "$binary" ]; then
     echo "instructions: the tests of ebla-tabletserver were not built: see the messages above" >&2
