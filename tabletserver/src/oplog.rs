@@ -4,7 +4,7 @@
 //! is `raft-engine`; it is named nowhere else. Invariants:
 //! - the records of a tablet are consecutive: a hole is refused before anything is written;
 //! - an append at or below the end cuts the tail, but only when the caller says so;
-//! - a purge holds up no append, however long it takes;
+//! - a purge holds up only removals, and the changes of journals that come with one;
 //! - after a failed fsync nothing is appended any more: the content of the disk is unknown;
 //! - damage before the last record is an error of [`Oplog::open`], never a shorter log.
 //!

@@ -33,8 +33,8 @@ pub(crate) fn open_server_with(settings: &Config, sequencer: SequencerHandle) ->
     (opened, node)
 }
 
-/// Opens a server whose sequencer has no thread, and gives what that hands to the log on disk. Nobody takes its
-/// other messages.
+/// Opens a server whose sequencer has no thread, and gives what that hands to the log on disk. Its other messages
+/// have no receiver.
 pub(crate) fn open_sequencing_server(settings: &Config) -> (Opened, Node, Sequencer, Receiver<Group>) {
     let (requests, asked) = channel::unbounded();
     let (control, told) = channel::unbounded();

@@ -13,7 +13,7 @@ pub const HEAT_EXACT_REQUESTS: u64 = 4_096;
 /// Of how many requests a watcher of a busy server looks at one.
 pub const HEAT_SAMPLE_EVERY: u64 = 16;
 
-/// Looks of the janitor over which a tablet's rate is averaged, one a second: a pause of a second
+/// Looks of the janitor over which a tablet's rate is averaged, at most one a second: a pause of a second
 /// does not end its sample.
 pub const LOAD_RATE_LOOKS: u64 = 8;
 

@@ -67,7 +67,7 @@ impl Node {
         self.get_response(&tablet, &request.key, shown(&table, version, at)?, at)
     }
 
-    /// The version of a key at a timestamp, whatever it says. Another thread waits if it is in a file.
+    /// The version of a key at a timestamp; it may be a tombstone. Another thread waits if it is in a file.
     pub(super) async fn version_at(
         &self,
         tablet: &Arc<TabletHandle>,
