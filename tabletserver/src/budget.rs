@@ -2,17 +2,20 @@
 //!
 //! | Part | Share | When the share is used up |
 //! |---|---|---|
-//! | data store | five eighths | blocks leave the cache for memtables, and writes wait for flushes |
+//! | data store | half | blocks leave the cache for memtables, and writes wait for flushes |
 //! | row cache | an eighth | rows that are read seldom leave |
+//! | range cache | an eighth | ranges that are scanned seldom leave |
 //! | index of the log | an eighth | entries leave the log after seconds, not after minutes |
 //! | entries on their way to the log | an eighth | clients and other servers wait |
+//!
+//! Of the memory above [`MEMORY_BYTES_AMPLE`], the row cache gets half, the data store a quarter, and entries nothing.
 //!
 //! Tablets, connections, write tokens and tables in memory are not in the budget: they grow with the use
 //! of a cluster.
 
 use crate::limits::{
-    GROUP_BYTES_MAX, LOG_INDEX_ENTRY_BYTES, MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN, MEMTABLE_BYTES_MAX,
-    MEMTABLES_MAX, REPLICATED_BYTES_MAX,
+    GROUP_BYTES_MAX, LOG_INDEX_ENTRY_BYTES, MEMORY_BYTES_AMPLE, MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN,
+    MEMTABLE_BYTES_MAX, MEMTABLES_MAX, REPLICATED_BYTES_MAX,
 };
 
 /// The share of each part, in bytes. Together the shares are the budget.
@@ -22,6 +25,8 @@ pub struct MemoryShares {
     pub store_bytes: usize,
     /// Cached rows.
     pub row_cache_bytes: usize,
+    /// Cached ranges of rows, for scans.
+    pub range_cache_bytes: usize,
     /// The places of entries in the log.
     pub log_index_bytes: usize,
     /// Entries that are not in the log yet.
@@ -39,12 +44,14 @@ impl MemoryShares {
     #[must_use]
     pub fn of(bytes: u64) -> Self {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        let eighth = bytes / 8;
+        let (eighth, entries_bytes) = (bytes / 8, bytes.min(MEMORY_BYTES_AMPLE) / 8);
+        let row_cache_bytes = entries_bytes + bytes.saturating_sub(MEMORY_BYTES_AMPLE) / 2;
         Self {
-            store_bytes: bytes - 3 * eighth,
-            row_cache_bytes: eighth,
+            store_bytes: bytes - row_cache_bytes - 2 * eighth - entries_bytes,
+            row_cache_bytes,
+            range_cache_bytes: eighth,
             log_index_bytes: eighth,
-            entries_bytes: eighth,
+            entries_bytes,
         }
     }
 
@@ -94,8 +101,9 @@ mod tests {
     const MIB: u64 = 1024 * 1024;
 
     fn sum(shares: &MemoryShares) -> u64 {
-        let MemoryShares { store_bytes, row_cache_bytes, log_index_bytes, entries_bytes } = shares;
-        (store_bytes + row_cache_bytes + log_index_bytes + entries_bytes) as u64
+        let MemoryShares { store_bytes, row_cache_bytes, range_cache_bytes, log_index_bytes, entries_bytes } =
+            shares;
+        (store_bytes + row_cache_bytes + range_cache_bytes + log_index_bytes + entries_bytes) as u64
     }
 
     #[test]
@@ -112,8 +120,8 @@ mod tests {
     #[test]
     fn the_default_leaves_memtables_large() {
         let shares = MemoryShares::default();
-        assert_eq!(shares.store_bytes as u64, 320 * MIB);
-        assert!(shares.flushed_at_bytes() > 79 * MIB);
+        assert_eq!(shares.store_bytes as u64, 256 * MIB);
+        assert!(shares.flushed_at_bytes() > 63 * MIB);
         assert_eq!((shares.group_bytes() as u64, shares.replicated_bytes() as u64), (8 * MIB, 32 * MIB));
     }
 
@@ -121,6 +129,7 @@ mod tests {
     fn a_large_budget_goes_to_caches_and_not_to_what_a_crash_replays() {
         let shares = MemoryShares::of(64 * 1024 * MIB);
         assert_eq!(shares.memtable_bytes(), MEMTABLE_BYTES_MAX);
+        assert!(shares.row_cache_bytes as u64 > 31 * 1024 * MIB);
         assert_eq!(shares.group_bytes(), GROUP_BYTES_MAX);
         assert_eq!(shares.replicated_bytes(), REPLICATED_BYTES_MAX);
     }

@@ -14,7 +14,8 @@ use crate::pipeline::{
 use crate::recovery::Opened;
 use crate::request::{Node, Place, SCAN_PAGE, SubmittedWrite};
 use crate::shared_by_tests::{open_sequencing_server, settings};
-use crate::store::scan::{Order, Projection, ScanSpec, Scanner, scan_page};
+use crate::store::scan::{Order, Projection, ScanSpec, scan_page};
+use crate::store::short_scan::{Files, ShortScan};
 use crate::tablets::{Directory, HandleSpec, TabletHandle};
 use bytes::Bytes;
 use crossbeam::channel::{self, Receiver};
@@ -339,10 +340,13 @@ fn pages_of_a_scan() {
 fn pages_as_they_travel() {
     let (server, spec) = (Server::with_rows(0), all_rows());
     let tombstones = server.tablet.tombstones.load();
-    let rows = || {
-        let mut scanner = Scanner::open(&*server.node.reader.store, &tombstones, &spec).unwrap();
-        scanner.next_written_page(&SCAN_PAGE).unwrap().count
+    let scan = ShortScan {
+        store: &*server.node.reader.store,
+        tombstones: &tombstones,
+        spec: &spec,
+        files: Files::Read,
     };
+    let rows = || scan.written_page(&SCAN_PAGE).unwrap().count;
     let wanted = limits::SCAN_PAGE_ROWS as u64;
     assert_eq!(rows(), wanted);
     assert_eq!(counted_work(|| (0..READS).map(|_| rows()).sum::<u64>()), READS as u64 * wanted);

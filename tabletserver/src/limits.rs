@@ -8,80 +8,21 @@ use std::time::Duration;
 /// Memory for the caches and buffers of one server: its row cache holds 64 MiB.
 pub const MEMORY_BYTES_DEFAULT: u64 = 512 * 1024 * 1024;
 
-/// The least of that: with less, memtables are so small that files are mostly rewritten.
+/// Memory above which memtables grow no more. Most of what a server has beyond it goes to the row cache: a cached row
+/// is read several times as fast as one of a cached block.
+pub const MEMORY_BYTES_AMPLE: usize = 2 * 1024 * 1024 * 1024;
+
+/// The least memory of a server: with less, memtables are so small that files are mostly rewritten.
 pub const MEMORY_BYTES_MIN: u64 = 32 * 1024 * 1024;
 
 /// Largest memtable of the store: a crash replays that much from the log, and the disk keeps space for it.
 pub const MEMTABLE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Largest part of a memtable. A row goes into the last part, and a read looks at all of them.
-pub const MEMTABLE_PART_BYTES: usize = 32 * 1024 * 1024;
-
 /// Memtables of the store: one takes rows, others wait for their flush. Writes wait when all are full.
 pub const MEMTABLES_MAX: u8 = 3;
 
-/// Bytes of memtables that have become files of the first level, above which the data store slows writes
-/// down. Small memtables give more files for them.
-pub const FIRST_LEVEL_BYTES_MAX: usize = 1280 * 1024 * 1024;
-
-/// Least number of such files, of any size: the engine's default.
-pub const FIRST_LEVEL_FILES_MIN: usize = 20;
-
-/// Their greatest number: every read looks at each of them.
-pub const FIRST_LEVEL_FILES_MAX: usize = 64;
-
-/// Parts of the block cache, each with a lock, as a power of two. Memtables count against the cache in
-/// steps of 256 KiB, which must spread evenly.
-pub const BLOCK_CACHE_SHARD_BITS: i32 = 4;
-
-/// Files that the data store keeps open. Each costs a descriptor; the usual limit is 1,024
-/// per process and three servers may share one.
-pub const DATA_FILES_OPEN_MAX: i32 = 200;
-
-/// Threads of the data store for flushes and compactions.
-pub const STORE_THREADS_MAX: i32 = 2;
-
-/// Size of a data file before compression. Ranges are cleared and moved by file.
-pub const DATA_FILE_BYTES: u64 = 64 * 1024 * 1024;
-
-/// Ranges that are noted because files may still hold versions that were removed. The server replaces the
-/// file of the notes with each new one. When there are more, they become one.
-pub const LEFTOVER_NOTES_MAX: usize = if cfg!(test) { 8 } else { 1_000 };
-
 /// How often to look whether something was removed that can be worked out of the files.
 pub const LEFTOVERS_PACE: Duration = Duration::from_millis(200);
-
-/// How hard Zstd works on files that are made to be put in, of copies and restores: packing is a third of
-/// the work of a restore at this level. The store's own are packed at 3.
-pub const DATA_FILE_IN_ZSTD_LEVEL: i32 = 1;
-
-/// Bytes of a data file that are written before the disk is told to begin with them.
-pub const DATA_SYNC_BYTES: u64 = 1024 * 1024;
-
-/// Rows above this share of the row cache are not cached: one of them would drive out
-/// thousands of others.
-pub const ROW_CACHE_ROW_SHARE_MAX: usize = 64;
-
-/// Parts of the hash table of rows in memory, each with a lock: with ten million rows one of them
-/// grows within a millisecond.
-pub const NEWEST_SHARDS: usize = 1_024;
-
-/// Memory that the short keys and values of a page share: some tens of rows of a kilobyte.
-pub const PAGE_PIECE_BYTES: usize = 32 * 1024;
-
-/// Counters that guard the filling of the row cache. A write makes fills of the same stripe
-/// fail, so there must be many more stripes than writes in flight.
-pub const ROW_CACHE_STRIPES: usize = 16_384;
-
-/// Locks among which the timestamps of running reads are spread.
-pub const READ_PIN_SHARDS: usize = 16;
-
-/// Versions of one row that a cursor steps over before it seeks past the rest. A seek costs
-/// about as much as this many steps.
-pub const VERSIONS_STEPPED_MAX: usize = 8;
-
-/// Exact versions that a garbage pass removes in one batch.
-pub const GC_BATCH_VERSIONS_MAX: usize = 1_000;
 
 /// Size of one file of the log. Whole files are purged, so it is the grain of the space
 /// that a purge gives back.
@@ -793,6 +734,3 @@ pub const BACKUP_SAY_EVERY: Duration = Duration::from_secs(1);
 
 /// How often the master keys are read again while some table waits for one.
 pub const KEYS_RETRY_EVERY: Duration = Duration::from_secs(5);
-
-/// Bytes that are read ahead on long walks through the store: the disk is asked seldom.
-pub const COLD_READ_BYTES: usize = 2 * 1024 * 1024;

@@ -148,7 +148,7 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
     };
     let disk = RocksStore::open(&data, &rocks, Arc::clone(&floors))?;
     let memory = Arc::new(MemoryStore::new());
-    let store = Arc::new(BothStores::new(disk, Arc::clone(&memory)));
+    let store = Arc::new(BothStores::new(disk, config.memory.range_cache_bytes, Arc::clone(&memory)));
     let wanted = Extent { first_file: log_first_file, end: reached.log };
     let oplog_config = OplogConfig { wanted, ..OplogConfig::default() };
     let log_dir = config.data_dir.join(LOG);

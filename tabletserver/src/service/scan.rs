@@ -13,6 +13,7 @@ use crate::routes::TableInfo;
 use crate::store::StoreError;
 use crate::store::gc::ReadPin;
 use crate::store::scan::{Order, Page, PageLimits, Projection, Row, ScanSpec, Scanner};
+use crate::store::short_scan::ShortScan;
 use crate::tablets::TabletHandle;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
@@ -268,12 +269,12 @@ impl Scan {
     }
 
     /// Reads the page that answers a call in a frame.
-    pub(super) fn read(&self, mut scanner: Scanner<'_>) -> Result<Page<Rows>, StoreError> {
+    pub(super) fn read(&self, scan: &ShortScan<'_>) -> Result<Page<Rows>, StoreError> {
         let limits = self.page_limits(FRAME_PAGE);
         if self.table.encrypted || self.table.shape.is_crdt() {
-            return Ok(scanner.next_page(&limits)?.map(Rows::Kept));
+            return Ok(scan.page(&limits)?.map(Rows::Kept));
         }
-        Ok(scanner.next_written_page(&limits)?.map(Rows::Written))
+        Ok(scan.written_page(&limits)?.map(Rows::Written))
     }
 
     /// The bytes of the answer to a call in a frame: what of `page` its reader takes, and a token for what is

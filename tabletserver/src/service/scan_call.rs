@@ -15,7 +15,8 @@ use super::scan_alone;
 use super::scan_messages::nothing_left;
 use crate::limits;
 use crate::request::{FRAME_PAGE, Node, from_file, store_error};
-use crate::store::scan::{Page, ScanSpec, Scanner};
+use crate::store::scan::{Page, ScanSpec};
+use crate::store::short_scan::{Files, ShortScan};
 use crate::store::{Store, StoreError};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
@@ -60,16 +61,9 @@ impl Prepared {
         Ok(Some(Self { scan, tablet, spec, needs_file: false }))
     }
 
-    /// Reads the page, unless something that it needs is in files only.
-    fn read_in_memory(&self, store: &dyn Store) -> Result<Page<Rows>, StoreError> {
+    fn read(&self, store: &dyn Store, files: Files) -> Result<Page<Rows>, StoreError> {
         let tombstones = self.tablet.tombstones.load();
-        self.scan.read(Scanner::open_in_memory(store, &tombstones, &self.spec)?)
-    }
-
-    /// Reads the page wherever it is.
-    fn read(&self, store: &dyn Store) -> Result<Page<Rows>, StoreError> {
-        let tombstones = self.tablet.tombstones.load();
-        self.scan.read(Scanner::open(store, &tombstones, &self.spec)?)
+        self.scan.read(&ShortScan { store, tombstones: &tombstones, spec: &self.spec, files })
     }
 
     fn answer(self, page: Page<Rows>) -> Result<Bytes, ApiError> {
@@ -99,7 +93,7 @@ impl AtOnce {
         if !node.has_reached(&prepared.tablet, prepared.scan.at)? {
             return Ok(Taken::Waits(Some(Box::new(prepared))));
         }
-        let page = prepared.read_in_memory(&*node.reader.store);
+        let page = prepared.read(&*node.reader.store, Files::NotRead);
         // How far a page came that failed is not known.
         let versions = page.as_ref().map_or(FRAME_PAGE.work_max, |page| page.work);
         self.versions_left = self.versions_left.saturating_sub(versions);
@@ -132,13 +126,13 @@ pub(super) async fn page(
     node.reach(&prepared.tablet, prepared.scan.at).await?;
     let (node, wait) = (Arc::clone(node), began.elapsed());
     let in_memory =
-        if prepared.needs_file { None } else { prepared.read_in_memory(&*node.reader.store).ok() };
+        if prepared.needs_file { None } else { prepared.read(&*node.reader.store, Files::NotRead).ok() };
     if let Some(page) = in_memory {
         node.note_slow_page(&prepared.tablet, began, wait, &page);
         return prepared.answer(page);
     }
     let read = move || {
-        let page = prepared.read(&*node.reader.store).map_err(store_error)?;
+        let page = prepared.read(&*node.reader.store, Files::Read).map_err(store_error)?;
         node.note_slow_page(&prepared.tablet, began, wait, &page);
         prepared.answer(page)
     };

@@ -2,14 +2,18 @@
 //!
 //! The kind of a table never changes, and the masters send it with every assignment. A table is on disk
 //! unless an assignment said `memory`.
+//!
+//! Every change of rows on disk goes by here. So this is where the range cache hears of it: after the change, also
+//! after one that failed.
 
 use super::memory::MemoryStore;
 use super::memory_tables::MemoryTables;
+use super::range_cache::RangeCache;
 use super::rocks::RocksStore;
 use super::{Applied, Cursor, Incoming, Store, StoreError, StoreHealth, Unread, VersionName};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::op::Version;
+use ebla_kernel::op::{Change, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use std::path::Path;
@@ -18,16 +22,35 @@ use std::sync::Arc;
 /// The rows of a server.
 pub struct BothStores {
     disk: RocksStore,
+    ranges: RangeCache,
     memory: Arc<MemoryStore>,
     tables: Arc<MemoryTables>,
 }
 
 impl BothStores {
-    /// The tables of `memory` are there, all others on `disk`.
+    /// The tables of `memory` are there, all others on `disk`, behind a range cache of so many bytes.
     #[must_use]
-    pub fn new(disk: RocksStore, memory: Arc<MemoryStore>) -> Self {
+    pub fn new(disk: RocksStore, range_cache_bytes: usize, memory: Arc<MemoryStore>) -> Self {
         let tables = Arc::clone(memory.tables());
-        Self { disk, memory, tables }
+        Self { disk, ranges: RangeCache::new(range_cache_bytes), memory, tables }
+    }
+
+    fn apply_on_disk(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
+        let applied = self.disk.apply(changes);
+        self.ranges.forget_rows(changes.iter().filter_map(|applied| match applied.change {
+            Change::Put { key, .. } => Some((applied.table, &key[..])),
+            Change::RangeTombstone { .. } => None,
+        }));
+        applied
+    }
+
+    fn remove_on_disk(&self, versions: &[VersionName]) -> Result<(), StoreError> {
+        let removed = self.disk.remove(versions);
+        self.ranges.forget_rows(versions.iter().filter_map(|version| match version {
+            VersionName::Row { table, key, .. } => Some((*table, &key[..])),
+            VersionName::RangeTombstone { .. } => None,
+        }));
+        removed
     }
 
     fn of(&self, table: TableId) -> &dyn Store {
@@ -61,13 +84,13 @@ impl Store for BothStores {
         let tables = self.tables.known();
         let is_in_memory = |change: &&Applied<'_>| tables.contains_key(&change.table);
         if !changes.iter().any(|change| is_in_memory(&change)) {
-            return self.disk.apply(changes);
+            return self.apply_on_disk(changes);
         }
         let (memory, disk): (Vec<Applied<'_>>, Vec<Applied<'_>>) = changes.iter().partition(is_in_memory);
         if !memory.is_empty() {
             self.memory.apply(&memory)?;
         }
-        if disk.is_empty() { Ok(()) } else { self.disk.apply(&disk) }
+        if disk.is_empty() { Ok(()) } else { self.apply_on_disk(&disk) }
     }
 
     fn remove(&self, versions: &[VersionName]) -> Result<(), StoreError> {
@@ -76,7 +99,7 @@ impl Store for BothStores {
         if !memory.is_empty() {
             self.memory.remove(&memory)?;
         }
-        if disk.is_empty() { Ok(()) } else { self.disk.remove(&disk) }
+        if disk.is_empty() { Ok(()) } else { self.remove_on_disk(&disk) }
     }
 
     fn cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
@@ -89,6 +112,11 @@ impl Store for BothStores {
 
     fn cold_cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
         self.of(table).cold_cursor(table, range)
+    }
+
+    /// Rows in memory are in order already.
+    fn range_cache(&self, table: TableId) -> Option<&RangeCache> {
+        (!self.tables.has(table)).then_some(&self.ranges)
     }
 
     fn load_range_tombstones(
@@ -104,11 +132,15 @@ impl Store for BothStores {
     }
 
     fn clear_range(&self, table: TableId, range: &KeyRange) -> Result<(), StoreError> {
-        self.of(table).clear_range(table, range)
+        let cleared = self.of(table).clear_range(table, range);
+        self.ranges.forget_range(table, range);
+        cleared
     }
 
     fn drop_files(&self, table: TableId, range: &KeyRange) -> Result<(), StoreError> {
-        self.of(table).drop_files(table, range)
+        let dropped = self.of(table).drop_files(table, range);
+        self.ranges.forget_range(table, range);
+        dropped
     }
 
     fn take_in(
@@ -117,7 +149,8 @@ impl Store for BothStores {
         range: &KeyRange,
         dir: &Path,
     ) -> Result<Box<dyn Incoming + '_>, StoreError> {
-        self.of(table).take_in(table, range, dir)
+        let versions = self.of(table).take_in(table, range, dir)?;
+        Ok(Box::new(Replacing { versions, ranges: &self.ranges, table, range: range.clone() }))
     }
 
     fn compact_removed(&self) -> Result<bool, StoreError> {
@@ -142,6 +175,26 @@ impl Store for BothStores {
 
     /// That of the disk: memory has no compaction to fall behind with, and no flush to wait for.
     fn health(&self) -> StoreHealth {
-        self.disk.health()
+        StoreHealth { range_cache_bytes: self.ranges.bytes() as u64, ..self.disk.health() }
+    }
+}
+
+/// Versions on their way in, which take the place of what the range cache has of their range.
+struct Replacing<'a> {
+    versions: Box<dyn Incoming + 'a>,
+    ranges: &'a RangeCache,
+    table: TableId,
+    range: KeyRange,
+}
+
+impl Incoming for Replacing<'_> {
+    fn add(&mut self, stored_key: &[u8], stored_value: &[u8]) -> Result<(), StoreError> {
+        self.versions.add(stored_key, stored_value)
+    }
+
+    fn install(self: Box<Self>, tombstones: &[RangeTombstone]) -> Result<(), StoreError> {
+        let installed = self.versions.install(tombstones);
+        self.ranges.forget_range(self.table, &self.range);
+        installed
     }
 }

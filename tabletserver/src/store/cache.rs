@@ -20,8 +20,8 @@
 //! does not know expiry, visibility or range tombstones. So a garbage pass forgets the rows
 //! that it removes, before it forgets the range tombstones that hid them.
 
+use super::limits::{ROW_CACHE_ROW_SHARE_MAX, ROW_CACHE_STRIPES};
 use crate::budget::MemoryShares;
-use crate::limits::{ROW_CACHE_ROW_SHARE_MAX, ROW_CACHE_STRIPES};
 use bytes::Bytes;
 use ebla_kernel::op::{Body, Version};
 use quick_cache::sync::Cache;

@@ -13,9 +13,9 @@
 //!   everything that it hides, by exact name.
 
 use super::leftovers::{Leftovers, Noted};
+use super::limits::{GC_BATCH_VERSIONS_MAX, READ_PIN_SHARDS};
 use super::value::{Head, TOMBSTONE_VALUE};
 use super::{Store, StoreError, VersionName, split_stored, user_key};
-use crate::limits::{GC_BATCH_VERSIONS_MAX, READ_PIN_SHARDS};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use ebla_backup::background;

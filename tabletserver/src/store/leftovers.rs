@@ -16,9 +16,9 @@
 //! the directory, or unreadable, every range counts as noted until the store has found its files with
 //! removals.
 
+use super::limits::LEFTOVER_NOTES_MAX;
 use super::{StoreError, after_row};
 use crate::durable_file;
-use crate::limits::LEFTOVER_NOTES_MAX;
 use arc_swap::ArcSwap;
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeMap;

@@ -12,15 +12,17 @@
 //! |---|---|
 //! | `rocks.rs`, `memory.rs`, `both.rs` | the two implementations, and both behind one |
 //! | `memory_tables.rs`, `newest.rs` | what tables in memory take; their newest versions by hash |
-//! | `cache.rs` | the row cache |
+//! | `cache.rs`, `range_cache/` | the row cache, for gets; the range cache, for short scans |
 //! | `value.rs`, `format.rs` | the bytes of a stored value; the version that wrote a directory |
 //! | `scan.rs`, `live.rs` | rows of a range at a timestamp; how many there are |
+//! | `short_scan.rs` | a single page, from the range cache where that has its rows |
 //! | `page_rows.rs`, `page_bytes.rs` | where the rows of a page go; the bytes of those that are kept |
 //! | `changes.rs`, `expired.rs` | changes between two timestamps; expired rows |
 //! | `damage.rs` | damaged files, from the moment that they were met |
 //! | `digest.rs` | what a read at a timestamp sees, to be compared with other copies |
 //! | `gc.rs`, `leftovers.rs` | garbage floors and collection; files that still hold removed versions |
 //! | `split_points.rs` | keys that cut a range into parts of the same size |
+//! | `limits.rs` | bounds |
 
 pub mod both;
 pub mod cache;
@@ -31,14 +33,17 @@ pub mod expired;
 mod format;
 pub mod gc;
 mod leftovers;
+mod limits;
 pub mod live;
 pub mod memory;
 pub mod memory_tables;
 mod newest;
 mod page_bytes;
 mod page_rows;
+pub mod range_cache;
 pub mod rocks;
 pub mod scan;
+pub mod short_scan;
 pub mod split_points;
 mod value;
 
@@ -54,6 +59,7 @@ use ebla_kernel::op::{Change, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use page_bytes::PageBytes;
+use range_cache::RangeCache;
 use std::path::{Path, PathBuf};
 
 /// An error of a store.
@@ -173,6 +179,8 @@ pub struct StoreHealth {
     pub background_errors: u64,
     /// Bytes in memory that a crash would lose (and the log give back).
     pub memtable_bytes: u64,
+    /// Bytes in the range cache.
+    pub range_cache_bytes: u64,
 }
 
 /// A walk over the stored keys of one range, on one snapshot.
@@ -313,6 +321,11 @@ pub trait Store: Send + Sync {
     /// `Engine`.
     fn cold_cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
         self.cursor(table, range)
+    }
+
+    /// The cache that has ranges of `table`, if the store keeps one.
+    fn range_cache(&self, _table: TableId) -> Option<&RangeCache> {
+        None
     }
 
     /// The range tombstones of `table` that overlap `range`, whole, not clamped, in any order.

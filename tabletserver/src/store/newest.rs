@@ -6,8 +6,8 @@
 //! again while it holds the row's shard. When two threads change a row at the same time, the later one
 //! here sees both changes in the list.
 
+use super::limits::NEWEST_SHARDS;
 use super::memory::Held;
-use crate::limits::NEWEST_SHARDS;
 use ebla_kernel::key::TS_BYTES;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;

@@ -3,7 +3,7 @@
 //! With memory of its own for each, a page of a hundred rows would take two hundred allocations. A piece
 //! lives as long as any of its keys and values: a caller that keeps a single row for long copies it.
 
-use crate::limits::PAGE_PIECE_BYTES;
+use super::limits::PAGE_PIECE_BYTES;
 use bytes::{Bytes, BytesMut};
 
 /// The bytes of the rows of a page.

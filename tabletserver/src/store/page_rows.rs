@@ -20,8 +20,8 @@ pub(super) trait PageRows {
 
 /// A version that a scan sees.
 pub(super) struct Visible<'a> {
-    /// Where the scan is, at this version.
-    pub(super) cursor: &'a dyn Cursor,
+    /// Where the scan is, at this version; none if the version is from the range cache.
+    pub(super) cursor: Option<&'a dyn Cursor>,
     /// The user's key.
     pub(super) key: &'a [u8],
     pub(super) ts: Hlc,
@@ -40,10 +40,11 @@ pub(super) struct KeptRows {
 impl PageRows for KeptRows {
     fn add(&mut self, row: &Visible<'_>) -> Result<(), StoreError> {
         let Visible { cursor, key, ts, head, body } = *row;
-        let body = match body {
-            Some(_) => Some(head.body(cursor.keep_value(head.body_at, &mut self.bytes))?),
-            None => None,
-        };
+        let kept = body.map(|body| match cursor {
+            Some(cursor) => cursor.keep_value(head.body_at, &mut self.bytes),
+            None => self.bytes.copy(body),
+        });
+        let body = kept.map(|kept| head.body(kept)).transpose()?;
         self.rows.push(Row { key: self.bytes.copy(key), ts, body, expires_ms: head.expires_ms });
         Ok(())
     }

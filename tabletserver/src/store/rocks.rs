@@ -8,15 +8,16 @@
 use super::damage::Damage;
 use super::gc::{FloorFilterFactory, Floors};
 use super::leftovers::{Leftovers, Span};
+use super::limits::{
+    BLOCK_CACHE_SHARD_BITS, COLD_READ_BYTES, DATA_FILE_BYTES, DATA_FILE_IN_ZSTD_LEVEL, DATA_FILES_OPEN_MAX,
+    DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN,
+    MEMTABLE_PART_BYTES, STORE_THREADS_MAX,
+};
 use super::page_bytes::PageBytes;
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
 use crate::budget::MemoryShares;
 use crate::full_disk::{ALLOCATED_AHEAD_BYTES, Patience};
-use crate::limits::{
-    BLOCK_CACHE_SHARD_BITS, COLD_READ_BYTES, DATA_FILE_BYTES, DATA_FILE_IN_ZSTD_LEVEL, DATA_FILES_OPEN_MAX,
-    DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN,
-    MEMTABLE_PART_BYTES, MEMTABLES_MAX, STORE_THREADS_MAX,
-};
+use crate::limits::MEMTABLES_MAX;
 use bytes::Bytes;
 use ebla_failpoints::failpoint;
 use ebla_kernel::hlc::Hlc;
@@ -392,6 +393,7 @@ impl Store for RocksStore {
             compaction_pending_bytes: self.property(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
             background_errors: self.property(properties::BACKGROUND_ERRORS),
             memtable_bytes: self.property(properties::CUR_SIZE_ALL_MEM_TABLES),
+            range_cache_bytes: 0,
         }
     }
 }

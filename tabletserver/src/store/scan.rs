@@ -7,10 +7,10 @@
 //! [`scan_page`] opens one for a single page. Between pages of different scanners the
 //! timestamp keeps the reads equal, so it must be pinned ([`super::gc::ReadPins`]).
 
+use super::limits::VERSIONS_STEPPED_MAX;
 use super::page_rows::{KeptRows, PageRows, Visible};
 use super::value::Head;
 use super::{Cursor, Store, StoreError, after_row, malformed_key, split_stored, ts_of, user_key, with_ts};
-use crate::limits::VERSIONS_STEPPED_MAX;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -18,7 +18,6 @@ use ebla_kernel::key::put_user_key;
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
-use ebla_proto::page::RowWriter;
 
 /// In which order a scan gives its rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -128,10 +127,8 @@ pub fn scan_page(
 /// A scan under way on one snapshot.
 pub struct Scanner<'a> {
     cursor: Box<dyn Cursor + 'a>,
-    tombstones: &'a RangeTombstones,
-    at: Hlc,
+    view: View<'a>,
     order: Order,
-    projection: Projection,
 }
 
 impl<'a> Scanner<'a> {
@@ -147,24 +144,17 @@ impl<'a> Scanner<'a> {
         Ok(Self::begin(store.cursor(spec.table, &spec.range)?, tombstones, spec))
     }
 
-    /// The same for a reader that must not wait for a file: its pages fail where something is not in memory.
-    ///
-    /// # Errors
-    /// `Engine`.
-    pub fn open_in_memory(
-        store: &'a dyn Store,
+    /// Begins to read `spec` with a cursor over its range.
+    pub(super) fn begin(
+        mut cursor: Box<dyn Cursor + 'a>,
         tombstones: &'a RangeTombstones,
         spec: &ScanSpec,
-    ) -> Result<Self, StoreError> {
-        Ok(Self::begin(store.cursor_in_memory(spec.table, &spec.range)?, tombstones, spec))
-    }
-
-    fn begin(mut cursor: Box<dyn Cursor + 'a>, tombstones: &'a RangeTombstones, spec: &ScanSpec) -> Self {
+    ) -> Self {
         match spec.order {
             Order::Forward => cursor.seek_first(),
             Order::Reverse => cursor.seek_last(),
         }
-        Self { cursor, tombstones, at: spec.at, order: spec.order, projection: spec.projection }
+        Self { cursor, view: View::new(tombstones, spec), order: spec.order }
     }
 
     /// The next rows, up to `limits`.
@@ -172,20 +162,16 @@ impl<'a> Scanner<'a> {
     /// # Errors
     /// `Corrupt` or `Engine`; the scanner is then useless.
     pub fn next_page(&mut self, limits: &PageLimits) -> Result<Page, StoreError> {
-        Ok(self.read_page(limits, KeptRows::default())?.map(|kept| kept.rows))
+        Ok(self.read_page(limits, Page::empty(KeptRows::default()))?.map(|kept| kept.rows))
     }
 
-    /// The same with rows as they travel to clients. Sealed values are left out.
-    ///
-    /// # Errors
-    /// As [`Self::next_page`].
-    pub fn next_written_page(&mut self, limits: &PageLimits) -> Result<Page<RowWriter>, StoreError> {
-        self.read_page(limits, RowWriter::new(limits.rows_max))
-    }
-
-    fn read_page<R: PageRows>(&mut self, limits: &PageLimits, rows: R) -> Result<Page<R>, StoreError> {
-        let mut page = Page { rows, count: 0, next: None, work: 0, bytes: 0, tombstones: 0 };
-        let needs_keys = self.projection != Projection::Count || !self.tombstones.is_empty();
+    /// Adds the next rows to `page`, up to `limits`.
+    pub(super) fn read_page<R: PageRows>(
+        &mut self,
+        limits: &PageLimits,
+        mut page: Page<R>,
+    ) -> Result<Page<R>, StoreError> {
+        let needs_keys = self.view.projection != Projection::Count || !self.view.tombstones.is_empty();
         let (mut stored, mut key) = (Vec::new(), Vec::new());
         loop {
             let Some(here) = self.cursor.stored_key()? else { return Ok(page) };
@@ -208,17 +194,7 @@ impl<'a> Scanner<'a> {
                 Order::Forward => self.take_forward(&row, &mut page)?,
                 Order::Reverse => self.take_reverse(&row, &mut page)?,
             };
-            match found {
-                Found::Nothing => page.tombstones += 1,
-                Found::Hidden => {
-                    page.bytes += key.len();
-                    page.tombstones += 1;
-                }
-                Found::Row => {
-                    page.bytes += key.len();
-                    page.count += 1;
-                }
-            }
+            page.count_row(found, &key);
         }
     }
 
@@ -227,11 +203,11 @@ impl<'a> Scanner<'a> {
         let (mut steps, mut found, mut here) = (0, None, Some(row.ts));
         while let Some(ts) = here {
             page.work += 1;
-            let passes = found.is_some() || ts > self.at;
+            let passes = found.is_some() || ts > self.view.at;
             if passes && steps >= VERSIONS_STEPPED_MAX {
                 steps = 0;
                 match found {
-                    None => self.cursor.seek(&with_ts(row.prefix, self.at)),
+                    None => self.cursor.seek(&with_ts(row.prefix, self.view.at)),
                     Some(_) => self.cursor.seek(&after_row(row.prefix)),
                 }
             } else {
@@ -251,12 +227,12 @@ impl<'a> Scanner<'a> {
         let (mut steps, mut newest, mut here) = (0, Found::Nothing, Some(row.ts));
         while let Some(ts) = here {
             page.work += 1;
-            if ts > self.at {
+            if ts > self.view.at {
                 self.cursor.seek_back(row.prefix);
                 break;
             }
             if steps == VERSIONS_STEPPED_MAX {
-                self.cursor.seek(&with_ts(row.prefix, self.at));
+                self.cursor.seek(&with_ts(row.prefix, self.view.at));
                 if let Some(ts) = ts_of(&*self.cursor, row.prefix)? {
                     self.forget(newest, page);
                     newest = self.look(row, ts, page)?;
@@ -273,30 +249,64 @@ impl<'a> Scanner<'a> {
         Ok(newest)
     }
 
-    /// Adds the version here, written at `ts`, if it is a value that has not expired and that no range
-    /// tombstone hides.
+    /// Adds the version here, written at `ts`, if the scan sees it.
     fn look<R: PageRows>(&self, row: &At<'_>, ts: Hlc, page: &mut Page<R>) -> Result<Found, StoreError> {
-        let stored = self.cursor.stored_value();
-        let head = Head::read(stored)?;
-        if !head.is_live(self.at) {
-            return Ok(Found::Nothing);
-        }
-        let body = (self.projection == Projection::Rows).then(|| &stored[head.body_at..]);
-        page.bytes += body.map_or(0, <[u8]>::len);
-        if self.tombstones.hides(row.key, ts, self.at) {
-            return Ok(Found::Hidden);
-        }
-        if self.projection != Projection::Count {
-            page.rows.add(&Visible { cursor: &*self.cursor, key: row.key, ts, head, body })?;
-        }
-        Ok(Found::Row)
+        let version = Stored { key: row.key, ts, value: self.cursor.stored_value() };
+        self.view.look(version, Some(&*self.cursor), page)
     }
 
     /// Removes what an older version of a row has added.
     fn forget<R: PageRows>(&self, older: Found, page: &mut Page<R>) {
-        if older == Found::Row && self.projection != Projection::Count {
+        if older == Found::Row && self.view.projection != Projection::Count {
             page.rows.remove_last();
         }
+    }
+}
+
+/// Decides what a scan gives of the newest version of a row up to its timestamp.
+pub(super) struct View<'a> {
+    tombstones: &'a RangeTombstones,
+    at: Hlc,
+    projection: Projection,
+}
+
+/// A version of a row.
+#[derive(Clone, Copy)]
+pub(super) struct Stored<'a> {
+    /// The user's key; empty if nobody needs it.
+    pub(super) key: &'a [u8],
+    pub(super) ts: Hlc,
+    /// The stored value.
+    pub(super) value: &'a [u8],
+}
+
+impl<'a> View<'a> {
+    pub(super) fn new(tombstones: &'a RangeTombstones, spec: &ScanSpec) -> Self {
+        Self { tombstones, at: spec.at, projection: spec.projection }
+    }
+
+    /// Adds `version` if it is a value that has not expired and that no range tombstone hides. `cursor` is at
+    /// that version, if it is from one.
+    pub(super) fn look<R: PageRows>(
+        &self,
+        version: Stored<'_>,
+        cursor: Option<&dyn Cursor>,
+        page: &mut Page<R>,
+    ) -> Result<Found, StoreError> {
+        let Stored { key, ts, value } = version;
+        let head = Head::read(value)?;
+        if !head.is_live(self.at) {
+            return Ok(Found::Nothing);
+        }
+        let body = (self.projection == Projection::Rows).then(|| &value[head.body_at..]);
+        page.bytes += body.map_or(0, <[u8]>::len);
+        if self.tombstones.hides(key, ts, self.at) {
+            return Ok(Found::Hidden);
+        }
+        if self.projection != Projection::Count {
+            page.rows.add(&Visible { cursor, key, ts, head, body })?;
+        }
+        Ok(Found::Row)
     }
 }
 
@@ -312,7 +322,7 @@ struct At<'a> {
 
 /// What a scan finds of a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Found {
+pub(super) enum Found {
     /// It is deleted, expired or younger than the read.
     Nothing,
     /// A range tombstone hides it.
@@ -322,6 +332,35 @@ enum Found {
 }
 
 impl<R> Page<R> {
+    /// A page that has looked at nothing yet.
+    pub(super) fn empty(rows: R) -> Self {
+        Self { rows, count: 0, next: None, work: 0, bytes: 0, tombstones: 0 }
+    }
+
+    /// Counts what the scan found of the row `key`.
+    pub(super) fn count_row(&mut self, found: Found, key: &[u8]) {
+        match found {
+            Found::Nothing => self.tombstones += 1,
+            Found::Hidden => {
+                self.bytes += key.len();
+                self.tombstones += 1;
+            }
+            Found::Row => {
+                self.bytes += key.len();
+                self.count += 1;
+            }
+        }
+    }
+
+    /// What of `limits` the page has not used.
+    pub(super) fn left_of(&self, limits: &PageLimits) -> PageLimits {
+        PageLimits {
+            rows_max: limits.rows_max.saturating_sub(usize::try_from(self.count).unwrap_or(usize::MAX)),
+            bytes_max: limits.bytes_max.saturating_sub(self.bytes),
+            work_max: limits.work_max.saturating_sub(self.work),
+        }
+    }
+
     /// The page with what `change` makes of its rows.
     pub fn map<S>(self, change: impl FnOnce(R) -> S) -> Page<S> {
         let (rows, Page { rows: (), count, next, work, bytes, tombstones }) = self.split();
@@ -334,9 +373,8 @@ impl<R> Page<R> {
         (rows, Page { rows: (), count, next, work, bytes, tombstones })
     }
 
-    fn is_full(&self, limits: &PageLimits) -> bool {
-        let rows = usize::try_from(self.count).unwrap_or(usize::MAX);
-        let over = rows >= limits.rows_max || self.bytes >= limits.bytes_max || self.work >= limits.work_max;
-        self.work > 0 && over
+    pub(super) fn is_full(&self, limits: &PageLimits) -> bool {
+        let left = self.left_of(limits);
+        self.work > 0 && (left.rows_max == 0 || left.bytes_max == 0 || left.work_max == 0)
     }
 }

@@ -128,6 +128,7 @@ impl Janitor {
         metrics::gauge!("ebla_store_memtable_bytes").set(health.memtable_bytes as f64);
         metrics::gauge!("ebla_store_compaction_pending_bytes").set(health.compaction_pending_bytes as f64);
         metrics::gauge!("ebla_cache_row_bytes").set(self.node.reader.cache.bytes() as f64);
+        metrics::gauge!("ebla_cache_range_bytes").set(health.range_cache_bytes as f64);
         let (bytes, free) = self.node.disk.get();
         metrics::gauge!("ebla_disk_size_bytes").set(bytes as f64);
         metrics::gauge!("ebla_disk_free_bytes").set(free as f64);

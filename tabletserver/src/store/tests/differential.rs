@@ -4,6 +4,7 @@ use super::model::Model;
 use super::*;
 use crate::request::row_to_wire;
 use crate::store::scan::{Order, PageLimits, Projection, Row, ScanSpec, Scanner, scan_page};
+use crate::store::short_scan::{Files, ShortScan};
 use ebla_proto::v1::ScanResponse;
 use prost::Message as _;
 
@@ -40,7 +41,7 @@ fn spec() -> impl Strategy<Value = ScanSpec> {
     })
 }
 
-fn limits() -> impl Strategy<Value = PageLimits> {
+pub(super) fn limits() -> impl Strategy<Value = PageLimits> {
     (1usize..6, 1usize..40, 1usize..12).prop_map(|(rows_max, bytes_max, work_max)| PageLimits {
         rows_max,
         bytes_max,
@@ -95,14 +96,14 @@ fn read_written(
     limits: &PageLimits,
 ) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let mut scanner = Scanner::open(store, tombstones, spec).unwrap();
-    loop {
-        let page = scanner.next_written_page(limits).unwrap();
+    let mut left = Some(spec.clone());
+    while let Some(spec) = left {
+        let page =
+            ShortScan { store, tombstones, spec: &spec, files: Files::Read }.written_page(limits).unwrap();
+        left = page.next.and_then(|next| spec.resume(&next));
         bytes.extend_from_slice(&page.rows.finish(&ScanResponse::default()));
-        if page.next.is_none() {
-            return bytes;
-        }
     }
+    bytes
 }
 
 /// What of the model's rows a scan with this projection gives.

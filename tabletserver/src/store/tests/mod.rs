@@ -7,6 +7,7 @@ mod in_memory;
 mod incoming;
 mod leftovers;
 pub(crate) mod model;
+mod range_cache;
 
 use super::gc::{Floors, TableGarbage};
 use super::memory::MemoryStore;

@@ -1,0 +1,84 @@
+//! Bounds of the stores and their caches, with their reasons. Those of their memory are in `crate::limits`.
+
+/// Largest part of a memtable. A row goes into the last part, and a read looks at all of them.
+pub const MEMTABLE_PART_BYTES: usize = 32 * 1024 * 1024;
+
+/// Bytes of memtables that have become files of the first level, above which the data store slows writes
+/// down. Small memtables give more files for them.
+pub const FIRST_LEVEL_BYTES_MAX: usize = 1280 * 1024 * 1024;
+
+/// Least number of such files, of any size: the engine's default.
+pub const FIRST_LEVEL_FILES_MIN: usize = 20;
+
+/// Their greatest number: every read looks at each of them.
+pub const FIRST_LEVEL_FILES_MAX: usize = 64;
+
+/// Parts of the block cache, each with a lock, as a power of two. Memtables count against the cache in
+/// steps of 256 KiB, which must spread evenly.
+pub const BLOCK_CACHE_SHARD_BITS: i32 = 4;
+
+/// Files that the data store keeps open. Each costs a descriptor; the usual limit is 1,024
+/// per process and three servers may share one.
+pub const DATA_FILES_OPEN_MAX: i32 = 200;
+
+/// Threads of the data store for flushes and compactions.
+pub const STORE_THREADS_MAX: i32 = 2;
+
+/// Size of a data file before compression. Ranges are cleared and moved by file.
+pub const DATA_FILE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// Ranges that are noted because files may still hold versions that were removed. The server replaces the
+/// file of the notes with each new one. When there are more, they become one.
+pub const LEFTOVER_NOTES_MAX: usize = if cfg!(test) { 8 } else { 1_000 };
+
+/// How hard Zstd works on files that are made to be put in, of copies and restores: packing is a third of
+/// the work of a restore at this level. The store's own are packed at 3.
+pub const DATA_FILE_IN_ZSTD_LEVEL: i32 = 1;
+
+/// Bytes of a data file that are written before the disk is told to begin with them.
+pub const DATA_SYNC_BYTES: u64 = 1024 * 1024;
+
+/// Bytes that are read ahead on long walks through the store: the disk is asked seldom.
+pub const COLD_READ_BYTES: usize = 2 * 1024 * 1024;
+
+/// Rows above this share of the row cache are not cached: one of them would drive out
+/// thousands of others.
+pub const ROW_CACHE_ROW_SHARE_MAX: usize = 64;
+
+/// Counters that guard the filling of the row cache. A write makes fills of the same stripe
+/// fail, so there must be many more stripes than writes in flight.
+pub const ROW_CACHE_STRIPES: usize = 16_384;
+
+/// Parts of the hash table of rows in memory, each with a lock: with ten million rows one of them
+/// grows within a millisecond.
+pub const NEWEST_SHARDS: usize = 1_024;
+
+/// Memory that the short keys and values of a page share: some tens of rows of a kilobyte.
+pub const PAGE_PIECE_BYTES: usize = 32 * 1024;
+
+/// Locks among which the timestamps of running reads are spread.
+pub const READ_PIN_SHARDS: usize = 16;
+
+/// Versions of one row that a cursor steps over before it seeks past the rest. A seek costs
+/// about as much as this many steps.
+pub const VERSIONS_STEPPED_MAX: usize = 8;
+
+/// Exact versions that a garbage pass removes in one batch.
+pub const GC_BATCH_VERSIONS_MAX: usize = 1_000;
+
+/// Bytes at which a segment of the range cache ends. A write takes its whole segment out of the cache, and each
+/// segment costs a scan one lookup.
+pub const SEGMENT_BYTES: usize = if cfg!(test) { 200 } else { 16 * 1024 };
+
+/// Rows that a scan reads into the range cache at least. Its last rows may be deleted ones, and each read begins
+/// with a seek.
+pub const FILL_ROWS_MIN: usize = if cfg!(test) { 2 } else { 8 };
+
+/// Segments above this share of the range cache are not cached: one of them would drive out many others.
+pub const SEGMENT_SHARE_MAX: usize = 64;
+
+/// Segments that the range cache spares before it evicts one that was read. Scans wait meanwhile.
+pub const SEGMENTS_SPARED_MAX: usize = 64;
+
+/// What it costs a page to open a cursor, in versions that it could look at meanwhile.
+pub const CURSOR_WORK: usize = 16;

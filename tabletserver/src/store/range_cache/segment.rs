@@ -1,0 +1,205 @@
+//! A segment: the newest version of every row of a range, in one piece of memory.
+
+use super::Found;
+use crate::store::limits::{CURSOR_WORK, FILL_ROWS_MIN, SEGMENT_BYTES, VERSIONS_STEPPED_MAX};
+use crate::store::scan::{PageLimits, Stored};
+use crate::store::{Cursor, StoreError, after_row, malformed_key, split_stored, ts_of, user_key};
+use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::key::put_user_key;
+use ebla_kernel::range::KeyRange;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// What a cached segment costs beside its fields, rows and bounds, about: its place in the cache, and what the
+/// allocator adds.
+const CACHED_BYTES: usize = 192;
+
+/// The rows of a range, tombstones included.
+pub struct Segment {
+    range: KeyRange,
+    /// The user's key and the stored value of each row.
+    bytes: Box<[u8]>,
+    places: Box<[Place]>,
+    newest_ts: Hlc,
+    was_read: AtomicBool,
+}
+
+/// Where a row stands in the bytes of its segment.
+#[derive(Clone, Copy)]
+struct Place {
+    key_at: usize,
+    value_at: usize,
+    end: usize,
+    ts: Hlc,
+}
+
+impl Segment {
+    pub(super) fn range(&self) -> &KeyRange {
+        &self.range
+    }
+
+    /// A read at this timestamp, or above it, sees the versions of the segment and no others.
+    pub(in crate::store) fn newest_ts(&self) -> Hlc {
+        self.newest_ts
+    }
+
+    /// The rows that lie in `range`, by rising keys.
+    pub(in crate::store) fn versions_in(&self, range: &KeyRange) -> impl Iterator<Item = Stored<'_>> {
+        let key = |place: &Place| &self.bytes[place.key_at..place.value_at];
+        // A search would wait for memory several times, and most segments of a page lie in its range.
+        let places = if range.covers(&self.range) {
+            &self.places[..]
+        } else {
+            let below_end = &self.places[..self.places.partition_point(|place| !range.is_below(key(place)))];
+            &below_end[below_end.partition_point(|place| !range.contains(key(place)))..]
+        };
+        places.iter().map(move |place| Stored {
+            key: key(place),
+            ts: place.ts,
+            value: &self.bytes[place.value_at..place.end],
+        })
+    }
+
+    /// What of `range` follows the segment.
+    pub(in crate::store) fn beyond(&self, range: &KeyRange) -> Option<KeyRange> {
+        KeyRange::new(self.range.end()?.clone(), range.end().cloned()).ok()
+    }
+
+    /// Both as one, if `next` begins where this one ends and both are short.
+    pub(super) fn followed_by(&self, next: &Self) -> Option<Self> {
+        if self.rows_bytes() + next.rows_bytes() > SEGMENT_BYTES {
+            return None;
+        }
+        let (range, by) = (self.range.followed_by(&next.range)?, self.bytes.len());
+        let moved = |place: &Place| Place {
+            key_at: place.key_at + by,
+            value_at: place.value_at + by,
+            end: place.end + by,
+            ts: place.ts,
+        };
+        Some(Self {
+            range,
+            bytes: [&self.bytes[..], &next.bytes].concat().into(),
+            places: self.places.iter().copied().chain(next.places.iter().map(moved)).collect(),
+            newest_ts: self.newest_ts.max(next.newest_ts),
+            was_read: false.into(),
+        })
+    }
+
+    fn rows_bytes(&self) -> usize {
+        self.bytes.len() + size_of_val(&*self.places)
+    }
+
+    /// The memory that it takes in the cache.
+    pub(super) fn weight(&self) -> usize {
+        let bounds = self.range.start().len() + self.range.end().map_or(0, Bytes::len);
+        CACHED_BYTES + size_of::<Self>() + bounds + self.rows_bytes()
+    }
+
+    pub(super) fn note_read(&self) {
+        self.was_read.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a scan has found it in the cache since the last call.
+    pub(super) fn take_read(&self) -> bool {
+        self.was_read.swap(false, Ordering::Relaxed)
+    }
+}
+
+/// Reads the first rows of `range` from a cursor over it, about as many as are `wanted`.
+///
+/// # Errors
+/// Those of the cursor, and `Corrupt`.
+pub(super) fn read(
+    cursor: &mut dyn Cursor,
+    range: &KeyRange,
+    wanted: &PageLimits,
+) -> Result<Found, StoreError> {
+    // The bounds of a request are parts of its frame, and would keep all of it in memory.
+    let mut cutter = Cutter::new(Bytes::copy_from_slice(range.start()));
+    let (mut rows, mut bytes, mut old_versions, mut prefix) = (0, 0, 0, Vec::new());
+    cursor.seek_first();
+    let end = loop {
+        let Some(stored) = cursor.stored_key()? else {
+            break range.end().map(|end| Bytes::copy_from_slice(end));
+        };
+        let has_enough = rows >= wanted.rows_max.max(FILL_ROWS_MIN)
+            || bytes >= wanted.bytes_max
+            || rows + old_versions >= wanted.work_max;
+        if rows > 0 && has_enough {
+            break Some(user_key(stored)?);
+        }
+        if cutter.is_full() {
+            cutter.cut(Some(user_key(stored)?))?;
+        }
+        let (row, ts) = split_stored(stored)?;
+        bytes += cutter.add(stored, ts, cursor.stored_value())?;
+        rows += 1;
+        prefix.clear();
+        prefix.extend_from_slice(row);
+        old_versions += leave_row(cursor, &prefix)?;
+    };
+    cutter.cut(end)?;
+    Ok(Found { segments: cutter.segments, work: CURSOR_WORK + old_versions })
+}
+
+/// Goes from the newest version of the row `prefix` to the next row. Gives the number of older versions that it met.
+fn leave_row(cursor: &mut dyn Cursor, prefix: &[u8]) -> Result<usize, StoreError> {
+    for met in 0..VERSIONS_STEPPED_MAX {
+        cursor.step();
+        if ts_of(cursor, prefix)?.is_none() {
+            return Ok(met);
+        }
+    }
+    cursor.seek(&after_row(prefix));
+    Ok(VERSIONS_STEPPED_MAX)
+}
+
+/// Makes segments of rising rows.
+struct Cutter {
+    segments: SmallVec<[Arc<Segment>; 1]>,
+    /// Where the next segment begins, and its rows so far.
+    start: Bytes,
+    bytes: Vec<u8>,
+    places: Vec<Place>,
+}
+
+impl Cutter {
+    fn new(start: Bytes) -> Self {
+        Self {
+            segments: SmallVec::new(),
+            start,
+            bytes: Vec::with_capacity(2 * SEGMENT_BYTES),
+            places: Vec::new(),
+        }
+    }
+
+    /// Adds a row; gives the bytes of its key and value.
+    fn add(&mut self, stored_key: &[u8], ts: Hlc, stored_value: &[u8]) -> Result<usize, StoreError> {
+        let key_at = self.bytes.len();
+        put_user_key(stored_key, &mut self.bytes).map_err(|_| malformed_key(stored_key))?;
+        let value_at = self.bytes.len();
+        self.bytes.extend_from_slice(stored_value);
+        self.places.push(Place { key_at, value_at, end: self.bytes.len(), ts });
+        Ok(self.bytes.len() - key_at)
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes.len() + size_of_val(&self.places[..]) >= SEGMENT_BYTES
+    }
+
+    /// Ends a segment below `end`, and begins the next one there.
+    fn cut(&mut self, end: Option<Bytes>) -> Result<(), StoreError> {
+        let start = std::mem::replace(&mut self.start, end.clone().unwrap_or_default());
+        let range =
+            KeyRange::new(start, end).map_err(|_| StoreError::corrupt("rows that are out of order"))?;
+        let newest_ts = self.places.iter().map(|place| place.ts).max().unwrap_or(Hlc::MIN);
+        let (bytes, places) = (self.bytes[..].into(), self.places[..].into());
+        self.segments.push(Arc::new(Segment { range, bytes, places, newest_ts, was_read: false.into() }));
+        self.bytes.clear();
+        self.places.clear();
+        Ok(())
+    }
+}
