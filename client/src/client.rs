@@ -6,7 +6,7 @@ use crate::joined;
 use crate::limits::{COPY_SILENCE_MAX, MESSAGE_BYTES_MAX, TABLES_CACHED_MAX, TIMEOUT_DEFAULT};
 use crate::nearest::Distances;
 use crate::outcome::{Committed, Outcome, Ticket};
-use crate::pipe::{Failure, Pipes, expect_get};
+use crate::pipe::{Pipes, expect_get};
 use crate::remembered;
 use crate::retry::{Backoff, Deadline};
 use crate::route::{RouteCache, TabletRoute};
@@ -35,7 +35,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 /// Where and how to connect.
@@ -323,6 +323,14 @@ pub(crate) enum Place<'a> {
     Below(&'a Bytes),
 }
 
+/// Which copy of a tablet may take a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Taker {
+    Leader,
+    /// The nearest copy in tables whose every copy takes reads and writes, and the leader in all others.
+    AnyCopy,
+}
+
 /// The tries of one request.
 #[derive(Debug)]
 pub(crate) struct Tries {
@@ -332,6 +340,8 @@ pub(crate) struct Tries {
     hint: Option<String>,
     /// When the present try looked for its route.
     pub(crate) began: Instant,
+    /// The first try follows at once, so it needs no look at the clock.
+    is_starting: bool,
     count: u32,
     /// How long a copy may be silent before another one is asked, where every copy does what is wanted; none
     /// when only the leader will do.
@@ -348,13 +358,19 @@ pub(crate) struct Tries {
 
 impl Tries {
     pub(crate) fn new(deadline: Deadline) -> Self {
+        Self { began: Instant::now(), is_starting: false, ..Self::starting(deadline, None) }
+    }
+
+    /// Tries whose deadline was set just now.
+    pub(crate) fn starting(deadline: Deadline, any_copy: Option<Duration>) -> Self {
         Self {
             deadline,
             backoff: Backoff::new(),
             hint: None,
-            began: Instant::now(),
+            began: deadline.start(),
+            is_starting: true,
             count: 0,
-            any_copy: None,
+            any_copy,
             copy: None,
             passed: Vec::new(),
             bound: None,
@@ -501,22 +517,35 @@ impl Client {
 
     async fn get_version(&self, table: &str, key: Bytes, at: Option<Hlc>) -> Result<Option<Cell>, Error> {
         check_key(&key)?;
-        let call = |address| self.get_on_pipe(address, get_request(table, &key, at));
-        Cell::from_wire(match at {
-            None => self.at_taker(table, &key, call).await?,
-            // What a copy has taken locally has no place in the order of all writes yet.
-            Some(_) => self.at_leader(table, &key, call).await?,
-        })
+        // What a copy has taken locally has no place in the order of all writes yet.
+        let taker = if at.is_none() { Taker::AnyCopy } else { Taker::Leader };
+        self.get_cell((table, &key), taker, || get_request(table, &key, at)).await
     }
 
-    pub(crate) async fn get_on_pipe(
+    /// Asks for a row in a frame, again and again until it succeeds, is refused for good, or the deadline passes.
+    pub(crate) async fn get_cell(
         &self,
-        address: String,
-        request: v1::GetRequest,
-    ) -> Result<v1::GetResponse, Error> {
-        match self.shared.pipes.call(&self.shared.channels, &address, Call::Get(request)).await {
-            Ok(answer) => expect_get(answer),
-            Err(Failure::NotSent(error) | Failure::Lost(error)) => Err(error),
+        (table, key): (&str, &Bytes),
+        taker: Taker,
+        request: impl Fn() -> v1::GetRequest,
+    ) -> Result<Option<Cell>, Error> {
+        let mut tries = self.first_try(taker);
+        loop {
+            let answer = match self.leader_in_time(table, key, &mut tries).await {
+                Some(Ok(sent)) => {
+                    let told =
+                        self.on_pipe((table, key), &sent, tries.deadline, Call::Get(request()), None).await;
+                    told.map(expect_get)
+                }
+                Some(Err(error)) => Ok(Err(error)),
+                None => Err(Unanswered::TimedOut),
+            };
+            let failure = match answer {
+                Ok(Ok(found)) => return Cell::from_wire(found),
+                Ok(Err(error)) => Ok(error),
+                Err(unanswered) => Err(unanswered),
+            };
+            Box::pin(self.before_next_try(table, &mut tries, failure)).await?;
         }
     }
 
@@ -579,7 +608,7 @@ impl Client {
         C: Fn(String) -> F,
         F: Future<Output = Result<T, Error>>,
     {
-        self.at_server(table, key, Tries::new(Deadline::after(self.timeout)), call).await
+        self.at_server(table, key, self.first_try(Taker::Leader), call).await
     }
 
     /// The same at the server that takes reads and writes of `key`: its leader, or the nearest copy if every
@@ -589,8 +618,16 @@ impl Client {
         C: Fn(String) -> F,
         F: Future<Output = Result<T, Error>>,
     {
-        let tries = Tries::at_any_copy(Deadline::after(self.timeout), COPY_SILENCE_MAX);
-        self.at_server(table, key, tries, call).await
+        self.at_server(table, key, self.first_try(Taker::AnyCopy), call).await
+    }
+
+    /// The tries of a request that begins now.
+    fn first_try(&self, taker: Taker) -> Tries {
+        let any_copy = match taker {
+            Taker::Leader => None,
+            Taker::AnyCopy => Some(COPY_SILENCE_MAX),
+        };
+        Tries::starting(Deadline::after(self.timeout), any_copy)
     }
 
     async fn at_server<T, F, C>(
@@ -604,29 +641,45 @@ impl Client {
         C: Fn(String) -> F,
         F: Future<Output = Result<T, Error>>,
     {
-        let deadline = tries.deadline;
-        let timed_out = |tries: &Tries| Error::timed_out("the request", self.timeout, tries.behind.as_ref());
         loop {
-            let Some(sent) = self.leader_in_time(table, key, &mut tries).await else {
-                return Err(timed_out(&tries));
-            };
-            let answer = match sent {
-                Ok(sent) => {
+            let answer = match self.leader_in_time(table, key, &mut tries).await {
+                Some(Ok(sent)) => {
                     let call = pin!(call(sent.address.clone()));
-                    self.while_leading((table, key), &sent, deadline, call).await
+                    self.while_leading((table, key), &sent, tries.deadline, call).await
                 }
-                Err(error) => Ok(Err(error)),
+                Some(Err(error)) => Ok(Err(error)),
+                None => Err(Unanswered::TimedOut),
             };
-            let error = match answer {
+            let failure = match answer {
                 Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(error)) if !error.is_worth_a_retry() => return Err(error),
-                Ok(Err(error)) | Err(Unanswered::Moved(error)) => error,
-                Err(Unanswered::TimedOut) => return Err(timed_out(&tries)),
+                Ok(Err(error)) => Ok(error),
+                Err(unanswered) => Err(unanswered),
             };
-            if !tries.again(&self.shared, table, &error).await {
-                return Err(Error::timed_out("the request", self.timeout, Some(&error)));
-            }
+            self.before_next_try(table, &mut tries, failure).await?;
         }
+    }
+
+    /// Learns from the refusal of a try, or from its silence, and waits for the next one.
+    ///
+    /// # Errors
+    /// For the caller, if no further try follows.
+    async fn before_next_try(
+        &self,
+        table: &str,
+        tries: &mut Tries,
+        failure: Result<Error, Unanswered>,
+    ) -> Result<(), Error> {
+        let error = match failure {
+            Ok(error) if !error.is_worth_a_retry() => return Err(error),
+            Ok(error) | Err(Unanswered::Moved(error)) => error,
+            Err(Unanswered::TimedOut) => {
+                return Err(Error::timed_out("the request", self.timeout, tries.behind.as_ref()));
+            }
+        };
+        if tries.again(&self.shared, table, &error).await {
+            return Ok(());
+        }
+        Err(Error::timed_out("the request", self.timeout, Some(&error)))
     }
 
     /// The server to try next; none when the deadline passes first. Most calls know it, and make no timer.
@@ -638,7 +691,7 @@ impl Client {
     ) -> Option<Result<Sent, Error>> {
         match self.known_leader(table, key, tries) {
             Some(sent) => Some(Ok(sent)),
-            None => tokio::time::timeout_at(tries.deadline.at, self.leader(table, key, tries)).await.ok(),
+            None => Box::pin(timeout_at(tries.deadline.at, self.leader(table, key, tries))).await.ok(),
         }
     }
 
@@ -653,20 +706,21 @@ impl Client {
 
     /// The server to try next, if the client knows it.
     fn known_leader(&self, table: &str, key: &Bytes, tries: &mut Tries) -> Option<Sent> {
-        tries.began = Instant::now();
+        let at = if std::mem::take(&mut tries.is_starting) { tries.began } else { Instant::now() };
+        tries.began = at;
         if let Some(address) = tries.bound.clone() {
             tries.copy = Some(address.clone());
-            return Some(Sent { address, by_hint: false, silence: tries.any_copy, tablet_id: None });
+            return Some(Sent { address, at, by_hint: false, silence: tries.any_copy, tablet_id: None });
         }
         if let Some(address) = tries.hint.take() {
-            return Some(Sent { address, by_hint: true, silence: None, tablet_id: None });
+            return Some(Sent { address, at, by_hint: true, silence: None, tablet_id: None });
         }
         let routes = &self.shared.routes;
         let known = match tries.any_copy {
             Some(_) => routes.only_leader(table, key).map(|(address, tablet_id)| (address, Some(tablet_id))),
             None => routes.leader(table, key).map(|address| (address, None)),
         };
-        known.map(|(address, tablet_id)| Sent { address, by_hint: false, silence: None, tablet_id })
+        known.map(|(address, tablet_id)| Sent { address, at, by_hint: false, silence: None, tablet_id })
     }
 
     pub(crate) async fn find_route(

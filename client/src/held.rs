@@ -13,7 +13,7 @@
 //! never waits for itself, and two do not wait for each other.
 
 use crate::limits::{WRITE_HELD_MAX, WRITES_JOINED_BYTES_MAX};
-use std::collections::HashMap;
+use hashbrown::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::time::Instant;
@@ -26,9 +26,10 @@ pub(crate) struct UnderWay {
     busy: Arc<AtomicUsize>,
 }
 
-/// A write without an answer, until it is dropped.
+/// The writes of a call without an answer, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Trip {
+    own: usize,
     /// All to the same tablet.
     writes: Arc<AtomicUsize>,
     busy: Arc<AtomicUsize>,
@@ -40,7 +41,7 @@ impl UnderWay {
         if writes.fetch_add(1, Ordering::Relaxed) == 0 {
             self.busy.fetch_add(1, Ordering::Relaxed);
         }
-        Trip { writes: Arc::clone(writes), busy: Arc::clone(&self.busy) }
+        Trip { own: 1, writes: Arc::clone(writes), busy: Arc::clone(&self.busy) }
     }
 
     fn to(&mut self, tablet_id: u64) -> usize {
@@ -52,9 +53,17 @@ impl UnderWay {
     }
 }
 
+impl Trip {
+    /// Another write has become part of the call.
+    pub(crate) fn add_write(&mut self) {
+        self.own += 1;
+        self.writes.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
 impl Drop for Trip {
     fn drop(&mut self) {
-        if self.writes.fetch_sub(1, Ordering::Relaxed) == 1 {
+        if self.writes.fetch_sub(self.own, Ordering::Relaxed) == self.own {
             self.busy.fetch_sub(1, Ordering::Relaxed);
         }
     }
@@ -73,7 +82,7 @@ pub(crate) struct Held<T> {
 
 impl<T> Default for Held<T> {
     fn default() -> Self {
-        Self { writes: Vec::new(), bytes: 0, tablets: HashMap::new(), until: None }
+        Self { writes: Vec::new(), bytes: 0, tablets: HashMap::default(), until: None }
     }
 }
 

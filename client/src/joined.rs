@@ -22,7 +22,7 @@ use ebla_kernel::op::Token;
 use ebla_kernel::shape::log::{LogKey, Offset, appended_key};
 use ebla_proto::v1;
 use ebla_proto::v1::write_op::Op;
-use std::collections::HashSet;
+use hashbrown::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 /// What a caller and the frame agree on: whether its write became part of a batch. The first of them to say so
@@ -72,7 +72,7 @@ pub(crate) fn is_plain(request: &v1::WriteRequest) -> bool {
 /// The batches of one frame that take further writes, one for each tablet.
 #[derive(Default, Debug)]
 pub(crate) struct Joiner {
-    open: Vec<Open>,
+    open: HashMap<u64, Open>,
     /// Keys of gets since the first of these batches began.
     read: HashSet<Bytes>,
 }
@@ -84,6 +84,7 @@ struct Open {
     /// The first write.
     joinable: Joinable,
     bytes: usize,
+    /// Empty until another write asks to join.
     keys: HashSet<Bytes>,
     /// The longest time that a caller gave. The batch has the shortest.
     timeout_ms_max: u64,
@@ -107,11 +108,13 @@ impl Joiner {
 
     /// Begins a batch with a write whose place in the frame is `at`.
     pub(crate) fn begin(&mut self, at: usize, write: &v1::WriteRequest, joinable: Joinable, bytes: usize) {
-        self.open.retain(|open| open.joinable.tablet_id != joinable.tablet_id);
-        if bytes < WRITES_JOINED_BYTES_MAX {
-            let (keys, timeout_ms_max) = (keys(write).cloned().collect(), write.timeout_ms);
-            self.open.push(Open { at, joinable, bytes, keys, timeout_ms_max, is_joined: false });
+        if bytes >= WRITES_JOINED_BYTES_MAX {
+            self.open.remove(&joinable.tablet_id);
+            return;
         }
+        let (keys, timeout_ms_max) = (HashSet::default(), write.timeout_ms);
+        self.open
+            .insert(joinable.tablet_id, Open { at, joinable, bytes, keys, timeout_ms_max, is_joined: false });
     }
 
     /// The place in the frame of the batch that `write` has become part of. None if it needs one of its own.
@@ -122,8 +125,11 @@ impl Joiner {
         (joinable, bytes): (&Joinable, usize),
         frame: impl FnOnce(usize) -> Option<&'a mut v1::WriteRequest>,
     ) -> Option<usize> {
-        let open = self.open.iter_mut().find(|open| open.joinable.tablet_id == joinable.tablet_id)?;
+        let open = self.open.get_mut(&joinable.tablet_id)?;
         let whole = frame(open.at)?;
+        if open.keys.is_empty() {
+            open.keys.extend(keys(whole).cloned());
+        }
         let timeout_ms = whole.timeout_ms.min(write.timeout_ms);
         let timeout_ms_max = open.timeout_ms_max.max(write.timeout_ms);
         let fits = whole.table == write.table

@@ -143,6 +143,17 @@ pub const REQUEST_BYTES_MAX: usize = ebla_proto::message::REQUEST_BYTES_MAX - 1_
 /// many as [`PIPE_UNITS_MAX`] allows.
 pub const PIPE_QUEUE_CALLS_MAX: usize = 1_024;
 
+/// When the alarm of a busy pipe wakes all of its callers. It must come before [`CALL_DOUBTED_AFTER`], and callers with
+/// a shorter deadline may not be able to use it.
+pub(crate) const PIPE_ALARM_AFTER: Duration = Duration::from_millis(250);
+
+/// Calls with timers of their own after which a pipe sets its alarm: that wakes a task twice.
+pub(crate) const PIPE_CALLS_WORTH_AN_ALARM: usize = 16;
+
+/// After a frame of so many bytes a line lets its callers run. They then find their rows in the processor's caches, and
+/// the next frame takes the memory that they free.
+pub(crate) const LONG_FRAME_BYTES: usize = 64 * 1024;
+
 /// Capacity for calls in flight to one server, in units of [`PIPE_UNIT_BYTES`]. A call takes one
 /// unit and one more per unit of its size: at most 64 Ki small calls or 64 MiB. Above it
 /// callers wait, which is the back-pressure.

@@ -239,7 +239,13 @@ impl Client {
         tries: &mut Tries,
     ) -> Result<Sent, Error> {
         let Some(silence) = tries.any_copy.filter(|_| self.known_shape(table).is_crdt()) else {
-            return Ok(Sent { address: leader_of(route)?, by_hint: false, silence: None, tablet_id: None });
+            return Ok(Sent {
+                address: leader_of(route)?,
+                at: Instant::now(),
+                by_hint: false,
+                silence: None,
+                tablet_id: None,
+            });
         };
         let copies: Vec<Holder> = self.shared.routes.copies(table, route.tablet_id);
         let fresh: Vec<Holder> =
@@ -248,7 +254,7 @@ impl Client {
         // What the last copy lacked says more than that no other one is left.
         let address = nearest.map_err(|error| tries.behind.clone().unwrap_or(error))?;
         tries.copy = Some(address.clone());
-        Ok(Sent { address, by_hint: false, silence: Some(silence), tablet_id: None })
+        Ok(Sent { address, at: Instant::now(), by_hint: false, silence: Some(silence), tablet_id: None })
     }
 
     /// The server of the nearest copy of a tablet that is there.

@@ -20,28 +20,40 @@
 //!   on the call.
 //!
 //! Knows nothing of retries: that is its callers' business.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `pending.rs` | a call as its caller has it; the alarm that callers share |
+//! | `callers.rs` | the places where callers find their answers |
+//! | `frames.rs` | makes frames of the calls that wait |
+//! | `line.rs` | carries frames without gRPC |
 
+mod callers;
 mod frames;
 mod line;
+mod pending;
 
 use crate::channel::{Channels, Lane};
 use crate::error::Error;
-use crate::held::Trip;
 use crate::joined::Joinable;
-use crate::limits::{LINE_AFTER, MESSAGE_BYTES_MAX, PIPE_UNIT_BYTES, PIPE_UNITS_MAX, REQUEST_BYTES_MAX};
+use crate::limits::{LINE_AFTER, MESSAGE_BYTES_MAX, PIPE_UNITS_MAX};
+use callers::{Callers, News, Place};
 use ebla_proto::access::Line;
 use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::kv_service_client::KvServiceClient;
 use ebla_proto::v1::pipe_answer::Answer;
 use ebla_proto::v1::pipe_call::Call;
-use prost::Message as _;
-use std::collections::{HashMap, VecDeque};
+use hashbrown::HashMap;
+use pending::Pending;
+use std::collections::VecDeque;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::task::Waker;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 /// How a call on a pipe failed.
 #[derive(Clone, Debug)]
@@ -52,38 +64,32 @@ pub(crate) enum Failure {
     Lost(Error),
 }
 
+/// How a call on a pipe has ended.
+pub(crate) type Told = Result<Answer, Failure>;
+
 /// The pipes of one client, one per address.
 #[derive(Default, Debug)]
 pub(crate) struct Pipes {
     open: Arc<Open>,
+    is_crowded: Arc<AtomicBool>,
 }
 
 /// Those that take calls, by address.
-type Open = Mutex<HashMap<String, Arc<Entrance>>>;
+type Open = RwLock<HashMap<String, Arc<Entrance>>>;
 
 impl Pipes {
-    /// Makes one call at `address`. Dropping the future gives up on the answer only.
-    pub(crate) async fn call(
+    /// Prepares a call at `address`. A write that is joinable may leave together with others, and then has the
+    /// answer of their batch.
+    ///
+    /// # Errors
+    /// When the address or the length of the call is wrong; nothing was sent.
+    pub(crate) fn call(
         &self,
-        channels: &Channels,
-        address: &str,
+        (channels, address): (&Channels, &str),
         call: Call,
-    ) -> Result<Answer, Failure> {
-        let pipe = self.pipe(channels, address).map_err(Failure::NotSent)?;
-        pipe.call(call, None).await
-    }
-
-    /// Writes at `address`. A write that is joinable may leave together with others, and then has the answer
-    /// of their batch.
-    pub(crate) async fn write(
-        &self,
-        channels: &Channels,
-        address: &str,
-        write: v1::WriteRequest,
         joinable: Option<Joinable>,
-    ) -> Result<Answer, Failure> {
-        let pipe = self.pipe(channels, address).map_err(Failure::NotSent)?;
-        pipe.call(Call::Write(write), joinable).await
+    ) -> Result<Pending, Error> {
+        Pending::new(self.pipe(channels, address)?, call, joinable)
     }
 
     /// Asks for one page of a scan. None when the server at `address` does not know such a call: then it
@@ -98,7 +104,7 @@ impl Pipes {
         if pipe.lacks_scans.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        let answer = match pipe.call(Call::Scan(scan), None).await {
+        let answer = match Pending::new(Arc::clone(&pipe), Call::Scan(scan), None)?.answer().await {
             Ok(answer) => expect_scan(answer),
             Err(Failure::NotSent(error) | Failure::Lost(error)) => Err(error),
         };
@@ -112,14 +118,20 @@ impl Pipes {
     }
 
     fn pipe(&self, channels: &Channels, address: &str) -> Result<Arc<Entrance>, Error> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(pipe) = open.get(address).filter(|pipe| !pipe.is_closed()) {
-            return Ok(Arc::clone(pipe));
+        let known = |open: &HashMap<String, Arc<Entrance>>| {
+            open.get(address).filter(|pipe| !pipe.is_closed()).cloned()
+        };
+        if let Some(pipe) = known(&self.open.read().unwrap_or_else(PoisonError::into_inner)) {
+            return Ok(pipe);
+        }
+        let mut open = self.open.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(pipe) = known(&open) {
+            return Ok(pipe);
         }
         let client = KvServiceClient::new(channels.get(address, Lane::Calls)?)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let pipe = Arc::new(Pipe::new());
+        let pipe = Arc::new(Pipe::new(Arc::clone(&self.is_crowded)));
         let entrance = Arc::new(Entrance(Arc::clone(&pipe)));
         let (transport, uri) = channels.way_to(address)?;
         let opening = line::Opening { client: client.clone(), transport, uri };
@@ -153,32 +165,34 @@ impl Drop for Entrance {
 /// One stream to one server, until it breaks.
 #[derive(Debug)]
 struct Pipe {
-    queue: Mutex<Queue>,
-    sent: Mutex<Sent>,
-    /// Capacity for calls in flight, in units of [`PIPE_UNIT_BYTES`].
-    permits: Arc<Semaphore>,
+    state: Mutex<State>,
+    /// Capacity for calls in flight, in units of [`crate::limits::PIPE_UNIT_BYTES`].
+    permits: Semaphore,
+    /// It takes no further call. Set under the lock.
+    is_closed: AtomicBool,
+    /// So many calls came that they are worth an alarm.
+    busy: Notify,
+    /// The last answers that the client got, on any pipe, were not those of a lone caller.
+    is_crowded: Arc<AtomicBool>,
     /// The server is of an older release, which knows no scans in frames.
     lacks_scans: AtomicBool,
 }
 
-/// Calls that no frame has taken yet. Permits bound their number.
+/// What callers and transport share. A caller takes the lock twice, and the transport a few times for each frame.
 #[derive(Default, Debug)]
-struct Queue {
-    calls: VecDeque<Queued>,
+struct State {
+    /// Calls that no frame has taken yet. Permits bound their number.
+    queue: VecDeque<Queued>,
+    callers: Callers,
     /// Wakes what makes frames, while it waits for a call.
     writer: Option<Waker>,
     /// It also waits for answers to writes.
     waits_for_answers: bool,
-    /// No frame follows.
-    is_closed: bool,
-}
-
-/// The callers that wait for an answer, by the number of their call.
-#[derive(Default, Debug)]
-struct Sent {
-    askers: HashMap<u64, Asker>,
-    /// No answer follows.
+    /// No answer follows. All callers were told so, and their places may be free.
     has_ended: bool,
+    /// When all callers wake up.
+    alarm: Option<Instant>,
+    calls_without_alarm: usize,
 }
 
 #[derive(Debug)]
@@ -186,164 +200,100 @@ struct Queued {
     call: Call,
     bytes: usize,
     joinable: Option<Joinable>,
-    asker: Asker,
+    place: Place,
 }
 
 impl Queued {
-    fn write(&mut self) -> Option<&mut v1::WriteRequest> {
-        match &mut self.call {
-            Call::Write(write) => Some(write),
-            Call::Get(_) | Call::Scan(_) => None,
-        }
-    }
-
     /// Whether this is a write that has to leave alone.
     fn joins_none(&self) -> bool {
         self.joinable.is_none() && matches!(self.call, Call::Write(_))
     }
 }
 
-/// A caller. One that is dropped reads that its call was never sent.
-#[derive(Debug)]
-struct Asker {
-    answer: oneshot::Sender<Result<Answer, Failure>>,
-    _permits: OwnedSemaphorePermit,
-    /// For a plain write.
-    trip: Option<Trip>,
-    /// Callers whose writes became part of the same call.
-    others: Vec<Asker>,
-}
-
-impl Asker {
-    fn tell(mut self, mut result: Result<Answer, Failure>) {
-        // Callers who are told may ask again at once.
-        self.trip = None;
-        self.others.iter_mut().for_each(|other| other.trip = None);
-        if let (Ok(Answer::Write(write)), [_, ..]) = (&mut result, &self.others[..]) {
-            // No row of a common batch has a result, and each caller would get those of all.
-            write.results.clear();
-        }
-        for other in self.others {
-            let _ = other.answer.send(result.clone());
-        }
-        // A caller that gave up no longer listens.
-        let _ = self.answer.send(result);
-    }
-}
-
 impl Pipe {
-    fn new() -> Self {
+    fn new(is_crowded: Arc<AtomicBool>) -> Self {
         Self {
-            queue: Mutex::default(),
-            sent: Mutex::default(),
-            permits: Arc::new(Semaphore::new(PIPE_UNITS_MAX)),
+            state: Mutex::default(),
+            permits: Semaphore::new(PIPE_UNITS_MAX),
+            is_closed: AtomicBool::new(false),
+            busy: Notify::new(),
+            is_crowded,
             lacks_scans: AtomicBool::new(false),
         }
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether it takes no further call.
     fn is_closed(&self) -> bool {
-        self.queue().is_closed
+        self.is_closed.load(Ordering::Relaxed)
     }
 
-    fn sent(&self) -> MutexGuard<'_, Sent> {
-        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    async fn call(&self, call: Call, joinable: Option<Joinable>) -> Result<Answer, Failure> {
-        let not_sent = || Failure::NotSent(Error::new(Reason::Unavailable, "the connection was lost"));
-        let bytes = match &call {
-            Call::Get(get) => get.encoded_len(),
-            Call::Write(write) => write.encoded_len(),
-            Call::Scan(scan) => scan.encoded_len(),
-        };
-        if bytes > REQUEST_BYTES_MAX {
-            return Err(Failure::NotSent(too_long(bytes)));
-        }
-        let units = (1 + bytes / PIPE_UNIT_BYTES).min(PIPE_UNITS_MAX);
-        let units = u32::try_from(units).expect("the bound of units fits 32 bits");
-        let permits = Arc::clone(&self.permits).acquire_many_owned(units).await.map_err(|_| not_sent())?;
-        let (answer, answered) = oneshot::channel();
-        let asker = Asker { answer, _permits: permits, trip: None, others: Vec::new() };
-        self.put(Queued { call, bytes, joinable, asker });
-        answered.await.unwrap_or_else(|_| Err(not_sent()))
-    }
-
-    /// Puts a call into the queue, and wakes what makes frames if that waits for one.
-    fn put(&self, queued: Queued) {
-        let mut queue = self.queue();
-        if queue.is_closed {
-            return;
-        }
-        queue.calls.push_back(queued);
-        let writer = queue.writer.take();
-        drop(queue);
-        if let Some(writer) = writer {
-            writer.wake();
-        }
+    /// Frees the lock, and then wakes those who have news.
+    fn pass_on(&self, state: MutexGuard<'_, State>, news: News) {
+        drop(state);
+        self.permits.add_permits(news.units);
+        news.wakers.into_iter().for_each(Waker::wake);
     }
 
     /// Takes no further call, and refuses those in the queue. The stream ends once every answer is there.
     fn close(&self) {
-        let mut queue = self.queue();
-        queue.is_closed = true;
-        let (calls, writer) = (std::mem::take(&mut queue.calls), queue.writer.take());
-        drop(queue);
-        // Not under the lock: it wakes their callers.
-        drop(calls);
-        if let Some(writer) = writer {
-            writer.wake();
+        let (mut state, mut news) = (self.state(), News::default());
+        self.is_closed.store(true, Ordering::Relaxed);
+        for queued in std::mem::take(&mut state.queue) {
+            state.callers.tell(queued.place, Err(not_sent()), &mut news);
         }
+        news.wakers.extend(state.writer.take());
+        self.pass_on(state, news);
     }
 
-    /// Notes whom to answer. False if no answer follows: then the call must not be sent.
-    fn note_asker(&self, id: u64, asker: Asker) -> bool {
-        let mut sent = self.sent();
-        if sent.has_ended {
-            return false;
-        }
-        sent.askers.insert(id, asker);
-        true
+    /// No frame follows: also refuses the calls that have left the queue, and wait for their frame.
+    fn end_frames(&self) {
+        self.close();
+        let (mut state, mut news) = (self.state(), News::default());
+        state.callers.end_unsent(&Err(not_sent()), &mut news);
+        self.pass_on(state, news);
+    }
+
+    /// No answer follows: calls that have left end with `failure`, and all others as never sent.
+    fn end_answers(&self, failure: Failure) {
+        self.close();
+        let (mut state, mut news) = (self.state(), News::default());
+        state.has_ended = true;
+        state.callers.end_unsent(&Err(not_sent()), &mut news);
+        state.callers.end_sent(&Err(failure), &mut news);
+        self.pass_on(state, news);
     }
 
     /// Hands the answers of a frame to the callers that wait for them.
     fn answer_all(&self, frame: v1::PipeResponse) {
-        for answer in frame.answers {
-            let asker = self.sent().askers.remove(&answer.id);
-            let Some(asker) = asker else { continue };
-            let result = answer.answer.ok_or_else(|| {
-                Failure::Lost(Error::new(
-                    Reason::Internal,
-                    "the server sent an empty answer: use a client of the server's version",
-                ))
-            });
-            asker.tell(result);
+        if frame.answers.is_empty() {
+            return;
         }
-        self.wake_held();
-    }
-
-    /// Wakes what makes frames if writes wait there for an answer.
-    fn wake_held(&self) {
-        let mut queue = self.queue();
-        let writer = if queue.waits_for_answers { queue.writer.take() } else { None };
-        drop(queue);
-        if let Some(writer) = writer {
-            writer.wake();
+        let mut news = News { wakers: Vec::with_capacity(frame.answers.len() + 1), units: 0 };
+        let mut state = self.state();
+        let is_crowded = state.callers.len() > 1;
+        if self.is_crowded.load(Ordering::Relaxed) != is_crowded {
+            self.is_crowded.store(is_crowded, Ordering::Relaxed);
         }
+        for v1::PipeAnswer { id, answer } in frame.answers {
+            state.callers.answer(id, answer.ok_or_else(empty_answer), &mut news);
+        }
+        if state.waits_for_answers {
+            news.wakers.extend(state.writer.take());
+        }
+        self.pass_on(state, news);
     }
 }
 
-/// A server that takes no request of this length would end the stream for all callers that share it.
-fn too_long(bytes: usize) -> Error {
-    let hint = format!(
-        "a request of {bytes} bytes is above the limit of {REQUEST_BYTES_MAX}, the values of its conditions \
-         included: split the batch; nothing was written"
-    );
-    Error::new(Reason::BadRequest, hint)
+fn not_sent() -> Failure {
+    Failure::NotSent(Error::new(Reason::Unavailable, "the connection was lost"))
+}
+
+fn empty_answer() -> Failure {
+    let hint = "the server sent an empty answer: use a client of the server's version";
+    Failure::Lost(Error::new(Reason::Internal, hint))
 }
 
 /// Opens a line to a server and drives it to its end. It takes the calls in place of `stream`, unless that has
@@ -353,9 +303,9 @@ async fn change_to_line(
     address: String,
     opening: line::Opening,
 ) {
-    let is_wanted = || stream.upgrade().is_some_and(|stream| !stream.is_closed());
+    let wanted = || stream.upgrade().filter(|stream| !stream.is_closed());
     tokio::time::sleep(LINE_AFTER).await;
-    if !is_wanted() {
+    if wanted().is_none() {
         return;
     }
     let line = match opening.open().await {
@@ -365,12 +315,12 @@ async fn change_to_line(
             return;
         }
     };
-    let Some(open) = open.upgrade().filter(|_| is_wanted()) else { return };
-    let pipe = Arc::new(Pipe::new());
+    let (Some(open), Some(stream)) = (open.upgrade(), wanted()) else { return };
+    let pipe = Arc::new(Pipe::new(Arc::clone(&stream.is_crowded)));
     let (frames, mut answers) = (frames::Frames::new(&pipe), Answers::new(&pipe, &address));
     let before =
-        open.lock().unwrap_or_else(PoisonError::into_inner).insert(address, Arc::new(Entrance(pipe)));
-    drop((before, open));
+        open.write().unwrap_or_else(PoisonError::into_inner).insert(address, Arc::new(Entrance(pipe)));
+    drop((before, open, stream));
     answers.lost_by = line.run(frames, &answers.pipe).await;
     tracing::debug!(address = answers.address, end = answers.lost_by, "a line ended");
 }
@@ -397,12 +347,14 @@ struct Answers {
     lost_by: String,
     /// What the server said in place of taking any call.
     refusal: Option<Error>,
+    alarm: JoinHandle<()>,
 }
 
 impl Answers {
     fn new(pipe: &Arc<Pipe>, address: &str) -> Self {
         let lost_by = "the client stopped reading answers".to_owned();
-        Self { pipe: Arc::clone(pipe), address: address.to_owned(), lost_by, refusal: None }
+        let alarm = tokio::spawn(pending::keep_alarm(Arc::clone(pipe)));
+        Self { pipe: Arc::clone(pipe), address: address.to_owned(), lost_by, refusal: None, alarm }
     }
 
     /// Hands answers to their callers until the stream ends; returns why it ended.
@@ -428,20 +380,14 @@ impl Answers {
 
 impl Drop for Answers {
     fn drop(&mut self) {
-        self.pipe.close();
-        let mut sent = self.pipe.sent();
-        sent.has_ended = true;
-        let askers = std::mem::take(&mut sent.askers);
-        drop(sent);
-        for asker in askers.into_values() {
-            asker.tell(Err(self.failure()));
-        }
+        self.alarm.abort();
+        self.pipe.end_answers(self.failure());
     }
 }
 
 /// The answer to a get.
-pub(crate) fn expect_get(answer: Answer) -> Result<v1::GetResponse, Error> {
-    match answer {
+pub(crate) fn expect_get(told: Told) -> Result<v1::GetResponse, Error> {
+    match told.map_err(|(Failure::NotSent(error) | Failure::Lost(error))| error)? {
         Answer::Get(get) => Ok(get),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
         Answer::Write(_) | Answer::Scan(_) => Err(mismatch()),

@@ -1,8 +1,9 @@
 //! Reads that any copy may answer: one copy is tried, then the leader.
 
-use crate::client::{Client, Place};
+use crate::client::{Client, Place, Taker};
 use crate::error::Error;
 use crate::limits::COPY_READ_TIMEOUT;
+use crate::pipe::expect_get;
 use crate::retry::Deadline;
 use crate::row::Cell;
 use crate::session::SessionToken;
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use ebla_kernel::op::check_key;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::v1;
+use ebla_proto::v1::pipe_call::Call;
 use rand::seq::IndexedRandom as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,11 +51,11 @@ impl Client {
                 }
             }
         }
-        let call = |address| self.get_on_pipe(address, request.clone());
-        Cell::from_wire(match consistency {
-            Consistency::Linearizable | Consistency::Session(_) => self.at_taker(table, &key, call).await?,
-            Consistency::Bounded(_) => self.at_leader(table, &key, call).await?,
-        })
+        let taker = match consistency {
+            Consistency::Linearizable | Consistency::Session(_) => Taker::AnyCopy,
+            Consistency::Bounded(_) => Taker::Leader,
+        };
+        self.get_cell((table, &key), taker, || request.clone()).await
     }
 
     /// The newest version of a row of a table with the shape `crdt`, as `copies` of its copies together know
@@ -71,8 +73,7 @@ impl Client {
         check_key(&key)?;
         let request =
             v1::GetRequest { merged_copies: copies, ..request(table, &key, Consistency::Linearizable) };
-        let call = |address| self.get_on_pipe(address, request.clone());
-        Cell::from_wire(self.at_taker(table, &key, call).await?)
+        self.get_cell((table, &key), Taker::AnyCopy, || request.clone()).await
     }
 
     /// The answer of some copy; none when it could not answer and another one may.
@@ -93,7 +94,15 @@ impl Client {
             false => route.replicas.choose(&mut rand::rng())?.clone(),
         };
         let limit = COPY_READ_TIMEOUT.min(deadline.left() / 2);
-        match tokio::time::timeout(limit, self.get_on_pipe(address.clone(), request.clone())).await {
+        let get = async {
+            let pending = self.shared.pipes.call(
+                (&self.shared.channels, &address),
+                Call::Get(request.clone()),
+                None,
+            )?;
+            expect_get(pending.answer().await)
+        };
+        match tokio::time::timeout(limit, get).await {
             Ok(Ok(response)) => return Some(Ok(response)),
             Ok(Err(error)) if !error.is_retryable() => return Some(Err(error)),
             Ok(Err(error)) => {

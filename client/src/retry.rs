@@ -18,6 +18,11 @@ impl Deadline {
         Self { at: Instant::now() + timeout, timeout }
     }
 
+    /// When it was set.
+    pub(crate) fn start(&self) -> Instant {
+        self.at - self.timeout
+    }
+
     /// Time that is left; zero when it has passed.
     pub(crate) fn left(&self) -> Duration {
         self.at.saturating_duration_since(Instant::now())

@@ -11,7 +11,8 @@ use crate::nearest::Holder;
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
-use std::collections::{BTreeMap, HashMap};
+use hashbrown::HashMap;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{Arc, PoisonError, RwLock};
 use tokio::sync::watch;
@@ -46,7 +47,7 @@ struct TableRoutes {
 
 impl TableRoutes {
     fn new(id: u32, version: u64) -> Self {
-        Self { id, spec: None, version, by_start: BTreeMap::new(), start_of: HashMap::new(), used: 0 }
+        Self { id, spec: None, version, by_start: BTreeMap::new(), start_of: HashMap::default(), used: 0 }
     }
 
     fn put(&mut self, tablet: v1::Tablet) {

@@ -7,18 +7,22 @@
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::joined::Joinable;
 use crate::limits::{CALL_DOUBTED_AFTER, CALL_LOOK_EVERY, COPY_SILENCE_MAX};
+use crate::pipe::{Failure, Told};
 use crate::retry::Deadline;
 use bytes::Bytes;
 use ebla_proto::error::Reason;
-use std::pin::Pin;
+use ebla_proto::v1::pipe_call::Call;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Where a call was sent.
+/// Where and when a call was sent.
 #[derive(Clone, Debug)]
 pub(crate) struct Sent {
     pub(crate) address: String,
+    pub(crate) at: Instant,
     /// Whether another server named that address, not the map.
     pub(crate) by_hint: bool,
     /// How long it may be silent before another copy is asked; none for a leader.
@@ -37,6 +41,28 @@ pub(crate) enum Unanswered {
 }
 
 impl Client {
+    /// Makes a call in a frame, and waits for its answer as [`Self::while_leading`] does.
+    pub(crate) async fn on_pipe(
+        &self,
+        row: (&str, &Bytes),
+        sent: &Sent,
+        deadline: Deadline,
+        call: Call,
+        joinable: Option<Joinable>,
+    ) -> Result<Told, Unanswered> {
+        let mut pending = match self.shared.pipes.call((&self.shared.channels, &sent.address), call, joinable)
+        {
+            Ok(pending) => pending,
+            Err(error) => return Ok(Err(Failure::NotSent(error))),
+        };
+        let silence = sent.silence.map_or(CALL_DOUBTED_AFTER, |silence| silence.min(CALL_DOUBTED_AFTER));
+        if let Some(told) = pending.answer_within(sent.at..=deadline.at.min(sent.at + silence)).await {
+            return Ok(told);
+        }
+        // Elsewhere in memory, as all that calls seldom need: their futures are moved several times.
+        Box::pin(async { self.while_leading(row, sent, deadline, pin!(pending.answer())).await }).await
+    }
+
     /// Waits for the answer to a call that was sent to the leader of `key`, for as long as no other
     /// server leads. The call stays where its caller has it: it is large.
     pub(crate) async fn while_leading<T>(
@@ -47,8 +73,8 @@ impl Client {
         mut call: Pin<&mut impl Future<Output = T>>,
     ) -> Result<T, Unanswered> {
         if let Some(silence) = sent.silence {
-            let until = deadline.at.min(Instant::now() + silence);
-            let doubted_at = until.min(Instant::now() + COPY_SILENCE_MAX);
+            let until = deadline.at.min(sent.at + silence);
+            let doubted_at = until.min(sent.at + COPY_SILENCE_MAX);
             if let Ok(answer) = timeout_at(doubted_at, call.as_mut()).await {
                 return Ok(answer);
             }
@@ -71,7 +97,7 @@ impl Client {
                 }
             };
         }
-        let mut look_at = deadline.at.min(Instant::now() + CALL_DOUBTED_AFTER);
+        let mut look_at = deadline.at.min(sent.at + CALL_DOUBTED_AFTER);
         let mut known = None;
         loop {
             if let Ok(answer) = timeout_at(look_at, &mut call).await {

@@ -23,7 +23,7 @@ use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
-use std::pin::pin;
+use ebla_proto::v1::pipe_call::Call;
 use std::time::Duration;
 
 /// Operations that take effect together or not at all. All rows must lie in one tablet.
@@ -246,12 +246,12 @@ impl Client {
         named: Named,
     ) -> Result<Outcome, Error> {
         let deadline = Deadline::after(self.timeout);
-        let patience = Deadline::after(COPIES_PATIENCE.min(self.timeout / 2));
+        let is_patient = || deadline.start().elapsed() < COPIES_PATIENCE.min(self.timeout / 2);
         let is_add = |op: &v1::WriteOp| matches!(op.op, Some(v1::write_op::Op::Add(_)));
         let has_adds = request.ops.iter().any(is_add);
         // A copy that waits for others is silent meanwhile.
         let waits = has_adds || request.ack.is_some_and(|ack| ack.kind == v1::AckKind::Copies as i32);
-        let mut tries = Tries::at_any_copy(deadline, if waits { self.timeout } else { COPY_SILENCE_MAX });
+        let mut tries = Tries::starting(deadline, Some(if waits { self.timeout } else { COPY_SILENCE_MAX }));
         let mut asked = Asked::new(request, ticket, named);
         let (mut may_have_run, mut is_renamed) = (false, false);
         loop {
@@ -282,9 +282,9 @@ impl Client {
                     error
                 }
                 Err(NoOutcome::Refused(error)) if error.is_worth_a_retry() => error,
-                Err(NoOutcome::Refused(error)) if error.lacks_replicas() && !patience.has_passed() => error,
+                Err(NoOutcome::Refused(error)) if error.lacks_replicas() && is_patient() => error,
                 Err(NoOutcome::Refused(error)) if may_have_run => {
-                    let settled = self.settle(&asked.ticket(), error, deadline).await;
+                    let settled = Box::pin(self.settle(&asked.ticket(), error, deadline)).await;
                     return settled.map(|outcome| asked.own(outcome));
                 }
                 Err(NoOutcome::Refused(error)) => return Err(error),
@@ -296,14 +296,14 @@ impl Client {
                     error
                 }
             };
-            if !tries.again(&self.shared, &asked.ticket.table, &error).await {
+            if !Box::pin(tries.again(&self.shared, &asked.ticket.table, &error)).await {
                 if may_have_run {
                     return Ok(Outcome::Unknown(asked.ticket()));
                 }
                 return Err(Error::timed_out("the write", self.timeout, Some(&error)));
             }
             if has_joined && may_have_run {
-                let Some(has_run) = self.settle_batch(&mut asked, &mut tries).await else {
+                let Some(has_run) = Box::pin(self.settle_batch(&mut asked, &mut tries)).await else {
                     return Ok(Outcome::Unknown(asked.ticket()));
                 };
                 may_have_run = has_run;
@@ -346,13 +346,13 @@ impl Client {
         if sent.silence.is_some() && request.ack.is_none() && self.waits_for_copies(&ticket.table) {
             sent.silence = Some(self.timeout);
         }
-        request.timeout_ms = whole_ms(deadline.left()).max(1);
+        request.timeout_ms = whole_ms(deadline.at.saturating_duration_since(sent.at)).max(1);
         let joinable = sent.tablet_id.filter(|_| asked.may_join);
         let joinable =
             joinable.map(|tablet_id| Joinable { tablet_id, token: ticket.token, fate: Fate::default() });
         asked.fate = joinable.as_ref().map(|joinable| joinable.fate.clone());
-        let call = pin!(self.shared.pipes.write(&self.shared.channels, &sent.address, request, joinable));
-        let answer = match self.while_leading((&ticket.table, &ticket.key), &sent, deadline, call).await {
+        let row = (&ticket.table[..], &ticket.key);
+        let answer = match self.on_pipe(row, &sent, deadline, Call::Write(request), joinable).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(Failure::NotSent(error))) => return Err(NoOutcome::Refused(error)),
             Ok(Err(Failure::Lost(error))) | Err(Unanswered::Moved(error)) => {

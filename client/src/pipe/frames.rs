@@ -2,8 +2,9 @@
 //!
 //! A frame has what is in the queue, except plain writes that wait for company ([`crate::held`]).
 
+use super::callers::{self, Company, News};
 use super::{Pipe, Queued};
-use crate::held::{Held, UnderWay};
+use crate::held::{Held, Trip, UnderWay};
 use crate::joined::Joiner;
 use crate::limits::{FRAME_BYTES_MAX, FRAME_CALLS_MAX, PIPE_QUEUE_CALLS_MAX};
 use ebla_proto::v1;
@@ -11,6 +12,7 @@ use ebla_proto::v1::pipe_call::Call;
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use tokio::time::{Instant, Sleep};
 
@@ -19,15 +21,23 @@ pub(super) struct Frames {
     pipe: Arc<Pipe>,
     /// Calls out of the queue, for this frame and the next ones.
     calls: VecDeque<Queued>,
+    /// The callers of so many of them were seen to wait while this frame was made.
+    wanted: usize,
     held: Held<Queued>,
     under_way: UnderWay,
     /// No plain write of the next frame waits.
     is_open: bool,
     /// Ends when the first of the writes that wait has waited for long enough.
     alarm: Option<Pin<Box<Sleep>>>,
-    last_id: u64,
     /// Ready callers were let ahead of the next frame.
     gave_way: bool,
+}
+
+/// A frame that is being made.
+struct Frame {
+    calls: Vec<v1::PipeCall>,
+    /// The caller of each call, and what leaves with it.
+    callers: Vec<(callers::Place, Company)>,
 }
 
 /// Where a call goes.
@@ -45,11 +55,11 @@ impl Frames {
         Self {
             pipe: Arc::clone(pipe),
             calls: VecDeque::new(),
+            wanted: 0,
             held: Held::default(),
             under_way: UnderWay::default(),
             is_open: false,
             alarm: None,
-            last_id: 0,
             gave_way: false,
         }
     }
@@ -59,8 +69,11 @@ impl Frames {
         if !self.calls.is_empty() {
             return false;
         }
-        let queued = self.pipe.queue().calls.len();
-        (queued > 0 && queued + self.pipe.sent().askers.len() > 1) || self.are_held_free()
+        let state = self.pipe.state();
+        let is_crowded = state.callers.len() > 1 || self.pipe.is_crowded.load(Ordering::Relaxed);
+        let has_company = is_crowded && !state.queue.is_empty();
+        drop(state);
+        has_company || self.are_held_free()
     }
 
     /// Whether writes wait for nothing any more.
@@ -77,24 +90,24 @@ impl Frames {
             if self.calls.len() >= FRAME_CALLS_MAX {
                 return Poll::Ready(Some(()));
             }
-            let mut queue = self.pipe.queue();
+            let mut state = self.pipe.state();
             if self.calls.is_empty() {
                 // Nothing is moved under the lock that all callers need.
-                std::mem::swap(&mut self.calls, &mut queue.calls);
+                std::mem::swap(&mut self.calls, &mut state.queue);
             } else {
-                self.calls.append(&mut queue.calls);
+                self.calls.append(&mut state.queue);
             }
             if !self.calls.is_empty() {
                 return Poll::Ready(Some(()));
             }
-            if queue.is_closed {
-                drop(queue);
+            if self.pipe.is_closed() {
+                drop(state);
                 self.release();
                 return Poll::Ready((!self.calls.is_empty()).then_some(()));
             }
-            queue.writer = Some(context.waker().clone());
-            queue.waits_for_answers = !self.held.is_empty();
-            drop(queue);
+            state.writer = Some(context.waker().clone());
+            state.waits_for_answers = !self.held.is_empty();
+            drop(state);
             // An answer may have come just before the queue knew that somebody waits for it.
             if !self.are_held_free() {
                 ready!(self.poll_alarm(context));
@@ -114,24 +127,49 @@ impl Frames {
 
     /// Puts writes that have waited before all others. None of this frame waits again.
     fn release(&mut self) {
-        self.is_open = true;
+        (self.is_open, self.wanted) = (true, 0);
         for write in self.held.take().into_iter().rev() {
             self.calls.push_front(write);
         }
     }
 
+    /// Drops calls whose callers have given up, among those that the next frame may take.
+    fn drop_unwanted(&mut self) {
+        let (mut state, mut news) = (self.pipe.state(), News::default());
+        if state.has_ended {
+            self.calls.clear();
+        }
+        let mut at = 0;
+        while let Some(queued) = self.calls.get(at).filter(|_| at < FRAME_CALLS_MAX) {
+            if state.callers.forget_if_given_up(queued.place, &mut news) {
+                self.calls.remove(at);
+            } else {
+                at += 1;
+            }
+        }
+        self.wanted = at;
+        self.pipe.pass_on(state, news);
+    }
+
+    /// The next call whose caller still waits.
+    fn next_call(&mut self) -> Option<Queued> {
+        if self.wanted == 0 && !self.calls.is_empty() {
+            self.drop_unwanted();
+        }
+        self.wanted = self.wanted.saturating_sub(1);
+        self.calls.pop_front()
+    }
+
     /// As many calls as fit a frame.
     fn next_frame(&mut self) -> Vec<v1::PipeCall> {
-        let mut frame: Vec<Queued> = Vec::with_capacity(self.calls.len().min(FRAME_CALLS_MAX));
+        let most = self.calls.len().min(FRAME_CALLS_MAX);
+        let mut frame = Frame { calls: Vec::with_capacity(most), callers: Vec::with_capacity(most) };
         let (mut joiner, mut bytes) = (Joiner::default(), 0);
-        while frame.len() < FRAME_CALLS_MAX
-            && let Some(mut queued) = self.calls.pop_front()
+        self.wanted = 0;
+        while frame.calls.len() < FRAME_CALLS_MAX
+            && let Some(mut queued) = self.next_call()
         {
-            // A caller that has given up needs no answer.
-            if queued.asker.answer.is_closed() {
-                continue;
-            }
-            if bytes + queued.bytes > FRAME_BYTES_MAX && !frame.is_empty() {
+            if bytes + queued.bytes > FRAME_BYTES_MAX && !frame.calls.is_empty() {
                 self.calls.push_front(queued);
                 break;
             }
@@ -140,14 +178,19 @@ impl Frames {
                 self.release();
                 continue;
             }
-            match self.place(&mut queued, &mut joiner, &mut frame) {
+            let tablet_id = queued.joinable.as_ref().map(|joinable| joinable.tablet_id);
+            match self.place(&mut queued, &mut joiner, &mut frame.calls) {
                 Place::With(at) => {
                     bytes += queued.bytes;
-                    frame[at].asker.others.push(queued.asker);
+                    let (_, Company { trip, others }) = &mut frame.callers[at];
+                    trip.iter_mut().for_each(Trip::add_write);
+                    others.push(queued.place);
                 }
                 Place::Own => {
                     bytes += queued.bytes;
-                    frame.push(queued);
+                    let trip = tablet_id.map(|tablet_id| self.under_way.begin(tablet_id));
+                    frame.callers.push((queued.place, Company { trip, others: Vec::new() }));
+                    frame.calls.push(v1::PipeCall { id: 0, call: Some(queued.call) });
                 }
                 Place::Later(tablet_id) => {
                     let bytes = queued.bytes;
@@ -161,18 +204,23 @@ impl Frames {
             self.calls.shrink_to(PIPE_QUEUE_CALLS_MAX);
         }
         self.is_open = !self.calls.is_empty() && self.is_open;
-        let mut calls = Vec::with_capacity(frame.len());
-        for queued in frame {
-            self.last_id += 1;
-            if self.pipe.note_asker(self.last_id, queued.asker) {
-                calls.push(v1::PipeCall { id: self.last_id, call: Some(queued.call) });
-            }
+        self.number(frame)
+    }
+
+    /// Gives the calls of a frame their numbers. No call leaves if no answer follows.
+    fn number(&self, Frame { mut calls, callers }: Frame) -> Vec<v1::PipeCall> {
+        let mut state = self.pipe.state();
+        if state.has_ended {
+            return Vec::new();
+        }
+        for (call, (place, company)) in calls.iter_mut().zip(callers) {
+            call.id = state.callers.send(place, company);
         }
         calls
     }
 
     /// Finds the place of a call. A write becomes part of an earlier one of the frame, if both may be.
-    fn place(&mut self, queued: &mut Queued, joiner: &mut Joiner, frame: &mut [Queued]) -> Place {
+    fn place(&self, queued: &mut Queued, joiner: &mut Joiner, frame: &mut [v1::PipeCall]) -> Place {
         let end = frame.len();
         let write = match &mut queued.call {
             Call::Write(write) => write,
@@ -192,9 +240,8 @@ impl Frames {
         if !self.is_open {
             return Place::Later(joinable.tablet_id);
         }
-        queued.asker.trip = Some(self.under_way.begin(joinable.tablet_id));
         let joined =
-            joiner.join(write, (joinable, queued.bytes), move |at| frame.get_mut(at).and_then(Queued::write));
+            joiner.join(write, (joinable, queued.bytes), move |at| frame.get_mut(at).and_then(write_of));
         if let Some(at) = joined {
             return Place::With(at);
         }
@@ -202,6 +249,13 @@ impl Frames {
             joiner.begin(end, write, joinable, queued.bytes);
         }
         Place::Own
+    }
+}
+
+fn write_of(call: &mut v1::PipeCall) -> Option<&mut v1::WriteRequest> {
+    match call.call.as_mut()? {
+        Call::Write(write) => Some(write),
+        Call::Get(_) | Call::Scan(_) => None,
     }
 }
 
@@ -229,12 +283,13 @@ impl futures::Stream for Frames {
 impl Drop for Frames {
     /// The transport makes no more frames.
     fn drop(&mut self) {
-        self.pipe.close();
+        self.pipe.end_frames();
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::{Entrance, Pending};
     use super::*;
     use crate::joined::{Fate, Joinable};
     use bytes::Bytes;
@@ -243,7 +298,7 @@ mod tests {
     use futures::StreamExt as _;
 
     /// Sets always the same row: so each write needs a call of its own.
-    async fn set(pipe: Arc<Pipe>, seq: u64, may_join: bool) {
+    async fn set(pipe: Arc<Entrance>, seq: u64, may_join: bool) {
         let token = Token { issued_ms: 1, client: 1, seq };
         let action = Action::Set { key: Bytes::from("a"), value: Bytes::from("v"), ttl_ms: None };
         let request = v1::WriteRequest {
@@ -252,29 +307,32 @@ mod tests {
             ..v1::WriteRequest::default()
         };
         let joinable = may_join.then(|| Joinable { tablet_id: 1, token, fate: Fate::default() });
-        let _ = pipe.call(Call::Write(request), joinable).await;
+        let _ = Pending::new(pipe, Call::Write(request), joinable).unwrap().answer().await;
     }
 
     /// The writes of the next frame.
     async fn sent(frames: &mut Frames) -> Vec<u64> {
-        let frame = frames.next().await.expect("a frame");
+        writes(frames.next().await.expect("a frame").calls)
+    }
+
+    fn writes(calls: Vec<v1::PipeCall>) -> Vec<u64> {
         let seq = |call: v1::PipeCall| match call.call {
             Some(Call::Write(write)) => write.token.map(|token| token.seq),
             _ => None,
         };
-        frame.calls.into_iter().filter_map(seq).collect()
+        calls.into_iter().filter_map(seq).collect()
     }
 
     /// Puts writes into the queue. Those from `alone` on cannot join others.
-    async fn ask(pipe: &Arc<Pipe>, writes: std::ops::Range<u64>, alone: u64) {
+    async fn ask(pipe: &Arc<Entrance>, writes: std::ops::Range<u64>, alone: u64) {
         writes.for_each(|seq| drop(tokio::spawn(set(Arc::clone(pipe), seq, seq < alone))));
         tokio::task::yield_now().await;
     }
 
     /// A pipe whose first four writes have left. Further ones wait for their answers.
-    async fn open() -> (Arc<Pipe>, Frames) {
-        let pipe = Arc::new(Pipe::new());
-        let mut frames = Frames::new(&pipe);
+    async fn open() -> (Arc<Entrance>, Frames) {
+        let pipe = Arc::new(Entrance(Arc::new(Pipe::new(Arc::default()))));
+        let mut frames = Frames::new(&pipe.0);
         ask(&pipe, 0..4, 9).await;
         assert_eq!(sent(&mut frames).await, [0, 1, 2, 3]);
         (pipe, frames)
@@ -285,7 +343,7 @@ mod tests {
         for is_closed in [false, true] {
             let (pipe, mut frames) = open().await;
             ask(&pipe, 4..6, 9).await;
-            frames.calls.append(&mut pipe.queue().calls);
+            frames.calls.append(&mut pipe.state().queue);
             assert!(frames.next_frame().is_empty(), "they wait");
             if is_closed {
                 pipe.close();
@@ -305,13 +363,24 @@ mod tests {
     async fn no_write_passes_those_that_wait() {
         let (pipe, mut frames) = open().await;
         ask(&pipe, 4..5, 9).await;
-        frames.calls.append(&mut pipe.queue().calls);
+        frames.calls.append(&mut pipe.state().queue);
         assert!(frames.next_frame().is_empty(), "it waits");
         // All answers come while the next write is on its way here.
         ask(&pipe, 5..6, 9).await;
-        frames.calls.append(&mut pipe.queue().calls);
-        pipe.sent().askers.clear();
-        let numbers: Vec<u64> = frames.next_frame().iter().map(|call| call.id).collect();
-        assert_eq!((numbers, frames.held.is_empty()), (vec![5, 6], true));
+        frames.calls.append(&mut pipe.state().queue);
+        pipe.state().callers.end_sent(&Err(super::super::not_sent()), &mut News::default());
+        assert_eq!((writes(frames.next_frame()), frames.held.is_empty()), (vec![4, 5], true));
+    }
+
+    #[tokio::test]
+    async fn a_write_that_waits_does_not_leave_after_its_caller_has_given_up() {
+        let (pipe, mut frames) = open().await;
+        let impatient = tokio::spawn(set(Arc::clone(&pipe), 4, true));
+        ask(&pipe, 5..6, 9).await;
+        frames.calls.append(&mut pipe.state().queue);
+        assert!(frames.next_frame().is_empty(), "they wait");
+        impatient.abort();
+        assert!(impatient.await.is_err());
+        assert_eq!((sent(&mut frames).await, pipe.state().callers.len()), (vec![5], 5));
     }
 }

@@ -5,7 +5,9 @@
 
 use super::Pipe;
 use super::frames::Frames;
-use crate::limits::{KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LINE_OPENING_MAX, MESSAGE_BYTES_MAX};
+use crate::limits::{
+    KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LINE_OPENING_MAX, LONG_FRAME_BYTES, MESSAGE_BYTES_MAX,
+};
 use ebla_proto::line::{self, Incoming, Outgoing};
 use ebla_proto::v1::kv_service_client::KvServiceClient;
 use ebla_proto::{access, v1};
@@ -74,7 +76,11 @@ impl Line {
 /// Hands answers to their callers until no further one follows.
 async fn receive(incoming: &mut Incoming<ReadHalf<Connection>>, pipe: &Pipe) -> io::Result<()> {
     while let Some(answers) = incoming.next().await? {
+        let is_long = answers.len() >= LONG_FRAME_BYTES;
         pipe.answer_all(v1::PipeResponse::decode(answers)?);
+        if is_long {
+            tokio::task::yield_now().await;
+        }
     }
     Ok(())
 }
@@ -95,7 +101,7 @@ async fn send(outgoing: &mut Outgoing<WriteHalf<Connection>>, mut frames: Frames
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Answers, Entrance, Failure, Open, change_to_line, expect_get};
+    use super::super::{Answers, Entrance, Failure, Open, Pending, Told, change_to_line, expect_get};
     use super::*;
     use crate::channel::{Channels, Lane};
     use ebla_proto::v1::pipe_answer::Answer;
@@ -108,7 +114,7 @@ mod tests {
     const TICKET: [u8; line::TICKET_BYTES] = [7; line::TICKET_BYTES];
 
     /// A pipe whose line is open, and the server's end of that.
-    async fn open() -> (Arc<Pipe>, TcpStream) {
+    async fn open() -> (Arc<Entrance>, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let uri = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
         let transport = Transport::default();
@@ -120,18 +126,19 @@ mod tests {
             stream.write_all(&[0; 4]).await.unwrap();
             stream
         });
-        let (line, pipe) = (Line::new(connection.unwrap()), Arc::new(Pipe::new()));
+        let (line, pipe) = (Line::new(connection.unwrap()), Arc::new(Pipe::new(Arc::default())));
         let (frames, mut answers) = (Frames::new(&pipe), Answers::new(&pipe, "the server"));
         tokio::spawn(async move {
             answers.lost_by = line.run(frames, &answers.pipe).await;
             drop(answers);
         });
-        (pipe, stream)
+        (Arc::new(Entrance(pipe)), stream)
     }
 
-    fn ask(pipe: &Arc<Pipe>) -> tokio::task::JoinHandle<Result<Answer, Failure>> {
-        let pipe = Arc::clone(pipe);
-        tokio::spawn(async move { pipe.call(Call::Get(v1::GetRequest::default()), None).await })
+    fn ask(pipe: &Arc<Entrance>) -> tokio::task::JoinHandle<Told> {
+        tokio::spawn(
+            Pending::new(Arc::clone(pipe), Call::Get(v1::GetRequest::default()), None).unwrap().answer(),
+        )
     }
 
     /// The next calls that come.
@@ -156,7 +163,7 @@ mod tests {
         let answer =
             v1::PipeAnswer { id: calls(&mut incoming).await[0].id, answer: Some(Answer::Get(get.clone())) };
         outgoing.send(&v1::PipeResponse { answers: vec![answer] }).await.unwrap();
-        assert_eq!(expect_get(answered.await.unwrap().unwrap()).unwrap(), get);
+        assert_eq!(expect_get(answered.await.unwrap()).unwrap(), get);
 
         let lost = ask(&pipe);
         assert_eq!(calls(&mut incoming).await.len(), 1);
@@ -179,7 +186,8 @@ mod tests {
         let channels = Channels::new(Transport::default());
         let (transport, uri) = channels.way_to(&address).unwrap();
         let client = KvServiceClient::new(channels.get(&address, Lane::Calls).unwrap());
-        let (open, stream) = (Arc::new(Open::default()), Arc::new(Entrance(Arc::new(Pipe::new()))));
+        let (open, stream) =
+            (Arc::new(Open::default()), Arc::new(Entrance(Arc::new(Pipe::new(Arc::default())))));
         stream.close();
         let places = (Arc::downgrade(&open), Arc::downgrade(&stream));
         change_to_line(places, address, Opening { client, transport, uri }).await;
