@@ -66,6 +66,13 @@ pub fn encode_row(table: TableId, key: &[u8], ts: Hlc) -> Vec<u8> {
     out
 }
 
+/// Appends the same to `out`.
+pub fn put_row(table: TableId, key: &[u8], ts: Hlc, out: &mut Vec<u8>) {
+    out.extend_from_slice(&table.0.to_be_bytes());
+    escape_into(key, out);
+    push_ts(ts, out);
+}
+
 /// The stored key of a range tombstone that begins at `from`.
 #[must_use]
 pub fn encode_range_tombstone(table: TableId, from: &[u8], ts: Hlc) -> Vec<u8> {
@@ -168,9 +175,9 @@ fn escape_into(key: &[u8], out: &mut Vec<u8>) {
 
 /// Escapes without the end mark: at or below every stored key of `key`, above all smaller keys.
 fn escape_open_into(key: &[u8], out: &mut Vec<u8>) {
-    for byte in key {
-        out.push(*byte);
-        if *byte == ESCAPE {
+    for part in key.split_inclusive(|byte| *byte == ESCAPE) {
+        out.extend_from_slice(part);
+        if part.last() == Some(&ESCAPE) {
             out.push(ESCAPED_ZERO);
         }
     }

@@ -22,6 +22,7 @@ use crate::room::row::{BitChange, RoomRow};
 use crate::shape::log::{Offset, appended_key};
 use bytes::Bytes;
 use std::cell::Cell;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Rows that a request's task read from the store before it asked to be sequenced.
@@ -134,8 +135,14 @@ impl Recent {
             match change {
                 Change::Put { key, body, expires_ms } => {
                     let version = Version { ts, body: body.clone(), expires_ms: *expires_ms };
-                    let beneath = if is_pending { self.rows.remove(key).map(Box::new) } else { None };
-                    self.rows.insert(key.clone(), RecentWrite { seq, version, is_pending, beneath });
+                    let write = RecentWrite { seq, version, is_pending, beneath: None };
+                    match self.rows.entry(key.clone()) {
+                        Entry::Vacant(place) => drop(place.insert(write)),
+                        Entry::Occupied(mut known) => {
+                            let before = known.insert(write);
+                            known.get_mut().beneath = is_pending.then(|| Box::new(before));
+                        }
+                    }
                 }
                 Change::RangeTombstone { from, to } => {
                     let range = KeyRange::new(from.clone(), to.clone())

@@ -72,6 +72,9 @@ pub const MEMORY_LOG_BYTES_HARD: u64 = 256 * 1024 * 1024;
 /// How often the keeper of tables in memory runs. It frees memory up to this much later.
 pub const MEMORY_KEEPER_PACE: Duration = Duration::from_millis(20);
 
+/// How often it looks whether there is such a table, while there is none.
+pub const MEMORY_KEEPER_IDLE_PACE: Duration = Duration::from_millis(200);
+
 /// One tick of the clock of heat, in milliseconds.
 pub const MEMORY_HEAT_TICK_MS: u128 = 100;
 
@@ -118,6 +121,9 @@ pub const MEMORY_DELETES_UPTO: u64 = 1_030;
 
 /// Log batches above this are compressed, which are those of loads. A smaller one is synced no sooner for it.
 pub const OPLOG_COMPRESS_BYTES: u64 = 64 * 1024;
+
+/// How many bytes LZ4 skips at least where it finds nothing to compress in such a batch: writers wait for it.
+pub const OPLOG_LZ4_ACCELERATION: usize = 8;
 
 /// Threads that read the log at start.
 pub const OPLOG_RECOVERY_THREADS: usize = 2;
@@ -254,8 +260,9 @@ pub const PIPE_CALLS_WORTH_A_FRAME: usize = 16;
 /// Answers with which a frame leaves at once.
 pub const PIPE_ANSWERS_PER_FRAME: usize = 1_024;
 
-/// Bytes at which it does: the client reads them while the server answers the next calls.
-pub const PIPE_FRAME_BYTES: usize = 256 * 1024;
+/// Bytes at which it does: the client reads them while the server answers the next calls. A longer frame would not
+/// stay in the processor's caches, and its memory would come from the system each time.
+pub const PIPE_FRAME_BYTES: usize = 96 * 1024;
 
 /// Reads that wait for files at once: enough for any disk. Other work needs such threads, too.
 pub const FILE_READS_AT_ONCE: usize = 64;

@@ -21,8 +21,8 @@ pub use journals::JournalChange;
 use crate::full_disk::Patience;
 use crate::identity::IdentityError;
 use crate::limits::{
-    OPLOG_COMPRESS_BYTES, OPLOG_FILE_BYTES_DEFAULT, OPLOG_GROUP_BYTES_MAX, OPLOG_PURGE_BYTES_DEFAULT,
-    OPLOG_RECOVERY_THREADS,
+    OPLOG_COMPRESS_BYTES, OPLOG_FILE_BYTES_DEFAULT, OPLOG_GROUP_BYTES_MAX, OPLOG_LZ4_ACCELERATION,
+    OPLOG_PURGE_BYTES_DEFAULT, OPLOG_RECOVERY_THREADS,
 };
 use crate::marks::Marks;
 use bytes::Bytes;
@@ -597,6 +597,7 @@ fn engine_config(dir: &Path, config: &OplogConfig) -> Config {
         dir: dir.to_string_lossy().into_owned(),
         recovery_threads: OPLOG_RECOVERY_THREADS,
         batch_compression_threshold: ReadableSize(OPLOG_COMPRESS_BYTES),
+        compression_level: Some(OPLOG_LZ4_ACCELERATION),
         target_file_size: ReadableSize(config.file_bytes),
         purge_threshold: ReadableSize(config.purge_bytes.max(config.file_bytes)),
         ..Config::default()

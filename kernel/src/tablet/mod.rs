@@ -38,7 +38,7 @@
 //! | `safe.rs` | up to which entry a follower applies |
 //! | `fence.rs` | promises to later leaders, and stepping down |
 //! | `truncate.rs` | what a cut of the log takes with it |
-//! | `token.rs` | which writes the log holds, by the client's token |
+//! | `token.rs`, `results.rs` | which writes the log holds, by the client's token; what their operations gave |
 //! | `seal.rs` | the end of a tablet that is split or merged, and the cores of its successors |
 //!
 //! Rules that hold here (`docs/protocol.md` has an example for each):
@@ -67,6 +67,7 @@ mod outcome;
 mod pending;
 mod progress;
 mod replicate;
+mod results;
 mod safe;
 mod seal;
 pub mod token;
@@ -76,6 +77,7 @@ mod write;
 pub use effect::{Answer, ApplyWhen, Effect, FenceAnswer, Proposal, Refusal, Stream, SuccessionProposal};
 pub use input::{Appointment, FoldRequest, Input, Membership, PeerInput, PeerMessage, PeerRun, WriteRequest};
 pub use progress::Change;
+pub use results::Results;
 pub use seal::Seals;
 
 use crate::entry::{Entry, LogEnd, Payload};

@@ -9,12 +9,13 @@
 //! layer. Neighbours of like size are joined, and no layer grows large, so that no write waits while
 //! many records are copied or forgotten.
 
+use super::results::Results;
 use crate::entry::{Entry, Payload};
 use crate::hlc::Hlc;
 use crate::ids::{Pos, Seq};
 use crate::limits::TOKEN_WINDOW_MS;
 use crate::mutated;
-use crate::op::{AckLevel, Committed, OpResult, Token};
+use crate::op::{AckLevel, Committed, Token};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ pub enum TokenRecord {
         /// The level that its client asked for.
         level: AckLevel,
         /// What its operations gave.
-        results: Vec<OpResult>,
+        results: Results,
         /// The revert that took it back, if one did.
         reverted: Option<Pos>,
     },
@@ -59,7 +60,7 @@ impl TokenRecord {
     pub fn committed(&self) -> Option<Committed> {
         match self {
             Self::Write { pos, ts, level, results, reverted: None } => {
-                Some(Committed { pos: *pos, ts: *ts, level: *level, results: results.clone() })
+                Some(Committed { pos: *pos, ts: *ts, level: *level, results: results.to_vec() })
             }
             Self::Write { .. } | Self::Fenced { .. } => None,
         }
@@ -180,7 +181,7 @@ impl TokenTable {
             | Payload::Journal { .. } => {}
             Payload::Write(write) => {
                 let Some(token) = write.token else { return };
-                let (level, results) = (write.level, write.results.clone());
+                let (level, results) = (write.level, Results::of(&write.results));
                 let (pos, ts) = (entry.pos, entry.ts);
                 self.note(token, TokenRecord::Write { pos, ts, level, results, reverted: None });
             }
@@ -398,7 +399,7 @@ mod tests {
             pos: Pos::ZERO,
             ts: Hlc(7),
             level: AckLevel::Leader,
-            results: Vec::new(),
+            results: Results::of(&[]),
             reverted: None,
         };
         let fence = || TokenRecord::Fenced { pos: Pos::ZERO };
@@ -416,7 +417,7 @@ mod tests {
 
     fn write(seq: u64) -> TokenRecord {
         let (pos, ts) = (Pos { seq: Seq(seq), ..Pos::ZERO }, Hlc(seq));
-        TokenRecord::Write { pos, ts, level: AckLevel::Leader, results: Vec::new(), reverted: None }
+        TokenRecord::Write { pos, ts, level: AckLevel::Leader, results: Results::of(&[]), reverted: None }
     }
 
     /// A step with a table. `Clone` makes another table that shares its layers from there on.

@@ -2,6 +2,7 @@
 //! calls.
 
 use crate::limits;
+use crate::store::Unread;
 use ebla_proto::error::{ApiError, Reason};
 use std::fmt::Display;
 use tokio::sync::Semaphore;
@@ -22,6 +23,26 @@ pub async fn from_file<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'sta
         read()
     });
     reading.await.map_err(|error| failed(&error))
+}
+
+/// What a look into memory has found. If only a file may have it, a thread runs the read that `prepare` gives.
+///
+/// # Errors
+/// As [`from_file`]. The errors of the look and of the read are inside.
+pub async fn or_from_file<T, E, R>(
+    in_memory: Result<T, Unread<E>>,
+    prepare: impl FnOnce() -> R,
+) -> Result<Result<T, E>, ApiError>
+where
+    T: Send + 'static,
+    E: Send + 'static,
+    R: FnOnce() -> Result<T, E> + Send + 'static,
+{
+    match in_memory {
+        Ok(found) => Ok(Ok(found)),
+        Err(Unread::Failed(error)) => Ok(Err(error)),
+        Err(Unread::InFile) => from_file(prepare()).await,
+    }
 }
 
 #[cfg(test)]

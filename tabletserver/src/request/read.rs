@@ -1,7 +1,7 @@
 //! The way of a read of the leader, from top to bottom: find the tablet, read the row, check that the
 //! tablet still serves. Reads from other copies are in `replica_read.rs`, long values in `part_read.rs`.
 
-use super::file_reads::from_file;
+use super::file_reads::or_from_file;
 use super::node::Node;
 use super::refusal::{no_lease, not_merged, store_error};
 use crate::heat::Counts;
@@ -74,14 +74,11 @@ impl Node {
         key: &Bytes,
         at: Hlc,
     ) -> Result<Option<Version>, ApiError> {
-        match self.reader.at_in_memory(tablet, key, at) {
-            Ok(version) => Ok(version),
-            Err(Unread::Failed(error)) => Err(store_error(error)),
-            Err(Unread::InFile) => {
-                let (reader, tablet, key) = (self.reader.clone(), Arc::clone(tablet), key.clone());
-                from_file(move || reader.at(&tablet, &key, at)).await?.map_err(store_error)
-            }
-        }
+        let read = or_from_file(self.reader.at_in_memory(tablet, key, at), || {
+            let (reader, tablet, key) = (self.reader.clone(), Arc::clone(tablet), key.clone());
+            move || reader.at(&tablet, &key, at)
+        });
+        read.await?.map_err(store_error)
     }
 
     /// Reads the newest version of a row. Waits for a file if it must, as a thread may that has nothing else
@@ -117,14 +114,11 @@ impl Node {
         self: &Arc<Self>,
         request: &v1::GetRequest,
     ) -> Result<v1::GetResponse, ApiError> {
-        match self.get_newest_at_once(request) {
-            Ok(found) => Ok(found),
-            Err(Unread::Failed(error)) => Err(error),
-            Err(Unread::InFile) => {
-                let (node, request) = (Arc::clone(self), request.clone());
-                from_file(move || node.get_newest(&request)).await?
-            }
-        }
+        let read = or_from_file(self.get_newest_at_once(request), || {
+            let (node, request) = (Arc::clone(self), request.clone());
+            move || node.get_newest(&request)
+        });
+        read.await?
     }
 
     fn get_newest_by<E: From<ApiError>>(

@@ -7,14 +7,14 @@
 //!    write of a stream needs neither, so `service/pipe.rs` submits it without a task of its own.
 //! 4. [`Node::answer_write`]: counts the write and puts the answer into words of the wire.
 
-use super::file_reads::from_file;
+use super::file_reads::or_from_file;
 use super::node::Node;
 use super::refusal::{self, store_error};
 use crate::heat::Counts;
 use crate::pipeline::{Ask, Reply, Request};
 use crate::routes::TableInfo;
+use crate::store::StoreError;
 use crate::store::memory_tables::Reserved;
-use crate::store::{StoreError, Unread};
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
@@ -234,15 +234,11 @@ impl Node {
 
     /// The same as [`Self::evidence`]. Another thread waits for rows in files.
     async fn evidence_anywhere(&self, tablet: &Arc<TabletHandle>, ops: &[Op]) -> Result<Evidence, ApiError> {
-        let read = match self.reader.evidence_in_memory(tablet, ops) {
-            Ok(evidence) => Ok(evidence),
-            Err(Unread::Failed(error)) => Err(error),
-            Err(Unread::InFile) => {
-                let (reader, tablet, ops) = (self.reader.clone(), Arc::clone(tablet), ops.to_vec());
-                from_file(move || reader.evidence(&tablet, &ops)).await?
-            }
-        };
-        self.opened(tablet, ops, read)
+        let read = or_from_file(self.reader.evidence_in_memory(tablet, ops), || {
+            let (reader, tablet, ops) = (self.reader.clone(), Arc::clone(tablet), ops.to_vec());
+            move || reader.evidence(&tablet, &ops)
+        });
+        self.opened(tablet, ops, read.await?)
     }
 
     /// The rows that the sequencer needs to run `ops`.

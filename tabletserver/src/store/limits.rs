@@ -31,8 +31,18 @@ pub const DATA_FILE_BYTES: u64 = 64 * 1024 * 1024;
 /// file of the notes with each new one. When there are more, they become one.
 pub const LEFTOVER_NOTES_MAX: usize = if cfg!(test) { 8 } else { 1_000 };
 
+/// How many bytes LZ4 skips at least where it finds nothing to compress. Each row passes the upper levels of the
+/// store several times, and they hold only a tenth of all rows.
+pub const UPPER_LEVELS_LZ4_ACCELERATION: i32 = 8;
+
+/// How hard Zstd works on the last level: its default.
+pub const LAST_LEVEL_ZSTD_LEVEL: i32 = 3;
+
+/// What a row takes in a batch of the store beside its key and value, about.
+pub const BATCH_ROW_BYTES: usize = 40;
+
 /// How hard Zstd works on files that are made to be put in, of copies and restores: packing is a third of
-/// the work of a restore at this level. The store's own are packed at 3.
+/// the work of a restore at this level.
 pub const DATA_FILE_IN_ZSTD_LEVEL: i32 = 1;
 
 /// Bytes of a data file that are written before the disk is told to begin with them.

@@ -9,9 +9,10 @@ use super::damage::Damage;
 use super::gc::{FloorFilterFactory, Floors};
 use super::leftovers::{Leftovers, Span};
 use super::limits::{
-    BLOCK_CACHE_SHARD_BITS, COLD_READ_BYTES, DATA_FILE_BYTES, DATA_FILE_IN_ZSTD_LEVEL, DATA_FILES_OPEN_MAX,
-    DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN,
-    MEMTABLE_PART_BYTES, STORE_THREADS_MAX,
+    BATCH_ROW_BYTES, BLOCK_CACHE_SHARD_BITS, COLD_READ_BYTES, DATA_FILE_BYTES, DATA_FILE_IN_ZSTD_LEVEL,
+    DATA_FILES_OPEN_MAX, DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX,
+    FIRST_LEVEL_FILES_MIN, LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES, STORE_THREADS_MAX,
+    UPPER_LEVELS_LZ4_ACCELERATION,
 };
 use super::page_bytes::PageBytes;
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
@@ -74,6 +75,9 @@ pub struct RocksStore {
 
 /// Version of the layout of keys and values, kept in the file `FORMAT` of the directory.
 const FORMAT: u32 = 1;
+
+/// What the engine has by default. It means nothing to LZ4 and Zstd.
+const DEFAULT_WINDOW_BITS: i32 = -14;
 
 impl RocksStore {
     /// Opens the store in `dir`, creating it if there is none. Its compactions drop what
@@ -216,12 +220,18 @@ impl Store for RocksStore {
     }
 
     fn apply(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
+        let bytes = changes.iter().map(|applied| BATCH_ROW_BYTES + applied.change.bytes()).sum();
         self.with_room(|| {
-            let mut batch = WriteBatch::default();
+            let mut batch = WriteBatch::with_capacity_bytes(bytes);
+            let (mut stored_key, mut stored_value) = (Vec::new(), Vec::new());
             for Applied { table, ts, change } in changes {
                 match change {
                     Change::Put { key, body, expires_ms } => {
-                        batch.put(key::encode_row(*table, key, *ts), value::encode(body, *expires_ms));
+                        stored_key.clear();
+                        stored_value.clear();
+                        key::put_row(*table, key, *ts, &mut stored_key);
+                        value::put(body, *expires_ms, &mut stored_value);
+                        batch.put(&stored_key, &stored_value);
                     }
                     Change::RangeTombstone { from, to } => {
                         let stored_key = key::encode_range_tombstone(*table, from, *ts);
@@ -572,7 +582,10 @@ fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilterFactory) -
     options.set_max_bytes_for_level_base(4 * DATA_FILE_BYTES);
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_compression_type(DBCompressionType::Lz4);
+    // The engine takes a level below zero as an acceleration of LZ4.
+    options.set_compression_options(DEFAULT_WINDOW_BITS, -UPPER_LEVELS_LZ4_ACCELERATION, 0, 0);
     options.set_bottommost_compression_type(DBCompressionType::Zstd);
+    options.set_bottommost_compression_options(DEFAULT_WINDOW_BITS, LAST_LEVEL_ZSTD_LEVEL, 0, 0, true);
     options.set_prefix_extractor(SliceTransform::create("ebla.row.1", row_prefix, Some(has_row_prefix)));
     options.set_memtable_prefix_bloom_ratio(0.05);
     options.set_compaction_filter_factory(filter);
@@ -599,8 +612,7 @@ fn file_options(cache: &Cache) -> Options {
     let mut options = Options::default();
     options.set_bytes_per_sync(DATA_SYNC_BYTES);
     options.set_compression_type(DBCompressionType::Zstd);
-    // Only the level means anything to Zstd; a window of -14 bits is what the engine has by default.
-    options.set_compression_options(-14, DATA_FILE_IN_ZSTD_LEVEL, 0, 0);
+    options.set_compression_options(DEFAULT_WINDOW_BITS, DATA_FILE_IN_ZSTD_LEVEL, 0, 0);
     options.set_prefix_extractor(SliceTransform::create("ebla.row.1", row_prefix, Some(has_row_prefix)));
     options.set_block_based_table_factory(&table_options(cache));
     options

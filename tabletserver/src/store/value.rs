@@ -100,15 +100,21 @@ fn malformed_counter(body: &[u8]) -> StoreError {
 
 /// The stored bytes of a version.
 pub(super) fn encode(body: &Body, expires_ms: Option<u64>) -> Vec<u8> {
-    let (kind, bytes) = match body {
-        Body::Tombstone(Cause::Deleted) => (DELETED, 0),
-        Body::Tombstone(Cause::Expired) => (EXPIRED, 0),
-        Body::Tombstone(Cause::Evicted) => (EVICTED, 0),
-        Body::Value(value) => (VALUE, value.len()),
-        Body::Counter(_) => (COUNTER, COUNTER_BYTES),
-        Body::Sealed(sealed) => (SEALED, sealed.len()),
+    let mut out = Vec::with_capacity(1 + EXPIRY_BYTES + body.bytes());
+    put(body, expires_ms, &mut out);
+    out
+}
+
+/// Appends the same to `out`.
+pub(super) fn put(body: &Body, expires_ms: Option<u64>, out: &mut Vec<u8>) {
+    let kind = match body {
+        Body::Tombstone(Cause::Deleted) => DELETED,
+        Body::Tombstone(Cause::Expired) => EXPIRED,
+        Body::Tombstone(Cause::Evicted) => EVICTED,
+        Body::Value(_) => VALUE,
+        Body::Counter(_) => COUNTER,
+        Body::Sealed(_) => SEALED,
     };
-    let mut out = Vec::with_capacity(1 + EXPIRY_BYTES + bytes);
     match expires_ms {
         None => out.push(kind),
         Some(expires_ms) => {
@@ -121,7 +127,6 @@ pub(super) fn encode(body: &Body, expires_ms: Option<u64>) -> Vec<u8> {
         Body::Value(value) | Body::Sealed(value) => out.extend_from_slice(value),
         Body::Counter(counter) => out.extend_from_slice(&counter.to_be_bytes()),
     }
-    out
 }
 
 /// The version of `ts` that `stored` says.
