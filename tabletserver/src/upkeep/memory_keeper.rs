@@ -83,17 +83,14 @@ impl MemoryKeeper {
         let begun = Instant::now();
         metrics::counter!("ebla_memory_evicted_rows_total").increment(0);
         let mut hands: HashMap<TableId, Hand> = HashMap::new();
-        let mut pace = limits::MEMORY_KEEPER_PACE;
         while !self.stop.load(Ordering::Relaxed) {
-            std::thread::sleep(pace);
+            std::thread::sleep(limits::MEMORY_KEEPER_PACE);
             let tables = self.node.memory.tables();
             let tick = begun.elapsed().as_millis() / limits::MEMORY_HEAT_TICK_MS;
             tables.set_tick(u32::try_from(tick).unwrap_or(u32::MAX));
             let routes = self.node.routes.now();
             hands.retain(|id, _| routes.table_of(*id).is_some());
             let tables = tables.all();
-            pace =
-                if tables.is_empty() { limits::MEMORY_KEEPER_IDLE_PACE } else { limits::MEMORY_KEEPER_PACE };
             let used: u64 = tables.iter().map(|(_, table)| table.used()).sum();
             metrics::gauge!("ebla_memory_used_bytes").set(used as f64);
             for (id, table) in tables {
