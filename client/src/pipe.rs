@@ -267,17 +267,17 @@ impl Pipe {
     }
 
     /// Hands the answers of a frame to the callers that wait for them.
-    fn answer_all(&self, frame: v1::PipeResponse) {
-        if frame.answers.is_empty() {
+    fn answer_all(&self, answers: impl ExactSizeIterator<Item = v1::PipeAnswer>) {
+        if answers.len() == 0 {
             return;
         }
-        let mut news = News { wakers: Vec::with_capacity(frame.answers.len() + 1), units: 0 };
+        let mut news = News { wakers: Vec::with_capacity(answers.len() + 1), units: 0 };
         let mut state = self.state();
         let is_crowded = state.callers.len() > 1;
         if self.is_crowded.load(Ordering::Relaxed) != is_crowded {
             self.is_crowded.store(is_crowded, Ordering::Relaxed);
         }
-        for v1::PipeAnswer { id, answer } in frame.answers {
+        for v1::PipeAnswer { id, answer } in answers {
             state.callers.answer(id, answer.ok_or_else(empty_answer), &mut news);
         }
         if state.waits_for_answers {
@@ -361,7 +361,7 @@ impl Answers {
     async fn deliver(&self, mut answers: tonic::Streaming<v1::PipeResponse>) -> tonic::Status {
         loop {
             match answers.message().await {
-                Ok(Some(frame)) => self.pipe.answer_all(frame),
+                Ok(Some(frame)) => self.pipe.answer_all(frame.answers.into_iter()),
                 Ok(None) => return tonic::Status::unavailable("the server closed the stream"),
                 Err(status) => return status,
             }

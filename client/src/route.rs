@@ -12,6 +12,7 @@ use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
 use hashbrown::HashMap;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -32,6 +33,10 @@ pub struct TabletRoute {
     pub replicas: Vec<String>,
 }
 
+/// The first key of a tablet. A short one stands in the tree itself: with thousands of tablets, each step to another
+/// place would wait for memory.
+type Start = SmallVec<[u8; 32]>;
+
 /// What a table is made of, in key order.
 #[derive(Clone, Debug)]
 struct TableRoutes {
@@ -39,8 +44,8 @@ struct TableRoutes {
     /// What the table promises; none when the map does not say.
     spec: Option<v1::TableSpec>,
     version: u64,
-    by_start: BTreeMap<Bytes, v1::Tablet>,
-    start_of: HashMap<u64, Bytes>,
+    by_start: BTreeMap<Start, v1::Tablet>,
+    start_of: HashMap<u64, Start>,
     /// Count of the use before which this table was used last.
     used: u64,
 }
@@ -52,14 +57,14 @@ impl TableRoutes {
 
     fn put(&mut self, tablet: v1::Tablet) {
         let older = |have: &v1::Tablet| have.id == tablet.id && have.epoch > tablet.epoch;
-        if self.by_start.get(&tablet.start).is_some_and(older) {
+        if self.by_start.get(&tablet.start[..]).is_some_and(older) {
             return;
         }
-        if let Some(replaced) = self.by_start.get(&tablet.start) {
+        if let Some(replaced) = self.by_start.get(&tablet.start[..]) {
             self.start_of.remove(&replaced.id);
         }
-        self.start_of.insert(tablet.id, tablet.start.clone());
-        self.by_start.insert(tablet.start.clone(), tablet);
+        self.start_of.insert(tablet.id, Start::from_slice(&tablet.start));
+        self.by_start.insert(Start::from_slice(&tablet.start), tablet);
     }
 
     fn remove(&mut self, tablet_id: u64) {
@@ -71,8 +76,8 @@ impl TableRoutes {
 
     /// The last tablet that starts at or before `key` (before it when `below`) and reaches it.
     fn find(&self, key: &Bytes, below: bool) -> Option<&v1::Tablet> {
-        let bound = if below { Bound::Excluded(key) } else { Bound::Included(key) };
-        let (_, tablet) = self.by_start.range::<Bytes, _>((Bound::Unbounded, bound)).next_back()?;
+        let bound = if below { Bound::Excluded(&key[..]) } else { Bound::Included(&key[..]) };
+        let (_, tablet) = self.by_start.range::<[u8], _>((Bound::Unbounded, bound)).next_back()?;
         let reaches = tablet.end.is_empty() || *key < tablet.end || (below && *key == tablet.end);
         reaches.then_some(tablet)
     }
@@ -196,13 +201,13 @@ impl RouteCache {
         let Some(routes) = map.tables.get(table) else { return Vec::new() };
         let first = routes.find(range.start(), false).map_or_else(Bytes::new, |tablet| tablet.start.clone());
         let mut keys = BTreeMap::new();
-        let tablets = routes.by_start.range(first..);
+        let tablets = routes.by_start.range(Start::from_slice(&first)..).map(|(_, tablet)| tablet);
         let is_inside = |start: &Bytes| range.end().is_none_or(|end| start < end);
-        for (start, tablet) in tablets.take_while(|(start, _)| is_inside(start)) {
+        for tablet in tablets.take_while(|tablet| is_inside(&tablet.start)) {
             if tablet.leader_server_id == 0 {
                 continue;
             }
-            keys.entry(tablet.leader_server_id).or_insert_with(|| start.max(range.start()).clone());
+            keys.entry(tablet.leader_server_id).or_insert_with(|| (&tablet.start).max(range.start()).clone());
         }
         keys.into_values().collect()
     }

@@ -75,9 +75,11 @@ impl Line {
 
 /// Hands answers to their callers until no further one follows.
 async fn receive(incoming: &mut Incoming<ReadHalf<Connection>>, pipe: &Pipe) -> io::Result<()> {
+    let mut frame = v1::PipeResponse::default();
     while let Some(answers) = incoming.next().await? {
         let is_long = answers.len() >= LONG_FRAME_BYTES;
-        pipe.answer_all(v1::PipeResponse::decode(answers)?);
+        frame.merge(answers)?;
+        pipe.answer_all(frame.answers.drain(..));
         if is_long {
             tokio::task::yield_now().await;
         }
