@@ -13,7 +13,6 @@ use crate::request::SuccessorWait;
 use crate::upkeep::Size;
 use crate::watch::Progress;
 use arc_swap::ArcSwap;
-use bytes::Bytes;
 use ebla_kernel::ancestry::Ancestry;
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
@@ -23,6 +22,7 @@ use ebla_kernel::meta::TableKind;
 use ebla_kernel::op::{Body, Cause, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -297,7 +297,7 @@ impl TabletHandle {
     pub fn give_up(&self, epoch: Epoch, successor: Option<ReplicaId>) {
         self.set_leading(None);
         self.set_serving(None);
-        self.set_lease(LeaseConditions::default());
+        self.set_lease(Arc::default());
         *self.gave_up.lock().expect("no holder of this lock panics") = (epoch, successor);
         self.note_news();
     }
@@ -315,8 +315,8 @@ impl TabletHandle {
     }
 
     /// Publishes under which promises the lease is held.
-    pub fn set_lease(&self, terms: LeaseConditions) {
-        self.lease.store(Arc::new(terms));
+    pub fn set_lease(&self, terms: Arc<LeaseConditions>) {
+        self.lease.store(terms);
     }
 
     /// Whether this copy serves and holds its lease: asked after the work (m22). The clock
@@ -531,7 +531,8 @@ impl TabletHandle {
 /// One table's copies here, by first key.
 #[derive(Clone, Default)]
 pub struct TableTablets {
-    by_start: BTreeMap<Bytes, Arc<TabletHandle>>,
+    /// Short keys stand in the tree itself: with thousands of tablets, each step to another place would wait for memory.
+    by_start: BTreeMap<SmallVec<[u8; 32]>, Arc<TabletHandle>>,
 }
 
 impl TableTablets {
@@ -540,7 +541,7 @@ impl TableTablets {
     pub fn find(&self, key: &[u8]) -> Option<&Arc<TabletHandle>> {
         let upto = (std::ops::Bound::Unbounded, std::ops::Bound::Included(key));
         let (_, handle) = self.by_start.range::<[u8], _>(upto).next_back()?;
-        handle.range.contains(key).then_some(handle)
+        (!handle.range.is_below(key)).then_some(handle)
     }
 
     /// Every copy, in key order.
@@ -596,7 +597,7 @@ impl Directory {
     /// Adds a copy.
     pub fn insert(&mut self, handle: Arc<TabletHandle>) {
         let tablets = self.by_table.entry(handle.table).or_default();
-        tablets.by_start.insert(handle.range.start().clone(), Arc::clone(&handle));
+        tablets.by_start.insert(SmallVec::from_slice(handle.range.start()), Arc::clone(&handle));
         self.by_id.insert(handle.id, handle);
     }
 
@@ -604,7 +605,7 @@ impl Directory {
     pub fn remove(&mut self, id: TabletId) -> Option<Arc<TabletHandle>> {
         let handle = self.by_id.remove(&id)?;
         if let Some(tablets) = self.by_table.get_mut(&handle.table) {
-            tablets.by_start.remove(handle.range.start());
+            tablets.by_start.remove(&handle.range.start()[..]);
             if tablets.by_start.is_empty() {
                 self.by_table.remove(&handle.table);
             }

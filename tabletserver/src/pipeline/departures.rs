@@ -4,6 +4,7 @@
 //! at once, the first one would wake the task of the connection, which would send a frame with few of them.
 //! The other server would sync and acknowledge these entries alone. So one group would become several.
 
+use super::limits::DEPARTURES_KEPT_MAX;
 use crate::replication::{Outgoing, Peers};
 use ebla_kernel::ids::{ReplicaId, ServerId, TabletId};
 
@@ -34,6 +35,7 @@ impl Departures {
                 unsent.extend(stream);
             }
         }
+        self.waiting.shrink_to(DEPARTURES_KEPT_MAX);
     }
 }
 

@@ -5,8 +5,8 @@
 //! `PromisePersisted` and `Persisted`.
 //!
 //! Two kinds gather, and keep their order. What cores say to other copies leaves at the end of the round.
-//! Orders to the apply thread leave when the input that led to them is worked off. All others take effect
-//! before.
+//! Orders to the apply thread leave when the input that led to them is worked off, those of followers perhaps later
+//! (`orders.rs`). All others take effect before.
 
 use super::Item;
 use super::apply::Order;
@@ -43,7 +43,14 @@ impl Sequencer {
                     self.append(id, entry, ApplyWhen::Safe);
                 }
             }
-            Effect::Apply { upto } => self.ordered.push(Order::Settle(Arc::clone(&slot.handle), upto)),
+            Effect::Apply { upto } => {
+                let order = Order::Settle(Arc::clone(&slot.handle), upto);
+                if slot.is_awaited() {
+                    self.orders.add(order);
+                } else {
+                    self.orders.add_without_hurry(order, self.clock.tick());
+                }
+            }
             Effect::Stream(stream) => self.stream(id, stream),
             Effect::Send { to, epoch, message } => self.send(id, to, epoch, &message),
             Effect::Locate { seq } => drop(self.cuts.send(Work::Locate(Arc::clone(&slot.handle), seq))),
@@ -66,7 +73,7 @@ impl Sequencer {
                     self.commits.push((id, proposal));
                 }
             }
-            Effect::Lease(terms) => slot.handle.set_lease(terms),
+            Effect::Lease(terms) => slot.handle.set_lease(self.lease_conditions.share(terms)),
             Effect::Serve { epoch } => {
                 info!(tablet = %id, %epoch, "serving");
                 // A former leader's clock may have been ahead of this one: no read from now on
@@ -141,15 +148,11 @@ impl Sequencer {
     fn truncate(&mut self, id: TabletId, keep: LogEnd) {
         let Some(slot) = self.slots.get(&id) else { return };
         let job = Job { handle: Arc::clone(&slot.handle), keep, last: slot.tablet.durable_end().pos };
-        self.ordered.push(Order::Cut(job));
+        self.orders.add(Order::Cut(job));
     }
 
-    /// Passes on what the cores have ordered of the apply thread. It wakes up once for all of it. So the rows
-    /// of many tablets are one batch, and the answers to their writers leave together.
+    /// Passes on what the cores have ordered of the apply thread, unless it may wait.
     pub(super) fn pass_orders_on(&mut self) {
-        for order in self.ordered.drain(..) {
-            // Without that thread the server ends.
-            let _ = self.orders.send(order);
-        }
+        self.orders.leave_if_due(|| self.lanes.disk.has_work().then(|| self.clock.tick()));
     }
 }

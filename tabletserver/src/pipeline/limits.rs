@@ -18,3 +18,13 @@ pub const SEQUENCER_IDLE_MS: u64 = 5_000;
 /// Tablets of one group. To read one entry, the log reads and unpacks its whole group. So a start after an election
 /// of all tablets would take time in the square of their number.
 pub const GROUP_TABLETS_MAX: usize = 512;
+
+/// How long orders for the rows of followers wait for others, in milliseconds, and then for the end of a sync. Readers
+/// of these copies see the rows so much later.
+pub const ORDERS_HELD_MS: u64 = 3;
+
+/// Messages for which a round keeps its memory. One that steps all tablets has many more.
+pub const DEPARTURES_KEPT_MAX: usize = 1_024;
+
+/// Conditions of leases that the sequencer keeps for tablets to share. It compares new ones with each of them.
+pub const LEASES_SHARED_MAX: usize = 32;

@@ -30,6 +30,7 @@
 //! | `effects.rs` | carries out the effects of the cores, all in one place |
 //! | `answers.rs` | answers on their way to clients |
 //! | `departures.rs` | messages on their way to other servers |
+//! | `orders.rs` | orders on their way to the apply thread |
 //! | `lane.rs` | the group that gathers for a log, on disk or in memory |
 //! | `leaving.rs` | copies that were let go, until nothing of them is under way |
 //! | `log.rs` | appends a group and syncs it |
@@ -51,6 +52,7 @@ mod leaving;
 mod limits;
 mod log;
 mod messages;
+mod orders;
 mod sequencer;
 mod slot;
 #[cfg(test)]

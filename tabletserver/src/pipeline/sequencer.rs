@@ -19,7 +19,8 @@ use super::leaving::{Heir, LeavingCopies};
 use super::messages::{
     Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests, Staging,
 };
-use super::slot::Slot;
+use super::orders::Orders;
+use super::slot::{SharedLeases, Slot};
 use crate::clock::Clock;
 use crate::id_map::{IdMap, IdSet};
 use crate::limits;
@@ -72,9 +73,7 @@ pub struct Sequencer {
     control: Receiver<Control>,
     /// What gathers for the logs.
     pub(super) lanes: Lanes,
-    pub(super) orders: Sender<Order>,
-    /// Orders that have not left yet.
-    pub(super) ordered: Vec<Order>,
+    pub(super) orders: Orders,
     pub(super) cuts: Sender<Work>,
     outward: mpsc::UnboundedSender<Outward>,
     pub(super) clock: Arc<Clock>,
@@ -82,6 +81,7 @@ pub struct Sequencer {
     pub(super) peers: Arc<Peers>,
     group_bytes_max: usize,
     pub(super) slots: IdMap<TabletId, Slot>,
+    pub(super) lease_conditions: SharedLeases,
     pub(super) waiting: IdMap<RequestId, Reply>,
     /// Those that have not left yet.
     pub(super) answers: Answers,
@@ -145,8 +145,7 @@ impl Sequencer {
             requests,
             control,
             lanes: Lanes { disk: Lane::new(log), memory: Lane::new(memory_log) },
-            orders,
-            ordered: Vec::new(),
+            orders: Orders::new(orders),
             cuts,
             outward,
             clock,
@@ -154,6 +153,7 @@ impl Sequencer {
             peers,
             group_bytes_max,
             slots: IdMap::default(),
+            lease_conditions: SharedLeases::default(),
             waiting: IdMap::default(),
             answers: Answers::default(),
             next_request: RequestId(0),
@@ -352,7 +352,7 @@ impl Sequencer {
             let _ = core.send(None);
             return;
         };
-        self.pass_orders_on();
+        self.orders.leave();
         self.leaving.add(id, tablet.under_way(), Heir::Successors(tablet, core));
     }
 
@@ -363,7 +363,7 @@ impl Sequencer {
             slot.publish();
         }
         let last = self.forget(id).and_then(|tablet| tablet.under_way());
-        self.pass_orders_on();
+        self.orders.leave();
         self.leaving.add(id, last, Heir::Removal(done));
     }
 

@@ -1,11 +1,14 @@
 //! One copy as the sequencer holds it, and what readers and the rest of the server are told of it.
 
+use super::limits::LEASES_SHARED_MAX;
 use crate::tablets::TabletHandle;
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ReplicaId, Seq, ServerId};
+use ebla_kernel::lease::LeaseConditions;
+use ebla_kernel::meta::TableKind;
 use ebla_kernel::tablet::{Membership, Tablet};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// One copy here. Its core stands elsewhere: the table of all copies may have twice as many places as it
@@ -49,6 +52,13 @@ impl Slot {
         self.has_peers |= membership.members.len() > 1;
     }
 
+    /// Whether a writer, an election or a split may wait for its rows. Those in memory wait for no disk.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.tablet.follows().is_none()
+            || self.tablet.sealed().is_some()
+            || self.handle.kind == TableKind::Memory
+    }
+
     /// Publishes the state of the copy to readers and to the rest of the server.
     pub(super) fn publish(&mut self) {
         let (handle, tablet) = (&self.handle, &self.tablet);
@@ -66,6 +76,23 @@ impl Slot {
         handle.set_kept(self.held_by_survivors.at(tablet.held_by_survivors(), tablet.end()));
         self.safe.at(tablet.safe(), tablet.end());
         handle.set_safe_end(self.safe.reached);
+    }
+}
+
+/// The conditions of leases that were published last. Tablets with copies on the same servers share them, so each read
+/// finds them in the processor's caches.
+#[derive(Default)]
+pub(super) struct SharedLeases(VecDeque<Arc<LeaseConditions>>);
+
+impl SharedLeases {
+    pub(super) fn share(&mut self, conditions: LeaseConditions) -> Arc<LeaseConditions> {
+        if let Some(known) = self.0.iter().find(|known| ***known == conditions) {
+            return Arc::clone(known);
+        }
+        let conditions = Arc::new(conditions);
+        self.0.truncate(LEASES_SHARED_MAX - 1);
+        self.0.push_front(Arc::clone(&conditions));
+        conditions
     }
 }
 

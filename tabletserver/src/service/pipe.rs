@@ -50,7 +50,7 @@ pub struct Pipe {
     failed: Option<Status>,
     /// Calls of the last frame that are still to be taken.
     calls: std::vec::IntoIter<PipeCall>,
-    /// What the scans of that frame may do here.
+    /// What scans may still do here, before a frame comes or leaves.
     at_once: AtOnce,
     /// How many calls wait for an answer.
     waiting: usize,
@@ -62,7 +62,7 @@ pub struct Pipe {
     answers: Ends<Answered>,
     /// The last of them that came, as far as they are in no frame.
     arrived: std::vec::IntoIter<(u64, Answer)>,
-    /// Answers of calls that had a task of their own.
+    /// Calls that had a task of their own.
     done: Ends<Done>,
     /// Long answers among those that are done, in units of [`limits::PIPE_UNIT_BYTES`].
     long_permits: Arc<Semaphore>,
@@ -89,8 +89,13 @@ impl<T> Default for Ends<T> {
     }
 }
 
-/// An answer, and its permits if it is long.
-struct Done(PipeAnswer, Option<OwnedSemaphorePermit>);
+/// What the task of a call ends with.
+enum Done {
+    /// The answer, and its permits if it is long.
+    Answer(PipeAnswer, Option<OwnedSemaphorePermit>),
+    /// The scan of this call waits for no write any more.
+    Scan(u64, ScanRequest, Box<Prepared>),
+}
 
 /// What a task of its own reads.
 enum Read {
@@ -141,14 +146,16 @@ impl Stream for Pipe {
             return Poll::Pending;
         }
         let mut frame = Frame::new(pipe.frame_bytes_max);
+        pipe.at_once = AtOnce::default();
         pipe.left_over = pipe.left_over.take().and_then(|answer| frame.add(answer));
         while !pipe.is_full(&frame) {
             let Poll::Ready(answer) = pipe.poll_done(context) else { break };
-            pipe.left_over = frame.add(answer);
+            pipe.left_over = answer.and_then(|answer| frame.add(answer));
         }
         pipe.take_calls(&mut frame, context);
         if !frame.is_empty() {
-            pipe.gives_way = frame.is_long() && !pipe.calls.as_slice().is_empty();
+            pipe.gives_way =
+                frame.is_long() && !(pipe.calls.as_slice().is_empty() && pipe.done.from.is_empty());
             return Poll::Ready(Some(Ok(frame.into_response())));
         }
         match pipe.failed.take() {
@@ -193,8 +200,8 @@ impl Pipe {
         self.left_over.is_some() || frame.is_long()
     }
 
-    /// The answer to a call that has waited.
-    fn poll_done(&mut self, context: &mut Context<'_>) -> Poll<PipeAnswer> {
+    /// The answer to a call that has waited; none if that waits again.
+    fn poll_done(&mut self, context: &mut Context<'_>) -> Poll<Option<PipeAnswer>> {
         if self.arrived.as_slice().is_empty()
             && let Poll::Ready(Some(answers)) = self.answers.from.poll_recv(context)
         {
@@ -202,9 +209,15 @@ impl Pipe {
         }
         // The other ends are here too, so neither channel ends.
         let answer = if let Some((number, answer)) = self.arrived.next() {
-            self.write_answer(number, Ok(answer))
-        } else if let Poll::Ready(Some(Done(answer, _long))) = self.done.from.poll_recv(context) {
-            answer
+            Some(self.write_answer(number, Ok(answer)))
+        } else if let Poll::Ready(Some(done)) = self.done.from.poll_recv(context) {
+            match done {
+                Done::Answer(answer, _long) => Some(answer),
+                Done::Scan(id, scan, prepared) => {
+                    let taken = self.at_once.read(&self.node, *prepared);
+                    self.go_on_with_scan(id, scan, taken)
+                }
+            }
         } else {
             return Poll::Pending;
         };
@@ -224,6 +237,9 @@ impl Pipe {
                 let answer = self.take(call);
                 taken += 1;
                 answered.limit(self.frame_bytes_max);
+                if answer.is_some() && answered.is_empty() {
+                    answered.reserve(1 + self.calls.len());
+                }
                 self.left_over = answer.and_then(|answer| answered.add(answer));
             }
             // Neither an answer nor a write waits for a client that sends frames without end.
@@ -320,8 +336,19 @@ impl Pipe {
     fn take_scan(&mut self, id: u64, mut scan: ScanRequest) -> Option<PipeAnswer> {
         self.node.meters.scan();
         scan.message_bytes_max = self.limit(scan.message_bytes_max);
-        match self.at_once.page(&self.node, &scan) {
+        let taken = self.at_once.page(&self.node, &scan);
+        self.go_on_with_scan(id, scan, taken)
+    }
+
+    fn go_on_with_scan(
+        &mut self,
+        id: u64,
+        scan: ScanRequest,
+        taken: Result<Taken, ApiError>,
+    ) -> Option<PipeAnswer> {
+        match taken {
             Ok(Taken::Answered(page)) => Some(answer(id, Ok(WireAnswer::Scan(page)))),
+            Ok(Taken::Early(prepared)) => self.scan_later(id, scan, prepared),
             Ok(Taken::Waits(prepared)) => self.read_later(id, Read::Scan(scan, prepared)),
             Err(error) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
         }
@@ -345,6 +372,18 @@ impl Pipe {
         None
     }
 
+    /// Lets a scan wait for the writes before it.
+    fn scan_later(&mut self, id: u64, scan: ScanRequest, mut prepared: Box<Prepared>) -> Option<PipeAnswer> {
+        let node = Arc::clone(&self.node);
+        self.spawn(async move {
+            match node.meters.count_refusal(prepared.reach(&node).await) {
+                Ok(()) => Done::Scan(id, scan, prepared),
+                Err(error) => Done::Answer(answer(id, Err(error)), None),
+            }
+        });
+        None
+    }
+
     /// Writes once a successor serves the row here.
     fn write_later(&mut self, id: u64, write: CheckedWrite) -> Option<PipeAnswer> {
         let node = Arc::clone(&self.node);
@@ -353,7 +392,7 @@ impl Pipe {
                 Ok(write) => node.run_write(write).await,
                 Err(error) => Err(error),
             };
-            Done(answer(id, written.map(WireAnswer::Write)), None)
+            Done::Answer(answer(id, written.map(WireAnswer::Write)), None)
         });
         None
     }
@@ -361,9 +400,9 @@ impl Pipe {
     /// Writes to the journal of the copy here, which waits for a sync of its own.
     fn write_alone(&mut self, id: u64, write: CheckedWrite) -> Option<PipeAnswer> {
         let node = Arc::clone(&self.node);
-        self.spawn(
-            async move { Done(answer(id, node.write_alone(write).await.map(WireAnswer::Write)), None) },
-        );
+        self.spawn(async move {
+            Done::Answer(answer(id, node.write_alone(write).await.map(WireAnswer::Write)), None)
+        });
         None
     }
 
@@ -372,9 +411,9 @@ impl Pipe {
     fn write(&mut self, id: u64, write: PlacedWrite, bytes: usize) -> Option<PipeAnswer> {
         if needs_evidence(&write.ops) {
             let node = Arc::clone(&self.node);
-            self.spawn(
-                async move { Done(answer(id, node.run_write(write).await.map(WireAnswer::Write)), None) },
-            );
+            self.spawn(async move {
+                Done::Answer(answer(id, node.run_write(write).await.map(WireAnswer::Write)), None)
+            });
             return None;
         }
         let number = self.next;
@@ -402,7 +441,7 @@ impl Pipe {
         for number in numbers {
             let refused = self.write_answer(number, Err(error.clone()));
             // The other end is here.
-            let _ = self.done.to.send(Done(refused, None));
+            let _ = self.done.to.send(Done::Answer(refused, None));
         }
     }
 
@@ -430,14 +469,14 @@ async fn read(node: &Arc<Node>, long_permits: &Arc<Semaphore>, id: u64, mut what
     let units = (done.encoded_len() / limits::PIPE_UNIT_BYTES).min(limits::PIPE_UNITS_WAITING as usize);
     let units = u32::try_from(units).expect("the bound of units fits 32 bits");
     if units == 0 {
-        return Done(done, None);
+        return Done::Answer(done, None);
     }
     if let Ok(permits) = Arc::clone(long_permits).try_acquire_many_owned(units) {
-        return Done(done, Some(permits));
+        return Done::Answer(done, Some(permits));
     }
     drop(done);
     let permits = Arc::clone(long_permits).acquire_many_owned(units).await;
-    Done(answer(id, what.run(node).await), Some(permits.expect("the semaphore is never closed")))
+    Done::Answer(answer(id, what.run(node).await), Some(permits.expect("the semaphore is never closed")))
 }
 
 /// Whether a read may have to wait until the copy here has what it must see.

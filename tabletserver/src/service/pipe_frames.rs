@@ -22,6 +22,11 @@ impl Frame {
         self.filling.limit(bytes_max);
     }
 
+    /// Takes space for so many more answers.
+    pub(super) fn reserve(&mut self, answers: usize) {
+        self.answers.reserve(answers.min(limits::PIPE_ANSWERS_PER_FRAME));
+    }
+
     /// Adds an answer; gives it back when it does not fit.
     pub(super) fn add(&mut self, answer: PipeAnswer) -> Option<PipeAnswer> {
         if !self.filling.takes(answer.encoded_len()) {
@@ -59,8 +64,8 @@ mod tests {
 
     #[test]
     fn what_does_not_fit_comes_back_and_a_long_answer_travels_alone() {
-        let mut frame = Frame::new(100_000);
-        assert!(frame.add(answer(200_000)).is_none() && !frame.is_long());
+        let mut frame = Frame::new(40_000);
+        assert!(frame.add(answer(80_000)).is_none() && !frame.is_long());
         assert!(frame.add(answer(1)).is_some());
         let mut frame = Frame::new(100_000);
         assert!(frame.add(answer(60_000)).is_none());

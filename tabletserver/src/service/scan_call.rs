@@ -7,8 +7,9 @@
 //! - everything that the page needs is in memory;
 //! - the scans of the frame have looked at fewer than [`limits::FRAME_VERSIONS`] versions so far.
 //!
-//! So neither a file nor a long walk holds up the other calls. Any other page is read by a task of its
-//! own, and by a thread that may wait where it needs a file.
+//! So neither a file nor a long walk holds up the other calls. A scan waits for writes in a task of its own, and then
+//! comes back: its page takes memory only when a frame has space for it. Any other page is read by a task, and by a
+//! thread that may wait where it needs a file.
 
 use super::scan::{Rows, Scan, is_alone};
 use super::scan_alone;
@@ -23,7 +24,7 @@ use bytes::Bytes;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// What scans may still do in the task that reads a frame.
 pub(super) struct AtOnce {
@@ -40,7 +41,9 @@ impl Default for AtOnce {
 pub(super) enum Taken {
     /// The bytes of its answer.
     Answered(Bytes),
-    /// It has to wait for something. It may be prepared already.
+    /// It has to wait for writes in flight, and may then come back.
+    Early(Box<Prepared>),
+    /// It needs a task of its own. It may be prepared already.
     Waits(Option<Box<Prepared>>),
 }
 
@@ -49,6 +52,9 @@ pub(super) struct Prepared {
     scan: Scan,
     tablet: Arc<TabletHandle>,
     spec: ScanSpec,
+    began: Instant,
+    /// How long it has waited for writes; none as long as some may be in flight.
+    wait: Option<Duration>,
     /// Something that the page needs was not in memory.
     needs_file: bool,
 }
@@ -58,7 +64,19 @@ impl Prepared {
     fn new(node: &Arc<Node>, request: &v1::ScanRequest) -> Result<Option<Self>, ApiError> {
         let Some(scan) = Scan::new(Arc::clone(node), request)? else { return Ok(None) };
         let (tablet, spec) = scan.begin()?;
-        Ok(Some(Self { scan, tablet, spec, needs_file: false }))
+        Ok(Some(Self { scan, tablet, spec, began: Instant::now(), wait: None, needs_file: false }))
+    }
+
+    /// Waits until every write up to its timestamp is in the store.
+    ///
+    /// # Errors
+    /// As the API says of `Scan`.
+    pub(super) async fn reach(&mut self, node: &Node) -> Result<(), ApiError> {
+        if self.wait.is_none() {
+            node.reach(&self.tablet, self.scan.at).await?;
+            self.wait = Some(self.began.elapsed());
+        }
+        Ok(())
     }
 
     fn read(&self, store: &dyn Store, files: Files) -> Result<Page<Rows>, StoreError> {
@@ -66,7 +84,8 @@ impl Prepared {
         self.scan.read(&ShortScan { store, tombstones: &tombstones, spec: &self.spec, files })
     }
 
-    fn answer(self, page: Page<Rows>) -> Result<Bytes, ApiError> {
+    fn answer(self, node: &Node, page: Page<Rows>) -> Result<Bytes, ApiError> {
+        node.note_slow_page(&self.tablet, self.began, self.wait.unwrap_or_default(), &page);
         self.scan.only_answer(&self.tablet, &self.spec, page)
     }
 }
@@ -91,6 +110,17 @@ impl AtOnce {
             return Ok(Taken::Answered(nothing_left()));
         };
         if !node.has_reached(&prepared.tablet, prepared.scan.at)? {
+            return Ok(Taken::Early(Box::new(prepared)));
+        }
+        self.read(node, Prepared { wait: Some(Duration::ZERO), ..prepared })
+    }
+
+    /// The same of a scan for which no write is in flight.
+    ///
+    /// # Errors
+    /// As the API says of `Scan`.
+    pub(super) fn read(&mut self, node: &Node, prepared: Prepared) -> Result<Taken, ApiError> {
+        if self.versions_left == 0 {
             return Ok(Taken::Waits(Some(Box::new(prepared))));
         }
         let page = prepared.read(&*node.reader.store, Files::NotRead);
@@ -98,7 +128,7 @@ impl AtOnce {
         let versions = page.as_ref().map_or(FRAME_PAGE.work_max, |page| page.work);
         self.versions_left = self.versions_left.saturating_sub(versions);
         match page {
-            Ok(page) => prepared.answer(page).map(Taken::Answered),
+            Ok(page) => prepared.answer(node, page).map(Taken::Answered),
             // An error that says more than "not in memory" comes again where the page is read next.
             Err(_) => Ok(Taken::Waits(Some(Box::new(Prepared { needs_file: true, ..prepared })))),
         }
@@ -117,24 +147,21 @@ pub(super) async fn page(
     if is_alone(node, request) {
         return scan_alone::page(node, request).await;
     }
-    let began = Instant::now();
     let prepared = match prepared {
         Some(prepared) => Some(*prepared),
         None => Prepared::new(node, request)?,
     };
-    let Some(prepared) = prepared else { return Ok(nothing_left()) };
-    node.reach(&prepared.tablet, prepared.scan.at).await?;
-    let (node, wait) = (Arc::clone(node), began.elapsed());
+    let Some(mut prepared) = prepared else { return Ok(nothing_left()) };
+    prepared.reach(node).await?;
     let in_memory =
         if prepared.needs_file { None } else { prepared.read(&*node.reader.store, Files::NotRead).ok() };
     if let Some(page) = in_memory {
-        node.note_slow_page(&prepared.tablet, began, wait, &page);
-        return prepared.answer(page);
+        return prepared.answer(node, page);
     }
+    let node = Arc::clone(node);
     let read = move || {
         let page = prepared.read(&*node.reader.store, Files::Read).map_err(store_error)?;
-        node.note_slow_page(&prepared.tablet, began, wait, &page);
-        prepared.answer(page)
+        prepared.answer(&node, page)
     };
     from_file(read).await?
 }
