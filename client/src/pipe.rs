@@ -51,6 +51,7 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::task::Waker;
+use tokio::runtime;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -172,6 +173,8 @@ struct Pipe {
     is_closed: AtomicBool,
     /// So many calls came that they are worth an alarm.
     busy: Notify,
+    /// Where its alarm is kept.
+    runtime: runtime::Id,
     /// The last answers that the client got, on any pipe, were not those of a lone caller.
     is_crowded: Arc<AtomicBool>,
     /// The server is of an older release, which knows no scans in frames.
@@ -217,6 +220,7 @@ impl Pipe {
             permits: Semaphore::new(PIPE_UNITS_MAX),
             is_closed: AtomicBool::new(false),
             busy: Notify::new(),
+            runtime: runtime::Handle::current().id(),
             is_crowded,
             lacks_scans: AtomicBool::new(false),
         }

@@ -18,6 +18,7 @@ use std::future::poll_fn;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
+use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
 /// A call without an answer. To drop it gives up on the answer only.
@@ -58,6 +59,10 @@ impl Pending {
     /// Waits for the answer without a timer, as long as the pipe's alarm rings within `times`. None if the caller has
     /// to go on with [`Self::answer`], and a timer of its own. It never waits beyond `times`.
     pub(crate) async fn answer_within(&mut self, times: RangeInclusive<Instant>) -> Option<Told> {
+        // Another runtime may not run at all.
+        if Handle::try_current().ok()?.id() != self.pipe.runtime {
+            return None;
+        }
         self.pipe.permits.try_acquire_many(self.units()).ok()?.forget();
         poll_fn(|context| match self.look(context.waker()) {
             Found::Told(told) => Poll::Ready(Some(told)),
@@ -189,6 +194,16 @@ mod tests {
         assert!(early.answer_within(before..=before).now_or_never().is_some_and(|told| told.is_none()));
         assert!(late.answer_within(before..=before + HOUR).await.is_none());
         assert!(Instant::now() >= alarm && !waits(&pipe, HOUR));
+    }
+
+    #[test]
+    fn a_caller_does_not_wait_for_the_alarm_of_another_runtime() {
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let (opener, other) = (runtime(), runtime());
+        let (pipe, _answers) = opener.block_on(async { silent() });
+        pipe.state().alarm = Some(Instant::now() + HOUR / 2);
+        assert!(opener.block_on(async { waits(&pipe, HOUR) }));
+        assert!(!other.block_on(async { waits(&pipe, HOUR) }));
     }
 
     #[tokio::test]
