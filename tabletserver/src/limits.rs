@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Memory for the caches and buffers of one server: its row cache holds 64 MiB.
 pub const MEMORY_BYTES_DEFAULT: u64 = 512 * 1024 * 1024;
 
-/// Memory above which memtables grow no more. Most of what a server has beyond it goes to the row cache: a cached row
+/// More memory than memtables have use for. Most of what a server has beyond it goes to the row cache: a cached row
 /// is read several times as fast as one of a cached block.
 pub const MEMORY_BYTES_AMPLE: usize = 2 * 1024 * 1024 * 1024;
 

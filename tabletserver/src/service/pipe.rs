@@ -72,7 +72,7 @@ pub struct Pipe {
     frame_bytes_max: usize,
     /// An answer that did not fit the last frame.
     left_over: Option<PipeAnswer>,
-    /// A long frame has just left, and what sends it may run before the next calls.
+    /// A full frame has just left, and what sends it may run before the next calls.
     gives_way: bool,
 }
 
@@ -155,7 +155,7 @@ impl Stream for Pipe {
         pipe.take_calls(&mut frame, context);
         if !frame.is_empty() {
             pipe.gives_way =
-                frame.is_long() && !(pipe.calls.as_slice().is_empty() && pipe.done.from.is_empty());
+                pipe.is_full(&frame) && !(pipe.calls.as_slice().is_empty() && pipe.done.from.is_empty());
             return Poll::Ready(Some(Ok(frame.into_response())));
         }
         match pipe.failed.take() {
@@ -214,7 +214,7 @@ impl Pipe {
             match done {
                 Done::Answer(answer, _long) => Some(answer),
                 Done::Scan(id, scan, prepared) => {
-                    let taken = self.at_once.read(&self.node, *prepared);
+                    let taken = self.at_once.come_back(&self.node, prepared);
                     self.go_on_with_scan(id, scan, taken)
                 }
             }
@@ -376,7 +376,7 @@ impl Pipe {
     fn scan_later(&mut self, id: u64, scan: ScanRequest, mut prepared: Box<Prepared>) -> Option<PipeAnswer> {
         let node = Arc::clone(&self.node);
         self.spawn(async move {
-            match node.meters.count_refusal(prepared.reach(&node).await) {
+            match node.meters.count_refusal(prepared.wait_for_writes(&node).await) {
                 Ok(()) => Done::Scan(id, scan, prepared),
                 Err(error) => Done::Answer(answer(id, Err(error)), None),
             }
@@ -608,6 +608,27 @@ mod tests {
         assert_eq!(frames.message().await.unwrap().unwrap().answers.len(), 1);
         assert_eq!(asked.try_recv().unwrap().all.len(), 3);
         assert!(asked.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_scan_whose_client_reads_nothing_holds_no_garbage_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let (node, secret, asked) = open_asking_server(dir.path(), "read,write own", TokenLimits::default());
+        serve(&node, "own");
+        node.clock.extend_bound().unwrap();
+        let ([.., scan], [denied, ..]) = (calls("own"), calls("other"));
+        let mut answers = open(&node, &secret, futures::stream::iter([frame([scan, denied])])).await;
+        assert_eq!(errors(&mut answers, 1).await[0].reason, "PERMISSION_DENIED");
+        tokio::task::yield_now().await;
+        assert!(node.pins.oldest().is_some(), "it waits for writes");
+
+        let Reply::Once(barrier) = asked.try_recv().unwrap().all.remove(0).reply else {
+            panic!("a task asks")
+        };
+        barrier.send(Answer::Reached).unwrap();
+        tokio::task::yield_now().await;
+        assert_eq!(node.pins.oldest(), None);
+        assert_eq!(answers.message().await.unwrap().unwrap().answers[0].id, 0);
     }
 
     #[tokio::test]

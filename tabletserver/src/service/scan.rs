@@ -72,7 +72,8 @@ pub(super) struct Scan {
     left: Option<u64>,
     given: u64,
     reader: ReaderLimit,
-    _pin: ReadPin,
+    /// None while the scan waits for its client.
+    pin: Option<ReadPin>,
 }
 
 /// The rows of a page that answers a call in a frame.
@@ -183,7 +184,18 @@ impl Scan {
             (false, true) => Projection::Keys,
             (false, false) => Projection::Rows,
         };
-        Ok(Some(Self { node, table, range, at, order, projection, left, given, reader, _pin: pin }))
+        Ok(Some(Self { node, table, range, at, order, projection, left, given, reader, pin: Some(pin) }))
+    }
+
+    /// Lets garbage collection pass the scan's timestamp.
+    pub(super) fn unpin(&mut self) {
+        self.pin = None;
+    }
+
+    /// Holds garbage collection back again. False if it has passed the timestamp meanwhile.
+    pub(super) fn pin_again(&mut self) -> bool {
+        self.pin = self.node.pin(&self.table, self.at).ok();
+        self.pin.is_some()
     }
 
     /// The tablet in which the scan begins, if it is served here, and what to read of it.

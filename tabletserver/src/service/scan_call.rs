@@ -5,11 +5,11 @@
 //! - no write of the tablet is in flight;
 //! - the clock issues a timestamp without a sync;
 //! - everything that the page needs is in memory;
-//! - the scans of the frame have looked at fewer than [`limits::FRAME_VERSIONS`] versions so far.
+//! - the scans for this frame of answers have looked at fewer than [`limits::FRAME_VERSIONS`] versions so far.
 //!
 //! So neither a file nor a long walk holds up the other calls. A scan waits for writes in a task of its own, and then
-//! comes back: its page takes memory only when a frame has space for it. Any other page is read by a task, and by a
-//! thread that may wait where it needs a file.
+//! comes back under the same rules. So many scans that have waited together do not all take memory at once. Any other
+//! page is read by a task, and by a thread that may wait where it needs a file.
 
 use super::scan::{Rows, Scan, is_alone};
 use super::scan_alone;
@@ -67,11 +67,19 @@ impl Prepared {
         Ok(Some(Self { scan, tablet, spec, began: Instant::now(), wait: None, needs_file: false }))
     }
 
-    /// Waits until every write up to its timestamp is in the store.
+    /// Waits for the writes before it, in order to [come back](AtOnce::come_back). That takes as long as its client
+    /// reads nothing, so the scan holds no garbage back meanwhile.
     ///
     /// # Errors
     /// As the API says of `Scan`.
-    pub(super) async fn reach(&mut self, node: &Node) -> Result<(), ApiError> {
+    pub(super) async fn wait_for_writes(&mut self, node: &Node) -> Result<(), ApiError> {
+        self.reach(node).await?;
+        self.scan.unpin();
+        Ok(())
+    }
+
+    /// Waits until every write up to its timestamp is in the store.
+    async fn reach(&mut self, node: &Node) -> Result<(), ApiError> {
         if self.wait.is_none() {
             node.reach(&self.tablet, self.scan.at).await?;
             self.wait = Some(self.began.elapsed());
@@ -115,14 +123,21 @@ impl AtOnce {
         self.read(node, Prepared { wait: Some(Duration::ZERO), ..prepared })
     }
 
-    /// The same of a scan for which no write is in flight.
+    /// The same of a scan that has waited for writes. One that has waited for too long begins again.
     ///
     /// # Errors
     /// As the API says of `Scan`.
-    pub(super) fn read(&mut self, node: &Node, prepared: Prepared) -> Result<Taken, ApiError> {
-        if self.versions_left == 0 {
-            return Ok(Taken::Waits(Some(Box::new(prepared))));
+    pub(super) fn come_back(&mut self, node: &Node, mut prepared: Box<Prepared>) -> Result<Taken, ApiError> {
+        if !prepared.scan.pin_again() {
+            return Ok(Taken::Waits(None));
         }
+        if self.versions_left == 0 {
+            return Ok(Taken::Waits(Some(prepared)));
+        }
+        self.read(node, *prepared)
+    }
+
+    fn read(&mut self, node: &Node, prepared: Prepared) -> Result<Taken, ApiError> {
         let page = prepared.read(&*node.reader.store, Files::NotRead);
         // How far a page came that failed is not known.
         let versions = page.as_ref().map_or(FRAME_PAGE.work_max, |page| page.work);

@@ -3,7 +3,7 @@
 //! The kind of a table never changes, and the masters send it with every assignment. A table is on disk
 //! unless an assignment said `memory`.
 //!
-//! Every change of rows on disk goes by here. So this is where the range cache hears of it: after the change, also
+//! Every change on disk that a read can see goes by here. So this is where the range cache hears of it: after the change, also
 //! after one that failed.
 
 use super::memory::MemoryStore;
