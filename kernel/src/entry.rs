@@ -4,6 +4,10 @@
 //! that the same position means the same prefix on every copy (log matching). The bytes
 //! are borsh (a published canonical encoding); the layout with worked bytes is in
 //! `docs/formats.md`. The hash is a fast one: integrity on disk is the log's own checksum.
+//!
+//! `entry/shared.rs` reads a record without a copy of each key and value.
+
+mod shared;
 
 use crate::hlc::Hlc;
 use crate::ids::{Attempt, Epoch, Incarnation, Pos, ReplicaId, Seq, TabletId};
@@ -261,6 +265,12 @@ impl Entry {
     /// The record's bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_behind(&[])
+    }
+
+    /// The bytes of `head`, and then those of the record.
+    #[must_use]
+    pub fn encode_behind(&self, head: &[u8]) -> Vec<u8> {
         let format = match &self.payload {
             Payload::Journal { .. } => ENTRY_FORMAT,
             Payload::Write(write) if is_sealed(write) => ENTRY_FORMAT,
@@ -273,7 +283,8 @@ impl Entry {
             | Payload::Unseal { .. } => ENTRY_FORMAT_PLAIN,
         };
         let changes = self.changes().iter().map(|change| CHANGE_BYTES + change.bytes());
-        let mut out = Vec::with_capacity(HEAD_BYTES + changes.sum::<usize>());
+        let mut out = Vec::with_capacity(head.len() + HEAD_BYTES + changes.sum::<usize>());
+        out.extend_from_slice(head);
         (format, self).serialize(&mut out).expect("writing to a vector does not fail");
         out
     }

@@ -155,7 +155,7 @@ pub struct Append<'a> {
     pub entries: Vec<&'a Arc<Logged>>,
 }
 
-/// An entry on its way to the log and to other copies; encoded once for all of them.
+/// An entry on its way to the log and to other copies; encoded once for all these copies.
 #[derive(Debug)]
 pub struct Logged {
     /// The entry.
@@ -574,8 +574,11 @@ impl MessageExt for Records {
 }
 
 fn record(logged: &Logged) -> BytesValue {
-    let mut record = BytesValue::new();
-    record.set_value([&logged.entry.seq().0.to_be_bytes()[..], logged.bytes()].concat());
+    let (mut record, seq) = (BytesValue::new(), logged.entry.seq().0.to_be_bytes());
+    record.set_value(match logged.bytes.get() {
+        Some(bytes) => [&seq[..], bytes].concat(),
+        None => logged.entry.encode_behind(&seq),
+    });
     record
 }
 
