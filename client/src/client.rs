@@ -331,6 +331,16 @@ pub(crate) enum Taker {
     AnyCopy,
 }
 
+impl Taker {
+    /// How long a copy may be silent before another one is asked.
+    fn silence(self) -> Option<Duration> {
+        match self {
+            Self::Leader => None,
+            Self::AnyCopy => Some(COPY_SILENCE_MAX),
+        }
+    }
+}
+
 /// The tries of one request.
 #[derive(Debug)]
 pub(crate) struct Tries {
@@ -357,8 +367,8 @@ pub(crate) struct Tries {
 }
 
 impl Tries {
-    pub(crate) fn new(deadline: Deadline) -> Self {
-        Self { began: Instant::now(), is_starting: false, ..Self::starting(deadline, None) }
+    pub(crate) fn new(deadline: Deadline, taker: Taker) -> Self {
+        Self { began: Instant::now(), is_starting: false, ..Self::starting(deadline, taker.silence()) }
     }
 
     /// Tries whose deadline was set just now.
@@ -376,11 +386,6 @@ impl Tries {
             bound: None,
             behind: None,
         }
-    }
-
-    /// Tries of something that every copy does, in tables that are made so.
-    pub(crate) fn at_any_copy(deadline: Deadline, silence: Duration) -> Self {
-        Self { any_copy: Some(silence), ..Self::new(deadline) }
     }
 
     /// What may have been done at the copy that was asked last is only done again there.
@@ -561,7 +566,7 @@ impl Client {
             let request = request.clone();
             async move { Ok(self.kv(&address, Lane::Calls)?.get(request).await?.into_inner()) }
         };
-        Cell::from_wire(self.at_taker(table, &key, call).await?)
+        Cell::from_wire(self.at_server(table, &key, Taker::AnyCopy, call).await?)
     }
 
     /// How a write ended whose outcome was unknown. The answer is final unless it is
@@ -579,7 +584,7 @@ impl Client {
             let request = request.clone();
             async move { Ok(self.kv(&address, Lane::Calls)?.get_outcome(request).await?.into_inner()) }
         };
-        let response = self.at_taker(&ticket.table, &ticket.key, call).await?;
+        let response = self.at_server(&ticket.table, &ticket.key, Taker::AnyCopy, call).await?;
         Ok(match response.outcome() {
             v1::WriteOutcome::Committed => Outcome::Committed(Committed {
                 ts: Hlc(response.ts),
@@ -608,39 +613,21 @@ impl Client {
         C: Fn(String) -> F,
         F: Future<Output = Result<T, Error>>,
     {
-        self.at_server(table, key, self.first_try(Taker::Leader), call).await
-    }
-
-    /// The same at the server that takes reads and writes of `key`: its leader, or the nearest copy if every
-    /// copy takes them.
-    pub(crate) async fn at_taker<T, F, C>(&self, table: &str, key: &Bytes, call: C) -> Result<T, Error>
-    where
-        C: Fn(String) -> F,
-        F: Future<Output = Result<T, Error>>,
-    {
-        self.at_server(table, key, self.first_try(Taker::AnyCopy), call).await
+        self.at_server(table, key, Taker::Leader, call).await
     }
 
     /// The tries of a request that begins now.
     fn first_try(&self, taker: Taker) -> Tries {
-        let any_copy = match taker {
-            Taker::Leader => None,
-            Taker::AnyCopy => Some(COPY_SILENCE_MAX),
-        };
-        Tries::starting(Deadline::after(self.timeout), any_copy)
+        Tries::starting(Deadline::after(self.timeout), taker.silence())
     }
 
-    async fn at_server<T, F, C>(
-        &self,
-        table: &str,
-        key: &Bytes,
-        mut tries: Tries,
-        call: C,
-    ) -> Result<T, Error>
+    /// The same as [`Self::at_leader`], at any server that may take the call.
+    async fn at_server<T, F, C>(&self, table: &str, key: &Bytes, taker: Taker, call: C) -> Result<T, Error>
     where
         C: Fn(String) -> F,
         F: Future<Output = Result<T, Error>>,
     {
+        let mut tries = self.first_try(taker);
         loop {
             let answer = match self.leader_in_time(table, key, &mut tries).await {
                 Some(Ok(sent)) => {

@@ -6,7 +6,7 @@
 //! answers `LANE_TAKEN`.
 
 use crate::channel::Lane;
-use crate::client::{Client, Tries};
+use crate::client::{Client, Taker, Tries};
 use crate::error::Error;
 use crate::limits::{CONSUMER_BEAT, CONSUMER_REQUESTS_AHEAD, WATCH_SILENCE};
 use crate::log::{LogMessage, offset, topic_start};
@@ -343,7 +343,7 @@ impl Part {
     }
 
     fn tries(&self) -> Tries {
-        Tries::new(Deadline::after(self.client.timeout))
+        Tries::new(Deadline::after(self.client.timeout), Taker::Leader)
     }
 
     /// Consumes until the consumer stops or the stream breaks.

@@ -84,8 +84,8 @@ struct Open {
     /// The first write.
     joinable: Joinable,
     bytes: usize,
-    /// Empty until another write asks to join.
-    keys: HashSet<Bytes>,
+    /// None until another write asks to join.
+    keys: Option<HashSet<Bytes>>,
     /// The longest time that a caller gave. The batch has the shortest.
     timeout_ms_max: u64,
     /// Whether another write has joined the first.
@@ -112,7 +112,7 @@ impl Joiner {
             self.open.remove(&joinable.tablet_id);
             return;
         }
-        let (keys, timeout_ms_max) = (HashSet::default(), write.timeout_ms);
+        let (keys, timeout_ms_max) = (None, write.timeout_ms);
         self.open
             .insert(joinable.tablet_id, Open { at, joinable, bytes, keys, timeout_ms_max, is_joined: false });
     }
@@ -127,9 +127,7 @@ impl Joiner {
     ) -> Option<usize> {
         let open = self.open.get_mut(&joinable.tablet_id)?;
         let whole = frame(open.at)?;
-        if open.keys.is_empty() {
-            open.keys.extend(keys(whole).cloned());
-        }
+        let taken = open.keys.get_or_insert_with(|| keys(whole).cloned().collect());
         let timeout_ms = whole.timeout_ms.min(write.timeout_ms);
         let timeout_ms_max = open.timeout_ms_max.max(write.timeout_ms);
         let fits = whole.table == write.table
@@ -138,7 +136,7 @@ impl Joiner {
             && timeout_ms_max - timeout_ms <= WRITES_JOINED_TIMEOUT_MS.min(timeout_ms / 10)
             && whole.ops.len() + write.ops.len() <= WRITES_JOINED_MAX
             && open.bytes + bytes <= WRITES_JOINED_BYTES_MAX
-            && !keys(write).any(|key| open.keys.contains(key) || self.read.contains(key));
+            && !keys(write).any(|key| taken.contains(key) || self.read.contains(key));
         if !fits {
             return None;
         }
@@ -150,7 +148,7 @@ impl Joiner {
         if !joinable.fate.join(Part { token, first }) {
             return None;
         }
-        open.keys.extend(keys(write).cloned());
+        taken.extend(keys(write).cloned());
         open.bytes += bytes;
         open.timeout_ms_max = timeout_ms_max;
         whole.timeout_ms = timeout_ms;

@@ -1,7 +1,7 @@
 //! Topics of log tables: appends, reads over several tablets, results, and how far consumer groups are.
 
 use crate::channel::Lane;
-use crate::client::{Client, Place, Tries};
+use crate::client::{Client, Place, Taker, Tries};
 use crate::error::Error;
 use crate::limits::{LOG_MESSAGES_AHEAD, MESSAGE_BYTES_MAX};
 use crate::outcome::{Committed, Outcome};
@@ -502,7 +502,7 @@ impl Merge {
     /// Gets the next messages of a tablet if none is there. Gives what another tablet has of it since a
     /// split.
     async fn fill(&mut self, reader: &mut Reader) -> Result<Option<Reader>, Error> {
-        let mut tries = Tries::new(Deadline::after(self.client.timeout));
+        let mut tries = Tries::new(Deadline::after(self.client.timeout), Taker::Leader);
         while reader.ready.is_empty() && !reader.is_done {
             let response = match self.next(reader, &mut tries).await {
                 Ok(response) => response,

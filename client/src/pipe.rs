@@ -65,6 +65,14 @@ pub(crate) enum Failure {
     Lost(Error),
 }
 
+impl Failure {
+    /// The error for a call that changes nothing: then it does not matter whether the call has run.
+    fn of_read(self) -> Error {
+        let (Self::NotSent(error) | Self::Lost(error)) = self;
+        error
+    }
+}
+
 /// How a call on a pipe has ended.
 pub(crate) type Told = Result<Answer, Failure>;
 
@@ -105,11 +113,8 @@ impl Pipes {
         if pipe.lacks_scans.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        let answer = match Pending::new(Arc::clone(&pipe), Call::Scan(scan), None)?.answer().await {
-            Ok(answer) => expect_scan(answer),
-            Err(Failure::NotSent(error) | Failure::Lost(error)) => Err(error),
-        };
-        match answer {
+        let told = Pending::new(Arc::clone(&pipe), Call::Scan(scan), None)?.answer().await;
+        match expect_scan(told) {
             Err(error) if error.reason() == Reason::BadRequest && error.message().starts_with(EMPTY_CALL) => {
                 pipe.lacks_scans.store(true, Ordering::Relaxed);
                 Ok(None)
@@ -391,7 +396,7 @@ impl Drop for Answers {
 
 /// The answer to a get.
 pub(crate) fn expect_get(told: Told) -> Result<v1::GetResponse, Error> {
-    match told.map_err(|(Failure::NotSent(error) | Failure::Lost(error))| error)? {
+    match told.map_err(Failure::of_read)? {
         Answer::Get(get) => Ok(get),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
         Answer::Write(_) | Answer::Scan(_) => Err(mismatch()),
@@ -408,8 +413,8 @@ pub(crate) fn expect_write(answer: Answer) -> Result<v1::WriteResponse, Error> {
 }
 
 /// The answer to a scan. Its caller reads the page, not the task that takes all answers.
-fn expect_scan(answer: Answer) -> Result<v1::ScanResponse, Error> {
-    match answer {
+fn expect_scan(told: Told) -> Result<v1::ScanResponse, Error> {
+    match told.map_err(Failure::of_read)? {
         Answer::Scan(page) => ebla_proto::page::read(page).map_err(|error| {
             let hint = format!("the server sent a malformed page: {error}: report this as a bug");
             Error::new(Reason::Internal, hint)

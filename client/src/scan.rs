@@ -17,12 +17,10 @@
 //! - Every reader ends with a page marked `last` or with an error, never in silence.
 
 use crate::channel::Lane;
-use crate::client::{Client, Place, Tries};
+use crate::client::{Client, Place, Taker, Tries};
 use crate::error::Error;
 use crate::first_page::First;
-use crate::limits::{
-    COPY_SILENCE_MAX, COUNT_TABLETS_OPEN, LEADER_TIME_PATIENCE, SCAN_PAGES_AHEAD, SCAN_TABLETS_OPEN,
-};
+use crate::limits::{COUNT_TABLETS_OPEN, LEADER_TIME_PATIENCE, SCAN_PAGES_AHEAD, SCAN_TABLETS_OPEN};
 use crate::retry::Deadline;
 use crate::route::TabletRoute;
 use crate::row::Row;
@@ -408,8 +406,8 @@ impl Job {
     /// Tries of a part of the scan.
     pub(crate) fn tries(&self, deadline: Deadline) -> Tries {
         match self.scan.at {
-            None => Tries::at_any_copy(deadline, COPY_SILENCE_MAX),
-            Some(_) => Tries::new(deadline),
+            None => Tries::new(deadline, Taker::AnyCopy),
+            Some(_) => Tries::new(deadline, Taker::Leader),
         }
     }
 

@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::limits::{DELETE_STEP_ROWS, PARTS_IN_FLIGHT};
 use crate::outcome::Outcome;
 use crate::retry::Deadline;
+use crate::route::TabletRoute;
 use crate::row::Row;
 use crate::scan::Scan;
 use crate::write::{Batch, WriteOptions};
@@ -19,6 +20,7 @@ use ebla_proto::convert::non_empty;
 use ebla_proto::error::Reason;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use tokio::time::Instant;
 
 /// How the part of a batch that lies in one tablet ended.
@@ -33,8 +35,32 @@ pub struct Part {
     pub result: Result<Outcome, Error>,
 }
 
-/// What goes to one tablet: its id, and operations with their places in the batch.
-type Cut = (u64, Vec<(usize, Op)>);
+/// What goes to one tablet.
+struct Cut {
+    tablet_id: u64,
+    /// The first key above the tablet; empty for the last one.
+    end: Bytes,
+    /// Operations, and their places in the batch.
+    ops: Vec<Op>,
+    places: Vec<usize>,
+}
+
+/// The cut of the tablet that holds `key`, if there is one among these.
+fn cut_of<'a>(cuts: &'a mut BTreeMap<Bytes, Cut>, key: &[u8]) -> Option<&'a mut Cut> {
+    let (_, cut) = cuts.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
+    (cut.end.is_empty() || key < &cut.end[..]).then_some(cut)
+}
+
+/// Adds the cut for `key`, which has none. Tablets may have merged since the others were made, but no two cuts overlap:
+/// all operations on one row stay together, in their order.
+fn add_cut<'a>(cuts: &'a mut BTreeMap<Bytes, Cut>, route: TabletRoute, key: &[u8]) -> &'a mut Cut {
+    let before = cuts.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
+    let start = before.map_or(&route.start, |(_, before)| (&before.end).max(&route.start)).clone();
+    let next =
+        cuts.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next().map(|(next, _)| next.clone());
+    let end = next.into_iter().chain(non_empty(route.end)).min().unwrap_or_default();
+    cuts.entry(start).or_insert(Cut { tablet_id: route.tablet_id, end, ops: Vec::new(), places: Vec::new() })
+}
 
 /// Whether the tablet of a part was split after the batch was cut; nothing of it was written.
 fn was_split_meanwhile(part: &Part) -> bool {
@@ -43,10 +69,10 @@ fn was_split_meanwhile(part: &Part) -> bool {
 
 /// The pieces of a delete range before and behind the `end` of the tablet in which it begins; none for what lies in
 /// that tablet.
-fn cut_range(action: &Action, end: Bytes) -> Option<[Op; 2]> {
+fn cut_range(action: &Action, end: &Bytes) -> Option<[Op; 2]> {
     let Action::DeleteRange { from, to } = action else { return None };
     let asked = KeyRange::new(from.clone(), to.clone()).ok()?;
-    let tablet = KeyRange::new(from.clone(), non_empty(end)).ok()?;
+    let tablet = KeyRange::new(from.clone(), non_empty(end.clone())).ok()?;
     let pieces = [asked.intersect(&tablet)?, asked.without(&tablet).next()?];
     Some(pieces.map(|piece| {
         let action = Action::DeleteRange { from: piece.start().clone(), to: piece.end().cloned() };
@@ -73,12 +99,9 @@ impl Client {
         let mut done = BTreeMap::new();
         while !left.is_empty() {
             let cut = self.cut(table, std::mem::take(&mut left), deadline).await?;
-            let writes = cut.into_iter().map(|(start, (tablet_id, part))| {
-                let (places, ops): (Vec<usize>, Vec<Op>) = part.into_iter().unzip();
-                async move {
-                    let result = self.write(table, Batch { ops: ops.clone() }, options).await;
-                    (start, Part { tablet_id, ops: places, result }, ops)
-                }
+            let writes = cut.into_iter().map(|(start, Cut { tablet_id, ops, places, .. })| async move {
+                let result = self.write(table, Batch { ops: ops.clone() }, options).await;
+                (start, Part { tablet_id, ops: places, result }, ops)
             });
             let mut writes = stream::iter(writes).buffered(PARTS_IN_FLIGHT);
             while let Some((start, part, ops)) = writes.next().await {
@@ -104,21 +127,25 @@ impl Client {
         ops: Vec<(usize, Op)>,
         deadline: Deadline,
     ) -> Result<BTreeMap<Bytes, Cut>, Error> {
-        let mut parts = BTreeMap::new();
+        let mut cuts = BTreeMap::new();
         for (at, mut op) in ops {
             loop {
-                let route = self.find_route(table, Place::At(op.action.route_key()), deadline).await?;
-                let pieces = cut_range(&op.action, route.end);
-                let (_, part) = parts.entry(route.start).or_insert((route.tablet_id, Vec::new()));
-                let Some([here, behind]) = pieces else {
-                    part.push((at, op));
+                let cut = if let Some(cut) = cut_of(&mut cuts, op.action.route_key()) {
+                    cut
+                } else {
+                    let route = self.find_route(table, Place::At(op.action.route_key()), deadline).await?;
+                    add_cut(&mut cuts, route, op.action.route_key())
+                };
+                cut.places.push(at);
+                let Some([here, behind]) = cut_range(&op.action, &cut.end) else {
+                    cut.ops.push(op);
                     break;
                 };
-                part.push((at, here));
+                cut.ops.push(here);
                 op = behind;
             }
         }
-        Ok(parts)
+        Ok(cuts)
     }
 
     /// Deletes every row in `[from, to)`, tablet by tablet, and reports on each; an empty
@@ -230,5 +257,27 @@ impl Client {
             }
             start = route.end;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cuts_do_not_overlap_when_tablets_merge_meanwhile() {
+        let route = |start: &'static str, end: &'static str| TabletRoute {
+            tablet_id: 1,
+            start: start.into(),
+            end: end.into(),
+            leader: None,
+            replicas: Vec::new(),
+        };
+        let mut cuts = BTreeMap::new();
+        add_cut(&mut cuts, route("f", "m"), b"g");
+        add_cut(&mut cuts, route("", ""), b"a");
+        add_cut(&mut cuts, route("", ""), b"x");
+        let ends = [b"a", b"f", b"m"].map(|key| cut_of(&mut cuts, key).map(|cut| cut.end.clone()));
+        assert_eq!(ends, ["f", "m", ""].map(|end| Some(Bytes::from(end))));
     }
 }

@@ -5,7 +5,7 @@
 //! than it asked for, because a tablet ends there, the rest becomes a piece of its own.
 
 use crate::channel::Lane;
-use crate::client::{Client, Tries};
+use crate::client::{Client, Taker, Tries};
 use crate::error::Error;
 use crate::limits::{MESSAGE_BYTES_MAX, WATCH_SILENCE};
 use crate::retry::Deadline;
@@ -81,7 +81,7 @@ impl Piece {
     }
 
     fn tries(&self) -> Tries {
-        Tries::new(Deadline::after(self.client.timeout))
+        Tries::new(Deadline::after(self.client.timeout), Taker::Leader)
     }
 
     async fn stream(&mut self, tries: &mut Tries) -> Result<Enough, Error> {
