@@ -61,8 +61,8 @@ pub fn row_prefix(table: TableId, key: &[u8]) -> Vec<u8> {
 /// The stored key of one version of a row.
 #[must_use]
 pub fn encode_row(table: TableId, key: &[u8], ts: Hlc) -> Vec<u8> {
-    let mut out = row_prefix(table, key);
-    push_ts(ts, &mut out);
+    let mut out = Vec::with_capacity(4 + key.len() + 2 + TS_BYTES);
+    put_row(table, key, ts, &mut out);
     out
 }
 

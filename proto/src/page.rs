@@ -15,7 +15,7 @@
 use crate::v1;
 use crate::v1::pipe_answer::Answer;
 use bytes::Bytes;
-use prost::encoding::{encode_varint, encoded_len_varint};
+use prost::encoding::encoded_len_varint;
 use prost::{DecodeError, Message as _};
 use std::ops::Range;
 
@@ -101,7 +101,7 @@ impl RowWriter {
         self.make_room(1 + encoded_len_varint(length as u64) + length);
         self.last = self.bytes.len();
         self.bytes.push(ROWS);
-        encode_varint(length as u64, &mut self.bytes);
+        put_varint(&mut self.bytes, length as u64);
         put_bytes(&mut self.bytes, KEY, row.key);
         if self.last == 0 {
             self.first_key = self.bytes.len() - row.key.len()..self.bytes.len();
@@ -152,10 +152,19 @@ fn number_len((_, number): (u8, u64)) -> usize {
     if number == 0 { 0 } else { 1 + encoded_len_varint(number) }
 }
 
+/// That of prost takes several times as long for a vector.
+fn put_varint(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
 fn put_bytes(out: &mut Vec<u8>, tag: u8, content: &[u8]) {
     if !content.is_empty() {
         out.push(tag);
-        encode_varint(content.len() as u64, out);
+        put_varint(out, content.len() as u64);
         out.extend_from_slice(content);
     }
 }
@@ -163,7 +172,7 @@ fn put_bytes(out: &mut Vec<u8>, tag: u8, content: &[u8]) {
 fn put_number(out: &mut Vec<u8>, (tag, number): (u8, u64)) {
     if number != 0 {
         out.push(tag);
-        encode_varint(number, out);
+        put_varint(out, number);
     }
 }
 
@@ -178,10 +187,10 @@ pub fn pieces(frame: &v1::PipeResponse) -> Option<Vec<Bytes>> {
         short.push(ANSWERS);
         if let Some(page) = long_page(answer) {
             let id = (ID, answer.id);
-            encode_varint((number_len(id) + bytes_len(page)) as u64, &mut short);
+            put_varint(&mut short, (number_len(id) + bytes_len(page)) as u64);
             put_number(&mut short, id);
             short.push(SCAN);
-            encode_varint(page.len() as u64, &mut short);
+            put_varint(&mut short, page.len() as u64);
             pieces.push(Bytes::from(std::mem::take(&mut short)));
             pieces.push(page.clone());
         } else {
