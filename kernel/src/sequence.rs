@@ -2,18 +2,18 @@
 //! changes that its log entry records.
 //!
 //! The content of a row is looked up in this order: earlier operations of the same batch, writes sequenced
-//! lately ([`Recent`]), and what the request's task read from the store before ([`Evidence`]). The last is
+//! lately ([`Recent`], in `sequence/recent.rs`), and what the request's task read from the store before ([`Evidence`]). The last is
 //! good only if everything that the reader may have missed is still in `Recent`; otherwise the request must
 //! read again. So no latch is held and no sequencer waits for a disk
 //! (`docs/decisions/0006-evidence-not-latches.md`).
 
-use crate::entry::RevertedRow;
+mod recent;
+
+pub use recent::Recent;
+
 use crate::hlc::Hlc;
-use crate::ids::{Seq, Tick};
-use crate::limits::{
-    CHANGE_FRAMING_BYTES, DELETE_RANGE_EXPANDED_BYTES_MAX, DELETE_RANGE_EXPANDED_ROWS_MAX, RECENT_BYTES_MAX,
-    RECENT_RESTING_BYTES, RECENT_RESTING_MS, RECENT_WRITES_MS,
-};
+use crate::ids::Seq;
+use crate::limits::{CHANGE_FRAMING_BYTES, DELETE_RANGE_EXPANDED_BYTES_MAX, DELETE_RANGE_EXPANDED_ROWS_MAX};
 use crate::mutated;
 use crate::op::{Action, Body, Cause, Change, Condition, Op, OpResult, Version};
 use crate::range::KeyRange;
@@ -21,9 +21,9 @@ use crate::room::ServerRuns;
 use crate::room::row::{BitChange, RoomRow};
 use crate::shape::log::{Offset, appended_key};
 use bytes::Bytes;
+use recent::Found;
 use std::cell::Cell;
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Rows that a request's task read from the store before it asked to be sequenced.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -84,177 +84,10 @@ pub struct Sequenced {
     pub results: Vec<OpResult>,
 }
 
-#[derive(Clone, Debug)]
-struct RecentWrite {
-    seq: Seq,
-    version: Version,
-    is_pending: bool,
-    /// What a pending write lies on, should it be reverted.
-    beneath: Option<Box<RecentWrite>>,
-}
-
-#[derive(Clone, Debug)]
-struct RecentRange {
-    seq: Seq,
-    ts: Hlc,
-    range: KeyRange,
-    is_pending: bool,
-}
-
-/// A version among recent writes, and the pending write that it rests on, if any.
-struct Found {
-    version: Version,
-    pending: Option<Seq>,
-}
-
-/// Writes that were sequenced lately: all in flight, and for a while those that were applied.
-#[derive(Clone, Debug, Default)]
-pub struct Recent {
-    rows: BTreeMap<Bytes, RecentWrite>,
-    ranges: Vec<RecentRange>,
-    /// Everything at or below may be missing here.
-    forgotten: Seq,
-    /// No write at or below is pending.
-    settled: Seq,
-    bytes: usize,
-    /// When which position had been applied, for forgetting by age.
-    marks: VecDeque<(Tick, Seq)>,
-}
-
-impl Recent {
-    /// Nothing is known of writes up to `applied`; all of them are in the store.
-    #[must_use]
-    pub fn new(applied: Seq) -> Self {
-        Self { forgotten: applied, settled: applied, ..Self::default() }
-    }
-
-    /// Notes the changes of the entry at `seq`. A pending entry may still be reverted.
-    pub fn note(&mut self, seq: Seq, ts: Hlc, changes: &[Change], is_pending: bool) {
-        for change in changes {
-            self.bytes += change.bytes();
-            match change {
-                Change::Put { key, body, expires_ms } => {
-                    let version = Version { ts, body: body.clone(), expires_ms: *expires_ms };
-                    let write = RecentWrite { seq, version, is_pending, beneath: None };
-                    match self.rows.entry(key.clone()) {
-                        Entry::Vacant(place) => drop(place.insert(write)),
-                        Entry::Occupied(mut known) => {
-                            let before = known.insert(write);
-                            known.get_mut().beneath = is_pending.then(|| Box::new(before));
-                        }
-                    }
-                }
-                Change::RangeTombstone { from, to } => {
-                    let range = KeyRange::new(from.clone(), to.clone())
-                        .expect("a delete range was checked when it arrived");
-                    self.ranges.push(RecentRange { seq, ts, range, is_pending });
-                }
-            }
-        }
-    }
-
-    /// Tells that no write up to `upto` is pending any more.
-    pub fn settled(&mut self, upto: Seq) {
-        self.settled = upto.max(self.settled);
-    }
-
-    /// Reverts the changes of the pending write at `seq` to `rows`.
-    pub fn revert(&mut self, seq: Seq, rows: &[RevertedRow]) {
-        for row in rows {
-            match row {
-                RevertedRow::Row { key } => self.revert_row(seq, key),
-                RevertedRow::Range { .. } => self.ranges.retain(|range| range.seq != seq),
-            }
-        }
-    }
-
-    fn revert_row(&mut self, seq: Seq, key: &Bytes) {
-        let Some(mut top) = self.rows.remove(key) else { return };
-        if top.seq == seq {
-            if let Some(beneath) = top.beneath {
-                self.rows.insert(key.clone(), *beneath);
-            }
-            return;
-        }
-        let mut below = &mut top.beneath;
-        while let Some(write) = below {
-            if write.seq == seq {
-                *below = write.beneath.take();
-                break;
-            }
-            below = &mut below.as_mut().expect("it was there a line before").beneath;
-        }
-        self.rows.insert(key.clone(), top);
-    }
-
-    /// Tells that everything up to `applied` is in the store, and forgets what is old.
-    pub fn applied(&mut self, now: Tick, applied: Seq) {
-        // A mark stands for a quarter of the time, so that there are few of them.
-        match self.marks.back_mut() {
-            Some((at, seq)) if now.ms_since(*at) < RECENT_WRITES_MS / 4 => *seq = applied,
-            Some(_) | None => self.marks.push_back((now, applied)),
-        }
-        if self.bytes > RECENT_BYTES_MAX {
-            self.forget(applied);
-        }
-        self.tick(now);
-    }
-
-    /// Forgets what was applied long enough ago.
-    pub fn tick(&mut self, now: Tick) {
-        let mut upto = None;
-        while let Some((at, seq)) = self.marks.front().copied() {
-            if now.ms_since(at) < RECENT_WRITES_MS {
-                break;
-            }
-            upto = Some(seq);
-            self.marks.pop_front();
-        }
-        if let Some(seq) = upto {
-            self.forget(seq);
-        }
-    }
-
-    /// When `tick` is to forget something, at the latest.
-    #[must_use]
-    pub fn next_deadline(&self) -> Option<Tick> {
-        let are_few = self.bytes <= RECENT_RESTING_BYTES;
-        let stay_ms = if are_few { RECENT_RESTING_MS } else { RECENT_WRITES_MS };
-        self.marks.front().map(|(at, _)| at.plus_ms(stay_ms))
-    }
-
-    fn forget(&mut self, upto: Seq) {
-        if upto <= self.forgotten {
-            return;
-        }
-        self.forgotten = upto;
-        self.rows.retain(|_, write| write.seq > upto);
-        self.ranges.retain(|range| range.seq > upto);
-        self.bytes = self.rows.iter().map(|(key, write)| key.len() + write.version.body.bytes()).sum();
-    }
-
-    /// Newest version of `key` among recent writes; a covering range tombstone reads as one.
-    fn newest(&self, key: &[u8]) -> Option<Found> {
-        let pending = |seq: Seq, is_pending: bool| (is_pending && seq > self.settled).then_some(seq);
-        let point = self.rows.get(key).map(|write| Found {
-            version: write.version.clone(),
-            pending: pending(write.seq, write.is_pending),
-        });
-        let covering = self.ranges.iter().filter(|range| range.range.contains(key));
-        let covering = covering.max_by_key(|range| range.ts).map(|range| Found {
-            version: tombstone(range.ts),
-            pending: pending(range.seq, range.is_pending),
-        });
-        match (point, covering) {
-            (Some(point), Some(range)) if range.version.ts > point.version.ts => Some(range),
-            (Some(point), _) => Some(point),
-            (None, range) => range,
-        }
-    }
-}
-
-fn tombstone(ts: Hlc) -> Version {
-    Version { ts, body: Body::Tombstone(Cause::Deleted), expires_ms: None }
+/// Whether the changes of `ops` depend on the rows that are there.
+#[must_use]
+pub fn needs_evidence(ops: &[Op]) -> bool {
+    ops.iter().any(|op| op.needs_read() || matches!(op.action, Action::DeleteRange { .. }))
 }
 
 /// Turns `ops`, to be written at `ts` into a tablet of `tablet`, into exact changes.
@@ -268,10 +101,13 @@ pub fn sequence(
     ops: &[Op],
     ts: Hlc,
     tablet: &KeyRange,
-    recent: &Recent,
+    recent: &mut Recent,
     evidence: &Evidence,
     chain_from: Option<Seq>,
 ) -> Result<Sequenced, Reject> {
+    if needs_evidence(ops) {
+        recent.index();
+    }
     let (rows, deleted, rests_on_pending) = (BTreeMap::new(), Vec::new(), Cell::new(false));
     let mut batch = Batch {
         ts,
@@ -430,11 +266,11 @@ impl Batch<'_> {
 
     /// Keys of `range` that may be live: read, written lately, or put by this batch.
     fn live_keys(&self, range: &KeyRange, read: &RangeEvidence) -> Result<BTreeSet<Bytes>, Reject> {
-        if self.evidence.as_of < self.recent.forgotten && !mutated!(StaleRangeAccepted) {
+        if self.evidence.as_of < self.recent.forgotten() && !mutated!(StaleRangeAccepted) {
             return Err(Reject::ReadAgain);
         }
         let start = range.start().clone();
-        let recent = self.recent.rows.range(start.clone()..).map(|(key, _)| key);
+        let recent = self.recent.keys_from(start.clone());
         let own = self.rows.range(start..).map(|(key, _)| key);
         let written =
             recent.take_while(|key| range.contains(key)).chain(own.take_while(|key| range.contains(key)));
@@ -468,7 +304,7 @@ impl Batch<'_> {
             }
             return Ok(Some(version));
         }
-        if self.evidence.as_of < self.recent.forgotten && !mutated!(StaleEvidenceAccepted) {
+        if self.evidence.as_of < self.recent.forgotten() && !mutated!(StaleEvidenceAccepted) {
             return Err(Reject::ReadAgain);
         }
         self.evidence.rows.get(key).cloned().ok_or(Reject::ReadAgain)
@@ -496,8 +332,11 @@ fn body_is(body: &Body, value: &Bytes) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::recent::tombstone;
     use super::*;
-    use crate::ids::{Incarnation, Ordinal};
+    use crate::entry::RevertedRow;
+    use crate::ids::{Incarnation, Ordinal, Tick};
+    use crate::limits::RECENT_WRITES_MS;
     use crate::room::{Stamp, SubSeq};
     use crate::shape::Shape;
     use crate::shape::log::{Message, message_key};
@@ -534,7 +373,7 @@ mod tests {
     }
 
     fn run(ops: &[Op], recent: &Recent, evidence: &Evidence) -> Result<Sequenced, Reject> {
-        sequence(ops, TS, &KeyRange::all(), recent, evidence, None)
+        sequence(ops, TS, &KeyRange::all(), &mut recent.clone(), evidence, None)
     }
 
     fn puts(sequenced: &Sequenced) -> Vec<String> {
@@ -573,10 +412,10 @@ mod tests {
         recent.note(Seq(2), Hlc(2), &put(5), true);
         assert_eq!(run(&[add("n", 1)], &recent, &Evidence::default()), Err(Reject::Pending));
         let evidence = Evidence::default();
-        let chained = sequence(&[add("n", 1)], TS, &KeyRange::all(), &recent, &evidence, Some(Seq(2)));
+        let chained = sequence(&[add("n", 1)], TS, &KeyRange::all(), &mut recent, &evidence, Some(Seq(2)));
         assert_eq!(puts(&chained.unwrap()), ["n=6"]);
         let failing =
-            sequence(&[if_absent(set("n", "x"))], TS, &KeyRange::all(), &recent, &evidence, Some(Seq(2)));
+            sequence(&[if_absent(set("n", "x"))], TS, &KeyRange::all(), &mut recent, &evidence, Some(Seq(2)));
         assert_eq!(failing, Err(Reject::Pending));
         recent.revert(Seq(2), &[RevertedRow::Row { key: key("n") }]);
         assert_eq!(puts(&run(&[add("n", 1)], &recent, &evidence).unwrap()), ["n=2"]);
@@ -609,22 +448,6 @@ mod tests {
         assert_eq!(run(&[add("n", 1)], &recent, &read("n", None)), Err(Reject::ReadAgain));
         let fresh = Evidence { as_of: Seq(1), ..read("n", Some(counter(Hlc(1), 9))) };
         assert_eq!(puts(&run(&[add("n", 1)], &recent, &fresh).unwrap()), ["n=10"]);
-    }
-
-    #[test]
-    fn few_rows_stay_until_the_next_write_or_for_a_second() {
-        let mut recent = Recent::default();
-        let put = |bytes| {
-            let body = Body::Value(Bytes::from(vec![7; bytes]));
-            [Change::Put { key: key("n"), body, expires_ms: None }]
-        };
-        recent.note(Seq(1), Hlc(1), &put(10), false);
-        recent.applied(Tick(0), Seq(1));
-        assert_eq!(recent.next_deadline(), Some(Tick(RECENT_RESTING_MS)));
-        recent.note(Seq(2), Hlc(2), &put(RECENT_RESTING_BYTES), false);
-        assert_eq!(recent.next_deadline(), Some(Tick(RECENT_WRITES_MS)));
-        recent.applied(Tick(RECENT_WRITES_MS), Seq(2));
-        assert_eq!((recent.forgotten, recent.next_deadline()), (Seq(1), Some(Tick(2 * RECENT_WRITES_MS))));
     }
 
     #[test]
@@ -689,7 +512,7 @@ mod tests {
         });
         assert_eq!(keys.collect::<Vec<Bytes>>(), [key("other"), place(0), place(2)]);
         let later = KeyRange::new(place(3), None).unwrap();
-        let outside = sequence(&ops[..1], TS, &later, &Recent::default(), &Evidence::default(), None);
+        let outside = sequence(&ops[..1], TS, &later, &mut Recent::default(), &Evidence::default(), None);
         assert_eq!(outside, Err(Reject::OutsideOfTablet));
     }
 

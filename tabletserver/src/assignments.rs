@@ -238,7 +238,7 @@ impl AssignedReplicas {
         let (share, names) = (children.len() as u64, (names(&parents), children.len()));
         for (record, tablet) in children {
             let spec = self.child_spec(&record, tombstones_of(&parents, &record.range));
-            let handle = Arc::new(TabletHandle::new(spec));
+            let handle = Arc::new(TabletHandle::succeeding(spec, &parents));
             handle.size.set(rows / share, bytes / share);
             handle.size.doubt_all();
             // The garbage pass over a parent ends with it.

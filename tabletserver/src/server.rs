@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::front_door::{self, MainConnections};
 use crate::full_disk::reserve;
 use crate::heat::Heat;
+use crate::id_map::IdMap;
 use crate::identity::DataDir;
 use crate::journals::{Journals, LeftJournals, begin_alone, keep_map_part};
 use crate::limits;
@@ -497,7 +498,7 @@ fn start_stages(
         cache: Arc::clone(cache),
         oplog: Arc::clone(oplog),
         slow: Arc::clone(&node.slow),
-        tablets: HashMap::new(),
+        tablets: IdMap::default(),
         waiting: Vec::new(),
         unsummed: 0,
     };

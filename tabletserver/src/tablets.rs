@@ -10,6 +10,7 @@ use crate::journals::CopyJournal;
 use crate::promises::Leases;
 use crate::replication::Tail;
 use crate::request::SuccessorWait;
+use crate::store::cache::Owner;
 use crate::upkeep::Size;
 use crate::watch::Progress;
 use arc_swap::ArcSwap;
@@ -65,8 +66,10 @@ pub struct TabletHandle {
     pub range: KeyRange,
     /// Its copy here.
     pub replica: ReplicaId,
-    /// Names its rows in the row cache.
+    /// Tells it from other copies of the tablet that this process has had.
     pub generation: u64,
+    /// Names its rows in the row cache.
+    pub cached_as: Owner,
     /// Its range tombstones, applied ones only.
     pub tombstones: ArcSwap<RangeTombstones>,
     /// What the last count and the writes since say of its size.
@@ -134,7 +137,7 @@ pub struct HandleSpec {
     pub range: KeyRange,
     /// Its copy here.
     pub replica: ReplicaId,
-    /// Names its rows in the row cache.
+    /// No other copy in this process has it.
     pub generation: u64,
     /// Its range tombstones.
     pub tombstones: RangeTombstones,
@@ -182,6 +185,7 @@ impl TabletHandle {
             range: spec.range,
             replica: spec.replica,
             generation: spec.generation,
+            cached_as: Owner { table: spec.table, generation: spec.generation },
             tombstones: ArcSwap::from_pointee(spec.tombstones),
             size: Size::default(),
             load: TabletLoad::default(),
@@ -218,6 +222,21 @@ impl TabletHandle {
             journal: OnceLock::new(),
             news: News::default(),
         }
+    }
+
+    /// A copy that takes the place of `parents`, which have retired. It takes their cached rows over: tablets split
+    /// when they are busy. Parents of different generations leave it none.
+    ///
+    /// Every copy that shares a generation keeps its rows in the cache current, also one that never leads.
+    #[must_use]
+    pub fn succeeding(spec: HandleSpec, parents: &[Arc<Self>]) -> Self {
+        let mut child = Self::new(spec);
+        if let Some(first) = parents.first()
+            && parents.iter().all(|parent| parent.may_be_cached() && parent.cached_as == first.cached_as)
+        {
+            (child.cached_as, child.has_led) = (first.cached_as, true.into());
+        }
+        child
     }
 
     /// Lets the next heartbeat look at the tablet.
@@ -272,8 +291,8 @@ impl TabletHandle {
         Some(Epoch(self.leading.load(Ordering::Acquire))).filter(|epoch| epoch.0 > 0)
     }
 
-    /// Whether the row cache may have rows of this copy: it is on disk, and has led. A leader serves only after
-    /// everything is applied that it had before.
+    /// Whether the row cache may have rows of this copy: it is on disk, and has led or took the rows of its
+    /// parents over. A leader serves only after everything is applied that it had before.
     #[must_use]
     pub fn may_be_cached(&self) -> bool {
         self.kind == TableKind::Durable && self.has_led.load(Ordering::Acquire)
@@ -620,6 +639,33 @@ mod tests {
     use crate::heat::{Counts, Heat};
     use crate::instruction_tests::handle;
 
+    /// A copy of this generation, perhaps in the place of others.
+    fn copy(generation: u64, parents: &[Arc<TabletHandle>]) -> Arc<TabletHandle> {
+        let spec = HandleSpec::blank(TabletId(generation), TableId(1), ReplicaId(generation));
+        Arc::new(TabletHandle::succeeding(HandleSpec { generation, ..spec }, parents))
+    }
+
+    #[test]
+    fn a_child_shares_the_generation_only_of_a_parent_that_has_led() {
+        let parent = [copy(1, &[])];
+        let child = copy(2, &parent);
+        assert!(!child.may_be_cached() && child.cached_as.generation == 2);
+        parent[0].set_leading(Some(Epoch(1)));
+        parent[0].give_up(Epoch(1), None);
+        let child = copy(2, &parent);
+        assert!(child.may_be_cached() && child.cached_as == parent[0].cached_as);
+    }
+
+    #[test]
+    fn a_merge_keeps_cached_rows_only_if_neither_half_was_away() {
+        let parent = [copy(1, &[])];
+        parent[0].set_leading(Some(Epoch(1)));
+        let (left, right, right_again) = (copy(2, &parent), copy(3, &parent), copy(4, &[]));
+        right_again.set_leading(Some(Epoch(2)));
+        assert_eq!(copy(5, &[Arc::clone(&left), right]).cached_as, parent[0].cached_as);
+        assert_eq!(copy(6, &[left, right_again]).cached_as.generation, 6);
+    }
+
     #[test]
     fn every_change_that_masters_hear_of_is_news() {
         let (tablet, heat) = (handle(), Heat::default());
@@ -631,7 +677,7 @@ mod tests {
         changes("the epoch that it leads", &|| tablet.set_leading(Some(Epoch(1))));
         changes("the epoch that it serves", &|| tablet.set_serving(Some(Epoch(1))));
         changes("a request", &|| heat.note(&tablet, b"k", Counts::read(1)));
-        changes("a row", &|| tablet.size.put(true, 5));
+        changes("a row", &|| tablet.size.put(1, 1, 5));
         changes("a count", &|| tablet.size.set(7, 70));
         changes("copies behind the log", &|| tablet.set_behind([ReplicaId(2)].into_iter()));
         changes("doubtful copies", &|| tablet.set_doubtful(vec![ReplicaId(2)]));

@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use ebla_client::{AckLevel, Action, Batch, Client, Reason, Scan, WriteOptions};
 use ebla_cluster_tests::cli::exit;
-use ebla_cluster_tests::cluster::Cluster;
+use ebla_cluster_tests::cluster::{Cluster, eventually};
 use ebla_cluster_tests::process::kills;
 use ebla_cluster_tests::writers::{Writers, Written, check, longest, mixed_level};
 use futures::TryStreamExt as _;
@@ -154,6 +154,42 @@ async fn a_power_cut_right_after_a_split_loses_nothing() -> Result<()> {
         let added = client.add("t", "0000-n", 5).await?.committed()?;
         ensure!(added.counters == [Some(5)], "{added:?}");
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_children_of_a_split_find_the_cached_rows_of_their_parent() -> Result<()> {
+    const ROWS: usize = 500;
+    let cluster = Cluster::start(1, 1)?;
+    let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "1"]).expect(exit::OK);
+    let client = cluster.connect(TIMEOUT).await?;
+    let value = |letter: u8| Bytes::from(vec![letter; 1_000]);
+    let keys = || (0..ROWS).map(|row| format!("{row:03}"));
+    let set_all = async |letter| -> Result<()> {
+        let batch = keys().fold(Batch::new(), |batch, key| batch.set(key, value(letter)));
+        for part in client.write_split("t", batch, WriteOptions::default()).await? {
+            part.result?.committed()?;
+        }
+        Ok(())
+    };
+    let check_all = async |letter| -> Result<()> {
+        for key in keys() {
+            let found = client.get("t", key.clone()).await?.map(|cell| cell.value.into_bytes());
+            ensure!(found == Some(value(letter)), "row {key} is not its newest version");
+        }
+        Ok(())
+    };
+    set_all(b'a').await?;
+    let parent = tokio::task::block_in_place(|| cluster.tablet_ids())[0];
+    client.admin().split_tablet(parent, vec![Bytes::from_static(b"250")]).await?;
+    check_all(b'a').await?;
+    set_all(b'b').await?;
+    check_all(b'b').await?;
+    // The gauge follows within a second. This row shows when it has.
+    client.set("t", "long", vec![0; 800_000]).await?.committed()?;
+    let cached_kb = || cluster.servers[0].metric("ebla_cache_row_bytes").unwrap_or(0.0) / 1_000.0;
+    tokio::task::block_in_place(|| eventually("the long row is cached", TIMEOUT, || cached_kb() > 1_300.0))?;
+    ensure!(cached_kb() < 1_500.0, "the rows are cached twice: {} KB", cached_kb());
     Ok(())
 }
 

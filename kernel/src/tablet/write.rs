@@ -73,7 +73,7 @@ impl Tablet {
         let ts = write.ts.max(self.log.end().ts.next()).max(floor);
         let when = self.visible_when(write.level);
         let chain_from = group.filter(|_| when == ApplyWhen::Safe);
-        let sequenced = sequence(&write.ops, ts, &self.range, &self.recent, &write.evidence, chain_from);
+        let sequenced = sequence(&write.ops, ts, &self.range, &mut self.recent, &write.evidence, chain_from);
         let Sequenced { changes, results } = match sequenced {
             Ok(sequenced) => sequenced,
             Err(Reject::Pending) => return Err(self.park(write)),

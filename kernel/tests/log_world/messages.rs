@@ -48,8 +48,9 @@ impl Messages {
         let action =
             Action::Append { route: route(b"topic", lane), value: Bytes::new(), ttl_ms: Some(KEEP_MS) };
         let op = Op { condition: None, action };
-        let (recent, evidence) = (Recent::default(), Evidence::default());
-        let done = sequence(&[op], ts, &KeyRange::all(), &recent, &evidence, None).expect("it needs nothing");
+        let (mut recent, evidence) = (Recent::default(), Evidence::default());
+        let done =
+            sequence(&[op], ts, &KeyRange::all(), &mut recent, &evidence, None).expect("it needs nothing");
         let [Change::Put { key, .. }] = &done.changes[..] else { panic!("{done:?}") };
         let offset = LogKey::of(key).and_then(|key| key.offset()).expect("it is the key of a message");
         let (applied_at, decided_at) = (now + applied_in.min(decided_in), now + decided_in);

@@ -10,6 +10,7 @@ use super::messages::Control;
 use super::unapplied::{Unapplied, Window};
 use super::{Group, TabletEntries};
 use crate::error::Error;
+use crate::id_map::IdMap;
 use crate::limits;
 use crate::oplog::{Logged, Oplog};
 use crate::slow_log::SlowLog;
@@ -24,7 +25,7 @@ use ebla_kernel::journal::operation::Row;
 use ebla_kernel::op::{Body, Change, Version};
 use ebla_kernel::range_tombstones::RangeTombstones;
 use std::borrow::Borrow;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::oneshot;
@@ -64,7 +65,7 @@ pub struct Apply {
     /// Told how long the stores took.
     pub slow: Arc<SlowLog>,
     /// What is held of each tablet, and of which life of it.
-    pub tablets: HashMap<TabletId, (u64, Unapplied)>,
+    pub tablets: IdMap<TabletId, (u64, Unapplied)>,
     /// Cuts whose log is not all here yet.
     pub waiting: Vec<Job>,
     /// Bytes that came in since what is held was last summed up.
@@ -286,31 +287,39 @@ impl Apply {
         }
         // Asked once: a copy may begin to lead meanwhile.
         let cached: Vec<bool> = puts.iter().map(|(handle, _)| handle.may_be_cached()).collect();
-        for ((handle, entries), _) in puts.iter().zip(&cached).filter(|(_, is_cached)| **is_cached) {
-            let keys = entries.iter().flat_map(|logged| keys_of(&(*logged).borrow().entry));
-            self.cache.before_apply(handle.generation, keys);
-        }
+        let cached_rows = || {
+            let puts = puts.iter().zip(&cached).filter(|(_, is_cached)| **is_cached);
+            puts.flat_map(|((handle, entries), _)| {
+                let keys = entries.iter().flat_map(|logged| keys_of(&(*logged).borrow().entry));
+                keys.map(|key| (handle.cached_as, key))
+            })
+        };
+        cached_rows().for_each(|(owner, key)| self.cache.before_apply(owner, [key]));
         self.store.apply(&changes)?;
-        let has_room = self.cache.has_room();
-        for ((handle, entries), is_cached) in puts.iter().zip(cached) {
-            // Copies that do not lead are hardly read.
-            let may_enter = has_room && handle.leading().is_some();
+        self.cache.prefetch(cached_rows().map(|(owner, key)| (owner.table, key)));
+        for ((handle, entries), is_cached) in puts.iter().zip(&cached) {
             let entries = || entries.iter().map(|logged| &(*logged).borrow().entry);
             add_range_tombstones(handle, entries());
-            for entry in entries() {
-                let is_newest = !entry.changes().is_empty() && handle.note_put(entry.ts);
-                for change in entry.changes() {
-                    let Change::Put { key, body, expires_ms } = change else { continue };
-                    count_put(handle, (key, body, *expires_ms), entry.ts);
-                    if is_cached {
-                        let version = Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms };
-                        let enters = is_newest && may_enter && !matches!(body, Body::Tombstone(_));
-                        self.cache.after_apply(handle.generation, key, &version, enters);
-                    }
+            for entry in entries().filter(|entry| !entry.changes().is_empty()) {
+                let is_newest = handle.note_put(entry.ts);
+                count_puts(handle, entry);
+                if *is_cached {
+                    // Copies that do not lead are hardly read.
+                    self.cache_puts(handle, entry, is_newest && handle.leading().is_some());
                 }
             }
         }
         Ok(())
+    }
+
+    /// Tells the row cache of the versions of an entry, which are in the store.
+    fn cache_puts(&self, handle: &TabletHandle, entry: &Entry, may_enter: bool) {
+        for change in entry.changes() {
+            let Change::Put { key, body, expires_ms } = change else { continue };
+            let version = Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms };
+            let enters = may_enter && !matches!(body, Body::Tombstone(_));
+            self.cache.after_apply(handle.cached_as, key, &version, enters);
+        }
     }
 
     /// Removes what reverts among `entries` name.
@@ -370,9 +379,9 @@ pub(super) fn remove_versions(
             RevertedRow::Range { .. } => None,
         })
     };
-    cache.before_apply(handle.generation, keys());
+    cache.before_apply(handle.cached_as, keys());
     store.remove(&rows.iter().map(name).collect::<Vec<_>>())?;
-    keys().for_each(|key| cache.after_remove(handle.generation, key));
+    keys().for_each(|key| cache.after_remove(handle.cached_as, key));
     if rows.iter().any(|(_, row)| matches!(row, RevertedRow::Range { .. })) {
         handle.tombstones.rcu(|known| {
             let mut left = RangeTombstones::clone(known);
@@ -409,11 +418,23 @@ fn keys_of(entry: &Entry) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Notes in the size of a tablet that a version was put.
-fn count_put(handle: &TabletHandle, (key, body, expires_ms): (&[u8], &Body, Option<u64>), ts: Hlc) {
-    let is_row = !matches!(body, Body::Tombstone(_));
-    handle.size.put(is_row, key.len() + body.bytes());
-    if !is_row {
+/// Notes the versions of an entry in the size of its tablet.
+fn count_puts(handle: &TabletHandle, entry: &Entry) {
+    let (mut versions, mut rows, mut bytes) = (0, 0, 0);
+    for change in entry.changes() {
+        let Change::Put { key, body, expires_ms } = change else { continue };
+        versions += 1;
+        if !matches!(body, Body::Tombstone(_)) {
+            (rows, bytes) = (rows + 1, bytes + key.len() + body.bytes());
+        }
+        note_end(handle, (body, *expires_ms), entry.ts);
+    }
+    handle.size.put(versions, rows, bytes);
+}
+
+/// Notes when a version that was put makes garbage.
+fn note_end(handle: &TabletHandle, (body, expires_ms): (&Body, Option<u64>), ts: Hlc) {
+    if matches!(body, Body::Tombstone(_)) {
         handle.size.gone_from(ts);
     }
     if let Some(expires_ms) = expires_ms {

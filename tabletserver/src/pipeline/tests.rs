@@ -4,6 +4,7 @@
 use super::apply::{Apply, Order};
 use super::cut::{CutStores, Cutter, Work, finish};
 use super::{Control, Group, Item, Log, SequencerHandle, Staging, TabletEntries};
+use crate::id_map::IdMap;
 use crate::ledger::Ledger;
 use crate::oplog::{Append, Fsync, Logged, Oplog, OplogConfig, Tail};
 use crate::registry::{Registry, RegistryContent, ReplicaRecord, Truncation};
@@ -24,7 +25,7 @@ use ebla_kernel::ids::{Attempt, Epoch, Lineage, Pos, ReplicaId, Seq, TableId, Ta
 use ebla_kernel::op::{AckLevel, Body, Change, OpResult};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::ApplyWhen;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -135,7 +136,7 @@ impl Bench {
             cache: Arc::clone(&self.cache),
             oplog: Arc::clone(&self.oplog),
             slow: Arc::default(),
-            tablets: HashMap::new(),
+            tablets: IdMap::default(),
             waiting: Vec::new(),
             unsummed: 0,
         };
@@ -308,12 +309,12 @@ fn a_cached_row_goes_with_its_version() {
     let stages = bench.start();
     let log = Script::default().set("a", "1").revert(1).entries;
     stages.group(&bench, &log[..1], "D");
-    let stamp = bench.cache.begin_fill(1, b"a");
+    let stamp = bench.cache.begin_fill(bench.handle.cached_as, b"a");
     let version = bench.store.get(TABLE, b"a", Hlc::MAX).unwrap().unwrap();
-    assert!(bench.cache.fill(stamp, 1, b"a", &version));
+    assert!(bench.cache.fill(stamp, bench.handle.cached_as, b"a", &version));
     stages.group(&bench, &log[1..], "S");
     stages.settle(&bench, 2);
-    assert_eq!(bench.cache.get(1, b"a"), None);
+    assert_eq!(bench.cache.get(bench.handle.cached_as, b"a"), None);
     stages.stop();
 }
 

@@ -108,6 +108,12 @@ impl Node {
         read
     }
 
+    /// Lets the processor fetch the cached rows of gets that are about to run.
+    pub fn prefetch<'a>(&self, gets: impl Iterator<Item = &'a v1::GetRequest>) {
+        let routes = self.routes.look();
+        self.reader.cache.prefetch(gets.filter_map(|get| Some((routes.table(&get.table)?.id, &get.key[..]))));
+    }
+
     /// Reads the newest version of a row. Another thread waits if it is in a file: the calls of all other
     /// clients go on here.
     async fn get_newest_anywhere(

@@ -12,7 +12,7 @@ use ebla_kernel::limits::DELETE_RANGE_EXPANDED_ROWS_MAX;
 use ebla_kernel::meta::TableKind;
 use ebla_kernel::op::{Action, Op, Version};
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::sequence::{Evidence, RangeEvidence};
+use ebla_kernel::sequence::{Evidence, RangeEvidence, needs_evidence};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -80,15 +80,17 @@ impl Reader {
         // Before the row: garbage collection removes a range tombstone after what it hid, never before.
         let tombstones = tablet.tombstones.load();
         let is_seen = |version: &Version| !tombstones.hides(key, version.ts, Hlc::MAX);
-        if let Some(version) = self.cache.get(tablet.generation, key) {
+        if let Some(version) = self.cache.get(tablet.cached_as, key) {
             return Ok(Some(version).filter(is_seen));
         }
-        let stamp = tablet.serving().map(|_| self.cache.begin_fill(tablet.generation, key));
-        // A hidden row is not cached: a garbage pass of the tablet before a split may still remove it, and the
-        // cache would not hear of that.
+        // A batch may name rows of other tablets, before it is refused.
+        let may_fill = tablet.serving().is_some() && tablet.range.contains(key);
+        let stamp = may_fill.then(|| self.cache.begin_fill(tablet.cached_as, key));
+        // A hidden row is not cached: a garbage pass of a tablet before a merge may still remove it, under another
+        // generation.
         let version = read()?.filter(is_seen);
         if let (Some(stamp), Some(version)) = (stamp, &version) {
-            self.cache.fill(stamp, tablet.generation, key, version);
+            self.cache.fill(stamp, tablet.cached_as, key, version);
         }
         Ok(version)
     }
@@ -204,12 +206,6 @@ fn seen_at<E>(
     Ok(read()?.filter(|version| !tombstones.hides(key, version.ts, at)))
 }
 
-/// Whether running `ops` needs what [`Reader::evidence`] reads.
-#[must_use]
-pub fn needs_evidence(ops: &[Op]) -> bool {
-    ops.iter().any(|op| op.needs_read() || matches!(op.action, Action::DeleteRange { .. }))
-}
-
 /// The page that is an answer in a frame.
 pub const FRAME_PAGE: PageLimits = PageLimits {
     rows_max: limits::SCAN_PAGE_ROWS,
@@ -223,3 +219,32 @@ pub const SCAN_PAGE: PageLimits = PageLimits {
     bytes_max: limits::SCAN_PAGE_BYTES,
     work_max: limits::SCAN_PAGE_WORK,
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared_by_tests::open_server;
+    use crate::store::Applied;
+    use crate::tablets::HandleSpec;
+    use ebla_kernel::ids::{Epoch, ReplicaId, TableId, TabletId};
+    use ebla_kernel::op::{Body, Change};
+
+    #[test]
+    fn a_tablet_caches_only_its_own_rows() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_opened, node) = open_server(dir.path());
+        let (reader, table) = (&node.reader, TableId(1));
+        let range = KeyRange::new(Bytes::new(), Some(Bytes::from_static(b"m"))).unwrap();
+        let tablet =
+            TabletHandle::new(HandleSpec { range, ..HandleSpec::blank(TabletId(1), table, ReplicaId(1)) });
+        tablet.set_serving(Some(Epoch(1)));
+        let is_cached = |key: &'static [u8]| {
+            let change = Change::Put { key: key.into(), body: Body::Counter(1), expires_ms: None };
+            reader.store.apply(&[Applied { table, ts: Hlc(3), change: &change }]).unwrap();
+            let add = Op { condition: None, action: Action::Add { key: key.into(), delta: 1 } };
+            reader.evidence(&tablet, &[add]).unwrap();
+            reader.cache.get(tablet.cached_as, key).is_some()
+        };
+        assert!(is_cached(b"a") && !is_cached(b"z"));
+    }
+}

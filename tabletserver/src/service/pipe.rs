@@ -18,8 +18,9 @@ use super::pipe_frames::Frame;
 use super::scan_call::{self, AtOnce, Prepared, Taken};
 use crate::limits;
 use crate::pipeline::{Answered, Reply, Request};
-use crate::request::{CheckedWrite, Node, Place, PlacedWrite, SubmittedWrite, calls_in, needs_evidence};
+use crate::request::{CheckedWrite, Node, Place, PlacedWrite, SubmittedWrite, calls_in};
 use crate::store::Unread;
+use ebla_kernel::sequence::needs_evidence;
 use ebla_kernel::tablet::Answer;
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
@@ -270,6 +271,12 @@ impl Pipe {
             self.frame_bytes_max = ReaderLimit::new(frame.message_bytes_max)?.together;
             self.message_bytes_max = frame.message_bytes_max;
         }
+        if frame.calls.len() > 1 {
+            self.node.prefetch(frame.calls.iter().filter_map(|call| match &call.call {
+                Some(Call::Get(get)) => Some(get),
+                Some(Call::Write(_) | Call::Scan(_)) | None => None,
+            }));
+        }
         self.calls = frame.calls.into_iter();
         self.at_once = AtOnce::default();
         Ok(())
@@ -504,7 +511,7 @@ mod tests {
     use ebla_proto::v1::kv_service_client::KvServiceClient;
     use ebla_proto::v1::kv_service_server::KvServiceServer;
     use ebla_proto::v1::write_op::Op;
-    use ebla_proto::v1::{CallError, RouteMap, SetOp, Table, WatchRoutesResponse, WriteOp};
+    use ebla_proto::v1::{CallError, RouteMap, SetOp, Table, TableSpec, WatchRoutesResponse, WriteOp};
     use std::collections::BTreeMap;
     use std::time::Duration;
     use tonic::service::LayerExt as _;
@@ -512,7 +519,9 @@ mod tests {
 
     /// Lets a server serve a table of one tablet.
     fn serve(node: &Node, table: &str) {
-        let tables = vec![Table { id: 7, name: table.to_owned(), ..Table::default() }];
+        // Without old versions, a scan would begin again whenever the clock moves.
+        let spec = Some(TableSpec { retention_ms: 3_600_000, ..TableSpec::default() });
+        let tables = vec![Table { id: 7, name: table.to_owned(), spec, ..Table::default() }];
         let routes = Some(RouteMap { version: 1, tables, ..RouteMap::default() });
         let change = WatchRoutesResponse { full: true, routes, ..WatchRoutesResponse::default() };
         assert!(node.routes.take(change));

@@ -9,44 +9,77 @@
 //! version. Check and insert happen under the stripe's lock, as does the replacing. No fill counts between the two
 //! either: another reader may have seen the new version already.
 //!
-//! Only copies that serve fill the cache. So the apply step leaves it alone for a copy that has never led.
+//! Only copies that serve fill the cache. So the apply step leaves it alone for a copy whose generation has never led.
 //!
 //! While there is room, a write also caches rows that nobody has read yet: what was just written is often read
 //! next. A full cache keeps what is read. Such a row waits for the last write that is under way in its stripe:
 //! one batch may write a row twice, and readers of the store already see the second version.
 //!
 //! Each copy of a tablet has a generation, which is part of the key; what stood under that of a
-//! former copy is never found again and ages out. The cache holds tombstones like values; it
-//! does not know expiry, visibility or range tombstones. So a garbage pass forgets the rows
-//! that it removes, before it forgets the range tombstones that hid them.
+//! former copy is never found again and ages out. The children of a leader keep its generation.
+//! The cache holds tombstones like values; it does not know expiry, visibility or range tombstones. So a garbage
+//! pass forgets the rows that it removes, before it forgets the range tombstones that hid them.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `cache/shard.rs` | the records of some rows, and which of them leaves |
+//! | `cache/index.rs` | where the records of a shard are |
 
-use super::limits::{ROW_CACHE_ROW_SHARE_MAX, ROW_CACHE_STRIPES};
+mod index;
+mod shard;
+
+use super::limits::{
+    ROW_CACHE_SHARDS_MAX, ROW_CACHE_SHARDS_MIN, ROW_CACHE_STRIPES, ROWS_PREFETCHED_TOGETHER,
+};
 use crate::budget::MemoryShares;
-use bytes::Bytes;
-use ebla_kernel::op::{Body, Version};
-use quick_cache::sync::Cache;
-use quick_cache::{Equivalent, Weighter};
+use ebla_kernel::ids::TableId;
+use ebla_kernel::op::Version;
+use shard::{SHARD_BYTES_MAX, Shard};
 use smallvec::SmallVec;
-use std::hash::{Hash, Hasher};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// What an entry costs beside its key and value, about.
-const ENTRY_BYTES: usize = 128;
+const NO_PANIC: &str = "no holder of this lock panics";
 
-/// A key up to this length stands in its entry, so that a lookup misses the processor's caches once less.
-const KEY_BYTES_INLINE: usize = 32;
-
-/// Expected size of an entry, for the first size of the table.
-const ENTRY_BYTES_EXPECTED: usize = 512;
-
-/// Newest versions of rows, by (cache generation of the tablet, key).
+/// Newest versions of rows, by owner and key.
 pub struct RowCache {
-    rows: Cache<CacheKey, Version, ByteWeight>,
+    shards: Vec<RwLock<Shard>>,
+    /// Locked before a shard.
     stripes: Vec<Mutex<Stripe>>,
-    row_bytes_max: usize,
-    /// Bytes above which written rows no longer enter.
-    room_bytes: u64,
+}
+
+/// The copy of a tablet, as the cache knows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Owner {
+    /// Its table.
+    pub table: TableId,
+    /// Its own generation, or that of an ancestor.
+    pub generation: u64,
+}
+
+/// A row, as its shard knows it.
+struct Row<'k> {
+    generation: u64,
+    key: &'k [u8],
+    hash: u32,
+}
+
+/// The hash of a table and a key. One half chooses the shard and the stripe, the other one is for the shard.
+#[derive(Clone, Copy)]
+struct Hash {
+    outer: u32,
+    inner: u32,
+}
+
+impl Hash {
+    fn of(table: TableId, key: &[u8]) -> Self {
+        let hash = xxh3_64_with_seed(key, table.0.into());
+        Self { outer: (hash >> u32::BITS) as u32, inner: hash as u32 }
+    }
+
+    fn row(self, owner: Owner, key: &[u8]) -> Row<'_> {
+        Row { generation: owner.generation, key, hash: self.inner }
+    }
 }
 
 /// What guards the keys of a stripe.
@@ -61,10 +94,7 @@ struct Stripe {
 /// A stripe's counter from before a reader looked into the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use = "a fill needs the stamp taken before the read"]
-pub struct FillStamp {
-    stripe: usize,
-    counter: u64,
-}
+pub struct FillStamp(u64);
 
 impl Default for RowCache {
     fn default() -> Self {
@@ -76,110 +106,101 @@ impl RowCache {
     /// A cache of `bytes_max` bytes; 0 keeps nothing.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
-        let entries = bytes_max / ENTRY_BYTES_EXPECTED;
+        let shards = bytes_max.div_ceil(SHARD_BYTES_MAX).clamp(ROW_CACHE_SHARDS_MIN, ROW_CACHE_SHARDS_MAX);
+        let shard_bytes = (bytes_max / shards).min(SHARD_BYTES_MAX);
         Self {
-            rows: Cache::with_weighter(entries, bytes_max as u64, ByteWeight),
+            shards: (0..shards).map(|_| RwLock::new(Shard::new(shard_bytes))).collect(),
             stripes: (0..ROW_CACHE_STRIPES).map(|_| Mutex::default()).collect(),
-            row_bytes_max: bytes_max / ROW_CACHE_ROW_SHARE_MAX,
-            room_bytes: bytes_max as u64 / 8 * 7,
         }
     }
 
     /// The newest applied version of `key`, if it is cached. A read at a timestamp below that
     /// version's must ask the store.
     #[must_use]
-    pub fn get(&self, generation: u64, key: &[u8]) -> Option<Version> {
-        self.rows.get(&CacheKeyRef { generation, key })
+    pub fn get(&self, owner: Owner, key: &[u8]) -> Option<Version> {
+        let hash = Hash::of(owner.table, key);
+        self.shard(hash).get(&hash.row(owner, key))
+    }
+
+    /// Lets the processor fetch rows that are about to be read or written. It then waits for memory once for all of
+    /// them, and not twice for each.
+    pub fn prefetch<'k>(&self, rows: impl IntoIterator<Item = (TableId, &'k [u8])>) {
+        let mut rows = rows.into_iter().map(|(table, key)| Hash::of(table, key)).peekable();
+        while rows.peek().is_some() {
+            let hashes: SmallVec<[Hash; ROWS_PREFETCHED_TOGETHER]> =
+                rows.by_ref().take(ROWS_PREFETCHED_TOGETHER).collect();
+            hashes.iter().for_each(|hash| self.shard(*hash).prefetch_slots(hash.inner));
+            hashes.iter().for_each(|hash| self.shard(*hash).prefetch_record(hash.inner));
+        }
     }
 
     /// To be called before a reader looks into the store for `key`.
-    pub fn begin_fill(&self, generation: u64, key: &[u8]) -> FillStamp {
-        let stripe = stripe_of(generation, key);
-        FillStamp { stripe, counter: self.stripe(stripe).counter }
+    pub fn begin_fill(&self, owner: Owner, key: &[u8]) -> FillStamp {
+        FillStamp(self.stripe(Hash::of(owner.table, key)).counter)
     }
 
     /// Caches `version`, the newest of `key` as the store gave it after `begin_fill` gave
     /// `stamp`. Says whether it was cached.
-    pub fn fill(&self, stamp: FillStamp, generation: u64, key: &[u8], version: &Version) -> bool {
-        if weight(key, version) > self.row_bytes_max {
-            return false;
-        }
-        let key = CacheKey { generation, key: SmallVec::from_slice(key) };
-        let stripe = self.stripe(stamp.stripe);
-        if stripe.counter != stamp.counter || stripe.under_way > 0 {
-            return false;
-        }
-        self.rows.insert(key, version.clone());
-        true
+    pub fn fill(&self, stamp: FillStamp, owner: Owner, key: &[u8], version: &Version) -> bool {
+        let hash = Hash::of(owner.table, key);
+        let stripe = self.stripe(hash);
+        let is_current = stripe.counter == stamp.0 && stripe.under_way == 0;
+        is_current && self.shard_mut(hash).put(&hash.row(owner, key), version)
     }
 
     /// To be called before a batch with versions of `keys` is written to the store.
-    pub fn before_apply<'k>(&self, generation: u64, keys: impl IntoIterator<Item = &'k [u8]>) {
+    pub fn before_apply<'k>(&self, owner: Owner, keys: impl IntoIterator<Item = &'k [u8]>) {
         for key in keys {
-            self.stripe(stripe_of(generation, key)).begin();
+            self.stripe(Hash::of(owner.table, key)).begin();
         }
-    }
-
-    /// Whether written rows can enter without driving out others.
-    #[must_use]
-    pub fn has_room(&self) -> bool {
-        self.rows.weight() < self.room_bytes
     }
 
     /// To be called for each key of the batch once it is written. A cached row is replaced
     /// unless it is newer: a write that waited for other copies is applied after later ones of
     /// the same row. A row that is not cached enters if it `may_enter`: only the newest version may.
-    pub fn after_apply(&self, generation: u64, key: &[u8], version: &Version, may_enter: bool) {
-        let mut stripe = self.stripe(stripe_of(generation, key));
+    pub fn after_apply(&self, owner: Owner, key: &[u8], version: &Version, may_enter: bool) {
+        let hash = Hash::of(owner.table, key);
+        let (mut stripe, row) = (self.stripe(hash), hash.row(owner, key));
         stripe.end();
-        let may_enter = may_enter && stripe.under_way == 0;
-        let lookup = CacheKeyRef { generation, key };
-        if !self.rows.get(&lookup).map_or(may_enter, |cached| cached.ts <= version.ts) {
-            return;
-        }
-        if weight(key, version) > self.row_bytes_max {
-            self.rows.remove(&lookup);
-        } else {
-            let key = CacheKey { generation, key: SmallVec::from_slice(key) };
-            self.rows.insert(key, detach(version));
+        let mut shard = self.shard_mut(hash);
+        let may_enter = may_enter && stripe.under_way == 0 && shard.has_room();
+        if shard.ts_of(&row).map_or(may_enter, |cached| cached <= version.ts) {
+            shard.put(&row, version);
         }
     }
 
     /// Forgets a row of which a garbage pass has removed versions. What a range tombstone hid would be seen
     /// again once the tombstone is gone.
-    pub fn forget(&self, generation: u64, key: &[u8]) {
-        self.before_apply(generation, [key]);
-        self.after_remove(generation, key);
+    pub fn forget(&self, owner: Owner, key: &[u8]) {
+        self.before_apply(owner, [key]);
+        self.after_remove(owner, key);
     }
 
     /// To be called for each key of which versions were removed: forgets it.
-    pub fn after_remove(&self, generation: u64, key: &[u8]) {
-        let mut stripe = self.stripe(stripe_of(generation, key));
+    pub fn after_remove(&self, owner: Owner, key: &[u8]) {
+        let hash = Hash::of(owner.table, key);
+        let mut stripe = self.stripe(hash);
         stripe.end();
-        self.rows.remove(&CacheKeyRef { generation, key });
+        self.shard_mut(hash).remove(&hash.row(owner, key));
     }
 
-    /// Bytes that the cached rows weigh.
+    /// The memory in use.
     #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.rows.weight()
+    pub fn bytes(&self) -> usize {
+        self.shards.iter().map(|shard| shard.read().expect(NO_PANIC).bytes()).sum()
     }
 
-    /// Number of cached rows.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.rows.len()
+    fn shard(&self, hash: Hash) -> RwLockReadGuard<'_, Shard> {
+        self.shards[share(hash.outer, self.shards.len())].read().expect(NO_PANIC)
     }
 
-    /// Whether nothing is cached.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.rows.is_empty()
+    fn shard_mut(&self, hash: Hash) -> RwLockWriteGuard<'_, Shard> {
+        self.shards[share(hash.outer, self.shards.len())].write().expect(NO_PANIC)
     }
 
-    fn stripe(&self, stripe: usize) -> MutexGuard<'_, Stripe> {
+    fn stripe(&self, hash: Hash) -> MutexGuard<'_, Stripe> {
         // Nothing panics between two changes of a stripe, so a panic elsewhere leaves it right.
-        self.stripes[stripe].lock().unwrap_or_else(PoisonError::into_inner)
+        self.stripes[hash.outer as usize % ROW_CACHE_STRIPES].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -195,69 +216,21 @@ impl Stripe {
     }
 }
 
-fn stripe_of(generation: u64, key: &[u8]) -> usize {
-    let hash = xxh3_64_with_seed(key, generation);
-    (hash % ROW_CACHE_STRIPES as u64) as usize
+/// Which of so many equal parts of all hashes holds this one.
+fn share(hash: u32, parts: usize) -> usize {
+    ((u64::from(hash) * parts as u64) >> u32::BITS) as usize
 }
 
-/// The version with a value of its own: a value from a request is a slice of a whole frame and would keep all
-/// of it in memory.
-fn detach(version: &Version) -> Version {
-    let body = match &version.body {
-        Body::Value(value) => Body::Value(Bytes::copy_from_slice(value)),
-        Body::Tombstone(cause) => Body::Tombstone(*cause),
-        Body::Counter(counter) => Body::Counter(*counter),
-        Body::Sealed(sealed) => Body::Sealed(Bytes::copy_from_slice(sealed)),
-    };
-    Version { body, ..*version }
-}
-
-fn weight(key: &[u8], version: &Version) -> usize {
-    let value = match &version.body {
-        Body::Value(value) | Body::Sealed(value) => value.len(),
-        Body::Tombstone(_) | Body::Counter(_) => 0,
-    };
-    ENTRY_BYTES + key.len() + value
-}
-
-#[derive(Clone)]
-struct ByteWeight;
-
-impl Weighter<CacheKey, Version> for ByteWeight {
-    fn weight(&self, key: &CacheKey, version: &Version) -> u64 {
-        weight(&key.key, version) as u64
+/// Asks the processor to fetch the memory of `value` into its caches, and does not wait for it.
+fn prefetch<T>(value: &T) {
+    #[cfg(target_arch = "x86_64")]
+    // SAFETY: every processor of this kind has SSE, and the instruction changes no memory.
+    unsafe {
+        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+        _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(value).cast());
     }
-}
-
-#[derive(Clone, PartialEq, Eq)]
-struct CacheKey {
-    generation: u64,
-    key: SmallVec<[u8; KEY_BYTES_INLINE]>,
-}
-
-/// A key to look up without owning it; hashes as `CacheKey` does.
-struct CacheKeyRef<'k> {
-    generation: u64,
-    key: &'k [u8],
-}
-
-impl Hash for CacheKey {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        CacheKeyRef { generation: self.generation, key: &self.key }.hash(state);
-    }
-}
-
-impl Hash for CacheKeyRef<'_> {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(self.generation);
-        state.write(self.key);
-    }
-}
-
-impl Equivalent<CacheKey> for CacheKeyRef<'_> {
-    fn equivalent(&self, key: &CacheKey) -> bool {
-        self.generation == key.generation && *self.key == key.key[..]
-    }
+    #[cfg(not(target_arch = "x86_64"))]
+    let _ = value;
 }
 
 #[cfg(test)]
@@ -265,10 +238,12 @@ mod tests {
     use super::*;
     use crate::store::memory::MemoryStore;
     use crate::store::{Applied, Store};
+    use bytes::Bytes;
     use ebla_kernel::hlc::Hlc;
-    use ebla_kernel::ids::TableId;
-    use ebla_kernel::op::Change;
+    use ebla_kernel::op::{Body, Change};
     use std::sync::atomic::{AtomicBool, Ordering};
+
+    const OWNER: Owner = Owner { table: TableId(1), generation: 1 };
 
     fn version(ts: u64) -> Version {
         Version { ts: Hlc(ts), body: Body::Value(Bytes::from_static(b"v")), expires_ms: None }
@@ -277,103 +252,100 @@ mod tests {
     #[test]
     fn a_version_that_is_applied_late_replaces_no_newer_one() {
         let cache = RowCache::default();
-        let stamp = cache.begin_fill(1, b"k");
-        assert!(cache.fill(stamp, 1, b"k", &version(5)));
-        cache.after_apply(1, b"k", &version(3), false);
-        assert_eq!(cache.get(1, b"k"), Some(version(5)));
-        cache.after_apply(1, b"k", &version(6), false);
-        assert_eq!(cache.get(1, b"k"), Some(version(6)));
+        let stamp = cache.begin_fill(OWNER, b"k");
+        assert!(cache.fill(stamp, OWNER, b"k", &version(5)));
+        cache.after_apply(OWNER, b"k", &version(3), false);
+        assert_eq!(cache.get(OWNER, b"k"), Some(version(5)));
+        cache.after_apply(OWNER, b"k", &version(6), false);
+        assert_eq!(cache.get(OWNER, b"k"), Some(version(6)));
     }
 
     #[test]
     fn a_written_row_enters_if_it_may() {
         let cache = RowCache::new(64 * 1024);
-        assert!(cache.has_room());
-        cache.after_apply(1, b"k", &version(5), false);
-        assert_eq!(cache.get(1, b"k"), None);
-        cache.after_apply(1, b"k", &version(5), true);
-        assert_eq!(cache.get(1, b"k"), Some(version(5)));
+        cache.after_apply(OWNER, b"k", &version(5), false);
+        assert_eq!(cache.get(OWNER, b"k"), None);
+        cache.after_apply(OWNER, b"k", &version(5), true);
+        assert_eq!(cache.get(OWNER, b"k"), Some(version(5)));
         for n in 0..10_000u32 {
-            cache.after_apply(1, &n.to_be_bytes(), &version(5), cache.has_room());
+            cache.after_apply(OWNER, &n.to_be_bytes(), &version(5), true);
         }
-        assert!(!cache.has_room());
-        assert_eq!(cache.get(1, &9_999u32.to_be_bytes()), None);
+        assert_eq!(cache.get(OWNER, &9_999u32.to_be_bytes()), None);
     }
 
     #[test]
     fn of_two_versions_in_a_batch_only_the_second_enters() {
         let cache = RowCache::default();
-        cache.before_apply(1, [&b"k"[..], b"k"]);
-        cache.after_apply(1, b"k", &version(5), true);
-        assert_eq!(cache.get(1, b"k"), None, "somebody may have read the second one from the store");
-        cache.after_apply(1, b"k", &version(6), true);
-        assert_eq!(cache.get(1, b"k"), Some(version(6)));
+        cache.before_apply(OWNER, [&b"k"[..], b"k"]);
+        cache.after_apply(OWNER, b"k", &version(5), true);
+        assert_eq!(cache.get(OWNER, b"k"), None, "somebody may have read the second one from the store");
+        cache.after_apply(OWNER, b"k", &version(6), true);
+        assert_eq!(cache.get(OWNER, b"k"), Some(version(6)));
     }
 
     #[test]
     fn a_fill_is_found_under_its_generation_only() {
         let cache = RowCache::default();
-        let stamp = cache.begin_fill(1, b"k");
-        assert!(cache.fill(stamp, 1, b"k", &version(5)));
-        assert_eq!(cache.get(1, b"k"), Some(version(5)));
-        assert_eq!(cache.get(2, b"k"), None);
+        let stamp = cache.begin_fill(OWNER, b"k");
+        assert!(cache.fill(stamp, OWNER, b"k", &version(5)));
+        assert_eq!(cache.get(OWNER, b"k"), Some(version(5)));
+        assert_eq!(cache.get(Owner { generation: 2, ..OWNER }, b"k"), None);
     }
 
     #[test]
     fn a_fill_overtaken_by_a_write_is_refused() {
         let cache = RowCache::default();
-        let before = cache.begin_fill(1, b"k");
-        cache.before_apply(1, [&b"k"[..]]);
-        let during = cache.begin_fill(1, b"k");
-        cache.after_apply(1, b"k", &version(6), false);
-        assert!(!cache.fill(before, 1, b"k", &version(5)));
-        assert!(!cache.fill(during, 1, b"k", &version(5)));
-        let after = cache.begin_fill(1, b"k");
-        assert!(cache.fill(after, 1, b"k", &version(6)));
+        let before = cache.begin_fill(OWNER, b"k");
+        cache.before_apply(OWNER, [&b"k"[..]]);
+        let during = cache.begin_fill(OWNER, b"k");
+        cache.after_apply(OWNER, b"k", &version(6), false);
+        assert!(!cache.fill(before, OWNER, b"k", &version(5)));
+        assert!(!cache.fill(during, OWNER, b"k", &version(5)));
+        let after = cache.begin_fill(OWNER, b"k");
+        assert!(cache.fill(after, OWNER, b"k", &version(6)));
     }
 
     #[test]
     fn no_reader_brings_the_old_version_back_while_a_write_is_under_way() {
         let cache = RowCache::default();
-        cache.before_apply(1, [&b"k"[..]]);
+        cache.before_apply(OWNER, [&b"k"[..]]);
         // One reader looks into the store before the write, another one after it.
-        let (slow, fast) = (cache.begin_fill(1, b"k"), cache.begin_fill(1, b"k"));
-        cache.fill(fast, 1, b"k", &version(6));
-        cache.fill(slow, 1, b"k", &version(5));
-        assert_ne!(cache.get(1, b"k"), Some(version(5)));
+        let (slow, fast) = (cache.begin_fill(OWNER, b"k"), cache.begin_fill(OWNER, b"k"));
+        cache.fill(fast, OWNER, b"k", &version(6));
+        cache.fill(slow, OWNER, b"k", &version(5));
+        assert_ne!(cache.get(OWNER, b"k"), Some(version(5)));
     }
 
     #[test]
     fn a_write_replaces_what_is_cached_and_a_removal_forgets_it() {
         let cache = RowCache::default();
-        let stamp = cache.begin_fill(1, b"k");
-        cache.fill(stamp, 1, b"k", &version(5));
-        cache.before_apply(1, [&b"k"[..]]);
-        cache.after_apply(1, b"k", &version(6), false);
-        assert_eq!(cache.get(1, b"k"), Some(version(6)));
-        cache.before_apply(1, [&b"k"[..]]);
-        cache.after_remove(1, b"k");
-        assert_eq!(cache.get(1, b"k"), None);
+        let stamp = cache.begin_fill(OWNER, b"k");
+        cache.fill(stamp, OWNER, b"k", &version(5));
+        cache.before_apply(OWNER, [&b"k"[..]]);
+        cache.after_apply(OWNER, b"k", &version(6), false);
+        assert_eq!(cache.get(OWNER, b"k"), Some(version(6)));
+        cache.before_apply(OWNER, [&b"k"[..]]);
+        cache.after_remove(OWNER, b"k");
+        assert_eq!(cache.get(OWNER, b"k"), None);
     }
 
     #[test]
-    fn weight_stays_within_its_bound() {
+    fn memory_stays_within_its_bound() {
         let cache = RowCache::new(64 * 1024);
         for n in 0..10_000u32 {
             let key = n.to_be_bytes();
-            let stamp = cache.begin_fill(1, &key);
-            cache.fill(stamp, 1, &key, &version(5));
+            let stamp = cache.begin_fill(OWNER, &key);
+            cache.fill(stamp, OWNER, &key, &version(5));
         }
-        assert!(cache.bytes() <= 64 * 1024);
-        assert!(!cache.is_empty());
+        assert!((48 * 1024..=64 * 1024).contains(&cache.bytes()), "{}", cache.bytes());
     }
 
     #[test]
     fn a_row_that_would_drive_out_all_others_is_not_cached() {
         let cache = RowCache::new(64 * 1024);
         let large = Version { body: Body::Value(Bytes::from(vec![0; 32 * 1024])), ..version(5) };
-        let stamp = cache.begin_fill(1, b"k");
-        assert!(!cache.fill(stamp, 1, b"k", &large));
+        let stamp = cache.begin_fill(OWNER, b"k");
+        assert!(!cache.fill(stamp, OWNER, b"k", &large));
     }
 
     /// Readers fill while a writer writes; whatever stays cached at the end is the newest.
@@ -381,7 +353,7 @@ mod tests {
     fn no_fill_outlives_the_write_that_overtook_it() {
         let store = MemoryStore::new();
         let cache = RowCache::default();
-        let table = TableId(1);
+        let table = OWNER.table;
         let newest = || store.get(table, b"k", Hlc::MAX).unwrap();
         let done = AtomicBool::new(false);
         std::thread::scope(|scope| {
@@ -391,9 +363,9 @@ mod tests {
                     let mut is_last = false;
                     while !is_last {
                         is_last = done.load(Ordering::Acquire);
-                        let stamp = cache.begin_fill(1, b"k");
+                        let stamp = cache.begin_fill(OWNER, b"k");
                         if let Some(version) = newest() {
-                            cache.fill(stamp, 1, b"k", &version);
+                            cache.fill(stamp, OWNER, b"k", &version);
                         }
                     }
                 });
@@ -405,10 +377,10 @@ mod tests {
                         body: Body::Counter(ts as i64),
                         expires_ms: None,
                     };
-                    cache.before_apply(1, [&b"k"[..]]);
+                    cache.before_apply(OWNER, [&b"k"[..]]);
                     store.apply(&[Applied { table, ts: Hlc(ts), change: &change }]).unwrap();
-                    cache.after_apply(1, b"k", &newest().unwrap(), ts % 2 == 0);
-                    if let Some(cached) = cache.get(1, b"k") {
+                    cache.after_apply(OWNER, b"k", &newest().unwrap(), ts % 2 == 0);
+                    if let Some(cached) = cache.get(OWNER, b"k") {
                         assert_eq!(cached.ts, Hlc(ts), "a version that was overtaken stayed cached");
                     }
                 }
@@ -417,6 +389,6 @@ mod tests {
             done.store(true, Ordering::Release);
             written.unwrap();
         });
-        assert_eq!(cache.get(1, b"k"), newest());
+        assert_eq!(cache.get(OWNER, b"k"), newest());
     }
 }

@@ -1,7 +1,11 @@
 //! Bounds of the stores and their caches, with their reasons. Those of their memory are in `crate::limits`.
 
-/// Largest part of a memtable. A row goes into the last part, and a read looks at all of them.
-pub const MEMTABLE_PART_BYTES: usize = 32 * 1024 * 1024;
+/// Size of a part of a memtable. A row goes into the last part, which the processor's caches should hold. A read that
+/// misses the row cache looks at all parts. With 4 MiB such reads lose more than writes gain.
+pub const MEMTABLE_PART_BYTES: usize = 8 * 1024 * 1024;
+
+/// Most parts of a memtable. A large one has larger parts.
+pub const MEMTABLE_PARTS_MAX: u8 = 16;
 
 /// Bytes of memtables that have become files of the first level, above which the data store slows writes
 /// down. Small memtables give more files for them.
@@ -51,9 +55,27 @@ pub const DATA_SYNC_BYTES: u64 = 1024 * 1024;
 /// Bytes that are read ahead on long walks through the store: the disk is asked seldom.
 pub const COLD_READ_BYTES: usize = 2 * 1024 * 1024;
 
-/// Rows above this share of the row cache are not cached: one of them would drive out
-/// thousands of others.
-pub const ROW_CACHE_ROW_SHARE_MAX: usize = 64;
+/// Rows above this share of a shard of the row cache are not cached: one of them would drive out thousands of others.
+/// That is 960 KiB by default, and 3.75 MiB at most.
+pub const ROW_CACHE_ROW_SHARE_MAX: usize = 4;
+
+/// Parts of the row cache, each with a lock. A large cache has more of them.
+pub const ROW_CACHE_SHARDS_MIN: usize = 16;
+
+/// Their greatest number, which makes a cache of 1 TiB.
+pub const ROW_CACHE_SHARDS_MAX: usize = 65_536;
+
+/// The share of the row cache that its index may take. It then has a slot for every 64 bytes.
+pub const ROW_CACHE_INDEX_SHARE: usize = 16;
+
+/// Rows that the row cache spares for one new row, before it evicts one that was read. Readers wait meanwhile.
+pub const ROWS_SPARED_MAX: usize = 64;
+
+/// Rows that the processor is asked to fetch in one go. The first has come when the last is asked for.
+pub const ROWS_PREFETCHED_TOGETHER: usize = 32;
+
+/// Bytes of a cached row that it is asked to fetch. It goes on by itself when a long one is read.
+pub const ROW_CACHE_PREFETCHED_BYTES: usize = 256;
 
 /// Counters that guard the filling of the row cache. A write makes fills of the same stripe
 /// fail, so there must be many more stripes than writes in flight.

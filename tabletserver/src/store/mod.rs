@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `rocks.rs`, `memory.rs`, `both.rs` | the two implementations, and both behind one |
 //! | `memory_tables.rs`, `newest.rs` | what tables in memory take; their newest versions by hash |
-//! | `cache.rs`, `range_cache/` | the row cache, for gets; the range cache, for short scans |
+//! | `cache.rs`, `cache/`, `range_cache/` | the row cache, for gets; the range cache, for short scans |
 //! | `value.rs`, `format.rs` | the bytes of a stored value; the version that wrote a directory |
 //! | `scan.rs`, `live.rs` | rows of a range at a timestamp; how many there are |
 //! | `short_scan.rs` | a single page, from the range cache where that has its rows |

@@ -11,7 +11,7 @@ use super::leftovers::{Leftovers, Span};
 use super::limits::{
     BATCH_ROW_BYTES, BLOCK_CACHE_SHARD_BITS, COLD_READ_BYTES, DATA_FILE_BYTES, DATA_FILE_IN_ZSTD_LEVEL,
     DATA_FILES_OPEN_MAX, DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX,
-    FIRST_LEVEL_FILES_MIN, LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES, STORE_THREADS_MAX,
+    FIRST_LEVEL_FILES_MIN, LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES, MEMTABLE_PARTS_MAX, STORE_THREADS_MAX,
     UPPER_LEVELS_LZ4_ACCELERATION,
 };
 use super::page_bytes::PageBytes;
@@ -596,7 +596,7 @@ fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilterFactory) -
 
 fn memtable_parts(config: &RocksConfig) -> u8 {
     let parts = config.write_buffer_bytes.div_ceil(MEMTABLE_PART_BYTES);
-    u8::try_from(parts).unwrap_or(u8::MAX).clamp(1, u8::MAX / MEMTABLES_MAX)
+    u8::try_from(parts).unwrap_or(u8::MAX).clamp(1, MEMTABLE_PARTS_MAX)
 }
 
 /// Files of the first level above which writes are slowed down. The same rows are more files when

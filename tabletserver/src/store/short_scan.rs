@@ -84,7 +84,7 @@ impl<'a> ShortScan<'a> {
                     }
                 }
             }
-            // Only now: rows that were read for the page belong into it, whatever they have cost.
+            // The cursor's work counts after the rows. Otherwise it could fill a page that has no row yet.
             page.work += found.work;
         }
         page.next = Some(rest.start().clone());

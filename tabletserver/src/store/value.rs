@@ -6,7 +6,7 @@
 //! 0 (no upper end) or 1 and the upper end. Worked bytes: `docs/formats.md`.
 
 use super::StoreError;
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{Body, Cause, Version};
 
@@ -100,13 +100,18 @@ fn malformed_counter(body: &[u8]) -> StoreError {
 
 /// The stored bytes of a version.
 pub(super) fn encode(body: &Body, expires_ms: Option<u64>) -> Vec<u8> {
-    let mut out = Vec::with_capacity(1 + EXPIRY_BYTES + body.bytes());
+    let mut out = Vec::with_capacity(stored_bytes(body, expires_ms));
     put(body, expires_ms, &mut out);
     out
 }
 
-/// Appends the same to `out`.
-pub(super) fn put(body: &Body, expires_ms: Option<u64>, out: &mut Vec<u8>) {
+/// Their number.
+pub(super) fn stored_bytes(body: &Body, expires_ms: Option<u64>) -> usize {
+    1 + expires_ms.map_or(0, |_| EXPIRY_BYTES) + body.bytes()
+}
+
+/// Appends them to `out`.
+pub(super) fn put(body: &Body, expires_ms: Option<u64>, out: &mut impl BufMut) {
     let kind = match body {
         Body::Tombstone(Cause::Deleted) => DELETED,
         Body::Tombstone(Cause::Expired) => EXPIRED,
@@ -116,16 +121,16 @@ pub(super) fn put(body: &Body, expires_ms: Option<u64>, out: &mut Vec<u8>) {
         Body::Sealed(_) => SEALED,
     };
     match expires_ms {
-        None => out.push(kind),
+        None => out.put_u8(kind),
         Some(expires_ms) => {
-            out.push(kind | EXPIRES);
-            out.extend_from_slice(&expires_ms.to_be_bytes());
+            out.put_u8(kind | EXPIRES);
+            out.put_u64(expires_ms);
         }
     }
     match body {
         Body::Tombstone(_) => {}
-        Body::Value(value) | Body::Sealed(value) => out.extend_from_slice(value),
-        Body::Counter(counter) => out.extend_from_slice(&counter.to_be_bytes()),
+        Body::Value(value) | Body::Sealed(value) => out.put_slice(value),
+        Body::Counter(counter) => out.put_i64(*counter),
     }
 }
 

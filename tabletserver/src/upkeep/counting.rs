@@ -52,14 +52,14 @@ impl Default for Size {
 }
 
 impl Size {
-    /// Notes a version that was put.
-    pub fn put(&self, is_row: bool, bytes: usize) {
-        if is_row {
-            self.rows.fetch_add(1, Ordering::Relaxed);
+    /// Notes versions that were put, how many of them are no tombstones, and the bytes of these.
+    pub fn put(&self, versions: u64, rows: u64, bytes: usize) {
+        if rows > 0 {
+            self.rows.fetch_add(rows, Ordering::Relaxed);
             self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
             self.news.note();
         }
-        self.doubt.fetch_add(1, Ordering::Relaxed);
+        self.doubt.fetch_add(versions, Ordering::Relaxed);
     }
 
     /// Notes that something is deleted from `ts` on, or expires then.
@@ -247,13 +247,13 @@ mod tests {
     fn a_large_tablet_is_counted_again_only_when_a_share_of_it_was_written() {
         let size = Size::default();
         assert!(!size.wants_count());
-        size.put(true, 10);
+        size.put(1, 1, 10);
         assert!(size.wants_count(), "a small one always is");
         size.counted((1, 10), (1, 10));
         let rows = 10 * limits::COUNT_STEP_MAX as u64;
         size.set(rows, rows * 10);
         assert!(!size.wants_count());
-        (0..rows / 10).for_each(|_| size.put(true, 10));
+        (0..rows / 10).for_each(|_| size.put(1, 1, 10));
         assert!(size.wants_count());
         size.doubt.store(0, Ordering::Relaxed);
         size.doubt_all();
@@ -263,7 +263,7 @@ mod tests {
     #[test]
     fn a_garbage_pass_waits_until_something_may_go() {
         let size = Size::default();
-        size.put(true, 10);
+        size.put(1, 1, 10);
         assert!(!size.takes_garbage_pass(Hlc(100)), "compactions drop what was replaced");
         size.gone_from(Hlc(50));
         size.gone_from(Hlc(70));

@@ -179,7 +179,7 @@ impl Janitor {
         while self.is_here(tablet) {
             let progress = pass.step(&*self.node.reader.store, limits::GC_STEP_VERSIONS);
             for key in pass.take_removed() {
-                self.node.reader.cache.forget(tablet.generation, &key);
+                self.node.reader.cache.forget(tablet.cached_as, &key);
             }
             match progress.inspect_err(|_| tablet.size.may_have_garbage())? {
                 GcProgress::Done(gone) => {
@@ -336,7 +336,7 @@ mod tests {
         let body = Body::Value(Bytes::from_static(b"v"));
         let row = Change::Put { key: Bytes::from_static(b"k"), body, expires_ms: None };
         node.reader.store.apply(&[Applied { table: TABLE, ts: Hlc(3), change: &row }]).unwrap();
-        assert!(is_seen() && node.reader.cache.len() == 1);
+        assert!(is_seen() && node.reader.cache.get(copy.cached_as, b"k").is_some());
         let deletion = Change::RangeTombstone { from: Bytes::new(), to: None };
         node.reader.store.apply(&[Applied { table: TABLE, ts: Hlc(5), change: &deletion }]).unwrap();
         copy.tombstones.store(self::copy().tombstones.load_full());

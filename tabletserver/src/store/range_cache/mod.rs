@@ -1,12 +1,12 @@
-//! The range cache: the newest version of every row of ranges that were scanned, one behind the other.
+//! The range cache: for ranges that were scanned, the newest version of each row, in key order.
 //!
 //! A cursor of the store merges memtables and files, and steps over the old versions of each row. A scan that finds
 //! its range here only copies rows (`docs/decisions/0064-short-scans-read-from-a-range-cache.md`).
 //!
-//! The cache holds *segments*, which never change. Whoever has changed a row in the store takes its segment out
-//! before it tells anybody of the change. A change may also overtake a scan that reads rows for the cache. So that
-//! scan announces a *fill* before it opens its cursor. A change ends the fill below its row, and only segments within
-//! the fill enter.
+//! The cache holds *segments*, which never change. A write removes the segment of its row before it is acknowledged.
+//!
+//! A write may also change a row that a scan has just read for the cache. So the scan registers its range as a *fill*
+//! before it opens its cursor. A write cuts that fill off at its row. Only segments within the rest enter the cache.
 //!
 //! The cache knows neither tablets, nor expiry, nor range tombstones.
 //!

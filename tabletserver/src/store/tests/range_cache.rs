@@ -1,4 +1,4 @@
-//! Short scans behind the range cache see what the model has, whatever happens between and during them.
+//! Short scans through the range cache return the rows of the model, also when writes come between or during them.
 
 use super::differential::limits;
 use super::model::Model;
