@@ -152,7 +152,7 @@ fn number_len((_, number): (u8, u64)) -> usize {
     if number == 0 { 0 } else { 1 + encoded_len_varint(number) }
 }
 
-/// That of prost takes several times as long for a vector.
+/// Appends a varint with fewer instructions than the function of prost.
 fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);

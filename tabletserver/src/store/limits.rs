@@ -71,10 +71,10 @@ pub const ROW_CACHE_INDEX_SHARE: usize = 16;
 /// Rows that the row cache spares for one new row, before it evicts one that was read. Readers wait meanwhile.
 pub const ROWS_SPARED_MAX: usize = 64;
 
-/// Rows that the processor is asked to fetch in one go. The first has come when the last is asked for.
+/// Rows that the cache prefetches together. The first row arrives while the cache asks for the others.
 pub const ROWS_PREFETCHED_TOGETHER: usize = 32;
 
-/// Bytes of a cached row that it is asked to fetch. It goes on by itself when a long one is read.
+/// Bytes that the cache prefetches of each record. The processor fetches the rest of a long record by itself.
 pub const ROW_CACHE_PREFETCHED_BYTES: usize = 256;
 
 /// Counters that guard the filling of the row cache. A write makes fills of the same stripe

@@ -80,7 +80,7 @@ impl Index {
         self.find(hash).find(|slot| slot.at() == at)
     }
 
-    /// Adds a record that nobody has read. In a full bucket it replaces another one: if possible, an unread one.
+    /// Adds a record as unread. In a full bucket it replaces another record, an unread one if possible.
     pub(super) fn add(&mut self, hash: u32, at: usize) {
         let Bucket(slots) = self.bucket(hash);
         let free = slots.iter().find(|slot| slot.bits() == 0);
