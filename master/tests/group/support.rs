@@ -328,8 +328,10 @@ impl Run {
 
     async fn session(&self, address: &str) -> Result<(), Status> {
         let unavailable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
-        let mut client =
+        let client =
             ServerControlServiceClient::connect(format!("http://{address}")).await.map_err(unavailable)?;
+        // The first message names every copy, so a real server too takes more than the default of 4 MiB.
+        let mut client = client.max_decoding_message_size(usize::MAX);
         let (up, requests) = mpsc::channel(64);
         send(&up, Up::Register(self.register())).await;
         let mut answers = client.session(ReceiverStream::new(requests)).await?.into_inner();
