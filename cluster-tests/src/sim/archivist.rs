@@ -187,6 +187,10 @@ impl Archivist {
         let cluster_ms = meta.now(env).ms();
         let is_past_due = self.clocks_differ && self.floor.ms() > cluster_ms;
         self.clocks_differ = is_past_due || now_ms > cluster_ms + CLOCK_OFFSET_MS_MAX;
+        if let Some(asked) = &mut self.asked {
+            // What a server collected while its clock was ahead stays gone when the clocks agree again.
+            asked.is_held &= !self.clocks_differ;
+        }
         let due = Hlc::new(now_ms.saturating_sub(retention_ms), 0);
         let held = [self.recorded, self.held].into_iter().flatten().min();
         self.floor = self.floor.max(due.min(held.unwrap_or(Hlc::MAX)));
@@ -335,7 +339,7 @@ impl Archivist {
             }
             Standing::GivenUp(reason) => {
                 asked.proposed_to = Some(number);
-                if asked.is_held && !self.clocks_differ {
+                if asked.is_held {
                     env.watch.fail("I14 what a backup needs is held", &reason);
                 }
                 let (end, time_ms) = (JobEnd::Failed { error: reason }, meta.now(env).ms());

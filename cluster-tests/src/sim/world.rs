@@ -698,7 +698,8 @@ impl World {
     pub(super) fn come_to_rest(&mut self) -> Result<(), Violation> {
         let late = self.env.now_us + 4 * SECOND_US;
         self.run_until(late, |_| false)?;
-        let until = self.env.now_us + LIVENESS_US;
+        // A server forgets a retired copy with its third flush at the latest.
+        let until = self.env.now_us + LIVENESS_US + 3 * self.env.profile.disk.flush_every_us.1;
         if !self.run_until(until, Self::is_at_rest)? {
             return Err(self.not_alive("a copy is not in step"));
         }
