@@ -7,6 +7,13 @@ pub const MEMTABLE_PART_BYTES: usize = 8 * 1024 * 1024;
 /// Most parts of a memtable. A large one has larger parts.
 pub const MEMTABLE_PARTS_MAX: u8 = 16;
 
+/// Size of a run of the insert buffer: an eighth of a part, so few rows stand between two neighbours of a run. Four
+/// times as much gains nothing. Tests drain often.
+pub const INSERT_RUN_BYTES: usize = if cfg!(test) { 16 * 1024 } else { 1024 * 1024 };
+
+/// Size of a run that a scan searches in some microseconds. After a scan, a longer one enters the memtable at once.
+pub const INSERT_SEARCHED_BYTES_MAX: usize = INSERT_RUN_BYTES / 32;
+
 /// Bytes of memtables that have become files of the first level, above which the data store slows writes
 /// down. Small memtables give more files for them.
 pub const FIRST_LEVEL_BYTES_MAX: usize = 1280 * 1024 * 1024;

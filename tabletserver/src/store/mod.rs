@@ -10,7 +10,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `rocks.rs`, `memory.rs`, `both.rs` | the two implementations, and both behind one |
+//! | `rocks.rs`, `rocks/`, `memory.rs`, `both.rs` | the two implementations, and both behind one |
 //! | `memory_tables.rs`, `newest.rs` | what tables in memory take; their newest versions by hash |
 //! | `cache.rs`, `cache/`, `range_cache/` | the row cache, for gets; the range cache, for short scans |
 //! | `value.rs`, `format.rs` | the bytes of a stored value; the version that wrote a directory |

@@ -4,21 +4,30 @@
 //! A row's prefix (all but the timestamp) is what bloom filters know, in files and in the
 //! memtable, so that a point read of an absent row touches no block. Every block carries a
 //! checksum that every read verifies; nothing is ever repaired in silence.
+//!
+//! New rows wait in an insert buffer. Every read looks there too, and every other write and every flush drains it first.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `rocks/insert_buffer.rs` | new rows on their way into the memtable |
+//! | `rocks/run.rs` | the versions that enter the memtable together |
+//! | `rocks/merged.rs` | a cursor over the engine and the buffer |
+//! | `rocks/options.rs` | how the engine is set up |
+
+mod insert_buffer;
+mod merged;
+mod options;
+mod run;
+
+pub use options::RocksConfig;
 
 use super::damage::Damage;
 use super::gc::{FloorFilterFactory, Floors};
 use super::leftovers::{Leftovers, Span};
-use super::limits::{
-    BATCH_ROW_BYTES, BLOCK_CACHE_SHARD_BITS, COLD_READ_BYTES, DATA_FILE_BYTES, DATA_FILE_IN_ZSTD_LEVEL,
-    DATA_FILES_OPEN_MAX, DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX,
-    FIRST_LEVEL_FILES_MIN, LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES, MEMTABLE_PARTS_MAX, STORE_THREADS_MAX,
-    UPPER_LEVELS_LZ4_ACCELERATION,
-};
+use super::limits::{BATCH_ROW_BYTES, COLD_READ_BYTES, DATA_FILE_BYTES};
 use super::page_bytes::PageBytes;
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
-use crate::budget::MemoryShares;
-use crate::full_disk::{ALLOCATED_AHEAD_BYTES, Patience};
-use crate::limits::MEMTABLES_MAX;
+use crate::full_disk::Patience;
 use bytes::Bytes;
 use ebla_failpoints::failpoint;
 use ebla_kernel::hlc::Hlc;
@@ -27,42 +36,25 @@ use ebla_kernel::key;
 use ebla_kernel::op::{Change, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
+use insert_buffer::InsertBuffer;
+use merged::Merged;
+use options::{block_cache, db_options, file_options};
 use rocksdb::properties;
 use rocksdb::{
-    BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB, DBCompressionType,
-    DBRawIterator, ErrorKind, FlushOptions, IngestExternalFileOptions, LruCacheOptions, Options, Range,
-    ReadOptions, ReadTier, SliceTransform, SstFileWriter, WriteBatch, WriteBufferManager, WriteOptions,
+    BottommostLevelCompaction, CompactOptions, DB, DBRawIterator, ErrorKind, FlushOptions,
+    IngestExternalFileOptions, Options, Range, ReadOptions, ReadTier, SstFileWriter, WriteBatch,
+    WriteOptions,
 };
+use run::{Stored, row_of};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::warn;
 
-/// Settings of the store.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RocksConfig {
-    /// Size of one memtable in bytes.
-    pub write_buffer_bytes: usize,
-    /// Block cache in bytes; memtables take their memory from it.
-    pub block_cache_bytes: usize,
-    /// Whether the engine flushes and compacts automatically. Off only in tests of recovery.
-    pub runs_in_background: bool,
-}
-
-impl Default for RocksConfig {
-    fn default() -> Self {
-        let memory = MemoryShares::default();
-        Self {
-            write_buffer_bytes: memory.memtable_bytes(),
-            block_cache_bytes: memory.store_bytes,
-            runs_in_background: true,
-        }
-    }
-}
-
 /// The rows of a server on disk.
 pub struct RocksStore {
-    db: DB,
+    db: Arc<DB>,
+    buffer: InsertBuffer,
     /// Of files that are made to be put in.
     file_options: Options,
     floors: Arc<Floors>,
@@ -75,9 +67,6 @@ pub struct RocksStore {
 
 /// Version of the layout of keys and values, kept in the file `FORMAT` of the directory.
 const FORMAT: u32 = 1;
-
-/// What the engine has by default. It means nothing to LZ4 and Zstd.
-const DEFAULT_WINDOW_BITS: i32 = -14;
 
 impl RocksStore {
     /// Opens the store in `dir`, creating it if there is none. Its compactions drop what
@@ -94,13 +83,14 @@ impl RocksStore {
         if damage.known().is_some() {
             options.set_disable_auto_compactions(true);
         }
-        let db = DB::open(&options, dir).map_err(|e| read_error("open its directory", e))?;
+        let db = Arc::new(DB::open(&options, dir).map_err(|e| read_error("open its directory", e))?);
         super::format::mark(dir, FORMAT)?;
         if leftovers.are_unknown() {
             leftovers.found(with_removals(&db)?)?;
         }
         let (patience, has_ended) = (Patience::new(dir), AtomicBool::new(false));
-        Ok(Self { db, file_options: file_options(&cache), floors, leftovers, damage, patience, has_ended })
+        let (buffer, file_options) = (InsertBuffer::start(Arc::clone(&db))?, file_options(&cache));
+        Ok(Self { db, buffer, file_options, floors, leftovers, damage, patience, has_ended })
     }
 
     /// As [`read_error`], and notes damage.
@@ -124,22 +114,45 @@ impl RocksStore {
         failed: impl FnOnce(rocksdb::Error) -> E,
     ) -> Result<Option<Version>, E> {
         let wanted = key::encode_row(table, key, at);
+        let buffered = self.buffer.seek(&wanted, read_version).transpose()?;
         let mut options = ReadOptions::default();
         options.set_prefix_same_as_start(true);
         options.set_read_tier(tier);
         let mut rows = self.db.raw_iterator_opt(options);
         rows.seek(&wanted);
-        let Some((stored_key, stored_value)) = rows.item() else {
-            return rows.status().map(|()| None).map_err(failed);
+        let Some(stored @ (stored_key, _)) = rows.item() else {
+            return rows.status().map(|()| buffered).map_err(failed);
         };
-        let (prefix, ts) = super::split_stored(stored_key)?;
-        if prefix != &wanted[..wanted.len() - key::TS_BYTES] {
-            return Ok(None);
+        let (row, ts) = super::split_stored(stored_key)?;
+        // A write that waited for other copies is applied after later ones.
+        if row != row_of(&wanted) || buffered.as_ref().is_some_and(|buffered| buffered.ts >= ts) {
+            return Ok(buffered);
         }
-        Ok(Some(value::decode_copied(ts, stored_value)?))
+        Ok(Some(read_version(stored)?))
     }
 
+    /// A cursor over the rows of a range, with further options.
+    fn walk(
+        &self,
+        table: TableId,
+        range: &KeyRange,
+        set: impl FnOnce(&mut ReadOptions),
+    ) -> Box<dyn Cursor + '_> {
+        let (from, to) = key::row_bounds(table, range);
+        let mut options = scan_options(from.clone(), to.clone());
+        set(&mut options);
+        let (buffered, rows) = self.buffer.beside(&from..&to, || self.db.raw_iterator_opt(options));
+        let engine = RocksCursor { store: self, rows };
+        if buffered.is_empty() { Box::new(engine) } else { Box::new(Merged::new(engine, buffered)) }
+    }
+
+    fn drain(&self) -> Result<(), StoreError> {
+        self.buffer.drain().map_err(|e| self.failed("apply a batch", e))
+    }
+
+    /// Writes a batch behind everything that was applied before.
     fn write(&self, batch: WriteBatch, tried: &'static str) -> Result<(), StoreError> {
+        self.drain()?;
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         self.db.write_opt(batch, &options).map_err(|e| self.failed(tried, e))
@@ -193,6 +206,7 @@ impl RocksStore {
     #[cfg(test)]
     pub(crate) fn compact(&self, table: TableId, range: &KeyRange) {
         let (from, to) = key::row_bounds(table, range);
+        self.drain().unwrap();
         self.compact_span(&Span { from, to }, BottommostLevelCompaction::Force);
     }
 
@@ -221,6 +235,9 @@ impl Store for RocksStore {
 
     fn apply(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
         let bytes = changes.iter().map(|applied| BATCH_ROW_BYTES + applied.change.bytes()).sum();
+        if InsertBuffer::is_for(changes, bytes) {
+            return self.with_room(|| self.buffer.add(changes).map_err(|e| self.failed("apply a batch", e)));
+        }
         self.with_room(|| {
             let mut batch = WriteBatch::with_capacity_bytes(bytes);
             let (mut stored_key, mut stored_value) = (Vec::new(), Vec::new());
@@ -258,25 +275,22 @@ impl Store for RocksStore {
     }
 
     fn cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
-        let (from, to) = key::row_bounds(table, range);
-        Ok(Box::new(RocksCursor { store: self, rows: self.db.raw_iterator_opt(scan_options(from, to)) }))
+        Ok(self.walk(table, range, |_| ()))
     }
 
     fn cursor_in_memory(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
-        let (from, to) = key::row_bounds(table, range);
-        let mut options = scan_options(from, to);
-        options.set_read_tier(ReadTier::BlockCache);
-        // Nothing is read ahead where nothing is read.
-        options.set_auto_readahead_size(false);
-        Ok(Box::new(RocksCursor { store: self, rows: self.db.raw_iterator_opt(options) }))
+        Ok(self.walk(table, range, |options| {
+            options.set_read_tier(ReadTier::BlockCache);
+            // Nothing is read ahead where nothing is read.
+            options.set_auto_readahead_size(false);
+        }))
     }
 
     fn cold_cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
-        let (from, to) = key::row_bounds(table, range);
-        let mut options = scan_options(from, to);
-        options.fill_cache(false);
-        options.set_readahead_size(COLD_READ_BYTES);
-        Ok(Box::new(RocksCursor { store: self, rows: self.db.raw_iterator_opt(options) }))
+        Ok(self.walk(table, range, |options| {
+            options.fill_cache(false);
+            options.set_readahead_size(COLD_READ_BYTES);
+        }))
     }
 
     fn load_range_tombstones(
@@ -300,6 +314,8 @@ impl Store for RocksStore {
     }
 
     fn flush(&self) -> Result<(), StoreError> {
+        self.drain()?;
+        self.buffer.shrink();
         let mut options = FlushOptions::default();
         options.set_wait(true);
         self.db.flush_opt(&options).map_err(|e| self.failed("flush", e))
@@ -402,7 +418,7 @@ impl Store for RocksStore {
             slowed_to_bytes_per_s: self.property(properties::ACTUAL_DELAYED_WRITE_RATE),
             compaction_pending_bytes: self.property(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
             background_errors: self.property(properties::BACKGROUND_ERRORS),
-            memtable_bytes: self.property(properties::CUR_SIZE_ALL_MEM_TABLES),
+            memtable_bytes: self.property(properties::CUR_SIZE_ALL_MEM_TABLES) + self.buffer.bytes() as u64,
             range_cache_bytes: 0,
         }
     }
@@ -521,6 +537,10 @@ impl Cursor for RocksCursor<'_> {
     }
 }
 
+fn read_version((stored_key, stored_value): Stored<'_>) -> Result<Version, StoreError> {
+    value::decode_copied(super::split_stored(stored_key)?.1, stored_value)
+}
+
 fn scan_options(from: Vec<u8>, to: Vec<u8>) -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_total_order_seek(true);
@@ -543,99 +563,6 @@ fn with_removals(db: &DB) -> Result<Vec<Span>, StoreError> {
         Some(Span { from, to })
     });
     Ok(spans.collect())
-}
-
-/// The cache of blocks. Memtables count against it, too, so that one bound holds for both.
-fn block_cache(config: &RocksConfig) -> Cache {
-    let mut options = LruCacheOptions::default();
-    options.set_capacity(config.block_cache_bytes);
-    options.set_num_shard_bits(BLOCK_CACHE_SHARD_BITS);
-    Cache::new_lru_cache_opts(&options)
-}
-
-fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilterFactory) -> Options {
-    let mut options = Options::default();
-    options.create_if_missing(true);
-    options.set_paranoid_checks(true);
-    options.set_max_open_files(DATA_FILES_OPEN_MAX);
-    options.set_max_background_jobs(STORE_THREADS_MAX);
-    // Data files go to the disk as they are written, not all at once when they are synced: that
-    // would hold up every log's sync meanwhile.
-    options.set_bytes_per_sync(DATA_SYNC_BYTES);
-    options.set_manifest_preallocation_size(ALLOCATED_AHEAD_BYTES);
-    options.set_keep_log_file_num(4);
-    options.set_max_log_file_size(4 * 1024 * 1024);
-    options.set_stats_dump_period_sec(0);
-    // A memtable is made of parts: the processor's caches hold most of the one that grows. All parts become
-    // one file.
-    let parts = memtable_parts(config);
-    options.set_write_buffer_size(config.write_buffer_bytes / parts as usize);
-    options.set_min_write_buffer_number_to_merge(parts.into());
-    options.set_max_write_buffer_number((parts * MEMTABLES_MAX).into());
-    // It only counts: size and number of memtables are bounded above.
-    let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(0, false, cache.clone());
-    options.set_write_buffer_manager(&memtables);
-    let files = first_level_files(config);
-    options.set_level_zero_slowdown_writes_trigger(files);
-    options.set_level_zero_stop_writes_trigger(2 * files);
-    options.set_target_file_size_base(DATA_FILE_BYTES);
-    options.set_max_bytes_for_level_base(4 * DATA_FILE_BYTES);
-    options.set_level_compaction_dynamic_level_bytes(true);
-    options.set_compression_type(DBCompressionType::Lz4);
-    // The engine takes a level below zero as an acceleration of LZ4.
-    options.set_compression_options(DEFAULT_WINDOW_BITS, -UPPER_LEVELS_LZ4_ACCELERATION, 0, 0);
-    options.set_bottommost_compression_type(DBCompressionType::Zstd);
-    options.set_bottommost_compression_options(DEFAULT_WINDOW_BITS, LAST_LEVEL_ZSTD_LEVEL, 0, 0, true);
-    options.set_prefix_extractor(SliceTransform::create("ebla.row.1", row_prefix, Some(has_row_prefix)));
-    options.set_memtable_prefix_bloom_ratio(0.05);
-    options.set_compaction_filter_factory(filter);
-    options.set_block_based_table_factory(&table_options(cache));
-    options.set_disable_auto_compactions(!config.runs_in_background);
-    options
-}
-
-fn memtable_parts(config: &RocksConfig) -> u8 {
-    let parts = config.write_buffer_bytes.div_ceil(MEMTABLE_PART_BYTES);
-    u8::try_from(parts).unwrap_or(u8::MAX).clamp(1, MEMTABLE_PARTS_MAX)
-}
-
-/// Files of the first level above which writes are slowed down. The same rows are more files when
-/// memtables are small.
-fn first_level_files(config: &RocksConfig) -> i32 {
-    let files = FIRST_LEVEL_BYTES_MAX / config.write_buffer_bytes.max(1);
-    i32::try_from(files.clamp(FIRST_LEVEL_FILES_MIN, FIRST_LEVEL_FILES_MAX)).expect("the bounds fit 32 bits")
-}
-
-/// Files that are put in look like those that the store writes at its last level, but are compressed with
-/// less effort: restores and new copies wait for it, and a later compaction compresses the rows again.
-fn file_options(cache: &Cache) -> Options {
-    let mut options = Options::default();
-    options.set_bytes_per_sync(DATA_SYNC_BYTES);
-    options.set_compression_type(DBCompressionType::Zstd);
-    options.set_compression_options(DEFAULT_WINDOW_BITS, DATA_FILE_IN_ZSTD_LEVEL, 0, 0);
-    options.set_prefix_extractor(SliceTransform::create("ebla.row.1", row_prefix, Some(has_row_prefix)));
-    options.set_block_based_table_factory(&table_options(cache));
-    options
-}
-
-fn table_options(cache: &Cache) -> BlockBasedOptions {
-    let mut options = BlockBasedOptions::default();
-    options.set_block_cache(cache);
-    options.set_block_size(16 * 1024);
-    options.set_format_version(6);
-    options.set_bloom_filter(10.0, false);
-    options.set_whole_key_filtering(false);
-    options.set_cache_index_and_filter_blocks(true);
-    options.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    options
-}
-
-fn row_prefix(stored: &[u8]) -> &[u8] {
-    &stored[..stored.len().saturating_sub(key::TS_BYTES)]
-}
-
-fn has_row_prefix(stored: &[u8]) -> bool {
-    stored.len() >= key::TS_BYTES
 }
 
 fn file_failed(source: rocksdb::Error) -> StoreError {
@@ -713,14 +640,6 @@ mod tests {
             store.apply(&[Applied { table: TableId(3), ts: Hlc(5), change: &change }]).unwrap();
         }
         assert!(used() >= before + 4 * MIB as u64, "{before}, then {}", used());
-    }
-
-    #[test]
-    fn small_memtables_may_stand_in_more_files() {
-        let files = |write_buffer_bytes| {
-            first_level_files(&RocksConfig { write_buffer_bytes, ..RocksConfig::default() })
-        };
-        assert_eq!((files(64 << 20), files(256 << 20), files(32 << 20), files(1 << 20)), (20, 20, 40, 64));
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod digest;
 mod garbage;
 mod in_memory;
 mod incoming;
+mod insert_buffer;
 mod leftovers;
 pub(crate) mod model;
 mod range_cache;
