@@ -1,4 +1,4 @@
-//! Maps by ids, for threads that look at many tablets all the time.
+//! Maps by ids, for lookups that each request makes.
 //!
 //! Ids come from metadata, or from a counter of this process. No client chooses them, so none can choose many
 //! that fall into one place. So one multiplication is enough to spread them.
@@ -6,10 +6,10 @@
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasherDefault, Hasher};
 
-/// A map by ids of 64 bits.
+/// A map by ids of up to 64 bits.
 pub type IdMap<K, V> = HashMap<K, V, BuildHasherDefault<IdHasher>>;
 
-/// A set of ids of 64 bits.
+/// A set of ids of up to 64 bits.
 pub type IdSet<K> = HashSet<K, BuildHasherDefault<IdHasher>>;
 
 /// An odd number whose bits look like chance: that of the golden ratio.
@@ -22,6 +22,10 @@ pub struct IdHasher(u64);
 impl Hasher for IdHasher {
     fn write(&mut self, bytes: &[u8]) {
         bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
+    }
+
+    fn write_u32(&mut self, id: u32) {
+        self.write_u64(id.into());
     }
 
     fn write_u64(&mut self, id: u64) {

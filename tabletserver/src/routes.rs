@@ -14,7 +14,7 @@ use ebla_kernel::shape::Shape;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
 use ebla_proto::v1;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -60,7 +60,7 @@ pub struct Routes {
     /// Empty before the first map.
     pub cluster_id: String,
     tables: BTreeMap<u32, Arc<TableInfo>>,
-    by_name: HashMap<String, u32>,
+    by_name: BTreeMap<String, u32>,
     /// Shared with the maps before and after this one: a change names few of them.
     tablets: BTreeMap<u64, Arc<v1::Tablet>>,
     by_start: BTreeMap<u32, BTreeMap<Bytes, u64>>,

@@ -6,6 +6,7 @@
 //! replaced as a whole when the set of copies changes.
 
 use crate::heat::TabletLoad;
+use crate::id_map::IdMap;
 use crate::journals::CopyJournal;
 use crate::promises::Leases;
 use crate::replication::Tail;
@@ -24,7 +25,7 @@ use ebla_kernel::op::{Body, Cause, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -585,8 +586,8 @@ impl TableTablets {
 /// All copies of this server.
 #[derive(Clone, Default)]
 pub struct Directory {
-    by_id: HashMap<TabletId, Arc<TabletHandle>>,
-    by_table: HashMap<TableId, TableTablets>,
+    by_id: IdMap<TabletId, Arc<TabletHandle>>,
+    by_table: IdMap<TableId, TableTablets>,
 }
 
 impl Directory {

@@ -17,6 +17,7 @@ use self::answering::Answering;
 use self::asking::Asking;
 use crate::error::Error;
 use crate::front_door::{FrontDoor, PromiseConnections};
+use crate::id_map::IdMap;
 
 use crate::elapsed::Elapsed;
 use crate::limits;
@@ -24,7 +25,6 @@ use arc_swap::ArcSwap;
 use ebla_kernel::ids::{Epoch, ServerRun, TabletId, Tick};
 use ebla_kernel::lease::{Holder, Promised, Promiser, Promises};
 use ebla_proto::v1::promise_service_server::PromiseServiceServer;
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -74,7 +74,7 @@ pub struct Leases {
     promiser: Mutex<Promiser>,
     boot_until: Tick,
     /// Until when each run's promises count, for readers: they take no lock.
-    counted: ArcSwap<HashMap<ServerRun, Arc<AtomicU64>>>,
+    counted: ArcSwap<IdMap<ServerRun, Arc<AtomicU64>>>,
     /// The longest lease is on disk (m21).
     is_length_stored: AtomicBool,
     /// When this server was last asked for a promise, by the promiser's clock.
@@ -121,7 +121,7 @@ impl Leases {
             return;
         }
         self.counted.rcu(|known| {
-            let mut known = HashMap::clone(known);
+            let mut known = IdMap::clone(known);
             known.insert(of, Arc::new(AtomicU64::new(until)));
             known
         });
@@ -133,7 +133,7 @@ impl Leases {
         if self.counted.load().keys().any(|run| !keep(*run)) {
             self.counted.rcu(|known| {
                 let kept = known.iter().filter(|(run, _)| keep(**run));
-                kept.map(|(run, counted)| (*run, Arc::clone(counted))).collect::<HashMap<_, _>>()
+                kept.map(|(run, counted)| (*run, Arc::clone(counted))).collect::<IdMap<_, _>>()
             });
         }
         self.promiser().forget_ended(self.clock.promiser());

@@ -16,6 +16,7 @@
 
 use super::pipe_frames::Frame;
 use super::scan_call::{self, AtOnce, Prepared, Taken};
+use crate::id_map::IdMap;
 use crate::limits;
 use crate::pipeline::{Answered, Reply, Request};
 use crate::request::{CheckedWrite, Node, Place, PlacedWrite, SubmittedWrite, calls_in};
@@ -33,7 +34,6 @@ use ebla_proto::v1::{
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
 use prost::Message as _;
-use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -56,7 +56,7 @@ pub struct Pipe {
     /// How many calls wait for an answer.
     waiting: usize,
     /// Writes at the sequencer, by a number of our own: a client may use one of its twice.
-    sequenced: HashMap<u64, Sequenced>,
+    sequenced: IdMap<u64, Sequenced>,
     next: u64,
     gathered: Gathered,
     /// Answers of the sequencer, those of a group together.
@@ -183,7 +183,7 @@ impl Pipe {
             calls: Vec::new().into_iter(),
             at_once: AtOnce::default(),
             waiting: 0,
-            sequenced: HashMap::new(),
+            sequenced: IdMap::default(),
             next: 0,
             gathered: Gathered::default(),
             answers: Ends::default(),
