@@ -1,5 +1,7 @@
 //! Bounds of the stores and their caches, with their reasons. Those of their memory are in `crate::limits`.
 
+use std::time::Duration;
+
 /// Size of a part of a memtable. A row goes into the last part, which the processor's caches should hold. A read that
 /// misses the row cache looks at all parts. With 4 MiB such reads lose more than writes gain.
 pub const MEMTABLE_PART_BYTES: usize = 8 * 1024 * 1024;
@@ -8,11 +10,20 @@ pub const MEMTABLE_PART_BYTES: usize = 8 * 1024 * 1024;
 pub const MEMTABLE_PARTS_MAX: u8 = 16;
 
 /// Size of a run of the insert buffer: an eighth of a part, so few rows stand between two neighbours of a run. Four
-/// times as much gains nothing. Tests drain often.
-pub const INSERT_RUN_BYTES: usize = if cfg!(test) { 16 * 1024 } else { 1024 * 1024 };
+/// times as much gains nothing.
+pub const INSERT_RUN_BYTES: usize = 1024 * 1024;
 
 /// Size of a run that a scan searches in some microseconds. After a scan, a longer one enters the memtable at once.
-pub const INSERT_SEARCHED_BYTES_MAX: usize = INSERT_RUN_BYTES / 32;
+pub const INSERT_SEARCHED_BYTES_MAX: usize = 32 * 1024;
+
+/// The same for a get, in versions of its row.
+pub const INSERT_SEARCHED_VERSIONS_MAX: usize = 64;
+
+/// Size of the insert buffer up to which a thread that must not wait searches it: that takes up to 0.2 ms.
+pub const INSERT_SEARCHED_AT_ONCE_BYTES_MAX: usize = 128 * 1024;
+
+/// How long a flush waits for the insert buffer before it looks why: a drain takes some milliseconds.
+pub const INSERT_WAIT_STEP: Duration = Duration::from_millis(100);
 
 /// Bytes of memtables that have become files of the first level, above which the data store slows writes
 /// down. Small memtables give more files for them.

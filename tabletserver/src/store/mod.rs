@@ -310,7 +310,7 @@ pub trait Store: Send + Sync {
     /// the cursor fails with `Engine`.
     ///
     /// # Errors
-    /// `Engine`.
+    /// `Engine`, also while it would take long to open.
     fn cursor_in_memory(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
         self.cursor(table, range)
     }

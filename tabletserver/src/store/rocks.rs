@@ -11,9 +11,11 @@
 //! |---|---|
 //! | `rocks/insert_buffer.rs` | new rows on their way into the memtable |
 //! | `rocks/run.rs` | the versions that enter the memtable together |
+//! | `rocks/drainer.rs` | the thread that writes them to the engine |
 //! | `rocks/merged.rs` | a cursor over the engine and the buffer |
 //! | `rocks/options.rs` | how the engine is set up |
 
+mod drainer;
 mod insert_buffer;
 mod merged;
 mod options;
@@ -24,7 +26,9 @@ pub use options::RocksConfig;
 use super::damage::Damage;
 use super::gc::{FloorFilterFactory, Floors};
 use super::leftovers::{Leftovers, Span};
-use super::limits::{BATCH_ROW_BYTES, COLD_READ_BYTES, DATA_FILE_BYTES};
+use super::limits::{
+    BATCH_ROW_BYTES, COLD_READ_BYTES, DATA_FILE_BYTES, INSERT_RUN_BYTES, INSERT_SEARCHED_AT_ONCE_BYTES_MAX,
+};
 use super::page_bytes::PageBytes;
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
 use crate::full_disk::Patience;
@@ -45,7 +49,7 @@ use rocksdb::{
     IngestExternalFileOptions, Options, Range, ReadOptions, ReadTier, SstFileWriter, WriteBatch,
     WriteOptions,
 };
-use run::{Stored, row_of};
+use run::{Run, Stored, row_of};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,7 +58,7 @@ use tracing::warn;
 /// The rows of a server on disk.
 pub struct RocksStore {
     db: Arc<DB>,
-    buffer: InsertBuffer,
+    buffer: InsertBuffer<rocksdb::Error>,
     /// Of files that are made to be put in.
     file_options: Options,
     floors: Arc<Floors>,
@@ -89,8 +93,19 @@ impl RocksStore {
             leftovers.found(with_removals(&db)?)?;
         }
         let (patience, has_ended) = (Patience::new(dir), AtomicBool::new(false));
-        let (buffer, file_options) = (InsertBuffer::start(Arc::clone(&db))?, file_options(&cache));
-        Ok(Self { db, buffer, file_options, floors, leftovers, damage, patience, has_ended })
+        let engine = Arc::clone(&db);
+        let buffer = InsertBuffer::start(move |run| put_run(&engine, run))
+            .map_err(|e| StoreError::Engine { tried: "start its thread", source: e.into() })?;
+        Ok(Self {
+            db,
+            buffer,
+            file_options: file_options(&cache),
+            floors,
+            leftovers,
+            damage,
+            patience,
+            has_ended,
+        })
     }
 
     /// As [`read_error`], and notes damage.
@@ -114,11 +129,12 @@ impl RocksStore {
         failed: impl FnOnce(rocksdb::Error) -> E,
     ) -> Result<Option<Version>, E> {
         let wanted = key::encode_row(table, key, at);
-        let buffered = self.buffer.seek(&wanted, read_version).transpose()?;
         let mut options = ReadOptions::default();
         options.set_prefix_same_as_start(true);
         options.set_read_tier(tier);
-        let mut rows = self.db.raw_iterator_opt(options);
+        let (buffered, mut rows) =
+            self.buffer.seek(&wanted, read_version, || self.db.raw_iterator_opt(options));
+        let buffered = buffered.transpose()?;
         rows.seek(&wanted);
         let Some(stored @ (stored_key, _)) = rows.item() else {
             return rows.status().map(|()| buffered).map_err(failed);
@@ -141,21 +157,19 @@ impl RocksStore {
         let (from, to) = key::row_bounds(table, range);
         let mut options = scan_options(from.clone(), to.clone());
         set(&mut options);
-        let (buffered, rows) = self.buffer.beside(&from..&to, || self.db.raw_iterator_opt(options));
+        let (buffered, rows) = self.buffer.between(&from..&to, || self.db.raw_iterator_opt(options));
         let engine = RocksCursor { store: self, rows };
         if buffered.is_empty() { Box::new(engine) } else { Box::new(Merged::new(engine, buffered)) }
     }
 
-    fn drain(&self) -> Result<(), StoreError> {
-        self.buffer.drain().map_err(|e| self.failed("apply a batch", e))
-    }
-
     /// Writes a batch behind everything that was applied before.
     fn write(&self, batch: WriteBatch, tried: &'static str) -> Result<(), StoreError> {
-        self.drain()?;
-        let mut options = WriteOptions::default();
-        options.disable_wal(true);
-        self.db.write_opt(batch, &options).map_err(|e| self.failed(tried, e))
+        let drained = self.buffer.drain(|| Ok(()));
+        drained.and_then(|()| self.db.write_opt(batch, &without_log())).map_err(|e| self.failed(tried, e))
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.property(properties::IS_WRITE_STOPPED) != 0
     }
 
     /// Writes again until the disk has space. After a flush or a compaction that found none, the engine takes
@@ -206,7 +220,7 @@ impl RocksStore {
     #[cfg(test)]
     pub(crate) fn compact(&self, table: TableId, range: &KeyRange) {
         let (from, to) = key::row_bounds(table, range);
-        self.drain().unwrap();
+        self.buffer.drain(|| Ok(())).unwrap();
         self.compact_span(&Span { from, to }, BottommostLevelCompaction::Force);
     }
 
@@ -235,7 +249,8 @@ impl Store for RocksStore {
 
     fn apply(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
         let bytes = changes.iter().map(|applied| BATCH_ROW_BYTES + applied.change.bytes()).sum();
-        if InsertBuffer::is_for(changes, bytes) {
+        let is_row = |applied: &Applied<'_>| matches!(applied.change, Change::Put { .. });
+        if bytes <= INSERT_RUN_BYTES && changes.iter().all(is_row) {
             return self.with_room(|| self.buffer.add(changes).map_err(|e| self.failed("apply a batch", e)));
         }
         self.with_room(|| {
@@ -279,6 +294,13 @@ impl Store for RocksStore {
     }
 
     fn cursor_in_memory(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
+        if self.buffer.bytes() > INSERT_SEARCHED_AT_ONCE_BYTES_MAX {
+            self.buffer.hurry();
+            return Err(StoreError::Engine {
+                tried: "read at once",
+                source: "many rows are not in order yet".into(),
+            });
+        }
         Ok(self.walk(table, range, |options| {
             options.set_read_tier(ReadTier::BlockCache);
             // Nothing is read ahead where nothing is read.
@@ -314,11 +336,12 @@ impl Store for RocksStore {
     }
 
     fn flush(&self) -> Result<(), StoreError> {
-        self.drain()?;
-        self.buffer.shrink();
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        self.db.flush_opt(&options).map_err(|e| self.failed("flush", e))
+        let flush = || self.db.flush_opt(&options);
+        // On a full disk the engine may hold a write up until there is space. Its flush says so.
+        let drained = self.buffer.drain(|| if self.is_stopped() { flush() } else { Ok(()) });
+        drained.and_then(|()| flush()).map_err(|e| self.failed("flush", e))
     }
 
     fn clear_range(&self, table: TableId, range: &KeyRange) -> Result<(), StoreError> {
@@ -414,7 +437,7 @@ impl Store for RocksStore {
 
     fn health(&self) -> StoreHealth {
         StoreHealth {
-            is_stopped: self.property(properties::IS_WRITE_STOPPED) != 0,
+            is_stopped: self.is_stopped(),
             slowed_to_bytes_per_s: self.property(properties::ACTUAL_DELAYED_WRITE_RATE),
             compaction_pending_bytes: self.property(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
             background_errors: self.property(properties::BACKGROUND_ERRORS),
@@ -537,6 +560,18 @@ impl Cursor for RocksCursor<'_> {
     }
 }
 
+fn put_run(db: &DB, run: &Run) -> Result<(), rocksdb::Error> {
+    let mut batch = WriteBatch::with_capacity_bytes(run.bytes());
+    run.sorted().for_each(|(stored_key, stored_value)| batch.put(stored_key, stored_value));
+    db.write_opt(batch, &without_log())
+}
+
+fn without_log() -> WriteOptions {
+    let mut options = WriteOptions::default();
+    options.disable_wal(true);
+    options
+}
+
 fn read_version((stored_key, stored_value): Stored<'_>) -> Result<Version, StoreError> {
     value::decode_copied(super::split_stored(stored_key)?.1, stored_value)
 }
@@ -615,11 +650,28 @@ mod tests {
         let body = Body::Value(Bytes::from_static(b"v"));
         let change = Change::Put { key: Bytes::from_static(b"k"), body: body.clone(), expires_ms: None };
         store.apply(&[Applied { table, ts: Hlc(5), change: &change }]).unwrap();
-        assert_eq!(look(b"k").unwrap().unwrap().body, body, "it is in a memtable");
+        assert_eq!(look(b"k").unwrap().unwrap().body, body, "it is in the insert buffer");
         store.flush().unwrap();
         assert!(matches!(look(b"k"), Err(Unread::InFile)));
         assert_eq!(store.get(table, b"k", Hlc(9)).unwrap().unwrap().body, body);
         assert_eq!(look(b"k").unwrap().unwrap().body, body, "its block is cached");
+    }
+
+    #[test]
+    fn a_buffered_row_does_not_hide_that_a_file_was_not_read() {
+        let (dir, table) = (tempfile::tempdir().unwrap(), TableId(3));
+        let store = open(dir.path()).unwrap();
+        let put = |key: &'static [u8]| {
+            let change =
+                Change::Put { key: Bytes::from_static(key), body: Body::Counter(1), expires_ms: None };
+            store.apply(&[Applied { table, ts: Hlc(5), change: &change }]).unwrap();
+        };
+        put(b"a");
+        store.flush().unwrap();
+        put(b"b");
+        let mut cursor = store.cursor_in_memory(table, &KeyRange::all()).unwrap();
+        cursor.seek_first();
+        assert!(matches!(cursor.stored_key(), Err(StoreError::Engine { .. })));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The insert buffer: new versions wait here, and enter the engine's memtable many at a time, in order.
 //!
 //! A single version takes some microseconds to find its place in the memtable, because most steps of the way miss the
-//! processor's caches. A sorted run takes a third of that for each, and no writer waits for it
+//! processor's caches. In a sorted run each version goes nearly the way of the one before, and no writer waits for it
 //! (`docs/decisions/0066-rows-enter-the-memtable-in-sorted-runs.md`).
 //!
 //! ```text
@@ -11,149 +11,124 @@
 //!
 //! - A version leaves the buffer only after the engine has it. So a read that looks here first misses none.
 //! - The engine gets whole runs in their order. So it has the state after some batch, as without the buffer.
-//! - A read never waits for the engine to take writes, which may take long on a full disk.
+//! - A read never waits for the engine to take writes, which may take long on a full disk. If a read finds much to
+//!   search here, it asks for a drain.
 
-use super::run::{Run, Stored};
-use crate::store::limits::{BATCH_ROW_BYTES, INSERT_RUN_BYTES, INSERT_SEARCHED_BYTES_MAX};
-use crate::store::{Applied, StoreError};
-use bytes::Bytes;
-use crossbeam::channel::{self, Sender};
+use super::drainer::Drainer;
+use super::run::{Run, Stored, row_of};
+use crate::store::Applied;
+use crate::store::limits::{
+    INSERT_RUN_BYTES, INSERT_SEARCHED_BYTES_MAX, INSERT_SEARCHED_VERSIONS_MAX, INSERT_WAIT_STEP,
+};
 use ebla_kernel::op::Change;
-use rocksdb::{DB, WriteBatch, WriteOptions};
+use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 const NO_PANIC: &str = "no holder of this lock panics";
 
-/// A stored key and its stored value, to keep.
-pub(super) type Kept = (Bytes, Bytes);
-
-/// The buffer of a store, and the thread that drains it.
-pub(super) struct InsertBuffer {
+/// The buffer in front of an engine whose writes fail with `E`.
+pub(super) struct InsertBuffer<E> {
     runs: Arc<Runs>,
-    /// Wakes the thread, which ends when this is gone. So it stands before the thread.
-    bell: Sender<()>,
-    _drainer: Joined,
+    drainer: Drainer<E>,
 }
 
 /// The locks are taken in the order of the fields.
+#[derive(Default)]
 struct Runs {
-    db: Arc<DB>,
-    /// Held by whoever drains.
-    turn: Mutex<()>,
-    /// On its way into the engine. It stays here if the engine refuses it.
+    /// On its way into the engine. It stays here if the engine refuses it. Only the drainer changes it.
     closed: RwLock<Run>,
     open: RwLock<Run>,
 }
 
-/// A thread for which its owner waits: the engine closes when the last thread lets go of it.
-struct Joined(Option<JoinHandle<()>>);
-
-impl Drop for Joined {
-    fn drop(&mut self) {
-        // The hook has reported a panic of the thread.
-        let _ = self.0.take().map(JoinHandle::join);
-    }
-}
-
-impl InsertBuffer {
-    /// An empty buffer in front of `db`.
+impl<E: Clone + Send + 'static> InsertBuffer<E> {
+    /// An empty buffer. `put` writes a run to the engine, all of it or nothing.
     ///
     /// # Errors
-    /// `Engine` when its thread does not start.
-    pub(super) fn start(db: Arc<DB>) -> Result<Self, StoreError> {
-        let runs =
-            Arc::new(Runs { db, turn: Mutex::new(()), closed: RwLock::default(), open: RwLock::default() });
-        let ((bell, rings), drained) = (channel::bounded(1), Arc::clone(&runs));
-        // Whoever finds the buffer full, or flushes it, drains it too, and then meets the error.
-        let drain = move || rings.iter().for_each(|()| drop(drained.drain()));
-        let drainer = thread::Builder::new().name("ebla-insert".to_owned()).spawn(drain);
-        let drainer =
-            drainer.map_err(|e| StoreError::Engine { tried: "start its thread", source: e.into() })?;
-        Ok(Self { runs, bell, _drainer: Joined(Some(drainer)) })
+    /// When its thread does not start.
+    pub(super) fn start(put: impl Fn(&Run) -> Result<(), E> + Send + 'static) -> io::Result<Self> {
+        let runs = Arc::new(Runs::default());
+        let drained = Arc::clone(&runs);
+        Ok(Self { runs, drainer: Drainer::start(move || drained.drain(&put))? })
     }
 
-    /// Whether the buffer is for such a batch, of so many bytes. It takes rows only, and no more than a run.
-    pub(super) fn is_for(changes: &[Applied<'_>], bytes: usize) -> bool {
-        bytes <= INSERT_RUN_BYTES
-            && changes.iter().all(|applied| matches!(applied.change, Change::Put { .. }))
-    }
-
-    /// Adds the rows of a batch. If the thread is behind, the caller drains first.
+    /// Adds the rows of a batch, which has no range tombstone. If the engine is behind, it waits for a drain first.
     ///
     /// # Errors
     /// As [`Self::drain`]; nothing was added.
-    pub(super) fn add(&self, changes: &[Applied<'_>]) -> Result<(), rocksdb::Error> {
-        if read(&self.runs.open).bytes() >= 2 * INSERT_RUN_BYTES {
-            self.drain()?;
+    pub(super) fn add(&self, changes: &[Applied<'_>]) -> Result<(), E> {
+        if self.drainer.has_failed() || read(&self.runs.open).bytes() >= 2 * INSERT_RUN_BYTES {
+            self.drain(|| Ok(()))?;
         }
         let mut open = write(&self.runs.open);
+        let was_full = open.bytes() >= INSERT_RUN_BYTES;
         for Applied { table, ts, change } in changes {
             if let Change::Put { key, body, expires_ms } = change {
                 open.add((*table, key, *ts), body, *expires_ms);
             }
         }
-        let is_full = open.bytes() >= INSERT_RUN_BYTES;
-        drop(open);
-        if is_full {
-            self.ring();
+        if !was_full && open.bytes() >= INSERT_RUN_BYTES {
+            self.drainer.ask();
         }
         Ok(())
     }
 
-    /// Puts everything into the engine that was added before the call.
+    /// Waits until the engine has everything that was added before the call. It calls `meanwhile` now and then.
     ///
     /// # Errors
-    /// When the engine takes no writes; the versions stay in the buffer.
-    pub(super) fn drain(&self) -> Result<(), rocksdb::Error> {
-        self.runs.drain()
-    }
-
-    /// Gives back the memory of runs that are empty.
-    pub(super) fn shrink(&self) {
-        let _turn = self.runs.turn.lock().expect(NO_PANIC);
-        for mut run in [write(&self.runs.closed), write(&self.runs.open)] {
-            if run.is_empty() {
-                *run = Run::default();
+    /// Those of the engine and of `meanwhile`; the versions stay in the buffer.
+    pub(super) fn drain(&self, meanwhile: impl Fn() -> Result<(), E>) -> Result<(), E> {
+        if self.bytes() == 0 {
+            return Ok(());
+        }
+        let ticket = self.drainer.ask();
+        loop {
+            match self.drainer.wait(ticket, INSERT_WAIT_STEP) {
+                Some(drained) => return drained,
+                None => meanwhile()?,
             }
         }
     }
 
-    /// The memory in use.
+    /// Asks for a drain, so that the next reads have less to search. After a failure only writes and flushes ask.
+    pub(super) fn hurry(&self) {
+        if !self.drainer.has_failed() {
+            self.drainer.ask();
+        }
+    }
+
+    /// The size of its versions.
     pub(super) fn bytes(&self) -> usize {
         self.runs.both().iter().map(|run| run.bytes()).sum()
     }
 
-    /// Reads what [`Run::seek`] finds in the whole buffer.
-    pub(super) fn seek<T>(&self, wanted: &[u8], read: impl FnOnce(Stored<'_>) -> T) -> Option<T> {
-        let runs = self.runs.both();
-        let found = runs.iter().rev().filter_map(|run| run.seek(wanted));
-        found.min_by_key(|(stored_key, _)| *stored_key).map(read)
-    }
-
-    /// The versions between two stored keys in their order, and the snapshot of the engine that belongs to them.
-    pub(super) fn beside<T>(&self, range: Range<&[u8]>, snapshot: impl FnOnce() -> T) -> (Vec<Kept>, T) {
-        let runs = self.runs.both();
-        let within = runs.iter().flat_map(|run| run.iter()).filter(|(key, _)| range.contains(key));
-        let mut kept: Vec<Kept> =
-            within.map(|(key, value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))).collect();
-        let snapshot = snapshot();
-        let is_slow_to_search = runs[1].bytes() > INSERT_SEARCHED_BYTES_MAX;
-        drop(runs);
-        if is_slow_to_search {
-            self.ring();
+    /// Reads the first version of a row at or behind the stored key `wanted`. Also gives the snapshot of the engine that
+    /// belongs to it.
+    pub(super) fn seek<V, S>(
+        &self,
+        wanted: &[u8],
+        read_version: impl FnOnce(Stored<'_>) -> V,
+        snapshot: impl FnOnce() -> S,
+    ) -> (Option<V>, S) {
+        let ([closed, open], row, mut searched) = (self.runs.both(), row_of(wanted), 0);
+        let versions = open.versions_of(row).inspect(|_| searched += 1).chain(closed.versions_of(row));
+        let found = versions
+            .filter(|(stored_key, _)| *stored_key >= wanted)
+            .min_by_key(|(stored_key, _)| *stored_key);
+        if searched > INSERT_SEARCHED_VERSIONS_MAX {
+            self.hurry();
         }
-        // Of equal versions the last one stays.
-        kept.reverse();
-        kept.sort_by(|a, b| a.0.cmp(&b.0));
-        kept.dedup_by(|a, b| a.0 == b.0);
-        (kept, snapshot)
+        (found.map(read_version), snapshot())
     }
 
-    fn ring(&self) {
-        // An earlier ring is as good.
-        let _ = self.bell.try_send(());
+    /// A copy of the versions between two stored keys, and the snapshot of the engine that belongs to them.
+    pub(super) fn between<S>(&self, range: Range<&[u8]>, snapshot: impl FnOnce() -> S) -> (Run, S) {
+        let [closed, open] = self.runs.both();
+        if open.bytes() > INSERT_SEARCHED_BYTES_MAX {
+            self.hurry();
+        }
+        let within = closed.iter().chain(open.iter()).filter(|(stored_key, _)| range.contains(stored_key));
+        (within.collect(), snapshot())
     }
 }
 
@@ -163,27 +138,17 @@ impl Runs {
         [read(&self.closed), read(&self.open)]
     }
 
-    fn drain(&self) -> Result<(), rocksdb::Error> {
-        let _turn = self.turn.lock().expect(NO_PANIC);
-        self.drain_closed()?;
+    fn drain<E>(&self, put: impl Fn(&Run) -> Result<(), E>) -> Result<(), E> {
+        self.drain_closed(&put)?;
         std::mem::swap(&mut *write(&self.closed), &mut *write(&self.open));
-        self.drain_closed()
+        self.drain_closed(&put)
     }
 
-    fn drain_closed(&self) -> Result<(), rocksdb::Error> {
-        let run = read(&self.closed);
-        if run.is_empty() {
-            return Ok(());
+    fn drain_closed<E>(&self, put: impl Fn(&Run) -> Result<(), E>) -> Result<(), E> {
+        if !read(&self.closed).is_empty() {
+            put(&read(&self.closed))?;
+            write(&self.closed).clear();
         }
-        let mut batch = WriteBatch::with_capacity_bytes(run.bytes() + BATCH_ROW_BYTES);
-        run.sorted().for_each(|(stored_key, stored_value)| batch.put(stored_key, stored_value));
-        drop(run);
-        let mut options = WriteOptions::default();
-        options.disable_wal(true);
-        // The search for each place begins at the one before.
-        options.set_memtable_insert_hint_per_batch(true);
-        self.db.write_opt(batch, &options)?;
-        write(&self.closed).clear();
         Ok(())
     }
 }
@@ -194,4 +159,115 @@ fn read(run: &RwLock<Run>) -> RwLockReadGuard<'_, Run> {
 
 fn write(run: &RwLock<Run>) -> RwLockWriteGuard<'_, Run> {
     run.write().expect(NO_PANIC)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use crossbeam::channel::{Receiver, Sender, unbounded};
+    use ebla_kernel::hlc::Hlc;
+    use ebla_kernel::ids::TableId;
+    use ebla_kernel::key::encode_row;
+    use ebla_kernel::op::Body;
+    use std::time::Duration;
+
+    const TABLE: TableId = TableId(1);
+    const FULL: Result<(), &str> = Err("full");
+
+    /// A buffer whose engine shows the last byte of each value of a run, and then waits for the test's answer.
+    struct Rig {
+        /// Goes first, so that a thread that waits for an answer ends.
+        answers: Sender<Result<(), &'static str>>,
+        runs: Receiver<Vec<u8>>,
+        buffer: InsertBuffer<&'static str>,
+    }
+
+    fn last_byte((_, value): Stored<'_>) -> u8 {
+        *value.last().unwrap()
+    }
+
+    impl Rig {
+        fn new() -> Self {
+            let ((answers, answered), (shown, runs)) = (unbounded(), unbounded());
+            let put = move |run: &Run| {
+                let _ = shown.send(run.sorted().map(last_byte).collect());
+                answered.recv().unwrap_or(FULL)
+            };
+            Self { answers, runs, buffer: InsertBuffer::start(put).unwrap() }
+        }
+
+        fn add(&self, key: &'static [u8], ts: u64, value: &[u8]) -> Result<(), &'static str> {
+            let body = Body::Value(Bytes::copy_from_slice(value));
+            let change = Change::Put { key: Bytes::from_static(key), body, expires_ms: None };
+            self.buffer.add(&[Applied { table: TABLE, ts: Hlc(ts), change: &change }])
+        }
+
+        fn get(&self, key: &[u8]) -> Option<u8> {
+            self.buffer.seek(&encode_row(TABLE, key, Hlc::MAX), last_byte, || ()).0
+        }
+
+        fn scan(&self) -> Vec<u8> {
+            self.buffer.between(&[0]..&[0xFF], || ()).0.sorted().map(last_byte).collect()
+        }
+
+        fn next_run(&self) -> Vec<u8> {
+            self.runs.recv_timeout(Duration::from_secs(20)).unwrap()
+        }
+    }
+
+    #[test]
+    fn an_engine_that_hangs_holds_up_no_read_and_no_wait_for_ever() {
+        let rig = Rig::new();
+        rig.add(b"b", 1, &[1]).unwrap();
+        rig.add(b"c", 1, &[2]).unwrap();
+        assert_eq!(rig.buffer.drain(|| FULL), FULL);
+        assert_eq!(rig.next_run(), [1, 2]);
+        rig.add(b"b", 1, &[3]).unwrap();
+        rig.add(b"a", 1, &[4]).unwrap();
+        assert_eq!(
+            (rig.get(b"b"), rig.get(b"c")),
+            (Some(3), Some(2)),
+            "of equal versions the later one counts"
+        );
+        assert_eq!(rig.scan(), [4, 3, 2]);
+    }
+
+    #[test]
+    fn a_refused_run_stays_and_the_next_write_hears_of_it() {
+        let rig = Rig::new();
+        rig.add(b"b", 1, &[1]).unwrap();
+        [FULL, FULL, Ok(()), Ok(())].into_iter().for_each(|answer| rig.answers.send(answer).unwrap());
+        assert_eq!(rig.buffer.drain(|| Ok(())), FULL);
+        rig.buffer.hurry();
+        assert_eq!(rig.add(b"a", 1, &[2]), FULL);
+        assert_eq!(rig.scan(), [1]);
+        rig.add(b"a", 1, &[3]).unwrap();
+        rig.buffer.drain(|| Ok(())).unwrap();
+        assert_eq!(rig.runs.try_iter().collect::<Vec<_>>(), [[1], [1], [1], [3]]);
+        assert_eq!(rig.buffer.bytes(), 0);
+    }
+
+    #[test]
+    fn a_write_waits_when_the_engine_is_two_runs_behind() {
+        let (rig, run) = (Rig::new(), vec![7; INSERT_RUN_BYTES]);
+        rig.add(b"a", 1, &run).unwrap();
+        assert_eq!(rig.next_run(), [7], "a full run drains by itself");
+        (2..4).for_each(|ts| rig.add(b"a", ts, &run).unwrap());
+        [FULL; 3].into_iter().for_each(|answer| rig.answers.send(answer).unwrap());
+        assert_eq!(rig.add(b"a", 4, &[8]), FULL);
+    }
+
+    #[test]
+    fn reads_that_search_much_ask_for_a_drain() {
+        let rig = Rig::new();
+        (0..=INSERT_SEARCHED_VERSIONS_MAX).for_each(|ts| rig.add(b"hot", ts as u64, &[1]).unwrap());
+        rig.get(b"hot");
+        assert_eq!(rig.next_run().len(), INSERT_SEARCHED_VERSIONS_MAX + 1);
+
+        let rig = Rig::new();
+        rig.add(b"long", 1, &vec![2; INSERT_SEARCHED_BYTES_MAX]).unwrap();
+        rig.scan();
+        assert_eq!(rig.next_run(), [2]);
+    }
 }

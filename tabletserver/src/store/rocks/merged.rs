@@ -1,6 +1,6 @@
 //! A cursor over the engine and the versions that the insert buffer had beside it.
 
-use super::insert_buffer::Kept;
+use super::run::Run;
 use crate::store::page_bytes::PageBytes;
 use crate::store::{Cursor, StoreError};
 use bytes::Bytes;
@@ -9,38 +9,49 @@ use std::cmp::Ordering;
 /// Walks over both as one. Where both have a version, that of the buffer counts.
 pub(super) struct Merged<C> {
     engine: C,
-    /// In their order, each once.
-    buffered: Vec<Kept>,
+    /// Stored keys and values in their order, each once.
+    buffered: Vec<(Bytes, Bytes)>,
     /// The cursor stands between two of them: this many are before it.
     before: usize,
     is_forward: bool,
-    /// Which of the two comes first in that direction: `Less` is the engine, `Greater` the buffer.
-    first: Ordering,
+    here: Here,
+}
+
+/// Who has the version where the cursor is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Here {
+    /// Also at an end, and after an error.
+    Engine,
+    Buffer,
+    Both,
 }
 
 impl<C: Cursor> Merged<C> {
-    pub(super) fn new(engine: C, buffered: Vec<Kept>) -> Self {
-        Self { engine, buffered, before: 0, is_forward: true, first: Ordering::Less }
+    pub(super) fn new(engine: C, buffered: Run) -> Self {
+        Self { engine, buffered: buffered.into_sorted(), before: 0, is_forward: true, here: Here::Engine }
     }
 
     /// The next version of the buffer in the cursor's direction.
-    fn next_buffered(&self) -> Option<&Kept> {
+    fn next_buffered(&self) -> Option<&(Bytes, Bytes)> {
         self.buffered.get(if self.is_forward { self.before } else { self.before.checked_sub(1)? })
     }
 
     /// The version here, if it is one of the buffer.
-    fn buffered_here(&self) -> Option<&Kept> {
-        self.next_buffered().filter(|_| self.first.is_ge())
+    fn buffered_here(&self) -> Option<&(Bytes, Bytes)> {
+        self.next_buffered().filter(|_| self.here != Here::Engine)
     }
 
     /// Ends a move, which the engine has made already.
     fn arrive(&mut self, before: usize, is_forward: bool) {
         (self.before, self.is_forward) = (before, is_forward);
-        self.first = match (self.engine.stored_key(), self.next_buffered()) {
-            (Err(_), _) | (_, None) => Ordering::Less,
-            (Ok(None), Some(_)) => Ordering::Greater,
-            (Ok(Some(engine)), Some((buffered, _))) if is_forward => engine.cmp(buffered),
-            (Ok(Some(engine)), Some((buffered, _))) => buffered[..].cmp(engine),
+        self.here = match (self.engine.stored_key(), self.next_buffered()) {
+            (Err(_), _) | (_, None) => Here::Engine,
+            (Ok(None), Some(_)) => Here::Buffer,
+            (Ok(Some(engine)), Some((buffered, _))) => match (engine.cmp(buffered), is_forward) {
+                (Ordering::Equal, _) => Here::Both,
+                (Ordering::Less, true) | (Ordering::Greater, false) => Here::Engine,
+                (Ordering::Greater, true) | (Ordering::Less, false) => Here::Buffer,
+            },
         };
     }
 
@@ -57,12 +68,12 @@ impl<C: Cursor> Merged<C> {
         if !matches!(self.stored_key(), Ok(Some(_))) {
             return;
         }
-        match (self.first.is_le(), is_forward) {
-            (true, true) => self.engine.step(),
-            (true, false) => self.engine.step_back(),
-            (false, _) => {}
+        match self.here {
+            Here::Engine | Here::Both if is_forward => self.engine.step(),
+            Here::Engine | Here::Both => self.engine.step_back(),
+            Here::Buffer => {}
         }
-        let passed = usize::from(self.first.is_ge());
+        let passed = usize::from(self.here != Here::Engine);
         self.arrive(if is_forward { self.before + passed } else { self.before - passed }, is_forward);
     }
 }

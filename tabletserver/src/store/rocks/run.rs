@@ -2,12 +2,14 @@
 //!
 //! A version may come twice. As in the engine, the later one counts.
 
-use crate::id_map::IdMap;
+use crate::store::limits::INSERT_RUN_BYTES;
 use crate::store::value;
+use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::key;
 use ebla_kernel::op::Body;
+use hashbrown::HashMap;
 use std::iter;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -20,10 +22,11 @@ pub(super) struct Run {
     stored: Vec<u8>,
     places: Vec<Place>,
     /// The place of the last version of a row, by the hash of the row.
-    last: IdMap<u64, usize>,
+    last: HashMap<u64, usize>,
 }
 
 /// Where a version stands.
+#[derive(Clone, Copy)]
 struct Place {
     key_at: usize,
     value_at: usize,
@@ -37,13 +40,16 @@ impl Run {
         self.places.is_empty()
     }
 
-    /// The memory in use.
+    /// The size of its versions, with their places.
     pub(super) fn bytes(&self) -> usize {
         self.stored.len() + self.places.len() * size_of::<Place>()
     }
 
-    /// Keeps its memory for the next versions.
+    /// A full run keeps its memory, because more versions are likely to follow.
     pub(super) fn clear(&mut self) {
+        if self.bytes() < INSERT_RUN_BYTES {
+            *self = Self::default();
+        }
         self.stored.clear();
         self.places.clear();
         self.last.clear();
@@ -59,18 +65,20 @@ impl Run {
         key::put_row(table, key, ts, &mut self.stored);
         let value_at = self.stored.len();
         value::put(body, expires_ms, &mut self.stored);
+        self.place(key_at, value_at);
+    }
+
+    /// Notes the version at the end.
+    fn place(&mut self, key_at: usize, value_at: usize) {
         let earlier = self.last.insert(xxh3_64(row_of(&self.stored[key_at..value_at])), self.places.len());
         self.places.push(Place { key_at, value_at, end: self.stored.len(), earlier });
     }
 
-    /// The newest version of the row of `wanted` that is not newer than this stored key.
-    pub(super) fn seek(&self, wanted: &[u8]) -> Option<Stored<'_>> {
-        let row = row_of(wanted);
-        let last = &self.places[*self.last.get(&xxh3_64(row))?];
-        iter::successors(Some(last), |place| Some(&self.places[place.earlier?]))
-            .map(|place| self.at(place))
-            .filter(|(stored_key, _)| row_of(stored_key) == row && *stored_key >= wanted)
-            .min_by_key(|(stored_key, _)| *stored_key)
+    /// The versions of a row, the last one to come first.
+    pub(super) fn versions_of<'a>(&'a self, row: &'a [u8]) -> impl Iterator<Item = Stored<'a>> {
+        iter::successors(self.last.get(&xxh3_64(row)).copied(), |at| self.places[*at].earlier)
+            .map(|at| self.at(&self.places[at]))
+            .filter(move |(stored_key, _)| row_of(stored_key) == row)
     }
 
     /// The versions in the order in which they came.
@@ -78,17 +86,48 @@ impl Run {
         self.places.iter().map(|place| self.at(place))
     }
 
-    /// The versions in the order of their stored keys. Equal ones keep their order.
+    /// The versions in the order of their stored keys, each once.
     pub(super) fn sorted(&self) -> impl Iterator<Item = Stored<'_>> {
+        self.sorted_places().map(|place| self.at(place))
+    }
+
+    /// The same, to keep.
+    pub(super) fn into_sorted(self) -> Vec<(Bytes, Bytes)> {
+        let places: Vec<Place> = self.sorted_places().copied().collect();
+        let stored = Bytes::from(self.stored);
+        let parts = |place: Place| {
+            (stored.slice(place.key_at..place.value_at), stored.slice(place.value_at..place.end))
+        };
+        places.into_iter().map(parts).collect()
+    }
+
+    fn sorted_places(&self) -> impl Iterator<Item = &Place> {
         // Most comparisons end at the first bytes, and need no look into the run.
         let mut order: Vec<(u128, &Place)> =
-            self.places.iter().map(|place| (first_bytes(self.at(place).0), place)).collect();
-        order.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| self.at(a.1).0.cmp(self.at(b.1).0)));
-        order.into_iter().map(|(_, place)| self.at(place))
+            self.places.iter().rev().map(|place| (first_bytes(self.at(place).0), place)).collect();
+        let compare = |a: &(u128, &Place), b: &(u128, &Place)| {
+            a.0.cmp(&b.0).then_with(|| self.at(a.1).0.cmp(self.at(b.1).0))
+        };
+        order.sort_by(compare);
+        order.dedup_by(|a, b| compare(a, b).is_eq());
+        order.into_iter().map(|(_, place)| place)
     }
 
     fn at(&self, place: &Place) -> Stored<'_> {
         (&self.stored[place.key_at..place.value_at], &self.stored[place.value_at..place.end])
+    }
+}
+
+impl<'a> FromIterator<Stored<'a>> for Run {
+    fn from_iter<I: IntoIterator<Item = Stored<'a>>>(versions: I) -> Self {
+        let mut run = Self::default();
+        for (stored_key, stored_value) in versions {
+            let key_at = run.stored.len();
+            run.stored.extend_from_slice(stored_key);
+            run.stored.extend_from_slice(stored_value);
+            run.place(key_at, key_at + stored_key.len());
+        }
+        run
     }
 }
 

@@ -53,8 +53,7 @@ proptest! {
     #[test]
     fn reads_are_the_same_before_and_after_a_drain(
         in_engine in proptest::collection::vec((key(), 1..7_u64), 0..30),
-        // So few that no read lets them drain.
-        in_buffer in proptest::collection::vec((key(), 1..7_u64), 1..7),
+        in_buffer in proptest::collection::vec((key(), 1..7_u64), 1..30),
         range in range(),
         moves in proptest::collection::vec(a_move(), 60),
     ) {
