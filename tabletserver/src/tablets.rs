@@ -678,7 +678,9 @@ mod tests {
         changes("the epoch that it leads", &|| tablet.set_leading(Some(Epoch(1))));
         changes("the epoch that it serves", &|| tablet.set_serving(Some(Epoch(1))));
         changes("a request", &|| heat.note(&tablet, b"k", Counts::read(1)));
-        changes("a row", &|| tablet.size.put(1, 1, 5));
+        let mut row = crate::upkeep::Written::default();
+        row.put(5);
+        changes("a row", &|| tablet.size.note(&row));
         changes("a count", &|| tablet.size.set(7, 70));
         changes("copies behind the log", &|| tablet.set_behind([ReplicaId(2)].into_iter()));
         changes("doubtful copies", &|| tablet.set_doubtful(vec![ReplicaId(2)]));

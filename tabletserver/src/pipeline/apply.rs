@@ -17,6 +17,7 @@ use crate::slow_log::SlowLog;
 use crate::store::cache::RowCache;
 use crate::store::{Applied, Store, StoreError};
 use crate::tablets::TabletHandle;
+use crate::upkeep::Written;
 use crossbeam::channel::{Receiver, Select, Sender};
 use ebla_kernel::entry::{Entry, LogEnd, RevertedRow};
 use ebla_kernel::hlc::Hlc;
@@ -294,32 +295,41 @@ impl Apply {
                 keys.map(|key| (handle.cached_as, key))
             })
         };
-        cached_rows().for_each(|(owner, key)| self.cache.before_apply(owner, [key]));
+        cached_rows().for_each(|(owner, key)| self.cache.before_apply(owner, key));
         self.store.apply(&changes)?;
         self.cache.prefetch(cached_rows().map(|(owner, key)| (owner.table, key)));
         for ((handle, entries), is_cached) in puts.iter().zip(&cached) {
             let entries = || entries.iter().map(|logged| &(*logged).borrow().entry);
             add_range_tombstones(handle, entries());
             for entry in entries().filter(|entry| !entry.changes().is_empty()) {
-                let is_newest = handle.note_put(entry.ts);
-                count_puts(handle, entry);
-                if *is_cached {
-                    // Copies that do not lead are hardly read.
-                    self.cache_puts(handle, entry, is_newest && handle.leading().is_some());
-                }
+                self.note_puts(handle, entry, *is_cached);
             }
         }
         Ok(())
     }
 
-    /// Tells the row cache of the versions of an entry, which are in the store.
-    fn cache_puts(&self, handle: &TabletHandle, entry: &Entry, may_enter: bool) {
+    /// Tells a tablet of the versions of an entry, which are in the store. Tells the row cache too, if that may have
+    /// rows of the tablet.
+    fn note_puts(&self, handle: &TabletHandle, entry: &Entry, is_cached: bool) {
+        // Copies that do not lead are hardly read.
+        let may_enter = handle.note_put(entry.ts) && handle.leading().is_some();
+        let mut written = Written::default();
         for change in entry.changes() {
             let Change::Put { key, body, expires_ms } = change else { continue };
-            let version = Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms };
-            let enters = may_enter && !matches!(body, Body::Tombstone(_));
-            self.cache.after_apply(handle.cached_as, key, &version, enters);
+            let is_row = !matches!(body, Body::Tombstone(_));
+            let replace = || {
+                let version = Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms };
+                self.cache.after_apply(handle.cached_as, key, &version, may_enter && is_row)
+            };
+            match is_cached.then(replace).flatten() {
+                _ if !is_row => written.delete(),
+                // The cache does not know which rows a range tombstone hides.
+                Some(bytes) if handle.tombstones.load().is_empty() => written.replace(bytes, body.bytes()),
+                Some(_) | None => written.put(change.bytes()),
+            }
+            note_end(handle, (body, *expires_ms), entry.ts);
         }
+        handle.size.note(&written);
     }
 
     /// Removes what reverts among `entries` name.
@@ -379,7 +389,7 @@ pub(super) fn remove_versions(
             RevertedRow::Range { .. } => None,
         })
     };
-    cache.before_apply(handle.cached_as, keys());
+    keys().for_each(|key| cache.before_apply(handle.cached_as, key));
     store.remove(&rows.iter().map(name).collect::<Vec<_>>())?;
     keys().for_each(|key| cache.after_remove(handle.cached_as, key));
     if rows.iter().any(|(_, row)| matches!(row, RevertedRow::Range { .. })) {
@@ -416,20 +426,6 @@ fn keys_of(entry: &Entry) -> impl Iterator<Item = &[u8]> {
         Change::Put { key, .. } => Some(&key[..]),
         Change::RangeTombstone { .. } => None,
     })
-}
-
-/// Notes the versions of an entry in the size of its tablet.
-fn count_puts(handle: &TabletHandle, entry: &Entry) {
-    let (mut versions, mut rows, mut bytes) = (0, 0, 0);
-    for change in entry.changes() {
-        let Change::Put { key, body, expires_ms } = change else { continue };
-        versions += 1;
-        if !matches!(body, Body::Tombstone(_)) {
-            (rows, bytes) = (rows + 1, bytes + key.len() + body.bytes());
-        }
-        note_end(handle, (body, *expires_ms), entry.ts);
-    }
-    handle.size.put(versions, rows, bytes);
 }
 
 /// Notes when a version that was put makes garbage.

@@ -31,6 +31,7 @@ mod shard;
 use super::limits::{
     ROW_CACHE_SHARDS_MAX, ROW_CACHE_SHARDS_MIN, ROW_CACHE_STRIPES, ROWS_PREFETCHED_TOGETHER,
 };
+use super::value;
 use crate::budget::MemoryShares;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::op::Version;
@@ -148,31 +149,36 @@ impl RowCache {
         is_current && self.shard_mut(hash).put(&hash.row(owner, key), version)
     }
 
-    /// To be called before a batch with versions of `keys` is written to the store.
-    pub fn before_apply<'k>(&self, owner: Owner, keys: impl IntoIterator<Item = &'k [u8]>) {
-        for key in keys {
-            self.stripe(Hash::of(owner.table, key)).begin();
-        }
+    /// To be called for each key of a batch before it is written to the store.
+    pub fn before_apply(&self, owner: Owner, key: &[u8]) {
+        self.stripe(Hash::of(owner.table, key)).begin();
     }
 
     /// To be called for each key of the batch once it is written. A cached row is replaced
     /// unless it is newer: a write that waited for other copies is applied after later ones of
     /// the same row. A row that is not cached enters if it `may_enter`: only the newest version may.
-    pub fn after_apply(&self, owner: Owner, key: &[u8], version: &Version, may_enter: bool) {
+    ///
+    /// Gives the length of the value that it has replaced, if that was neither deleted nor expired.
+    pub fn after_apply(&self, owner: Owner, key: &[u8], version: &Version, may_enter: bool) -> Option<usize> {
         let hash = Hash::of(owner.table, key);
         let (mut stripe, row) = (self.stripe(hash), hash.row(owner, key));
         stripe.end();
         let mut shard = self.shard_mut(hash);
-        let may_enter = may_enter && stripe.under_way == 0 && shard.has_room();
-        if shard.ts_of(&row).map_or(may_enter, |cached| cached <= version.ts) {
+        let (is_put, replaced) = match shard.look(&row) {
+            Some((ts, stored)) if ts <= version.ts => (true, value::live_bytes(stored, version.ts)),
+            Some(_) => (false, None),
+            None => (may_enter && stripe.under_way == 0 && shard.has_room(), None),
+        };
+        if is_put {
             shard.put(&row, version);
         }
+        replaced
     }
 
     /// Forgets a row of which a garbage pass has removed versions. What a range tombstone hid would be seen
     /// again once the tombstone is gone.
     pub fn forget(&self, owner: Owner, key: &[u8]) {
-        self.before_apply(owner, [key]);
+        self.before_apply(owner, key);
         self.after_remove(owner, key);
     }
 
@@ -240,7 +246,7 @@ mod tests {
     use crate::store::{Applied, Store};
     use bytes::Bytes;
     use ebla_kernel::hlc::Hlc;
-    use ebla_kernel::op::{Body, Change};
+    use ebla_kernel::op::{Body, Cause, Change};
     use std::sync::atomic::{AtomicBool, Ordering};
 
     const OWNER: Owner = Owner { table: TableId(1), generation: 1 };
@@ -261,6 +267,17 @@ mod tests {
     }
 
     #[test]
+    fn a_write_learns_the_length_of_a_live_value_that_it_replaces() {
+        let cache = RowCache::default();
+        let write = |version: Version| cache.after_apply(OWNER, b"k", &version, true);
+        assert_eq!(write(version(5)), None);
+        assert_eq!(write(version(4)), None, "the newer version stays");
+        assert_eq!(write(Version { expires_ms: Some(0), ..version(6) }), Some(1));
+        assert_eq!(write(Version { body: Body::Tombstone(Cause::Deleted), ..version(7) }), None);
+        assert_eq!(write(version(8)), None);
+    }
+
+    #[test]
     fn a_written_row_enters_if_it_may() {
         let cache = RowCache::new(64 * 1024);
         cache.after_apply(OWNER, b"k", &version(5), false);
@@ -276,7 +293,7 @@ mod tests {
     #[test]
     fn of_two_versions_in_a_batch_only_the_second_enters() {
         let cache = RowCache::default();
-        cache.before_apply(OWNER, [&b"k"[..], b"k"]);
+        (0..2).for_each(|_| cache.before_apply(OWNER, b"k"));
         cache.after_apply(OWNER, b"k", &version(5), true);
         assert_eq!(cache.get(OWNER, b"k"), None, "somebody may have read the second one from the store");
         cache.after_apply(OWNER, b"k", &version(6), true);
@@ -296,7 +313,7 @@ mod tests {
     fn a_fill_overtaken_by_a_write_is_refused() {
         let cache = RowCache::default();
         let before = cache.begin_fill(OWNER, b"k");
-        cache.before_apply(OWNER, [&b"k"[..]]);
+        cache.before_apply(OWNER, b"k");
         let during = cache.begin_fill(OWNER, b"k");
         cache.after_apply(OWNER, b"k", &version(6), false);
         assert!(!cache.fill(before, OWNER, b"k", &version(5)));
@@ -308,7 +325,7 @@ mod tests {
     #[test]
     fn no_reader_brings_the_old_version_back_while_a_write_is_under_way() {
         let cache = RowCache::default();
-        cache.before_apply(OWNER, [&b"k"[..]]);
+        cache.before_apply(OWNER, b"k");
         // One reader looks into the store before the write, another one after it.
         let (slow, fast) = (cache.begin_fill(OWNER, b"k"), cache.begin_fill(OWNER, b"k"));
         cache.fill(fast, OWNER, b"k", &version(6));
@@ -321,10 +338,10 @@ mod tests {
         let cache = RowCache::default();
         let stamp = cache.begin_fill(OWNER, b"k");
         cache.fill(stamp, OWNER, b"k", &version(5));
-        cache.before_apply(OWNER, [&b"k"[..]]);
+        cache.before_apply(OWNER, b"k");
         cache.after_apply(OWNER, b"k", &version(6), false);
         assert_eq!(cache.get(OWNER, b"k"), Some(version(6)));
-        cache.before_apply(OWNER, [&b"k"[..]]);
+        cache.before_apply(OWNER, b"k");
         cache.after_remove(OWNER, b"k");
         assert_eq!(cache.get(OWNER, b"k"), None);
     }
@@ -377,7 +394,7 @@ mod tests {
                         body: Body::Counter(ts as i64),
                         expires_ms: None,
                     };
-                    cache.before_apply(OWNER, [&b"k"[..]]);
+                    cache.before_apply(OWNER, b"k");
                     store.apply(&[Applied { table, ts: Hlc(ts), change: &change }]).unwrap();
                     cache.after_apply(OWNER, b"k", &newest().unwrap(), ts % 2 == 0);
                     if let Some(cached) = cache.get(OWNER, b"k") {

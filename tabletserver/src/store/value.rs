@@ -110,7 +110,12 @@ pub(super) fn stored_bytes(body: &Body, expires_ms: Option<u64>) -> usize {
     1 + expires_ms.map_or(0, |_| EXPIRY_BYTES) + body.bytes()
 }
 
-/// Appends them to `out`.
+/// The length of the body of a stored value, if a read at `at` finds it.
+pub(super) fn live_bytes(stored: &[u8], at: Hlc) -> Option<usize> {
+    Head::read(stored).ok().filter(|head| head.is_live(at)).map(|head| stored.len() - head.body_at)
+}
+
+/// Appends the stored bytes of a version to `out`.
 pub(super) fn put(body: &Body, expires_ms: Option<u64>, out: &mut impl BufMut) {
     let kind = match body {
         Body::Tombstone(Cause::Deleted) => DELETED,

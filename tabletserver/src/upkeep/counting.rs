@@ -1,8 +1,13 @@
 //! Rows and bytes of tablets. Each write adjusts them. The janitor counts them now and then, because a
-//! write does not know whether its row existed before.
+//! write does not know whether its row existed before, unless the row cache has it.
 //!
-//! The janitor counts a small tablet after any write, and a large one after writes to a share of its
-//! rows. A count continues where it stopped, so that no tablet is too large for it.
+//! | The janitor counts | A small tablet | A large one |
+//! |---|---|---|
+//! | a copy that takes writes | after a write that leaves doubt | after such writes to a share of its rows |
+//! | a follower | after such writes of many bytes | when both hold |
+//! | any copy whose writes pause | after any write | after writes that leave doubt about a share of its rows |
+//!
+//! A count continues where it stopped, so that no tablet is too large for it.
 
 use crate::limits;
 use crate::request::Node;
@@ -21,8 +26,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 pub struct Size {
     rows: AtomicU64,
     bytes: AtomicU64,
-    /// Versions put since the last count began: by so many rows the numbers may be off.
+    /// Versions put since the last count began that may have added or removed a row: by so many rows the numbers
+    /// may be off.
     doubt: AtomicU64,
+    /// By so many bytes they may be too high.
+    doubted_bytes: AtomicU64,
+    /// Anything was written since the last count began.
+    is_changed: AtomicBool,
+    /// Anything was written since the janitor's last look.
+    is_busy: AtomicBool,
     /// Garbage collection may remove something once the floor is at this timestamp. Values that were only
     /// replaced do not count: compactions drop them.
     garbage_ts: AtomicU64,
@@ -43,6 +55,9 @@ impl Default for Size {
             rows: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             doubt: AtomicU64::new(0),
+            doubted_bytes: AtomicU64::new(0),
+            is_changed: AtomicBool::new(false),
+            is_busy: AtomicBool::new(false),
             garbage_ts: AtomicU64::new(u64::MAX),
             expires_ms: AtomicU64::new(u64::MAX),
             may_expire: AtomicBool::new(true),
@@ -51,15 +66,51 @@ impl Default for Size {
     }
 }
 
+/// What some versions do to the size of their tablet.
+#[derive(Default)]
+pub struct Written {
+    /// Versions that may add or remove a row.
+    doubted: u64,
+    /// Those of them that are no tombstones, and their bytes.
+    rows: u64,
+    bytes: u64,
+    /// By how much longer the values are that replace known ones.
+    growth: i64,
+}
+
+impl Written {
+    /// Notes a row of so many bytes, which may be new.
+    pub fn put(&mut self, bytes: usize) {
+        self.doubted += 1;
+        self.rows += 1;
+        self.bytes += bytes as u64;
+    }
+
+    /// Notes a value that takes the place of another one.
+    pub fn replace(&mut self, old_bytes: usize, new_bytes: usize) {
+        self.growth += new_bytes as i64 - old_bytes as i64;
+    }
+
+    /// Notes a tombstone.
+    pub fn delete(&mut self) {
+        self.doubted += 1;
+    }
+}
+
 impl Size {
-    /// Notes versions that were put, how many of them are no tombstones, and the bytes of these.
-    pub fn put(&self, versions: u64, rows: u64, bytes: usize) {
-        if rows > 0 {
+    /// Notes versions that were put.
+    pub fn note(&self, written: &Written) {
+        let Written { doubted, rows, bytes, growth } = *written;
+        if rows > 0 || growth != 0 {
             self.rows.fetch_add(rows, Ordering::Relaxed);
-            self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+            let grow = |all: u64| Some((all + bytes).saturating_add_signed(growth));
+            let _ = self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow);
+            self.doubted_bytes.fetch_add(bytes, Ordering::Relaxed);
             self.news.note();
         }
-        self.doubt.fetch_add(versions, Ordering::Relaxed);
+        self.doubt.fetch_add(doubted, Ordering::Relaxed);
+        self.is_changed.store(true, Ordering::Relaxed);
+        self.is_busy.store(true, Ordering::Relaxed);
     }
 
     /// Notes that something is deleted from `ts` on, or expires then.
@@ -95,6 +146,7 @@ impl Size {
     /// Nothing is known any more until the next count.
     pub fn doubt_all(&self) {
         self.doubt.store(ALL, Ordering::Relaxed);
+        self.doubted_bytes.store(ALL, Ordering::Relaxed);
     }
 
     /// Replaces the numbers by others.
@@ -110,11 +162,25 @@ impl Size {
         (self.rows.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
     }
 
-    /// Whether the numbers may be so far off that a count is worth its reads.
-    fn wants_count(&self) -> bool {
+    /// Whether the numbers may be so far off that a count is worth its reads. Asked once in a round.
+    fn wants_count(&self, takes_writes: bool) -> bool {
         let (rows, doubt) = (self.rows.load(Ordering::Relaxed), self.doubt.load(Ordering::Relaxed));
         let is_small = rows <= limits::COUNT_STEP_MAX as u64;
-        doubt > 0 && (is_small || doubt >= rows / limits::COUNT_DOUBT_PART)
+        let is_off = doubt > 0 && (is_small || doubt >= rows / limits::COUNT_DOUBT_PART);
+        if self.is_busy.swap(false, Ordering::Relaxed) {
+            is_off
+                && (takes_writes
+                    || self.doubted_bytes.load(Ordering::Relaxed) >= limits::COUNT_FOLLOWER_BYTES)
+        } else {
+            is_off || is_small && self.is_changed.load(Ordering::Relaxed)
+        }
+    }
+
+    /// A count begins: only later writes leave doubt.
+    fn forget_doubt(&self) {
+        self.doubt.store(0, Ordering::Relaxed);
+        self.doubted_bytes.store(0, Ordering::Relaxed);
+        self.is_changed.store(false, Ordering::Relaxed);
     }
 
     /// Takes a count that began when the numbers were `before`. Writes from meanwhile are added to it.
@@ -137,7 +203,7 @@ struct Count {
 
 impl Count {
     fn begin(tablet: &TabletHandle) -> Self {
-        tablet.size.doubt.store(0, Ordering::Relaxed);
+        tablet.size.forget_doubt();
         let rest = Some(tablet.range.clone());
         Self { generation: tablet.generation, rest, before: tablet.size.get(), rows: 0, bytes: 0 }
     }
@@ -189,7 +255,9 @@ impl Counter {
         let mut due: VecDeque<&TabletHandle> = directory
             .tablets()
             .map(|handle| &**handle)
-            .filter(|handle| self.under_way.contains_key(&handle.id) || handle.size.wants_count())
+            .filter(|handle| {
+                self.under_way.contains_key(&handle.id) || handle.size.wants_count(takes_writes(handle))
+            })
             .collect();
         due.make_contiguous().sort_unstable_by_key(|handle| handle.id);
         let done = self.last.map_or(0, |last| due.partition_point(|handle| handle.id <= last));
@@ -230,6 +298,11 @@ impl Counter {
     }
 }
 
+/// Whether clients write to this copy. The masters and operators get its numbers.
+fn takes_writes(copy: &TabletHandle) -> bool {
+    copy.leading().is_some() || copy.journal().is_some()
+}
+
 fn row_bytes(row: &crate::store::scan::Row) -> u64 {
     (row.key.len() + row.body.as_ref().map_or(0, Body::bytes)) as u64
 }
@@ -243,27 +316,54 @@ mod tests {
     use ebla_kernel::ids::TableId;
     use ebla_kernel::op::Change;
 
+    fn new_rows(rows: u64, bytes_each: usize) -> Written {
+        let mut written = Written::default();
+        (0..rows).for_each(|_| written.put(bytes_each));
+        written
+    }
+
     #[test]
     fn a_large_tablet_is_counted_again_only_when_a_share_of_it_was_written() {
         let size = Size::default();
-        assert!(!size.wants_count());
-        size.put(1, 1, 10);
-        assert!(size.wants_count(), "a small one always is");
-        size.counted((1, 10), (1, 10));
+        assert!(!size.wants_count(true));
+        size.note(&new_rows(1, 10));
+        assert!(size.wants_count(true), "a small one always is");
         let rows = 10 * limits::COUNT_STEP_MAX as u64;
         size.set(rows, rows * 10);
-        assert!(!size.wants_count());
-        (0..rows / 10).for_each(|_| size.put(1, 1, 10));
-        assert!(size.wants_count());
-        size.doubt.store(0, Ordering::Relaxed);
+        assert!(!size.wants_count(true));
+        size.note(&new_rows(rows / 10, 10));
+        assert!(size.wants_count(true));
+        size.forget_doubt();
         size.doubt_all();
-        assert!(size.wants_count());
+        assert!(size.wants_count(true));
+    }
+
+    #[test]
+    fn values_that_replace_known_ones_need_no_count_until_writes_pause() {
+        let (size, mut written) = (Size::default(), Written::default());
+        size.set(2, 100);
+        written.replace(40, 10);
+        written.replace(10, 15);
+        size.note(&written);
+        assert_eq!(size.get(), (2, 75));
+        assert_eq!([(); 2].map(|()| size.wants_count(true)), [false, true]);
+        size.forget_doubt();
+        assert!(!size.wants_count(true));
+    }
+
+    #[test]
+    fn a_follower_is_counted_when_writes_pause_or_after_many_bytes() {
+        let size = Size::default();
+        size.note(&new_rows(1, 10));
+        assert_eq!([(); 2].map(|()| size.wants_count(false)), [false, true]);
+        size.note(&new_rows(1, limits::COUNT_FOLLOWER_BYTES as usize));
+        assert!(size.wants_count(false));
     }
 
     #[test]
     fn a_garbage_pass_waits_until_something_may_go() {
         let size = Size::default();
-        size.put(1, 1, 10);
+        size.note(&new_rows(1, 10));
         assert!(!size.takes_garbage_pass(Hlc(100)), "compactions drop what was replaced");
         size.gone_from(Hlc(50));
         size.gone_from(Hlc(70));

@@ -17,7 +17,7 @@ mod janitor;
 mod memory_keeper;
 mod sweeper;
 
-pub use counting::Size;
+pub use counting::{Size, Written};
 pub use flusher::Flusher;
 pub use janitor::Janitor;
 pub use memory_keeper::MemoryKeeper;

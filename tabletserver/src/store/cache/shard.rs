@@ -108,16 +108,18 @@ impl Shard {
 
     /// The cached version of a row, with a value of its own.
     pub(super) fn get(&self, row: &Row<'_>) -> Option<Version> {
-        let slot = self.index.find(row.hash).find(|slot| self.holds(slot.at(), row))?;
+        let slot = self.find(row)?;
         slot.note_read();
         let record = &self.records[slot.at()..];
         let head = Head::read(record);
         value::decode_copied(head.ts, &record[head.value()]).ok()
     }
 
-    /// The timestamp of the cached version of a row. This is no read that keeps the row.
-    pub(super) fn ts_of(&self, row: &Row<'_>) -> Option<Hlc> {
-        self.find(row).map(|at| self.head(at).ts)
+    /// The timestamp and the stored value of the cached version of a row. This is no read that keeps the row.
+    pub(super) fn look(&self, row: &Row<'_>) -> Option<(Hlc, &[u8])> {
+        let record = &self.records[self.find(row)?.at()..];
+        let head = Head::read(record);
+        Some((head.ts, &record[head.value()]))
     }
 
     /// Caches a version in place of any other one of its row. If it is too long, the row only leaves. Returns
@@ -126,7 +128,7 @@ impl Shard {
         let Version { ts, ref body, expires_ms } = *version;
         let (key_bytes, value_bytes) = (row.key.len(), value::stored_bytes(body, expires_ms));
         let head = Head { generation: row.generation, ts, hash: row.hash, key_bytes, value_bytes };
-        let at = match self.find(row) {
+        let at = match self.find(row).map(Slot::at) {
             Some(at) if self.head(at).span() == head.span() => at,
             other => {
                 other.inspect(|at| self.index.remove(row.hash, *at));
@@ -144,7 +146,7 @@ impl Shard {
     }
 
     pub(super) fn remove(&mut self, row: &Row<'_>) {
-        if let Some(at) = self.find(row) {
+        if let Some(at) = self.find(row).map(Slot::at) {
             self.index.remove(row.hash, at);
         }
     }
@@ -164,8 +166,8 @@ impl Shard {
             .for_each(prefetch);
     }
 
-    fn find(&self, row: &Row<'_>) -> Option<usize> {
-        self.index.find(row.hash).map(Slot::at).find(|at| self.holds(*at, row))
+    fn find(&self, row: &Row<'_>) -> Option<&Slot> {
+        self.index.find(row.hash).find(|slot| self.holds(slot.at(), row))
     }
 
     fn holds(&self, at: usize, row: &Row<'_>) -> bool {
@@ -311,7 +313,7 @@ mod tests {
                     }
                     1..4 => {
                         let is_cached = shard.put(&row, &version(ts, bytes));
-                        prop_assert_eq!(shard.ts_of(&row), is_cached.then_some(Hlc(ts)));
+                        prop_assert_eq!(shard.look(&row).map(|(ts, _)| ts), is_cached.then_some(Hlc(ts)));
                         last.insert((generation, key), version(ts, bytes));
                     }
                     _ => {
