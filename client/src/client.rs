@@ -530,28 +530,15 @@ impl Client {
     /// Asks for a row in a frame, again and again until it succeeds, is refused for good, or the deadline passes.
     pub(crate) async fn get_cell(
         &self,
-        (table, key): (&str, &Bytes),
+        row: (&str, &Bytes),
         taker: Taker,
         request: impl Fn() -> v1::GetRequest,
     ) -> Result<Option<Cell>, Error> {
-        let mut tries = self.first_try(taker);
-        loop {
-            let answer = match self.leader_in_time(table, key, &mut tries).await {
-                Some(Ok(sent)) => {
-                    let told =
-                        self.on_pipe((table, key), &sent, tries.deadline, Call::Get(request()), None).await;
-                    told.map(expect_get)
-                }
-                Some(Err(error)) => Ok(Err(error)),
-                None => Err(Unanswered::TimedOut),
-            };
-            let failure = match answer {
-                Ok(Ok(found)) => return Cell::from_wire(found),
-                Ok(Err(error)) => Ok(error),
-                Err(unanswered) => Err(unanswered),
-            };
-            Box::pin(self.before_next_try(table, &mut tries, failure)).await?;
-        }
+        let request = &request;
+        let ask = |sent: Sent, deadline| async move {
+            self.on_pipe(row, &sent, deadline, Call::Get(request()), None).await.map(expect_get)
+        };
+        Cell::from_wire(self.until_answered(row, taker, ask).await?)
     }
 
     /// As [`Self::get`], by a call of its own instead of a frame. Slower; there to compare.
@@ -616,24 +603,34 @@ impl Client {
         self.at_server(table, key, Taker::Leader, call).await
     }
 
-    /// The tries of a request that begins now.
-    fn first_try(&self, taker: Taker) -> Tries {
-        Tries::starting(Deadline::after(self.timeout), taker.silence())
-    }
-
     /// The same as [`Self::at_leader`], at any server that may take the call.
     async fn at_server<T, F, C>(&self, table: &str, key: &Bytes, taker: Taker, call: C) -> Result<T, Error>
     where
         C: Fn(String) -> F,
         F: Future<Output = Result<T, Error>>,
     {
-        let mut tries = self.first_try(taker);
+        let (row, call) = ((table, key), &call);
+        let ask = |sent: Sent, deadline| async move {
+            let call = pin!(call(sent.address.clone()));
+            self.while_leading(row, &sent, deadline, call).await
+        };
+        self.until_answered(row, taker, ask).await
+    }
+
+    /// Lets `ask` try one server after the other, until one answers or refuses for good, or the deadline passes.
+    async fn until_answered<T, F>(
+        &self,
+        (table, key): (&str, &Bytes),
+        taker: Taker,
+        ask: impl Fn(Sent, Deadline) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<Result<T, Error>, Unanswered>>,
+    {
+        let mut tries = Tries::starting(Deadline::after(self.timeout), taker.silence());
         loop {
             let answer = match self.leader_in_time(table, key, &mut tries).await {
-                Some(Ok(sent)) => {
-                    let call = pin!(call(sent.address.clone()));
-                    self.while_leading((table, key), &sent, tries.deadline, call).await
-                }
+                Some(Ok(sent)) => ask(sent, tries.deadline).await,
                 Some(Err(error)) => Ok(Err(error)),
                 None => Err(Unanswered::TimedOut),
             };
@@ -642,7 +639,7 @@ impl Client {
                 Ok(Err(error)) => Ok(error),
                 Err(unanswered) => Err(unanswered),
             };
-            self.before_next_try(table, &mut tries, failure).await?;
+            Box::pin(self.before_next_try(table, &mut tries, failure)).await?;
         }
     }
 

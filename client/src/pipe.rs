@@ -196,7 +196,7 @@ struct State {
     writer: Option<Waker>,
     /// It also waits for answers to writes.
     waits_for_answers: bool,
-    /// No answer follows. All callers were told so, and their places may be free.
+    /// No answer follows. All callers hear of that, and their places may be free.
     has_ended: bool,
     /// When all callers wake up.
     alarm: Option<Instant>,
@@ -267,10 +267,9 @@ impl Pipe {
 
     /// No answer follows: calls that have left end with `failure`, and all others as never sent.
     fn end_answers(&self, failure: Failure) {
-        self.close();
+        self.state().has_ended = true;
+        self.end_frames();
         let (mut state, mut news) = (self.state(), News::default());
-        state.has_ended = true;
-        state.callers.end_unsent(&Err(not_sent()), &mut news);
         state.callers.end_sent(&Err(failure), &mut news);
         self.pass_on(state, news);
     }
