@@ -96,17 +96,14 @@ impl Rig {
         acted(self.node(armed.at)) - armed.acted_before
     }
 
-    /// Ends the danger: starts the armed process again if its failpoint has not acted.
+    /// Ends the danger: starts a process again that is still armed. Its failpoint may be killing it just now.
     ///
     /// # Errors
     /// When it cannot be killed or started.
     pub fn disarm(&mut self) -> Result<()> {
-        let acted = self.acted();
         let Some(armed) = self.armed.take() else { return Ok(()) };
         let node = self.node(armed.at);
-        let is_over = node.failpoints.is_empty() || acted > armed.restarts as usize;
-        node.failpoints = String::new();
-        if is_over { Ok(()) } else { node.kill_and_restart() }
+        if std::mem::take(&mut node.failpoints).is_empty() { Ok(()) } else { node.kill_and_restart() }
     }
 
     /// Starts the armed process again if it has died, armed up to three times, then no more.
