@@ -178,9 +178,11 @@ pub const COUNT_STEP_MAX: usize = 100_000;
 /// this: its numbers are off by so much at most.
 pub const COUNT_DOUBT_PART: u64 = 16;
 
-/// Written bytes after which a follower is counted although writes go on. If it begins to lead, its size is too high by
-/// so much at most, until the next round: far less than the size at which a tablet splits.
-pub const COUNT_FOLLOWER_BYTES: u64 = 128 * 1024 * 1024;
+/// Rounds for which a count waits while writes only replace rows. It still finds the rows that have expired.
+pub const COUNT_ROUNDS_WAITED_MAX: u8 = 5;
+
+/// Two counts agree if they differ by less than the rows, divided by this.
+pub const COUNT_STEADY_PART: u64 = 64;
 
 /// A tablet that is not written, or has messages or points, is looked through at most so often for what has
 /// expired.

@@ -292,6 +292,12 @@ impl TabletHandle {
         Some(Epoch(self.leading.load(Ordering::Acquire))).filter(|epoch| epoch.0 > 0)
     }
 
+    /// Whether no client writes to this copy.
+    #[must_use]
+    pub fn only_follows(&self) -> bool {
+        self.leading().is_none() && self.journal().is_none()
+    }
+
     /// Whether the row cache may have rows of this copy: it is on disk, and has led or took the rows of its
     /// parents over. A leader serves only after everything is applied that it had before.
     #[must_use]
@@ -680,7 +686,7 @@ mod tests {
         changes("a request", &|| heat.note(&tablet, b"k", Counts::read(1)));
         let mut row = crate::upkeep::Written::default();
         row.put(5);
-        changes("a row", &|| tablet.size.note(&row));
+        changes("a row", &|| tablet.size.note(&row, false));
         changes("a count", &|| tablet.size.set(7, 70));
         changes("copies behind the log", &|| tablet.set_behind([ReplicaId(2)].into_iter()));
         changes("doubtful copies", &|| tablet.set_doubtful(vec![ReplicaId(2)]));

@@ -329,7 +329,7 @@ impl Apply {
             }
             note_end(handle, (body, *expires_ms), entry.ts);
         }
-        handle.size.note(&written);
+        handle.size.note(&written, handle.only_follows());
     }
 
     /// Removes what reverts among `entries` name.

@@ -22,7 +22,7 @@ use ebla_kernel::entry::{
 };
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Attempt, Epoch, Lineage, Pos, ReplicaId, Seq, TableId, TabletId};
-use ebla_kernel::op::{AckLevel, Body, Change, OpResult};
+use ebla_kernel::op::{AckLevel, Body, Change, OpResult, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::ApplyWhen;
 use std::collections::BTreeMap;
@@ -315,6 +315,37 @@ fn a_cached_row_goes_with_its_version() {
     stages.group(&bench, &log[1..], "S");
     stages.settle(&bench, 2);
     assert_eq!(bench.cache.get(bench.handle.cached_as, b"a"), None);
+    stages.stop();
+}
+
+#[test]
+fn a_child_that_only_follows_keeps_the_cached_rows_of_its_parent_current() {
+    let mut bench = Bench::new();
+    let parent = [handle(LogEnd::default())];
+    parent[0].set_leading(Some(EPOCH));
+    let spec = HandleSpec { generation: 9, ..HandleSpec::blank(TABLET, TABLE, ReplicaId(4)) };
+    bench.handle = Arc::new(TabletHandle::succeeding(spec, &parent));
+    let (owner, old) =
+        (parent[0].cached_as, Version { ts: Hlc::MIN, body: Body::Counter(0), expires_ms: None });
+    assert!(bench.cache.fill(bench.cache.begin_fill(owner, b"a"), owner, b"a", &old));
+    let stages = bench.start();
+    stages.group(&bench, &Script::default().set("a", "1").entries, "D");
+    assert_eq!(bench.cache.get(owner, b"a"), bench.store.get(TABLE, b"a", Hlc::MAX).unwrap());
+    stages.stop();
+}
+
+#[test]
+fn a_leader_counts_a_row_once_unless_a_range_tombstone_may_hide_it() {
+    let bench = Bench::new();
+    bench.handle.set_leading(Some(EPOCH));
+    let stages = bench.start();
+    let log = Script::default().set("a", "1").set("a", "22").delete_range("a").set("a", "3").entries;
+    let sizes = [&log[..1], &log[1..2], &log[2..3], &log[3..]].map(|entries| {
+        stages.group(&bench, entries, "D");
+        bench.handle.size.get()
+    });
+    // The janitor finds out what the range tombstone has removed.
+    assert_eq!(sizes, [(1, 2), (1, 3), (1, 3), (2, 5)]);
     stages.stop();
 }
 

@@ -5,7 +5,7 @@
 //! memtable, so that a point read of an absent row touches no block. Every block carries a
 //! checksum that every read verifies; nothing is ever repaired in silence.
 //!
-//! New rows wait in an insert buffer. Every read looks there too, and every other write and every flush drains it first.
+//! New rows wait in an insert buffer. Every read looks there too. Every other batch and every flush drains it first.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -220,7 +220,7 @@ impl RocksStore {
     #[cfg(test)]
     pub(crate) fn compact(&self, table: TableId, range: &KeyRange) {
         let (from, to) = key::row_bounds(table, range);
-        self.buffer.drain(|| Ok(())).unwrap();
+        self.buffer.drain(|| Ok(())).expect("the disk has space");
         self.compact_span(&Span { from, to }, BottommostLevelCompaction::Force);
     }
 

@@ -1,11 +1,9 @@
 //! Rows and bytes of tablets. Each write adjusts them. The janitor counts them now and then, because a
 //! write does not know whether its row existed before, unless the row cache has it.
 //!
-//! | The janitor counts | A small tablet | A large one |
-//! |---|---|---|
-//! | a copy that takes writes | after a write that leaves doubt | after such writes to a share of its rows |
-//! | a follower | after such writes of many bytes | when both hold |
-//! | any copy whose writes pause | after any write | after writes that leave doubt about a share of its rows |
+//! The janitor counts a small tablet after any write, and a large one after writes to a share of its rows. While writes
+//! go on that only replace rows, it waits for some rounds. A leader knows that from the row cache. A follower assumes
+//! it while its counts find the same number of rows, and then its writes change no number.
 //!
 //! A count continues where it stopped, so that no tablet is too large for it.
 
@@ -20,21 +18,23 @@ use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
 /// The counts of rows and bytes of a tablet.
 pub struct Size {
     rows: AtomicU64,
     bytes: AtomicU64,
-    /// Versions put since the last count began that may have added or removed a row: by so many rows the numbers
-    /// may be off.
+    /// Versions put since the last count began: by so many rows the numbers may be off.
     doubt: AtomicU64,
-    /// By so many bytes they may be too high.
-    doubted_bytes: AtomicU64,
-    /// Anything was written since the last count began.
-    is_changed: AtomicBool,
-    /// Anything was written since the janitor's last look.
+    /// Some of them may have added or removed a row.
+    may_have_changed: AtomicBool,
+    /// Anything was written since the janitor's last round.
     is_busy: AtomicBool,
+    /// Rounds for which a count has waited.
+    rounds_waited: AtomicU8,
+    /// The rows that the last count found, and whether the one before found about as many.
+    last_rows: AtomicU64,
+    is_steady: AtomicBool,
     /// Garbage collection may remove something once the floor is at this timestamp. Values that were only
     /// replaced do not count: compactions drop them.
     garbage_ts: AtomicU64,
@@ -55,9 +55,11 @@ impl Default for Size {
             rows: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             doubt: AtomicU64::new(0),
-            doubted_bytes: AtomicU64::new(0),
-            is_changed: AtomicBool::new(false),
+            may_have_changed: AtomicBool::new(false),
             is_busy: AtomicBool::new(false),
+            rounds_waited: AtomicU8::new(0),
+            last_rows: AtomicU64::new(0),
+            is_steady: AtomicBool::new(false),
             garbage_ts: AtomicU64::new(u64::MAX),
             expires_ms: AtomicU64::new(u64::MAX),
             may_expire: AtomicBool::new(true),
@@ -69,47 +71,49 @@ impl Default for Size {
 /// What some versions do to the size of their tablet.
 #[derive(Default)]
 pub struct Written {
-    /// Versions that may add or remove a row.
-    doubted: u64,
-    /// Those of them that are no tombstones, and their bytes.
+    versions: u64,
+    /// Those that may be new rows, and their bytes.
     rows: u64,
     bytes: u64,
-    /// By how much longer the values are that replace known ones.
+    /// Those that replace known values, and by how much they are longer.
+    replaced: u64,
     growth: i64,
 }
 
 impl Written {
     /// Notes a row of so many bytes, which may be new.
     pub fn put(&mut self, bytes: usize) {
-        self.doubted += 1;
+        self.versions += 1;
         self.rows += 1;
         self.bytes += bytes as u64;
     }
 
     /// Notes a value that takes the place of another one.
     pub fn replace(&mut self, old_bytes: usize, new_bytes: usize) {
+        self.versions += 1;
+        self.replaced += 1;
         self.growth += new_bytes as i64 - old_bytes as i64;
     }
 
     /// Notes a tombstone.
     pub fn delete(&mut self) {
-        self.doubted += 1;
+        self.versions += 1;
     }
 }
 
 impl Size {
-    /// Notes versions that were put.
-    pub fn note(&self, written: &Written) {
-        let Written { doubted, rows, bytes, growth } = *written;
-        if rows > 0 || growth != 0 {
+    /// Notes versions that were put into a copy.
+    pub fn note(&self, written: &Written, is_follower: bool) {
+        let Written { versions, rows, bytes, replaced, growth } = *written;
+        let is_assumed_steady = is_follower && self.is_steady.load(Ordering::Relaxed);
+        if !is_assumed_steady && (rows > 0 || growth != 0) {
             self.rows.fetch_add(rows, Ordering::Relaxed);
             let grow = |all: u64| Some((all + bytes).saturating_add_signed(growth));
             let _ = self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow);
-            self.doubted_bytes.fetch_add(bytes, Ordering::Relaxed);
             self.news.note();
         }
-        self.doubt.fetch_add(doubted, Ordering::Relaxed);
-        self.is_changed.store(true, Ordering::Relaxed);
+        self.doubt.fetch_add(versions, Ordering::Relaxed);
+        self.may_have_changed.fetch_or(versions > replaced, Ordering::Relaxed);
         self.is_busy.store(true, Ordering::Relaxed);
     }
 
@@ -146,7 +150,8 @@ impl Size {
     /// Nothing is known any more until the next count.
     pub fn doubt_all(&self) {
         self.doubt.store(ALL, Ordering::Relaxed);
-        self.doubted_bytes.store(ALL, Ordering::Relaxed);
+        self.may_have_changed.store(true, Ordering::Relaxed);
+        self.is_steady.store(false, Ordering::Relaxed);
     }
 
     /// Replaces the numbers by others.
@@ -163,28 +168,29 @@ impl Size {
     }
 
     /// Whether the numbers may be so far off that a count is worth its reads. Asked once in a round.
-    fn wants_count(&self, takes_writes: bool) -> bool {
+    fn wants_count(&self, is_follower: bool) -> bool {
         let (rows, doubt) = (self.rows.load(Ordering::Relaxed), self.doubt.load(Ordering::Relaxed));
         let is_small = rows <= limits::COUNT_STEP_MAX as u64;
-        let is_off = doubt > 0 && (is_small || doubt >= rows / limits::COUNT_DOUBT_PART);
-        if self.is_busy.swap(false, Ordering::Relaxed) {
-            is_off
-                && (takes_writes
-                    || self.doubted_bytes.load(Ordering::Relaxed) >= limits::COUNT_FOLLOWER_BYTES)
-        } else {
-            is_off || is_small && self.is_changed.load(Ordering::Relaxed)
-        }
+        let is_due = doubt > 0 && (is_small || doubt >= rows / limits::COUNT_DOUBT_PART);
+        let only_replaces = !self.may_have_changed.load(Ordering::Relaxed)
+            || is_follower && self.is_steady.load(Ordering::Relaxed);
+        let may_wait = self.is_busy.swap(false, Ordering::Relaxed) && only_replaces;
+        is_due
+            && (!may_wait
+                || self.rounds_waited.fetch_add(1, Ordering::Relaxed) >= limits::COUNT_ROUNDS_WAITED_MAX)
     }
 
     /// A count begins: only later writes leave doubt.
     fn forget_doubt(&self) {
         self.doubt.store(0, Ordering::Relaxed);
-        self.doubted_bytes.store(0, Ordering::Relaxed);
-        self.is_changed.store(false, Ordering::Relaxed);
+        self.may_have_changed.store(false, Ordering::Relaxed);
+        self.rounds_waited.store(0, Ordering::Relaxed);
     }
 
     /// Takes a count that began when the numbers were `before`. Writes from meanwhile are added to it.
     fn counted(&self, before: (u64, u64), counted: (u64, u64)) {
+        let change = self.last_rows.swap(counted.0, Ordering::Relaxed).abs_diff(counted.0);
+        self.is_steady.store(change * limits::COUNT_STEADY_PART < counted.0, Ordering::Relaxed);
         let now = self.get();
         self.set(counted.0 + now.0.saturating_sub(before.0), counted.1 + now.1.saturating_sub(before.1));
     }
@@ -256,7 +262,7 @@ impl Counter {
             .tablets()
             .map(|handle| &**handle)
             .filter(|handle| {
-                self.under_way.contains_key(&handle.id) || handle.size.wants_count(takes_writes(handle))
+                self.under_way.contains_key(&handle.id) || handle.size.wants_count(handle.only_follows())
             })
             .collect();
         due.make_contiguous().sort_unstable_by_key(|handle| handle.id);
@@ -298,11 +304,6 @@ impl Counter {
     }
 }
 
-/// Whether clients write to this copy. The masters and operators get its numbers.
-fn takes_writes(copy: &TabletHandle) -> bool {
-    copy.leading().is_some() || copy.journal().is_some()
-}
-
 fn row_bytes(row: &crate::store::scan::Row) -> u64 {
     (row.key.len() + row.body.as_ref().map_or(0, Body::bytes)) as u64
 }
@@ -316,54 +317,73 @@ mod tests {
     use ebla_kernel::ids::TableId;
     use ebla_kernel::op::Change;
 
-    fn new_rows(rows: u64, bytes_each: usize) -> Written {
+    const LEADER: bool = false;
+    const FOLLOWER: bool = true;
+
+    fn new_rows(rows: u64) -> Written {
         let mut written = Written::default();
-        (0..rows).for_each(|_| written.put(bytes_each));
+        (0..rows).for_each(|_| written.put(10));
         written
+    }
+
+    /// A count finds so many rows of 10 bytes.
+    fn count(size: &Size, rows: u64) {
+        size.forget_doubt();
+        size.counted(size.get(), (rows, 10 * rows));
+    }
+
+    /// For how many rounds a count waits while each has these writes.
+    fn rounds_waited(size: &Size, written: &Written, is_follower: bool) -> Option<u8> {
+        (0..100).find(|_| {
+            size.note(written, is_follower);
+            size.wants_count(is_follower)
+        })
     }
 
     #[test]
     fn a_large_tablet_is_counted_again_only_when_a_share_of_it_was_written() {
         let size = Size::default();
-        assert!(!size.wants_count(true));
-        size.note(&new_rows(1, 10));
-        assert!(size.wants_count(true), "a small one always is");
+        assert!(!size.wants_count(LEADER));
+        assert_eq!(rounds_waited(&size, &new_rows(1), LEADER), Some(0), "a small one always is");
         let rows = 10 * limits::COUNT_STEP_MAX as u64;
-        size.set(rows, rows * 10);
-        assert!(!size.wants_count(true));
-        size.note(&new_rows(rows / 10, 10));
-        assert!(size.wants_count(true));
-        size.forget_doubt();
+        count(&size, rows);
+        assert_eq!(rounds_waited(&size, &new_rows(1), LEADER), None);
+        assert_eq!(rounds_waited(&size, &new_rows(rows / 10), LEADER), Some(0));
+        count(&size, rows);
         size.doubt_all();
-        assert!(size.wants_count(true));
+        assert!(size.wants_count(LEADER));
     }
 
     #[test]
-    fn values_that_replace_known_ones_need_no_count_until_writes_pause() {
+    fn after_values_that_replace_known_ones_a_count_waits_for_some_rounds_or_a_pause() {
         let (size, mut written) = (Size::default(), Written::default());
-        size.set(2, 100);
-        written.replace(40, 10);
-        written.replace(10, 15);
-        size.note(&written);
-        assert_eq!(size.get(), (2, 75));
-        assert_eq!([(); 2].map(|()| size.wants_count(true)), [false, true]);
-        size.forget_doubt();
-        assert!(!size.wants_count(true));
+        count(&size, 10);
+        written.replace(8, 2);
+        written.replace(2, 7);
+        size.note(&written, LEADER);
+        assert_eq!(size.get(), (10, 99));
+        assert_eq!([(); 2].map(|()| size.wants_count(LEADER)), [false, true]);
+        count(&size, 10);
+        assert_eq!(rounds_waited(&size, &written, LEADER), Some(limits::COUNT_ROUNDS_WAITED_MAX));
     }
 
     #[test]
-    fn a_follower_is_counted_when_writes_pause_or_after_many_bytes() {
+    fn a_follower_whose_counts_agree_assumes_that_writes_replace_rows() {
         let size = Size::default();
-        size.note(&new_rows(1, 10));
-        assert_eq!([(); 2].map(|()| size.wants_count(false)), [false, true]);
-        size.note(&new_rows(1, limits::COUNT_FOLLOWER_BYTES as usize));
-        assert!(size.wants_count(false));
+        count(&size, 1_000);
+        assert_eq!((rounds_waited(&size, &new_rows(5), FOLLOWER), size.get().0), (Some(0), 1_005));
+        count(&size, 1_000);
+        assert_eq!(rounds_waited(&size, &new_rows(5), FOLLOWER), Some(limits::COUNT_ROUNDS_WAITED_MAX));
+        assert_eq!(size.get().0, 1_000);
+        count(&size, 1_000);
+        size.note(&new_rows(5), FOLLOWER);
+        assert!(size.wants_count(LEADER), "a new leader assumes nothing");
     }
 
     #[test]
     fn a_garbage_pass_waits_until_something_may_go() {
         let size = Size::default();
-        size.note(&new_rows(1, 10));
+        size.note(&new_rows(1), LEADER);
         assert!(!size.takes_garbage_pass(Hlc(100)), "compactions drop what was replaced");
         size.gone_from(Hlc(50));
         size.gone_from(Hlc(70));

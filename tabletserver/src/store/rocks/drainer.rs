@@ -1,6 +1,6 @@
 //! The thread that drains the insert buffer, and the wait for it.
 //!
-//! Only this thread writes buffered versions to the engine. So whoever waits for them can give up, while a write of its
+//! Only this thread writes buffered versions to the engine. So a flush that waits for them can give up. A write of its
 //! own would hang for as long as the engine is stopped.
 
 use std::io;

@@ -1,7 +1,7 @@
 //! The insert buffer: new versions wait here, and enter the engine's memtable many at a time, in order.
 //!
 //! A single version takes some microseconds to find its place in the memtable, because most steps of the way miss the
-//! processor's caches. In a sorted run each version goes nearly the way of the one before, and no writer waits for it
+//! processor's caches. In a sorted run each version goes nearly the way of the one before, on a thread of its own
 //! (`docs/decisions/0066-rows-enter-the-memtable-in-sorted-runs.md`).
 //!
 //! ```text
