@@ -57,6 +57,9 @@ pub struct Folder {
     /// As of the end of the log.
     marks: Marks,
     heard: BTreeMap<OpId, Heard>,
+    /// By writer, up to which operation everything is folded or heard. Each answer to a copy has it, and after a cut
+    /// thousands of operations wait while hundreds of messages come at once.
+    known: Known,
     /// Bytes of keys and values that were heard.
     bytes: usize,
     /// By writer, the last operation that was refused.
@@ -75,6 +78,7 @@ impl Folder {
         let marks = if mutated!(journal MarksForgotten) { Marks::default() } else { marks };
         Self {
             range,
+            known: folded(&marks),
             marks,
             heard: BTreeMap::new(),
             bytes: 0,
@@ -112,14 +116,15 @@ impl Folder {
     /// The operations that copies need not send.
     #[must_use]
     pub fn known(&self) -> Known {
-        let mut known: Known = self.marks.writers().map(|(writer, mark)| (writer, mark.upto)).collect();
-        for id in self.heard.keys() {
-            let known = known.entry(id.writer).or_default();
-            if id.seq == known.next() {
-                *known = id.seq;
-            }
+        self.known.clone()
+    }
+
+    /// Lets what is known of a writer reach up to its first operation that was not heard.
+    fn extend_known(&mut self, writer: Writer) {
+        let known = self.known.entry(writer).or_default();
+        while self.heard.contains_key(&OpId { writer, seq: known.next() }) {
+            *known = known.next();
         }
-        known
     }
 
     /// Hears of an operation. One that is refused belongs into the loss ledger.
@@ -127,9 +132,11 @@ impl Folder {
         let standing = self.marks.judge(&operation);
         match standing {
             Standing::Ready | Standing::Waits => {
-                if let Entry::Vacant(place) = self.heard.entry(operation.id) {
+                let id = operation.id;
+                if let Entry::Vacant(place) = self.heard.entry(id) {
                     self.bytes += operation.bytes();
                     place.insert(Heard { operation, question: self.question.number });
+                    self.extend_known(id.writer);
                 }
             }
             Standing::Refused(_) => {
@@ -243,7 +250,11 @@ impl Folder {
             Standing::Refused(why) => Some((operation, why)),
             Standing::Folded | Standing::Ready | Standing::Waits => None,
         };
-        done.filter_map(refused).collect()
+        let refused = done.filter_map(refused).collect();
+        self.known = folded(&self.marks);
+        let writers: BTreeSet<Writer> = self.heard.keys().map(|id| id.writer).collect();
+        writers.into_iter().for_each(|writer| self.extend_known(writer));
+        refused
     }
 
     /// Notes that everything up to `applied` is in the store. Rows that were read before do not count then.
@@ -388,6 +399,11 @@ impl Folder {
             (next.seq <= seq).then_some(next)
         })
     }
+}
+
+/// By writer, the last operation that is folded.
+fn folded(marks: &Marks) -> Known {
+    marks.writers().map(|(writer, mark)| (writer, mark.upto)).collect()
 }
 
 /// A log entry half way.

@@ -322,6 +322,23 @@ fn operations_of_copies_that_wrote_in_turn_are_ready_together() {
     assert_eq!(folder.ready(), written);
 }
 
+#[test]
+fn a_leader_knows_the_operations_of_a_writer_up_to_the_first_gap() {
+    let mut copy = Journal::new(KeyRange::all(), Marks::default(), Seq(0), Vec::new());
+    let mut folder = Folder::new(KeyRange::all(), Marks::default(), Seq(0));
+    let written = [(); 4].map(|()| write(&mut copy, 1));
+    let upto = |at: usize| Known::from([(written[at].id.writer, written[at].id.seq)]);
+    for at in [3, 0, 2] {
+        folder.hear(written[at].clone());
+    }
+    assert_eq!(folder.known(), upto(0));
+    let marks = upto(0);
+    folder.note(Seq(1), &Record::Fold(Fold { marks, ..Fold::default() }));
+    assert_eq!((folder.known(), folder.len()), (upto(0), 2));
+    folder.hear(written[1].clone());
+    assert_eq!(folder.known(), upto(3));
+}
+
 /// Folds all that is ready. Gives the number of log entries.
 fn fold_all(folder: &mut Folder, rows: &mut BTreeMap<Bytes, Row>, end: &mut Seq) -> usize {
     let mut entries = 0;

@@ -134,6 +134,8 @@ async fn take_frame(links: &Links, run: ServerRun, frame: v1::ReplicaFrame) -> R
     links.node.witness.hear(run.server, frame.files);
     for message in frame.journals {
         links.node.journals.hear(&links.node, run.server, message);
+        // After a cut hundreds come at once, and the calls of clients need this thread too.
+        tokio::task::coop::consume_budget().await;
     }
     if frame.messages.is_empty() {
         return Ok(());
