@@ -92,7 +92,7 @@ pub const ROWS_SPARED_MAX: usize = 64;
 /// Rows that the cache prefetches together. The first row arrives while the cache asks for the others.
 pub const ROWS_PREFETCHED_TOGETHER: usize = 32;
 
-/// Bytes that the cache prefetches of each record. The processor fetches the rest of a long record by itself.
+/// Bytes that the cache prefetches of each record. The processor prefetches the rest of a long record.
 pub const ROW_CACHE_PREFETCHED_BYTES: usize = 256;
 
 /// Counters that guard the filling of the row cache. A write makes fills of the same stripe

@@ -252,7 +252,7 @@ mod tests {
     fn a_write_waits_when_the_engine_is_two_runs_behind() {
         let (rig, run) = (Rig::new(), vec![7; INSERT_RUN_BYTES]);
         rig.add(b"a", 1, &run).unwrap();
-        assert_eq!(rig.next_run(), [7], "a full run drains by itself");
+        assert_eq!(rig.next_run(), [7], "the thread drains a full run");
         (2..4).for_each(|ts| rig.add(b"a", ts, &run).unwrap());
         [FULL; 3].into_iter().for_each(|answer| rig.answers.send(answer).unwrap());
         assert_eq!(rig.add(b"a", 4, &[8]), FULL);
