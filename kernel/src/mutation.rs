@@ -281,9 +281,10 @@ pub enum Mutation {
 
 impl Mutation {
     /// Rules of which the lack does no harm that a search could find, and why.
-    pub const REDUNDANT: [(Self, &'static str); 5] = [
+    pub const REDUNDANT: [(Self, &'static str); 6] = [
         (Self::SafeEntriesCut, "no leader asks for it as long as every other rule holds"),
         (Self::CommitOfAnyDisk, "a child's copy has the data of the parent's: lost data stays lost (m16)"),
+        (Self::EarlierSealStaged, "a restart applies the log up to the staged seal, and Q never goes back"),
         (Self::BaseAboveOthers, "a copy that its leader's log cannot bring up is built anew"),
         (Self::BootstrapWithoutClear, "whatever was there went with the copy before, cleared and flushed"),
         (Self::IngestBeforeFlush, "whatever was there went with the copy before, cleared and flushed"),
