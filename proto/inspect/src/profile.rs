@@ -4,8 +4,8 @@
 //! of such use. A thread that waits is in no sample.
 //!
 //! ```text
-//! ebla-apply;ebla_tabletserver::pipeline::apply::Apply::run;...;rocksdb::DBImpl::Write 17
-//! thread     outermost function                                 innermost function     samples
+//! ebla-apply;ebla_tabletserver::pipeline::apply::Apply::run;...;ebla_kernel::key::put_row 17
+//! thread     outermost function                                 innermost function        samples
 //! ```
 
 use crate::limits::{NAMES_WITHIN, PROFILE_LOOK_EVERY, PROFILE_MAX, SAMPLES_PER_SECOND};

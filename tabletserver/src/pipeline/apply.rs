@@ -313,6 +313,8 @@ impl Apply {
     fn note_puts(&self, handle: &TabletHandle, entry: &Entry, is_cached: bool) {
         // Copies that do not lead are hardly read.
         let may_enter = handle.note_put(entry.ts) && handle.leading().is_some();
+        // The cache does not know which rows a range tombstone hides.
+        let knows_rows = is_cached && handle.tombstones.load().is_empty();
         let mut written = Written::default();
         for change in entry.changes() {
             let Change::Put { key, body, expires_ms } = change else { continue };
@@ -323,8 +325,7 @@ impl Apply {
             };
             match is_cached.then(replace).flatten() {
                 _ if !is_row => written.delete(),
-                // The cache does not know which rows a range tombstone hides.
-                Some(bytes) if handle.tombstones.load().is_empty() => written.replace(bytes, body.bytes()),
+                Some(bytes) if knows_rows => written.replace(bytes, body.bytes()),
                 Some(_) | None => written.put(change.bytes()),
             }
             note_end(handle, (body, *expires_ms), entry.ts);

@@ -208,9 +208,13 @@ pub trait Cursor {
     /// The stored value here; empty where there is no stored key.
     fn stored_value(&self) -> &[u8];
     /// The stored value here, to keep.
-    fn stored_value_owned(&self) -> Bytes;
+    fn stored_value_owned(&self) -> Bytes {
+        Bytes::copy_from_slice(self.stored_value())
+    }
     /// The same without its first `from` bytes, to keep with other rows of a page.
-    fn keep_value(&self, from: usize, page: &mut PageBytes) -> Bytes;
+    fn keep_value(&self, from: usize, page: &mut PageBytes) -> Bytes {
+        page.copy(self.stored_value().get(from..).unwrap_or_default())
+    }
 }
 
 /// Versions on their way in: a whole range, as another server has it.

@@ -29,10 +29,8 @@ use super::leftovers::{Leftovers, Span};
 use super::limits::{
     BATCH_ROW_BYTES, COLD_READ_BYTES, DATA_FILE_BYTES, INSERT_RUN_BYTES, INSERT_SEARCHED_AT_ONCE_BYTES_MAX,
 };
-use super::page_bytes::PageBytes;
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
 use crate::full_disk::Patience;
-use bytes::Bytes;
 use ebla_failpoints::failpoint;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -136,7 +134,7 @@ impl RocksStore {
             self.buffer.seek(&wanted, read_version, || self.db.raw_iterator_opt(options));
         let buffered = buffered.transpose()?;
         rows.seek(&wanted);
-        let Some(stored @ (stored_key, _)) = rows.item() else {
+        let Some((stored_key, stored_value)) = rows.item() else {
             return rows.status().map(|()| buffered).map_err(failed);
         };
         let (row, ts) = super::split_stored(stored_key)?;
@@ -144,7 +142,7 @@ impl RocksStore {
         if row != row_of(&wanted) || buffered.as_ref().is_some_and(|buffered| buffered.ts >= ts) {
             return Ok(buffered);
         }
-        Ok(Some(read_version(stored)?))
+        Ok(Some(value::decode_copied(ts, stored_value)?))
     }
 
     /// A cursor over the rows of a range, with further options.
@@ -550,14 +548,6 @@ impl Cursor for RocksCursor<'_> {
     fn stored_value(&self) -> &[u8] {
         self.rows.value().unwrap_or(&[])
     }
-
-    fn stored_value_owned(&self) -> Bytes {
-        Bytes::copy_from_slice(self.stored_value())
-    }
-
-    fn keep_value(&self, from: usize, page: &mut PageBytes) -> Bytes {
-        page.copy(self.stored_value().get(from..).unwrap_or_default())
-    }
 }
 
 fn put_run(db: &DB, run: &Run) -> Result<(), rocksdb::Error> {
@@ -619,6 +609,7 @@ fn read_error(tried: &'static str, source: rocksdb::Error) -> StoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
     use ebla_kernel::op::Body;
 
     fn open(dir: &Path) -> Result<RocksStore, StoreError> {

@@ -167,17 +167,29 @@ impl Size {
         (self.rows.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
     }
 
-    /// Whether the numbers may be so far off that a count is worth its reads. Asked once in a round.
-    fn wants_count(&self, is_follower: bool) -> bool {
+    /// Notes a round of the janitor. Returns whether a count begins in it.
+    fn takes_count(&self, is_follower: bool) -> bool {
+        let is_busy = self.is_busy.swap(false, Ordering::Relaxed);
+        if !self.is_worth_a_count() {
+            return false;
+        }
+        if is_busy && self.only_replaces(is_follower) {
+            return self.rounds_waited.fetch_add(1, Ordering::Relaxed) >= limits::COUNT_ROUNDS_WAITED_MAX;
+        }
+        true
+    }
+
+    /// Whether the numbers may be so far off that a count is worth its reads.
+    fn is_worth_a_count(&self) -> bool {
         let (rows, doubt) = (self.rows.load(Ordering::Relaxed), self.doubt.load(Ordering::Relaxed));
         let is_small = rows <= limits::COUNT_STEP_MAX as u64;
-        let is_due = doubt > 0 && (is_small || doubt >= rows / limits::COUNT_DOUBT_PART);
-        let only_replaces = !self.may_have_changed.load(Ordering::Relaxed)
-            || is_follower && self.is_steady.load(Ordering::Relaxed);
-        let may_wait = self.is_busy.swap(false, Ordering::Relaxed) && only_replaces;
-        is_due
-            && (!may_wait
-                || self.rounds_waited.fetch_add(1, Ordering::Relaxed) >= limits::COUNT_ROUNDS_WAITED_MAX)
+        doubt > 0 && (is_small || doubt >= rows / limits::COUNT_DOUBT_PART)
+    }
+
+    /// Whether the writes since the last count have only replaced rows, as far as this copy can tell.
+    fn only_replaces(&self, is_follower: bool) -> bool {
+        !self.may_have_changed.load(Ordering::Relaxed)
+            || is_follower && self.is_steady.load(Ordering::Relaxed)
     }
 
     /// A count begins: only later writes leave doubt.
@@ -262,7 +274,7 @@ impl Counter {
             .tablets()
             .map(|handle| &**handle)
             .filter(|handle| {
-                self.under_way.contains_key(&handle.id) || handle.size.wants_count(handle.only_follows())
+                self.under_way.contains_key(&handle.id) || handle.size.takes_count(handle.only_follows())
             })
             .collect();
         due.make_contiguous().sort_unstable_by_key(|handle| handle.id);
@@ -336,14 +348,14 @@ mod tests {
     fn rounds_waited(size: &Size, written: &Written, is_follower: bool) -> Option<u8> {
         (0..100).find(|_| {
             size.note(written, is_follower);
-            size.wants_count(is_follower)
+            size.takes_count(is_follower)
         })
     }
 
     #[test]
     fn a_large_tablet_is_counted_again_only_when_a_share_of_it_was_written() {
         let size = Size::default();
-        assert!(!size.wants_count(LEADER));
+        assert!(!size.takes_count(LEADER));
         assert_eq!(rounds_waited(&size, &new_rows(1), LEADER), Some(0), "a small one always is");
         let rows = 10 * limits::COUNT_STEP_MAX as u64;
         count(&size, rows);
@@ -351,7 +363,7 @@ mod tests {
         assert_eq!(rounds_waited(&size, &new_rows(rows / 10), LEADER), Some(0));
         count(&size, rows);
         size.doubt_all();
-        assert!(size.wants_count(LEADER));
+        assert!(size.takes_count(LEADER));
     }
 
     #[test]
@@ -362,7 +374,7 @@ mod tests {
         written.replace(2, 7);
         size.note(&written, LEADER);
         assert_eq!(size.get(), (10, 99));
-        assert_eq!([(); 2].map(|()| size.wants_count(LEADER)), [false, true]);
+        assert_eq!([(); 2].map(|()| size.takes_count(LEADER)), [false, true]);
         count(&size, 10);
         assert_eq!(rounds_waited(&size, &written, LEADER), Some(limits::COUNT_ROUNDS_WAITED_MAX));
     }
@@ -377,7 +389,7 @@ mod tests {
         assert_eq!(size.get().0, 1_000);
         count(&size, 1_000);
         size.note(&new_rows(5), FOLLOWER);
-        assert!(size.wants_count(LEADER), "a new leader assumes nothing");
+        assert!(size.takes_count(LEADER), "a new leader assumes nothing");
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! A cursor over the engine and the versions that the insert buffer had beside it.
 
 use super::run::Run;
-use crate::store::page_bytes::PageBytes;
 use crate::store::{Cursor, StoreError};
 use bytes::Bytes;
 use std::cmp::Ordering;
@@ -113,13 +112,5 @@ impl<C: Cursor> Cursor for Merged<C> {
 
     fn stored_value(&self) -> &[u8] {
         self.buffered_here().map_or_else(|| self.engine.stored_value(), |(_, value)| value)
-    }
-
-    fn stored_value_owned(&self) -> Bytes {
-        Bytes::copy_from_slice(self.stored_value())
-    }
-
-    fn keep_value(&self, from: usize, page: &mut PageBytes) -> Bytes {
-        page.copy(self.stored_value().get(from..).unwrap_or_default())
     }
 }
