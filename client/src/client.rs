@@ -6,7 +6,8 @@ use crate::joined;
 use crate::limits::{COPY_SILENCE_MAX, MESSAGE_BYTES_MAX, TABLES_CACHED_MAX, TIMEOUT_DEFAULT};
 use crate::nearest::Distances;
 use crate::outcome::{Committed, Outcome, Ticket};
-use crate::pipe::{Pipes, expect_get};
+use crate::pipe::{Call, Pipes, expect_get};
+use crate::read::Consistency;
 use crate::remembered;
 use crate::retry::{Backoff, Deadline};
 use crate::route::{RouteCache, TabletRoute};
@@ -25,7 +26,6 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::shape::shape;
 use ebla_proto::v1;
 use ebla_proto::v1::kv_service_client::KvServiceClient;
-use ebla_proto::v1::pipe_call::Call;
 use ebla_tls::{TlsSettings, Transport};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use std::collections::{HashMap, HashSet};
@@ -524,19 +524,20 @@ impl Client {
         check_key(&key)?;
         // What a copy has taken locally has no place in the order of all writes yet.
         let taker = if at.is_none() { Taker::AnyCopy } else { Taker::Leader };
-        self.get_cell((table, &key), taker, || get_request(table, &key, at)).await
+        let how = v1::GetRequest { at_ts: at.map_or(0, |at| at.0), ..Consistency::Linearizable.to_wire() };
+        self.get_cell((table, &key), taker, &how).await
     }
 
     /// Asks for a row in a frame, again and again until it succeeds, is refused for good, or the deadline passes.
+    /// `how` has all fields but table and key.
     pub(crate) async fn get_cell(
         &self,
         row: (&str, &Bytes),
         taker: Taker,
-        request: impl Fn() -> v1::GetRequest,
+        how: &v1::GetRequest,
     ) -> Result<Option<Cell>, Error> {
-        let request = &request;
         let ask = |sent: Sent, deadline| async move {
-            self.on_pipe(row, &sent, deadline, Call::Get(request()), None).await.map(expect_get)
+            self.on_pipe(row, &sent, deadline, Call::get((row.0, row.1), how)).await.map(expect_get)
         };
         Cell::from_wire(self.until_answered(row, taker, ask).await?)
     }
@@ -548,7 +549,11 @@ impl Client {
     pub async fn get_unary(&self, table: &str, key: impl Into<Bytes>) -> Result<Option<Cell>, Error> {
         let key = key.into();
         check_key(&key)?;
-        let request = get_request(table, &key, None);
+        let request = v1::GetRequest {
+            table: table.to_owned(),
+            key: key.clone(),
+            ..Consistency::Linearizable.to_wire()
+        };
         let call = |address: String| {
             let request = request.clone();
             async move { Ok(self.kv(&address, Lane::Calls)?.get(request).await?.into_inner()) }
@@ -735,16 +740,4 @@ pub(crate) fn leader_of(route: &TabletRoute) -> Result<String, Error> {
         let hint = format!("tablet {} has no leader now: see `ebla server list`", route.tablet_id);
         Error::new(Reason::Unavailable, hint)
     })
-}
-
-fn get_request(table: &str, key: &Bytes, at: Option<Hlc>) -> v1::GetRequest {
-    v1::GetRequest {
-        table: table.to_owned(),
-        key: key.clone(),
-        at_ts: at.map_or(0, |at| at.0),
-        consistency: v1::Consistency::Linearizable as i32,
-        staleness_ms: 0,
-        session: None,
-        ..v1::GetRequest::default()
-    }
 }

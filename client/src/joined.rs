@@ -16,19 +16,18 @@
 //! - A write joins no batch that stands before an earlier get of its key, a scan, or a write that joins none.
 
 use crate::limits::{WRITES_JOINED_BYTES_MAX, WRITES_JOINED_MAX, WRITES_JOINED_TIMEOUT_MS};
+use crate::pipe::{KeyHash, WriteCall};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::Token;
 use ebla_kernel::shape::log::{LogKey, Offset, appended_key};
-use ebla_proto::v1;
-use ebla_proto::v1::write_op::Op;
 use hashbrown::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 /// What a caller and the frame agree on: whether its write became part of a batch. The first of them to say so
 /// decides.
-#[derive(Clone, Default, Debug)]
-pub(crate) struct Fate(Arc<OnceLock<Option<Part>>>);
+#[derive(Default, Debug)]
+pub(crate) struct Fate(OnceLock<Option<Part>>);
 
 /// The place of a write in a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,28 +44,15 @@ impl Fate {
         *self.0.get_or_init(|| None)
     }
 
+    /// Whether the write can still join a batch.
+    pub(crate) fn is_open(&self) -> bool {
+        self.0.get().is_none()
+    }
+
     /// False if the caller no longer waits for its call.
     fn join(&self, part: Part) -> bool {
         self.0.set(Some(part)).is_ok()
     }
-}
-
-/// A write that may join others.
-#[derive(Clone, Debug)]
-pub(crate) struct Joinable {
-    /// The tablet that all rows of a batch must lie in.
-    pub(crate) tablet_id: u64,
-    /// Names the write.
-    pub(crate) token: Token,
-    pub(crate) fate: Fate,
-}
-
-/// Whether a write can share the fate of others: nothing of it depends on what a row has.
-pub(crate) fn is_plain(request: &v1::WriteRequest) -> bool {
-    let is_plain = |op: &v1::WriteOp| {
-        op.condition.is_none() && matches!(op.op, Some(Op::Set(_) | Op::Delete(_) | Op::Append(_)))
-    };
-    request.ops.len() <= WRITES_JOINED_MAX / 2 && request.ops.iter().all(is_plain)
 }
 
 /// The batches of one frame that take further writes, one for each tablet.
@@ -74,18 +60,17 @@ pub(crate) fn is_plain(request: &v1::WriteRequest) -> bool {
 pub(crate) struct Joiner {
     open: HashMap<u64, Open>,
     /// Keys of gets since the first of these batches began.
-    read: HashSet<Bytes>,
+    read: HashSet<KeyHash>,
 }
 
 #[derive(Debug)]
 struct Open {
     /// Its place in the frame.
     at: usize,
-    /// The first write.
-    joinable: Joinable,
     bytes: usize,
+    ops: usize,
     /// None until another write asks to join.
-    keys: Option<HashSet<Bytes>>,
+    keys: Option<HashSet<KeyHash>>,
     /// The longest time that a caller gave. The batch has the shortest.
     timeout_ms_max: u64,
     /// Whether another write has joined the first.
@@ -100,71 +85,61 @@ impl Joiner {
     }
 
     /// Notes a get: later writes of its key stay behind it.
-    pub(crate) fn note_get(&mut self, key: &Bytes) {
+    pub(crate) fn note_get(&mut self, key: KeyHash) {
         if !self.open.is_empty() {
-            self.read.insert(key.clone());
+            self.read.insert(key);
         }
     }
 
     /// Begins a batch with a write whose place in the frame is `at`.
-    pub(crate) fn begin(&mut self, at: usize, write: &v1::WriteRequest, joinable: Joinable, bytes: usize) {
+    pub(crate) fn begin(&mut self, at: usize, call: &WriteCall, bytes: usize) {
+        let Some(tablet_id) = call.joins_at else { return };
         if bytes >= WRITES_JOINED_BYTES_MAX {
-            self.open.remove(&joinable.tablet_id);
+            self.open.remove(&tablet_id);
             return;
         }
-        let (keys, timeout_ms_max) = (None, write.timeout_ms);
-        self.open
-            .insert(joinable.tablet_id, Open { at, joinable, bytes, keys, timeout_ms_max, is_joined: false });
+        let (ops, timeout_ms_max) = (call.write.count, call.timeout_ms);
+        self.open.insert(tablet_id, Open { at, bytes, ops, keys: None, timeout_ms_max, is_joined: false });
     }
 
-    /// The place in the frame of the batch that `write` has become part of. None if it needs one of its own.
+    /// The place in the frame of the batch that `call` has become part of. None if it needs one of its own.
     /// `frame` gives the write at a place.
     pub(crate) fn join<'a>(
         &mut self,
-        write: &mut v1::WriteRequest,
-        (joinable, bytes): (&Joinable, usize),
-        frame: impl FnOnce(usize) -> Option<&'a mut v1::WriteRequest>,
+        call: &WriteCall,
+        bytes: usize,
+        frame: impl FnOnce(usize) -> Option<&'a mut WriteCall>,
     ) -> Option<usize> {
-        let open = self.open.get_mut(&joinable.tablet_id)?;
+        let (open, write) = (self.open.get_mut(&call.joins_at?)?, &call.write);
         let whole = frame(open.at)?;
-        let taken = open.keys.get_or_insert_with(|| keys(whole).cloned().collect());
-        let timeout_ms = whole.timeout_ms.min(write.timeout_ms);
-        let timeout_ms_max = open.timeout_ms_max.max(write.timeout_ms);
-        let fits = whole.table == write.table
-            && whole.ack == write.ack
+        let taken = open.keys.get_or_insert_with(|| whole.write.keys.iter().copied().collect());
+        let timeout_ms = whole.timeout_ms.min(call.timeout_ms);
+        let timeout_ms_max = open.timeout_ms_max.max(call.timeout_ms);
+        let fits = whole.write.begins_as(write)
             // Of a short time, little may be lost.
             && timeout_ms_max - timeout_ms <= WRITES_JOINED_TIMEOUT_MS.min(timeout_ms / 10)
-            && whole.ops.len() + write.ops.len() <= WRITES_JOINED_MAX
+            && open.ops + write.count <= WRITES_JOINED_MAX
             && open.bytes + bytes <= WRITES_JOINED_BYTES_MAX
-            && !keys(write).any(|key| taken.contains(key) || self.read.contains(key));
+            && !write.keys.iter().any(|key| taken.contains(key) || self.read.contains(key));
         if !fits {
             return None;
         }
-        let (token, first) = (open.joinable.token, u16::try_from(whole.ops.len()).ok()?);
-        if !open.is_joined && !open.joinable.fate.join(Part { token, first: 0 }) {
+        let (token, first) = (whole.token, u16::try_from(open.ops).ok()?);
+        if !open.is_joined && !whole.write.fate.join(Part { token, first: 0 }) {
             return None;
         }
         open.is_joined = true;
-        if !joinable.fate.join(Part { token, first }) {
+        if !write.fate.join(Part { token, first }) {
             return None;
         }
-        taken.extend(keys(write).cloned());
+        taken.extend(&write.keys);
         open.bytes += bytes;
+        open.ops += write.count;
         open.timeout_ms_max = timeout_ms_max;
         whole.timeout_ms = timeout_ms;
-        whole.ops.append(&mut write.ops);
-        whole.calls = whole.calls.max(1) + 1;
+        whole.others.push(Arc::clone(write));
         Some(open.at)
     }
-}
-
-/// The rows that a write names. Messages get keys of their own.
-fn keys(write: &v1::WriteRequest) -> impl Iterator<Item = &Bytes> {
-    write.ops.iter().filter_map(|op| match &op.op {
-        Some(Op::Set(set)) => Some(&set.key),
-        Some(Op::Delete(delete)) => Some(&delete.key),
-        _ => None,
-    })
 }
 
 /// The key of a ticket for a write that begins at operation `first` of a batch. If it appended messages, the key
@@ -189,68 +164,62 @@ pub(crate) fn first_of_ticket(key: &Bytes) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ebla_kernel::op::{Action, Cause, Condition};
+    use crate::pipe::EncodedWrite;
+    use ebla_kernel::op::AckLevel;
     use ebla_kernel::shape::log;
-    use ebla_proto::convert;
 
-    fn write(key: &'static str, condition: Option<Condition>) -> v1::WriteRequest {
-        let action = Action::Set { key: Bytes::from(key), value: Bytes::from("v"), ttl_ms: None };
-        let ops = vec![convert::op_to_wire(ebla_kernel::op::Op { condition, action })];
-        v1::WriteRequest { table: "t".into(), ops, timeout_ms: 1_000, ..v1::WriteRequest::default() }
+    fn set(key: &str, tablet_id: u64) -> WriteCall {
+        WriteCall::set(key, 0, Some(tablet_id))
     }
 
-    /// A write to a tablet, named by a number.
-    fn joinable(tablet_id: u64, seq: u64) -> Joinable {
-        Joinable { tablet_id, token: Token { issued_ms: 1, client: 1, seq }, fate: Fate::default() }
-    }
-
-    /// Puts writes into a frame; returns it with the batch and the place there of each write.
-    fn frame(writes: Vec<(u64, v1::WriteRequest)>) -> (Vec<v1::WriteRequest>, Vec<Option<(u64, u16)>>) {
-        let (mut joiner, mut frame, mut fates) = (Joiner::default(), Vec::new(), Vec::new());
-        for (seq, (tablet_id, mut write)) in (0..).zip(writes) {
-            let joinable = joinable(tablet_id, seq);
-            fates.push(joinable.fate.clone());
-            if joiner.join(&mut write, (&joinable, 10), |at| frame.get_mut(at)).is_none() {
-                joiner.begin(frame.len(), &write, joinable, 10);
-                frame.push(write);
+    /// Puts writes into a frame, and names them by their order. Returns the frame, with the batch and the place there of
+    /// each write.
+    fn frame(calls: Vec<WriteCall>) -> (Vec<WriteCall>, Vec<Option<(u64, u16)>>) {
+        let (mut joiner, mut frame, mut writes) = (Joiner::default(), Vec::new(), Vec::new());
+        for (seq, mut call) in (0..).zip(calls) {
+            call.token.seq = seq;
+            writes.push(Arc::clone(&call.write));
+            if joiner.join(&call, 10, |at| frame.get_mut(at)).is_none() {
+                joiner.begin(frame.len(), &call, 10);
+                frame.push(call);
             }
         }
-        let place = |fate: &Fate| fate.part().map(|part| (part.token.seq, part.first));
-        let places = fates.iter().map(place).collect();
-        (frame, places)
+        let place = |write: &Arc<EncodedWrite>| write.fate.part().map(|part| (part.token.seq, part.first));
+        (frame, writes.iter().map(place).collect())
     }
 
-    fn lengths(frame: &[v1::WriteRequest]) -> Vec<usize> {
-        frame.iter().map(|write| write.ops.len()).collect()
+    fn lengths(frame: &[WriteCall]) -> Vec<usize> {
+        frame.iter().map(|call| 1 + call.others.len()).collect()
     }
 
     #[test]
     fn writes_of_a_tablet_become_one_batch_and_each_knows_its_place() {
-        let (frame, places) = frame(vec![
-            (1, write("a", None)),
-            (2, write("x", None)),
-            (1, write("b", None)),
-            (1, write("c", None)),
-        ]);
-        assert_eq!((lengths(&frame), frame[0].calls), (vec![3, 1], 3));
+        let (frame, places) = frame(vec![set("a", 1), set("x", 2), set("b", 1), set("c", 1)]);
+        assert_eq!(lengths(&frame), [3, 1]);
         assert_eq!(places, [Some((0, 0)), None, Some((0, 1)), Some((0, 2))]);
     }
 
     #[test]
     fn a_key_comes_once_into_a_batch_and_later_writes_follow_the_last_one() {
-        let (frame, places) = frame(vec![
-            (1, write("a", None)),
-            (1, write("b", None)),
-            (1, write("a", None)),
-            (1, write("b", None)),
-        ]);
+        let (frame, places) = frame(vec![set("a", 1), set("b", 1), set("a", 1), set("b", 1)]);
         assert_eq!(lengths(&frame), [2, 2]);
         assert_eq!(places, [Some((0, 0)), Some((0, 1)), Some((2, 0)), Some((2, 1))]);
     }
 
     #[test]
+    fn writes_of_other_tables_or_levels_share_no_batch() {
+        let write = |table, ack| WriteCall {
+            write: Arc::new(EncodedWrite::new(table, ack, []).unwrap()),
+            ..set("", 1)
+        };
+        let two = Some(AckLevel::Copies(2));
+        let (frame, _) = frame(vec![write("t", None), write("u", None), write("u", two), write("u", two)]);
+        assert_eq!(lengths(&frame), [1, 1, 2]);
+    }
+
+    #[test]
     fn no_caller_loses_much_of_its_time_to_others() {
-        let write = |key, timeout_ms| (1, v1::WriteRequest { timeout_ms, ..write(key, None) });
+        let write = |key, timeout_ms| WriteCall { timeout_ms, ..set(key, 1) };
         // Each is close to the one before it.
         let (long, _) = frame(vec![write("a", 5_000), write("b", 4_940), write("c", 4_880)]);
         assert_eq!((lengths(&long), long[0].timeout_ms), (vec![2, 1], 4_940));
@@ -260,37 +229,22 @@ mod tests {
 
     #[test]
     fn a_write_stays_behind_a_get_of_its_key() {
-        let (mut joiner, mut frame) = (Joiner::default(), [write("a", None)]);
-        joiner.begin(0, &frame[0], joinable(1, 0), 10);
-        joiner.note_get(&Bytes::from("b"));
+        let (mut joiner, mut frame) = (Joiner::default(), [set("a", 1)]);
+        joiner.begin(0, &frame[0], 10);
+        joiner.note_get(KeyHash::of(b"b"));
         for (key, joins) in [("b", false), ("c", true)] {
-            let joinable = joinable(1, 1);
-            let joined = joiner.join(&mut write(key, None), (&joinable, 10), |at| frame.get_mut(at));
-            assert_eq!(joined.is_some(), joins, "{key}");
+            assert_eq!(joiner.join(&set(key, 1), 10, |at| frame.get_mut(at)).is_some(), joins, "{key}");
         }
     }
 
     #[test]
-    fn a_write_whose_caller_has_gone_joins_none() {
-        let (mut joiner, gone) = (Joiner::default(), joinable(1, 1));
-        let mut frame = [write("a", None)];
-        joiner.begin(0, &frame[0], joinable(1, 0), 10);
-        assert!(gone.fate.part().is_none(), "it looks, and finds that it is alone");
-        let joined = joiner.join(&mut write("b", None), (&gone, 10), |at| frame.get_mut(at));
-        assert_eq!((joined, frame[0].ops.len()), (None, 1));
-    }
-
-    #[test]
-    fn writes_that_depend_on_rows_stay_alone() {
-        assert!(is_plain(&write("a", None)));
-        assert!(!is_plain(&write("a", Some(Condition::Absent))));
-        let delete = Action::Delete { key: Bytes::from("a"), cause: Cause::Deleted };
-        let add = Action::Add { key: Bytes::from("a"), delta: 1 };
-        let alone = |action| v1::WriteRequest {
-            ops: vec![convert::op_to_wire(ebla_kernel::op::Op { condition: None, action })],
-            ..v1::WriteRequest::default()
-        };
-        assert_eq!([delete, add].map(|action| is_plain(&alone(action))), [true, false]);
+    fn a_write_whose_caller_has_gone_joins_none_until_its_next_try() {
+        let (mut joiner, mut frame, mut gone) = (Joiner::default(), [set("a", 1)], set("b", 1));
+        joiner.begin(0, &frame[0], 10);
+        assert!(gone.write.fate.part().is_none(), "it looks, and finds that it is alone");
+        assert_eq!((joiner.join(&gone, 10, |at| frame.get_mut(at)), lengths(&frame)), (None, vec![1]));
+        gone.write = Arc::new(gone.write.for_another_try());
+        assert_eq!(joiner.join(&gone, 10, |at| frame.get_mut(at)), Some(0));
     }
 
     #[test]

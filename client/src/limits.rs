@@ -115,6 +115,9 @@ pub const RECOVER_TIMEOUT: Duration = Duration::from_secs(20);
 /// larger ones only add memory.
 pub const FRAME_CALLS_MAX: usize = 128;
 
+/// Bytes of a get that needs no memory of its own. Most gets take a few bytes beside their table and key.
+pub(crate) const GET_INLINE_BYTES: usize = 72;
+
 /// Operations in a batch that joins writes of several callers: far more would gain little, and a write
 /// waits for its whole batch.
 pub const WRITES_JOINED_MAX: usize = 128;

@@ -23,27 +23,30 @@
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `calls.rs` | calls as the bytes that travel |
 //! | `pending.rs` | a call as its caller has it; the alarm that callers share |
 //! | `callers.rs` | the places where callers find their answers |
 //! | `frames.rs` | makes frames of the calls that wait |
 //! | `line.rs` | carries frames without gRPC |
 
 mod callers;
+mod calls;
 mod frames;
 mod line;
 mod pending;
 
+pub(crate) use calls::{Call, EncodedWrite, KeyHash, WriteCall};
+
 use crate::channel::{Channels, Lane};
 use crate::error::Error;
-use crate::joined::Joinable;
 use crate::limits::{LINE_AFTER, MESSAGE_BYTES_MAX, PIPE_UNITS_MAX};
 use callers::{Callers, News, Place};
 use ebla_proto::access::Line;
+use ebla_proto::codec::Whole;
 use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::kv_service_client::KvServiceClient;
 use ebla_proto::v1::pipe_answer::Answer;
-use ebla_proto::v1::pipe_call::Call;
 use hashbrown::HashMap;
 use pending::Pending;
 use std::collections::VecDeque;
@@ -55,6 +58,9 @@ use tokio::runtime;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::{Request, Status, Streaming};
 
 /// How a call on a pipe failed.
 #[derive(Clone, Debug)]
@@ -92,13 +98,8 @@ impl Pipes {
     ///
     /// # Errors
     /// When the address or the length of the call is wrong; nothing was sent.
-    pub(crate) fn call(
-        &self,
-        (channels, address): (&Channels, &str),
-        call: Call,
-        joinable: Option<Joinable>,
-    ) -> Result<Pending, Error> {
-        Pending::new(self.pipe(channels, address)?, call, joinable)
+    pub(crate) fn call(&self, (channels, address): (&Channels, &str), call: Call) -> Result<Pending, Error> {
+        Pending::new(self.pipe(channels, address)?, call)
     }
 
     /// Asks for one page of a scan. None when the server at `address` does not know such a call: then it
@@ -113,7 +114,7 @@ impl Pipes {
         if pipe.lacks_scans.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        let told = Pending::new(Arc::clone(&pipe), Call::Scan(scan), None)?.answer().await;
+        let told = Pending::new(Arc::clone(&pipe), Call::scan(&scan))?.answer().await;
         match expect_scan(told) {
             Err(error) if error.reason() == Reason::BadRequest && error.message().starts_with(EMPTY_CALL) => {
                 pipe.lacks_scans.store(true, Ordering::Relaxed);
@@ -134,16 +135,14 @@ impl Pipes {
         if let Some(pipe) = known(&open) {
             return Ok(pipe);
         }
-        let client = KvServiceClient::new(channels.get(address, Lane::Calls)?)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let channel = channels.get(address, Lane::Calls)?;
         let pipe = Arc::new(Pipe::new(Arc::clone(&self.is_crowded)));
         let entrance = Arc::new(Entrance(Arc::clone(&pipe)));
         let (transport, uri) = channels.way_to(address)?;
-        let opening = line::Opening { client: client.clone(), transport, uri };
+        let opening = line::Opening { client: KvServiceClient::new(channel.clone()), transport, uri };
         let places = (Arc::downgrade(&self.open), Arc::downgrade(&entrance));
         tokio::spawn(change_to_line(places, address.to_owned(), opening));
-        tokio::spawn(run(client, Answers::new(&pipe, address)));
+        tokio::spawn(run(channel, Answers::new(&pipe, address)));
         open.insert(address.to_owned(), Arc::clone(&entrance));
         Ok(entrance)
     }
@@ -207,14 +206,13 @@ struct State {
 struct Queued {
     call: Call,
     bytes: usize,
-    joinable: Option<Joinable>,
     place: Place,
 }
 
 impl Queued {
     /// Whether this is a write that has to leave alone.
     fn joins_none(&self) -> bool {
-        self.joinable.is_none() && matches!(self.call, Call::Write(_))
+        matches!(self.call, Call::Write(WriteCall { joins_at: None, .. }))
     }
 }
 
@@ -334,9 +332,9 @@ async fn change_to_line(
 }
 
 /// Drives one stream from its opening to its end.
-async fn run(mut client: KvServiceClient<Line>, mut answers: Answers) {
-    let end = match client.pipe(frames::Frames::new(&answers.pipe)).await {
-        Ok(response) => answers.deliver(response.into_inner()).await,
+async fn run(channel: Line, mut answers: Answers) {
+    let end = match open_stream(channel, frames::Frames::new(&answers.pipe)).await {
+        Ok(stream) => answers.deliver(stream).await,
         Err(status) => {
             answers.refusal = Some(Error::from_status(&status)).filter(Error::is_definite);
             status
@@ -344,6 +342,16 @@ async fn run(mut client: KvServiceClient<Line>, mut answers: Answers) {
     };
     tracing::debug!(address = answers.address, status = %end, "a request stream ended");
     answers.lost_by = ebla_tls::innermost(&end);
+}
+
+/// Calls `KvService.Pipe` as the generated client does. That one takes no calls that are encoded already.
+async fn open_stream(channel: Line, frames: frames::Frames) -> Result<Streaming<v1::PipeResponse>, Status> {
+    let mut grpc = Grpc::new(channel)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    grpc.ready().await.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
+    let path = PathAndQuery::from_static("/ebla.v1.KvService/Pipe");
+    Ok(grpc.streaming(Request::new(frames), path, Whole::default()).await?.into_inner())
 }
 
 /// The incoming side. When it goes, callers that still wait are told so, also after a panic or when its
@@ -366,11 +374,11 @@ impl Answers {
     }
 
     /// Hands answers to their callers until the stream ends; returns why it ended.
-    async fn deliver(&self, mut answers: tonic::Streaming<v1::PipeResponse>) -> tonic::Status {
+    async fn deliver(&self, mut answers: Streaming<v1::PipeResponse>) -> Status {
         loop {
             match answers.message().await {
                 Ok(Some(frame)) => self.pipe.answer_all(frame.answers.into_iter()),
-                Ok(None) => return tonic::Status::unavailable("the server closed the stream"),
+                Ok(None) => return Status::unavailable("the server closed the stream"),
                 Err(status) => return status,
             }
         }

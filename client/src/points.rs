@@ -7,6 +7,7 @@ use crate::client::{Client, Place};
 use crate::error::Error;
 use crate::limits::{PARTS_IN_FLIGHT, POINTS_BATCH_BYTES, POINTS_BATCH_RUNS};
 use crate::outcome::{Outcome, Ticket};
+use crate::pipe::EncodedWrite;
 use crate::retry::Deadline;
 use crate::row::Value;
 use crate::spreads::Known;
@@ -19,7 +20,6 @@ use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::run::Points;
 use ebla_kernel::shape::series::{BadPoint, Blocks, RunKey, check_name, route};
 use ebla_kernel::shape::spread::Part;
-use ebla_proto::convert;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use futures::stream::{self, StreamExt as _};
@@ -245,15 +245,8 @@ impl Client {
         };
         let key = route(part.slot, series, part.chunk);
         let ticket = Ticket { token: self.shared.new_token(), table: table.to_owned(), key };
-        let request = v1::WriteRequest {
-            table: table.to_owned(),
-            ops: batch.iter().map(|piece| piece.to_op(known)).collect(),
-            ack: options.ack.map(convert::ack_to_wire),
-            timeout_ms: 0,
-            token: Some(convert::token_to_wire(ticket.token)),
-            calls: 0,
-        };
-        self.write_until_known(request, ticket, Named::Here).await
+        let write = EncodedWrite::new(table, options.ack, batch.iter().map(|piece| piece.to_op(known)))?;
+        self.write_until_known(write, ticket, Named::Here).await
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::client::{Client, Place, Taker};
 use crate::error::Error;
 use crate::limits::COPY_READ_TIMEOUT;
-use crate::pipe::expect_get;
+use crate::pipe::{Call, expect_get};
 use crate::retry::Deadline;
 use crate::row::Cell;
 use crate::session::SessionToken;
@@ -11,7 +11,6 @@ use bytes::Bytes;
 use ebla_kernel::op::check_key;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::v1;
-use ebla_proto::v1::pipe_call::Call;
 use rand::seq::IndexedRandom as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +24,18 @@ pub enum Consistency {
     Bounded(Duration),
     /// The write that this token names; any copy answers.
     Session(SessionToken),
+}
+
+impl Consistency {
+    /// A get that asks for it, without table and key.
+    pub(crate) fn to_wire(self) -> v1::GetRequest {
+        let (kind, staleness_ms, session) = match self {
+            Self::Linearizable => (v1::Consistency::Linearizable, 0, None),
+            Self::Bounded(staleness) => (v1::Consistency::Bounded, whole_ms(staleness), None),
+            Self::Session(token) => (v1::Consistency::Session, 0, Some(token.to_wire())),
+        };
+        v1::GetRequest { consistency: kind as i32, staleness_ms, session, ..v1::GetRequest::default() }
+    }
 }
 
 impl Client {
@@ -42,7 +53,7 @@ impl Client {
     ) -> Result<Option<Cell>, Error> {
         let key = key.into();
         check_key(&key)?;
-        let request = request(table, &key, consistency);
+        let request = consistency.to_wire();
         match consistency {
             Consistency::Linearizable => {}
             Consistency::Bounded(_) | Consistency::Session(_) => {
@@ -55,7 +66,7 @@ impl Client {
             Consistency::Linearizable | Consistency::Session(_) => Taker::AnyCopy,
             Consistency::Bounded(_) => Taker::Leader,
         };
-        self.get_cell((table, &key), taker, || request.clone()).await
+        self.get_cell((table, &key), taker, &request).await
     }
 
     /// The newest version of a row of a table with the shape `crdt`, as `copies` of its copies together know
@@ -71,9 +82,8 @@ impl Client {
     ) -> Result<Option<Cell>, Error> {
         let key = key.into();
         check_key(&key)?;
-        let request =
-            v1::GetRequest { merged_copies: copies, ..request(table, &key, Consistency::Linearizable) };
-        self.get_cell((table, &key), Taker::AnyCopy, || request.clone()).await
+        let request = v1::GetRequest { merged_copies: copies, ..Consistency::Linearizable.to_wire() };
+        self.get_cell((table, &key), Taker::AnyCopy, &request).await
     }
 
     /// The answer of some copy; none when it could not answer and another one may.
@@ -95,11 +105,8 @@ impl Client {
         };
         let limit = COPY_READ_TIMEOUT.min(deadline.left() / 2);
         let get = async {
-            let pending = self.shared.pipes.call(
-                (&self.shared.channels, &address),
-                Call::Get(request.clone()),
-                None,
-            )?;
+            let call = Call::get((table, key), request);
+            let pending = self.shared.pipes.call((&self.shared.channels, &address), call)?;
             expect_get(pending.answer().await)
         };
         match tokio::time::timeout(limit, get).await {
@@ -116,25 +123,5 @@ impl Client {
             tokio::spawn(async move { shared.doubt(&address).await });
         }
         None
-    }
-}
-
-fn request(table: &str, key: &Bytes, consistency: Consistency) -> v1::GetRequest {
-    let (kind, staleness_ms, session) = match consistency {
-        Consistency::Linearizable => (v1::Consistency::Linearizable, 0, None),
-        Consistency::Bounded(staleness) => {
-            let staleness_ms = whole_ms(staleness);
-            (v1::Consistency::Bounded, staleness_ms, None)
-        }
-        Consistency::Session(token) => (v1::Consistency::Session, 0, Some(token.to_wire())),
-    };
-    v1::GetRequest {
-        table: table.to_owned(),
-        key: key.clone(),
-        at_ts: 0,
-        consistency: kind as i32,
-        staleness_ms,
-        session,
-        ..v1::GetRequest::default()
     }
 }

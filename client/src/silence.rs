@@ -7,13 +7,11 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::joined::Joinable;
 use crate::limits::{CALL_DOUBTED_AFTER, CALL_LOOK_EVERY, COPY_SILENCE_MAX};
-use crate::pipe::{Failure, Told};
+use crate::pipe::{Call, Failure, Told};
 use crate::retry::Deadline;
 use bytes::Bytes;
 use ebla_proto::error::Reason;
-use ebla_proto::v1::pipe_call::Call;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -48,10 +46,8 @@ impl Client {
         sent: &Sent,
         deadline: Deadline,
         call: Call,
-        joinable: Option<Joinable>,
     ) -> Result<Told, Unanswered> {
-        let mut pending = match self.shared.pipes.call((&self.shared.channels, &sent.address), call, joinable)
-        {
+        let mut pending = match self.shared.pipes.call((&self.shared.channels, &sent.address), call) {
             Ok(pending) => pending,
             Err(error) => return Ok(Err(Failure::NotSent(error))),
         };

@@ -9,10 +9,10 @@
 
 use crate::client::{Client, Tries};
 use crate::error::Error;
-use crate::joined::{self, Fate, Joinable, Part};
+use crate::joined::{self, Part};
 use crate::limits::{COPIES_PATIENCE, COPY_SILENCE_MAX};
 use crate::outcome::{Committed, Outcome, Ticket};
-use crate::pipe::{Failure, expect_write};
+use crate::pipe::{Call, EncodedWrite, Failure, WriteCall, expect_write};
 use crate::retry::Deadline;
 use crate::session::SessionToken;
 use crate::silence::Unanswered;
@@ -23,7 +23,7 @@ use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
-use ebla_proto::v1::pipe_call::Call;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Operations that take effect together or not at all. All rows must lie in one tablet.
@@ -130,41 +130,50 @@ pub(crate) enum Named {
 
 /// A write that the servers are asked for, until its outcome is known.
 struct Asked {
-    request: v1::WriteRequest,
+    write: Arc<EncodedWrite>,
     ticket: Ticket,
-    /// How many operations the write has.
-    count: usize,
     /// Whether it may become part of a batch with writes of others.
     may_join: bool,
-    /// Whether it does so in this try.
-    fate: Option<Fate>,
+    /// Whether it may do so in this try.
+    is_joining: bool,
     /// Its place in the batch that its token names, if that is one with writes of others.
     part: Option<Part>,
 }
 
 impl Asked {
-    fn new(request: v1::WriteRequest, ticket: Ticket, named: Named) -> Self {
-        let (count, may_join) = (request.ops.len(), named == Named::Here && joined::is_plain(&request));
-        Self { request, ticket, count, may_join, fate: None, part: None }
+    fn new(write: EncodedWrite, ticket: Ticket, named: Named) -> Self {
+        let may_join = named == Named::Here && write.is_plain;
+        Self { write: Arc::new(write), ticket, may_join, is_joining: false, part: None }
     }
 
-    /// Gives the write another name.
-    fn rename(&mut self, token: Token) {
-        self.ticket.token = token;
-        self.request.token = Some(convert::token_to_wire(token));
+    /// The next try. `tablet_id` is known if the leader alone takes the write.
+    fn call(&mut self, tablet_id: Option<u64>, timeout_ms: u64) -> Call {
+        let joins_at = tablet_id.filter(|_| self.may_join);
+        self.is_joining = joins_at.is_some();
+        if self.is_joining && !self.write.fate.is_open() {
+            // An earlier try may still wait in a pipe.
+            self.write = Arc::new(self.write.for_another_try());
+        }
+        let (write, token) = (Arc::clone(&self.write), self.ticket.token);
+        Call::Write(WriteCall { write, token, timeout_ms, joins_at, others: Vec::new() })
     }
 
     /// After a try: whether the write became part of a batch, and goes by its name. It does so once.
+    ///
+    /// Its next try must wait until it has left the batch, or knows that the batch has run. Otherwise it could run alone
+    /// under the name of all.
     fn has_joined(&mut self) -> bool {
-        let Some(part) = self.fate.take().and_then(|fate| fate.part()) else { return false };
+        if !std::mem::take(&mut self.is_joining) {
+            return false;
+        }
+        let Some(part) = self.write.fate.part() else { return false };
         (self.part, self.may_join, self.ticket.token) = (Some(part), false, part.token);
         true
     }
 
     /// Continues alone, under a new name: the batch never ran and never will, and others may still ask for it.
     fn leave_batch(&mut self, token: Token) {
-        self.part = None;
-        self.rename(token);
+        (self.part, self.ticket.token) = (None, token);
     }
 
     /// With it, its caller asks for the outcome.
@@ -182,7 +191,7 @@ impl Asked {
             (Outcome::Committed(mut committed), Some(part)) => {
                 committed.place = part.first;
                 // None of its operations is a counter.
-                committed.counters = vec![None; self.count];
+                committed.counters = vec![None; self.write.count];
                 Outcome::Committed(committed)
             }
             (Outcome::Unknown(_), Some(_)) => Outcome::Unknown(self.ticket()),
@@ -228,31 +237,23 @@ impl Client {
         check_batch(&batch.ops)?;
         let key = convert::route_key(&batch.ops).clone();
         let ticket = Ticket { token, table: table.to_owned(), key };
-        let request = v1::WriteRequest {
-            table: table.to_owned(),
-            ops: batch.ops.into_iter().map(convert::op_to_wire).collect(),
-            ack: options.ack.map(convert::ack_to_wire),
-            timeout_ms: 0,
-            token: Some(convert::token_to_wire(ticket.token)),
-            calls: 0,
-        };
-        self.write_until_known(request, ticket, named).await
+        let write = EncodedWrite::new(table, options.ack, batch.ops.into_iter().map(convert::op_to_wire))?;
+        self.write_until_known(write, ticket, named).await
     }
 
     pub(crate) async fn write_until_known(
         &self,
-        request: v1::WriteRequest,
+        write: EncodedWrite,
         ticket: Ticket,
         named: Named,
     ) -> Result<Outcome, Error> {
         let deadline = Deadline::after(self.timeout);
         let is_patient = || deadline.start().elapsed() < COPIES_PATIENCE.min(self.timeout / 2);
-        let is_add = |op: &v1::WriteOp| matches!(op.op, Some(v1::write_op::Op::Add(_)));
-        let has_adds = request.ops.iter().any(is_add);
+        let has_adds = write.has_adds;
         // A copy that waits for others is silent meanwhile.
-        let waits = has_adds || request.ack.is_some_and(|ack| ack.kind == v1::AckKind::Copies as i32);
+        let waits = has_adds || write.waits_for_copies == Some(true);
         let mut tries = Tries::starting(deadline, Some(if waits { self.timeout } else { COPY_SILENCE_MAX }));
-        let mut asked = Asked::new(request, ticket, named);
+        let mut asked = Asked::new(write, ticket, named);
         let (mut may_have_run, mut is_renamed) = (false, false);
         loop {
             let answer = self.write_once(&mut asked, &mut tries).await;
@@ -274,7 +275,7 @@ impl Client {
                         && self.shared.learns_time(&error) =>
                 {
                     // Nothing of that name ever ran.
-                    asked.rename(self.shared.new_token());
+                    asked.ticket.token = self.shared.new_token();
                     if !std::mem::replace(&mut is_renamed, true) {
                         continue;
                     }
@@ -317,11 +318,8 @@ impl Client {
         let batch = asked.ticket();
         loop {
             match self.with_timeout(tries.deadline.left()).outcome(&batch).await {
-                Ok(Outcome::Committed(_)) => {
-                    // Nothing runs again under that name: the next try waits for the level, and gets the place.
-                    asked.rename(batch.token);
-                    return Some(true);
-                }
+                // Nothing runs again under that name: the next try waits for the level, and gets the place.
+                Ok(Outcome::Committed(_)) => return Some(true),
                 Ok(Outcome::Reverted) => {
                     asked.leave_batch(self.shared.new_token());
                     return Some(false);
@@ -342,17 +340,16 @@ impl Client {
             return Err(NoOutcome::Refused(Error::new(Reason::TimedOut, "found no route in time")));
         };
         let mut sent = sent.map_err(NoOutcome::Refused)?;
-        let mut request = asked.request.clone();
-        if sent.silence.is_some() && request.ack.is_none() && self.waits_for_copies(&ticket.table) {
+        if sent.silence.is_some()
+            && asked.write.waits_for_copies.is_none()
+            && self.waits_for_copies(&ticket.table)
+        {
             sent.silence = Some(self.timeout);
         }
-        request.timeout_ms = whole_ms(deadline.at.saturating_duration_since(sent.at)).max(1);
-        let joinable = sent.tablet_id.filter(|_| asked.may_join);
-        let joinable =
-            joinable.map(|tablet_id| Joinable { tablet_id, token: ticket.token, fate: Fate::default() });
-        asked.fate = joinable.as_ref().map(|joinable| joinable.fate.clone());
-        let row = (&ticket.table[..], &ticket.key);
-        let answer = match self.on_pipe(row, &sent, deadline, Call::Write(request), joinable).await {
+        let call =
+            asked.call(sent.tablet_id, whole_ms(deadline.at.saturating_duration_since(sent.at)).max(1));
+        let row = (&asked.ticket.table[..], &asked.ticket.key);
+        let answer = match self.on_pipe(row, &sent, deadline, call).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(Failure::NotSent(error))) => return Err(NoOutcome::Refused(error)),
             Ok(Err(Failure::Lost(error))) | Err(Unanswered::Moved(error)) => {

@@ -129,8 +129,8 @@ impl Callers {
         // The trip ends here: callers who are told may ask again at once.
         let Company { others, .. } = std::mem::take(company);
         if let (Ok(Answer::Write(write)), [_, ..]) = (&mut told, &others[..]) {
-            // No row of a common batch has a result, and each caller would get those of all.
-            write.results.clear();
+            // No row of a common batch has a result, and each caller would get those of all. None reads the token.
+            (write.results, write.token) = (Vec::new(), None);
         }
         for other in others {
             self.tell(other, told.clone(), news);

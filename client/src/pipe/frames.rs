@@ -3,12 +3,11 @@
 //! A frame has what is in the queue, except plain writes that wait for company ([`crate::held`]).
 
 use super::callers::{self, Company, News};
-use super::{Pipe, Queued};
+use super::calls::Frame;
+use super::{Call, Pipe, Queued, WriteCall};
 use crate::held::{Held, Trip, UnderWay};
 use crate::joined::Joiner;
 use crate::limits::{FRAME_BYTES_MAX, FRAME_CALLS_MAX, PIPE_QUEUE_CALLS_MAX};
-use ebla_proto::v1;
-use ebla_proto::v1::pipe_call::Call;
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -34,8 +33,9 @@ pub(super) struct Frames {
 }
 
 /// A frame that is being made.
-struct Frame {
-    calls: Vec<v1::PipeCall>,
+struct Draft {
+    /// The calls. They get their numbers at the end.
+    calls: Vec<(u64, Call)>,
     /// The caller of each call, and what leaves with it.
     callers: Vec<(callers::Place, Company)>,
 }
@@ -44,8 +44,8 @@ struct Frame {
 enum Place {
     /// It becomes part of the call at this place of the frame.
     With(usize),
-    /// It is a call of its own.
-    Own,
+    /// It is a call of its own. Other writes to this tablet may join it.
+    Own(Option<u64>),
     /// It waits with others to this tablet.
     Later(u64),
 }
@@ -161,13 +161,13 @@ impl Frames {
     }
 
     /// As many calls as fit a frame.
-    fn next_frame(&mut self) -> Vec<v1::PipeCall> {
+    fn next_frame(&mut self) -> Frame {
         let most = self.calls.len().min(FRAME_CALLS_MAX);
-        let mut frame = Frame { calls: Vec::with_capacity(most), callers: Vec::with_capacity(most) };
+        let mut frame = Draft { calls: Vec::with_capacity(most), callers: Vec::with_capacity(most) };
         let (mut joiner, mut bytes) = (Joiner::default(), 0);
         self.wanted = 0;
         while frame.calls.len() < FRAME_CALLS_MAX
-            && let Some(mut queued) = self.next_call()
+            && let Some(queued) = self.next_call()
         {
             if bytes + queued.bytes > FRAME_BYTES_MAX && !frame.calls.is_empty() {
                 self.calls.push_front(queued);
@@ -178,19 +178,18 @@ impl Frames {
                 self.release();
                 continue;
             }
-            let tablet_id = queued.joinable.as_ref().map(|joinable| joinable.tablet_id);
-            match self.place(&mut queued, &mut joiner, &mut frame.calls) {
+            match self.place(&queued, &mut joiner, &mut frame.calls) {
                 Place::With(at) => {
                     bytes += queued.bytes;
                     let (_, Company { trip, others }) = &mut frame.callers[at];
                     trip.iter_mut().for_each(Trip::add_write);
                     others.push(queued.place);
                 }
-                Place::Own => {
+                Place::Own(tablet_id) => {
                     bytes += queued.bytes;
                     let trip = tablet_id.map(|tablet_id| self.under_way.begin(tablet_id));
                     frame.callers.push((queued.place, Company { trip, others: Vec::new() }));
-                    frame.calls.push(v1::PipeCall { id: 0, call: Some(queued.call) });
+                    frame.calls.push((0, queued.call));
                 }
                 Place::Later(tablet_id) => {
                     let bytes = queued.bytes;
@@ -208,59 +207,51 @@ impl Frames {
     }
 
     /// Gives the calls of a frame their numbers. No call leaves if no answer follows.
-    fn number(&self, Frame { mut calls, callers }: Frame) -> Vec<v1::PipeCall> {
+    fn number(&self, Draft { mut calls, callers }: Draft) -> Frame {
         let mut state = self.pipe.state();
         if state.has_ended {
-            return Vec::new();
+            return Frame::default();
         }
-        for (call, (place, company)) in calls.iter_mut().zip(callers) {
-            call.id = state.callers.send(place, company);
+        for ((id, _), (place, company)) in calls.iter_mut().zip(callers) {
+            *id = state.callers.send(place, company);
         }
-        calls
+        Frame(calls)
     }
 
     /// Finds the place of a call. A write becomes part of an earlier one of the frame, if both may be.
-    fn place(&self, queued: &mut Queued, joiner: &mut Joiner, frame: &mut [v1::PipeCall]) -> Place {
+    fn place(&self, queued: &Queued, joiner: &mut Joiner, frame: &mut [(u64, Call)]) -> Place {
         let end = frame.len();
-        let write = match &mut queued.call {
-            Call::Write(write) => write,
-            Call::Get(get) => {
-                joiner.note_get(&get.key);
-                return Place::Own;
+        let (write, tablet_id) = match &queued.call {
+            Call::Write(write @ WriteCall { joins_at: Some(tablet_id), .. }) => (write, *tablet_id),
+            Call::Get(_, key) => {
+                joiner.note_get(*key);
+                return Place::Own(None);
             }
-            Call::Scan(_) => {
+            Call::Write(_) | Call::Scan(_) => {
                 joiner.close();
-                return Place::Own;
+                return Place::Own(None);
             }
-        };
-        let Some(joinable) = &queued.joinable else {
-            joiner.close();
-            return Place::Own;
         };
         if !self.is_open {
-            return Place::Later(joinable.tablet_id);
+            return Place::Later(tablet_id);
         }
-        let joined =
-            joiner.join(write, (joinable, queued.bytes), move |at| frame.get_mut(at).and_then(write_of));
-        if let Some(at) = joined {
+        if let Some(at) = joiner.join(write, queued.bytes, move |at| frame.get_mut(at).and_then(write_of)) {
             return Place::With(at);
         }
-        if let Some(joinable) = queued.joinable.take() {
-            joiner.begin(end, write, joinable, queued.bytes);
-        }
-        Place::Own
+        joiner.begin(end, write, queued.bytes);
+        Place::Own(Some(tablet_id))
     }
 }
 
-fn write_of(call: &mut v1::PipeCall) -> Option<&mut v1::WriteRequest> {
-    match call.call.as_mut()? {
+fn write_of((_, call): &mut (u64, Call)) -> Option<&mut WriteCall> {
+    match call {
         Call::Write(write) => Some(write),
-        Call::Get(_) | Call::Scan(_) => None,
+        Call::Get(..) | Call::Scan(_) => None,
     }
 }
 
 impl futures::Stream for Frames {
-    type Item = v1::PipeRequest;
+    type Item = Frame;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if !std::mem::take(&mut self.gave_way) && self.has_company() {
@@ -271,9 +262,9 @@ impl futures::Stream for Frames {
             return Poll::Pending;
         }
         while let Some(()) = ready!(self.poll_calls(context)) {
-            let calls = self.next_frame();
-            if !calls.is_empty() {
-                return Poll::Ready(Some(v1::PipeRequest { calls, message_bytes_max: 0 }));
+            let frame = self.next_frame();
+            if !frame.0.is_empty() {
+                return Poll::Ready(Some(frame));
             }
         }
         Poll::Ready(None)
@@ -291,36 +282,21 @@ impl Drop for Frames {
 mod tests {
     use super::super::{Entrance, Pending};
     use super::*;
-    use crate::joined::{Fate, Joinable};
-    use bytes::Bytes;
-    use ebla_kernel::op::{Action, Op, Token};
-    use ebla_proto::convert;
     use futures::StreamExt as _;
 
     /// Sets always the same row: so each write needs a call of its own.
     async fn set(pipe: Arc<Entrance>, seq: u64, may_join: bool) {
-        let token = Token { issued_ms: 1, client: 1, seq };
-        let action = Action::Set { key: Bytes::from("a"), value: Bytes::from("v"), ttl_ms: None };
-        let request = v1::WriteRequest {
-            ops: vec![convert::op_to_wire(Op { condition: None, action })],
-            token: Some(convert::token_to_wire(token)),
-            ..v1::WriteRequest::default()
-        };
-        let joinable = may_join.then(|| Joinable { tablet_id: 1, token, fate: Fate::default() });
-        let _ = Pending::new(pipe, Call::Write(request), joinable).unwrap().answer().await;
+        let call = Call::Write(WriteCall::set("a", seq, may_join.then_some(1)));
+        let _ = Pending::new(pipe, call).unwrap().answer().await;
     }
 
     /// The writes of the next frame.
     async fn sent(frames: &mut Frames) -> Vec<u64> {
-        writes(frames.next().await.expect("a frame").calls)
+        writes(frames.next().await.expect("a frame"))
     }
 
-    fn writes(calls: Vec<v1::PipeCall>) -> Vec<u64> {
-        let seq = |call: v1::PipeCall| match call.call {
-            Some(Call::Write(write)) => write.token.map(|token| token.seq),
-            _ => None,
-        };
-        calls.into_iter().filter_map(seq).collect()
+    fn writes(Frame(mut calls): Frame) -> Vec<u64> {
+        calls.iter_mut().filter_map(write_of).map(|write| write.token.seq).collect()
     }
 
     /// Puts writes into the queue. Those from `alone` on cannot join others.
@@ -344,7 +320,7 @@ mod tests {
             let (pipe, mut frames) = open().await;
             ask(&pipe, 4..6, 9).await;
             frames.calls.append(&mut pipe.state().queue);
-            assert!(frames.next_frame().is_empty(), "they wait");
+            assert!(frames.next_frame().0.is_empty(), "they wait");
             if is_closed {
                 pipe.close();
             }
@@ -364,7 +340,7 @@ mod tests {
         let (pipe, mut frames) = open().await;
         ask(&pipe, 4..5, 9).await;
         frames.calls.append(&mut pipe.state().queue);
-        assert!(frames.next_frame().is_empty(), "it waits");
+        assert!(frames.next_frame().0.is_empty(), "it waits");
         // All answers come while the next write is on its way here.
         ask(&pipe, 5..6, 9).await;
         frames.calls.append(&mut pipe.state().queue);
@@ -378,7 +354,7 @@ mod tests {
         let impatient = tokio::spawn(set(Arc::clone(&pipe), 4, true));
         ask(&pipe, 5..6, 9).await;
         frames.calls.append(&mut pipe.state().queue);
-        assert!(frames.next_frame().is_empty(), "they wait");
+        assert!(frames.next_frame().0.is_empty(), "they wait");
         impatient.abort();
         assert!(impatient.await.is_err());
         assert_eq!((sent(&mut frames).await, pipe.state().callers.len()), (vec![5], 5));

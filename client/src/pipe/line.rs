@@ -4,6 +4,7 @@
 //! describes what travels on a line.
 
 use super::Pipe;
+use super::calls::Frame;
 use super::frames::Frames;
 use crate::limits::{
     KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LINE_OPENING_MAX, LONG_FRAME_BYTES, MESSAGE_BYTES_MAX,
@@ -94,7 +95,7 @@ async fn send(outgoing: &mut Outgoing<WriteHalf<Connection>>, mut frames: Frames
         let frame = tokio::select! {
             biased;
             frame = frames.next() => frame,
-            _ = beat.tick() => Some(v1::PipeRequest::default()),
+            _ = beat.tick() => Some(Frame::default()),
         };
         let Some(frame) = frame else { return outgoing.close().await };
         outgoing.send(&frame).await?;
@@ -103,11 +104,10 @@ async fn send(outgoing: &mut Outgoing<WriteHalf<Connection>>, mut frames: Frames
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Answers, Entrance, Failure, Open, Pending, Told, change_to_line, expect_get};
+    use super::super::{Answers, Call, Entrance, Failure, Open, Pending, Told, change_to_line, expect_get};
     use super::*;
     use crate::channel::{Channels, Lane};
     use ebla_proto::v1::pipe_answer::Answer;
-    use ebla_proto::v1::pipe_call::Call;
     use std::sync::Arc;
     use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};
@@ -139,7 +139,9 @@ mod tests {
 
     fn ask(pipe: &Arc<Entrance>) -> tokio::task::JoinHandle<Told> {
         tokio::spawn(
-            Pending::new(Arc::clone(pipe), Call::Get(v1::GetRequest::default()), None).unwrap().answer(),
+            Pending::new(Arc::clone(pipe), Call::get(("t", b"k"), &v1::GetRequest::default()))
+                .unwrap()
+                .answer(),
         )
     }
 

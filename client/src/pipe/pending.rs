@@ -5,15 +5,10 @@
 //! their own.
 
 use super::callers::{News, Place};
-use super::{Entrance, Pipe, Queued, Told, not_sent};
+use super::calls::check_length;
+use super::{Call, Entrance, Pipe, Queued, Told, not_sent};
 use crate::error::Error;
-use crate::joined::Joinable;
-use crate::limits::{
-    PIPE_ALARM_AFTER, PIPE_CALLS_WORTH_AN_ALARM, PIPE_UNIT_BYTES, PIPE_UNITS_MAX, REQUEST_BYTES_MAX,
-};
-use ebla_proto::error::Reason;
-use ebla_proto::v1::pipe_call::Call;
-use prost::Message as _;
+use crate::limits::{PIPE_ALARM_AFTER, PIPE_CALLS_WORTH_AN_ALARM, PIPE_UNIT_BYTES, PIPE_UNITS_MAX};
 use std::future::poll_fn;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -26,7 +21,7 @@ use tokio::time::{Instant, sleep_until};
 pub(crate) struct Pending {
     pipe: Arc<Entrance>,
     /// The call, until it is in the queue.
-    call: Option<(Call, Option<Joinable>)>,
+    call: Option<Call>,
     bytes: usize,
     /// From then on until its caller has the answer.
     place: Option<Place>,
@@ -44,16 +39,10 @@ impl Pending {
     ///
     /// # Errors
     /// `BAD_REQUEST` for one that is too long.
-    pub(super) fn new(pipe: Arc<Entrance>, call: Call, joinable: Option<Joinable>) -> Result<Self, Error> {
-        let bytes = match &call {
-            Call::Get(get) => get.encoded_len(),
-            Call::Write(write) => write.encoded_len(),
-            Call::Scan(scan) => scan.encoded_len(),
-        };
-        if bytes > REQUEST_BYTES_MAX {
-            return Err(too_long(bytes));
-        }
-        Ok(Self { pipe, call: Some((call, joinable)), bytes, place: None })
+    pub(super) fn new(pipe: Arc<Entrance>, call: Call) -> Result<Self, Error> {
+        let bytes = call.bytes_max();
+        check_length(bytes)?;
+        Ok(Self { pipe, call: Some(call), bytes, place: None })
     }
 
     /// Waits for the answer without a timer, as long as the pipe's alarm rings within `times`. None if the caller has
@@ -101,14 +90,14 @@ impl Pending {
     fn put(&mut self, waker: Waker) -> Found {
         let (units, pipe) = (self.units(), &self.pipe);
         let mut state = pipe.state();
-        let Some((call, joinable)) = self.call.take().filter(|_| !pipe.is_closed()) else {
+        let Some(call) = self.call.take().filter(|_| !pipe.is_closed()) else {
             drop(state);
             pipe.permits.add_permits(units as usize);
             return Found::Told(Err(not_sent()));
         };
         let place = state.callers.add(units, waker);
         self.place = Some(place);
-        state.queue.push_back(Queued { call, bytes: self.bytes, joinable, place });
+        state.queue.push_back(Queued { call, bytes: self.bytes, place });
         state.calls_without_alarm += usize::from(state.alarm.is_none());
         let (alarm, writer) = (state.alarm, state.writer.take());
         let is_busy = state.calls_without_alarm == PIPE_CALLS_WORTH_AN_ALARM;
@@ -148,15 +137,6 @@ pub(super) async fn keep_alarm(pipe: Arc<Pipe>) {
     }
 }
 
-/// A server that takes no request of this length would end the stream for all callers that share it.
-fn too_long(bytes: usize) -> Error {
-    let hint = format!(
-        "a request of {bytes} bytes is above the limit of {REQUEST_BYTES_MAX}, the values of its conditions \
-         included: split the batch; nothing was written"
-    );
-    Error::new(Reason::BadRequest, hint)
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::{Answers, Failure};
@@ -174,7 +154,8 @@ mod tests {
     }
 
     fn get(pipe: &Arc<Entrance>) -> Pending {
-        Pending::new(Arc::clone(pipe), Call::Get(ebla_proto::v1::GetRequest::default()), None).unwrap()
+        Pending::new(Arc::clone(pipe), Call::get(("t", b"k"), &ebla_proto::v1::GetRequest::default()))
+            .unwrap()
     }
 
     /// Whether a new call waits for the pipe's alarm.
