@@ -246,7 +246,8 @@ impl SyncWatch {
             return;
         }
         let tried = self.run(&self.probe, || {
-            let mut file = File::create(&self.path)?;
+            // In place, as the log writes: a file that gets new blocks would cost a commit of the file system's journal.
+            let mut file = File::options().write(true).create(true).truncate(false).open(&self.path)?;
             file.write_all(b"this file is written to see whether the disk answers\n")?;
             file.sync_data()
         });
