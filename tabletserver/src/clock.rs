@@ -18,9 +18,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// How often the thread that extends the bound looks whether the server stops.
-const BOUND_LOOK_EVERY: Duration = Duration::from_millis(200);
-
 /// A bound that is so many milliseconds ahead is not reached within a round. While timestamps are issued, the
 /// bound is extended long before.
 const BOUND_AHEAD_MS_MIN: u64 = 100;
@@ -104,21 +101,19 @@ impl Clock {
         }
     }
 
-    /// Extends the bound whenever it is wanted, until the clock is gone or `stop` says so.
+    /// Extends the bound whenever it is wanted, until the server has set `stop` and called [`Self::stop_waiting`].
     ///
     /// # Errors
     /// When a bound cannot be persisted.
     pub fn keep_bound_ahead(&self, wanted: &Receiver<()>, stop: &AtomicBool) -> Result<(), RegistryError> {
         let patience = self.registry.patience();
-        while !stop.load(Ordering::Relaxed) {
-            if wanted.recv_timeout(BOUND_LOOK_EVERY).is_ok() {
-                // Between the tries others may try, too, and hear that there is no space.
-                let extend = || self.extend_bound();
-                match patience.with_room("new timestamps", RegistryError::is_disk_full, extend) {
-                    // The server stops.
-                    Err(error) if error.is_disk_full() && patience.is_over() => break,
-                    extended => extended?,
-                }
+        while wanted.recv().is_ok() && !stop.load(Ordering::Relaxed) {
+            // Between the tries others may try, too, and hear that there is no space.
+            let extend = || self.extend_bound();
+            match patience.with_room("new timestamps", RegistryError::is_disk_full, extend) {
+                // The server stops.
+                Err(error) if error.is_disk_full() && patience.is_over() => break,
+                extended => extended?,
             }
         }
         match self.persist_exactly() {
@@ -128,9 +123,11 @@ impl Clock {
         }
     }
 
-    /// Lets changes of the registry fail from now on that would wait for space on a full disk.
+    /// Lets changes of the registry fail from now on that would wait for space on a full disk. Wakes the thread that
+    /// extends the bound.
     pub fn stop_waiting(&self) {
         self.registry.patience().end();
+        let _ = self.wants_bound.try_send(());
     }
 
     /// After a clean stop the next start need not jump ahead.

@@ -72,6 +72,9 @@ pub const MEMORY_LOG_BYTES_HARD: u64 = 256 * 1024 * 1024;
 /// How often the keeper of tables in memory runs. It frees memory up to this much later.
 pub const MEMORY_KEEPER_PACE: Duration = Duration::from_millis(20);
 
+/// How often it runs while no room is in use, until the process gets another table in memory.
+pub const MEMORY_KEEPER_IDLE_PACE: Duration = Duration::from_secs(1);
+
 /// One tick of the clock of heat, in milliseconds.
 pub const MEMORY_HEAT_TICK_MS: u128 = 100;
 

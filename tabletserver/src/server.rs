@@ -40,7 +40,7 @@ use crate::slow_log::SlowLog;
 use crate::store::Store;
 use crate::store::cache::RowCache;
 use crate::store::gc::ReadPins;
-use crate::upkeep::{Flusher, Janitor, MemoryKeeper, Sweeper};
+use crate::upkeep::{Flusher, Janitor, MemoryKeeper, Sweeper, rest};
 use crate::watch::Watches;
 use arc_swap::ArcSwap;
 use crossbeam::channel::{self, Receiver};
@@ -70,6 +70,8 @@ pub struct TabletServer {
     ending: watch::Sender<bool>,
     failed: Arc<Failure>,
     threads: Vec<JoinHandle<()>>,
+    /// Ends after the other threads, so that its last flush has all rows. Its flag says when.
+    flusher: (JoinHandle<()>, Arc<AtomicBool>),
     /// Ends when the store does.
     compaction: JoinHandle<()>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
@@ -124,7 +126,8 @@ impl TabletServer {
         let syncs = Arc::new(SyncWatch::new(&config.data_dir));
         let (node, outward, mut threads) =
             start_pipeline(&config, &opened, transport, &syncs, &stop, &failed);
-        threads.extend(start_upkeep(&config, &opened, &node, &stop, &failed));
+        threads.extend(start_upkeep(&config, &node, &stop, &failed));
+        let flusher = start_flusher(&config, &opened, &node, &failed);
         let compaction = start_compaction(&node, &stop, &failed);
         let (door, incoming, asked) = front_door::open(listener, node.access.gate.lobby().clone());
         let promises = PromiseThread {
@@ -146,6 +149,7 @@ impl TabletServer {
             ending: watch::Sender::new(false),
             failed,
             threads,
+            flusher,
             compaction,
             tasks: Vec::new(),
         };
@@ -312,16 +316,20 @@ impl TabletServer {
         }
         let _ = self.ending.send(true);
         self.stop.store(true, Ordering::Relaxed);
+        self.threads.iter().chain([&self.compaction]).for_each(|thread| thread.thread().unpark());
         for task in self.tasks {
             let _ = tokio::time::timeout(limits::STOP_TIMEOUT, task).await;
         }
         let _ = self.node.sequencer.control.send(Control::Stop);
         self.node.stop_waiting();
         self.node.journals.end(&self.node);
-        let (threads, compaction) = (self.threads, self.compaction);
+        let (threads, (flusher, stops_flusher), compaction) = (self.threads, self.flusher, self.compaction);
         let store = Arc::clone(&self.node.reader.store);
         let joined = tokio::task::spawn_blocking(move || {
             let are_well = threads.into_iter().map(JoinHandle::join).all(|joined| joined.is_ok());
+            stops_flusher.store(true, Ordering::Relaxed);
+            flusher.thread().unpark();
+            let are_well = flusher.join().is_ok() && are_well;
             // Everything is flushed; a compaction may take long and is not waited for.
             store.end();
             are_well && compaction.join().is_ok()
@@ -520,14 +528,14 @@ fn start_stages(
     ]
 }
 
-/// The threads that look after the stores.
-fn start_upkeep(
+/// The thread that flushes, and what stops it.
+fn start_flusher(
     config: &Config,
     opened: &Opened,
     node: &Arc<Node>,
-    stop: &Arc<AtomicBool>,
     failed: &Arc<Failure>,
-) -> Vec<JoinHandle<()>> {
+) -> (JoinHandle<()>, Arc<AtomicBool>) {
+    let stop = Arc::new(AtomicBool::new(false));
     let flusher = Flusher {
         node: Arc::clone(node),
         replicas: Arc::clone(&opened.replicas),
@@ -537,17 +545,27 @@ fn start_upkeep(
         interval: config.flush_interval,
         oplog_bytes_max: config.oplog_bytes_max,
         oplog_entries_max: config.memory.log_entries_max(),
-        stop: Arc::clone(stop),
+        stop: Arc::clone(&stop),
     };
+    let thread = spawn_thread("flusher", failed, move || {
+        // It removes old files of the log, for which it writes what stays of them again.
+        stay_out_of_profiles();
+        flusher.run()
+    });
+    (thread, stop)
+}
+
+/// The other threads that look after the stores.
+fn start_upkeep(
+    config: &Config,
+    node: &Arc<Node>,
+    stop: &Arc<AtomicBool>,
+    failed: &Arc<Failure>,
+) -> Vec<JoinHandle<()>> {
     let memory = MemoryKeeper { node: Arc::clone(node), stop: Arc::clone(stop) };
     let journals = Arc::clone(node.journals.disk());
     let janitor = Janitor { node: Arc::clone(node), gc_interval: config.gc_interval, stop: Arc::clone(stop) };
     vec![
-        spawn_thread("flusher", failed, move || {
-            // It removes old files of the log, for which it writes what stays of them again.
-            stay_out_of_profiles();
-            flusher.run()
-        }),
         spawn_thread("janitor", failed, move || {
             janitor.run();
             Ok(())
@@ -566,7 +584,7 @@ fn start_compaction(node: &Node, stop: &Arc<AtomicBool>, failed: &Arc<Failure>) 
     spawn_thread("compact", failed, move || {
         while !stop.load(Ordering::Relaxed) {
             if !store.compact_removed()? {
-                std::thread::sleep(limits::LEFTOVERS_PACE);
+                rest(&stop, limits::LEFTOVERS_PACE);
             }
         }
         Ok(())
@@ -591,7 +609,7 @@ fn start_promises(
                     syncs.probe_if_idle();
                 }
                 disk.set_sync_us(syncs.shortest_us());
-                std::thread::sleep(limits::SILENCE_LOOK_EVERY);
+                rest(&stop, limits::SILENCE_LOOK_EVERY);
             }
             Ok(())
         }),

@@ -19,7 +19,8 @@ use ebla_kernel::op::Token;
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::Thread;
 use std::time::Instant;
 
 /// Bytes of one version beside its key and value: the node of the skip list with its tower
@@ -235,9 +236,16 @@ pub struct MemoryTables {
     tables: ArcSwap<BTreeMap<TableId, Arc<MemoryTable>>>,
     /// Heat ticks, of 100 ms. The memory keeper sets them.
     tick: AtomicU32,
+    /// The memory keeper, which tells a new table its limit.
+    keeper: OnceLock<Thread>,
 }
 
 impl MemoryTables {
+    /// Unparks `keeper` from now on whenever there is a new table.
+    pub fn wake_for_new_ones(&self, keeper: Thread) {
+        self.keeper.get_or_init(|| keeper);
+    }
+
     /// Notes that a table keeps its rows in memory; before its first row.
     pub fn add(&self, table: TableId) -> Arc<MemoryTable> {
         if let Some(known) = self.get(table) {
@@ -249,6 +257,7 @@ impl MemoryTables {
             more.entry(table).or_insert_with(|| Arc::clone(&new));
             more
         });
+        self.keeper.get().inspect(|keeper| keeper.unpark());
         self.get(table).unwrap_or(new)
     }
 

@@ -54,7 +54,7 @@ pub struct Flusher {
     pub oplog_bytes_max: u64,
     /// Number of log entries above which the token window is short.
     pub oplog_entries_max: u64,
-    /// Set when the server stops.
+    /// Set when the server stops, once it applies no further row.
     pub stop: Arc<AtomicBool>,
 }
 
@@ -89,7 +89,7 @@ impl Flusher {
         let mut last_mark = Instant::now();
         let mut rests_until = Instant::now();
         while !self.stop.load(Ordering::Relaxed) {
-            std::thread::sleep(limits::FLUSHER_PACE);
+            super::rest(&self.stop, limits::FLUSHER_PACE);
             self.node.disk.set_unflushed(self.node.reader.store.health().memtable_bytes);
             if self.memory_log_is_full() {
                 self.purge_memory(&mut progress);

@@ -63,7 +63,7 @@ impl Janitor {
                 self.log_failure("collecting garbage", self.collect_garbage());
                 last_gc = Instant::now();
             }
-            self.pause(limits::DISK_GAUGE_PACE);
+            super::rest(&self.stop, limits::DISK_GAUGE_PACE);
         }
         self.node.heat.history.end(self.node.clock.now_ms());
     }
@@ -205,13 +205,6 @@ impl Janitor {
             tablet.size.gone_from(Hlc::new(expires_ms, 0));
         } else {
             tablet.size.expires_at(expires_ms);
-        }
-    }
-
-    fn pause(&self, time: Duration) {
-        let until = Instant::now() + time;
-        while Instant::now() < until && !self.stop.load(Ordering::Relaxed) {
-            std::thread::sleep(limits::FLUSHER_PACE);
         }
     }
 }

@@ -21,14 +21,14 @@ use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
-use ebla_kernel::meta::Eviction;
+use ebla_kernel::meta::{Eviction, is_system_name};
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::Answer;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tracing::error;
 
@@ -83,8 +83,9 @@ impl MemoryKeeper {
         let begun = Instant::now();
         metrics::counter!("ebla_memory_evicted_rows_total").increment(0);
         let mut hands: HashMap<TableId, Hand> = HashMap::new();
+        self.node.memory.tables().wake_for_new_ones(std::thread::current());
         while !self.stop.load(Ordering::Relaxed) {
-            std::thread::sleep(limits::MEMORY_KEEPER_PACE);
+            super::rest(&self.stop, self.pace());
             let tables = self.node.memory.tables();
             let tick = begun.elapsed().as_millis() / limits::MEMORY_HEAT_TICK_MS;
             tables.set_tick(u32::try_from(tick).unwrap_or(u32::MAX));
@@ -105,6 +106,17 @@ impl MemoryKeeper {
                 }
             }
         }
+    }
+
+    /// How long it rests before the next round. Most servers have one table in memory, that of rooms, and no row in it.
+    /// That table has no limit, and nobody can give it one. So no write waits for the keeper.
+    fn pace(&self) -> Duration {
+        let routes = self.node.routes.now();
+        let is_unused = |(id, table): (&TableId, &Arc<MemoryTable>)| {
+            table.used() == 0 && routes.table_of(*id).is_some_and(|info| is_system_name(&info.table.name))
+        };
+        let is_idle = self.node.memory.tables().known().iter().all(is_unused);
+        if is_idle { limits::MEMORY_KEEPER_IDLE_PACE } else { limits::MEMORY_KEEPER_PACE }
     }
 
     /// Lets go what no read can see.

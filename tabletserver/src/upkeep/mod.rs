@@ -22,3 +22,14 @@ pub use flusher::Flusher;
 pub use janitor::Janitor;
 pub use memory_keeper::MemoryKeeper;
 pub use sweeper::Sweeper;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Lets this thread sleep for `time` at most. The server unparks its threads after it has set `stop`, so none of them
+/// wakes up only to look at that.
+pub fn rest(stop: &AtomicBool, time: Duration) {
+    if !stop.load(Ordering::Relaxed) {
+        std::thread::park_timeout(time);
+    }
+}
