@@ -153,6 +153,21 @@ impl Process {
         Ok(())
     }
 
+    /// How often its threads of this name have gone to sleep so far, all together.
+    ///
+    /// # Errors
+    /// When it has no such thread.
+    pub fn sleeps_of(&self, name: &str) -> Result<u64> {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id()))?;
+        let sleeps = |status: String| {
+            let field = |field| status.lines().find_map(|line| line.strip_prefix(field)).map(str::trim);
+            field("voluntary_ctxt_switches:").filter(|_| field("Name:") == Some(name))?.parse::<u64>().ok()
+        };
+        let statuses =
+            threads.flatten().flat_map(|thread| std::fs::read_to_string(thread.path().join("status")));
+        statuses.filter_map(sleeps).reduce(|a, b| a + b).with_context(|| format!("it has no thread {name}"))
+    }
+
     /// Ends it at once, as a power cut would.
     ///
     /// # Errors

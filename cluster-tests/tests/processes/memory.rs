@@ -158,6 +158,22 @@ fn all_at_once(cluster: &mut Cluster, cli: &Cli) -> Result<()> {
 }
 
 #[test]
+fn the_keeper_sleeps_until_users_have_a_table_in_memory() -> Result<()> {
+    let mut dev = Dev::start(&[])?;
+    let cli = dev.node.cli();
+    // Three keepers have 3 rounds in a second while they are idle, and 150 otherwise.
+    let mut rounds_in_a_second = || {
+        let before = dev.node.process().sleeps_of("ebla-memory").expect("each server has a keeper");
+        std::thread::sleep(Duration::from_secs(1));
+        dev.node.process().sleeps_of("ebla-memory").expect("each server has a keeper") - before
+    };
+    eventually("the keepers are idle", BACK_MAX, || rounds_in_a_second() <= 10)?;
+    let _ = cli.run(&["table", "create", "m", "--kind", "memory"]).expect(exit::OK);
+    eventually("the keepers are busy", BACK_MAX, || rounds_in_a_second() >= 30)?;
+    Ok(())
+}
+
+#[test]
 fn a_cluster_in_one_process_comes_back_empty_and_at_once() -> Result<()> {
     let mut dev = Dev::start(&[])?;
     let cli = dev.node.cli();
