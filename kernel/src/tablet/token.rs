@@ -23,6 +23,9 @@ use std::sync::Arc;
 /// Records of a layer, at most: one is copied or forgotten within a few milliseconds.
 const LAYER_RECORDS_MAX: usize = if cfg!(test) { 8 } else { 16 * 1024 };
 
+/// Records that are noted before a layer is packed, at least: for fewer it is not worth the time.
+const LOOSE_RECORDS_MIN: usize = if cfg!(test) { 2 } else { 64 };
+
 /// The log's record of a token.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub enum TokenRecord {
@@ -36,8 +39,8 @@ pub enum TokenRecord {
         level: AckLevel,
         /// What its operations gave.
         results: Results,
-        /// The revert that took it back, if one did.
-        reverted: Option<Pos>,
+        /// The revert that took it back, if one did. Boxed, because few writes have one.
+        reverted: Option<Box<Pos>>,
     },
     /// No write with this token may run after this position.
     Fenced {
@@ -51,7 +54,8 @@ impl TokenRecord {
     #[must_use]
     pub fn pos(&self) -> Pos {
         match self {
-            Self::Write { reverted: Some(pos), .. } | Self::Write { pos, .. } | Self::Fenced { pos } => *pos,
+            Self::Write { reverted: Some(by), .. } => **by,
+            Self::Write { pos, .. } | Self::Fenced { pos } => *pos,
         }
     }
 
@@ -97,6 +101,8 @@ struct Shared {
 #[derive(Clone, Debug, Default)]
 struct Layer {
     records: BTreeMap<Token, TokenRecord>,
+    /// How many of them were noted since it was packed.
+    loose: usize,
     /// No record was decided by a later entry.
     last: Seq,
     /// No token was issued later, milliseconds since 1970.
@@ -108,6 +114,25 @@ impl Layer {
         self.last = self.last.max(record.pos().seq);
         self.issued_ms = self.issued_ms.max(token.issued_ms);
         self.records.insert(token, record);
+        self.loose += 1;
+        if self.is_worth_packing() {
+            self.pack();
+        }
+    }
+
+    fn is_worth_packing(&self) -> bool {
+        match self.records.len() {
+            // Each record moves about three times in all.
+            records @ ..LAYER_RECORDS_MAX => self.loose >= LOOSE_RECORDS_MIN.max(records / 2),
+            LAYER_RECORDS_MAX => true,
+            // Only a flat table has more, and it does not last.
+            _ => false,
+        }
+    }
+
+    /// Tokens come in rising order, which leaves the nodes of a map half empty. A map that is built at once has full ones.
+    fn pack(&mut self) {
+        (self.records, self.loose) = (std::mem::take(&mut self.records).into_iter().collect(), 0);
     }
 
     fn get(&self, token: Token) -> Option<&TokenRecord> {
@@ -137,7 +162,7 @@ impl Layer {
     fn cut(&mut self, from: Seq) {
         self.records.retain(|_, record| match record {
             TokenRecord::Write { pos, reverted, .. } => {
-                *reverted = reverted.filter(|by| by.seq < from);
+                reverted.take_if(|by| by.seq >= from);
                 pos.seq < from
             }
             TokenRecord::Fenced { pos } => pos.seq < from,
@@ -199,7 +224,7 @@ impl TokenTable {
         let Some(TokenRecord::Write { pos, ts, level, results, .. }) = self.get(token) else { return };
         if *pos == target {
             let (pos, ts, level, results) = (*pos, *ts, *level, results.clone());
-            let record = TokenRecord::Write { pos, ts, level, results, reverted: Some(by) };
+            let record = TokenRecord::Write { pos, ts, level, results, reverted: Some(Box::new(by)) };
             self.note(token, record);
         }
     }
@@ -462,7 +487,7 @@ mod tests {
                         let Some(record) = model.get_mut(&token(issued, issued)) else { continue };
                         let TokenRecord::Write { pos, reverted, .. } = record else { continue };
                         table.note_reverted(Some(token(issued, issued)), *pos, by);
-                        *reverted = Some(by);
+                        *reverted = Some(Box::new(by));
                     }
                     Step::Cut(from) => {
                         table.cut(Seq(from));
