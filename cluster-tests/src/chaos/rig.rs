@@ -90,6 +90,12 @@ impl Rig {
         self.node(at).kill_and_restart()
     }
 
+    /// Whether this is the process that was armed. After its last armed start it has no failpoint any more.
+    #[must_use]
+    pub fn watches(&self, at: At) -> bool {
+        self.armed.is_some_and(|armed| armed.at == at)
+    }
+
     /// How often the failpoint has acted since it was armed.
     pub fn acted(&mut self) -> usize {
         let Some(armed) = self.armed else { return 0 };

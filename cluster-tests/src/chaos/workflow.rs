@@ -251,7 +251,7 @@ pub(super) fn arm_master(rig: &mut Rig, case: &Case, role: Role) -> Result<()> {
 fn replace_master(rig: &mut Rig, case: &Case, role: Role) -> Result<Orders> {
     arm_master(rig, case, role)?;
     // The first one stays: it is elected soonest.
-    let at = if rig.cluster.masters[2].failpoints.is_empty() { 2 } else { 1 };
+    let at = if rig.watches(At::Master(2)) { 1 } else { 2 };
     let replace = begin_replacement(&mut rig.cluster, at, &OF_MASTERS)?;
     // The answer to the first command may be lost with the leading master.
     Ok([replace.clone(), replace].into_iter().chain(changes()).collect())
