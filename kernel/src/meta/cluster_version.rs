@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | 1 | release 0.1.0 | |
 //! | 2 | release 0.2.0 | reigns, runs, debts of deposed leaders, unclean recovery, tokens, keys, new masters, shapes |
+//! | 3 | release 0.3.0 | changes of a table's copies, level and retention; servers that are declared dead |
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;
@@ -20,8 +21,11 @@ impl ClusterVersion {
     /// That of release 0.1.0, whose members do not say it.
     pub const FIRST: Self = Self(1);
 
+    /// That of release 0.3.0.
+    pub const THIRD: Self = Self(3);
+
     /// The newest one that this program knows.
-    pub const NEWEST: Self = Self(2);
+    pub const NEWEST: Self = Self::THIRD;
 
     /// The newest one that a member knows, by its own word. A member of release 0.1.0 says nothing, which
     /// arrives as 0.
