@@ -37,47 +37,10 @@ use std::collections::BTreeMap;
 pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes) {
     assert!(index > state.applied, "commands are applied once, in order");
     // A comparison is about the state before it.
-    let comparison = match &command {
-        Command::CompareState { applied, hash } => compare(state, *applied, *hash),
-        Command::InitCluster { .. }
-        | Command::RegisterServer(_)
-        | Command::RegisterRun(..)
-        | Command::CreateTable { .. }
-        | Command::ChangeTable { .. }
-        | Command::DropTable { .. }
-        | Command::Recover { .. }
-        | Command::AlterInSync { .. }
-        | Command::ChangeReplicas { .. }
-        | Command::SetDuty { .. }
-        | Command::ForgetServer { .. }
-        | Command::StartJob { .. }
-        | Command::EndJob { .. }
-        | Command::ChangeMerge { .. }
-        | Command::CommitSuccession { .. }
-        | Command::Empty { .. }
-        | Command::PauseBalancer { .. }
-        | Command::ChangeBackup { .. }
-        | Command::ChangeRestore { .. }
-        | Command::SetSchedule { .. }
-        | Command::FailSchedule { .. }
-        | Command::RemoveSchedule { .. }
-        | Command::RecordTransfer { .. }
-        | Command::RecordRefusal { .. }
-        | Command::BeginReign { .. }
-        | Command::TakeWord { .. }
-        | Command::RecoverUnclean { .. }
-        | Command::CreateAccessToken { .. }
-        | Command::RevokeAccessToken { .. }
-        | Command::RotateAccessToken { .. }
-        | Command::LimitAccessToken { .. }
-        | Command::CreateEncryptedTable { .. }
-        | Command::ChangeKeys { .. }
-        | Command::Finalize { .. }
-        | Command::ChangeMasters { .. }
-        | Command::CreateShapedTable { .. }
-        | Command::ChangeKeep { .. }
-        | Command::SetLeaderZone { .. }
-        | Command::Appoint { .. } => Comparison::Overtaken,
+    let comparison = if let Command::CompareState { applied, hash } = &command {
+        compare(state, *applied, *hash)
+    } else {
+        Comparison::Overtaken
     };
     state.applied = index;
     let mut changes = Changes::default();

@@ -21,6 +21,9 @@ impl ClusterVersion {
     /// That of release 0.1.0, whose members do not say it.
     pub const FIRST: Self = Self(1);
 
+    /// That of release 0.2.0.
+    pub const SECOND: Self = Self(2);
+
     /// That of release 0.3.0.
     pub const THIRD: Self = Self(3);
 

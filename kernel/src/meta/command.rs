@@ -25,12 +25,12 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Version of the command layout, the first byte of every command. A master that reads one that it
+/// The newest version of the command layout, the first byte of every command. A master that reads one that it
 /// does not know must halt: skipping it would split the group.
-pub const COMMAND_FORMAT: u8 = 13;
+pub const COMMAND_FORMAT: u8 = 14;
 
-/// The first version of the cluster whose members read that layout.
-const READ_SINCE: ClusterVersion = ClusterVersion(2);
+/// That of release 0.2.0. Format 14 only adds commands, so all others keep this number.
+const FORMAT_13: u8 = 13;
 
 /// One change of the metadata.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
@@ -415,10 +415,63 @@ impl Command {
         }
     }
 
+    /// The first version of the cluster whose members can apply the command.
+    #[must_use]
+    pub fn since(&self) -> ClusterVersion {
+        match self {
+            // A master that does not know the next version must stop at this command.
+            Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
+            Self::ChangeRestore {
+                step: RestoreStep::CreateEncrypted { .. } | RestoreStep::CreateShaped { .. },
+                ..
+            }
+            | Self::ChangeBackup { step: BackupStep::ChooseWithout { .. }, .. }
+            | Self::BeginReign { .. }
+            | Self::TakeWord { .. }
+            | Self::RecoverUnclean { .. }
+            | Self::CreateAccessToken { .. }
+            | Self::RevokeAccessToken { .. }
+            | Self::RotateAccessToken { .. }
+            | Self::LimitAccessToken { .. }
+            | Self::CreateEncryptedTable { .. }
+            | Self::ChangeKeys { .. }
+            | Self::ChangeMasters { .. }
+            | Self::CreateShapedTable { .. }
+            | Self::ChangeKeep { .. }
+            | Self::SetLeaderZone { .. } => ClusterVersion::SECOND,
+            Self::InitCluster { .. }
+            | Self::RegisterServer(_)
+            | Self::RegisterRun(..)
+            | Self::Appoint { .. }
+            | Self::CreateTable { .. }
+            | Self::ChangeTable { .. }
+            | Self::DropTable { .. }
+            | Self::Recover { .. }
+            | Self::CompareState { .. }
+            | Self::AlterInSync { .. }
+            | Self::ChangeReplicas { .. }
+            | Self::SetDuty { .. }
+            | Self::ForgetServer { .. }
+            | Self::StartJob { .. }
+            | Self::EndJob { .. }
+            | Self::ChangeMerge { .. }
+            | Self::CommitSuccession { .. }
+            | Self::Empty { .. }
+            | Self::PauseBalancer { .. }
+            | Self::ChangeBackup { .. }
+            | Self::ChangeRestore { .. }
+            | Self::SetSchedule { .. }
+            | Self::FailSchedule { .. }
+            | Self::RemoveSchedule { .. }
+            | Self::RecordTransfer { .. }
+            | Self::RecordRefusal { .. } => ClusterVersion::FIRST,
+        }
+    }
+
     /// The command's bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![COMMAND_FORMAT];
+        let mut out = vec![if self.since() > ClusterVersion::SECOND { COMMAND_FORMAT } else { FORMAT_13 }];
         self.serialize(&mut out).expect("writing to a vector does not fail");
         out
     }
@@ -429,18 +482,24 @@ impl Command {
     /// # Errors
     /// `NeedsVersion` if an older member would not know the command.
     pub fn encode_for(&self, version: ClusterVersion, state: &State) -> Result<Vec<u8>, Rejection> {
-        // A master that does not know the next version must stop at this command.
-        let is_read = version >= READ_SINCE || matches!(self, Self::Finalize { .. });
-        if is_read || mutated!(OlderMembersForgotten) {
+        if matches!(self, Self::Finalize { .. }) || mutated!(OlderMembersForgotten) {
             return Ok(self.encode());
         }
-        command_12::encode(self, state).ok_or(Rejection::NeedsVersion(READ_SINCE))
+        let bytes = match version {
+            ClusterVersion::FIRST => command_12::encode(self, state),
+            later => (later >= self.since()).then(|| self.encode()),
+        };
+        bytes.ok_or(Rejection::NeedsVersion(self.since()))
     }
 
     /// The least version of a cluster whose log has a command of this format.
     #[must_use]
     pub fn version_of_format(format: u8) -> ClusterVersion {
-        if format >= COMMAND_FORMAT { READ_SINCE } else { ClusterVersion::FIRST }
+        match format {
+            ..FORMAT_13 => ClusterVersion::FIRST,
+            FORMAT_13 => ClusterVersion::SECOND,
+            COMMAND_FORMAT.. => ClusterVersion::THIRD,
+        }
     }
 
     /// Reads a command back.
@@ -450,7 +509,7 @@ impl Command {
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         match bytes.split_first() {
             None => Err(CommandError::Empty),
-            Some((&COMMAND_FORMAT, body)) => {
+            Some((&(FORMAT_13 | COMMAND_FORMAT), body)) => {
                 borsh::from_slice(body).map_err(|error| CommandError::Malformed(error.to_string()))
             }
             Some((&command_12::FORMAT, body)) => {
@@ -470,6 +529,15 @@ mod tests {
     fn commands_survive_encoding() {
         let command = Command::Recover { tablets: vec![(TabletId(7), Epoch(3))] };
         assert_eq!(Command::decode(&command.encode()), Ok(command));
+    }
+
+    #[test]
+    fn only_the_third_version_raises_the_format() {
+        let format = |version| Command::Finalize { version }.encode()[0];
+        assert_eq!((format(ClusterVersion::SECOND), format(ClusterVersion::THIRD)), (13, 14));
+        assert_eq!(Command::PauseBalancer { paused: true }.encode()[0], 13);
+        let versions = [12, 13, 14].map(|format| Command::version_of_format(format).0);
+        assert_eq!(versions, [1, 2, 3]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Masters read them in old logs. While the cluster has version 1 they also write them, because a master of
 //! that release may still take part.
 
-use super::backup::{BackupStep, RestoreStep};
+use super::cluster_version::ClusterVersion;
 use super::command::Command;
 use super::registration::counted;
 use super::state::State;
@@ -61,49 +61,8 @@ pub(super) fn encode(command: &Command, state: &State) -> Option<Vec<u8>> {
         Command::RegisterRun(register, runs) => {
             Command::RegisterServer(counted(state, register, runs)).serialize(&mut out)
         }
-        Command::ChangeRestore {
-            step: RestoreStep::CreateEncrypted { .. } | RestoreStep::CreateShaped { .. },
-            ..
-        }
-        | Command::ChangeBackup { step: BackupStep::ChooseWithout { .. }, .. }
-        | Command::BeginReign { .. }
-        | Command::TakeWord { .. }
-        | Command::RecoverUnclean { .. }
-        | Command::CreateAccessToken { .. }
-        | Command::RevokeAccessToken { .. }
-        | Command::RotateAccessToken { .. }
-        | Command::LimitAccessToken { .. }
-        | Command::CreateEncryptedTable { .. }
-        | Command::ChangeKeys { .. }
-        | Command::Finalize { .. }
-        | Command::ChangeMasters { .. }
-        | Command::CreateShapedTable { .. }
-        | Command::ChangeKeep { .. }
-        | Command::SetLeaderZone { .. } => return None,
-        Command::InitCluster { .. }
-        | Command::RegisterServer(_)
-        | Command::CreateTable { .. }
-        | Command::ChangeTable { .. }
-        | Command::DropTable { .. }
-        | Command::Recover { .. }
-        | Command::CompareState { .. }
-        | Command::AlterInSync { .. }
-        | Command::ChangeReplicas { .. }
-        | Command::SetDuty { .. }
-        | Command::ForgetServer { .. }
-        | Command::StartJob { .. }
-        | Command::EndJob { .. }
-        | Command::ChangeMerge { .. }
-        | Command::CommitSuccession { .. }
-        | Command::Empty { .. }
-        | Command::PauseBalancer { .. }
-        | Command::ChangeBackup { .. }
-        | Command::ChangeRestore { .. }
-        | Command::SetSchedule { .. }
-        | Command::FailSchedule { .. }
-        | Command::RemoveSchedule { .. }
-        | Command::RecordTransfer { .. }
-        | Command::RecordRefusal { .. } => command.serialize(&mut out),
+        command if command.since() == ClusterVersion::FIRST => command.serialize(&mut out),
+        _newer => return None,
     };
     written.expect("writing to a vector does not fail");
     Some(out)

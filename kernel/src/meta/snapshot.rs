@@ -2,7 +2,8 @@
 //!
 //! The body begins with the state of the first release (format 9). Records that later releases added follow
 //! it. A master writes format 9 while it has none of these records. Access tokens and keys of tables stand at
-//! the end, since format 11: a cluster that never had one stays at format 10.
+//! the end, since format 11: a cluster that never had one stays at format 10. A cluster of version 3 writes
+//! format 12, which has all of these and then the records of that version.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -15,7 +16,9 @@ use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8; 8] = b"EBLAMETA";
-const FORMAT: u8 = 11;
+const FORMAT: u8 = 12;
+/// That of a cluster before version 3.
+const FORMAT_0_2: u8 = 11;
 /// That of a state without access tokens and keys.
 const FORMAT_WITHOUT_SECRETS: u8 = 10;
 /// That of the first release, whose state ends before the news.
@@ -71,7 +74,8 @@ fn encode(state: &State, keys: &Keyring) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
     out.extend_from_slice(MAGIC);
     out.push(match (state.has_secrets(), state.has_news()) {
-        (true, _) => FORMAT,
+        _ if state.is_of_version_3() => FORMAT,
+        (true, _) => FORMAT_0_2,
         (false, true) => FORMAT_WITHOUT_SECRETS,
         (false, false) => FORMAT_0_1,
     });
@@ -113,7 +117,7 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         state.set_leader_zones(BTreeMap::deserialize(&mut body)?);
         state.set_missing_in_backups(BTreeMap::deserialize(&mut body)?);
     }
-    if format == FORMAT {
+    if format >= FORMAT_0_2 {
         state.access = AccessTokens::deserialize(&mut body)?;
         state.keys = Keyring::deserialize(&mut body)?;
     }
@@ -144,7 +148,7 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         put(&state.leader_zones(), &mut body);
         put(&state.missing_in_backups(), &mut body);
     }
-    if state.has_secrets() {
+    if state.has_secrets() || state.is_of_version_3() {
         put(&state.access, &mut body);
         put(keys, &mut body);
     }
@@ -219,6 +223,9 @@ mod tests {
         let _ = apply(&mut state, 2, Command::Finalize { version: ClusterVersion::FIRST });
         let kept = decode_snapshot(&encode_snapshot(&state)).unwrap();
         assert_eq!(kept.cluster_version(), ClusterVersion(2));
+        let _ = apply(&mut state, 3, Command::Finalize { version: ClusterVersion::THIRD });
+        assert_eq!(encode_snapshot(&state)[8], 12);
+        assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state));
     }
 
     #[test]

@@ -436,6 +436,11 @@ impl State {
         }
     }
 
+    /// Whether it may hold records that release 0.2.0 does not know.
+    pub(super) fn is_of_version_3(&self) -> bool {
+        self.cluster_version >= ClusterVersion::THIRD
+    }
+
     /// Whether it holds access tokens or keys of tables, or did.
     pub(super) fn has_secrets(&self) -> bool {
         !(self.access.is_unused() && self.keys.is_unused())
