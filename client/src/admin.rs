@@ -108,6 +108,23 @@ impl Admin {
         changed.table.ok_or_else(|| incomplete("table"))
     }
 
+    /// Begins to give a table another R, D, default level or retention, or says what that would do. The answer
+    /// names the job for [`Self::wait_for_job`]. The same request again gives the job that is under way.
+    ///
+    /// # Errors
+    /// `TABLE_NOT_FOUND`, `BAD_REQUEST`, `TOO_FEW_SERVERS`, `JOB_CONFLICT`, `NOT_FINALIZED`, `UNAVAILABLE` and
+    /// what a master reports.
+    pub async fn reconfigure_table(
+        &self,
+        request: v1::ReconfigureTableRequest,
+    ) -> Result<v1::ReconfigureTableResponse, Error> {
+        let call = |mut admin: AdminClient| {
+            let request = request.clone();
+            async move { admin.reconfigure_table(request).await }
+        };
+        self.call(Kind::Change(self.client.timeout), &mut false, call).await
+    }
+
     /// Gives an encrypted table a new key, or destroys its keys. Says which key seals from now on, and which
     /// targets of backups still have destroyed keys.
     ///

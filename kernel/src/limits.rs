@@ -266,6 +266,9 @@ pub const REPLICAS_ON_THEIR_WAY_MAX: usize = 16;
 /// seconds, few enough that the pause of each is that of one alone.
 pub const DRAINS_AT_ONCE: usize = 16;
 
+/// Pause between two looks at a job that reconfigures a table. Each look visits all tablets of the table.
+pub const RECONFIGURE_LOOK_MS: u64 = 250;
+
 /// Pause before a change of a tablet's copies is proposed again while its fate is unknown.
 pub const REPLICA_CHANGE_RETRY_MS: u64 = 2_000;
 

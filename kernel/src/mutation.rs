@@ -53,6 +53,12 @@ pub enum Mutation {
     ShrinkUnchecked,
     /// The in-sync set grows by a copy that lacks entries.
     ExpandUnchecked,
+    /// Elections count on a higher D as soon as an operator asks for it.
+    HigherDCountsAtOnce,
+    /// A leader confirms a higher D before every in-sync copy has what was written under the lower one.
+    HigherDBeforeC,
+    /// A write that asks for the old D is acknowledged at that level after the leader has raised it.
+    LowerLevelAccepted,
     /// "Reverted" is said when the revert is appended.
     RevertedSaidEarly,
     /// A leader that comes back reverts what it wrote in an older epoch.
@@ -291,7 +297,7 @@ impl Mutation {
     ];
 
     /// The seeded bugs that the simulator is to find, or not to find.
-    pub const ALL: [Self; 114] = [
+    pub const ALL: [Self; 117] = [
         Self::LowerEpochAccepted,
         Self::AnyIncarnationLeads,
         Self::QCountsOlderEpochs,
@@ -314,6 +320,9 @@ impl Mutation {
         Self::AddedMemberIgnored,
         Self::ShrinkUnchecked,
         Self::ExpandUnchecked,
+        Self::HigherDCountsAtOnce,
+        Self::HigherDBeforeC,
+        Self::LowerLevelAccepted,
         Self::RevertedSaidEarly,
         Self::OlderEpochReverted,
         Self::ProgressSurvivesRun,
@@ -492,6 +501,7 @@ impl Mutation {
             Self::AddedMemberIgnored => "m8",
             Self::ShrinkUnchecked => "m9",
             Self::ExpandUnchecked => "m10",
+            Self::HigherDCountsAtOnce | Self::HigherDBeforeC | Self::LowerLevelAccepted => "m39",
             Self::RevertedSaidEarly => "m11",
             Self::OlderEpochReverted => "m12",
             Self::ProgressSurvivesRun => "m15",
@@ -628,6 +638,7 @@ impl Mutation {
             Self::AddedMemberIgnored => &["m8"],
             Self::ShrinkUnchecked => &["m9"],
             Self::ExpandUnchecked => &["m10"],
+            Self::HigherDCountsAtOnce | Self::HigherDBeforeC | Self::LowerLevelAccepted => &["m39"],
             Self::RevertedSaidEarly => &["m11"],
             Self::OlderEpochReverted => &["m12"],
             Self::ProgressSurvivesRun => &["m15", "SERVER-16570"],
@@ -758,7 +769,7 @@ mod tests {
 
     #[test]
     fn every_rule_has_a_seeded_bug() {
-        let rules = (1..=38).map(|n| format!("m{n}"));
+        let rules = (1..=39).map(|n| format!("m{n}"));
         let order = ["bootstrap", "flush", "move-out", "purge", "retired", "truncate"];
         let order = order.map(|step| format!("2.1 {step}"));
         let sections = ["2.2", "2.3", "2.4", "2.5", "2.6"].map(str::to_string);

@@ -8,6 +8,7 @@ mod meta_scripts {
     pub mod access;
     pub mod backups;
     pub mod masters;
+    pub mod reconfigure;
     pub mod show;
 }
 
@@ -28,7 +29,7 @@ use ebla_kernel::op::AckLevel;
 use ebla_kernel::plan::{Picture, Planner, TabletView};
 use ebla_kernel::shape::Shape;
 use meta_scripts::show::{command_text, job_text, succession_text, tablet_text};
-use meta_scripts::{access, backups, masters};
+use meta_scripts::{access, backups, masters, reconfigure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
@@ -342,6 +343,12 @@ impl World {
             name if backups::NAMES.contains(&name) => {
                 let table = args.text("servers").map(|_| create(&args));
                 self.apply(backups::command(name, &args, &self.state, self.now.0, table));
+            }
+            name if reconfigure::NAMES.contains(&name) => {
+                self.apply(reconfigure::command(name, &args, &self.state, self.now.0));
+            }
+            "quorums" => {
+                reconfigure::quorums(&self.state).for_each(|text| writeln!(self.out, "  {text}").unwrap())
             }
             name if access::NAMES.contains(&name) => self.apply(access::command(name, &args, self.now.0)),
             name if masters::NAMES.contains(&name) => self.apply(masters::command(name, &args)),

@@ -563,6 +563,7 @@ impl Assignee {
         let leads = tablet
             .leader
             .is_some_and(|leader| leader.replica == replica.id && leader.incarnation == self.incarnation);
+        let quorum = state.quorum(tablet);
         Some(v1::Assignment {
             tablet: Some(meta::tablet_to_wire(state, tablet)),
             replica_id: replica.id.0,
@@ -572,6 +573,8 @@ impl Assignee {
             aborted_attempt: tablet.aborted.0,
             parents: tablet.parents.iter().map(split::parent_to_wire).collect(),
             joined_ts: tablet.joined_ts.0,
+            min_in_sync: u32::from(quorum.min_in_sync),
+            min_in_sync_wanted: u32::from(quorum.wanted),
         })
     }
 }

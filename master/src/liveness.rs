@@ -554,9 +554,8 @@ impl Liveness {
         let serving = tablets.filter(|tablet| {
             let leader = tablet.leader.filter(|leader| state.is_current(leader));
             let in_sync: Vec<_> = tablet.in_sync_replicas().collect();
-            let min_in_sync = state.table(tablet.table).map_or(1, |table| table.spec.min_in_sync);
             let live = in_sync.iter().filter(|replica| !replica.lost && is_alive(replica.server)).count();
-            live >= in_sync.len().min(usize::from(min_in_sync))
+            live >= in_sync.len().min(state.min_in_sync(tablet))
                 && leader.is_some_and(|leader| is_alive(leader.server))
         });
         serving.count()

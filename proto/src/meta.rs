@@ -305,6 +305,7 @@ pub fn table_to_wire(table: &Table) -> v1::Table {
         spec: Some(shape::with_shape(spec, table.spec.shape)),
         restoring_job_id: table.restoring.map_or(0, |job| job.0),
         leader_zone: table.leader_zone.clone(),
+        first_retention_ms: table.first_retention_ms,
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::backup::backup_work;
 use crate::convert;
 use crate::error::{ApiError, Reason};
+use crate::reconfigure::reconfiguration_to_wire;
 use crate::v1;
 use ebla_kernel::entry::{LogEnd, SealRecord, SealedChild};
 use ebla_kernel::hlc::Hlc;
@@ -79,11 +80,16 @@ pub fn job_to_wire(job: &Job, copied: Option<Copied>, now_ms: u64) -> v1::Job {
         JobKind::Backup(_) => v1::JobKind::Backup,
         JobKind::Restore(_) => v1::JobKind::Restore,
         JobKind::Transfer(_) => v1::JobKind::Transfer,
+        JobKind::Reconfigure(_) => v1::JobKind::Reconfigure,
     };
     let tablets = job.tablets();
     let tablet = |at: usize| tablets.get(at).map_or(0, |tablet| tablet.0);
     let (from, to) = match &job.kind {
-        JobKind::Split(_) | JobKind::Merge(_) | JobKind::Backup(_) | JobKind::Restore(_) => (None, None),
+        JobKind::Split(_)
+        | JobKind::Merge(_)
+        | JobKind::Backup(_)
+        | JobKind::Restore(_)
+        | JobKind::Reconfigure(_) => (None, None),
         JobKind::Move(copy) => (copy.from_server, Some(copy.to_server)),
         JobKind::Transfer(transfer) => (transfer.from_server, Some(transfer.to_server)),
     };
@@ -121,6 +127,7 @@ pub fn job_to_wire(job: &Job, copied: Option<Copied>, now_ms: u64) -> v1::Job {
         bytes_total,
         backup: backup_work(&job.kind),
         waits_for,
+        reconfiguration: job.kind.reconfiguration().map(reconfiguration_to_wire),
     }
 }
 

@@ -35,7 +35,7 @@ use ebla_kernel::meta::{Parent, TableKind};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use ebla_kernel::tablet::token::TokenTable;
-use ebla_kernel::tablet::{Membership, Recovered, Seals, Tablet};
+use ebla_kernel::tablet::{Membership, Quorum, Recovered, Seals, Tablet};
 use ebla_proto::convert;
 use ebla_proto::history::version;
 use ebla_proto::shape::shape;
@@ -618,8 +618,6 @@ struct Assigned {
     /// Every copy of its table takes writes.
     is_crdt: bool,
     membership: Membership,
-    min_in_sync: u8,
-    shrink_floor: u8,
     /// What its history goes back to.
     ancestry: Ancestry,
     /// What the tablet was made of, in key order.
@@ -675,9 +673,8 @@ impl Assigned {
     }
 
     fn appointed(self, incarnation: Incarnation) -> Option<(TabletId, Appointed)> {
-        let Self { tablet, replica, epoch, leads, membership, min_in_sync, shrink_floor, aborted, .. } = self;
-        let appointed =
-            Appointed { epoch, replica, incarnation, membership, min_in_sync, shrink_floor, aborted };
+        let Self { tablet, replica, epoch, leads, membership, aborted, .. } = self;
+        let appointed = Appointed { epoch, replica, incarnation, membership, aborted };
         leads.then_some((tablet, appointed))
     }
 }
@@ -694,9 +691,13 @@ fn read_assignment(wire: &v1::Assignment) -> Option<Assigned> {
         v1::TableKind::Unspecified | v1::TableKind::Durable => TableKind::Durable,
         v1::TableKind::Memory => TableKind::Memory,
     };
-    let count = |number: u32| u8::try_from(number).unwrap_or(u8::MAX).max(1);
-    let min_in_sync = count(spec.min_in_sync);
-    let is_degraded = spec.policy == v1::Policy::Degraded as i32;
+    // Masters of release 0.2.0 name only the D of the table.
+    let count = |number: u32| u8::try_from(number.max(spec.min_in_sync)).unwrap_or(u8::MAX).max(1);
+    let quorum = Quorum {
+        min_in_sync: count(wire.min_in_sync),
+        wanted: count(wire.min_in_sync_wanted),
+        is_strict: spec.policy != v1::Policy::Degraded as i32,
+    };
     let own = tablet.replicas.iter().find(|replica| replica.replica_id == wire.replica_id);
     let emptied_ms = tablet.emptied.map_or(0, |emptied| emptied.time_ms);
     Some(Assigned {
@@ -710,9 +711,7 @@ fn read_assignment(wire: &v1::Assignment) -> Option<Assigned> {
         is_lost: own.is_some_and(|own| own.lost),
         is_in_sync: own.is_some_and(|own| own.in_sync),
         is_crdt: shape(&spec).is_crdt(),
-        membership: membership(tablet),
-        min_in_sync,
-        shrink_floor: if is_degraded { 1 } else { min_in_sync.min(count(spec.replicas)) },
+        membership: membership(tablet, quorum),
         ancestry: Ancestry {
             lineage: Lineage(tablet.lineage),
             joined_ts: Hlc(wire.joined_ts),
@@ -725,7 +724,7 @@ fn read_assignment(wire: &v1::Assignment) -> Option<Assigned> {
 }
 
 /// The copies of a tablet, those whose data is gone left out.
-fn membership(tablet: &v1::Tablet) -> Membership {
+fn membership(tablet: &v1::Tablet, quorum: Quorum) -> Membership {
     let replica = |replica: &v1::Replica| (ReplicaId(replica.replica_id), ServerId(replica.server_id));
     let (in_sync, live) =
         (tablet.replicas.iter().filter(|r| r.in_sync), tablet.replicas.iter().filter(|r| !r.lost));
@@ -734,6 +733,7 @@ fn membership(tablet: &v1::Tablet) -> Membership {
         in_sync: in_sync.map(|r| replica(r).0).collect(),
         members: live.map(replica).collect(),
         leaving: tablet.replicas.iter().find(|r| r.leaving).map(|r| ReplicaId(r.replica_id)),
+        quorum,
     }
 }
 

@@ -28,7 +28,7 @@ use ebla_kernel::ids::{
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::token::TokenTable;
-use ebla_kernel::tablet::{Membership, Recovered, Seals, Tablet};
+use ebla_kernel::tablet::{Membership, Quorum, Recovered, Seals, Tablet};
 use ebla_proto::v1;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::pipe_call::Call;
@@ -112,14 +112,13 @@ impl Server {
             in_sync: BTreeSet::from([REPLICA]),
             members: BTreeMap::from([(REPLICA, ServerId(1))]),
             leaving: None,
+            quorum: Quorum::of(1),
         };
         let appointed = Appointed {
             epoch: EPOCH,
             replica: REPLICA,
             incarnation: INCARNATION,
             membership,
-            min_in_sync: 1,
-            shrink_floor: 1,
             aborted: Attempt(0),
         };
         let control = &self.node.sequencer.control;

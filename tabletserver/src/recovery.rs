@@ -21,6 +21,7 @@ use crate::pipeline::{CutStores, finish_cuts};
 use crate::registry::{EpochSpan, Registry, ReplicaRecord, ReplicaState, StagedRecord};
 use crate::registry_copy::{self, COPY, REGISTRY};
 use crate::replica_records::ReplicaRecords;
+use crate::retention::Retentions;
 use crate::store::both::BothStores;
 use crate::store::gc::Floors;
 use crate::store::memory::MemoryStore;
@@ -60,6 +61,8 @@ pub struct Opened {
     pub memory: Arc<MemoryStore>,
     /// What garbage collection may take.
     pub floors: Arc<Floors>,
+    /// What it may have taken under earlier retentions.
+    pub retentions: Arc<Retentions>,
     /// The log.
     pub oplog: Arc<Oplog>,
     /// The tokens that came with copies.
@@ -168,6 +171,7 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
     let found = Found { log: oplog.found(), registry_changes, is_enough: config.accepts_loss };
     let witness = Witness::new(Arc::clone(&dir), Arc::clone(&oplog), Arc::clone(&registry), found);
     let (hlc_bound, lease_ms_max) = (content.hlc_bound, content.lease_ms_max);
+    let retentions = Arc::new(Retentions::new(Arc::clone(&registry), content.retentions.clone()));
     let replicas = Arc::new(ReplicaRecords::new(Arc::clone(&registry), content));
     let mut opened = Opened {
         dir,
@@ -178,6 +182,7 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
         store,
         memory,
         floors,
+        retentions,
         oplog,
         tokens: Arc::new(tokens),
         ledger,

@@ -37,7 +37,7 @@ const RETIRED: u8 = b'o';
 const HLC_BOUND: u8 = b'h';
 const LEASE_MS_MAX: u8 = b'l';
 const NEWEST_METADATA: u8 = b'm';
-const GC_FLOOR: u8 = b'g';
+const RETENTION: u8 = b'g';
 
 /// An error of the registry.
 #[derive(Debug, thiserror::Error)]
@@ -215,6 +215,15 @@ pub struct RetiredRecord {
     pub built: Option<Built>,
 }
 
+/// The retention of a table as this server applies it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct RetentionRecord {
+    /// How long old versions are kept, in milliseconds.
+    pub retention_ms: u64,
+    /// Earlier retentions have collected nothing that a read at or after this timestamp sees.
+    pub complete_from: Hlc,
+}
+
 /// Everything in a registry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RegistryContent {
@@ -230,8 +239,8 @@ pub struct RegistryContent {
     pub lease_ms_max: u64,
     /// The newest metadata that the server was told of: older masters have no say here.
     pub newest_metadata: Option<MetaVersion>,
-    /// Garbage floor of each table.
-    pub gc_floors: BTreeMap<TableId, Hlc>,
+    /// The retentions of tables that have had more than one.
+    pub retentions: BTreeMap<TableId, RetentionRecord>,
 }
 
 /// Changes that become durable together or not at all.
@@ -320,15 +329,9 @@ impl RegistryBatch {
         self
     }
 
-    /// Sets the garbage floor of a table.
-    pub fn set_gc_floor(&mut self, table: TableId, floor: Hlc) -> &mut Self {
-        self.changes.put(gc_floor_key(table), encode(&floor));
-        self
-    }
-
-    /// Forgets the garbage floor of a table.
-    pub fn remove_gc_floor(&mut self, table: TableId) -> &mut Self {
-        self.changes.delete(gc_floor_key(table));
+    /// Sets the retention that the server collects a table's garbage by.
+    pub fn set_retention(&mut self, table: TableId, record: RetentionRecord) -> &mut Self {
+        self.changes.put(retention_key(table), encode(&record));
         self
     }
 }
@@ -454,9 +457,9 @@ impl RegistryContent {
             Some((&HLC_BOUND, [])) => self.hlc_bound = decode(value)?,
             Some((&LEASE_MS_MAX, [])) => self.lease_ms_max = decode(value)?,
             Some((&NEWEST_METADATA, [])) => self.newest_metadata = Some(decode(value)?),
-            Some((&GC_FLOOR, table)) => {
+            Some((&RETENTION, table)) => {
                 let table = table.try_into().map_err(|_| unknown_key(key))?;
-                self.gc_floors.insert(TableId(u32::from_be_bytes(table)), decode(value)?);
+                self.retentions.insert(TableId(u32::from_be_bytes(table)), decode(value)?);
             }
             Some((&STAGED, tablet)) => {
                 self.staged.insert(read_tablet(key, tablet)?, decode(value)?);
@@ -519,8 +522,8 @@ fn read_tablet(key: &[u8], tablet: &[u8]) -> Result<TabletId, RegistryError> {
     Ok(TabletId(u64::from_be_bytes(tablet.try_into().map_err(|_| unknown_key(key))?)))
 }
 
-fn gc_floor_key(table: TableId) -> [u8; 5] {
-    let mut key = [GC_FLOOR; 5];
+fn retention_key(table: TableId) -> [u8; 5] {
+    let mut key = [RETENTION; 5];
     key[1..].copy_from_slice(&table.0.to_be_bytes());
     key
 }
@@ -656,10 +659,11 @@ mod tests {
         batch.put_retired(&retired(3)).put_retired(&retired(4));
         let newest = MetaVersion { reign: Reign(7), index: 80 };
         batch.set_newest_metadata(newest);
-        batch.set_lease_ms_max(1_000).set_gc_floor(TableId(2), Hlc(4)).set_gc_floor(TableId(3), Hlc(5));
+        let retention = RetentionRecord { retention_ms: 9, complete_from: Hlc(4) };
+        batch.set_lease_ms_max(1_000).set_retention(TableId(2), retention);
         registry.commit(batch).unwrap();
         let mut batch = RegistryBatch::new();
-        batch.remove_replica(TabletId(6)).remove_gc_floor(TableId(3));
+        batch.remove_replica(TabletId(6));
         batch.remove_staged(TabletId(6)).remove_retired(TabletId(4));
         registry.commit(batch).unwrap();
         drop(registry);
@@ -671,7 +675,7 @@ mod tests {
             hlc_bound: Hlc(99),
             lease_ms_max: 1_000,
             newest_metadata: Some(newest),
-            gc_floors: BTreeMap::from([(TableId(2), Hlc(4))]),
+            retentions: BTreeMap::from([(TableId(2), retention)]),
         };
         assert_eq!(content, wanted);
     }

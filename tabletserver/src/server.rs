@@ -432,6 +432,7 @@ pub(crate) fn make_node(
         directory: ArcSwap::default(),
         routes: RouteCache::default(),
         floors: Arc::clone(&opened.floors),
+        retentions: Arc::clone(&opened.retentions),
         pins: ReadPins::new(),
         log_pins: Arc::default(),
         sequencer,

@@ -116,6 +116,13 @@ impl AdminService for Server {
         Err(Status::unimplemented("not part of the fake"))
     }
 
+    async fn reconfigure_table(
+        &self,
+        _: Request<v1::ReconfigureTableRequest>,
+    ) -> Result<Response<v1::ReconfigureTableResponse>, Status> {
+        Err(Status::unimplemented("not part of the fake"))
+    }
+
     async fn change_table_key(
         &self,
         _: Request<v1::ChangeTableKeyRequest>,

@@ -1,5 +1,5 @@
 //! I10: in-sync copies are copies of the tablet, the leader is one of them, and a strict table
-//! never has fewer than min(D, R). Epochs and config versions only rise; an election leaves
+//! never has fewer than D. Epochs and config versions only rise; an election leaves
 //! the in-sync set as it is (m4). Metadata that was rebuilt gives no epoch a second time.
 
 use super::{Invariant, Observation};
@@ -59,10 +59,10 @@ impl InSyncSet {
         }
         let spec = state.table(tablet.table).map(|table| &table.spec);
         let floor = spec.map_or(1, |spec| match spec.policy {
-            Policy::Strict => spec.min_in_sync.min(spec.replicas),
+            Policy::Strict => state.min_in_sync(tablet),
             Policy::Degraded => 1,
         });
-        if tablet.in_sync.len() < usize::from(floor) {
+        if tablet.in_sync.len() < floor {
             return Err(format!("fewer than {floor} in-sync copies: {tablet:?}"));
         }
         let Some(last) = last else { return Ok(()) };

@@ -452,7 +452,7 @@ fn shown(state: &State, tablet: &Tablet) -> Shown {
     let place = |id: &ReplicaId| Some((*id, server_index(state, tablet.replica(*id)?.server)?));
     let all = tablet.replicas.iter().filter_map(|replica| place(&replica.id)).collect();
     let copies = tablet.in_sync.iter().filter_map(place).collect();
-    let d = state.table(tablet.table).map_or(1, |table| usize::from(table.spec.min_in_sync));
+    let d = state.min_in_sync(tablet);
     Shown {
         id: tablet.id,
         range: tablet.range.clone(),

@@ -12,6 +12,8 @@ struct Rules {
     epoch: Epoch,
     in_sync: Vec<usize>,
     min_in_sync: usize,
+    /// The lowest D that the tablet has had: a deposed leader may still wait for that.
+    lowest: usize,
     policy: Option<Policy>,
 }
 
@@ -31,10 +33,13 @@ impl Invariant for QIsDurable {
         if let Observation::Metadata(state) = observation {
             for tablet in state.tablets() {
                 let spec = state.table(tablet.table).map(|table| &table.spec);
+                let min_in_sync = state.min_in_sync(tablet);
+                let before = self.rules.get(&tablet.id).map_or(min_in_sync, |rules| rules.lowest);
                 let rules = Rules {
                     epoch: tablet.epoch,
                     in_sync: super::servers_in_sync(state, tablet),
-                    min_in_sync: spec.map_or(1, |spec| usize::from(spec.min_in_sync)),
+                    min_in_sync,
+                    lowest: before.min(min_in_sync),
                     policy: spec.map(|spec| spec.policy),
                 };
                 self.rules.insert(tablet.id, rules);
@@ -67,12 +72,12 @@ impl QIsDurable {
         }
         let story = oracle.story(view.tablet);
         let Some(rules) = self.rules.get(&view.tablet) else { return Ok(()) };
-        let copies = match rules.epoch == q.epoch {
-            true => story.held_by(q, rules.in_sync.iter().copied()),
+        let (copies, needed) = match rules.epoch == q.epoch {
+            true => (story.held_by(q, rules.in_sync.iter().copied()), rules.min_in_sync),
             // Replaced already: what it learns late was true while it led.
-            false => story.held.get(&q).map_or(0, |mask| mask.count_ones() as usize),
+            false => (story.held.get(&q).map_or(0, |mask| mask.count_ones() as usize), rules.lowest),
         };
-        if copies < rules.min_in_sync || story.starts.get(&q.epoch).is_none_or(|start| q <= *start) {
+        if copies < needed || story.starts.get(&q.epoch).is_none_or(|start| q <= *start) {
             return Err(format!("{} {q} is on {copies} copies of {rules:?}: {view:?}", view.tablet));
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! Whatever copies an election may ask, one of them has every acknowledged write: of the
-//! members of the in-sync set so few lack it that they are no quota (m1, m9, m10). Of a write
+//! members of the in-sync set so few lack it that they are no quota (m1, m9, m10, m39). Of a write
 //! acknowledged at `in_sync` no member lacks it, because a degraded election may ask any.
 //!
-//! This is the promise behind I4, looked at whenever the set changes, and not only when an
+//! This is the promise behind I4, looked at whenever the set or its D changes, and not only when an
 //! election happens to ask the wrong copies.
 
 use super::epoch_has_acks::is_owed;
@@ -102,7 +102,7 @@ impl QuotaHasAcks {
             return Ok(());
         }
         (known.version, known.epoch) = (tablet.config_version, tablet.epoch);
-        known.min_in_sync = state.table(tablet.table).map_or(1, |table| usize::from(table.spec.min_in_sync));
+        known.min_in_sync = state.min_in_sync(tablet);
         let place = |id: &ReplicaId| Some((*id, server_index(state, tablet.replica(*id)?.server)?));
         known.members = tablet.in_sync.iter().filter_map(place).collect();
         self.judge(oracle, tablet.id)

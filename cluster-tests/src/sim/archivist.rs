@@ -479,7 +479,8 @@ fn backup_of(job: &Job) -> Option<&BackupJob> {
         | JobKind::Merge(_)
         | JobKind::Move(_)
         | JobKind::Restore(_)
-        | JobKind::Transfer(_) => None,
+        | JobKind::Transfer(_)
+        | JobKind::Reconfigure(_) => None,
     }
 }
 

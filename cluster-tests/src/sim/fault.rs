@@ -90,6 +90,8 @@ pub struct Profile {
     pub merge_us: Option<SpanUs>,
     /// Pause between two wishes for moves; none without them.
     pub move_us: Option<SpanUs>,
+    /// Pause between two wishes for another R and D; none without them.
+    pub reconfigure_us: Option<SpanUs>,
     /// Pause between two cancels of the job that is under way; none without them.
     pub cancel_us: Option<SpanUs>,
     /// Whether masters rebuild copies that are lost or behind.
@@ -219,6 +221,7 @@ impl Profile {
             log_entries_max: [5, 50, 100_000][rng.index(3)],
             split_us: (reshapes && rng.chance(750)).then_some((50_000, 400_000 << rng.below(3))),
             merge_us: None,
+            reconfigure_us: None,
             move_us: (reshapes && rng.chance(500)).then_some((100_000, 2 * SECOND_US)),
             cancel_us: (reshapes && rng.chance(300)).then_some((100_000, 2 * SECOND_US)),
             repairs: reshapes,
@@ -293,6 +296,7 @@ impl Profile {
         self.wipe = None;
         self.blackout_us = None;
         (self.split_us, self.merge_us, self.move_us, self.cancel_us) = (None, None, None, None);
+        self.reconfigure_us = None;
         self.evict_us = None;
         self.log_full_pm = 0;
         self.deadline_ms = (1_000, 2_000);

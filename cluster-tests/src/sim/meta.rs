@@ -83,6 +83,8 @@ pub struct Wishes {
     pub merges: u64,
     /// Copies that took the place of others.
     pub moves: u64,
+    /// Changes of R and D that took effect.
+    pub reconfigurations: u64,
     /// Jobs that came to nothing.
     pub aborts: u64,
     /// Copies that count as lost because they had diverged from their leaders.
@@ -170,7 +172,7 @@ impl MetaNode {
         let Some(run) = &self.run else { return false };
         let state = &run.state;
         let is_whole = |tablet: &Tablet| {
-            let wanted = state.table(tablet.table).map_or(0, |table| usize::from(table.spec.replicas));
+            let wanted = state.replicas_wanted(tablet.table);
             tablet.moving.is_none() && tablet.replicas.len() == wanted
         };
         !state.jobs().any(Job::is_running) && state.tablets().all(is_whole)
@@ -557,6 +559,7 @@ impl MetaNode {
         if !self.is_older {
             env.directory = Directory::of(&run.state);
             env.metadata_changed = true;
+            run.state.tables().for_each(|table| env.profile.spec = table.spec.clone());
         }
         all.into_iter().for_each(|changes: Changes| self.step(env, Input::Applied(changes)));
         answered.into_iter().for_each(|(reply, waits)| self.answer(env, reply, waits));
@@ -708,6 +711,7 @@ impl Wishes {
                 (JobState::Done, JobKind::Split(_)) => self.splits += 1,
                 (JobState::Done, JobKind::Move(_)) => self.moves += 1,
                 (JobState::Done, JobKind::Merge(_)) => self.merges += 1,
+                (JobState::Done, JobKind::Reconfigure(_)) => self.reconfigurations += 1,
                 // No operator wishes for one here.
                 (JobState::Done, JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Transfer(_)) => {}
                 (JobState::Failed | JobState::Cancelled, _) => self.aborts += 1,
@@ -766,7 +770,6 @@ fn change(tablet: TabletId, proposal: &Proposal) -> InSyncChange {
 fn assignment(state: &State, id: TabletId, server: ServerId) -> Option<Assignment> {
     let tablet = state.tablet(id)?;
     let replica = tablet.replica_on(server)?;
-    let spec = &state.table(tablet.table)?.spec;
     let held = tablet.replicas.iter().filter(|replica| !replica.lost);
     let run = |leader: &ebla_kernel::meta::Leader| ServerRun {
         server: leader.server,
@@ -784,9 +787,8 @@ fn assignment(state: &State, id: TabletId, server: ServerId) -> Option<Assignmen
             in_sync: tablet.in_sync.clone(),
             members: held.map(|replica| (replica.id, replica.server)).collect(),
             leaving: tablet.leaving(),
+            quorum: state.quorum(tablet),
         },
-        shrink_floor: u8::try_from(spec.in_sync_min()).unwrap_or(u8::MAX),
-        min_in_sync: spec.min_in_sync,
         appointed_ts: tablet.appointed_ts,
         is_in_sync: tablet.in_sync.contains(&replica.id),
         parents: tablet.parents.clone(),

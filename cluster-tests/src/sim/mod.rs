@@ -30,6 +30,7 @@
 //! |---|---|
 //! | `workload.rs`, `watcher.rs`, `subscribers.rs` | clients that write, watch, and join rooms |
 //! | `archivist.rs`, `restoring.rs` | an operator who makes backups, and restores them elsewhere |
+//! | `reconfiguring.rs` | an operator who changes R and D |
 //! | `rebuilding.rs`, `scrubbing.rs` | new metadata after the loss of all masters; a copy that has lost a row |
 //!
 //! Tables whose every copy takes writes have a world of their own, [`journals`].
@@ -57,6 +58,7 @@ mod owed;
 pub mod pipeline;
 pub mod promises;
 mod rebuilding;
+mod reconfiguring;
 mod recorded;
 mod registering;
 mod removal;
@@ -96,6 +98,9 @@ const MEMORY_PM: u64 = 150;
 
 /// Of 1,000 seeds with splits, how many have merges.
 const MERGES_PM: u64 = 600;
+
+/// Of 1,000 seeds whose masters rebuild copies, how many change R and D of their table.
+const RECONFIGURES_PM: u64 = 300;
 
 /// Of 1,000 seeds, how many have backups.
 const BACKUPS_PM: u64 = 250;
@@ -203,6 +208,9 @@ fn run_and_add(seed: u64, narration: Narration, add: impl FnOnce(&mut Profile)) 
             profile.lose_masters();
         }
         profile.scrubs = has_scrubs && profile.repairs;
+        if profile.repairs && Rng::new(seed.rotate_left(8)).chance(RECONFIGURES_PM) {
+            profile.reconfigure_us = Some((200_000, 2 * SECOND_US));
+        }
         add(profile);
     })
 }

@@ -50,6 +50,13 @@ impl Profile {
                 self.cuts();
                 self.waits();
             }
+            Mutation::HigherDCountsAtOnce | Mutation::HigherDBeforeC | Mutation::LowerLevelAccepted => {
+                self.copies(3, 2);
+                self.repairs = true;
+                self.reconfigure_us = Some((100_000, 600_000));
+                self.cuts();
+                self.waits();
+            }
             Mutation::NoBootWait => {
                 self.copies(2, 2);
                 self.crashes();

@@ -279,10 +279,6 @@ pub struct Assignment {
     pub leader: Option<(ReplicaId, ServerRun)>,
     /// The copies.
     pub membership: Membership,
-    /// The in-sync set never shrinks below this.
-    pub shrink_floor: u8,
-    /// Durability factor D.
-    pub min_in_sync: u8,
     /// A floor for the leader's clock.
     pub appointed_ts: Hlc,
     /// Whether the copy is in sync.

@@ -694,8 +694,6 @@ impl Server {
             replica: assignment.replica,
             incarnation: leads.incarnation,
             membership: assignment.membership,
-            min_in_sync: assignment.min_in_sync,
-            shrink_floor: assignment.shrink_floor,
             ts,
         };
         let (id, epoch, membership) = (assignment.tablet, assignment.epoch, appointment.membership.clone());

@@ -11,7 +11,7 @@ use ebla_kernel::ids::{Epoch, TabletId};
 use ebla_kernel::limits::SEAL_CONTACT_MS;
 use ebla_kernel::meta::{Parent, SealOrder, SuccessionCommit};
 use ebla_kernel::mutated;
-use ebla_kernel::tablet::{Appointment, Input, Membership, SuccessionProposal, Tablet};
+use ebla_kernel::tablet::{Appointment, Input, Membership, Quorum, SuccessionProposal, Tablet};
 use std::rc::Rc;
 
 /// How soon to look again whether something is still on its way.
@@ -183,10 +183,9 @@ impl Server {
             in_sync: [replica].into(),
             members: [(replica, name.server)].into(),
             leaving: None,
+            quorum: Quorum::of(1),
         };
-        let (incarnation, min_in_sync, shrink_floor) = (name.incarnation, 1, 1);
-        let appointment =
-            Appointment { epoch, replica, incarnation, membership, min_in_sync, shrink_floor, ts };
+        let appointment = Appointment { epoch, replica, incarnation: name.incarnation, membership, ts };
         self.step(env, id, Input::Appoint(appointment));
     }
 

@@ -74,6 +74,8 @@ pub enum Fault {
     Merge,
     /// An operator wants a copy moved.
     Move,
+    /// An operator wants another R and D.
+    Reconfigure,
     /// An operator cancels a job.
     Cancel,
     /// A tablet in memory loses every copy.
@@ -207,6 +209,7 @@ impl World {
         self.schedule(profile.split_us, Fault::Split);
         self.schedule(profile.merge_us, Fault::Merge);
         self.schedule(profile.move_us, Fault::Move);
+        self.schedule(profile.reconfigure_us, Fault::Reconfigure);
         self.schedule(profile.cancel_us, Fault::Cancel);
         self.schedule(profile.bereave_us, Fault::Bereave);
         self.schedule(profile.evict_us, Fault::Evict);
@@ -382,6 +385,10 @@ impl World {
                 self.meta.wish_move(&mut self.env);
                 self.schedule(profile.move_us, fault);
             }
+            Fault::Reconfigure => {
+                self.meta.wish_reconfiguration(&mut self.env);
+                self.schedule(profile.reconfigure_us, fault);
+            }
             Fault::Cancel => {
                 self.meta.cancel(&mut self.env);
                 self.schedule(profile.cancel_us, fault);
@@ -414,6 +421,7 @@ impl World {
             Fault::Split => profile.split_us.is_none(),
             Fault::Merge => profile.merge_us.is_none(),
             Fault::Move => profile.move_us.is_none(),
+            Fault::Reconfigure => profile.reconfigure_us.is_none(),
             Fault::Cancel => profile.cancel_us.is_none(),
             Fault::Bereave => self.is_healed,
             Fault::Evict => profile.evict_us.is_none(),

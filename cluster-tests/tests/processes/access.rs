@@ -141,6 +141,9 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         "AdminService.MoveTablet" => {
             v1::MoveTabletRequest { tablet_id, from_server_id: 1, to_server_id: 2 }.encode_to_vec()
         }
+        "AdminService.ReconfigureTable" => {
+            v1::ReconfigureTableRequest { name, retention_ms: Some(1), ..Default::default() }.encode_to_vec()
+        }
         "AdminService.RestoreBackup" => {
             v1::RestoreBackupRequest { url, table: name, ..Default::default() }.encode_to_vec()
         }

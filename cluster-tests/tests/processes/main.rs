@@ -38,6 +38,7 @@ mod merges;
 mod metrics;
 mod moves;
 mod older_metadata;
+mod reconfigure;
 mod released;
 mod restarts;
 mod rooms;

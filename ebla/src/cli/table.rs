@@ -1,8 +1,9 @@
 //! Commands and flags of `ebla table`.
 
-use super::{Ack, DestroyKey, PlaceFlags, ShapeFlags, Wait};
+use super::{Ack, DestroyKey, Patience, PlaceFlags, ShapeFlags, Wait};
 use crate::parse;
 use clap::{Args, Subcommand, ValueEnum};
+use ebla_client::AckLevel;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ pub enum Table {
     List(ListTables),
     /// Describe one table
     Describe(TableName),
-    /// Change settings of a table, such as when it is split and merged
+    /// Change settings of a table in use, such as its number of copies
     Set(SetTable),
     /// Seal what is written to an encrypted table with a new key from now on
     RotateKey(TableName),
@@ -84,7 +85,7 @@ pub struct CreateTable {
 }
 
 #[derive(Args, Debug)]
-#[group(id = "what_to_set", required = true, multiple = true, args = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone"])]
+#[group(id = "what_to_set", required = true, multiple = true, args = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone", "replicas", "min_in_sync", "ack", "retention"])]
 pub struct SetTable {
     /// Name of the table
     pub name: String,
@@ -112,7 +113,32 @@ pub struct SetTable {
     #[command(flatten)]
     pub place: PlaceFlags,
     #[command(flatten)]
-    pub wait: Wait,
+    pub guarantees: GuaranteeFlags,
+    #[command(flatten)]
+    pub patience: Patience,
+}
+
+/// The flags of `ebla table set` that begin a job.
+#[derive(Args, Debug)]
+pub struct GuaranteeFlags {
+    /// Copies of each tablet, 1 to 7
+    #[arg(long, value_parser = parse::copies, value_name = "R")]
+    pub replicas: Option<u8>,
+    /// Copies that a write above the level `leader` must reach; if it has its default, it follows --replicas
+    #[arg(long, value_parser = parse::copies, value_name = "D")]
+    pub min_in_sync: Option<u8>,
+    /// Level of writes that name none: leader, copies=N or in-sync, with the shape crdt local or copies=N
+    #[arg(long, value_parser = parse::ack, value_name = "LEVEL")]
+    pub ack: Option<AckLevel>,
+    /// How long old versions are kept, such as 1h
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    pub retention: Option<Duration>,
+    /// Only say what --replicas, --min-in-sync, --ack and --retention would change and cost
+    #[arg(long, conflicts_with_all = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone"])]
+    pub dry_run: bool,
+    /// Return when the job has begun
+    #[arg(long)]
+    pub no_wait: bool,
 }
 
 /// On or off.

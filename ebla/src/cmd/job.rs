@@ -1,5 +1,6 @@
 //! `ebla job`: jobs of the cluster, with their progress and results.
 
+use super::reconfigure::guarantees_json;
 use super::{connect, output, watched};
 use crate::cli::{Global, Job};
 use ebla_client::v1;
@@ -74,6 +75,7 @@ pub fn job_json(job: &v1::Job) -> Json {
         v1::JobKind::Backup => "backup",
         v1::JobKind::Restore => "restore",
         v1::JobKind::Transfer => "transfer",
+        v1::JobKind::Reconfigure => "reconfigure",
     };
     let time = |ms: u64| (ms > 0).then_some(ms);
     json!({
@@ -90,6 +92,8 @@ pub fn job_json(job: &v1::Job) -> Json {
         "bytes": (job.bytes_total > 0).then_some(job.bytes),
         "bytes_total": (job.bytes_total > 0).then_some(job.bytes_total),
         "backup": job.backup.as_ref().map(|backup| &backup.backup_id),
+        "table_id": job.reconfiguration.map(|work| work.table_id),
+        "settings": job.reconfiguration.map(|work| guarantees_json(work.after)),
         "waits_for": (!job.waits_for.is_empty()).then_some(&job.waits_for),
         "error": (!job.error.is_empty()).then_some(&job.error),
         "started_ms": time(job.started_ms),

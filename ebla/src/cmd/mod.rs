@@ -5,6 +5,7 @@
 //! | `role.rs` | `ebla master` and `ebla tabletserver` |
 //! | `dev_plan.rs`, `dev_protection.rs` | the roles of `ebla dev` and their ports; certificates and tokens |
 //! | `split.rs`, `merge.rs`, `moves.rs`, `verify.rs`, `recover.rs` | commands below `ebla tablet` |
+//! | `reconfigure.rs` | the job of `ebla table set` |
 //! | `restart_check.rs`, `rebuild.rs` | `ebla server restart-check`, `ebla masters rebuild` |
 //! | `written.rs`, `watched.rs` | how writes report their outcome; the wait for a job |
 //! | `feed.rs` | what watches of logs and series show |
@@ -38,6 +39,7 @@ mod moves;
 mod outcome;
 mod range;
 mod rebuild;
+mod reconfigure;
 mod recover;
 mod restart_check;
 mod role;
@@ -72,15 +74,13 @@ pub use log::{
     topic_json,
 };
 pub use masters::master_json;
+pub use reconfigure::{begin as begin_table_change, set_json as changed_table_json};
 pub use room::{message_json, who_json};
 pub use series::{point_json, sums_json, time_us};
 pub use server::{forgotten_json, id_of, server_json};
 pub use split::split;
 pub use status::status_json;
-pub use table::{
-    change as change_request, create_table, creation as create_request, described_json, dropped_json,
-    table_json,
-};
+pub use table::{create_table, creation as create_request, described_json, dropped_json, table_json};
 pub use tablet::{led_json, tablet_json};
 pub use token::{
     changed_json as changed_token_json, limits as limits_request, token_json, wanted as token_request,

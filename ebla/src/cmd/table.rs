@@ -1,6 +1,6 @@
 //! `ebla table`: create, list, describe, change, drop.
 
-use super::{confirm, connect, note, output};
+use super::{confirm, connect, note, output, reconfigure, watched};
 use crate::cli::{
     AutoMerge, CreateTable, DestroyKey, DropTable, Eviction, Global, Kind, Policy, SetTable, Shape,
     ShapeFlags, Switch, Table, TableName,
@@ -223,11 +223,11 @@ fn shape_to_wire(flags: &ShapeFlags) -> v1::TableSpec {
     }
 }
 
-fn copies(replicas: u32) -> String {
+pub(super) fn copies(replicas: u32) -> String {
     if replicas == 1 { "1 copy".to_owned() } else { format!("{replicas} copies") }
 }
 
-fn tolerates(failures: u32) -> String {
+pub(super) fn tolerates(failures: u32) -> String {
     match failures {
         0 => "tolerates no failed server".to_owned(),
         1 => "tolerates 1 failed server with failover".to_owned(),
@@ -239,7 +239,7 @@ fn spec_of(described: &v1::DescribeTableResponse) -> Option<v1::TableSpec> {
     described.table.as_ref()?.table.as_ref()?.spec
 }
 
-fn is_crdt(described: &v1::DescribeTableResponse) -> bool {
+pub(super) fn is_crdt(described: &v1::DescribeTableResponse) -> bool {
     spec_of(described).is_some_and(|spec| spec.shape() == v1::TableShape::Crdt)
 }
 
@@ -274,9 +274,35 @@ pub fn change(args: &SetTable) -> v1::ChangeTableRequest {
 }
 
 async fn set(global: &Global, args: SetTable, out: &mut Output) -> anyhow::Result<()> {
-    let admin = connect(global, args.wait).await?.admin();
-    let table = admin.change_table(change(&args)).await?;
-    let described = admin.describe_table(&table.name).await?;
+    let admin = connect(global, args.patience.of_an_answer()).await?.admin();
+    let plan = reconfigure::begin(&admin, &args).await?;
+    let (name, flags) = (&args.name, &args.guarantees);
+    if let Some(plan) = plan.filter(|_| !flags.dry_run && !flags.no_wait) {
+        watched::wait(&admin, plan.job_id, args.patience).await?;
+    }
+    let described = admin.describe_table(name).await?;
+    let mut lines = Vec::new();
+    if reconfigure::changes_at_once(&args) {
+        let table = described.table.clone().unwrap_or_default().table.unwrap_or_default();
+        lines.push(settings_line(&args, &table));
+    }
+    if let Some(plan) = &plan {
+        let id = plan.job_id;
+        let head = match (flags.dry_run, flags.no_wait) {
+            (true, _) => format!("dry run: table {name:?} could change now"),
+            (false, true) => format!("job {id} changes table {name:?}: follow `ebla job show {id}`"),
+            (false, false) => format!("job {id} has changed table {name:?}"),
+        };
+        lines.push(head + &reconfigure::plan_text(plan, &described));
+        if flags.replicas.is_some() && !flags.dry_run {
+            warn_of_two_copies(&described);
+        }
+    }
+    out.one(&reconfigure::set_json(&described, plan.as_ref()), || lines.join("\n"))
+}
+
+/// The settings that need no job, as far as the flags name them.
+fn settings_line(args: &SetTable, table: &v1::Table) -> String {
     let spec = table.spec.unwrap_or_default();
     let mut line = format!(
         "table {:?} is split above {} bytes and {} requests per second in a tablet, auto-merge is {}",
@@ -316,7 +342,7 @@ async fn set(global: &Global, args: SetTable, out: &mut Output) -> anyhow::Resul
             zone => format!(", its leaders go to the zone {zone:?}"),
         });
     }
-    out.one(&described_json(&described), || line)
+    line
 }
 
 fn auto_merge_name(auto_merge: v1::AutoMerge) -> &'static str {

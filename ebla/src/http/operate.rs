@@ -8,8 +8,8 @@ use super::limits::ORDER_BODY_BYTES_MAX;
 use super::trouble::Trouble;
 use crate::cli::{CreateTable, MergeTablets, MoveTablet, SetTable, SplitTablet, TransferLeader};
 use crate::cmd::{
-    begun_json, change_request, checked_json, create_request, create_table, described_json, dropped_json,
-    forgotten_json, id_of, job_json, led_json, paused_json, server_json,
+    begin_table_change, begun_json, changed_table_json, checked_json, create_request, create_table,
+    described_json, dropped_json, forgotten_json, id_of, job_json, led_json, paused_json, server_json,
 };
 use crate::output::Notation;
 use crate::parse;
@@ -54,8 +54,8 @@ pub async fn create(mut call: Call, body: Body) -> Answer {
 pub async fn change(mut call: Call, body: Body) -> Answer {
     let wanted: SetTable = call.flags(body, &["name"]).await?;
     let admin = call.admin().await?;
-    let table = admin.change_table(change_request(&wanted)).await?;
-    one(described_json(&admin.describe_table(&table.name).await?))
+    let plan = begin_table_change(&admin, &wanted).await?;
+    one(changed_table_json(&admin.describe_table(&wanted.name).await?, plan.as_ref()))
 }
 
 /// `ebla table drop`.

@@ -17,6 +17,7 @@ use super::master_steps;
 use super::memory_reset;
 use super::merge;
 use super::owed::note_appointment;
+use super::reconfigure;
 use super::registration::{Runs, register_server};
 use super::rejection::Rejection;
 use super::replicas::change_replica;
@@ -136,6 +137,9 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         }
         Command::ChangeKeep { table, change } => change_keep(state, table, change, &mut changes),
         Command::SetLeaderZone { table, zone } => set_leader_zone(state, table, zone, &mut changes),
+        Command::AdvanceReconfiguration { job, time_ms } => {
+            reconfigure::advance(state, job, time_ms, &mut changes)
+        }
         Command::Appoint { appointments } => {
             let appoint = |appointment: Appointment| appoint(state, &appointment, &mut changes);
             Ok(Reply::Elections(appointments.into_iter().map(appoint).collect()))

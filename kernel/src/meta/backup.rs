@@ -320,7 +320,8 @@ impl State {
             | JobKind::Merge(_)
             | JobKind::Move(_)
             | JobKind::Restore(_)
-            | JobKind::Transfer(_) => None,
+            | JobKind::Transfer(_)
+            | JobKind::Reconfigure(_) => None,
         });
         let held = self
             .schedules
@@ -338,7 +339,11 @@ impl State {
                 backup.missing.clear();
             }
             JobKind::Restore(_) => {}
-            JobKind::Split(_) | JobKind::Merge(_) | JobKind::Move(_) | JobKind::Transfer(_) => return,
+            JobKind::Split(_)
+            | JobKind::Merge(_)
+            | JobKind::Move(_)
+            | JobKind::Transfer(_)
+            | JobKind::Reconfigure(_) => return,
         }
         schedule::note(self, &job);
         self.ledgers.remove(&job.id);
@@ -357,7 +362,8 @@ impl State {
             | JobKind::Merge(_)
             | JobKind::Move(_)
             | JobKind::Restore(_)
-            | JobKind::Transfer(_) => None,
+            | JobKind::Transfer(_)
+            | JobKind::Reconfigure(_) => None,
         };
         self.jobs.values().filter_map(missing).collect()
     }
@@ -419,7 +425,8 @@ impl State {
             | JobKind::Merge(_)
             | JobKind::Move(_)
             | JobKind::Backup(_)
-            | JobKind::Transfer(_) => false,
+            | JobKind::Transfer(_)
+            | JobKind::Reconfigure(_) => false,
         })
     }
 }

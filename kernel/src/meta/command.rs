@@ -331,6 +331,13 @@ pub enum Command {
         /// The zone; empty: anywhere.
         zone: String,
     },
+    /// Takes a job that reconfigures a table as far as its tablets allow. Since format 14.
+    AdvanceReconfiguration {
+        /// Which.
+        job: JobId,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
 }
 
 /// How a server process presents itself.
@@ -421,6 +428,9 @@ impl Command {
         match self {
             // A master that does not know the next version must stop at this command.
             Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
+            Self::StartJob { wish: Wish::Reconfigure { .. }, .. } | Self::AdvanceReconfiguration { .. } => {
+                ClusterVersion::THIRD
+            }
             Self::ChangeRestore {
                 step: RestoreStep::CreateEncrypted { .. } | RestoreStep::CreateShaped { .. },
                 ..

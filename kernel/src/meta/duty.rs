@@ -57,7 +57,7 @@ impl State {
         let tables = self.tablets_on(id).filter_map(|tablet| self.table(tablet.table));
         let replicas = |table: &Table| match is_system_name(&table.name) {
             true => table.spec.min_in_sync,
-            false => table.spec.replicas,
+            false => u8::try_from(self.replicas_wanted(table.id)).unwrap_or(u8::MAX),
         };
         tables.map(replicas).max().unwrap_or(0)
     }
@@ -84,7 +84,7 @@ impl State {
 
     /// Whether a copy that wants a zone of its own can go to one of these servers, or has a successor.
     fn has_place(&self, tablet: &Tablet, takers: &[&Server]) -> bool {
-        let wanted = self.table(tablet.table).map_or(0, |table| usize::from(table.spec.replicas));
+        let wanted = self.replicas_wanted(tablet.table);
         if tablet.moving.is_some() || tablet.replicas.len() > wanted {
             return true;
         }

@@ -2,7 +2,8 @@
 //!
 //! The leader has already checked which copy has which entries (m9, m10). The guards here check what
 //! only metadata knows: that the proposer still leads, that it means the present set, that an added
-//! copy is the one that it knows (m15), and that the set stays large enough.
+//! copy is the one that it knows (m15), and that the set stays large enough. A leader confirms a higher D
+//! in the same way (m39).
 
 use super::job::JobKind;
 use super::rejection::Rejection;
@@ -36,6 +37,9 @@ pub(super) fn alter(
     tablet.config_version = tablet.config_version.next();
     changes.tablets.insert(change.tablet);
     let altered = tablet.clone();
+    if change.raises() {
+        state.note_raised(altered.table, altered.id);
+    }
     note_arrival(state, change, changes);
     Ok(altered)
 }
@@ -67,6 +71,11 @@ fn check(state: &State, proposer: (ServerId, Incarnation), change: &InSyncChange
     }
     if tablet.config_version != change.config_version {
         return refuse(Rejection::StaleConfig);
+    }
+    let quorum = state.quorum(tablet);
+    if change.raises() && quorum.wanted > quorum.min_in_sync {
+        let is_large = tablet.in_sync.len() >= usize::from(quorum.wanted);
+        return if is_large { Ok(()) } else { refuse(Rejection::TooFewInSync) };
     }
     if change.add { check_add(state, tablet, change) } else { check_remove(state, tablet, change) }
 }
@@ -110,9 +119,6 @@ pub(super) fn is_at_its_least(state: &State, tablet: &Tablet) -> bool {
 
 /// How many members the in-sync set never has less than.
 fn least(state: &State, tablet: &Tablet) -> usize {
-    match state.table(tablet.table) {
-        Some(_) if mutated!(StrictShrinksBelowD) => 1,
-        Some(table) => table.spec.in_sync_min(),
-        None => tablet.in_sync.len(),
-    }
+    let quorum = state.quorum(tablet);
+    if quorum.is_strict && !mutated!(StrictShrinksBelowD) { usize::from(quorum.min_in_sync) } else { 1 }
 }

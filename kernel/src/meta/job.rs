@@ -13,14 +13,16 @@
 //! - [`JobKind`] says what a job changes; the control core takes its next step.
 
 use super::backup::{self, BackupJob, BackupWish, RefusedWish, RestoreJob, RestoreWish};
+use super::guarantees::{GuaranteeChange, ReconfigureJob};
 use super::merge::{self, MergeJob};
+use super::reconfigure;
 use super::rejection::Rejection;
 use super::replicas;
 use super::reply::{Changes, Reply};
 use super::split;
 use super::state::{State, Tablet};
 use super::succession::{self, Succession};
-use crate::ids::{Attempt, JobId, ReplicaId, ServerId, TabletId};
+use crate::ids::{Attempt, JobId, ReplicaId, ServerId, TableId, TabletId};
 use crate::limits::{JOB_ERROR_BYTES_MAX, JOBS_FINISHED_MAX, JOBS_RUNNING_MAX};
 use crate::mutated;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -69,6 +71,13 @@ pub enum Wish {
     Backup(Box<BackupWish>),
     /// Bring tables back from files.
     Restore(Box<RestoreWish>),
+    /// Give a table other guarantees.
+    Reconfigure {
+        /// Which.
+        table: TableId,
+        /// What is to change.
+        change: GuaranteeChange,
+    },
 }
 
 impl Wish {
@@ -78,7 +87,7 @@ impl Wish {
         match self {
             Self::Split { tablet, .. } | Self::Move { tablet, .. } => vec![*tablet],
             Self::Merge { stays, comes } => vec![*stays, *comes],
-            Self::Backup(_) | Self::Restore(_) => Vec::new(),
+            Self::Backup(_) | Self::Restore(_) | Self::Reconfigure { .. } => Vec::new(),
         }
     }
 }
@@ -138,6 +147,8 @@ pub enum JobKind {
     /// Leadership that was handed over. It is over in a moment, so its record is written when it
     /// has succeeded: nothing of it has to be continued.
     Transfer(TransferJob),
+    /// Other guarantees for a table. Its commit point changes the table's settings.
+    Reconfigure(ReconfigureJob),
 }
 
 /// Leadership that went to another server.
@@ -175,7 +186,14 @@ impl JobKind {
             Self::Backup(_) => "backup",
             Self::Restore(_) => "restore",
             Self::Transfer(_) => "transfer",
+            Self::Reconfigure(_) => "reconfigure",
         }
+    }
+
+    /// Its record, if it reconfigures a table.
+    #[must_use]
+    pub fn reconfiguration(&self) -> Option<&ReconfigureJob> {
+        if let Self::Reconfigure(job) = self { Some(job) } else { None }
     }
 
     /// Which tablets take the place of which, once that is to be.
@@ -184,7 +202,9 @@ impl JobKind {
         match self {
             Self::Split(succession) => Some(succession),
             Self::Merge(merge) => merge.intent.as_ref(),
-            Self::Move(_) | Self::Backup(_) | Self::Restore(_) | Self::Transfer(_) => None,
+            Self::Move(_) | Self::Backup(_) | Self::Restore(_) | Self::Transfer(_) | Self::Reconfigure(_) => {
+                None
+            }
         }
     }
 
@@ -194,7 +214,9 @@ impl JobKind {
         match self {
             Self::Split(succession) => succession.parents.clone(),
             Self::Merge(merge) => vec![merge.left, merge.right],
-            Self::Move(_) | Self::Backup(_) | Self::Restore(_) | Self::Transfer(_) => Vec::new(),
+            Self::Move(_) | Self::Backup(_) | Self::Restore(_) | Self::Transfer(_) | Self::Reconfigure(_) => {
+                Vec::new()
+            }
         }
     }
 }
@@ -235,7 +257,11 @@ impl Job {
         match &self.kind {
             JobKind::Split(split) => split.children.iter().map(|(id, _)| *id).collect(),
             JobKind::Merge(merge) => vec![merge.child],
-            JobKind::Move(_) | JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Transfer(_) => Vec::new(),
+            JobKind::Move(_)
+            | JobKind::Backup(_)
+            | JobKind::Restore(_)
+            | JobKind::Transfer(_)
+            | JobKind::Reconfigure(_) => Vec::new(),
         }
     }
 
@@ -246,7 +272,7 @@ impl Job {
             JobKind::Split(_) | JobKind::Merge(_) => self.kind.parents(),
             JobKind::Move(moved) => vec![moved.tablet],
             JobKind::Transfer(transfer) => vec![transfer.tablet],
-            JobKind::Backup(_) | JobKind::Restore(_) => Vec::new(),
+            JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Reconfigure(_) => Vec::new(),
         }
     }
 }
@@ -327,8 +353,14 @@ pub(super) fn start(
         Wish::Merge { stays, comes } => merge::plan(state, stays, comes)?,
         Wish::Backup(wish) => backup::plan_backup(state, *wish, time_ms)?,
         Wish::Restore(wish) => backup::plan_restore(state, *wish)?,
+        Wish::Reconfigure { table, change } => reconfigure::plan(state, table, change, time_ms, changes)?,
     };
-    Ok(Reply::Job(Box::new(register(state, kind, origin, time_ms, changes))))
+    let job = register(state, kind, origin, time_ms, changes);
+    match job.kind.reconfiguration() {
+        // A change that needs no preparation takes effect at once.
+        Some(_) => reconfigure::advance(state, job.id, time_ms, changes),
+        None => Ok(Reply::Job(Box::new(job))),
+    }
 }
 
 /// Whether tablets and servers allow a job.
@@ -336,6 +368,7 @@ fn check_wish(state: &State, wish: &Wish, origin: Origin) -> Result<(), Rejectio
     check_open(state, wish)?;
     match wish {
         Wish::Backup(_) | Wish::Restore(_) => Ok(()),
+        Wish::Reconfigure { table, change } => reconfigure::check(state, *table, *change),
         Wish::Split { tablet, at } => split::check(state, *tablet, at),
         Wish::Move { tablet, from, to } => replicas::check_move(state, *tablet, *from, *to),
         Wish::Merge { stays, comes } => {
@@ -504,6 +537,10 @@ pub(super) fn end(
         JobKind::Backup(backup) if backup.committed && end == JobEnd::Cancelled => {
             return Err(Rejection::JobCommitted(Box::new(job.clone())));
         }
+        JobKind::Reconfigure(work) if work.committed => {
+            return Err(Rejection::JobCommitted(Box::new(job.clone())));
+        }
+        JobKind::Reconfigure(work) => reconfigure::end_preparation(state, work.table, time_ms, changes),
         JobKind::Restore(restore) => backup::undo_restore(state, restore, changes),
         // Its tablets are free for other jobs only when it has ended.
         JobKind::Merge(_) | JobKind::Backup(_) | JobKind::Transfer(_) => {}

@@ -85,6 +85,8 @@ pub(super) fn empty(
     tablet.parents.clear();
     state.owed.retain(|(tablet, _), _| *tablet != id);
     changes.tablets.insert(id);
+    // The new copies may be fewer than a higher D that the old ones had confirmed.
+    state.inherit_raised(std::slice::from_ref(&tablet), &[]);
     state.replace_tablet(tablet.clone());
     Ok(tablet)
 }
@@ -95,8 +97,10 @@ fn end_jobs(state: &mut State, id: TabletId, time_ms: u64, changes: &mut Changes
         let Some((job, kind)) = state.job_of(id).map(|job| (job.id, job.kind.clone())) else { return };
         match kind {
             JobKind::Move(_) => fail(state, job, time_ms, changes),
-            // The first two are not about tablets, the third is never under way.
-            JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Transfer(_) => return,
+            // A transfer is never under way, and the others are not about tablets.
+            JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Transfer(_) | JobKind::Reconfigure(_) => {
+                return;
+            }
             JobKind::Split(_) | JobKind::Merge(_) => {
                 let end = JobEnd::Failed { error: why() };
                 if job::end(state, job, None, end, time_ms, changes).is_err() {

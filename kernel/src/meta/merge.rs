@@ -125,7 +125,7 @@ fn is_whole(state: &State, tablet: &Tablet) -> bool {
     let comes = tablet.moving.map(|moving| moving.to).filter(|to| !tablet.in_sync.contains(to));
     let replicas = || tablet.replicas.iter().filter(|replica| Some(replica.id) != comes);
     let is_good = |replica: &Replica| tablet.in_sync.contains(&replica.id) && state.holds_data(replica);
-    let wanted = state.table(tablet.table).map_or(0, |table| usize::from(table.spec.replicas));
+    let wanted = state.replicas_wanted(tablet.table);
     let is_led = tablet.leader.is_some_and(|leader| state.is_current(&leader));
     is_led && replicas().count() == wanted && replicas().all(is_good)
 }

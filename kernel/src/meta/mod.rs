@@ -32,6 +32,7 @@
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
 //! | `in_sync.rs`, `replicas.rs` | who joins and leaves an in-sync set; copies that come and go |
 //! | `job.rs`, `split.rs`, `merge.rs` | jobs; which splits and merges are allowed |
+//! | `guarantees.rs`, `reconfigure.rs` | R, D, level and retention of a table; the job that changes them |
 //! | `succession.rs` | the commit of a split or a merge |
 //! | `backup.rs`, `schedule.rs` | records of backups, restores and schedules |
 //! | `masters.rs`, `master_steps.rs` | the members of the metadata group; the steps in which they change |
@@ -57,6 +58,7 @@ mod command;
 mod command_12;
 mod control;
 mod duty;
+mod guarantees;
 mod history;
 mod in_sync;
 mod job;
@@ -68,6 +70,7 @@ mod memory_reset;
 mod merge;
 mod owed;
 mod past;
+mod reconfigure;
 mod refound;
 mod registration;
 mod rejection;
@@ -96,6 +99,7 @@ pub use command::{Command, CommandError, RegisterServer};
 pub use control::{
     Control, Effect, Fence, FenceAnswer, GaveUp, Input, SealOrder, Settings, TransferRefusal, UncleanRefusal,
 };
+pub use guarantees::{GuaranteeChange, Guarantees, ReconfigureJob};
 pub use history::{HeldReplica, MetaVersion, Seen};
 pub use in_sync::PROGRESS_IN_SYNC;
 pub use job::{Job, JobEnd, JobKind, JobState, MoveJob, Origin, TransferJob, Wish};
@@ -106,6 +110,7 @@ pub use masters::{
 };
 pub use merge::{MergeJob, MergeStep};
 pub use past::{Owed, Reign, Unclean};
+pub use reconfigure::Remaining;
 pub use refound::{NewMaster, best_kept};
 pub use registration::Runs;
 pub use rejection::Rejection;

@@ -328,7 +328,8 @@ impl fmt::Display for Rejection {
                     | JobKind::Merge(_)
                     | JobKind::Move(_)
                     | JobKind::Restore(_)
-                    | JobKind::Transfer(_) => "",
+                    | JobKind::Transfer(_)
+                    | JobKind::Reconfigure(_) => "",
                 };
                 write!(
                     f,

@@ -141,7 +141,7 @@ fn check_replica(state: &State, new: NewReplica) -> Result<(), Rejection> {
         Some(Some(old)) => Some(old),
         None => None,
     };
-    let wanted = state.table(tablet.table).map_or(0, |table| usize::from(table.spec.replicas));
+    let wanted = state.replicas_wanted(tablet.table);
     if old.is_none() && tablet.replicas.len() >= wanted {
         return refuse(Rejection::EnoughReplicas);
     }
@@ -264,8 +264,8 @@ fn shed(
         return Err(Rejection::JobRuns(Box::new(job.clone())));
     }
     let Some(goes) = tablet.replica(replica) else { return refuse(Rejection::NoReplica) };
-    let wanted = state.table(tablet.table).map_or(usize::MAX, |table| usize::from(table.spec.replicas));
-    let heir = tablet.in_sync_replicas().find(|other| other.id != replica && state.holds_data(other));
+    let wanted = state.replicas_wanted(tablet.table);
+    let heir = heir_of(state, tablet, replica);
     let Some(heir) = heir.filter(|_| tablet.moving.is_none() && tablet.replicas.len() > wanted) else {
         return refuse(Rejection::ReplicaIsNeeded);
     };
@@ -277,6 +277,11 @@ fn shed(
     state.replace_tablet(tablet.clone());
     job::register(state, JobKind::Move(moved), Origin::Automatic, time_ms, changes);
     Ok(tablet)
+}
+
+/// The copy that stands in for one that is shed.
+pub(super) fn heir_of<'a>(state: &State, tablet: &'a Tablet, goes: ReplicaId) -> Option<&'a Replica> {
+    tablet.in_sync_replicas().find(|other| other.id != goes && state.holds_data(other))
 }
 
 /// Lets a copy count as lost that holds another history than its leader: too few copies answered the election
@@ -352,7 +357,11 @@ fn end_job(
     match job.kind {
         JobKind::Move(_) => drop(state.finish_job(id, to, error, time_ms, changes)),
         JobKind::Merge(_) => merge::note_gathering(state, id, changes),
-        JobKind::Split(_) | JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Transfer(_) => {}
+        JobKind::Split(_)
+        | JobKind::Backup(_)
+        | JobKind::Restore(_)
+        | JobKind::Transfer(_)
+        | JobKind::Reconfigure(_) => {}
     }
 }
 

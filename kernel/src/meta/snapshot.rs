@@ -121,6 +121,10 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         state.access = AccessTokens::deserialize(&mut body)?;
         state.keys = Keyring::deserialize(&mut body)?;
     }
+    if format == FORMAT {
+        state.preparing = BTreeMap::deserialize(&mut body)?;
+        state.set_first_retentions(&BTreeMap::deserialize(&mut body)?);
+    }
     match body {
         [] => Ok(state),
         rest => Err(std::io::Error::other(format!("{} bytes are left over", rest.len()))),
@@ -151,6 +155,10 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
     if state.has_secrets() || state.is_of_version_3() {
         put(&state.access, &mut body);
         put(keys, &mut body);
+    }
+    if state.is_of_version_3() {
+        put(&state.preparing, &mut body);
+        put(&state.first_retentions(), &mut body);
     }
     body
 }

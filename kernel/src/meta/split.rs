@@ -86,7 +86,11 @@ pub(super) fn fitting(state: &State, wish: Wish) -> Wish {
             at.dedup();
             Wish::Split { tablet, at }
         }
-        Wish::Backup(_) | Wish::Restore(_) | Wish::Move { .. } | Wish::Merge { .. } => wish,
+        Wish::Backup(_)
+        | Wish::Restore(_)
+        | Wish::Move { .. }
+        | Wish::Merge { .. }
+        | Wish::Reconfigure { .. } => wish,
     }
 }
 

@@ -9,6 +9,7 @@
 use super::access_token::AccessTokens;
 use super::backup::Ledger;
 use super::cluster_version::ClusterVersion;
+use super::guarantees::Preparation;
 use super::job::{Job, Origin};
 use super::keys::Keyring;
 use super::masters::MasterGroup;
@@ -134,6 +135,10 @@ pub struct Table {
     /// name it beside the rest.
     #[borsh(skip)]
     pub leader_zone: String,
+    /// The retention that it was created with, once that has changed. A server that has not recorded a later
+    /// one may have collected garbage by it. Snapshots name it beside the rest.
+    #[borsh(skip)]
+    pub first_retention_ms: Option<u64>,
 }
 
 /// One copy of a tablet.
@@ -378,6 +383,9 @@ pub struct State {
     pub(super) access: AccessTokens,
     #[borsh(skip)]
     pub(super) keys: Keyring,
+    /// Tables whose tablets prepare for other guarantees.
+    #[borsh(skip)]
+    pub(super) preparing: BTreeMap<TableId, Preparation>,
     #[borsh(skip)]
     pub(super) index: Indexes,
 }
@@ -433,6 +441,18 @@ impl State {
             if let Some(table) = self.tables.get_mut(&id) {
                 table.leader_zone = zone;
             }
+        }
+    }
+
+    /// The first retentions of the tables that have another one now.
+    pub(super) fn first_retentions(&self) -> BTreeMap<TableId, u64> {
+        self.tables.values().filter_map(|table| Some((table.id, table.first_retention_ms?))).collect()
+    }
+
+    /// Gives tables their first retentions, after decoding.
+    pub(super) fn set_first_retentions(&mut self, retentions: &BTreeMap<TableId, u64>) {
+        for table in self.tables.values_mut() {
+            table.first_retention_ms = retentions.get(&table.id).copied();
         }
     }
 

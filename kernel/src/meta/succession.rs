@@ -112,6 +112,7 @@ pub(super) fn commit(
     }
     let successors: Vec<TabletId> = succession.children.iter().map(|(id, _)| *id).collect();
     state.inherit_unclean(&parents, &successors);
+    state.inherit_raised(&parents, &successors);
     for parent in parents {
         let servers = parent.replicas.iter().map(|replica| replica.server).collect();
         changes.removed_tablets.insert(parent.id, (parent.table, servers));
@@ -176,7 +177,7 @@ fn guard(
         return refuse(Rejection::NotLeader);
     };
     let has_leader = commit.ready.contains_key(&leader) || mutated!(CommitWithoutLeader);
-    let needed = state.table(tablet.table).map_or(usize::MAX, |table| usize::from(table.spec.min_in_sync));
+    let needed = state.min_in_sync(tablet);
     let is_enough = commit.ready.len() >= needed || mutated!(CommitTooFew);
     let is_sound = |(id, generation): (&ReplicaId, &Generation)| {
         let replica = tablet.in_sync_replicas().find(|replica| replica.id == *id);

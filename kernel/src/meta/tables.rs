@@ -1,6 +1,7 @@
 //! Tables come, change and go, each with its tablets and their copies.
 
 use super::job::{self, Origin};
+use super::reconfigure;
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name};
@@ -71,8 +72,9 @@ pub(super) fn insert_new(
         Opens::At(time_ms) => (None, time_ms),
         Opens::After(job) => (Some(job), 0),
     };
-    let (id, leader_zone) = (state.next.table, String::new());
-    let table = Table { id, name, spec, restoring, created_ms, encrypted: false, leader_zone };
+    let (id, leader_zone, first_retention_ms) = (state.next.table, String::new(), None);
+    let table =
+        Table { id, name, spec, restoring, created_ms, encrypted: false, leader_zone, first_retention_ms };
     state.next.table = table.id.next();
     changes.tables.insert(table.id);
     state.insert_table(table.clone());
@@ -199,6 +201,7 @@ pub(super) fn drop_tables(state: &mut State, ids: &[TableId], changes: &mut Chan
         let Some((_, tablets)) = state.remove_table(*id) else { continue };
         changes.removed_tables.insert(*id);
         job::end_all_of(state, &tablets, changes);
+        reconfigure::forget_table(state, *id, changes);
         for tablet in tablets {
             let servers = tablet.replicas.iter().map(|replica| replica.server).collect();
             changes.removed_tablets.insert(tablet.id, (*id, servers));

@@ -109,3 +109,11 @@ pub struct InSyncChange {
     /// What the data that the leader knows lives and dies with.
     pub generation: Generation,
 }
+
+impl InSyncChange {
+    /// Whether the leader adds no copy, and so confirms the D that this version of the set wants (m39).
+    #[must_use]
+    pub fn raises(&self) -> bool {
+        self.add && self.replicas.is_empty()
+    }
+}

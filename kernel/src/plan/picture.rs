@@ -229,7 +229,7 @@ fn view(state: &State, tablet: &Tablet, bytes: u64) -> Option<TabletView> {
         split_bytes: spec.split_bytes,
         split_load: spec.split_load,
         seam: seam(state, spec, tablet),
-        wanted: usize::from(spec.replicas),
+        wanted: state.replicas_wanted(table.id),
         bytes,
         requests: 0,
         recent: 0,
@@ -264,7 +264,7 @@ fn work(state: &State, tablet: &Tablet) -> Option<Work> {
         JobKind::Split(_) => Some(Work::Split),
         JobKind::Merge(_) => Some(Work::Merge),
         JobKind::Move(moved) => Some(Work::Move { from: moved.from_server, to: moved.to_server }),
-        JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Transfer(_) => None,
+        JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Transfer(_) | JobKind::Reconfigure(_) => None,
     });
     moving.or(job)
 }

@@ -1,5 +1,6 @@
 //! Everything that can happen to a copy, as one closed enum.
 
+use super::quorum::Quorum;
 use crate::entry::{Entry, LogEnd, SealRecord};
 use crate::hlc::Hlc;
 use crate::ids::{
@@ -210,6 +211,8 @@ pub struct Membership {
     pub members: BTreeMap<ReplicaId, ServerId>,
     /// A copy whose place another has taken: it is to leave the set for good.
     pub leaving: Option<ReplicaId>,
+    /// Durability factor D.
+    pub quorum: Quorum,
 }
 
 /// A leader as metadata named it.
@@ -223,11 +226,6 @@ pub struct Appointment {
     pub incarnation: Incarnation,
     /// The copies.
     pub membership: Membership,
-    /// Durability factor D.
-    pub min_in_sync: u8,
-    /// The in-sync set never shrinks below this: min(D, R) of a strict table, 1 of a
-    /// degraded one.
-    pub shrink_floor: u8,
     /// A fresh timestamp, above everything in the log and every floor.
     pub ts: Hlc,
 }

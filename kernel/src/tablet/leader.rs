@@ -2,6 +2,7 @@
 
 use super::pending::{PendingWrites, Window};
 use super::progress::Progress;
+use super::quorum::Quorum;
 use super::replicate::Peer;
 use super::safe::SafePoints;
 use super::seal::{Commit, Sealing};
@@ -87,8 +88,12 @@ pub(super) struct Leader {
     pub peers: BTreeMap<ReplicaId, Box<Peer>>,
     /// The change of the in-sync set under way, and when to ask again.
     pub proposal: Option<(Proposal, Tick)>,
-    /// The in-sync set does not shrink below this.
-    pub shrink_floor: usize,
+    /// What the metadata says about D; `progress` has the D that this leader waits for.
+    pub quorum: Quorum,
+    /// The end of the log when this leader last began to wait for a higher D.
+    pub raised_at: Seq,
+    /// When to check again whether enough copies answer for a higher D.
+    pub raise_look: Option<Tick>,
     /// A copy that is to leave the set, for good.
     pub leaving: Option<ReplicaId>,
     pub transfer: Option<Transfer>,
@@ -143,7 +148,8 @@ impl Leader {
         let transfer = self.transfer.map(|transfer| transfer.until);
         let pending = self.pending.next_deadline();
         let (lease, serve, seal) = (self.lease_look, self.serve_look, self.seal_deadline());
-        let own = [self.earliest, parked, peers, proposal, transfer, pending, lease, serve, seal];
+        let own =
+            [self.earliest, parked, peers, proposal, transfer, pending, lease, serve, seal, self.raise_look];
         own.into_iter().flatten().min()
     }
 
@@ -348,14 +354,14 @@ impl Tablet {
     }
 
     fn start_epoch(&mut self, context: Context<'_>, appointment: Appointment, effects: &mut Vec<Effect>) {
-        let Appointment { epoch, membership, min_in_sync, shrink_floor, ts, .. } = appointment;
+        let Appointment { epoch, membership, ts, .. } = appointment;
         if epoch != self.promised && !mutated!(LowerEpochAccepted) {
             return; // promised to a later epoch meanwhile
         }
         let payload = Payload::EpochStart { replica: self.replica, incarnation: self.incarnation };
         let end = self.log.end();
         let entry = end.follow(epoch, ts.max(end.ts.next()), payload);
-        let Membership { version, in_sync, members, leaving } = membership;
+        let Membership { version, in_sync, members, leaving, quorum } = membership;
         self.led = epoch;
         self.following = None;
         self.attached = None;
@@ -373,7 +379,7 @@ impl Tablet {
             epoch,
             start: entry.seq(),
             serving: false,
-            progress: Progress::new(epoch, own, in_sync, version, min_in_sync),
+            progress: Progress::new(epoch, own, in_sync, version, quorum.min_in_sync),
             published: Pos::ZERO,
             untold: SafePoints::default(),
             q_wanted: Seq(0),
@@ -391,7 +397,9 @@ impl Tablet {
             earliest: None,
             peers: peers.map(peer).collect(),
             proposal: None,
-            shrink_floor: usize::from(shrink_floor).max(1),
+            quorum,
+            raised_at: Seq(0),
+            raise_look: None,
             leaving,
             transfer: None,
             sealing: None,

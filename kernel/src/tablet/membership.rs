@@ -23,7 +23,7 @@ impl Tablet {
     ) {
         let own = self.replica;
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.epoch == epoch) else { return };
-        let Membership { version, in_sync, members, leaving } = membership;
+        let Membership { version, in_sync, members, leaving, quorum } = membership;
         if version < leader.progress.version() {
             return;
         }
@@ -35,6 +35,7 @@ impl Tablet {
                 }
             }
             leader.progress.learn(version, in_sync);
+            leader.learn_quorum(quorum);
             leader.proposal = None;
         }
         leader.peers.retain(|replica, _| members.contains_key(replica));
@@ -85,6 +86,7 @@ impl Tablet {
 
     /// Proposes the change that is most needed, or repeats the one under way.
     pub(super) fn review_membership(&mut self, context: Context<'_>, effects: &mut Vec<Effect>) {
+        self.review_quorum(context, effects);
         let (own, now, is_merging) = (self.replica, context.now, self.is_merging());
         let Some(leader) = &mut self.leader else { return };
         if let Some((proposal, again)) = &mut leader.proposal {
@@ -115,7 +117,7 @@ impl Tablet {
 
 impl Leader {
     fn wanted_change(&self, context: Context<'_>, own: ReplicaId) -> Option<Change> {
-        self.wanted_leave(context, own).or_else(|| self.wanted_join(context))
+        self.wanted_leave(context, own).or_else(|| self.wanted_join(context)).or_else(|| self.wanted_raise())
     }
 
     /// Who is to leave: one of them, or, where none may go alone because others lack as much, all.
@@ -156,7 +158,8 @@ impl Leader {
         let must_have = self.must_have();
         let rest = || self.progress.in_sync().iter().filter(|id| !leaving.contains(*id));
         let has_all = |id: &ReplicaId| self.progress.of(*id).seq >= must_have;
-        let floor = if mutated!(StrictShrinksBelowD) { 1 } else { self.shrink_floor };
+        let keeps_d = self.quorum.is_strict && !mutated!(StrictShrinksBelowD);
+        let floor = if keeps_d { self.progress.min_in_sync() } else { 1 };
         let is_large = rest().count() >= floor;
         // Without the second no copy could leave once two are lost.
         let is_safe = |id: &ReplicaId| has_all(id) || self.is_lost(*id);

@@ -35,6 +35,7 @@
 //! | `pending.rs` | writes that no reader may see yet, and how they are reverted |
 //! | `replicate.rs`, `follower.rs` | streaming: the leader's side; the follower's side, and where its log is cut |
 //! | `progress.rs`, `membership.rs` | which copy has which entries, and Q; who is in sync |
+//! | `quorum.rs` | how D rises and falls within an epoch |
 //! | `safe.rs` | up to which entry a follower applies |
 //! | `fence.rs` | promises to later leaders, and stepping down |
 //! | `truncate.rs` | what a cut of the log takes with it |
@@ -66,6 +67,7 @@ mod membership;
 mod outcome;
 mod pending;
 mod progress;
+mod quorum;
 mod replicate;
 mod results;
 mod safe;
@@ -77,6 +79,7 @@ mod write;
 pub use effect::{Answer, ApplyWhen, Effect, FenceAnswer, Proposal, Refusal, Stream, SuccessionProposal};
 pub use input::{Appointment, FoldRequest, Input, Membership, PeerInput, PeerMessage, PeerRun, WriteRequest};
 pub use progress::Change;
+pub use quorum::Quorum;
 pub use results::Results;
 pub use seal::Seals;
 

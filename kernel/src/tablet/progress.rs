@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A change of the in-sync set that was proposed and of which nothing is known.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// The one that comes in, or the members that go out together.
+    /// The one that comes in, or the members that go out together. None at all: the set stays, and
+    /// elections are to count on a higher D (m39).
     pub replicas: BTreeSet<ReplicaId>,
     /// Whether it comes in.
     pub add: bool,
@@ -71,6 +72,11 @@ impl Progress {
     #[must_use]
     pub fn min_in_sync(&self) -> usize {
         self.min_in_sync
+    }
+
+    /// Waits for another D from now on.
+    pub fn set_min_in_sync(&mut self, min_in_sync: usize) {
+        self.min_in_sync = min_in_sync;
     }
 
     /// Notes that a change was proposed; from now on both outcomes are reckoned with (m24).

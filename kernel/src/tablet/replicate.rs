@@ -396,9 +396,10 @@ impl Leader {
     }
 
     /// What every member of the in-sync set must have: everything that was acknowledged above
-    /// `leader`, that was published, that stands, and the beginning of the epoch.
+    /// `leader`, that was published, that stands, that was written under a lower D, and the beginning of the
+    /// epoch.
     pub(super) fn must_have(&self) -> Seq {
-        self.acked.max(self.published.seq).max(self.held_by_survivors).max(self.start)
+        self.acked.max(self.published.seq).max(self.held_by_survivors).max(self.raised_at).max(self.start)
     }
 
     /// After how long a copy that left may come back.

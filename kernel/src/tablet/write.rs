@@ -54,10 +54,11 @@ impl Tablet {
     fn try_write(
         &mut self,
         context: Context<'_>,
-        write: WriteRequest,
+        mut write: WriteRequest,
         group: Option<Seq>,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Stopped> {
+        write.level = self.leader.as_ref().map_or(write.level, |leader| leader.level_for(write.level));
         let epoch = self.check_write(context, &write)?;
         if let Some(token) = write.token
             && self.is_retry(token, &write)?

@@ -56,6 +56,12 @@ pub fn job_text(job: &Job) -> String {
         JobKind::Backup(backup) => backups::backup_text(backup),
         JobKind::Restore(restore) => backups::restore_text(restore),
         JobKind::Transfer(transfer) => format!("of {} to {}", transfer.tablet, transfer.to_server),
+        JobKind::Reconfigure(work) => {
+            let (from, to, step) =
+                (work.from, work.to, if work.committed { "committed" } else { "prepares" });
+            let (from, to) = ((from.replicas, from.min_in_sync), (to.replicas, to.min_in_sync));
+            format!("of {} from (R, D) = {from:?} to {to:?}, {step}", work.table)
+        }
     };
     let error = job.error.as_ref().map_or(String::new(), |error| format!(": {error}"));
     format!("{} {} {:?} {} {what}{error}", job.id, job.attempt, job.origin, job.state.name(),)
@@ -70,6 +76,7 @@ pub fn succession_text(split: &Succession) -> String {
 
 pub fn command_text(command: &Command) -> String {
     match command {
+        Command::AdvanceReconfiguration { job, .. } => format!("advance {job}"),
         Command::InitCluster { cluster_id, .. } => format!("init {}", cluster_id.0),
         Command::Recover { tablets } => format!("recover {tablets:?}"),
         Command::Empty { tablets, .. } => {

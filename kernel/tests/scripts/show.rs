@@ -33,6 +33,9 @@ pub fn show_effect(effect: &Effect) -> String {
         Effect::Locate { seq } => format!("locate {seq}"),
         Effect::Truncate { keep } => format!("cut after {}", keep.pos),
         Effect::Diverged { at, .. } => format!("ALARM: the log differs at {at}, which is safe"),
+        Effect::ProposeInSync(proposal) if proposal.change.replicas.is_empty() => {
+            format!("propose the higher D in version {}", proposal.version)
+        }
         Effect::ProposeInSync(proposal) => {
             let verb = if proposal.change.add { "add" } else { "remove" };
             let replicas: Vec<String> = proposal.change.replicas.iter().map(ToString::to_string).collect();

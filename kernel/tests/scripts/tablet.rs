@@ -7,7 +7,7 @@
 //! start                         three copies in sync with D = 2, the first leads, promises until 900
 //! fence 2 [gone=1]              metadata asks for the promise of epoch 2
 //! promised 2                    the promise of epoch 2 is durable
-//! appoint 2 [incarnation=1] [in-sync=1,2] [members=1,2,3] [d=1] [floor=1] [version=1]
+//! appoint 2 [incarnation=1] [in-sync=1,2] [members=1,2,3] [d=1] [wanted=1] [floor=1] [version=1]
 //! in-sync 2 1,2,3 [version=2]   metadata tells the in-sync set of epoch 2
 //! refused 2 [version=1]         metadata refuses the change of that version
 //! write q1 set k=v, add n=1, delete k, delete-range a..m, if-absent set k=v
@@ -58,7 +58,7 @@ use ebla_kernel::sequence::{Evidence, RangeEvidence};
 use ebla_kernel::tablet::token::{TokenRecord, TokenTable};
 use ebla_kernel::tablet::truncate::Cut;
 use ebla_kernel::tablet::{
-    ApplyWhen, Appointment, Effect, FoldRequest, Input, Membership, PeerInput, PeerMessage, PeerRun,
+    ApplyWhen, Appointment, Effect, FoldRequest, Input, Membership, PeerInput, PeerMessage, PeerRun, Quorum,
     Recovered, Seals, Tablet, WriteRequest, base_of_copy,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +88,7 @@ struct Copy {
     reads: BTreeMap<String, (Seq, BTreeMap<Bytes, Version>)>,
     counted: BTreeMap<u64, Tick>,
     given: BTreeMap<u64, Tick>,
+    told: Quorum,
     now: Tick,
 }
 
@@ -266,6 +267,7 @@ impl Copy {
             reads: BTreeMap::new(),
             counted: BTreeMap::new(),
             given: BTreeMap::new(),
+            told: Quorum::of(1),
             now: Tick(0),
         }
     }
@@ -318,7 +320,7 @@ impl Copy {
     }
 
     fn plain(&mut self, verb: &str, rest: &str, ts: Hlc) -> Input {
-        let words = Words::of(rest, &["gone", "version", "members", "leaving"]);
+        let words = Words::of(rest, &["gone", "version", "members", "leaving", "d", "wanted"]);
         let value = number(words.plain.first());
         let epoch = Epoch(value.unwrap_or_default());
         let server = ServerId(value.unwrap_or_default());
@@ -330,7 +332,8 @@ impl Copy {
                 let in_sync = words.plain[1];
                 let members = words.named.get("members").copied();
                 let leaving = words.named.get("leaving").map(|id| ReplicaId(id.parse().expect("a copy")));
-                let membership = Membership { leaving, ..membership(version, in_sync, members) };
+                let membership =
+                    Membership { leaving, ..membership(version, in_sync, members, self.quorum(&words)) };
                 Input::InSync { epoch, membership }
             }
             "refused" => Input::ProposalRefused { epoch, version },
@@ -505,21 +508,30 @@ impl Copy {
     }
 
     fn appoint(&mut self, rest: &str, ts: Hlc) -> Input {
-        let words = Words::of(rest, &["incarnation", "in-sync", "members", "d", "floor", "version"]);
+        let words =
+            Words::of(rest, &["incarnation", "in-sync", "members", "d", "wanted", "floor", "version"]);
         let own = self.id.to_string();
         let in_sync = words.named.get("in-sync").copied().unwrap_or(&own);
         let members = words.named.get("members").copied();
         let version = ConfigVersion(words.number("version", 1));
-        let min_in_sync = u8::try_from(words.number("d", 1)).expect("small");
+        self.told = Quorum::of(1);
+        let quorum = self.quorum(&words);
         Input::Appoint(Appointment {
             epoch: Epoch(number(words.plain.first()).expect("an epoch")),
             replica: ReplicaId(self.id),
             incarnation: Incarnation(words.number("incarnation", 1)),
-            membership: membership(version, in_sync, members),
-            min_in_sync,
-            shrink_floor: u8::try_from(words.number("floor", min_in_sync.into())).expect("small"),
+            membership: membership(version, in_sync, members, quorum),
             ts,
         })
+    }
+
+    /// What metadata says about D: the same as before, unless the words name it.
+    fn quorum(&mut self, words: &Words) -> Quorum {
+        let small = |name, default: u8| u8::try_from(words.number(name, default.into())).expect("small");
+        let min_in_sync = small("d", self.told.min_in_sync);
+        let is_strict = self.told.is_strict && !words.named.contains_key("floor");
+        self.told = Quorum { min_in_sync, wanted: small("wanted", min_in_sync), is_strict };
+        self.told
     }
 
     fn write(&mut self, rest: &str, ts: Hlc) -> Input {
@@ -660,10 +672,10 @@ fn token(words: &Words<'_>) -> Token {
     Token { issued_ms: words.number("issued", WALL_MS), client: 1, seq: words.number("token", 0) }
 }
 
-fn membership(version: ConfigVersion, in_sync: &str, members: Option<&str>) -> Membership {
+fn membership(version: ConfigVersion, in_sync: &str, members: Option<&str>, quorum: Quorum) -> Membership {
     let members = ids(members.unwrap_or(in_sync));
     let members = members.into_iter().map(|replica| (replica, ServerId(replica.0))).collect();
-    Membership { version, in_sync: ids(in_sync), members, leaving: None }
+    Membership { version, in_sync: ids(in_sync), members, leaving: None, quorum }
 }
 
 fn open(

@@ -505,8 +505,6 @@ impl World {
             replica,
             incarnation: self.servers[at].incarnation,
             membership: membership.clone(),
-            min_in_sync: assigned.min_in_sync,
-            shrink_floor: assigned.min_in_sync,
             ts,
         };
         self.step(at, tablet, Input::Appoint(appointment));

@@ -157,7 +157,8 @@ async fn choose_now(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<Ba
         | JobKind::Merge(_)
         | JobKind::Move(_)
         | JobKind::Restore(_)
-        | JobKind::Transfer(_) => Err(Stop::Elsewhere),
+        | JobKind::Transfer(_)
+        | JobKind::Reconfigure(_) => Err(Stop::Elsewhere),
     }
 }
 

@@ -214,8 +214,8 @@ fn check_retention(table: &Table, at: Hlc, now_ms: u64) -> Result<(), ApiError> 
     }
     let retention = humantime::format_duration(Duration::from_millis(table.spec.retention_ms));
     let hint = format!(
-        "table {} keeps old versions for {retention}, and --at is older: choose a timestamp after {} (tables that are \
-         created with a longer --retention reach back further)",
+        "table {} keeps old versions for {retention}, and --at is older: choose a timestamp after {} (after `ebla \
+         table set --retention` later backups reach back further)",
         table.name,
         time_text(oldest_ms)
     );

@@ -149,7 +149,8 @@ async fn create(
         | JobKind::Merge(_)
         | JobKind::Move(_)
         | JobKind::Backup(_)
-        | JobKind::Transfer(_) => Err(Stop::Elsewhere),
+        | JobKind::Transfer(_)
+        | JobKind::Reconfigure(_) => Err(Stop::Elsewhere),
     }
 }
 

@@ -9,6 +9,7 @@ use super::keys;
 use super::masters;
 use super::merge;
 use super::moves;
+use super::reconfigure;
 use super::rights::{self, Named, may_see_tablet};
 use super::split::split_tablet;
 use super::tables;
@@ -44,10 +45,10 @@ use ebla_proto::v1::{
     ListBackupSchedulesResponse, ListJobsRequest, ListJobsResponse, ListServersRequest, ListServersResponse,
     ListTablesRequest, ListTablesResponse, ListTabletsRequest, ListTabletsResponse, MergeTabletsRequest,
     MergeTabletsResponse, MoveTabletRequest, MoveTabletResponse, PauseBalancerRequest, PauseBalancerResponse,
-    RecoverTabletsRequest, RecoverTabletsResponse, RemoveBackupScheduleRequest, RemoveBackupScheduleResponse,
-    RestoreBackupRequest, RestoreBackupResponse, SetBackupScheduleRequest, SetBackupScheduleResponse,
-    SetServerDutyRequest, SetServerDutyResponse, SplitTabletRequest, SplitTabletResponse,
-    TransferLeaderRequest, TransferLeaderResponse,
+    ReconfigureTableRequest, ReconfigureTableResponse, RecoverTabletsRequest, RecoverTabletsResponse,
+    RemoveBackupScheduleRequest, RemoveBackupScheduleResponse, RestoreBackupRequest, RestoreBackupResponse,
+    SetBackupScheduleRequest, SetBackupScheduleResponse, SetServerDutyRequest, SetServerDutyResponse,
+    SplitTabletRequest, SplitTabletResponse, TransferLeaderRequest, TransferLeaderResponse,
 };
 use std::time::Duration;
 use tonic::{Request, Response, Status};
@@ -200,6 +201,13 @@ impl AdminService for Admin {
         request: Request<ChangeTableRequest>,
     ) -> Result<Response<ChangeTableResponse>, Status> {
         self.admitted(ADMIN_TIMEOUT, request, |request| tables::change(&self.shared, request)).await
+    }
+
+    async fn reconfigure_table(
+        &self,
+        request: Request<ReconfigureTableRequest>,
+    ) -> Result<Response<ReconfigureTableResponse>, Status> {
+        self.admitted(ADMIN_TIMEOUT, request, |request| reconfigure::reconfigure(&self.shared, request)).await
     }
 
     async fn change_table_key(

@@ -80,7 +80,7 @@ fn is_on_disk(state: &State, copy: &Replica) -> bool {
 
 /// Whether all other copies are good, and enough for the tablet to serve.
 fn can_do_without(shared: &Shared, state: &State, tablet: &Tablet, id: ServerId) -> bool {
-    let least = state.table(tablet.table).map_or(1, |table| usize::from(table.spec.min_in_sync));
+    let least = state.min_in_sync(tablet);
     let is_good = |copy: &&Replica| {
         tablet.in_sync.contains(&copy.id)
             && state.holds_data(copy)

@@ -85,9 +85,13 @@ fn shown(shared: &Shared, state: &State, job: &Job) -> v1::Job {
             tablets.find_map(|tablet| arriving(shared, state.tablet(tablet)?))
         }
         JobKind::Backup(_) | JobKind::Restore(_) => shared.backups.progress(job.id),
-        JobKind::Split(_) | JobKind::Transfer(_) => None,
+        JobKind::Split(_) | JobKind::Transfer(_) | JobKind::Reconfigure(_) => None,
     };
-    job_to_wire(job, copied, shared.now_ms())
+    let mut wire = job_to_wire(job, copied, shared.now_ms());
+    if let Some((progress, waits_for)) = super::reconfigure::progress(shared, state, job) {
+        (wire.progress_per_mille, wire.waits_for) = (u32::from(progress), waits_for);
+    }
+    wire
 }
 
 /// How far the copy of a tablet is that is on its way in.

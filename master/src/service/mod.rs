@@ -4,7 +4,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `admin.rs` | `AdminService`: all calls of operators; lists and status itself |
-//! | `tables.rs` | creates, changes and drops tables |
+//! | `tables.rs`, `reconfigure.rs` | creates, changes and drops tables; gives them other copies, levels and retentions |
 //! | `rights.rs` | what a caller must be allowed, where that depends on what it names |
 //! | `job.rs`, `check_job.rs` | starts, lists and ends jobs for operators; whether one would begin |
 //! | `split.rs`, `merge.rs`, `moves.rs`, `transfer.rs` | the jobs about tablets; duties of servers |
@@ -53,6 +53,7 @@ pub(crate) mod meta_raft;
 mod moves;
 pub(crate) mod peer_reports;
 mod protection_warnings;
+mod reconfigure;
 mod rights;
 pub(crate) mod route;
 pub(crate) mod sessions;

@@ -72,6 +72,9 @@ fn object_of(state: &State, id: TabletId) -> Object<'_> {
 
 /// The tablets of a job, before it or after it. Where some of them have gone, its keys are no longer known.
 fn objects_of_job<'a>(state: &'a State, job: &Job) -> Vec<Object<'a>> {
+    if let Some(table) = job.kind.reconfiguration().and_then(|job| state.table(job.table)) {
+        return vec![whole(&table.name)];
+    }
     let are_there = |ids: &Vec<TabletId>| !ids.is_empty() && ids.iter().all(|id| state.tablet(*id).is_some());
     match [job.tablets(), job.children()].into_iter().find(are_there) {
         Some(ids) => ids.into_iter().map(|id| object_of(state, id)).collect(),
@@ -128,6 +131,16 @@ impl Named for v1::ChangeTableRequest {
 
     fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
         change_of_table(&self.name, self.publish_changes == Some(true))
+    }
+}
+
+impl Named for v1::ReconfigureTableRequest {
+    fn object(&self) -> String {
+        format!("table {}{}", self.name, if self.dry_run { " (dry run)" } else { "" })
+    }
+
+    fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
+        change_of_table(&self.name, false)
     }
 }
 

@@ -88,7 +88,14 @@ fn tablet_state(shared: &Shared, state: &State, tablet: &Tablet) -> TabletState 
         (true, Some(JobKind::Merge(_))) => TabletState::Merging,
         (
             true,
-            Some(JobKind::Move(_) | JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Transfer(_)) | None,
+            Some(
+                JobKind::Move(_)
+                | JobKind::Backup(_)
+                | JobKind::Restore(_)
+                | JobKind::Transfer(_)
+                | JobKind::Reconfigure(_),
+            )
+            | None,
         ) => TabletState::Serving,
     }
 }

@@ -245,7 +245,7 @@ pub(super) async fn drop_table(
     }
 }
 
-fn refuse_system_table(name: &str) -> Result<(), ApiError> {
+pub(super) fn refuse_system_table(name: &str) -> Result<(), ApiError> {
     if !is_system_name(name) {
         return Ok(());
     }

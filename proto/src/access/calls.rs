@@ -146,6 +146,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.AdminService/MergeTablets", Named(Operate), TABLETS).act(),
     Call::new("/ebla.v1.AdminService/MoveTablet", Named(Operate), TABLETS).act(),
     Call::new("/ebla.v1.AdminService/PauseBalancer", Cluster(Operate), CLUSTER).act(),
+    Call::new("/ebla.v1.AdminService/ReconfigureTable", Named(Operate), "the table").act(),
     Call::new("/ebla.v1.AdminService/RecoverTablets", Named(Operate), "the tablets; the cluster for all")
         .act(),
     Call::new("/ebla.v1.AdminService/RemoveBackupSchedule", Cluster(Operate), CLUSTER).act(),

@@ -176,11 +176,12 @@ impl Export {
 
     fn check_floor(&self) -> Result<(), ApiError> {
         let wanted = self.window.floor();
-        if self.node.floors.can_read(self.window.table, wanted) {
+        let routes = self.node.routes.now();
+        let complete_from = routes.table_of(self.window.table).map(|table| self.node.complete_from(table));
+        let floor = self.node.floors.floor(self.window.table).max(complete_from.unwrap_or(Hlc::MIN));
+        if wanted >= floor {
             return Ok(());
         }
-        let floor = self.node.floors.floor(self.window.table);
-        let routes = self.node.routes.now();
         let name = routes.table_of(self.window.table).map_or("", |info| &info.table.name);
         let (tried, what) = if self.window.since == Hlc::MIN {
             ("as it was at", "back it up at a later time")
@@ -188,7 +189,7 @@ impl Export {
             ("above", "take a full backup")
         };
         let hint = format!(
-            "table {name} can no longer be read {tried} {} (only from {} on): {what} (tables that are created with a longer --retention reach back further)",
+            "table {name} can no longer be read {tried} {} (only from {} on): {what} (after `ebla table set --retention` later backups reach back further)",
             time_text(wanted.ms()),
             time_text(floor.ms())
         );

@@ -248,7 +248,9 @@ impl Sending {
             cursor.seek(&self.after);
         }
         while self.send_part(&mut *cursor)? {}
-        self.send(Message::End(v1::BootstrapEnd {}))
+        let routes = self.node.routes.now();
+        let collected = routes.table_of(self.handle.table).map(|table| self.node.collected_until(table));
+        self.send(Message::End(v1::BootstrapEnd { collected_ts: collected.map_or(0, |ts| ts.0) }))
     }
 
     fn check_here(&self) -> Result<(), Ended> {

@@ -80,6 +80,8 @@ struct Base {
     size: (u64, u64),
     /// The tokens of what the versions contain.
     tokens: TokenTable,
+    /// The source may have collected versions that were replaced up to here.
+    collected: Hlc,
 }
 
 /// What came in of a copy so far; kept when a stream breaks.
@@ -225,8 +227,11 @@ impl Target {
                 Message::Tokens(tokens) => known.add_tokens(&tokens)?,
                 Message::Versions(chunk) => part.add(chunk)?,
                 Message::Part(end) => known.add_part(std::mem::take(&mut part), &end).await?,
-                Message::End(v1::BootstrapEnd {}) if part.chunks.is_empty() => return Ok(()),
-                Message::End(v1::BootstrapEnd {}) => return Err(Broken::Anew("a part without an end")),
+                Message::End(end) if part.chunks.is_empty() => {
+                    known.base.collected = Hlc(end.collected_ts);
+                    return Ok(());
+                }
+                Message::End(_) => return Err(Broken::Anew("a part without an end")),
             }
             received.set(known.bytes + part.bytes as u64, known.base.size.1);
         }
@@ -311,6 +316,9 @@ impl Target {
         base: Base,
     ) -> Result<Installed, Error> {
         let tablet = record.tablet;
+        if let Some(table) = self.node.routes.now().table_of(record.table) {
+            self.node.record_retention(table, base.collected)?;
+        }
         // Clear, flush, ingest, range tombstones, flush.
         incoming.install(&base.tombstones)?;
         // The last entry stands in the log: it proves where the log ends.
@@ -440,7 +448,17 @@ fn read_manifest(
         epoch: Epoch(manifest.leader_epoch),
         message: PeerMessage::Probe,
     };
-    Ok((Base { entry, epochs: epochs.collect(), tombstones, size, tokens: TokenTable::default() }, probe))
+    Ok((
+        Base {
+            entry,
+            epochs: epochs.collect(),
+            tombstones,
+            size,
+            tokens: TokenTable::default(),
+            collected: Hlc::MIN,
+        },
+        probe,
+    ))
 }
 
 #[cfg(test)]

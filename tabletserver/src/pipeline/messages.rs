@@ -188,10 +188,6 @@ pub struct Appointed {
     pub incarnation: Incarnation,
     /// The copies.
     pub membership: Membership,
-    /// Durability factor D.
-    pub min_in_sync: u8,
-    /// The in-sync set never shrinks below this.
-    pub shrink_floor: u8,
     /// No attempt up to this one to retire the tablet will be committed.
     pub aborted: Attempt,
 }

@@ -392,14 +392,12 @@ impl Sequencer {
                 error!("cannot persist the timestamp bound; the server refuses to lead more tablets");
                 return;
             };
-            let Appointed { epoch, replica, incarnation, membership, min_in_sync, shrink_floor, aborted } =
-                appointed;
+            let Appointed { epoch, replica, incarnation, membership, aborted } = appointed;
             if let Some(slot) = self.slots.get_mut(&tablet) {
                 slot.learn(&membership);
             }
             let news = membership.clone();
-            let appointment =
-                Appointment { epoch, replica, incarnation, membership, min_in_sync, shrink_floor, ts };
+            let appointment = Appointment { epoch, replica, incarnation, membership, ts };
             // The core takes an appointment once; afterwards only the set is news.
             self.step(tablet, Input::Appoint(appointment));
             self.step(tablet, Input::InSync { epoch, membership: news });

@@ -15,6 +15,7 @@ use crate::limits;
 use crate::pipeline::{Ask, Reply, Request, SequencerHandle};
 use crate::promises::Leases;
 use crate::replication::Peers;
+use crate::retention::Retentions;
 use crate::routes::{RouteCache, TableInfo};
 use crate::scrub::LogCheck;
 use crate::sealed::OpenKeys;
@@ -54,6 +55,8 @@ pub struct Node {
     pub memory: Arc<MemoryStore>,
     /// What reads may still see.
     pub floors: Arc<Floors>,
+    /// What earlier retentions have left of that.
+    pub retentions: Arc<Retentions>,
     /// What reads look at now.
     pub pins: Arc<ReadPins>,
     /// The log entries that new copies need next.

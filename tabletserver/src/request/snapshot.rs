@@ -80,7 +80,8 @@ impl Node {
     /// # Errors
     /// `TIMESTAMP_OUT_OF_RANGE`.
     pub fn check_floor(&self, table: &TableInfo, at: Hlc) -> Result<(), ApiError> {
-        if self.floors.can_read(table.id, at) { Ok(()) } else { Err(self.too_old(table, at)) }
+        let is_kept = self.floors.can_read(table.id, at) && at >= self.complete_from(table);
+        if is_kept { Ok(()) } else { Err(self.too_old(table, at)) }
     }
 
     fn oldest_kept(&self, table: &TableInfo) -> Hlc {
@@ -88,11 +89,14 @@ impl Node {
     }
 
     fn too_old(&self, table: &TableInfo, at: Hlc) -> ApiError {
-        let oldest = self.oldest_kept(table);
-        let hint = format!(
-            "timestamp {} is older than the {} ms that table {:?} keeps old versions: read at {} or later",
-            at.0, table.retention_ms, table.table.name, oldest.0
-        );
+        let (kept, name) = (self.oldest_kept(table), &table.table.name);
+        let oldest = kept.max(self.complete_from(table));
+        let why = if oldest > kept {
+            format!("what table {name:?} kept before its retention was raised")
+        } else {
+            format!("the {} ms that table {name:?} keeps old versions", table.retention_ms)
+        };
+        let hint = format!("timestamp {} is older than {why}: read at {} or later", at.0, oldest.0);
         ApiError::new(Reason::TimestampOutOfRange, hint).with("oldest", oldest.0)
     }
 }

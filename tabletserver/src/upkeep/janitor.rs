@@ -112,7 +112,16 @@ impl Janitor {
                 *least = journal.reads_at(tablet.applied_seq()).min(*least);
             }
         }
-        let floors = floors(&self.node.routes.now(), now, oldest_read, &unsafe_above);
+        let routes = self.node.routes.now();
+        if let Err(error) = routes.tables().try_for_each(|table| self.node.record_retention(table, Hlc::MIN))
+        {
+            error!(
+                error = &error as &dyn std::error::Error,
+                "cannot record a retention; garbage stays meanwhile"
+            );
+            return;
+        }
+        let floors = floors(&routes, now, oldest_read, &unsafe_above);
         if !floors.is_empty() {
             self.node.floors.publish(floors);
         }

@@ -90,7 +90,8 @@ impl Control {
                 | JobKind::Split(_)
                 | JobKind::Backup(_)
                 | JobKind::Restore(_)
-                | JobKind::Transfer(_),
+                | JobKind::Transfer(_)
+                | JobKind::Reconfigure(_),
                 None,
             ) => {}
         }

@@ -134,7 +134,7 @@ pub(super) fn quota(in_sync: usize, min_in_sync: usize) -> usize {
 /// The answers that an election of `tablet` needs. A copy whose data is lost counts as one
 /// that may have been needed (m14).
 pub(super) fn tablet_quota(state: &State, tablet: &Tablet) -> usize {
-    let min_in_sync = state.table(tablet.table).map_or(1, |table| usize::from(table.spec.min_in_sync));
+    let min_in_sync = state.min_in_sync(tablet);
     let counted = |replica: &&Replica| !mutated!(LostLeavesQuota) || state.holds_data(replica);
     quota(tablet.in_sync_replicas().filter(counted).count(), min_in_sync)
 }

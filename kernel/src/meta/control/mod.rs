@@ -13,6 +13,7 @@
 //! | `suspicion.rs` | when reports of silence start an election |
 //! | `transfer.rs` | whether a copy can take the leadership over when an operator asks for it |
 //! | `repair.rs` | which copy is replaced, and on which server its successor is built |
+//! | `reconfiguring.rs` | when a table gets its new settings, and which surplus copy goes |
 //! | `drains.rs` | which leaderships leave a drained server first |
 //! | `seals.rs` | which leaders seal their tablets for a split or a merge, and when an attempt is given up |
 //! | `gathering.rs` | how the copies and leaders of two tablets come together before a merge |
@@ -32,6 +33,7 @@ mod election;
 mod gathering;
 mod input;
 mod new_beginning;
+mod reconfiguring;
 mod repair;
 mod seals;
 mod suspicion;
@@ -84,6 +86,8 @@ pub struct Control {
     suspicions: Suspicions,
     seals: Seals,
     merges: Merges,
+    /// When to look at the jobs that reconfigure tables; none while there is no such job.
+    reconfigure_look: Option<Tick>,
     /// Tablets to look at before this step ends.
     dirty: BTreeSet<TabletId>,
     deadlines: BTreeSet<(Tick, TabletId)>,
@@ -105,6 +109,9 @@ impl Control {
             Input::LostLeadership => *self = Self::new(self.settings),
             Input::Applied(changes) => {
                 self.on_applied(state, &changes, effects);
+                if self.leading && (changes.all || !changes.tables.is_empty()) {
+                    self.note_reconfigurations(now, state);
+                }
                 if changes.all || !changes.servers.is_empty() {
                     self.note_away(now, state);
                 }
@@ -131,6 +138,7 @@ impl Control {
         }
         if self.leading {
             self.advance(now, state, effects);
+            self.drive_reconfigurations(now, state, effects);
             self.tell_newest(now, state, effects);
         }
     }
@@ -139,7 +147,10 @@ impl Control {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Tick> {
         let dated = self.deadlines.first().map(|(at, _)| *at);
-        dated.into_iter().chain(self.next_overdue()).chain(self.holdings.next_deadline()).min()
+        [dated, self.next_overdue(), self.holdings.next_deadline(), self.reconfigure_look]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Number of elections under way.
@@ -162,6 +173,7 @@ impl Control {
             effects.push(Effect::Propose(Command::InitCluster { cluster_id, masters }));
         }
         self.dirty.extend(state.tablets().map(|tablet| tablet.id));
+        self.note_reconfigurations(now, state);
         self.note_away(now, state);
     }
 

@@ -22,7 +22,7 @@ use crate::limits::{
 };
 use crate::meta::in_sync::is_at_its_least;
 use crate::meta::merge::gathers;
-use crate::meta::replicas::may_diverge;
+use crate::meta::replicas::{heir_of, may_diverge};
 use crate::meta::state::{Duty, Move, Replica, State, Tablet};
 use crate::meta::tablet_changes::ReplicaChange;
 use std::collections::{BTreeMap, BTreeSet};
@@ -331,13 +331,16 @@ impl Control {
     /// Finds the copy that is worst off and a place for its successor.
     fn begin(&mut self, state: &State, tablet: &Tablet, batch: &mut Batch) -> bool {
         self.repairs.waiting.remove(&tablet.id);
-        let wanted = state.table(tablet.table).map_or(0, |table| usize::from(table.spec.replicas));
+        let wanted = state.replicas_wanted(tablet.table);
         let leaves = |replica: &&Replica| duty_of(state, replica.server) == Duty::Leaves;
         let ill = tablet.replicas.iter().find(|replica| self.is_ill(tablet, replica));
         let ill = ill.or_else(|| tablet.replicas.iter().find(leaves));
         if let Some(replica) = ill.filter(|_| tablet.replicas.len() > wanted) {
             batch.replicas.push(ReplicaChange::Shed { tablet: tablet.id, replica: replica.id });
             return true;
+        }
+        if tablet.replicas.len() > wanted {
+            return self.shed_surplus(state, tablet, batch);
         }
         // Its successor may be there already, and it in the set still, because others were lost.
         let has_heir = |replica: &&Replica| {
@@ -362,6 +365,19 @@ impl Control {
         let instead_of = ill.map(|replica| replica.id);
         *batch.coming.entry(server).or_default() += 1;
         batch.replicas.push(ReplicaChange::Add { tablet: tablet.id, server, instead_of });
+        true
+    }
+
+    /// Removes a good copy of a table that wants fewer, at the pace of repairs.
+    fn shed_surplus(&mut self, state: &State, tablet: &Tablet, batch: &mut Batch) -> bool {
+        let Some(goes) = self.surplus(state, tablet) else { return false };
+        let heir = heir_of(state, tablet, goes.id).filter(|heir| self.has_capacity(heir.server, batch));
+        let Some(heir) = heir else {
+            self.repairs.waiting.insert(tablet.id);
+            return false;
+        };
+        *batch.coming.entry(heir.server).or_default() += 1;
+        batch.replicas.push(ReplicaChange::Shed { tablet: tablet.id, replica: goes.id });
         true
     }
 

@@ -167,7 +167,8 @@ impl Control {
             | JobKind::Move(_)
             | JobKind::Backup(_)
             | JobKind::Restore(_)
-            | JobKind::Transfer(_) => {
+            | JobKind::Transfer(_)
+            | JobKind::Reconfigure(_) => {
                 let (end, time_ms) = (JobEnd::Failed { error: not_ready(parents) }, self.wall.ms());
                 Command::EndJob { job: job.id, attempt: Some(job.attempt), end, time_ms }
             }
@@ -229,7 +230,8 @@ fn patience_ms(job: &Job) -> u64 {
         | JobKind::Move(_)
         | JobKind::Backup(_)
         | JobKind::Restore(_)
-        | JobKind::Transfer(_) => SPLIT_PATIENCE_MS,
+        | JobKind::Transfer(_)
+        | JobKind::Reconfigure(_) => SPLIT_PATIENCE_MS,
     }
 }
 
@@ -253,6 +255,6 @@ fn not_ready(tablets: &[&Tablet]) -> String {
 /// Whether the tablet has D in-sync copies that keep their data. With fewer nothing is published, so
 /// no copy would ever stage what a seal says, and writes would wait for nothing.
 fn can_publish(state: &State, tablet: &Tablet) -> bool {
-    let least = state.table(tablet.table).map_or(1, |table| usize::from(table.spec.min_in_sync));
+    let least = state.min_in_sync(tablet);
     tablet.in_sync_replicas().filter(|replica| state.holds_data(replica)).count() >= least
 }

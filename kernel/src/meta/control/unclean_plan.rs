@@ -110,7 +110,7 @@ impl Control {
     /// Whether `here` copies of the in-sync set neither keep a leader nor elect one.
     fn check_stuck(&self, state: &State, tablet: &Tablet, here: usize) -> Result<(), UncleanRefusal> {
         let spec = state.table(tablet.table).map(|table| &table.spec);
-        let min_in_sync = spec.map_or(1, |spec| usize::from(spec.min_in_sync));
+        let min_in_sync = state.min_in_sync(tablet);
         let leader =
             tablet.leader.filter(|leader| self.sessions.get(&leader.server) == Some(&leader.incarnation));
         let is_degraded = spec.is_some_and(|spec| spec.policy == Policy::Degraded);

@@ -1,0 +1,108 @@
+//! Gives a table another R, D, default level or retention, and tells how far that job is.
+
+use super::Shared;
+use super::answers::no_table;
+use super::tables::refuse_system_table;
+use crate::placement::too_few_zones;
+use ebla_kernel::meta::{
+    ClusterVersion, Job, PROGRESS_IN_SYNC, ReconfigureJob, Rejection, Replica, State, Table, Wish,
+};
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::reconfigure::{guarantee_change, guarantees_to_wire};
+use ebla_proto::v1::{ReconfigureTableRequest, ReconfigureTableResponse};
+
+/// Starts the job, or only says what it would do. A request that repeats the job under way gets that job.
+pub(super) async fn reconfigure(
+    shared: &Shared,
+    request: ReconfigureTableRequest,
+) -> Result<ReconfigureTableResponse, ApiError> {
+    refuse_system_table(&request.name)?;
+    let change = guarantee_change(&request)?;
+    shared.confirm_leading().await?;
+    shared.settle().await;
+    let (table, plan, mut response) = {
+        let state = shared.raft.view().state();
+        // A dry run proposes nothing, so nothing else would refuse it.
+        if state.cluster_version() < ClusterVersion::THIRD {
+            return Err(Rejection::NeedsVersion(ClusterVersion::THIRD).into());
+        }
+        let table = state.table_named(&request.name).cloned().ok_or_else(|| no_table(&request.name))?;
+        let plan = state.plan_reconfiguration(table.id, change)?;
+        let mut response = described(shared, &state, &plan);
+        let same = state.reconfigurations().find(|(_, job)| (job.table, job.to) == (plan.table, plan.to));
+        match same {
+            Some((job, _)) => response.job_id = job.id.0,
+            None => state.check_job(&Wish::Reconfigure { table: table.id, change })?,
+        }
+        (table, plan, response)
+    };
+    if response.job_id == 0 {
+        check_servers(shared, &table, &plan)?;
+        if !request.dry_run {
+            let job = super::job::start(shared, Wish::Reconfigure { table: table.id, change }).await?;
+            response.job_id = job.id.0;
+        }
+    }
+    Ok(response)
+}
+
+fn described(shared: &Shared, state: &State, plan: &ReconfigureJob) -> ReconfigureTableResponse {
+    let mut response = ReconfigureTableResponse {
+        before: Some(guarantees_to_wire(plan.from)),
+        after: Some(guarantees_to_wire(plan.to)),
+        ..ReconfigureTableResponse::default()
+    };
+    let wanted = u64::from(plan.to.replicas);
+    for tablet in state.tablets_of(plan.table).filter(|_| plan.to.replicas != plan.from.replicas) {
+        let copies = tablet.replicas.len() as u64;
+        let added = wanted.saturating_sub(copies);
+        response.copies_added += added;
+        response.copies_removed += copies.saturating_sub(wanted);
+        response.bytes_copied += added * shared.liveness.size(tablet.id).bytes;
+    }
+    response.failures_tolerated =
+        state.table(plan.table).map_or(0, |table| table.spec.with(plan.to).failures_tolerated());
+    response
+}
+
+/// Refuses more copies than the servers that are up can hold.
+fn check_servers(shared: &Shared, table: &Table, plan: &ReconfigureJob) -> Result<(), ApiError> {
+    if plan.to.replicas <= plan.from.replicas {
+        return Ok(());
+    }
+    let (candidates, needed) = (shared.candidates(), plan.to.replicas);
+    let hint = match (candidates.len(), too_few_zones(&table.spec.with(plan.to), &candidates)) {
+        (up, _) if up < usize::from(needed) => format!(
+            "nothing was changed: {needed} copies need {needed} tablet servers, and `ebla server list` shows {up} \
+             that can take copies: start more with `ebla tabletserver`"
+        ),
+        (_, Some(zones)) => format!(
+            "nothing was changed: table {} has --spread zone, so {needed} copies need {needed} zones, and servers \
+             of {zones} are up: start a server with another --zone",
+            table.name
+        ),
+        (_, None) => return Ok(()),
+    };
+    Err(ApiError::new(Reason::TooFewServers, hint))
+}
+
+/// The progress of a job under way in thousandths, and what it waits for if it is stuck.
+pub(super) fn progress(shared: &Shared, state: &State, job: &Job) -> Option<(u16, String)> {
+    let work = job.kind.reconfiguration().filter(|_| job.is_running())?;
+    let remaining = state.remaining(work);
+    let (before, share) = if work.committed { (PROGRESS_IN_SYNC, 99) } else { (0, PROGRESS_IN_SYNC) };
+    let done = usize::from(share) * (remaining.total - remaining.open) / remaining.total.max(1);
+    let Some(tablet) = remaining.tablet.and_then(|id| state.tablet(id)) else {
+        return Some((before + share, String::new()));
+    };
+    let (id, up) = (tablet.id.0, shared.candidates().len());
+    let is_offline = |replica: &Replica| !shared.liveness.health(replica.server).connected;
+    let waits_for = if !work.committed && up < usize::from(work.to.replicas) {
+        format!("{} tablet servers that take copies; `ebla server list` shows {up}", work.to.replicas)
+    } else if tablet.replicas.iter().any(is_offline) {
+        format!("a copy of tablet {id} that is offline: `ebla tablet describe {id}` says which")
+    } else {
+        String::new()
+    };
+    Some((before + u16::try_from(done).unwrap_or(share), waits_for))
+}
