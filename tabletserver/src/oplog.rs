@@ -4,7 +4,8 @@
 //! is `raft-engine`; it is named nowhere else. Invariants:
 //! - the records of a tablet are consecutive: a hole is refused before anything is written;
 //! - an append at or below the end cuts the tail, but only when the caller says so;
-//! - a purge holds up only removals, and the changes of journals that come with one;
+//! - a purge holds up only cuts, removals, and the changes of journals that come with a removal;
+//! - entries that were cut, forgotten or removed stay away after a restart (`oplog/groups.rs`);
 //! - after a failed fsync nothing is appended any more: the content of the disk is unknown;
 //! - damage before the last record is an error of [`Oplog::open`], never a shorter log.
 //!
@@ -13,6 +14,7 @@
 //! A record is stored as `seq (8 bytes BE) · entry` (`kernel::entry`), see `docs/formats.md`.
 //! The log does not know epochs, quorums or what was flushed: its callers say what may go.
 
+mod groups;
 mod journals;
 mod memory;
 
@@ -29,10 +31,11 @@ use bytes::Bytes;
 use ebla_kernel::entry::{Entry, EntryError};
 use ebla_kernel::ids::{Seq, TabletId};
 use ebla_logfiles::{Extent, Follower, Log, LogError, Reach, first_file, is_disk_full, panic_message};
+use groups::{Fetched, Removed};
 use journals::is_journal;
 use memory::MemoryLog;
 use protobuf::well_known_types::BytesValue;
-use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize};
+use raft_engine::{Config, LogBatch, MessageExt, ReadableSize};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -183,9 +186,9 @@ pub struct Oplog {
     memory: MemoryLog,
     /// One writer at a time: the records behind a record were written after its fsync.
     writer: Mutex<()>,
-    /// Held by a purge and by a removal, before `writer`. The engine would put entries that it moves into a log
-    /// that was removed meanwhile.
-    purging: Mutex<()>,
+    /// Held by a purge, a cut and a removal, before `writer`. The engine would put entries that it moves into a log
+    /// that was removed meanwhile, and it panics if the log was cut below them.
+    purging: Mutex<Removed>,
     /// Up to where the log is written.
     written: Arc<Follower>,
     /// Up to where this process has synced it.
@@ -312,12 +315,16 @@ impl Oplog {
     }
 
     fn append_to_disk(&self, group: &[&Append<'_>], fsync: Fsync) -> Result<usize, OplogError> {
+        let _no_purge = group.iter().any(|append| self.replaces_tail(append)).then(|| self.exclude_purges());
         let writing = self.begin_write()?;
-        let begins_log = group.iter().any(|append| self.bounds(append.tablet).is_none());
         let mut batch = LogBatch::with_capacity(group.len());
-        let mut bytes = 0;
+        let (mut bytes, mut begins_log) = (0, false);
         for append in group {
             self.check_contiguous(append)?;
+            if let Some(first) = append.entries.first().filter(|_| self.last(append.tablet).is_none()) {
+                begins_log = true;
+                self.set_first(&mut batch, append.tablet.0, first.entry.seq().0)?;
+            }
             let records: Vec<BytesValue> = append.entries.iter().map(|logged| record(logged)).collect();
             bytes += records.iter().map(|record| record.value.len()).sum::<usize>();
             if bytes > OPLOG_GROUP_BYTES_MAX {
@@ -336,6 +343,12 @@ impl Oplog {
         Ok(bytes)
     }
 
+    /// Whether an append drops entries.
+    fn replaces_tail(&self, append: &Append<'_>) -> bool {
+        let first = append.entries.first().filter(|_| append.tail == Tail::Cut);
+        first.is_some_and(|first| Some(first.entry.seq()) <= self.last(append.tablet))
+    }
+
     /// Whether the log has continued in a file of which nothing is noted.
     fn is_beyond_mark(&self) -> bool {
         self.written.reach().file != self.marked_file.load(Ordering::Acquire)
@@ -351,21 +364,13 @@ impl Oplog {
         if self.memory.has(tablet) {
             return self.memory.read(tablet, from, bytes_max);
         }
-        let Some((first, last)) = self.bounds(tablet) else { return Ok(Vec::new()) };
-        if from < first {
-            return Err(OplogError::Purged { tablet, from, first });
-        }
-        if from > last {
-            return Ok(Vec::new()); // also when the log was cut meanwhile
-        }
-        let mut records = Vec::new();
-        let fetched = catch_unwind(AssertUnwindSafe(|| {
-            let end = last.next().0;
-            self.engine.fetch_entries_to::<Records>(tablet.0, from.0, end, Some(bytes_max), &mut records)
-        }));
-        fetched
-            .map_err(|panic| OplogError::Damaged { what: panic_message(&*panic) })?
-            .map_err(|error| damaged(&error))?;
+        let records = match self.fetch(tablet.0, from.0..=u64::MAX, bytes_max) {
+            Ok(Fetched::Records(records)) => records,
+            Ok(Fetched::Forgotten { first }) => {
+                return Err(OplogError::Purged { tablet, from, first: Seq(first) });
+            }
+            Err(what) => return Err(OplogError::Damaged { what }),
+        };
         let seqs = from.0..;
         records.iter().zip(seqs).map(|(record, seq)| read_record(tablet, Seq(seq), &record.value)).collect()
     }
@@ -376,8 +381,15 @@ impl Oplog {
         if self.memory.has(tablet) {
             return self.memory.bounds(tablet);
         }
-        let first = self.engine.first_index(tablet.0)?;
-        Some((Seq(first), Seq(self.engine.last_index(tablet.0)?)))
+        self.span(tablet.0).map(|(first, last)| (Seq(first), Seq(last)))
+    }
+
+    /// The second half of [`Self::bounds`], which is all that a plain append needs.
+    fn last(&self, tablet: TabletId) -> Option<Seq> {
+        if self.memory.has(tablet) {
+            return self.memory.bounds(tablet).map(|(_, last)| last);
+        }
+        self.engine.last_index(tablet.0).map(Seq)
     }
 
     /// Every tablet that has ever appended here and was not removed, in order.
@@ -412,7 +424,8 @@ impl Oplog {
         self.append_group(&[Append { tablet, tail: Tail::Cut, entries: vec![&last] }], Fsync::Now).map(drop)
     }
 
-    /// Forgets the entries below the given ones; at the latest a purge gives the space back.
+    /// Forgets the entries below the given ones, but never the last one on disk. At the latest a purge gives the
+    /// space back.
     ///
     /// # Errors
     /// `Write` or `SyncFailed`.
@@ -431,8 +444,11 @@ impl Oplog {
         let writing = self.begin_write()?;
         let mut batch = LogBatch::with_capacity(keep_from.len());
         for (tablet, seq) in &keep_from {
-            if self.bounds(*tablet).is_some_and(|(first, _)| first < *seq) {
-                batch.add_command(tablet.0, Command::Compact { index: seq.0 });
+            let Some((first, last)) = self.span(tablet.0) else { continue };
+            let first = seq.0.clamp(first, last);
+            // The engine may hold older entries that do not count.
+            if self.engine.first_index(tablet.0) < Some(first) {
+                self.forget(&mut batch, tablet.0, first)?;
             }
         }
         self.write(writing, batch, Fsync::Now, "forget entries")?;
@@ -451,11 +467,11 @@ impl Oplog {
         if disk.is_empty() {
             return Ok(());
         }
-        let _no_purge = self.exclude_purges();
+        let mut removed = self.exclude_purges();
         let writing = self.begin_write()?;
         let mut batch = LogBatch::with_capacity(disk.len());
         for tablet in disk {
-            batch.add_command(tablet.0, Command::Clean);
+            removed.add(&mut batch, tablet.0);
         }
         self.write(writing, batch, Fsync::Now, "remove tablets").map(drop)
     }
@@ -468,19 +484,24 @@ impl Oplog {
     /// # Errors
     /// `Write` or `SyncFailed`.
     pub fn purge(&self) -> Result<(), OplogError> {
-        let _only_one = self.exclude_purges();
+        let mut removed = self.exclude_purges();
         drop(self.begin_write()?);
         if self.bytes_on_disk() > self.purge_bytes {
             self.note_first_file(0)?;
+            let before = first_file(&self.engine);
             let purged = catch_unwind(AssertUnwindSafe(|| self.engine.purge_expired_files()));
-            self.not_panicked(purged)?.map_err(|error| write_failed("purge files", error))?;
+            let purged = self.not_panicked(purged)?.inspect_err(|_| removed.may_be_dropped = true);
+            purged.map_err(|error| write_failed("purge files", error))?;
+            if first_file(&self.engine) > before {
+                self.settle_removals(&mut removed)?;
+            }
             self.note_first_file(first_file(&self.engine))?;
         }
         self.count_entries();
         Ok(())
     }
 
-    fn exclude_purges(&self) -> MutexGuard<'_, ()> {
+    fn exclude_purges(&self) -> MutexGuard<'_, Removed> {
         self.purging.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -543,10 +564,12 @@ impl Oplog {
         let tablet = append.tablet;
         let refuse = |got, want| Err(OplogError::NotContiguous { tablet, got, want });
         let Some(first) = append.entries.first().map(|logged| logged.entry.seq()) else { return Ok(()) };
-        if let Some((log_first, log_last)) = self.bounds(tablet) {
+        if let Some(log_last) = self.last(tablet) {
             let fits = match append.tail {
                 Tail::Continue => first == log_last.next(),
-                Tail::Cut => (log_first..=log_last.next()).contains(&first),
+                Tail::Cut => {
+                    self.bounds(tablet).is_some_and(|(start, _)| (start..=log_last.next()).contains(&first))
+                }
             };
             if !fits {
                 return refuse(first, log_last.next());
@@ -607,10 +630,6 @@ fn engine_config(dir: &Path, config: &OplogConfig) -> Config {
     }
 }
 
-fn damaged(error: &raft_engine::Error) -> OplogError {
-    OplogError::Damaged { what: error.to_string() }
-}
-
 fn not_noted(error: IdentityError) -> OplogError {
     OplogError::Write { tried: "note how far it reaches", source: Box::new(error) }
 }
@@ -624,5 +643,7 @@ fn write_failed(tried: &'static str, source: raft_engine::Error) -> OplogError {
     OplogError::Write { tried, source }
 }
 
+#[cfg(test)]
+mod stress_tests;
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,9 @@
 //!
 //! Damage is an error, and the files stay as they are
 //! (`docs/decisions/0008-damage-refuses-to-start.md`). Recovery deletes no unknown file.
+//! `recovery/revived.rs` repairs the one break of a log's chain that is no damage.
+
+mod revived;
 
 use crate::bootstrap::{BootstrapTokens, Past};
 use crate::config::Config;
@@ -37,6 +40,7 @@ use ebla_kernel::range_tombstones::RangeTombstones;
 use ebla_kernel::tablet::Seals;
 use ebla_kernel::tablet::token::TokenTable;
 use ebla_logfiles::Extent;
+use revived::forget_revived;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use tracing::{info, warn};
@@ -193,9 +197,18 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
         begin_broken_logs_anew(&opened.cut_stores())?;
     }
     finish_cuts(&opened.cut_stores())?;
+    for retired in opened.replicas.retired() {
+        forget_revived(&opened.oplog, retired.tablet, retired.flushed)?;
+    }
     for record in opened.replicas.all().iter().filter(|record| record.state == ReplicaState::Active) {
         let past = Past { oplog: &opened.oplog, tokens: &opened.tokens };
-        let recovered = recover(record, &opened.replicas, past, &*opened.store)?;
+        let replay = || recover(record, &opened.replicas, past, &*opened.store);
+        let recovered = match replay() {
+            Err(Error::Damaged { .. }) if forget_revived(&opened.oplog, record.tablet, record.flushed)? => {
+                replay()?
+            }
+            recovered => recovered?,
+        };
         opened.recovered.push(recovered);
     }
     if config.accepts_loss {

@@ -351,7 +351,8 @@ impl Storage {
         failpoint!("master.snapshot.write");
         self.write_snapshot(&snapshot_name(mark), data)?;
         failpoint!("master.snapshot.mark");
-        let cut = index.saturating_sub(kept).max(self.truncated.index);
+        // The engine's rewrite files may hold a longer tail that was replaced. Only a live entry cuts it at a start.
+        let cut = index.saturating_sub(kept.max(1)).max(self.truncated.index);
         let truncated = Mark { index: cut, term: self.term_at(cut)? };
         let mut batch = LogBatch::default();
         put(&mut batch, KEY_SNAPSHOT, mark.encode())?;
@@ -632,6 +633,25 @@ mod tests {
         assert_eq!(storage.snapshot(0, 1).unwrap().metadata.unwrap().index, 15);
         // A snapshot from before a master was taken in would not make it a member.
         assert!(storage.snapshot(0, 2).is_err() && storage.lacks_snapshot());
+    }
+
+    #[test]
+    fn a_tail_that_was_moved_and_then_replaced_stays_away() {
+        for kept in [0, 2] {
+            let dir = tempfile::tempdir().unwrap();
+            let (mut storage, _) = open(dir.path());
+            let purge =
+                |storage: &Storage| storage.engine.purge_manager().must_rewrite_append_queue(None, None);
+            storage.append(&(1..=20).map(|index| entry(index, 1)).collect::<Vec<_>>(), None).unwrap();
+            purge(&storage);
+            storage.append(&(9..=12).map(|index| entry(index, 2)).collect::<Vec<_>>(), None).unwrap();
+            storage.compact(12, &encode_snapshot(&state_at(12)), kept).unwrap();
+            purge(&storage);
+            drop(storage);
+            let (storage, _) = open(dir.path());
+            assert_eq!((storage.last_index().unwrap(), storage.term(12).unwrap()), (12, 2));
+            assert!(matches!(storage.term(9), Err(raft::Error::Store(StorageError::Compacted))));
+        }
     }
 
     #[test]

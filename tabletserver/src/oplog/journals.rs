@@ -4,12 +4,13 @@
 //! number of journals durable. Records count from 1 and are never replaced. [`crate::journals`] defines their
 //! content.
 
+use super::groups::Fetched;
 use super::{Fsync, Oplog, OplogError, Records, write_failed};
 use crate::limits::{JOURNAL_RECORDS_TOGETHER, OPLOG_GROUP_BYTES_MAX, REPLAY_BATCH_BYTES};
 use ebla_kernel::ids::TabletId;
 use protobuf::well_known_types::BytesValue;
-use raft_engine::{Command, LogBatch};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use raft_engine::LogBatch;
+use std::collections::BTreeSet;
 
 /// Marks the groups of journals: no tablet has so great a number.
 const JOURNAL: u64 = 1 << 63;
@@ -24,7 +25,7 @@ pub enum JournalChange {
         /// What it says.
         record: Vec<u8>,
     },
-    /// Forgets the records below this one.
+    /// Forgets the records below this one, which the journal must have.
     Forget {
         /// The first that stays.
         below: u64,
@@ -49,9 +50,9 @@ impl Oplog {
         changes: impl Iterator<Item = (TabletId, &'a JournalChange)> + Clone,
     ) -> Result<bool, OplogError> {
         let removes = changes.clone().any(|(_, change)| *change == JournalChange::Remove);
-        let _no_purge = removes.then(|| self.exclude_purges());
+        let mut removed = removes.then(|| self.exclude_purges());
         let writing = self.begin_write()?;
-        let (mut batch, mut bytes, mut begins) = (LogBatch::default(), 0, false);
+        let (mut batch, mut bytes, mut begun) = (LogBatch::default(), 0, BTreeSet::new());
         for (tablet, change) in changes {
             let group = tablet.0 | JOURNAL;
             match change {
@@ -60,23 +61,25 @@ impl Oplog {
                     if bytes > OPLOG_GROUP_BYTES_MAX {
                         return Err(OplogError::GroupTooLarge { bytes });
                     }
-                    begins |= self.engine.first_index(group).is_none();
+                    if self.engine.first_index(group).is_none() && begun.insert(group) {
+                        self.set_first(&mut batch, group, *number)?;
+                    }
                     let mut stored = BytesValue::new();
                     stored.set_value([&number.to_be_bytes()[..], record].concat());
                     let added = batch.add_entries::<Records>(group, &[stored]);
                     added.map_err(|error| write_failed("encode a journal", error))?;
                 }
-                JournalChange::Forget { below } => {
-                    batch.add_command(group, Command::Compact { index: *below });
+                JournalChange::Forget { below } => self.forget(&mut batch, group, *below)?,
+                JournalChange::Remove => {
+                    removed.as_mut().expect("a removal excludes purges").add(&mut batch, group);
                 }
-                JournalChange::Remove => batch.add_command(group, Command::Clean),
             }
         }
         if batch.is_empty() {
             return Ok(false);
         }
         self.write(writing, batch, Fsync::Now, "append to journals")?;
-        Ok(begins || self.is_beyond_mark())
+        Ok(!begun.is_empty() || self.is_beyond_mark())
     }
 
     /// The records of a journal with their numbers, in order; none when there is no journal. One that is
@@ -84,38 +87,27 @@ impl Oplog {
     #[must_use]
     pub fn journal(&self, tablet: TabletId) -> Vec<(u64, Vec<u8>)> {
         let group = tablet.0 | JOURNAL;
-        let (first, last) = (self.engine.first_index(group), self.engine.last_index(group));
-        let (Some(mut next), Some(last)) = (first, last) else { return Vec::new() };
+        let Some((mut next, _)) = self.span(group) else { return Vec::new() };
         let (mut found, mut together) = (Vec::new(), JOURNAL_RECORDS_TOGETHER);
-        while next <= last {
-            if let Some(records) = self.journal_part(group, next, last.min(next + together - 1)) {
-                for stored in records {
-                    found.push((next, stored.value.get(8..).unwrap_or_default().to_vec()));
+        loop {
+            match self.fetch(group, next..=next + together - 1, REPLAY_BATCH_BYTES) {
+                Ok(Fetched::Records(records)) if records.is_empty() => return found,
+                Ok(Fetched::Records(records)) => {
+                    for stored in records {
+                        found.push((next, stored.value.get(8..).unwrap_or_default().to_vec()));
+                        next += 1;
+                    }
+                    together = JOURNAL_RECORDS_TOGETHER.min(together * 2);
+                }
+                Ok(Fetched::Forgotten { first }) => (found, next) = (Vec::new(), first),
+                // One of them is damaged: the others are read without it.
+                Err(_) if together > 1 => together /= 2,
+                Err(_) => {
+                    found.push((next, Vec::new()));
                     next += 1;
                 }
-                together = JOURNAL_RECORDS_TOGETHER.min(together * 2);
-            } else if together > 1 {
-                // One of them is damaged: the others are read without it.
-                together /= 2;
-            } else if self.engine.first_index(group).is_some_and(|first| first <= next) {
-                found.push((next, Vec::new()));
-                next += 1;
-            } else {
-                // It was forgotten meanwhile.
-                break;
             }
         }
-        found
-    }
-
-    /// Some records of a journal, at least the first one; none if one of them cannot be read.
-    fn journal_part(&self, group: u64, first: u64, last: u64) -> Option<Vec<BytesValue>> {
-        let mut records = Vec::new();
-        let fetched = catch_unwind(AssertUnwindSafe(|| {
-            let (end, bytes_max) = (last + 1, Some(REPLAY_BATCH_BYTES));
-            self.engine.fetch_entries_to::<Records>(group, first, end, bytes_max, &mut records)
-        }));
-        (matches!(fetched, Ok(Ok(_))) && !records.is_empty()).then_some(records)
     }
 
     /// The number of the last record of a journal; none when there is no journal.

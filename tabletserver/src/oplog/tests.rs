@@ -329,6 +329,8 @@ fn what_is_appended_cut_and_forgotten_during_purges_is_there_after_a_start() {
         });
         while !writer.is_finished() {
             oplog.purge().unwrap();
+            // Cuts wait for the lock of purges.
+            std::thread::sleep(std::time::Duration::from_micros(200));
         }
     });
     assert!(first_file(&oplog.engine) > 1, "files were purged");
