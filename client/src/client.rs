@@ -522,10 +522,12 @@ impl Client {
 
     async fn get_version(&self, table: &str, key: Bytes, at: Option<Hlc>) -> Result<Option<Cell>, Error> {
         check_key(&key)?;
-        // What a copy has taken locally has no place in the order of all writes yet.
-        let taker = if at.is_none() { Taker::AnyCopy } else { Taker::Leader };
         let how = v1::GetRequest { at_ts: at.map_or(0, |at| at.0), ..Consistency::Linearizable.to_wire() };
-        self.get_cell((table, &key), taker, &how).await
+        match at {
+            None => self.get_cell((table, &key), Taker::AnyCopy, &how).await,
+            // What a copy has taken locally has no place in the order of all writes yet.
+            Some(_) => Box::pin(self.get_past(table, &key, &how)).await,
+        }
     }
 
     /// Asks for a row in a frame, again and again until it succeeds, is refused for good, or the deadline passes.

@@ -1,4 +1,4 @@
-//! Reads that any copy may answer: one copy is tried, then the leader.
+//! Reads that any copy may answer: the copies are tried for a moment, then the leader.
 
 use crate::client::{Client, Place, Taker};
 use crate::error::Error;
@@ -11,9 +11,10 @@ use bytes::Bytes;
 use ebla_kernel::op::check_key;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::v1;
-use rand::seq::IndexedRandom as _;
+use rand::seq::SliceRandom as _;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// What a read must see.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,7 +41,7 @@ impl Consistency {
 
 impl Client {
     /// A row as `consistency` wants it. A copy chosen by chance is asked first, with the shape `crdt` the
-    /// nearest one, and the leader when that copy cannot answer soon.
+    /// nearest one, and the leader when no copy can answer soon.
     ///
     /// # Errors
     /// As [`Self::get`], and `WRITE_LOST` when a failover dropped the write that a session
@@ -86,7 +87,30 @@ impl Client {
         self.get_cell((table, &key), Taker::AnyCopy, &request).await
     }
 
-    /// The answer of some copy; none when it could not answer and another one may.
+    /// A read at a timestamp. While the leader does not answer, the other copies are asked, too: a server that has
+    /// restarted without masters answers for the past.
+    pub(crate) async fn get_past(
+        &self,
+        table: &str,
+        key: &Bytes,
+        request: &v1::GetRequest,
+    ) -> Result<Option<Cell>, Error> {
+        let from_copy = async {
+            loop {
+                tokio::time::sleep(COPY_READ_TIMEOUT).await;
+                if let Some(Ok(answer)) = Box::pin(self.ask_a_replica(table, key, request)).await {
+                    return answer;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            cell = self.get_cell((table, key), Taker::Leader, request) => cell,
+            answer = from_copy => Cell::from_wire(answer),
+        }
+    }
+
+    /// The answer of some copy; none when no copy answers soon, and the leader may.
     async fn ask_a_replica(
         &self,
         table: &str,
@@ -96,28 +120,29 @@ impl Client {
         let deadline = Deadline::after(self.timeout);
         let route = self.find_route(table, Place::At(key), deadline).await.ok()?;
         let is_crdt = self.known_shape(table).is_crdt();
-        let address = match is_crdt {
+        let mut addresses = match is_crdt {
             // The nearest copy knows its own writes best.
             true if request.session.is_some() => return None,
             // Each place has a copy, and may be cut off from the others.
-            true => self.nearest_copy(table, route.tablet_id, deadline).await.ok()?,
-            false => route.replicas.choose(&mut rand::rng())?.clone(),
+            true => vec![self.nearest_copy(table, route.tablet_id, deadline).await.ok()?],
+            false => route.replicas,
         };
-        let limit = COPY_READ_TIMEOUT.min(deadline.left() / 2);
-        let get = async {
-            let call = Call::get((table, key), request);
-            let pending = self.shared.pipes.call((&self.shared.channels, &address), call)?;
-            expect_get(pending.answer().await)
-        };
-        match tokio::time::timeout(limit, get).await {
-            Ok(Ok(response)) => return Some(Ok(response)),
-            Ok(Err(error)) if !error.is_retryable() => return Some(Err(error)),
-            Ok(Err(error)) => {
-                tracing::debug!(table, %error, "a copy did not answer: the client asks the leader");
+        addresses.shuffle(&mut rand::rng());
+        let until = Instant::now() + COPY_READ_TIMEOUT.min(deadline.left() / 2);
+        for address in &addresses {
+            let get = async {
+                let call = Call::get((table, key), request);
+                let pending = self.shared.pipes.call((&self.shared.channels, address), call)?;
+                expect_get(pending.answer().await)
+            };
+            match tokio::time::timeout_at(until, get).await {
+                Ok(Ok(response)) => return Some(Ok(response)),
+                Ok(Err(error)) if !error.is_retryable() => return Some(Err(error)),
+                Ok(Err(error)) => tracing::debug!(table, %error, "a copy did not answer"),
+                Err(_) => break,
             }
-            Err(_) => {}
         }
-        if is_crdt {
+        if let Some(address) = addresses.pop().filter(|_| is_crdt) {
             // If its process has gone, later reads ask the next nearest one.
             let shared = Arc::clone(&self.shared);
             tokio::spawn(async move { shared.doubt(&address).await });

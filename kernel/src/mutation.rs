@@ -13,6 +13,8 @@ pub enum Mutation {
     LowerEpochAccepted,
     /// An appointment counts also if it names another process.
     AnyIncarnationLeads,
+    /// A restarted leader continues its epoch although its tablet has other copies.
+    SharedEpochResumed,
     /// Q counts entries of older epochs.
     QCountsOlderEpochs,
     /// A fence is answered while appends are queued.
@@ -297,9 +299,10 @@ impl Mutation {
     ];
 
     /// The seeded bugs that the simulator is to find, or not to find.
-    pub const ALL: [Self; 117] = [
+    pub const ALL: [Self; 118] = [
         Self::LowerEpochAccepted,
         Self::AnyIncarnationLeads,
+        Self::SharedEpochResumed,
         Self::QCountsOlderEpochs,
         Self::FenceAnsweredUndrained,
         Self::PromiseInFlightIgnored,
@@ -482,6 +485,7 @@ impl Mutation {
         match self {
             Self::LowerEpochAccepted => "m5",
             Self::AnyIncarnationLeads => "m7, m36",
+            Self::SharedEpochResumed => "m7",
             Self::QCountsOlderEpochs => "m13",
             Self::FenceAnsweredUndrained | Self::PromiseInFlightIgnored => "m32",
             Self::OwnCopyCountedEarly => "m33",
@@ -618,6 +622,7 @@ impl Mutation {
         match self {
             Self::LowerEpochAccepted => &["m5"],
             Self::AnyIncarnationLeads => &["m7", "m36", "rDSN-496"],
+            Self::SharedEpochResumed => &["m7"],
             Self::QCountsOlderEpochs => &["m13"],
             Self::FenceAnsweredUndrained => &["m32"],
             Self::PromiseInFlightIgnored => &["m32"],

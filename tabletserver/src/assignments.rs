@@ -19,8 +19,8 @@ use crate::recovery::RecoveredReplica;
 use crate::registry::{EpochSpan, RegistryError, ReplicaRecord, ReplicaState, StagedRecord};
 use crate::removal::Removals;
 use crate::replica_records::{ReplicaRecords, Switch};
-use crate::replication::Identity;
 use crate::request::Node;
+use crate::resume::Resumption;
 use crate::succession::tombstones_of;
 use crate::tablets::{Directory, HandleSpec, TabletHandle};
 use ebla_failpoints::failpoint;
@@ -54,7 +54,9 @@ pub struct AssignedReplicas {
     oplog: Arc<Oplog>,
     /// What this server owes as a deposed leader.
     pub owed: Arc<Owed>,
-    incarnation: Incarnation,
+    resumption: Arc<Resumption>,
+    /// This run of the process; 0 until a master has numbered it.
+    incarnation: AtomicU64,
     /// The servers that hold copies of each tablet here.
     members: Mutex<BTreeMap<TabletId, BTreeSet<ServerId>>>,
     /// Names rows in the row cache; a copy that comes again gets a new one.
@@ -75,11 +77,11 @@ pub struct AssignedReplicas {
 }
 
 impl AssignedReplicas {
-    /// Takes the recovered copies in: from now on they answer fences.
+    /// Takes the recovered copies in. [`Self::register`] must follow before any order of a master.
     #[must_use]
     pub fn new(
         target: Target,
-        own: &Identity,
+        resumption: Arc<Resumption>,
         recovered: Vec<RecoveredReplica>,
         owed: Owed,
         failed: mpsc::UnboundedSender<Error>,
@@ -89,7 +91,8 @@ impl AssignedReplicas {
             replicas: Arc::clone(&target.replicas),
             oplog: Arc::clone(&target.oplog),
             owed: Arc::new(owed),
-            incarnation: own.run.incarnation,
+            resumption,
+            incarnation: AtomicU64::new(0),
             next_generation: AtomicU64::new(1),
             members: Mutex::default(),
             unclaimed: Mutex::default(),
@@ -111,6 +114,16 @@ impl AssignedReplicas {
         }
         set.node.directory.store(Arc::new(directory));
         set
+    }
+
+    /// Takes the number that the masters have given this run.
+    pub fn register(&self, incarnation: Incarnation) {
+        self.incarnation.store(incarnation.0, Ordering::Release);
+        let _ = self.node.sequencer.control.send(Control::Registered(incarnation));
+    }
+
+    fn incarnation(&self) -> Incarnation {
+        Incarnation(self.incarnation.load(Ordering::Acquire))
     }
 
     /// Makes the assignments of a master so.
@@ -151,7 +164,11 @@ impl AssignedReplicas {
         self.create(&assigned).await?;
         self.attach_journals(&assigned);
         self.meet_servers(&assigned);
-        let appointed = assigned.into_iter().filter_map(|assigned| assigned.appointed(self.incarnation));
+        let leaders: Vec<_> = assigned.iter().filter_map(Assigned::sole_epoch).collect();
+        if !leaders.is_empty() {
+            self.resumption.appoint(leaders).await?;
+        }
+        let appointed = assigned.into_iter().filter_map(|assigned| assigned.appointed(self.incarnation()));
         let appointed: Vec<_> = appointed.collect();
         if !appointed.is_empty() {
             let _ = self.node.sequencer.control.send(Control::Appoint(appointed));
@@ -498,7 +515,7 @@ impl AssignedReplicas {
         let tablet = Tablet::new(Recovered {
             id: record.tablet,
             replica: record.replica,
-            incarnation: self.incarnation,
+            incarnation: self.incarnation(),
             range: record.range,
             promised: record.promised_epoch,
             epochs: epochs.iter().map(|span| (span.epoch, span.first)).collect(),
@@ -670,6 +687,16 @@ impl Assigned {
             bytes_estimate: 0,
             built: None,
         }
+    }
+
+    /// Of a leader on disk: the epoch that it may continue after a restart. Copies with journals need no leader.
+    fn sole_epoch(&self) -> Option<(TabletId, ReplicaId, Option<Epoch>)> {
+        let is_sole = self.membership.is_sole(self.replica, self.min_in_sync) && !self.is_crdt;
+        (self.leads && self.kind == TableKind::Durable).then_some((
+            self.tablet,
+            self.replica,
+            is_sole.then_some(self.epoch),
+        ))
     }
 
     fn appointed(self, incarnation: Incarnation) -> Option<(TabletId, Appointed)> {

@@ -14,7 +14,7 @@ use ebla_kernel::hlc::ClockReport;
 use ebla_kernel::hlc::{ClockError, Hlc, HlcClock};
 use ebla_kernel::ids::Tick;
 use ebla_kernel::pace::Word;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -31,6 +31,8 @@ pub struct Clock {
     /// Asks for a higher bound before it is needed.
     wants_bound: Sender<()>,
     elapsed: Elapsed,
+    /// The estimated time at tick 0 while the clock stands still, in milliseconds; 0 for none.
+    estimate_ms: AtomicU64,
 }
 
 impl Clock {
@@ -39,7 +41,8 @@ impl Clock {
     pub fn new(registry: Arc<Registry>, bound: Hlc) -> (Self, Receiver<()>) {
         let hlc = Mutex::new(HlcClock::new(bound));
         let (wants_bound, wanted) = channel::bounded(1);
-        (Self { hlc, registry, extending: Mutex::new(()), wants_bound, elapsed: Elapsed::start() }, wanted)
+        let (extending, estimate_ms) = (Mutex::new(()), AtomicU64::new(0));
+        (Self { hlc, registry, extending, wants_bound, elapsed: Elapsed::start(), estimate_ms }, wanted)
     }
 
     /// Takes the first time report of a master that now leads. A clock that stands still first waits until
@@ -59,6 +62,18 @@ impl Clock {
     pub fn hear(&self, word: Option<Word>) {
         let now = self.tick();
         self.lock().hear(now, word.unwrap_or_else(own_word));
+        self.estimate_ms.store(0, Ordering::Release);
+    }
+
+    /// Gives readers a time until a master tells one, on a server that leads nothing. The clock itself stands
+    /// still: the masters do not hear of the estimate, and no later timestamp depends on it.
+    pub fn estimate(&self, now_ms: u64) {
+        self.estimate_ms.store(now_ms.saturating_sub(self.tick().0), Ordering::Release);
+    }
+
+    fn estimated(&self, now: Tick) -> Option<Hlc> {
+        let estimate_ms = self.estimate_ms.load(Ordering::Acquire);
+        (estimate_ms > 0).then(|| Hlc::new(estimate_ms.saturating_add(now.0), 0).max(self.lock().peek(now)))
     }
 
     /// The report about the clocks here, for the leading master.
@@ -86,6 +101,9 @@ impl Clock {
     pub fn issue(&self) -> Result<Hlc, RegistryError> {
         loop {
             let now = self.tick();
+            if let Some(ts) = self.estimated(now) {
+                return Ok(ts); // for a read of the present, which is refused
+            }
             let (issued, is_near) = {
                 let mut hlc = self.lock();
                 (hlc.issue(now), hlc.wanted_bound(now).is_some())
@@ -156,7 +174,7 @@ impl Clock {
     #[must_use]
     pub fn now(&self) -> Hlc {
         let now = self.tick();
-        self.lock().peek(now)
+        self.estimated(now).unwrap_or_else(|| self.lock().peek(now))
     }
 
     /// The same in milliseconds since 1970.

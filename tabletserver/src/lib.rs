@@ -8,6 +8,7 @@
 //! | `server.rs`, `config.rs` | start and stop of all parts |
 //! | `budget.rs` | one budget of memory, divided among caches and buffers |
 //! | `recovery.rs`, `damage/` | from a data directory to running copies; how damaged files are replaced |
+//! | `resume/` | a start while no master answers |
 //! | `request/` | the way of reads and writes, and refusals |
 //! | `service/` | the gRPC services |
 //! | `pipeline/` | the stages of a write: sequencer, log, apply |
@@ -77,6 +78,7 @@ mod removal;
 mod replica_records;
 mod replication;
 mod request;
+mod resume;
 mod retention;
 mod rooms;
 mod routes;

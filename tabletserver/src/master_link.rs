@@ -34,6 +34,7 @@ use crate::pipeline::{Control, Fenced, Outward, SequencerHandle};
 use crate::registry::{ReplicaRecord, ReplicaState};
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
+use crate::resume::Resumption;
 use crate::scrub::doubtful;
 use crate::store::Store;
 use crate::succession::stage;
@@ -235,6 +236,8 @@ pub struct Link {
     pub node: Arc<Node>,
     /// Its copies.
     pub set: Arc<AssignedReplicas>,
+    /// What the next start needs if no master answers it.
+    pub resumption: Arc<Resumption>,
     /// The run that the first registration gave.
     pub incarnation: Incarnation,
     /// Answers to fences, and tablets that began or ceased to serve.
@@ -426,6 +429,7 @@ impl Link {
             Some(Down::Keys(list)) => {
                 // What a new key has sealed must not be lost with the masters.
                 if self.until_kept(session, list.version).await {
+                    self.resumption.keep_keys(&list).await?;
                     self.node.keys.take(list);
                 }
                 Ok(())

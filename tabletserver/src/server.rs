@@ -14,11 +14,12 @@ use crate::full_disk::reserve;
 use crate::heat::Heat;
 use crate::id_map::IdMap;
 use crate::identity::DataDir;
-use crate::journals::{Journals, LeftJournals, begin_alone, keep_map_part};
+use crate::journals::{Journals, LeftJournals, begin_alone};
 use crate::limits;
 use crate::logs::{Groups, Trimmer};
 use crate::master_link::{
-    self, Introduction, Journal, Link, Masters, Registration, forward_outward, keep_journal, open_session,
+    self, Introduction, Journal, Link, Masters, Registration, Session, forward_outward, keep_journal,
+    open_session,
 };
 use crate::owed::Owed;
 use crate::pipeline::{
@@ -30,6 +31,7 @@ use crate::promises::{Leases, PromiseThread};
 use crate::recovery::Opened;
 use crate::replication::{Identity, Links, Replication, keep_connected};
 use crate::request::{Meters, Node, Reader, TokenMaker};
+use crate::resume::{MASTERS_AWAITED, Resumption};
 use crate::rooms::{RoomLimits, Rooms};
 use crate::routes::RouteCache;
 use crate::scrub::{LogCheck, Rounds, Scrub};
@@ -53,7 +55,8 @@ use ebla_tls::Transport;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use tokio::net::TcpListener;
@@ -64,6 +67,7 @@ use tracing::{error, info, warn};
 pub struct TabletServer {
     address: SocketAddr,
     node: Arc<Node>,
+    resumption: Arc<Resumption>,
     registered: Arc<AtomicBool>,
     stop: Arc<AtomicBool>,
     /// Tells the gRPC server and the tasks to end.
@@ -141,9 +145,12 @@ impl TabletServer {
             },
         };
         threads.extend(start_promises(promises, &node, &syncs, &stop, &failed));
+        let resumption =
+            Resumption::open(&config, config.advertised(address), Arc::clone(&node), Arc::clone(&opened.dir));
         let mut server = Self {
             address,
             node,
+            resumption: Arc::new(resumption),
             registered: Arc::default(),
             stop,
             ending: watch::Sender::new(false),
@@ -227,9 +234,10 @@ impl TabletServer {
             self.failed.report(error);
         }
         self.spawn(LeftJournals::new(Arc::clone(&node), Arc::clone(&opened.ledger)).run());
-        self.spawn(keep_map_part(Arc::clone(&node), config.data_dir.clone()));
+        self.keep(Arc::clone(&self.resumption).keep());
         self.keep(master_link::keep_map(Arc::clone(&masters), Arc::clone(&node)));
-        self.spawn(link(Linking {
+        let resumption = Arc::clone(&self.resumption);
+        let linked = link(Linking {
             address: config.advertised(self.address),
             config,
             masters,
@@ -237,8 +245,16 @@ impl TabletServer {
             node,
             opened,
             outward,
+            resumption: Arc::clone(&resumption),
             registered: Arc::clone(&self.registered),
-        }));
+        });
+        self.spawn(async move {
+            let ended = linked.await;
+            if let Err(Error::Refused { .. }) = ended {
+                resumption.refuse();
+            }
+            ended
+        });
     }
 
     /// Runs a part of the server until it ends or the server does.
@@ -324,12 +340,13 @@ impl TabletServer {
         self.node.stop_waiting();
         self.node.journals.end(&self.node);
         let (threads, (flusher, stops_flusher), compaction) = (self.threads, self.flusher, self.compaction);
-        let store = Arc::clone(&self.node.reader.store);
+        let (store, resumption) = (Arc::clone(&self.node.reader.store), self.resumption);
         let joined = tokio::task::spawn_blocking(move || {
             let are_well = threads.into_iter().map(JoinHandle::join).all(|joined| joined.is_ok());
             stops_flusher.store(true, Ordering::Relaxed);
             flusher.thread().unpark();
             let are_well = flusher.join().is_ok() && are_well;
+            resumption.finish();
             // Everything is flushed; a compaction may take long and is not waited for.
             store.end();
             are_well && compaction.join().is_ok()
@@ -443,6 +460,7 @@ pub(crate) fn make_node(
         disk: Arc::new(DiskGauge::new(&config.data_dir)),
         stopping: AtomicBool::new(false),
         has_replicas: AtomicBool::new(false),
+        resumed_as: AtomicU64::new(0),
         tokens: TokenMaker::default(),
         meters: Meters::default(),
         slow: Arc::new(SlowLog::new(config.slow_after)),
@@ -642,11 +660,13 @@ struct Linking {
     node: Arc<Node>,
     opened: Opened,
     outward: mpsc::UnboundedReceiver<Outward>,
+    resumption: Arc<Resumption>,
     registered: Arc<AtomicBool>,
 }
 
 async fn link(linking: Linking) -> Result<(), Error> {
-    let Linking { config, address, masters, journal, node, opened, outward, registered } = linking;
+    let Linking { config, address, masters, journal, node, opened, outward, resumption, registered } =
+        linking;
     let owed = Owed::new(opened.cut_stores());
     let replicas = opened.replicas;
     let boot_id = uuid::Uuid::now_v7().as_u64_pair().1;
@@ -658,11 +678,6 @@ async fn link(linking: Linking) -> Result<(), Error> {
         node: Arc::clone(&node),
         replicas: Arc::clone(&replicas),
     };
-    let session = open_session(&masters, &introduction).await?;
-    let own = identity(&session.registered, &dir);
-    let incarnation = own.run.incarnation;
-    info!(server = %own.run.server, %incarnation, "registered");
-    node.peers.set_identity(own.clone());
     let (reports, reports_received) = mpsc::unbounded_channel();
     let target = Target {
         node: Arc::clone(&node),
@@ -673,7 +688,15 @@ async fn link(linking: Linking) -> Result<(), Error> {
     };
     clear_leftovers(&target.dir, is_of_a_try)?;
     let (failed, mut failures) = mpsc::unbounded_channel();
-    let set = Arc::new(AssignedReplicas::new(target, &own, opened.recovered, owed, failed));
+    let open_copies =
+        || AssignedReplicas::new(target, Arc::clone(&resumption), opened.recovered, owed, failed);
+    let (session, set) = first_session(&masters, &introduction, &resumption, open_copies).await?;
+    let (set, own) = (Arc::new(set), identity(&session.registered, &dir));
+    let incarnation = own.run.incarnation;
+    info!(server = %own.run.server, %incarnation, "registered");
+    node.resumed_as.store(0, Ordering::Release);
+    set.register(incarnation);
+    node.peers.set_identity(own);
     node.has_replicas.store(true, Ordering::Release);
     set.finish_removals().await?;
     registered.store(true, Ordering::Relaxed);
@@ -687,6 +710,7 @@ async fn link(linking: Linking) -> Result<(), Error> {
         introduction,
         node,
         set,
+        resumption,
         incarnation,
         reports: reports_received,
         told: HashMap::new(),
@@ -697,6 +721,23 @@ async fn link(linking: Linking) -> Result<(), Error> {
         never = keeping => match never {},
         Some(error) = failures.recv() => Err(error),
     }
+}
+
+/// Registers, and opens the copies. If no master answers soon, they are opened first and serve what they can.
+async fn first_session(
+    masters: &Masters,
+    introduction: &Introduction,
+    resumption: &Resumption,
+    open_copies: impl FnOnce() -> AssignedReplicas,
+) -> Result<(Session, AssignedReplicas), Error> {
+    let mut opening = pin!(open_session(masters, introduction));
+    if let Ok(session) = tokio::time::timeout(MASTERS_AWAITED, &mut opening).await {
+        return Ok((session?, open_copies()));
+    }
+    let Some(last_run) = resumption.last_run() else { return Ok((opening.await?, open_copies())) };
+    let set = open_copies();
+    resumption.resume(last_run).await;
+    Ok((opening.await?, set))
 }
 
 fn identity(registered: &v1::Registered, dir: &Mutex<DataDir>) -> Identity {

@@ -90,11 +90,15 @@ impl Server {
         copy.assignment = Some(assignment.clone());
         let Some((leader, leads)) = assignment.leader else { return };
         let own = leader == assignment.replica && Some(leads) == name;
-        if own && copy.core.leading() == Some(assignment.epoch) {
+        let (is_leading, is_stopping) = (copy.core.leading() == Some(assignment.epoch), run.is_stopping);
+        if own {
+            self.note_sole(&assignment, is_late);
+        }
+        if own && is_leading {
             let (epoch, attempt) = (assignment.epoch, assignment.aborted);
             self.step(env, id, Input::InSync { epoch, membership: assignment.membership });
             self.step(env, id, Input::SuccessionAborted { attempt });
-        } else if (own || mutated!(AnyIncarnationLeads)) && leader == assignment.replica && !run.is_stopping {
+        } else if (own || mutated!(AnyIncarnationLeads)) && leader == assignment.replica && !is_stopping {
             self.timed(env, Timed::Appoint(assignment));
         }
     }
@@ -175,7 +179,7 @@ impl Server {
     /// its log does not hold.
     pub(super) fn open(&mut self, env: &mut Env, id: TabletId, tokens: Option<TokenTable>) {
         let Some(run) = &self.run else { return };
-        let Some((_, incarnation)) = run.identity else { return };
+        let Some(incarnation) = run.incarnation() else { return };
         let Some(replica) = self.disk.registry.replicas.get(&id).cloned() else { return };
         let is_over = run.removing.contains(&id) || run.leaving.contains_key(&id);
         if replica.state != CopyState::Active || is_over {

@@ -8,6 +8,7 @@
 //!   without an append.
 //! - **Data store**: see `store`.
 
+use super::resuming::Resumable;
 use super::rng::Rng;
 use super::store::Store;
 use ebla_kernel::entry::{Entry, LogEnd, SealRecord};
@@ -33,6 +34,8 @@ pub struct Disk {
     pub registry: Registry,
     /// The rows.
     pub store: Store,
+    /// What a start without masters continues from.
+    pub resumable: Resumable,
 }
 
 /// What a crash made durable that was on its way.
@@ -49,7 +52,7 @@ impl Disk {
     #[must_use]
     pub fn new(generation: DiskGeneration) -> Self {
         let (log, registry, store) = (Log::default(), Registry::default(), Store::default());
-        Self { generation, runs: Runs::default(), log, registry, store }
+        Self { generation, runs: Runs::default(), log, registry, store, resumable: Resumable::default() }
     }
 
     /// The directory is lost; another takes its place and only knows whose it is.

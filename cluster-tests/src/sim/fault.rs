@@ -115,6 +115,8 @@ pub struct Profile {
     pub evict_us: Option<SpanUs>,
     /// When all masters are lost for good; none: they are not.
     pub masters_lost_us: Option<u64>,
+    /// How long a server that starts waits for a master before it serves without one; none: for ever.
+    pub resumes_after_us: Option<SpanUs>,
     /// Whether a disk forgets a row in the end, for a scrub to find.
     pub scrubs: bool,
 }
@@ -234,6 +236,7 @@ impl Profile {
             bereave_us: None,
             evict_us: None,
             masters_lost_us: None,
+            resumes_after_us: None,
             scrubs: false,
         }
     }

@@ -29,6 +29,7 @@
 //! | Its users | |
 //! |---|---|
 //! | `workload.rs`, `watcher.rs`, `subscribers.rs` | clients that write, watch, and join rooms |
+//! | `resuming.rs` | a server that starts while no master answers |
 //! | `archivist.rs`, `restoring.rs` | an operator who makes backups, and restores them elsewhere |
 //! | `reconfiguring.rs` | an operator who changes R and D |
 //! | `rebuilding.rs`, `scrubbing.rs` | new metadata after the loss of all masters; a copy that has lost a row |
@@ -65,6 +66,7 @@ mod removal;
 pub mod replication;
 pub mod requests;
 pub mod restoring;
+mod resuming;
 pub mod rng;
 pub mod rooms;
 pub mod scenarios;
@@ -122,6 +124,9 @@ const ODD_CLOCK_PM: u64 = 300;
 
 /// Of 1,000 seeds with rooms, how many have their table in memory, and lose all of it.
 const BEREFT_PM: u64 = 400;
+
+/// Of 1,000 seeds, in how many a server that starts serves before a master has answered.
+const RESUMES_PM: u64 = 600;
 
 /// What became of one seed.
 #[derive(Clone, Debug)]
@@ -181,6 +186,7 @@ fn run_and_add(seed: u64, narration: Narration, add: impl FnOnce(&mut Profile)) 
     let has_older_meta = Rng::new((!seed).rotate_left(16)).chance(OLDER_META_PM);
     let loses_masters = Rng::new((!seed).rotate_left(32)).chance(LOST_MASTERS_PM);
     let has_scrubs = Rng::new((!seed).rotate_left(48)).chance(SCRUBS_PM);
+    let resumes = Rng::new((!seed).rotate_left(8)).chance(RESUMES_PM);
     let mut clocks = Rng::new(seed.rotate_left(24));
     run_in(seed, narration, |profile| {
         if clocks.chance(ODD_CLOCK_PM) {
@@ -206,6 +212,10 @@ fn run_and_add(seed: u64, narration: Narration, add: impl FnOnce(&mut Profile)) 
         }
         if loses_masters && !is_in_memory && !has_backups && !has_rooms {
             profile.lose_masters();
+        }
+        // Such a server trusts its own wall clock.
+        if resumes && profile.odd_clock.is_none() && profile.wall_jump_us.is_none() {
+            profile.resumes_after_us = Some((1_000, 300_000));
         }
         profile.scrubs = has_scrubs && profile.repairs;
         if profile.repairs && Rng::new(seed.rotate_left(8)).chance(RECONFIGURES_PM) {

@@ -4,16 +4,19 @@
 use super::archivist::BackupFaults;
 use super::fault::{Profile, SECOND_US, WipeBudget};
 use super::rng::Rng;
-use super::scenarios::{DEPOSED_LEADER_FOLLOWS, LEADER_WAS_AHEAD, ONLY_COPY_WAS_AHEAD, Scenario};
+use super::scenarios::{
+    DEPOSED_LEADER_FOLLOWS, LEADER_RESTARTS_ALONE, LEADER_WAS_AHEAD, ONLY_COPY_WAS_AHEAD, Scenario,
+};
 use super::subscribers::RoomFaults;
 use ebla_kernel::meta::Policy;
 use ebla_kernel::mutation::Mutation;
 
 /// Seeded bugs that chance shows too seldom, and the scenarios that show them.
-const SCENARIOS: [(Mutation, Scenario); 3] = [
+const SCENARIOS: [(Mutation, Scenario); 4] = [
     (Mutation::FollowedIsLost, DEPOSED_LEADER_FOLLOWS),
     (Mutation::LogRaisesNoClock, LEADER_WAS_AHEAD),
     (Mutation::ClockBoundIgnored, ONLY_COPY_WAS_AHEAD),
+    (Mutation::SharedEpochResumed, LEADER_RESTARTS_ALONE),
 ];
 
 impl Scenario {

@@ -112,3 +112,19 @@ pub const ONLY_COPY_WAS_AHEAD: Scenario = Scenario {
         Ok(())
     },
 };
+
+/// The leader of three copies restarts where it reaches neither masters nor other servers. It must not continue its
+/// epoch: the others elect a new leader.
+pub const LEADER_RESTARTS_ALONE: Scenario = Scenario {
+    suit: |profile| profile.resumes_after_us = Some((1_000, 100_000)),
+    play: |cluster| {
+        let alone = cluster.leader_of_row(0).unwrap_or_default();
+        cluster.crash(alone);
+        cluster.cut_off(alone, Masters::Cut);
+        cluster.start(alone);
+        cluster.wait("another leader", |cluster| {
+            cluster.leader_of_row(0).is_some_and(|leader| leader != alone && cluster.serves_row(leader, 0))
+        })?;
+        cluster.play(500_000)
+    },
+};

@@ -52,6 +52,8 @@ const STOP_AFTER_US: u64 = 400_000;
 pub enum Internal {
     /// Time has passed what an earlier run may have issued.
     Registered(Welcome),
+    /// The process has waited long enough for a master.
+    Resume,
     /// The oldest registry change is durable.
     RegistrySynced,
     /// The log group is durable.
@@ -170,6 +172,8 @@ pub(super) struct Run {
     pub pledges: Pledges,
     pub rooms: Rooms,
     is_superseded: bool,
+    /// It opened its copies before it was registered.
+    pub is_resumed: bool,
     pub is_stopping: bool,
     /// Epochs that ended here.
     pub gave_up: BTreeMap<TabletId, (Epoch, Option<ReplicaId>)>,
@@ -380,6 +384,7 @@ impl Server {
             pledges: Pledges::new(started, self.disk.registry.longest_lease_ms, env.now_us),
             rooms: Rooms::new(self.clock.holder(env.now_us), self.runs * 7_919 + self.index as u64),
             is_superseded: false,
+            is_resumed: false,
             is_stopping: false,
             gave_up: BTreeMap::new(),
         });
@@ -390,6 +395,10 @@ impl Server {
         self.after(env, 1_000, Internal::Heartbeat);
         let flush = env.rng.between(env.profile.disk.flush_every_us);
         self.after(env, flush, Internal::FlushBegins);
+        if let Some(span) = env.profile.resumes_after_us.filter(|_| self.disk.registry.identity.is_some()) {
+            let delay = env.rng.between(span);
+            self.after(env, delay, Internal::Resume);
+        }
     }
 
     /// What it tells the metadata of its clocks.
@@ -465,6 +474,7 @@ impl Server {
         }
         match event {
             Internal::Registered(welcome) => self.registered(env, welcome),
+            Internal::Resume => self.resume(env),
             Internal::RegistrySynced => self.registry_synced(env),
             Internal::LogSynced => self.log_synced(env),
             Internal::Refused(tablet, from) => self.refused(env, tablet, from),
@@ -595,6 +605,7 @@ impl Server {
         }
         run.clock.hear(now, welcome.time);
         run.identity = Some((welcome.server, welcome.incarnation));
+        let open: BTreeSet<TabletId> = run.copies.keys().copied().collect();
         self.disk.runs.registered(welcome.boot_id);
         let (index, incarnation) = (self.index, welcome.incarnation);
         env.say(|| format!("server {index} is registered as {incarnation}"));
@@ -605,6 +616,9 @@ impl Server {
             self.disk.registry.replicas.iter().map(|(id, replica)| (*id, replica.clone())).collect();
         for (id, replica) in known {
             match replica.state {
+                CopyState::Active if open.contains(&id) => {
+                    self.step(env, id, Input::Registered { incarnation })
+                }
                 CopyState::Active if replica.truncating.is_some() => self.truncate_again(env, id),
                 CopyState::Active => self.open(env, id, None),
                 CopyState::Tombstoned => self.goes(env, id),
@@ -709,6 +723,7 @@ impl Server {
         let due = |copy: &&Copy| copy.core.next_deadline().is_some_and(|deadline| deadline <= now);
         let due: Vec<TabletId> = run.copies.values().filter(due).map(|copy| copy.core.id()).collect();
         due.into_iter().for_each(|id| self.step(env, id, Input::Tick));
+        self.note_safe();
         self.be_patient(env);
         self.look_after_rooms(env);
         self.after(env, TICK_US, Internal::Tick);
@@ -724,7 +739,7 @@ impl Server {
     fn step_once(&mut self, env: &mut Env, id: TabletId, input: Input) {
         let now = self.now(env);
         let Some(run) = &mut self.run else { return };
-        let Some((_, incarnation)) = run.identity else { return };
+        let Some(incarnation) = run.incarnation() else { return };
         let Some(copy) = run.copies.get_mut(&id) else { return };
         let mut effects = Vec::new();
         let is_flush = input == Input::Flush;
@@ -750,6 +765,12 @@ impl Server {
 }
 
 impl Run {
+    /// The number of a process whose copies are open. One that is not registered has a number that no master gives.
+    pub(super) fn incarnation(&self) -> Option<Incarnation> {
+        let unregistered = self.is_resumed.then_some(Incarnation(u64::MAX - self.number));
+        self.identity.map(|(_, incarnation)| incarnation).or(unregistered)
+    }
+
     /// The epoch that a copy serves here, if it may answer for it now.
     pub(super) fn lease(&self, now: Tick, id: TabletId) -> Option<Epoch> {
         let copy = self.copies.get(&id)?;

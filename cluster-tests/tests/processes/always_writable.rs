@@ -74,7 +74,9 @@ fn both_sides_of_a_cut_write_and_agree_afterwards() -> Result<()> {
 
     // A start without masters needs what the server has written down of them.
     let map = cluster.servers[2].data_dir.join("MAP");
-    eventually("server 3 has stored its part of the map", SOON, || map.exists())?;
+    eventually("server 3 has stored its part of the map", SOON, || {
+        std::fs::read(&map).is_ok_and(|bytes| bytes.windows(5).any(|name| name == b"carts"))
+    })?;
     cluster.servers[2].process().kill()?;
     let _ = here.run(&["delete", "carts", "apple"]).expect(exit::OK);
     let _ = here.run(&["delete", "carts", "pear"]).expect(exit::OK);

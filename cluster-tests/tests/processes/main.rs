@@ -53,3 +53,4 @@ mod tidy;
 mod tls;
 mod upgrade;
 mod watch;
+mod without_masters;

@@ -3,7 +3,9 @@
 
 use ebla_cluster_tests::sim::directed::{Directed, Masters, Step};
 use ebla_cluster_tests::sim::fault::Machine;
-use ebla_cluster_tests::sim::scenarios::{DEPOSED_LEADER_FOLLOWS, LEADER_WAS_AHEAD, ONLY_COPY_WAS_AHEAD};
+use ebla_cluster_tests::sim::scenarios::{
+    DEPOSED_LEADER_FOLLOWS, LEADER_RESTARTS_ALONE, LEADER_WAS_AHEAD, ONLY_COPY_WAS_AHEAD,
+};
 use ebla_kernel::meta::{Policy, TableKind};
 
 /// Moments after a wish at which something breaks: from its record to long after its end.
@@ -239,6 +241,42 @@ fn a_leader_reads_what_one_with_a_clock_ahead_of_its_own_has_written() {
 #[test]
 fn an_only_copy_writes_above_the_snapshots_that_it_read_before_a_crash() {
     (1..=4).for_each(|seed| holds("a clock bound", seed, ONLY_COPY_WAS_AHEAD.run(seed)));
+}
+
+#[test]
+fn a_leader_with_other_copies_does_not_continue_its_epoch() {
+    (1..=4).for_each(|seed| holds("a restart alone", seed, LEADER_RESTARTS_ALONE.run(seed)));
+}
+
+#[test]
+fn a_sole_copy_restarts_without_masters_at_every_step_of_a_split_and_a_move() {
+    let restart = |seed: u64, moment: u64, wish: fn(&mut Directed, usize)| {
+        let mut cluster = Directed::begin(seed, |profile| {
+            (profile.spec.replicas, profile.spec.min_in_sync) = (1, 1);
+            profile.resumes_after_us = Some((1_000, 100_000));
+        })?;
+        let sole = cluster.leader_of_row(0).unwrap_or_default();
+        let restart_alone = |cluster: &mut Directed| {
+            cluster.crash(sole);
+            cluster.cut_off_from_masters(sole);
+            cluster.start(sole);
+        };
+        restart_alone(&mut cluster);
+        cluster.wait("it serves without masters", |cluster| cluster.serves_row(sole, 0))?;
+        let epoch = cluster.last_epoch(sole, 0);
+        cluster.play(300_000)?;
+        cluster.join();
+        cluster.wait("a new epoch", |cluster| cluster.last_epoch(sole, 0) > epoch)?;
+        wish(&mut cluster, sole);
+        cluster.play(moment)?;
+        restart_alone(&mut cluster);
+        cluster.play(1_500_000)?;
+        cluster.end()
+    };
+    for (seed, moment) in (1..).zip(MOMENTS_US) {
+        holds("a split", moment, restart(seed, moment, |cluster, _| cluster.split_at(6)));
+        holds("a move", moment, restart(seed, moment, |cluster, sole| cluster.move_row(0, sole)));
+    }
 }
 
 #[test]

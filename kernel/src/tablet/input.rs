@@ -26,6 +26,18 @@ pub enum Input {
     },
     /// Metadata named a leader.
     Appoint(Appointment),
+    /// No master has answered this process. The copy continues from what the process before has recorded.
+    Resume {
+        /// A position up to which it had applied safe entries; zero for none.
+        safe: Pos,
+        /// The epoch that it led as the sole copy of its tablet.
+        sole: Option<Epoch>,
+    },
+    /// The masters have numbered this process, whose copies were opened before.
+    Registered {
+        /// This run of the process.
+        incarnation: Incarnation,
+    },
     /// Metadata tells the in-sync set of the epoch that this copy leads.
     InSync {
         /// The epoch.

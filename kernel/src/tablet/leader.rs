@@ -360,7 +360,8 @@ impl Tablet {
         }
         let payload = Payload::EpochStart { replica: self.replica, incarnation: self.incarnation };
         let end = self.log.end();
-        let entry = end.follow(epoch, ts.max(end.ts.next()), payload);
+        // A sole copy that continues its epoch has its EpochStart already (`resume.rs`).
+        let entry = (end.pos.epoch != epoch).then(|| end.follow(epoch, ts.max(end.ts.next()), payload));
         let Membership { version, in_sync, members, leaving, quorum } = membership;
         self.led = epoch;
         self.following = None;
@@ -377,7 +378,7 @@ impl Tablet {
         };
         self.leader = Some(Box::new(Leader {
             epoch,
-            start: entry.seq(),
+            start: entry.as_ref().map_or(end.pos.seq, |entry| entry.seq()),
             serving: false,
             progress: Progress::new(epoch, own, in_sync, version, quorum.min_in_sync),
             published: Pos::ZERO,
@@ -417,7 +418,10 @@ impl Tablet {
         if mutated!(QCountsOlderEpochs) {
             self.count_own_replica(self.log.durable().pos);
         }
-        self.append_immediate(entry, effects);
+        match entry {
+            Some(entry) => self.append_immediate(entry, effects),
+            None => self.count_own_replica(end.pos),
+        }
         self.tell_lease_conditions(effects);
         self.probe_all(effects);
     }

@@ -38,6 +38,7 @@
 //! | `quorum.rs` | how D rises and falls within an epoch |
 //! | `safe.rs` | up to which entry a follower applies |
 //! | `fence.rs` | promises to later leaders, and stepping down |
+//! | `resume.rs` | what a copy does when its process starts while no master answers |
 //! | `truncate.rs` | what a cut of the log takes with it |
 //! | `token.rs`, `results.rs` | which writes the log holds, by the client's token; what their operations gave |
 //! | `seal.rs` | the end of a tablet that is split or merged, and the cores of its successors |
@@ -45,7 +46,8 @@
 //! Rules that hold here (`docs/protocol.md` has an example for each):
 //! - m5, m34: nothing of an epoch below the durable promise is accepted, and a promise is
 //!   durable before anything of its epoch is appended or answered;
-//! - m7, m36: only an appointment that names this process's incarnation makes a leader;
+//! - m7, m36: only an appointment that names this process's incarnation makes a leader; the
+//!   sole copy of a tablet may continue its epoch;
 //! - m18: a fence waits for the end of what this process promised to the leader it followed;
 //! - m32: a fence is answered when everything appended before is durable or refused;
 //! - m33, m38: own copies count when durable, and rows are applied only after that;
@@ -70,6 +72,7 @@ mod progress;
 mod quorum;
 mod replicate;
 mod results;
+mod resume;
 mod safe;
 mod seal;
 pub mod token;
@@ -241,6 +244,8 @@ impl Tablet {
         match input {
             Input::Fence { epoch, gone } => self.fence(context, epoch, gone, effects),
             Input::Appoint(appointment) => self.appoint(context, appointment, effects),
+            Input::Resume { safe, sole } => self.resume(context, safe, sole, effects),
+            Input::Registered { incarnation } => self.incarnation = incarnation,
             Input::InSync { epoch, membership } => self.learn_in_sync(context, epoch, membership, effects),
             Input::ProposalRefused { epoch, version } => {
                 self.proposal_refused(context, epoch, version, effects);

@@ -37,6 +37,8 @@
 //! in-flight                     whether a write is in flight
 //! under-way                     the last entry that the log or the apply stage still has
 //! restart [incarnation=2]       a new process: what was not durable is gone
+//! resume 1:2 [sole=1]           no master answers; e1:2 was safe, and the copy led epoch 1 as the sole one
+//! registered 2                  the masters have numbered the process
 //! ```
 
 use super::show::{show_effect, show_mail};
@@ -117,6 +119,13 @@ fn ids(text: &str) -> BTreeSet<ReplicaId> {
     text.split(',').map(|id| ReplicaId(id.parse().expect("a replica"))).collect()
 }
 
+fn resume(rest: &str) -> Input {
+    let words = Words::of(rest, &["sole"]);
+    let (epoch, seq) = words.plain[0].split_once(':').expect("a position");
+    let safe = Pos::new(Epoch(epoch.parse().expect("an epoch")), Seq(seq.parse().expect("an index")));
+    Input::Resume { safe, sole: number(words.named.get("sole")).map(Epoch) }
+}
+
 fn fold(rest: &str, ts: Hlc) -> Input {
     let words = Words::of(rest, &[]);
     let number = |at: usize| number(words.plain.get(at)).expect("a number");
@@ -172,6 +181,7 @@ impl Session {
             "promise" | "bound" => return copy.promise(verb, rest),
             "write" => copy.write(rest, ts),
             "fold" => fold(rest, ts),
+            "resume" => resume(rest),
             "appoint" => copy.appoint(rest, ts),
             "outcome" => copy.outcome(rest, ts),
             "persist" | "apply" | "fail" => copy.progress(verb, rest),
@@ -358,6 +368,7 @@ impl Copy {
             "aborted" => Input::SuccessionAborted { attempt: Attempt(value.expect("an attempt")) },
             "retire" => Input::Retire,
             "forget" => Input::ForgetTokens { issued_before_ms: value.expect("milliseconds") },
+            "registered" => Input::Registered { incarnation: Incarnation(value.expect("a run")) },
             "step-down" => Input::StepDown,
             "tick" => Input::Tick,
             "barrier" => Input::Barrier {

@@ -124,10 +124,10 @@ mod tests {
     use crate::pipeline::SequencerHandle;
     use crate::recovery;
     use crate::registry::{ReplicaRecord, ReplicaState};
-    use crate::replication::Identity;
+    use crate::resume::Resumption;
     use crate::shared_by_tests::{open_server_with, settings};
     use crossbeam::channel;
-    use ebla_kernel::ids::{DiskGeneration, Incarnation, ReplicaId, ServerId, ServerRun, TableId};
+    use ebla_kernel::ids::{ReplicaId, TableId};
     use ebla_proto::v1;
     use std::time::Duration;
     use tokio::sync::mpsc;
@@ -147,18 +147,18 @@ mod tests {
         let (control, told) = channel::unbounded();
         let sequencer = SequencerHandle::new(channel::unbounded().0, control);
         let (opened, node) = open_server_with(&settings, sequencer);
-        let owed = Owed::new(opened.cut_stores());
+        let (owed, node) = (Owed::new(opened.cut_stores()), Arc::new(node));
+        let resumption = Resumption::open(&settings, String::new(), Arc::clone(&node), opened.dir);
         let target = Target {
-            node: Arc::new(node),
+            node,
             replicas: Arc::clone(&opened.replicas),
             oplog: opened.oplog,
             tokens: opened.tokens,
             dir: dir.path().join("incoming"),
         };
-        let run = ServerRun { server: ServerId(1), incarnation: Incarnation(1) };
-        let own = Identity { cluster_id: "c".to_owned(), run, generation: DiskGeneration(1) };
         let (failed, _failures) = mpsc::unbounded_channel();
-        let set = Arc::new(AssignedReplicas::new(target, &own, opened.recovered, owed, failed));
+        let set =
+            Arc::new(AssignedReplicas::new(target, Arc::new(resumption), opened.recovered, owed, failed));
 
         let dropped = v1::Assignments { removed_tablet_ids: vec![TABLET.0], ..v1::Assignments::default() };
         timeout(Duration::from_secs(10), set.assign(dropped)).await.unwrap().unwrap();

@@ -103,9 +103,6 @@ pub const DELIVER_EVERY: Duration = Duration::from_millis(500);
 /// its tablets wait as they do for a copy that is cut off.
 pub const FINISHED_TOLD_FOR: Duration = Duration::from_secs(600);
 
-/// How often a server looks whether the part of the map has changed that a start without masters needs.
-pub const MAP_STORED_EVERY: Duration = Duration::from_secs(1);
-
 /// How long after its beginning a leader gives up operations that an election with too few copies has lost.
 /// Copies that were left out can bring them until then.
 pub const GIVE_UP_AFTER: Duration = Duration::from_secs(600);

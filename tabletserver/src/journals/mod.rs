@@ -52,7 +52,7 @@ mod write;
 pub use all::Journals;
 pub use copy::CopyJournal;
 pub use finished::hear_finished;
-pub use offline::{begin_alone, keep_map_part};
+pub use offline::begin_alone;
 pub use read::not_open;
 pub use succession::{Heir, LeftJournals};
 

@@ -1,32 +1,21 @@
-//! Copies that serve before their server has reached a master: those with a journal, and no others.
+//! Copies that serve as soon as their server starts: those with a journal. Others wait for a master, or for
+//! [`crate::resume`].
 //!
 //! The registry says which copies are here, and the file `MAP` what their tables are called and who has the
-//! other copies. It has only tables whose every copy takes writes. When the server registers, the masters'
-//! word takes its place.
+//! other copies. When the server registers, the masters' word takes its place.
 
-use super::limits;
-use crate::durable_file;
 use crate::error::Error;
 use crate::recovery::{Opened, RecoveredReplica};
 use crate::registry::{ReplicaRecord, ReplicaState};
 use crate::request::Node;
+use crate::resume::map;
 use crate::tablets::{Directory, HandleSpec, TabletHandle};
 use ebla_kernel::ids::TabletId;
-use ebla_proto::v1;
-use prost::Message as _;
+use ebla_proto::shape::shape;
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use tracing::{info, warn};
-
-/// First byte of the file.
-const FORMAT: u8 = 1;
-
-fn path(data_dir: &Path) -> PathBuf {
-    data_dir.join("MAP")
-}
+use tracing::info;
 
 /// Looks through the journals that a start finds, and lets the copies serve that need no master for it.
 ///
@@ -49,11 +38,11 @@ fn serve(node: &Arc<Node>, data_dir: &Path, recovered: &[RecoveredReplica]) {
     if handles.is_empty() {
         return;
     }
-    if let Some(map) = read_map(&path(data_dir)) {
-        // Version 0: whatever a master says is newer.
-        let map = v1::RouteMap { version: 0, ..map };
-        let whole = v1::WatchRoutesResponse { full: true, routes: Some(map), ..Default::default() };
-        let _ = node.routes.take(whole);
+    if let Some(mut map) = map::read(data_dir) {
+        map.tables.retain(|table| shape(&table.spec.unwrap_or_default()).is_crdt());
+        let tables: BTreeSet<u32> = map.tables.iter().map(|table| table.id).collect();
+        map.tablets.retain(|tablet| tables.contains(&tablet.table_id));
+        map::install(&node.routes, map);
         info!(copies = handles.len(), "copies take writes before a master is reached");
     }
     let mut directory = Directory::default();
@@ -83,52 +72,6 @@ fn handle(replica: &RecoveredReplica) -> TabletHandle {
     handle
 }
 
-fn read_map(path: &Path) -> Option<v1::RouteMap> {
-    let bytes = match fs::read(path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == ErrorKind::NotFound => return None,
-        Err(error) => {
-            warn!(%error, "cannot read the map of the last run: copies serve when a master is reached");
-            return None;
-        }
-    };
-    let map = durable_file::content(FORMAT, &bytes).and_then(|bytes| v1::RouteMap::decode(bytes).ok());
-    if map.is_none() {
-        warn!("the map of the last run is damaged: copies serve when a master is reached");
-    }
-    map
-}
-
-/// Keeps the file as new as the map, while some copy here has a journal.
-///
-/// # Errors
-/// Never: without the file the server needs a master at its next start.
-pub async fn keep_map_part(node: Arc<Node>, data_dir: PathBuf) -> Result<(), Error> {
-    let (mut stored, mut seen) = (v1::RouteMap::default(), 0);
-    loop {
-        tokio::time::sleep(limits::MAP_STORED_EVERY).await;
-        let routes = node.routes.now();
-        if routes.version == seen || !node.directory.load().tablets().any(|tablet| tablet.journal().is_some())
-        {
-            continue;
-        }
-        seen = routes.version;
-        let map = v1::RouteMap { version: 0, safe_ts: 0, ..routes.to_wire(|table| table.shape.is_crdt()) };
-        if map == stored {
-            continue;
-        }
-        let (path, bytes) = (path(&data_dir), durable_file::frame(FORMAT, &map.encode_to_vec()));
-        match tokio::task::spawn_blocking(move || durable_file::replace(&path, &bytes)).await {
-            Ok(Ok(())) => stored = map,
-            Ok(Err(error)) => {
-                warn!(%error, "cannot store the map: a start without masters may not serve");
-                seen = 0;
-            }
-            Err(error) => warn!(%error, "cannot store the map: a start without masters may not serve"),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,18 +95,5 @@ mod tests {
         let node = Arc::new(node);
         begin_alone(&node, &opened, dir.path()).unwrap();
         assert!(node.directory.load().tablet(tablet).is_some_and(|copy| copy.journal().is_some()));
-    }
-
-    #[test]
-    fn a_damaged_map_is_none() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = path(dir.path());
-        assert_eq!(read_map(&path), None);
-        let map = v1::RouteMap { cluster_id: "c".to_owned(), ..v1::RouteMap::default() };
-        let bytes = durable_file::frame(FORMAT, &map.encode_to_vec());
-        durable_file::replace(&path, &bytes).unwrap();
-        assert_eq!(read_map(&path), Some(map));
-        fs::write(&path, &bytes[..bytes.len() - 1]).unwrap();
-        assert_eq!(read_map(&path), None);
     }
 }

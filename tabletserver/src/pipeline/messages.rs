@@ -1,6 +1,7 @@
 //! Messages to the sequencer and its answers.
 
 use crate::limits;
+use crate::resume::CopyRecord;
 use ebla_kernel::entry::{LogEnd, SealRecord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{
@@ -113,6 +114,10 @@ pub enum Control {
     Fence(Vec<Fenced>),
     /// Metadata named leaders, or in-sync sets of epochs that are led here.
     Appoint(Vec<(TabletId, Appointed)>),
+    /// No master has answered: copies continue from what the last run has recorded.
+    Resume(Vec<(TabletId, CopyRecord)>),
+    /// The masters have numbered this process, whose copies were opened before.
+    Registered(Incarnation),
     /// Metadata refused changes of in-sync sets.
     ProposalsRefused(Vec<(TabletId, Epoch, ConfigVersion)>),
     /// Metadata wants leaderships handed over.

@@ -252,6 +252,13 @@ impl Sequencer {
             Control::Remove(tablet, done) => self.remove(tablet, done),
             Control::Fence(fences) => self.fence(fences),
             Control::Appoint(appointed) => self.appoint(appointed),
+            Control::Resume(copies) => {
+                for (id, copy) in copies {
+                    self.step(id, Input::Resume { safe: copy.safe, sole: copy.sole });
+                    self.slots.entry(id).and_modify(|slot| slot.note_closed(copy.closed));
+                }
+            }
+            Control::Registered(incarnation) => self.all(|| Input::Registered { incarnation }),
             Control::ProposalsRefused(refused) => {
                 let refused = refused.into_iter().map(|(id, epoch, version)| (id, (epoch, version)));
                 self.each(refused, |(epoch, version)| Input::ProposalRefused { epoch, version });

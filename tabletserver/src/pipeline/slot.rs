@@ -52,6 +52,13 @@ impl Slot {
         self.has_peers |= membership.members.len() > 1;
     }
 
+    /// Takes an entry that an earlier run knew to be safe, if the core agrees. Rows above it may be in the store.
+    pub(super) fn note_closed(&mut self, closed: LogEnd) {
+        if closed.pos.seq <= self.tablet.safe() {
+            self.safe.reached = closed;
+        }
+    }
+
     /// Whether a writer, an election or a split may wait for its rows. Those in memory wait for no disk.
     pub(super) fn is_awaited(&self) -> bool {
         self.tablet.follows().is_none()

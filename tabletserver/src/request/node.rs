@@ -79,6 +79,8 @@ pub struct Node {
     pub stopping: AtomicBool,
     /// Set when the directory lists every copy that is here.
     pub has_replicas: AtomicBool,
+    /// The id of this server while it serves without having reached a master; else 0.
+    pub resumed_as: AtomicU64,
     /// Makes tokens for writes that come without one.
     pub tokens: TokenMaker,
     /// Counts requests.
@@ -138,6 +140,12 @@ impl Node {
     #[must_use]
     pub fn damage(&self) -> Option<String> {
         self.reader.store.damage().or_else(|| self.log_check.damage())
+    }
+
+    /// The id of this server while it serves without having reached a master.
+    #[must_use]
+    pub fn resumed_server(&self) -> Option<u64> {
+        Some(self.resumed_as.load(Ordering::Acquire)).filter(|server| *server != 0)
     }
 
     /// Lets writes fail from now on that would wait for space on a full disk: the server stops.

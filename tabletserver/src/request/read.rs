@@ -56,14 +56,14 @@ impl Node {
     async fn get_at(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
         self.meters.get();
         let table = self.table_for_read(request)?;
-        let tablet = self.locate(&table, &request.key)?;
         let at = Hlc(request.at_ts);
+        let tablet = self.locate_at(&table, &request.key, at)?;
         let _pin = self.pin(&table, at)?;
         self.reach(&tablet, at).await?;
         let version = self.version_at(&tablet, &request.key, at).await?;
         self.note_read(&tablet, &request.key, version.as_ref());
         self.check_floor(&table, at)?;
-        self.check_serving(&table, &tablet, &request.key)?;
+        self.check_serving_at(&table, &tablet, &request.key, at)?;
         self.get_response(&tablet, &request.key, shown(&table, version, at)?, at)
     }
 

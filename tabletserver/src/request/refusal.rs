@@ -5,6 +5,7 @@ use crate::pipeline::SubmitError;
 use crate::routes::TableInfo;
 use crate::store::StoreError;
 use crate::tablets::TabletHandle;
+use ebla_kernel::ids::TabletId;
 use ebla_kernel::sequence::Reject;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::tablet::Refusal;
@@ -20,6 +21,9 @@ impl Node {
             return ApiError::new(Reason::StaleRoute, hint);
         };
         let named = |error: ApiError| error.with("tablet", tablet.id).with("epoch", tablet.epoch);
+        if self.resumed_server().is_some_and(|own| [0, own].contains(&tablet.leader_server_id)) {
+            return named(self.awaits_masters(TabletId(tablet.id)));
+        }
         match routes.server(tablet.leader_server_id) {
             Some(server) => {
                 let hint = format!("tablet {} is led by {}: ask there", tablet.id, server.address);
@@ -30,6 +34,19 @@ impl Node {
                 named(ApiError::new(Reason::Unavailable, hint))
             }
         }
+    }
+
+    /// The refusal of a server that has restarted, and that only a master can make the leader of `tablet`.
+    fn awaits_masters(&self, tablet: TabletId) -> ApiError {
+        let closed = self.directory.load().tablet(tablet).and_then(|copy| copy.closed());
+        let past = closed
+            .map(|end| format!(", or read the past: this copy has the rows up to timestamp {}", end.ts.0));
+        let hint = format!(
+            "tablet {} has no leader, and its server has reached no master since it started: start the masters{}",
+            tablet.0,
+            past.unwrap_or_default()
+        );
+        ApiError::new(Reason::Unavailable, hint)
     }
 
     /// The answer to a request that the core of `tablet` refused.

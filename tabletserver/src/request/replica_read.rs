@@ -51,6 +51,10 @@ impl Node {
             if let Some(end) = wanted.found_in(&tablet, tablet.may_answer(&self.leases))? {
                 return self.read_replica(&table, &tablet, request, end.ts).await;
             }
+            if self.resumed_server().is_some() && tablet.serving().is_none() {
+                // No leader reaches this copy before its server has registered.
+                return Err(self.elsewhere(&table, &request.key));
+            }
             if Instant::now() >= patience {
                 return Err(self.too_slow(&table, &request.key));
             }

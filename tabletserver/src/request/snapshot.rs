@@ -9,8 +9,40 @@ use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::{ClockError, Hlc};
 use ebla_kernel::tablet::Answer;
 use ebla_proto::error::{ApiError, Reason};
+use std::sync::Arc;
 
 impl Node {
+    /// Whether a copy answers reads at `at` although it does not lead: its server has reached no master, and all
+    /// rows up to `at` are here and safe.
+    #[must_use]
+    pub fn serves_past(&self, tablet: &TabletHandle, at: Hlc) -> bool {
+        self.resumed_server().is_some() && tablet.closed().is_some_and(|end| at <= end.ts)
+    }
+
+    /// The tablet of `key`, if this server answers reads of it at `at`.
+    ///
+    /// # Errors
+    /// As [`Self::locate`].
+    pub fn locate_at(&self, table: &TableInfo, key: &[u8], at: Hlc) -> Result<Arc<TabletHandle>, ApiError> {
+        self.locate(table, key).or_else(|refusal| {
+            self.replica_of(table, key).ok().filter(|tablet| self.serves_past(tablet, at)).ok_or(refusal)
+        })
+    }
+
+    /// Whether a read of `tablet` at `at` counts; asked after the work.
+    ///
+    /// # Errors
+    /// As [`Self::check_serving`].
+    pub fn check_serving_at(
+        &self,
+        table: &TableInfo,
+        tablet: &TabletHandle,
+        key: &[u8],
+        at: Hlc,
+    ) -> Result<(), ApiError> {
+        if self.serves_past(tablet, at) { Ok(()) } else { self.check_serving(table, tablet, key) }
+    }
+
     /// Waits until everything up to `at` is in the store and nothing at or below can follow.
     ///
     /// # Errors

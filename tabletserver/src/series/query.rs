@@ -106,7 +106,7 @@ async fn run<T: Send + 'static>(
     let (part, found) = reading.await.map_err(failed)?;
     let (found, next) = found?;
     part.node.check_floor(&part.table, part.at)?;
-    part.node.check_serving(&part.table, &part.tablet, part.range.start())?;
+    part.node.check_serving_at(&part.table, &part.tablet, part.range.start(), part.at)?;
     let next = next.or_else(|| part.tablet.range.end().cloned());
     let is_left = |next: &Bytes| part.range.end().is_none_or(|end| next < end);
     Ok((found, next.filter(is_left).unwrap_or_default(), part.at))
@@ -130,7 +130,7 @@ impl Part {
             }
             None => (range, 0),
         };
-        let tablet = node.locate(&table, range.start())?;
+        let tablet = node.locate_at(&table, range.start(), at)?;
         Ok(Self { node, table, tablet, blocks, at, range, names, time, first_us })
     }
 

@@ -81,7 +81,7 @@ async fn read(
     };
     let range = spreads();
     let _pin = node.pin(table, at)?;
-    let tablet = node.locate(table, range.start())?;
+    let tablet = node.locate_at(table, range.start(), at)?;
     node.reach(&tablet, at).await?;
     let mut rows = Vec::new();
     let spec = ScanSpec { table: table.id, range, at, order: Order::Forward, projection: Projection::Keys };
@@ -93,6 +93,6 @@ async fn read(
         rest = page.next.and_then(|next| spec.resume(&next));
     }
     node.check_floor(table, at)?;
-    node.check_serving(table, &tablet, spreads().start())?;
+    node.check_serving_at(table, &tablet, spreads().start(), at)?;
     Ok((tablet, Spreads::of(at, &rows)))
 }

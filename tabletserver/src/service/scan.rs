@@ -208,13 +208,15 @@ impl Scan {
     /// The tablet in which the scan of `range` continues, if it is served here.
     fn locate(&self, range: &KeyRange) -> Result<Arc<TabletHandle>, ApiError> {
         if self.order == Order::Forward {
-            return self.node.locate(&self.table, range.start());
+            return self.node.locate_at(&self.table, range.start(), self.at);
         }
         let directory = self.node.directory.load();
         let handle =
             directory.table(self.table.id).and_then(|t| t.find_below(range.end().map(|end| &end[..])));
         match handle {
-            Some(handle) if handle.serving().is_some() => Ok(Arc::clone(handle)),
+            Some(handle) if handle.serving().is_some() || self.node.serves_past(handle, self.at) => {
+                Ok(Arc::clone(handle))
+            }
             Some(_) | None => {
                 // Any key just below the end finds the tablet's leader in the map.
                 let probe = range.end().map_or_else(|| Bytes::from_static(&[0xFF; 64]), just_below);
@@ -346,7 +348,7 @@ impl Scan {
         page: &Page<R>,
     ) -> Result<v1::ScanResponse, ApiError> {
         self.node.check_floor(&self.table, self.at)?;
-        self.node.check_serving(&self.table, tablet, spec.range.start())?;
+        self.node.check_serving_at(&self.table, tablet, spec.range.start(), self.at)?;
         self.given += page.count;
         self.left = self.left.map(|left| left.saturating_sub(page.count));
         let is_full = self.left == Some(0);

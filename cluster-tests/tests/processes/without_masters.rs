@@ -1,0 +1,115 @@
+//! Tablet servers that restart while no master runs.
+
+use anyhow::{Context as _, Result};
+use ebla_cluster_tests::cli::{Cli, exit};
+use ebla_cluster_tests::cluster::{Cluster, Node, eventually};
+use std::fs;
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Starts a server again, and waits until it listens.
+fn start(server: &mut Node) -> Result<()> {
+    server.start()?;
+    eventually("the server listens", PATIENCE, || TcpStream::connect(&server.address).is_ok()).map(drop)
+}
+
+/// Runs a command that may have to wait for a server that starts.
+fn run(cli: &Cli, args: &[&str]) -> serde_json::Value {
+    cli.json(&[args, &["--timeout", "30s"]].concat())
+}
+
+/// Runs a command that waits for the masters in vain.
+fn assert_awaits_masters(cli: &Cli, args: &[&str]) {
+    let output = cli.run(&[args, &["--timeout", "2s"]].concat());
+    let _ = output.expect(exit::UNAVAILABLE).saying(&["start the masters"]);
+}
+
+#[test]
+fn a_sole_copy_serves_everything() -> Result<()> {
+    let mut cluster = Cluster::start_as(1, 1, |node| {
+        let file = node.data_dir.with_file_name("master.key");
+        fs::write(&file, "ab".repeat(32))?;
+        node.add_flags(&["--key-file", &file.to_string_lossy()]);
+        Ok(())
+    })?;
+    let _ = cluster.cli().run(&["table", "create", "t", "--encrypt"]).expect(exit::OK);
+    let before = run(&cluster.cli(), &["set", "t", "k", "before"]);
+    let cli = cluster.servers[0].cli();
+    cluster.masters[0].process().kill()?;
+    cluster.servers[0].process().stop()?;
+    start(&mut cluster.servers[0])?;
+    let session = before["session"].as_str().context("a write names its session")?;
+    assert_eq!(run(&cli, &["get", "t", "k"])["value"], "before");
+    assert_eq!(run(&cli, &["get", "t", "k", "--session", session])["value"], "before");
+    run(&cli, &["set", "t", "k", "alone", "--ack", "in-sync"]);
+
+    // These rows are only in the log.
+    cluster.servers[0].process().kill()?;
+    start(&mut cluster.servers[0])?;
+    assert_eq!(run(&cli, &["get", "t", "k", "--bounded", "1ms"])["value"], "alone");
+    run(&cli, &["set", "t", "other", "again"]);
+    assert_eq!(run(&cli, &["range", "t"]).as_array().map(Vec::len), Some(2));
+
+    cluster.masters[0].start()?;
+    cluster.wait_until_serving()?;
+    let tablet = run(&cluster.cli(), &["tablet", "list", "t"])[0]["id"].to_string();
+    run(&cluster.cli(), &["tablet", "split", &tablet, "--at", "m"]);
+    run(&cli, &["set", "t", "k", "after"]);
+    assert_eq!(run(&cli, &["get", "t", "other"])["value"], "again");
+    Ok(())
+}
+
+#[test]
+fn every_copy_serves_the_past_and_nothing_else() -> Result<()> {
+    let mut cluster = Cluster::start(1, 3)?;
+    let cli = cluster.cli();
+    let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
+    let first = run(&cli, &["set", "t", "k", "first", "--ack", "copies=3"])["ts"].clone();
+    let first = first.as_str().map_or_else(|| first.to_string(), str::to_owned);
+    run(&cli, &["set", "t", "k", "second", "--ack", "copies=3"]);
+    // A copy knows the write to be safe when it has a later one, because Q travels with the entries.
+    run(&cli, &["set", "t", "later", "v", "--ack", "copies=3"]);
+    cluster.masters[0].process().kill()?;
+    cluster.servers.iter_mut().try_for_each(|server| server.process().stop())?;
+    for server in &mut cluster.servers {
+        start(server)?;
+        let cli = server.cli();
+        assert_eq!(run(&cli, &["get", "t", "k", "--at", &first])["value"], "first");
+        assert_eq!(run(&cli, &["get", "t", "k", "--bounded", "1h"])["value"], "second");
+        server.process().kill()?;
+    }
+    cluster.servers.iter_mut().try_for_each(start)?;
+    for server in &cluster.servers {
+        run(&server.cli(), &["get", "t", "k", "--at", &first]);
+    }
+    let cli = cluster.servers[0].cli();
+    assert_eq!(run(&cli, &["range", "t", "--at", &first])[0]["value"], "first");
+    for command in [&["get", "t", "k"][..], &["range", "t"], &["set", "t", "k", "third"]] {
+        assert_awaits_masters(&cli, command);
+    }
+    assert_awaits_masters(&cli, &["get", "t", "k", "--bounded", "1ms"]);
+
+    cluster.masters[0].start()?;
+    run(&cli, &["set", "t", "k", "third", "--ack", "copies=3"]);
+    Ok(())
+}
+
+#[test]
+fn a_copy_of_a_directory_takes_no_writes() -> Result<()> {
+    let mut cluster = Cluster::start(1, 1)?;
+    let _ = cluster.cli().run(&["table", "create", "t"]).expect(exit::OK);
+    run(&cluster.cli(), &["set", "t", "k", "v"]);
+    cluster.masters[0].process().kill()?;
+    let server = &mut cluster.servers[0];
+    server.process().stop()?;
+    let original = server.data_dir.with_file_name("original");
+    fs::rename(&server.data_dir, &original)?;
+    assert!(Command::new("cp").arg("-a").arg(&original).arg(&server.data_dir).status()?.success());
+    start(server)?;
+    assert_eq!(run(&server.cli(), &["get", "t", "k", "--bounded", "1h"])["value"], "v");
+    assert_awaits_masters(&server.cli(), &["set", "t", "k", "other"]);
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! The file `MAP`: the map of the cluster as the last run knew it. It may be out of date, as any cached map may.
+
+use crate::durable_file;
+use crate::routes::{RouteCache, Routes};
+use ebla_proto::v1;
+use prost::Message as _;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use tracing::warn;
+
+const FILE: &str = "MAP";
+
+/// First byte of the file.
+const FORMAT: u8 = 1;
+
+/// The stored map; none if there is none that can be read.
+pub fn read(data_dir: &Path) -> Option<v1::RouteMap> {
+    let bytes = match fs::read(data_dir.join(FILE)) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == ErrorKind::NotFound => return None,
+        Err(error) => {
+            warn!(%error, "cannot read the map of the last run: copies serve when a master is reached");
+            return None;
+        }
+    };
+    let map = durable_file::content(FORMAT, &bytes).and_then(|bytes| v1::RouteMap::decode(bytes).ok());
+    if map.is_none() {
+        warn!("the map of the last run is damaged: copies serve when a master is reached");
+    }
+    map
+}
+
+/// Routes by a stored map, unless a master or another server has sent one.
+pub fn install(routes: &RouteCache, map: v1::RouteMap) {
+    // Version 0: every other map is newer.
+    let map = v1::RouteMap { version: 0, ..map };
+    let _ = routes.take(v1::WatchRoutesResponse { full: true, routes: Some(map), ..Default::default() });
+}
+
+/// Writes the map unless its checksum is `stored`. Returns the checksum and the number of tablets.
+pub(super) fn store(data_dir: &Path, routes: &Routes, stored: u64) -> io::Result<(u64, usize)> {
+    let map = v1::RouteMap { version: 0, safe_ts: 0, ..routes.to_wire(|_| true) };
+    let bytes = map.encode_to_vec();
+    let sum = xxhash_rust::xxh3::xxh3_64(&bytes);
+    if sum != stored {
+        durable_file::replace(&data_dir.join(FILE), &durable_file::frame(FORMAT, &bytes))?;
+    }
+    Ok((sum, map.tablets.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_map_is_none() {
+        let (dir, routes) = (tempfile::tempdir().unwrap(), RouteCache::default());
+        assert_eq!(read(dir.path()), None);
+        let map = v1::RouteMap { cluster_id: "c".to_owned(), ..v1::RouteMap::default() };
+        install(&routes, map.clone());
+        store(dir.path(), &routes.now(), 0).unwrap();
+        assert_eq!(read(dir.path()), Some(map));
+        let bytes = fs::read(dir.path().join(FILE)).unwrap();
+        fs::write(dir.path().join(FILE), &bytes[..bytes.len() - 1]).unwrap();
+        assert_eq!(read(dir.path()), None);
+    }
+}
