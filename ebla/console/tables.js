@@ -29,8 +29,8 @@ export function openTables(place) {
       ['Table', each => make('button', { class: 'link', id: `table-${each.id}`, onclick: () => choose(each.name) }, each.name)],
       ['Holds', each => each.shape, 'wide'],
       ['Tablets', each => each.tablets_serving < each.tablets ? make('span', { class: 'state bad' }, `${each.tablets_serving} of ${each.tablets}`) : count(each.tablets), 'number'],
-      ['Rows', each => `about ${count(each.rows_estimate)}`, 'number wide'],
-      ['Size', each => bytes(each.bytes), 'number'],
+      ['Rows', each => each.rows_estimate === null ? '–' : `about ${count(each.rows_estimate)}`, 'number wide'],
+      ['Size', each => each.bytes === null ? '–' : bytes(each.bytes), 'number'],
     ], all))
   }
   const choose = async name => {

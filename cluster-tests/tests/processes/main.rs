@@ -8,6 +8,7 @@
 
 mod absent;
 mod access;
+mod access_sizes;
 mod always_writable;
 mod backup_buckets;
 mod backup_chain;

@@ -187,11 +187,11 @@ pub fn server_json(summary: &v1::ServerSummary) -> Json {
         "zone": server.zone,
         "state": state,
         "duty": duty,
-        "tablets": summary.tablets,
-        "leaders": summary.leaders,
+        "tablets": (!summary.usage_hidden).then_some(summary.tablets),
+        "leaders": (!summary.usage_hidden).then_some(summary.leaders),
         "silent_ms": summary.silent_ms,
-        "disk_bytes": summary.disk_bytes,
-        "disk_bytes_free": summary.disk_bytes_free,
+        "disk_bytes": (!summary.usage_hidden).then_some(summary.disk_bytes),
+        "disk_bytes_free": (!summary.usage_hidden).then_some(summary.disk_bytes_free),
         "alarm": summary.alarm,
     })
 }

@@ -475,7 +475,7 @@ pub fn table_json(summary: &v1::TableSummary) -> Json {
         "rejoin_ms": (spec.shape() == v1::TableShape::Crdt).then_some(spec.rejoin_ms),
         "tablets": summary.tablets,
         "tablets_serving": summary.tablets_serving,
-        "rows_estimate": summary.rows_estimate,
-        "bytes": summary.bytes,
+        "rows_estimate": (!summary.size_hidden).then_some(summary.rows_estimate),
+        "bytes": (!summary.size_hidden).then_some(summary.bytes),
     })
 }

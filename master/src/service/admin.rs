@@ -118,7 +118,7 @@ impl Admin {
         let state = self.shared.raft.view().state();
         let table = state.table_named(name).ok_or_else(|| no_table(name))?;
         Ok(DescribeTableResponse {
-            table: Some(summary::table(&self.shared, &state, table)),
+            table: Some(summary::table(&self.shared, &state, table, caller)),
             failures_tolerated: table.spec.failures_tolerated(),
             key: state.keyring().of(table.id).and_then(|keys| keys.last()).map(key_to_wire),
         })
@@ -145,14 +145,17 @@ impl Admin {
         let is_known = |table: &&Table| caller.seen_of(&table.name, &KeyRange::all()).is_some();
         let mut tables: Vec<&Table> = state.tables().filter(is_wanted).filter(is_known).collect();
         tables.sort_by(|a, b| a.name.cmp(&b.name));
-        let tables = tables.into_iter().map(|table| summary::table(&self.shared, &state, table)).collect();
+        let tables =
+            tables.into_iter().map(|table| summary::table(&self.shared, &state, table, caller)).collect();
         Ok(ListTablesResponse { tables })
     }
 
-    async fn list_servers(&self) -> Result<ListServersResponse, ApiError> {
+    async fn list_servers(&self, caller: &Caller) -> Result<ListServersResponse, ApiError> {
         self.shared.confirm_leading().await?;
         let state = self.shared.raft.view().state();
-        Ok(ListServersResponse { servers: summary::servers(&self.shared, &state) })
+        Ok(ListServersResponse {
+            servers: rights::seen_servers(caller, summary::servers(&self.shared, &state)),
+        })
     }
 
     async fn get_status(&self) -> Result<GetStatusResponse, ApiError> {
@@ -384,9 +387,9 @@ impl AdminService for Admin {
 
     async fn list_servers(
         &self,
-        _: Request<ListServersRequest>,
+        request: Request<ListServersRequest>,
     ) -> Result<Response<ListServersResponse>, Status> {
-        within(ADMIN_TIMEOUT, self.list_servers()).await
+        within(ADMIN_TIMEOUT, self.list_servers(&Caller::of(&request)?)).await
     }
 
     async fn list_masters(

@@ -53,6 +53,20 @@ pub(super) fn may_see_job(caller: &Caller, state: &State, job: &Job) -> bool {
     objects_of_job(state, job).into_iter().all(|object| caller.may(Action::Operate, object))
 }
 
+/// What the caller may know of servers. Their disks, copies and alarms tell the size of tables.
+pub(super) fn seen_servers(caller: &Caller, servers: Vec<v1::ServerSummary>) -> Vec<v1::ServerSummary> {
+    if caller.may_count(Object::Cluster) {
+        return servers;
+    }
+    let hide = |v1::ServerSummary { server, silent_ms, .. }| v1::ServerSummary {
+        server,
+        silent_ms,
+        usage_hidden: true,
+        ..v1::ServerSummary::default()
+    };
+    servers.into_iter().map(hide).collect()
+}
+
 fn whole(table: &str) -> Object<'_> {
     Object::Table(table, Keys::All)
 }

@@ -6,17 +6,21 @@ use super::warning::{Warning, WarningId};
 use crate::liveness::Unfolded;
 use ebla_kernel::ids::{ServerId, TabletId};
 use ebla_kernel::meta::{JobKind, Origin, Server, State, Table, Tablet, is_system_name};
+use ebla_proto::access::{Caller, Keys, Object};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::time_text;
 use ebla_proto::meta::{server_to_wire, table_to_wire, tablet_to_wire};
 use ebla_proto::v1::{self, ServerState, TableState, TabletState};
 use std::collections::BTreeMap;
 
-pub(super) fn table(shared: &Shared, state: &State, table: &Table) -> v1::TableSummary {
-    let tablets = state.tablets_of(table.id).count();
-    let serving = shared.liveness.count_serving(state, state.tablets_of(table.id));
+/// A table as the caller may know it.
+pub(super) fn table(shared: &Shared, state: &State, table: &Table, caller: &Caller) -> v1::TableSummary {
+    let size_hidden = !caller.may_count(Object::Table(&table.name, Keys::All));
+    let is_seen = |tablet: &&Tablet| !size_hidden || caller.seen_of(&table.name, &tablet.range).is_some();
+    let tablets = state.tablets_of(table.id).filter(is_seen).count();
+    let serving = shared.liveness.count_serving(state, state.tablets_of(table.id).filter(is_seen));
     let (mut rows_estimate, mut bytes) = (0, 0);
-    for tablet in state.tablets_of(table.id) {
+    for tablet in state.tablets_of(table.id).filter(|_| !size_hidden) {
         let size = shared.liveness.size(tablet.id);
         rows_estimate += size.rows;
         bytes += size.bytes;
@@ -29,6 +33,7 @@ pub(super) fn table(shared: &Shared, state: &State, table: &Table) -> v1::TableS
         tablets_serving: serving as u64,
         rows_estimate,
         bytes,
+        size_hidden,
     }
 }
 
@@ -146,6 +151,7 @@ pub(super) fn server(shared: &Shared, state: &State, server: &Server) -> v1::Ser
         silent_ms: whole_ms(health.silent),
         disk_bytes: health.disk_bytes,
         disk_bytes_free: health.disk_bytes_free,
+        usage_hidden: false,
         alarm: super::leaving_servers::held(shared, state, server).unwrap_or_default(),
     }
 }

@@ -86,6 +86,13 @@ impl Caller {
         self.check(Action::Read, Object::Table(table, Keys::Range(&range)))
     }
 
+    /// Whether the caller may know how many rows and bytes an object holds. It needs a right to all of its
+    /// keys.
+    #[must_use]
+    pub fn may_count(&self, object: Object<'_>) -> bool {
+        [Action::Read, Action::Write, Action::Operate].into_iter().any(|action| self.may(action, object))
+    }
+
     /// Takes out of a map of tablets what the caller may not know. `name_of` gives the name of a table.
     pub fn narrow(&self, map: &mut v1::RouteMap, name_of: impl Fn(u32) -> Option<String>) {
         if !self.is_limited() {

@@ -51,9 +51,20 @@ impl LostService for Lost {
             table.is_none_or(|table| table == summary.table)
                 && caller.may_with_some(Action::Read, table_name(&routes, summary.table))
         };
-        let records = self.ledger.list().into_iter().filter(|(id, summary)| id > after && wanted(summary));
-        let records = records.map(|(id, summary)| record_to_wire(id, server, &summary));
-        Ok(Response::new(answer(records, *limit)))
+        let mut records = self.ledger.list();
+        records.retain(|(id, summary)| id > after && wanted(summary));
+        let (node, ledger, limit) = (Arc::clone(&self.node), Arc::clone(&self.ledger), *limit);
+        let listed = tokio::task::spawn_blocking(move || {
+            let seen = records.into_iter().filter_map(|(id, summary)| {
+                let table = table_name(&node.routes.now(), summary.table).to_owned();
+                let reader =
+                    Reader { caller: caller.clone(), table, id: summary.table, node: Arc::clone(&node) };
+                Some(record_to_wire(id, server, &reader.seen_of(&ledger, id, summary)?))
+            });
+            answer(seen, limit)
+        });
+        let failed = |error| ApiError::new(Reason::Internal, format!("the records were not listed: {error}"));
+        Ok(Response::new(listed.await.map_err(failed)?))
     }
 
     async fn show_lost(
@@ -94,6 +105,15 @@ struct Reader {
 }
 
 impl Reader {
+    /// The summary of the rows of a record that the caller may read; none if there are none.
+    fn seen_of(&self, ledger: &Ledger, id: u64, summary: LossSummary) -> Option<LossSummary> {
+        if self.caller.may(Action::Read, Object::Table(&self.table, Keys::All)) {
+            return Some(summary);
+        }
+        let (_, entries) = ledger.read(id).ok()?;
+        count_readable(summary, entries.map_while(Result::ok), |change| self.may_read(change))
+    }
+
     fn may_read(&self, change: &Change) -> bool {
         let routes = self.node.routes.now();
         let read = |keys: Keys<'_>| {
@@ -106,6 +126,23 @@ impl Reader {
             }
         }
     }
+}
+
+/// A summary whose positions and numbers cover only the changes that `may_read` accepts.
+fn count_readable(
+    summary: LossSummary,
+    entries: impl Iterator<Item = Entry>,
+    may_read: impl Fn(&Change) -> bool,
+) -> Option<LossSummary> {
+    let mut seen = None;
+    for entry in entries {
+        let rows = entry.changes().iter().filter(|change| may_read(change)).count() as u64;
+        if rows > 0 {
+            let seen = seen.get_or_insert(LossSummary { first: entry.pos, writes: 0, rows: 0, ..summary });
+            (seen.last, seen.writes, seen.rows) = (entry.pos, seen.writes + 1, seen.rows + rows);
+        }
+    }
+    seen
 }
 
 /// Sends a record in pages, until it or the client's interest ends. Its reader gets the rows that it may
@@ -216,6 +253,47 @@ fn ledger_error(error: LedgerError) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ebla_kernel::entry::{LogEnd, Payload, WriteRecord};
+    use ebla_kernel::hlc::Hlc;
+    use ebla_kernel::ids::{Epoch, Pos, ReplicaId, Seq, TabletId};
+    use ebla_kernel::op::AckLevel;
+
+    #[test]
+    fn a_summary_counts_only_rows_that_the_caller_may_read() {
+        let pos = |seq| Pos::new(Epoch(2), Seq(seq));
+        let entry = |(seq, keys): (u64, &[&'static str])| {
+            let put = |key: &&'static str| Change::Put {
+                key: (*key).into(),
+                body: Body::Counter(1),
+                expires_ms: None,
+            };
+            let changes = keys.iter().map(put).collect();
+            let write = WriteRecord { token: None, level: AckLevel::Leader, changes, results: Vec::new() };
+            Entry { pos: pos(seq), ..LogEnd::default().follow(Epoch(2), Hlc(7), Payload::Write(write)) }
+        };
+        let writes: [&[&str]; 4] = [&["us/1"], &["eu/1", "us/2", "eu/2"], &["eu/3"], &["us/3"]];
+        let (tablet, table, replica) = (TabletId(1), TableId(1), ReplicaId(1));
+        let all = LossSummary {
+            tablet,
+            table,
+            replica,
+            first: pos(1),
+            last: pos(4),
+            writes: 4,
+            rows: 6,
+            time_ms: 9,
+        };
+        let seen = |prefix: &[u8]| {
+            let may_read =
+                |change: &Change| matches!(change, Change::Put { key, .. } if key.starts_with(prefix));
+            count_readable(all, (1..).zip(writes).map(entry), may_read)
+        };
+        assert_eq!(
+            seen(b"eu/"),
+            Some(LossSummary { first: pos(2), last: pos(3), writes: 2, rows: 3, ..all })
+        );
+        assert_eq!((seen(b""), seen(b"asia/")), (Some(all), None));
+    }
 
     #[test]
     fn a_long_list_comes_in_answers_that_fit() {

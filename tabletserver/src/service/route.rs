@@ -1,11 +1,11 @@
 //! `RouteService` from the cached map: clients find their way also while all masters are down.
 
-use super::rights::narrow;
+use super::rights::{narrow, table_name};
 use crate::request::Node;
 use crate::routes::{Routes, TableInfo};
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::old_map::LateAnswers;
-use ebla_proto::access::Caller;
+use ebla_proto::access::{Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::listing::{route_messages, routes_answer};
 use ebla_proto::v1;
@@ -90,7 +90,7 @@ impl RouteService for Route {
             map.tablets.retain(|tablet| tablet.id == request.tablet_id);
         }
         let tablet = map.tablets.first().filter(|_| request.tablet_id > 0);
-        let copy = tablet.and_then(|tablet| copy_here(&self.node, tablet));
+        let copy = tablet.and_then(|tablet| copy_here(&self.node, &caller, tablet));
         Ok(Response::new(GetRoutesResponse { copy, ..routes_answer(&request, map) }))
     }
 
@@ -107,10 +107,15 @@ impl RouteService for Route {
     }
 }
 
-/// The copy of a tablet on this server; none if there is none.
-fn copy_here(node: &Node, tablet: &v1::Tablet) -> Option<v1::CopyHere> {
+/// The copy of a tablet on this server; none if there is none, or if it has keys that the caller has no right
+/// to.
+fn copy_here(node: &Node, caller: &Caller, tablet: &v1::Tablet) -> Option<v1::CopyHere> {
     let directory = node.directory.load();
     let copy = directory.tablet(TabletId(tablet.id))?;
+    if !caller.may_count(Object::Table(table_name(&node.routes.now(), copy.table), Keys::Range(&copy.range)))
+    {
+        return None;
+    }
     let replica = tablet.replicas.iter().find(|replica| replica.replica_id == copy.replica.0)?;
     let (rows_estimate, bytes) = copy.size.get();
     let standing = copy.journal().map(|journal| journal.standing()).unwrap_or_default();

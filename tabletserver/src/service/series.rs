@@ -45,7 +45,12 @@ impl SeriesService for Series {
         &self,
         request: Request<v1::GetSpreadsRequest>,
     ) -> Result<Response<v1::GetSpreadsResponse>, Status> {
-        Caller::of(&request)?.check_knows(&request.get_ref().table)?;
+        let (caller, table) = (Caller::of(&request)?, &request.get_ref().table);
+        caller.check_knows(table)?;
+        // The answer names series, and no prefix gives a right to one.
+        if !caller.may_count(Object::Table(table, Keys::All)) {
+            check(&request, Action::Read, table)?;
+        }
         Ok(Response::new(series::read_spreads(&self.node, request.get_ref()).await?))
     }
 
