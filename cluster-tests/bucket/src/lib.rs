@@ -11,14 +11,17 @@
 //! | `line.rs` | slow and dead connections |
 //! | `uploads.rs` | uploads in parts that were begun and not ended |
 //! | `instance.rs` | the service for credentials |
+//! | `proxy.rs` | an HTTP proxy before one bucket |
 
 mod certificates;
 mod instance;
 mod line;
+mod proxy;
 mod server;
 mod uploads;
 
 pub use instance::Instance;
+pub use proxy::Proxy;
 
 use hyper::body::Incoming;
 use hyper::header::{DATE, HeaderValue};
@@ -70,6 +73,8 @@ struct Faults {
     /// 0 for never.
     fail_every: AtomicU64,
     is_full: AtomicBool,
+    is_locked: AtomicBool,
+    refuses_deletes: AtomicBool,
     /// Seconds by which its clock is behind.
     behind_s: AtomicU64,
 }
@@ -130,6 +135,16 @@ impl Bucket {
     /// Lets every upload fail as on a full disk, or no longer.
     pub fn set_full(&self, is_full: bool) {
         self.shared.faults.is_full.store(is_full, Ordering::Relaxed);
+    }
+
+    /// Refuses objects and parts without `Content-MD5`, as a bucket with Object Lock does.
+    pub fn lock(&self) {
+        self.shared.faults.is_locked.store(true, Ordering::Relaxed);
+    }
+
+    /// Refuses every delete, as the policy of a write-once bucket does.
+    pub fn refuse_deletes(&self) {
+        self.shared.faults.refuses_deletes.store(true, Ordering::Relaxed);
     }
 
     /// Reads so many bytes per second on every connection; 0 for as fast as it goes.
@@ -214,6 +229,13 @@ async fn answer(request: Request<Incoming>, shared: &Shared) -> Result<Response<
     let is_upload = matches!(*request.method(), Method::PUT | Method::POST);
     if is_upload && faults.is_full.load(Ordering::Relaxed) {
         return Ok(refusal(StatusCode::INSUFFICIENT_STORAGE, "XMinioStorageFull"));
+    }
+    let lacks_checksum = request.method() == Method::PUT && !request.headers().contains_key("content-md5");
+    if lacks_checksum && faults.is_locked.load(Ordering::Relaxed) {
+        return Ok(refusal(StatusCode::BAD_REQUEST, "InvalidRequest"));
+    }
+    if request.method() == Method::DELETE && faults.refuses_deletes.load(Ordering::Relaxed) {
+        return Ok(refusal(StatusCode::FORBIDDEN, "AccessDenied"));
     }
     if request.method() == Method::GET && Uploads::is_list(request.uri()) {
         return Ok(uploads.list(request.uri()));

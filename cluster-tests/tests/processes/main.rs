@@ -13,6 +13,7 @@ mod always_writable;
 mod backup_buckets;
 mod backup_chain;
 mod backup_damage;
+mod backup_proxies;
 mod backup_targets;
 mod backup_times;
 mod backups;

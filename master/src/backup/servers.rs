@@ -97,9 +97,11 @@ pub(super) async fn probe(
             break;
         }
     }
-    let removed = repository.target().delete(&names).await;
-    probed?;
-    removed.map_err(|error| format!("probe files at {url} cannot be removed: {error}"))
+    // A write-once bucket refuses this, and still takes backups.
+    if let Err(error) = repository.target().delete(&names).await {
+        tracing::info!(url, %error, "cannot remove probe files: `ebla backup prune` removes them later");
+    }
+    probed
 }
 
 async fn probe_one(shared: &Shared, server: ServerId, request: ProbeRequest) -> Result<(), String> {

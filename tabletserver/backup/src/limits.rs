@@ -75,6 +75,9 @@ pub const S3_UNSENT_BYTES: u32 = 64 << 10;
 /// Longest wait for a connection.
 pub const S3_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Longest head of a proxy's answer to `CONNECT`: real ones have a few hundred bytes.
+pub const PROXY_HEAD_BYTES_MAX: usize = 64 << 10;
+
 /// Longest wait for an answer of those who give credentials: they say little.
 pub const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(30);
 

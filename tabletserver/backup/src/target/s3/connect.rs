@@ -2,6 +2,7 @@
 
 use super::certificate::OnceOnly;
 use super::http::{self, Clock};
+use super::proxy::Proxies;
 use crate::limits::{
     CREDENTIALS_TIMEOUT, S3_BACKOFF_MAX_PART, S3_BACKOFF_PART, S3_CONNECT_TIMEOUT, S3_PATIENCE, S3_TRIES,
 };
@@ -56,9 +57,11 @@ pub(super) async fn connect(
     clock: Clock,
 ) -> Result<Client, TargetError> {
     let endpoint = endpoint(bucket)?;
-    let tls = http::tls(authorities(bucket, endpoint.as_deref()).await?).map_err(|error| no_tls(&error))?;
-    let http = http::client(&tls, patience.0, clock);
-    let shared = shared_config(bucket, http::credentials_client(tls)).await;
+    let proxies = Proxies::read(|name| Some(variable(name)?.to_string_lossy().into_owned()));
+    let roots = authorities(bucket, endpoint.as_deref(), &proxies).await?;
+    let tls = http::tls(roots).map_err(|error| no_tls(&error))?;
+    let http = http::client(&tls, proxies.clone(), patience.0, clock);
+    let shared = shared_config(bucket, http::credentials_client(tls, &proxies)).await;
     let retries = RetryConfig::standard()
         .with_max_attempts(S3_TRIES)
         .with_initial_backoff(patience.0 / S3_BACKOFF_PART)
@@ -67,7 +70,7 @@ pub(super) async fn connect(
     let each = RetryPartition::custom("ebla").token_bucket(TokenBucket::unlimited()).build();
     let endpoint = endpoint.or_else(|| shared.endpoint_url().map(str::to_owned));
     let mut config = aws_sdk_s3::config::Builder::from(&shared)
-        // A checksum that many other servers do not know; files carry their own.
+        // A checksum that many other servers do not know. Uploads send `Content-MD5`.
         .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
         .retry_config(retries)
@@ -125,14 +128,18 @@ fn no_tls(error: &dyn std::fmt::Display) -> TargetError {
 }
 
 /// Whom to believe: the given certificate authorities only, or those of the system.
-async fn authorities(bucket: &Bucket, endpoint: Option<&str>) -> Result<RootCertStore, TargetError> {
+async fn authorities(
+    bucket: &Bucket,
+    endpoint: Option<&str>,
+    proxies: &Proxies,
+) -> Result<RootCertStore, TargetError> {
     if let Some(path) = bucket.ca.clone().or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from)) {
         return certificates(&path).await;
     }
     let mut roots = RootCertStore::empty();
     // A machine without any certificate may well reach a server of its own network.
     let is_plain = endpoint.is_some_and(|url| url.starts_with("http://"));
-    if !is_plain {
+    if !is_plain || proxies.encrypts_plain_requests() {
         let native = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
         let native = native.map_err(|error| no_tls(&error))?;
         roots.add_parsable_certificates(native.certs);

@@ -38,6 +38,7 @@ where
             "{what}; check the credentials (AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE), their permissions, and the region"
         )),
         (_, SdkError::ConstructionFailure(_)) => TargetError::Refused(format!("{what}; check the URL")),
+        _ if certificate::is_refused_by_proxy(error) => TargetError::Refused(what),
         _ if certificate::is_refused(error) => TargetError::Refused(format!(
             "{what}; the certificate of the server is not trusted here: give `ca=` or AWS_CA_BUNDLE the file with its authority, for every process of Ebla"
         )),

@@ -2,6 +2,8 @@
 //! at the bucket. Those who give credentials are asked with the same, and with less patience.
 
 use super::line::Lines;
+use super::proxy::{Proxies, is_tls};
+use super::route::Routes;
 use crate::limits::{CREDENTIALS_TIMEOUT, S3_CONNECT_TIMEOUT, S3_PIECE_BYTES, S3_TRANSFERS_MAX};
 use crate::moved::Once;
 use aws_sdk_s3::config::SharedHttpClient;
@@ -14,6 +16,8 @@ use aws_smithy_runtime_api::client::result::ConnectorError;
 use bytes::Bytes;
 use ebla_proto::clock::whole_ms;
 use http_body::{Body, Frame, SizeHint};
+use hyper::StatusCode;
+use hyper::header::PROXY_AUTHORIZATION;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -56,37 +60,49 @@ pub(super) fn tls(roots: RootCertStore) -> Result<Arc<ClientConfig>, rustls::Err
 }
 
 /// A client whose connections end after so much silence.
-pub(super) fn client(tls: &Arc<ClientConfig>, silence: Duration, clock: Clock) -> SharedHttpClient {
-    let http = SharedHttpConnector::new(Http::new(tls, silence, S3_CONNECT_TIMEOUT.min(silence), clock));
+pub(super) fn client(
+    tls: &Arc<ClientConfig>,
+    proxies: Proxies,
+    silence: Duration,
+    clock: Clock,
+) -> SharedHttpClient {
+    let lines = Lines::new(silence, S3_CONNECT_TIMEOUT.min(silence));
+    let routes = Routes { lines, tls: Arc::clone(tls), proxies: Arc::new(proxies) };
+    let http = SharedHttpConnector::new(Http::new(routes, silence, clock));
     http_client_fn(move |_, _| http.clone())
 }
 
 /// A client for those who give credentials. The library says with each request how long it waits: a second
 /// for an instance, which most machines have none of.
-pub(super) fn credentials_client(tls: Arc<ClientConfig>) -> SharedHttpClient {
+pub(super) fn credentials_client(tls: Arc<ClientConfig>, proxies: &Proxies) -> SharedHttpClient {
+    let proxies = Arc::new(proxies.for_credentials());
     http_client_fn(move |limits, _| {
         let silence = limits.read_timeout().unwrap_or(CREDENTIALS_TIMEOUT);
         let connecting = limits.connect_timeout().unwrap_or(S3_CONNECT_TIMEOUT);
-        SharedHttpConnector::new(Http::new(&tls, silence, connecting, Clock::default()))
+        let lines = Lines::new(silence, connecting);
+        let routes = Routes { lines, tls: Arc::clone(&tls), proxies: Arc::clone(&proxies) };
+        SharedHttpConnector::new(Http::new(routes, silence, Clock::default()))
     })
 }
 
 #[derive(Debug)]
 struct Http {
-    client: Client<HttpsConnector<Lines>, SdkBody>,
+    client: Client<HttpsConnector<Routes>, SdkBody>,
+    proxies: Arc<Proxies>,
     clock: Clock,
 }
 
 impl Http {
-    fn new(tls: &Arc<ClientConfig>, silence: Duration, connecting: Duration, clock: Clock) -> Self {
-        let lines = HttpsConnector::from((Lines::new(silence, connecting), Arc::clone(tls)));
+    fn new(routes: Routes, silence: Duration, clock: Clock) -> Self {
+        let (tls, proxies) = (Arc::clone(&routes.tls), Arc::clone(&routes.proxies));
+        let lines = HttpsConnector::from((routes, tls));
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             // One that is about to end for its silence is not used again.
             .pool_idle_timeout(silence / 2)
             .pool_max_idle_per_host(2 * S3_TRANSFERS_MAX)
             .build(lines);
-        Self { client, clock }
+        Self { client, proxies, clock }
     }
 }
 
@@ -102,10 +118,20 @@ impl HttpConnector for Http {
             *request.body_mut() =
                 SdkBody::from_body_1_x(Pieces { whole, rest: Bytes::new(), taken: 0, counted });
         }
+        // Inside a tunnel the server would see the credentials of the proxy.
+        let proxy = self.proxies.of(request.uri()).ok().flatten().filter(|_| !is_tls(request.uri())).cloned();
+        if let Some(authorization) = proxy.as_ref().and_then(|proxy| proxy.authorization.clone()) {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, authorization);
+        }
         let (answer, clock) = (self.client.request(request), self.clock.clone());
         HttpConnectorFuture::new(async move {
             // Whatever fails between here and there may be gone at the next try.
             let answer = answer.await.map_err(|error| ConnectorError::io(error.into()))?;
+            if let Some(proxy) =
+                proxy.filter(|_| answer.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED)
+            {
+                return Err(ConnectorError::io(proxy.wants_credentials().into()));
+            }
             if let Some(date) = answer.headers().get("date").and_then(|date| date.to_str().ok()) {
                 clock.set(date);
             }

@@ -23,6 +23,7 @@ use tower::Service;
 pub(super) struct Lines {
     tcp: HttpConnector,
     silence: Duration,
+    forwards: bool,
 }
 
 impl Lines {
@@ -32,11 +33,16 @@ impl Lines {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(connecting));
-        Self { tcp, silence }
+        Self { tcp, silence, forwards: false }
+    }
+
+    /// The same to a proxy that forwards requests.
+    pub(super) fn forwarding(self) -> Self {
+        Self { forwards: true, ..self }
     }
 }
 
-type Failure = Box<dyn Error + Send + Sync>;
+pub(super) type Failure = Box<dyn Error + Send + Sync>;
 
 impl Service<Uri> for Lines {
     type Response = TokioIo<Line>;
@@ -48,12 +54,18 @@ impl Service<Uri> for Lines {
     }
 
     fn call(&mut self, to: Uri) -> Self::Future {
-        let (connecting, silence) = (self.tcp.call(to), self.silence);
+        let (connecting, silence, forwards) = (self.tcp.call(to), self.silence, self.forwards);
         Box::pin(async move {
             let stream = connecting.await?.into_inner();
             // Otherwise the kernel takes some MiB at once, and says nothing until most of them are sent.
             SockRef::from(&stream).set_tcp_notsent_lowat(S3_UNSENT_BYTES)?;
-            Ok(TokioIo::new(Line { stream, silence, moved: false, quiet: Box::pin(sleep(silence)) }))
+            Ok(TokioIo::new(Line {
+                stream,
+                silence,
+                forwards,
+                moved: false,
+                quiet: Box::pin(sleep(silence)),
+            }))
         })
     }
 }
@@ -62,6 +74,8 @@ impl Service<Uri> for Lines {
 pub(super) struct Line {
     stream: TcpStream,
     silence: Duration,
+    /// Whether the other end is a proxy that needs the whole URL of each request.
+    forwards: bool,
     /// Whether a byte has moved since a read or write last had to wait.
     moved: bool,
     quiet: Pin<Box<Sleep>>,
@@ -129,6 +143,6 @@ impl AsyncWrite for Line {
 
 impl Connection for Line {
     fn connected(&self) -> Connected {
-        Connected::new()
+        Connected::new().proxy(self.forwards)
     }
 }

@@ -9,7 +9,8 @@
 //! | `connect.rs` | from the environment to a client |
 //! | `http.rs`, `line.rs` | connections, which end when no bytes move |
 //! | `certificate.rs` | the certificates that it trusts |
-//! | `upload.rs` | large files in parts |
+//! | `proxy.rs`, `route.rs` | which proxy the environment names; connections through it |
+//! | `upload.rs` | large files in parts; the checksum of an upload |
 //! | `failure.rs` | what error answers mean |
 
 mod certificate;
@@ -17,6 +18,8 @@ mod connect;
 mod failure;
 mod http;
 mod line;
+mod proxy;
+mod route;
 mod upload;
 
 use super::directory::too_long;
@@ -42,7 +45,7 @@ use std::path::Path;
 use std::pin::pin;
 use tokio::task::spawn_blocking;
 use tracing::debug;
-use upload::Source;
+use upload::{Source, content_md5};
 
 /// A bucket, or what of it has a prefix.
 pub(super) struct S3 {
@@ -79,6 +82,7 @@ impl S3 {
 
     async fn put_whole(&self, name: &str, bytes: Bytes) -> Result<(), TargetError> {
         let request = self.client.put_object().bucket(&self.bucket).key(self.key(name));
+        let request = request.content_md5(content_md5(bytes.clone()).await?);
         let put = request.body(ByteStream::from(bytes)).send().await;
         put.map(|_| ()).map_err(|error| failed("put", &self.shown(name), &error))
     }

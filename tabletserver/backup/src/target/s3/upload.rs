@@ -11,7 +11,10 @@ use aws_sdk_s3::Client;
 use aws_sdk_s3::operation::abort_multipart_upload::builders::AbortMultipartUploadFluentBuilder;
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use md5::{Digest as _, Md5};
 use ring::digest;
 use std::fs::File;
 use std::io::Read as _;
@@ -21,6 +24,12 @@ use tracing::warn;
 
 /// As errors say what failed.
 const UPLOAD: &str = "read a file to upload";
+
+/// The header `Content-MD5` of an object or a part. Buckets with Object Lock refuse uploads without a
+/// checksum, and this is the only one that all servers know.
+pub(super) async fn content_md5(bytes: Bytes) -> Result<String, TargetError> {
+    on_disk(spawn_blocking(move || Ok(STANDARD.encode(Md5::digest(&bytes)))).await, UPLOAD)
+}
 
 /// A local file on its way, read from its beginning to its end.
 pub(super) struct Source {
@@ -152,6 +161,7 @@ impl Object {
         counted: Once,
     ) -> Result<CompletedPart, TargetError> {
         let request = self.client.upload_part().bucket(&self.bucket).key(&self.key).upload_id(&self.upload);
+        let request = request.content_md5(content_md5(bytes.clone()).await?);
         let request = request.part_number(number).body(ByteStream::from(bytes)).customize();
         let sent = request.mutate_request(move |request| request.add_extension(counted.clone())).send().await;
         let sent = sent.map_err(|error| match failed("put", &self.shown, &error) {
