@@ -8,19 +8,19 @@ import { ago, bytes, count, duration, moment } from '/console/words.js'
 
 /** The targets that the cluster uses, and what lies there. One that cannot be read has an error. */
 async function targets() {
-  const [log, schedules] = await Promise.all([get('backups/log'), get('backups/schedules')])
+  const [log, schedules, status] = await Promise.all([get('backups/log'), get('backups/schedules'), get('status')])
   const urls = [...new Set([...schedules, ...log].map(each => each.url))]
   const found = await Promise.all(urls.map(async url => {
     const backups = await get(`backups${query({ to: encodeURIComponent(url) })}`).catch(error => ({ error: error.message }))
     return { url, backups: backups.error ? [] : backups, error: backups.error }
   }))
-  return { found, log, schedules }
+  return { found, log, schedules, cluster: status.cluster_id }
 }
 
 /** When each table was last backed up. */
 export async function lastBackups() {
-  const [tables, { found }] = await Promise.all([get('tables'), targets()])
-  const whole = found.flatMap(({ backups }) => backups).filter(backup => backup.state === 'complete')
+  const [tables, { found, cluster }] = await Promise.all([get('tables'), targets()])
+  const whole = found.flatMap(({ backups }) => backups).filter(backup => backup.state === 'complete' && backup.cluster_id === cluster)
   const last = name => whole.filter(backup => backup.tables.includes(name)).map(backup => Date.parse(backup.time)).sort((one, other) => other - one)[0]
   if (!tables.length) return noTable()
   return table('Last backups', [
@@ -31,7 +31,7 @@ export async function lastBackups() {
 
 /** The part of the operations page about backups. */
 export async function openBackups(place) {
-  const { found, log, schedules } = await targets()
+  const { found, log, schedules, cluster } = await targets()
   const again = () => openBackups(place)
   show(place,
     make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => create(found, again) }, 'Back up now'),
@@ -46,10 +46,10 @@ export async function openBackups(place) {
     ], schedules)),
     found.map(({ url, backups, error }) => panel(url, error ? make('p', { class: 'failed' }, error) : backups.length === 0 ? quiet('No finished backup lies here.')
       : table(`Backups at ${url}`, [
-        ['Backup', each => make('b', {}, each.id)],
+        ['Backup', each => [make('b', {}, each.id), each.cluster_id && each.cluster_id !== cluster ? ` of another cluster (${each.cluster_id.slice(0, 8)})` : '']],
         ['As of', each => each.time ? moment(Date.parse(each.time)) : '–'],
         ['Tables', each => (each.tables ?? []).join(', ')],
-        ['Size', each => each.rows === undefined ? each.state : `${count(each.rows)} rows, ${bytes(each.bytes)}`, 'wide'],
+        ['Size', each => each.state !== 'complete' ? each.state : `${count(each.rows)} rows, ${bytes(each.bytes)}`, 'wide'],
         ['', each => each.state === 'complete' && make('button', { onclick: () => restore(url, each) }, 'Restore', make('span', { class: 'unseen' }, ` ${each.id}`))],
       ], backups.toReversed()))),
     panel('Attempts', log.length === 0 ? quiet('The cluster has made no backup yet.') : table('Attempts', [
@@ -146,7 +146,8 @@ function restore(url, backup) {
     },
     run: async () => {
       const as = name.value === what.value ? {} : { as: name.value }
-      return `Job ${(await order('backups:restore', { from: url, id: backup.id, table: what.value, ...as })).job} restores ${name.value}.`
+      const { job, warnings } = await order('backups:restore', { from: url, id: backup.id, table: what.value, ...as })
+      return [`Job ${job} restores ${name.value}.`, ...warnings.map(warning => `Warning: ${warning}.`)].join(' ')
     },
   })
 }

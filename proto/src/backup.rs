@@ -35,6 +35,8 @@ fn backup_to_wire(backup: &BackupJob) -> v1::BackupWork {
         files: backup.totals.files,
         restored_tables: Vec::new(),
         left_out: Vec::new(),
+        cluster_id: String::new(),
+        warnings: Vec::new(),
         missing_server_ids: missing.into_iter().map(|server| server.0).collect(),
     }
 }
@@ -54,6 +56,8 @@ fn restore_to_wire(restore: &RestoreJob) -> v1::BackupWork {
         files: restore.totals.files,
         restored_tables: wish.tables.iter().map(|(_, name)| name.clone()).collect(),
         left_out: Vec::new(),
+        cluster_id: String::new(),
+        warnings: Vec::new(),
         missing_server_ids: Vec::new(),
     }
 }

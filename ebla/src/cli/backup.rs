@@ -64,7 +64,7 @@ pub struct RestoreBackup {
     /// Target with the backup: s3://BUCKET/PREFIX or file:///DIRECTORY, a directory that every server sees
     #[arg(long, alias = "to", value_name = "URL")]
     pub from: String,
-    /// Id of the backup; default: the newest
+    /// Id of the backup; default: the newest of this cluster
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub id: Option<String>,
     /// Only this table

@@ -274,7 +274,7 @@ fn manifest(
             name: table.name.clone(),
             since_ts: since.0,
             encrypted: table.encrypted,
-            settings: TableSettings::of(&table.spec),
+            settings: TableSettings::of_table(table),
             missing_servers: missing.get(id).into_iter().flatten().map(|server| server.0).collect(),
             parts: by_table.remove(&id.0).unwrap_or_default(),
         });

@@ -9,12 +9,15 @@
 //! |---|---|
 //! | `request.rs` | checks a request of an operator or a schedule, and starts the job |
 //! | `create.rs`, `restore.rs` | a backup and a restore, from the record of the job to its end |
+//! | `choice.rs` | which backup a restore takes |
+//! | `settings.rs` | the settings of restored tables, and what differs from the backup |
 //! | `journals.rs` | asks copies to deliver the writes that they have taken locally |
 //! | `keys.rs` | keys of encrypted tables at targets |
 //! | `orders.rs` | the orders to servers that are under way for a job |
 //! | `servers.rs` | calls to tablet servers |
 //! | `schedule.rs` | starts scheduled backups and deletes old ones |
 
+mod choice;
 mod create;
 mod journals;
 mod keys;
@@ -23,9 +26,10 @@ mod request;
 mod restore;
 mod schedule;
 mod servers;
+mod settings;
 
 pub(crate) use keys::remove_from_targets;
-pub(crate) use request::{create_backup, key_of, one_url, restore_backup};
+pub(crate) use request::{Restoring, create_backup, key_of, one_url, restore_backup};
 pub(crate) use schedule::{schedule_to_wire, wire_schedule};
 
 use crate::clock;

@@ -1,9 +1,11 @@
 //! Requests of operators and schedules: resolves them, checks them as far as possible at once, and begins the
 //! job.
 
-use super::open;
+use super::servers::cluster_id;
+use super::{choice, open, settings};
 use crate::service::Shared;
 use crate::service::answers::unexpected;
+use ebla_backup::limits::CHAIN_MAX;
 use ebla_backup::{BackupError, Location, Manifest, Repository};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -28,8 +30,7 @@ pub(crate) async fn create_backup(
     shared.settle().await;
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
     let key_id = key_id(&repository, request.encrypted)?;
-    let parent = parent(shared, &repository, &request.parent_id).await?;
-    check_encryption(parent.as_ref(), request.encrypted)?;
+    let parent = parent(shared, &repository, &request.parent_id, &key_id).await?;
     let at = match request.ago_ms {
         0 => (request.at_ts != 0).then_some(Hlc(request.at_ts)),
         ago_ms => Some(Hlc::new(shared.now_ms().saturating_sub(ago_ms), u16::MAX)),
@@ -79,8 +80,13 @@ fn key_id(repository: &Repository, encrypted: bool) -> Result<String, ApiError> 
     })
 }
 
-/// The manifest of the backup to add to.
-async fn parent(shared: &Shared, repository: &Repository, id: &str) -> Result<Option<Manifest>, ApiError> {
+/// The manifest of the backup to which one with the key `key_id` is added.
+async fn parent(
+    shared: &Shared,
+    repository: &Repository,
+    id: &str,
+    key_id: &str,
+) -> Result<Option<Manifest>, ApiError> {
     if id.is_empty() {
         return Ok(None);
     }
@@ -89,28 +95,41 @@ async fn parent(shared: &Shared, repository: &Repository, id: &str) -> Result<Op
     for manifest in &chain {
         repository.check_presence(manifest).await.map_err(|error| ApiError::from(&error))?;
     }
-    let parent = chain.pop().ok_or_else(|| no_backup(id))?;
-    let own = shared.raft.view().state().cluster_id().map(|id| id.to_string()).unwrap_or_default();
+    let parent = chain.last().ok_or_else(|| no_backup(id))?;
+    let own = cluster_id(shared);
     if parent.cluster_id != own {
         let hint = format!("backup {id} is from cluster {}, not {own}: make a full one", parent.cluster_id);
         return Err(ApiError::new(Reason::WrongCluster, hint));
     }
-    Ok(Some(parent))
+    if chain.len() >= CHAIN_MAX {
+        let hint =
+            format!("a chain has at most {CHAIN_MAX} backups, and that of {id} is full: take a full backup");
+        return Err(ApiError::new(Reason::BadRequest, hint));
+    }
+    check_encryption(&chain, key_id)?;
+    Ok(chain.pop())
 }
 
 fn no_backup(id: &str) -> ApiError {
     ApiError::from(&BackupError::NoBackup(format!("there is no backup {id}: `ebla backup list` shows them")))
 }
 
-/// What was encrypted once is not added to in the clear by mistake.
-fn check_encryption(parent: Option<&Manifest>, encrypted: bool) -> Result<(), ApiError> {
-    let Some(parent) = parent.filter(|parent| parent.encryption.is_some() && !encrypted) else {
-        return Ok(());
+/// One key must restore the whole chain. What was encrypted once is not added to in the clear by mistake.
+fn check_encryption(chain: &[Manifest], key_id: &str) -> Result<(), ApiError> {
+    let other = chain.iter().rfind(|manifest| manifest.encryption.is_some() && manifest.key_id() != key_id);
+    let Some(other) = other else { return Ok(()) };
+    let hint = if key_id.is_empty() {
+        format!(
+            "backup {} is encrypted, and the new one would not be: give --encrypt, or take a full backup",
+            other.id
+        )
+    } else {
+        format!(
+            "backup {} is encrypted with the key {}, and the new one would have the key {key_id}: take a full backup to begin a new chain",
+            other.id,
+            other.key_id()
+        )
     };
-    let hint = format!(
-        "backup {} is encrypted, and the new one would not be: give --encrypt, or take a full backup",
-        parent.id
-    );
     Err(ApiError::new(Reason::BadRequest, hint))
 }
 
@@ -222,12 +241,22 @@ fn check_retention(table: &Table, at: Hlc, now_ms: u64) -> Result<(), ApiError> 
     Err(ApiError::new(Reason::TimestampOutOfRange, hint).with("oldest", Hlc::new(oldest_ms, 0).0))
 }
 
-/// Begins to restore tables. Also returns the names of encrypted tables that stay out, because their keys
-/// were destroyed.
+/// A restore that has begun.
+pub(crate) struct Restoring {
+    pub job: Job,
+    /// The cluster that made the backup.
+    pub cluster_id: String,
+    /// Encrypted tables that stay out, because their keys were destroyed.
+    pub left_out: Vec<String>,
+    /// What the restore chose or changes.
+    pub warnings: Vec<String>,
+}
+
+/// Begins to restore tables.
 pub(crate) async fn restore_backup(
     shared: &Shared,
     request: RestoreBackupRequest,
-) -> Result<(Job, Vec<String>), ApiError> {
+) -> Result<Restoring, ApiError> {
     shared.confirm_leading().await?;
     if !request.new_name.is_empty() && request.table.is_empty() {
         let hint = "--as renames one table: choose it with --table";
@@ -240,17 +269,22 @@ pub(crate) async fn restore_backup(
         ApiError::new(Reason::BadRequest, hint)
     })?;
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
-    let manifest = newest_of(&repository, &request.backup_id).await?;
+    let (manifest, mut warnings) = chosen(&repository, &request.backup_id, &cluster_id(shared)).await?;
     let mut tables = restored(&manifest, &request.table, &request.new_name)?;
     let left_out = if request.table.is_empty() {
         leave_out_unreadable(&repository, &manifest, &mut tables).await?
     } else {
         Vec::new()
     };
-    for (_, name) in &tables {
+    let replicas = (replicas != 0).then_some(replicas);
+    for (source, name) in &tables {
         check_table_name(name)?;
-        if let Some(table) = shared.raft.view().state().table_named(name) {
+        let state = shared.raft.view().state();
+        if let Some(table) = state.table_named(name) {
             return Err(Rejection::TableExists(Box::new(table.clone())).into());
+        }
+        if let Some(entry) = manifest.tables.iter().find(|entry| entry.id == source.0) {
+            warnings.extend(settings::warnings(&state, entry, name, replicas));
         }
     }
     let wish = RestoreWish {
@@ -258,11 +292,15 @@ pub(crate) async fn restore_backup(
         url: request.url,
         ts: Hlc(manifest.ts),
         tables,
-        replicas: (replicas != 0).then_some(replicas),
+        replicas,
         rate_bytes: request.rate_bytes,
         by: request.by,
     };
-    Ok((begin(shared, Wish::Restore(Box::new(wish)), Origin::Operator).await?, left_out))
+    let job = begin(shared, Wish::Restore(Box::new(wish)), Origin::Operator).await?;
+    for warning in &warnings {
+        tracing::info!(job = %job.id, warning, "a restore begins with a warning");
+    }
+    Ok(Restoring { job, cluster_id: manifest.cluster_id, left_out, warnings })
 }
 
 /// Takes the encrypted tables away whose keys are not at the target, and gives their names.
@@ -292,19 +330,20 @@ async fn leave_out_unreadable(
     Ok(left_out)
 }
 
-/// The newest manifest of the chain of a backup; of the newest backup if none is named.
-async fn newest_of(repository: &Repository, id: &str) -> Result<Manifest, ApiError> {
-    let id = match id {
-        "" => {
-            let all = repository.list().await.map_err(|error| ApiError::from(&error))?;
-            all.last().map(|manifest| manifest.id.clone()).ok_or_else(|| {
-                ApiError::from(&BackupError::NoBackup("there is no backup at that target".to_owned()))
-            })?
-        }
-        id => id.to_owned(),
+/// The backup `id`, or the newest one for the cluster `own` if `id` is empty, with warnings about the choice.
+async fn chosen(repository: &Repository, id: &str, own: &str) -> Result<(Manifest, Vec<String>), ApiError> {
+    let failed = |error: BackupError| ApiError::from(&error);
+    let (id, mut warning) = match id {
+        "" => choice::newest(&repository.inventory().await.map_err(failed)?, own)?,
+        id => (id.to_owned(), None),
     };
-    let mut chain = repository.chain(&id).await.map_err(|error| ApiError::from(&error))?;
-    chain.pop().ok_or_else(|| no_backup(&id))
+    let mut manifest = repository.chain(&id).await.map_err(failed)?.pop().ok_or_else(|| no_backup(&id))?;
+    repository.complete_settings(&mut manifest).await.map_err(failed)?;
+    if manifest.cluster_id != own {
+        warning =
+            Some(format!("backup {id} is from cluster {}, and this is cluster {own}", manifest.cluster_id));
+    }
+    Ok((manifest, warning.into_iter().collect()))
 }
 
 /// Tables of the backup by id, with the names that they get.

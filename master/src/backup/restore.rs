@@ -2,6 +2,7 @@
 
 use super::orders::{Heard, Orders};
 use super::servers::{Sight, cluster_id, connected, import, probe};
+use super::settings::{has_leader_zones, leader_zone, spec};
 use super::{Stop, keys, open, step};
 use crate::limits::{BACKUP_PLAN_EVERY, BACKUP_SCRATCH, RESTORE_SERVERS_PATIENCE};
 use crate::placement::{place, too_few_zones};
@@ -19,10 +20,9 @@ use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
-    Command, Duty, Job, JobKind, NewTable, NewTablet, RestoreJob, RestoreStep, RestoredReplica, TableSpec,
+    Command, Duty, Job, JobKind, NewTable, NewTablet, Reply, RestoreJob, RestoreStep, RestoredReplica,
     WrappedKey, cut_ranges,
 };
-use ebla_kernel::op::AckLevel;
 use ebla_proto::v1::ImportRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,8 +37,13 @@ pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Res
     // Of the other tables nothing is read, whatever has become of them.
     let sources: BTreeSet<u32> = restore.wish.tables.iter().map(|(source, _)| source.0).collect();
     retain_tables(&mut chain, &sources);
+    if let Some(newest) = chain.last_mut() {
+        repository.complete_settings(newest).await?;
+    }
+    // Nor are the keys of backups needed that have none of the tables.
+    chain.retain(|manifest| !manifest.tables.is_empty());
+    let newest = chain.last().ok_or_else(|| Stop::Failed("the backup has no manifest".to_owned()))?;
     let created = if restore.tables.is_empty() {
-        let newest = chain.last().ok_or_else(|| Stop::Failed("the backup has no manifest".to_owned()))?;
         let keys = keys::bring(shared, &repository, restore, newest).await?;
         check(shared, job, restore, &repository, &chain).await?;
         failpoint!("restore.create");
@@ -46,6 +51,7 @@ pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Res
     } else {
         restore.clone()
     };
+    set_leader_zones(shared, &created, newest).await?;
     import_all(shared, job, &created, totals(&chain)).await?;
     failpoint!("restore.activate");
     change(shared, job, RestoreStep::Activate { time_ms: shared.now_ms() }).await?;
@@ -75,8 +81,17 @@ async fn check(
         );
         return Err(Stop::Failed(why));
     }
-    let key_id = chain.last().map_or("", Manifest::key_id);
-    probe(shared, repository, &wish.url, key_id, Sight::Reads(&wish.backup)).await.map_err(Stop::Failed)?;
+    // A chain of release 0.2.0 or older may have several keys.
+    let mut key_ids: BTreeSet<&str> = chain.iter().map(Manifest::key_id).collect();
+    if key_ids.len() > 1 {
+        key_ids.remove("");
+    }
+    for key_id in key_ids {
+        repository.key(key_id)?;
+        probe(shared, repository, &wish.url, key_id, Sight::Reads(&wish.backup))
+            .await
+            .map_err(Stop::Failed)?;
+    }
     let dir = shared.backups.scratch.join(BACKUP_SCRATCH).join(job.id.0.to_string());
     let scratch = Scratch::make(dir.clone())
         .map_err(|error| Stop::Failed(format!("cannot create {}: {error}", dir.display())))?;
@@ -154,6 +169,23 @@ async fn create(
     }
 }
 
+/// Gives the new tables their leader zones. A master that continues the restore repeats it.
+async fn set_leader_zones(shared: &Shared, restore: &RestoreJob, newest: &Manifest) -> Result<(), Stop> {
+    if !has_leader_zones(&shared.raft.view().state()) {
+        return Ok(());
+    }
+    for (table, (source, _)) in restore.tables.iter().zip(&restore.wish.tables) {
+        let entry = newest.tables.iter().find(|entry| entry.id == source.0);
+        let Some(zone) = entry.and_then(leader_zone) else { continue };
+        match shared.raft.propose(Command::SetLeaderZone { table: *table, zone: zone.to_owned() }).await {
+            Ok(Reply::Changed(_)) => {}
+            Ok(Reply::Rejected(rejection)) => return Err(Stop::Failed(rejection.to_string())),
+            Ok(_) | Err(_) => return Err(Stop::Elsewhere),
+        }
+    }
+    Ok(())
+}
+
 /// As `new_table`; servers that are known and away for a moment are waited for.
 async fn placed_table(
     shared: &Shared,
@@ -183,7 +215,10 @@ fn new_table(
     let mut keys = boundaries(&entry.parts);
     keys.truncate(PRE_SPLIT_TABLETS_MAX - 1);
     let ranges = cut_ranges(&keys).map_err(|error| error.to_string())?;
-    let candidates = shared.candidates();
+    let mut candidates = shared.candidates();
+    for candidate in &mut candidates {
+        candidate.is_home = leader_zone(entry) == Some(candidate.zone.as_str());
+    }
     let placed = place(name, ranges.len(), usize::from(spec.replicas), &candidates).ok_or_else(|| {
         format!(
             "table {name} needs {} tablet servers, one for each copy, and {} are up: start more, or restore with --replicas {}",
@@ -201,24 +236,6 @@ fn new_table(
     }
     let tablets = ranges.into_iter().zip(placed).map(|(range, servers)| NewTablet { range, servers });
     Ok(NewTable { spec, tablets: tablets.collect() })
-}
-
-/// What the table promised, with as many copies as are wanted now.
-fn spec(entry: &TableEntry, replicas: Option<u8>) -> Result<TableSpec, String> {
-    let mut spec = entry.settings.spec().map_err(|error| error.to_string())?;
-    if let Some(replicas) = replicas {
-        spec.replicas = replicas;
-        spec.min_in_sync = TableSpec::default_min_in_sync(replicas);
-        // A level, or else a policy, that only more copies can keep.
-        if spec.check().is_err() {
-            spec.ack = if spec.shape.is_crdt() { AckLevel::Local } else { TableSpec::default().ack };
-        }
-        if spec.check().is_err() {
-            spec.policy = TableSpec::default_policy(spec.kind);
-        }
-    }
-    spec.check().map_err(|error| format!("cannot restore the settings of table {}: {error}", entry.name))?;
-    Ok(spec)
 }
 
 /// Lets one copy after the other import its rows, until all have them.
@@ -292,38 +309,5 @@ fn request(
         tablet_id: order.tablet.0,
         replica_id: order.replica.0,
         rate_bytes: restore.wish.rate_bytes,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ebla_backup::TableSettings;
-    use ebla_kernel::meta::Policy;
-    use ebla_kernel::shape::Shape;
-
-    #[test]
-    fn the_number_of_copies_is_all_that_changes_if_the_rest_can_stay() {
-        let was = TableSpec {
-            replicas: 3,
-            min_in_sync: 3,
-            policy: Policy::Degraded,
-            ack: AckLevel::Copies(3),
-            ..TableSpec::default()
-        };
-        let settings = TableSettings::of(&was);
-        let (name, missing_servers, parts) = ("t".to_owned(), Vec::new(), Vec::new());
-        let entry =
-            TableEntry { id: 1, name, since_ts: 0, encrypted: false, settings, missing_servers, parts };
-        assert_eq!(spec(&entry, None), Ok(was.clone()));
-        assert_eq!(spec(&entry, Some(3)), Ok(TableSpec { min_in_sync: 2, ..was.clone() }));
-        let fewer = TableSpec { replicas: 1, min_in_sync: 1, ack: TableSpec::default().ack, ..was };
-        assert_eq!(spec(&entry, Some(1)), Ok(fewer));
-        let crdt = TableSpec { shape: Shape::CRDT, replicas: 3, min_in_sync: 2, ..TableSpec::default() };
-        let entry = TableEntry {
-            settings: TableSettings::of(&TableSpec { ack: AckLevel::Copies(3), ..crdt }),
-            ..entry
-        };
-        assert_eq!(spec(&entry, Some(2)).map(|spec| spec.ack), Ok(AckLevel::Local));
     }
 }

@@ -1,15 +1,15 @@
 //! Automatic backups, and the deletion of old ones.
 
-use super::create::clear;
 use super::servers::cluster_id;
 use super::{create_backup, open};
 use crate::service::Shared;
 use ebla_kernel::backup::retention::{Kept, deletable};
 use ebla_kernel::backup::schedule::{Due, due};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{Command, Schedule, SchedulePast};
+use ebla_kernel::meta::{Command, JobKind, Schedule, SchedulePast};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::{self, CreateBackupRequest};
+use std::collections::BTreeSet;
 use tracing::{info, warn};
 
 /// Begins what is due, one after the other, and deletes what is kept no longer.
@@ -53,7 +53,7 @@ async fn begin(shared: &Shared, schedule: &Schedule, parent: String) -> Result<(
     if !parent.is_empty() {
         match create_backup(shared, request(parent.clone()), true).await {
             Ok(_) => return Ok(()),
-            // An operator may have deleted the parent: then an incremental backup has no base.
+            // The parent may be deleted, have another key, or end a chain that is full.
             Err(error) => info!(
                 parent,
                 error = error.message,
@@ -73,26 +73,46 @@ async fn not_begun(shared: &Shared, schedule: &Schedule, error: &ApiError) {
 }
 
 /// Deletes the backups that the schedule keeps no longer. Those of other clusters at the same target stay,
-/// and so do those that operators made.
+/// and so do those that operators made or restore, and those that an unreadable backup may build on.
 async fn delete_old(shared: &Shared, schedule: &Schedule) -> Result<(), String> {
     let own = cluster_id(shared);
     let repository = open(&schedule.url).await.map_err(|error| error.to_string())?;
-    let manifests = repository.list().await.map_err(|error| error.to_string())?;
+    let inventory = repository.inventory().await.map_err(|error| error.to_string())?;
+    let ids = inventory.ids();
+    let manifests = ids.iter().filter_map(|id| inventory.manifest(id));
     let kept: Vec<Kept> = manifests
-        .into_iter()
         .map(|it| Kept {
-            id: it.id,
+            id: it.id.clone(),
             ts: Hlc(it.ts),
-            parent: it.parent.map(|parent| parent.id),
-            scheduled: it.created.scheduled && it.cluster_id == own,
+            parent: it.parent.as_ref().map(|parent| parent.id.clone()),
+            scheduled: it.created.scheduled && it.cluster_id == own && !is_being_restored(shared, &it.id),
         })
         .collect();
     let keep = usize::try_from(schedule.keep).unwrap_or(usize::MAX);
+    let (mut needed, mut outcome) = (BTreeSet::new(), Ok(()));
+    // A child comes before its parent. If it cannot be deleted, its parent stays too.
     for id in deletable(&kept, keep) {
-        info!(backup = id, url = schedule.url, "deleted an old backup of a schedule");
-        clear(&repository, id).await;
+        if let Some((unreadable, error)) = inventory.unreadable_since(id) {
+            return Err(format!("backup {unreadable} may build on {id} or an older one: {error}"));
+        }
+        if needed.contains(id) {
+            continue;
+        }
+        match repository.remove(id).await {
+            Ok(()) => info!(backup = id, url = schedule.url, "deleted an old backup of a schedule"),
+            Err(error) => {
+                needed.extend(inventory.chain(id).unwrap_or_default());
+                outcome = Err(error.to_string());
+            }
+        }
     }
-    Ok(())
+    outcome
+}
+
+fn is_being_restored(shared: &Shared, backup: &str) -> bool {
+    let state = shared.raft.view().state();
+    let mut jobs = state.jobs_running();
+    jobs.any(|job| matches!(&job.kind, JobKind::Restore(restore) if restore.wish.backup == backup))
 }
 
 /// A schedule for the wire, as it stands at wall time `now_ms`.

@@ -3,7 +3,7 @@
 use super::Shared;
 use super::answers::{no_table, unexpected};
 use crate::backup::{
-    create_backup, is_of_backups, key_of, one_url, restore_backup, schedule_to_wire, wire_schedule,
+    Restoring, create_backup, is_of_backups, key_of, one_url, restore_backup, schedule_to_wire, wire_schedule,
 };
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::{
@@ -40,10 +40,10 @@ pub(super) async fn restore(
 ) -> Result<RestoreBackupResponse, ApiError> {
     let (wish, started_ms) = (refused_restore(&request), shared.now_ms());
     match restore_backup(shared, request).await {
-        Ok((job, left_out)) => {
+        Ok(Restoring { job, cluster_id, left_out, warnings }) => {
             let mut job = wire(shared, &job);
             if let Some(backup) = &mut job.backup {
-                backup.left_out = left_out;
+                (backup.cluster_id, backup.left_out, backup.warnings) = (cluster_id, left_out, warnings);
             }
             Ok(RestoreBackupResponse { job: Some(job) })
         }

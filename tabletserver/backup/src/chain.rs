@@ -15,7 +15,8 @@ impl Repository {
     pub async fn chain(&self, backup: &str) -> Result<Vec<Manifest>, BackupError> {
         let mut chain = vec![self.manifest(backup).await?];
         while let Some((newest, parent)) = chain.last().and_then(|last| Some((last, last.parent.as_ref()?))) {
-            if chain.len() >= CHAIN_MAX {
+            // Releases up to 0.2.0 could add one backup to a chain at the limit.
+            if chain.len() > CHAIN_MAX {
                 let what = format!("builds on more than {CHAIN_MAX} others");
                 return Err(BackupError::damaged(&format!("backup {backup}"), what));
             }

@@ -4,6 +4,7 @@ use crate::chain::check_link;
 use crate::error::BackupError;
 use crate::limits::CHAIN_MAX;
 use crate::manifest::Manifest;
+use crate::names;
 use crate::repository::Repository;
 use std::collections::BTreeMap;
 
@@ -64,7 +65,7 @@ impl Inventory {
         let mut ids = vec![id.to_owned()];
         while let Some(Ok(manifest)) = ids.last().and_then(|id| self.found.get(id))
             && let Some(parent) = &manifest.parent
-            && ids.len() < CHAIN_MAX
+            && ids.len() <= CHAIN_MAX
             && self.found.contains_key(&parent.id)
         {
             ids.push(parent.id.clone());
@@ -77,6 +78,23 @@ impl Inventory {
     #[must_use]
     pub fn manifest(&self, id: &str) -> Option<&Manifest> {
         self.found.get(id)?.as_ref().ok()
+    }
+
+    /// The newest readable backup of each cluster, by the id of the cluster.
+    #[must_use]
+    pub fn newest_by_cluster(&self) -> BTreeMap<&str, &Manifest> {
+        let mut all: Vec<&Manifest> = self.found.values().flatten().collect();
+        all.sort_by_key(|manifest| manifest.ts);
+        all.into_iter().map(|manifest| (manifest.cluster_id.as_str(), manifest)).collect()
+    }
+
+    /// The backup with an unreadable manifest that began last, if it may have begun after the backup `id`.
+    /// Its cluster and its parent are unknown: it may be a newer backup of any cluster, and may build on
+    /// `id`.
+    #[must_use]
+    pub fn unreadable_since(&self, id: &str) -> Option<(&str, &BackupError)> {
+        let mut later = self.found.range(names::second_of(id).to_owned()..).rev();
+        later.find_map(|(id, manifest)| Some((id.as_str(), manifest.as_ref().err()?)))
     }
 
     /// A fault of a backup that the listing alone shows: its manifest cannot be read, or it

@@ -20,7 +20,7 @@
 //! | `location.rs`, `target/` | URLs of targets; directories and buckets behind one trait |
 //! | `manifest.rs`, `settings.rs`, `document.rs` | what is written down; a table's settings in words; JSON with a digest |
 //! | `sst.rs` | files of versions |
-//! | `encryption.rs`, `key.rs` | encrypted files and their key |
+//! | `encryption.rs`, `key.rs` | encrypted files and their keys |
 //! | `chain.rs`, `coverage.rs`, `check.rs` | whether backups fit each other, parts make a table, files are intact |
 //! | `prune.rs`, `sign.rs` | what no backup needs; signs of life of a backup that is being made |
 //! | `pace.rs`, `rate.rs`, `background.rs`, `moved.rs` | the rate of transfers, or their part of a core; their progress |

@@ -7,9 +7,11 @@
 use crate::encryption;
 use crate::error::BackupError;
 use crate::limits::METADATA_BYTES_MAX;
+use crate::manifest::Manifest;
 use crate::names;
 use crate::repository::{Repository, blocking};
 use crate::target::TargetError;
+use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{SnapshotError, State, decode_snapshot};
 use std::collections::BTreeMap;
 
@@ -49,6 +51,22 @@ impl Repository {
         }
         state.bring_keys(kept);
         Ok(Some(state))
+    }
+
+    /// Adds the settings that manifests of release 0.2.0 lack, from the metadata in the backup.
+    ///
+    /// # Errors
+    /// As [`Repository::metadata`].
+    pub async fn complete_settings(&self, manifest: &mut Manifest) -> Result<(), BackupError> {
+        if manifest.tables.iter().all(|entry| entry.settings.leader_zone.is_some()) {
+            return Ok(());
+        }
+        let Some(state) = self.metadata(&manifest.id, manifest.key_id()).await? else { return Ok(()) };
+        for entry in &mut manifest.tables {
+            entry.settings.leader_zone =
+                state.table(TableId(entry.id)).map(|table| table.leader_zone.clone());
+        }
+        Ok(())
     }
 
     /// The metadata in a backup, without the keys of tables; none if it has none.

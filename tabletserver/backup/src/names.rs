@@ -65,6 +65,11 @@ pub fn new_id(now: SystemTime) -> String {
     format!("{}-{:08x}", now.replace(['-', ':'], ""), rand::random::<u32>())
 }
 
+/// The part of an id that tells the second in which the backup began. It sorts by time.
+pub(crate) fn second_of(id: &str) -> &str {
+    id.split_once('-').map_or(id, |(second, _)| second)
+}
+
 /// Whether an id looks like those of [`new_id`]: 20261121T182203Z-1a2b3c4d.
 fn is_generated(id: &str) -> bool {
     let Some((time, number)) = id.split_once('-') else { return false };

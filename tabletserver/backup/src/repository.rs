@@ -4,7 +4,7 @@ use crate::Pace;
 use crate::document;
 use crate::encryption;
 use crate::error::BackupError;
-use crate::key::{KEY_FILE_VARIABLE, KEY_VARIABLE, key_of_environment};
+use crate::key::{KEY_FILE_VARIABLE, KEY_VARIABLE, keys_of_environment};
 use crate::limits::{MANIFEST_BYTES_MAX, PART_BYTES_MAX};
 use crate::location::Location;
 use crate::manifest::{FileEntry, Manifest, Part};
@@ -27,23 +27,24 @@ const PART: &str = "part";
 #[derive(Clone)]
 pub struct Repository {
     target: Arc<dyn Target>,
-    key: Option<Key>,
+    /// The first one encrypts.
+    keys: Vec<Key>,
 }
 
 impl Repository {
-    /// Opens a target with the key of this process.
+    /// Opens a target with the keys of this process.
     ///
     /// # Errors
     /// When it cannot be used.
     pub async fn open(location: &Location) -> Result<Self, BackupError> {
-        let key = key_of_environment()?;
-        Ok(Self::new(target::open(location).await?, key))
+        let keys = keys_of_environment()?;
+        Ok(Self::new(target::open(location).await?, keys))
     }
 
     /// The backups at a target.
     #[must_use]
-    pub fn new(target: Arc<dyn Target>, key: Option<Key>) -> Self {
-        Self { target, key }
+    pub fn new(target: Arc<dyn Target>, keys: impl IntoIterator<Item = Key>) -> Self {
+        Self { target, keys: keys.into_iter().collect() }
     }
 
     /// The target itself.
@@ -52,31 +53,28 @@ impl Repository {
         &self.target
     }
 
-    /// The key of this process, whatever a backup wants.
+    /// The key that encrypts new backups.
     #[must_use]
     pub fn own_key(&self) -> Option<&Key> {
-        self.key.as_ref()
+        self.keys.first()
     }
 
-    /// The key of this process, if it is that of `key_id`; none for an empty one.
+    /// The key with this id; none for an empty id.
     ///
     /// # Errors
     /// `Key`: with what to set.
     pub fn key(&self, key_id: &str) -> Result<Option<&Key>, BackupError> {
-        let hint = format!(
-            "set {KEY_FILE_VARIABLE} to a file with that key, or set {KEY_VARIABLE}, for every process of Ebla"
-        );
-        match &self.key {
-            _ if key_id.is_empty() => Ok(None),
-            Some(key) if key.id() == key_id => Ok(Some(key)),
-            Some(key) => Err(BackupError::Key(format!(
-                "the backup is encrypted with the key {key_id}, but this process has the key {}: {hint}",
-                key.id()
-            ))),
-            None => Err(BackupError::Key(format!(
-                "the backup is encrypted with the key {key_id}, but this process has no key: {hint}"
-            ))),
+        if key_id.is_empty() {
+            return Ok(None);
         }
+        if let Some(key) = self.keys.iter().find(|key| key.id() == key_id) {
+            return Ok(Some(key));
+        }
+        let own: Vec<String> = self.keys.iter().map(Key::id).collect();
+        let own = if own.is_empty() { "no key".to_owned() } else { format!("only {}", own.join(", ")) };
+        Err(BackupError::Key(format!(
+            "the backup is encrypted with the key {key_id}, but this process has {own}: add that key as a line to the file of {KEY_FILE_VARIABLE}, or to {KEY_VARIABLE}, for every process of Ebla"
+        )))
     }
 
     /// Puts a local file of versions under `backups/ID/NAME`, encrypted if `key` is given. Gives

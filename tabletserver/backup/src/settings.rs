@@ -1,6 +1,6 @@
 //! The promises of a table in the words of the CLI, and back.
 
-use ebla_kernel::meta::{AutoMerge, Eviction, Policy, TableKind, TableSpec};
+use ebla_kernel::meta::{AutoMerge, Eviction, Policy, Table, TableKind, TableSpec};
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::shape::Shape;
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,10 @@ pub struct TableSettings {
     /// What its rows mean; nothing for rows that users name by key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<ShapeSettings>,
+    /// The zone of its leaders, empty for any. Manifests of release 0.2.0 lack it: see
+    /// [`Repository::complete_settings`](crate::Repository::complete_settings).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_zone: Option<String>,
 }
 
 /// A shape with its settings. Releases that know rows only refuse a manifest with one.
@@ -111,7 +115,15 @@ const AUTO_MERGES: [AutoMerge; 3] = [AutoMerge::Off, AutoMerge::Own, AutoMerge::
 const EVICTIONS: [Eviction; 3] = [Eviction::None, Eviction::LeastRecent, Eviction::LeastFrequent];
 
 impl TableSettings {
-    /// The settings of a table as the cluster knows them.
+    /// All settings of a table.
+    #[must_use]
+    pub fn of_table(table: &Table) -> Self {
+        // The pattern names every field, so a new setting does not compile until backups handle it.
+        let Table { spec, leader_zone, id: _, name: _, encrypted: _, restoring: _, created_ms: _ } = table;
+        Self { leader_zone: Some(leader_zone.clone()), ..Self::of(spec) }
+    }
+
+    /// The settings that a spec holds.
     #[must_use]
     pub fn of(spec: &TableSpec) -> Self {
         Self {
@@ -128,6 +140,7 @@ impl TableSettings {
             eviction: spec.eviction.name().to_owned(),
             publish_changes: spec.publish_changes,
             shape: ShapeSettings::of(spec.shape),
+            leader_zone: None,
         }
     }
 

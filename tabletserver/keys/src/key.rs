@@ -45,12 +45,6 @@ impl Key {
         Self::of_bytes(&bytes)
     }
 
-    /// The key that a file holds: as text, or the 32 bytes as they are.
-    #[must_use]
-    pub fn of_file(content: &[u8]) -> Option<Self> {
-        Self::of_bytes(content).or_else(|| Self::parse(&text_of(content)?))
-    }
-
     /// The key of exactly these bytes.
     #[must_use]
     pub(crate) fn of_bytes(bytes: &[u8]) -> Option<Self> {
@@ -123,7 +117,7 @@ mod tests {
         let hex = "00".repeat(31) + "ff\r\n";
         let utf16: Vec<_> = format!("\u{feff}{hex}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         for file in [utf16, format!("\u{feff}{hex}").into_bytes(), [&[0; 31][..], &[0xFF]].concat()] {
-            assert_eq!(Key::of_file(&file).unwrap().id(), ids[0]);
+            assert_eq!(crate::MasterKeys::read(&file).unwrap().first_id(), ids[0]);
         }
         for wrong in ["", "00", "zz", &"0".repeat(63), &"0".repeat(66)] {
             assert!(Key::parse(wrong).is_none(), "{wrong}");

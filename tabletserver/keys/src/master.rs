@@ -41,7 +41,8 @@ impl MasterKeys {
     }
 
     /// The first line, from 1, that keeps a file from being read; none when it has no line for a key.
-    pub(crate) fn wrong_line(content: &[u8]) -> Option<usize> {
+    #[must_use]
+    pub fn wrong_line(content: &[u8]) -> Option<usize> {
         let text = text_of(content)?;
         lines(&text).find(|(_, line)| Key::parse(line).is_none()).map(|(number, _)| number)
     }
@@ -60,6 +61,12 @@ impl MasterKeys {
     #[must_use]
     pub fn ids(&self) -> Vec<String> {
         self.0.iter().map(Key::id).collect()
+    }
+
+    /// The keys in the order of their lines. A file of backup keys has the same form.
+    #[must_use]
+    pub fn into_keys(self) -> Vec<Key> {
+        self.0
     }
 
     /// Wraps the key of a table.

@@ -3,7 +3,7 @@
 use super::list::{backup_json, none_there};
 use super::repository;
 use crate::cli::{DescribeBackup, Global};
-use crate::cmd::output;
+use crate::cmd::{note, output};
 use ebla_backup::{Manifest, TableEntry};
 use ebla_proto::convert::time_text;
 use serde_json::{Value as Json, json};
@@ -16,7 +16,17 @@ pub async fn run(global: &Global, args: DescribeBackup) -> anyhow::Result<()> {
     let repository = repository(&args.at.url).await?;
     let manifest = match args.id.or(args.id_flag) {
         Some(id) => repository.manifest(&id).await?,
-        None => repository.list().await?.pop().ok_or_else(|| none_there(&args.at.url))?,
+        None => {
+            let mut all = repository.list().await?;
+            let newest = all.pop().ok_or_else(|| none_there(&args.at.url))?;
+            if all.iter().any(|other| other.cluster_id != newest.cluster_id) {
+                note(&format!(
+                    "several clusters share this target, and the newest backup is from cluster {}: `ebla backup list` shows all",
+                    newest.cluster_id
+                ));
+            }
+            newest
+        }
     };
     let tables: Vec<_> = manifest.tables.iter().map(table_json).collect();
     let mut object = described_json(&manifest);
@@ -70,5 +80,6 @@ fn table_json(table: &TableEntry) -> Json {
         "eviction": settings.eviction,
         "missing_servers": (!table.missing_servers.is_empty()).then_some(&table.missing_servers),
         "shape": settings.spec().map_or("unknown", |spec| spec.shape.name()),
+        "leader_zone": settings.leader_zone.as_ref().filter(|zone| !zone.is_empty()),
     })
 }

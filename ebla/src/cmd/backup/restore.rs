@@ -10,7 +10,11 @@ use serde_json::{Value as Json, json};
 pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
     let (admin, no_wait) = (connect(global, args.wait).await?.admin(), args.no_wait);
     let begun = admin.restore_backup(wanted(args, author())).await?;
-    let left_out = begun.backup.as_ref().map(|backup| backup.left_out.clone()).unwrap_or_default();
+    // Only the first answer has these.
+    let v1::BackupWork { left_out, cluster_id, warnings, .. } = begun.backup.clone().unwrap_or_default();
+    for warning in &warnings {
+        note(&format!("warning: {warning}"));
+    }
     if !left_out.is_empty() {
         note(&format!(
             "warning: not restored are {}: the target has no keys of these encrypted tables, so their \
@@ -19,7 +23,7 @@ pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
         ));
     }
     let done = if no_wait { begun } else { watched::wait(&admin, begun.id, Patience::default()).await? };
-    let restored = done.backup.clone().unwrap_or_default();
+    let restored = v1::BackupWork { cluster_id, warnings, ..done.backup.clone().unwrap_or_default() };
     output(global).one(&restore_json(&done, &restored, &left_out), || {
         let names = restored.restored_tables.join(", ");
         match done.state() {
@@ -63,5 +67,7 @@ pub fn restore_json(job: &v1::Job, restored: &v1::BackupWork, left_out: &[String
         "ts": restored.ts.to_string(),
         "id": restored.backup_id,
         "state": job::state(job),
+        "cluster_id": (!restored.cluster_id.is_empty()).then_some(&restored.cluster_id),
+        "warnings": restored.warnings,
     })
 }
