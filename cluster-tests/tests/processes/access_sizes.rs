@@ -51,6 +51,14 @@ fn sizes_need_a_right_to_all_keys() -> Result<()> {
     ensure!(admin.json(&["server", "list"])[0]["tablets"] == 4);
     let _ = limited.run(&["status"]).expect(exit::FAILED);
 
+    // The balancer explains a tablet by the sizes of its neighbours.
+    let middle = admin.json(&["tablet", "list", "t"])[1]["id"].to_string();
+    let _ = admin.run(&["tablet", "split", &middle, "--at", "0015", "--at", "0016"]).expect(exit::OK);
+    let tenant = cli(&token("tenant", "operate t/0015", "read s/a")?);
+    let own = tenant.json(&["tablet", "list", "t"])[0]["id"].to_string();
+    let _ = tenant.run(&["tablet", "describe", &own]).expect(exit::OK);
+    let _ = tenant.run(&["balancer", "why", &own]).expect(exit::FAILED).saying(&["operate"]);
+
     // Tablet servers tell sizes and the names of series without a master.
     let tablet = admin.json(&["tablet", "list", "t"])[0]["id"].as_u64().context("an id")?;
     tokio::runtime::Runtime::new()?.block_on(async {

@@ -195,8 +195,16 @@ impl Named for v1::ExplainTabletRequest {
         format!("tablet {}", self.tablet_id)
     }
 
+    /// The reasons against a merge tell the size and the load of the neighbours.
     fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
-        tablets(state, &[self.tablet_id])
+        let mut ids = vec![self.tablet_id];
+        if let Some(own) = state.tablet(TabletId(self.tablet_id)) {
+            let neighbours = state.tablets_of(own.table).filter(|other| {
+                own.range.is_followed_by(&other.range) || other.range.is_followed_by(&own.range)
+            });
+            ids.extend(neighbours.map(|other| other.id.0));
+        }
+        tablets(state, &ids)
     }
 }
 
