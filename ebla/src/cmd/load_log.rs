@@ -1,6 +1,7 @@
 //! `ebla log load`: appends the messages of a file or a pipe, as `ebla export` prints them.
 //!
-//! Each message gets a new offset. Those of one topic and routing key keep their order.
+//! Each message gets a new offset. Those of one topic and routing key keep their order. The command ends at
+//! the first line that it cannot take. All lines before that one are appended: a pipe does not give them again.
 
 use super::load::{json_lines, open};
 use super::{connect, output};
@@ -9,10 +10,11 @@ use crate::exit::Failure;
 use crate::output::{argument_bytes, counted, read_bytes};
 use anyhow::Context as _;
 use bytes::Bytes;
-use ebla_client::{Action, Batch, Client, WriteOptions};
+use ebla_client::{Action, Batch, Client, Shape, WriteOptions};
+use ebla_kernel::limits::{MESSAGE_HEADER_BYTES_MAX, VALUE_BYTES_MAX};
 use ebla_kernel::shape::log::Message;
 use serde_json::{Value as Json, json};
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Read as _};
 
 /// Messages that are appended together ...
 const MESSAGES_AT_ONCE: usize = 1_000;
@@ -22,6 +24,9 @@ const BYTES_AT_ONCE: usize = 4 << 20;
 
 /// Bytes that are read at once. What a pipe has given is appended before the command waits for more.
 const READ_BYTES: usize = 1 << 20;
+
+/// Bytes of a line: JSON writes some bytes of the longest message with six letters.
+const LINE_BYTES: u64 = 6 * VALUE_BYTES_MAX as u64 + (64 << 10);
 
 /// Appends the messages and tells how many.
 pub async fn run(global: &Global, args: LoadLog) -> anyhow::Result<()> {
@@ -35,23 +40,21 @@ pub async fn run(global: &Global, args: LoadLog) -> anyhow::Result<()> {
     let (mut line, mut number) = (Vec::new(), 0_u64);
     let (mut waiting, mut bytes) = (Vec::new(), 0);
     loop {
-        if input.read_until(b'\n', &mut line).with_context(unreadable)? == 0 {
-            break;
-        }
         number += 1;
-        if !line.trim_ascii().is_empty() {
-            let read = read_line(&line).and_then(|(named, message)| {
-                bytes += message.value.len();
-                let topic = topic.clone().or(named).unwrap_or_default();
-                message.append(&topic, shape).map_err(|bad| bad.to_string())
-            });
-            let appended = load.appended;
-            waiting.push(read.map_err(|why| {
-                Failure::usage(format!(
-                    "line {number}: {why}; {appended} messages of the lines before are appended"
-                ))
-            })?);
+        let read = match input.by_ref().take(LINE_BYTES + 1).read_until(b'\n', &mut line) {
+            Ok(0) => break,
+            Ok(_) => append_of(&line, topic.as_ref(), shape).map_err(|why| Failure::usage(why).into()),
+            Err(error) => Err(anyhow::Error::from(error).context(unreadable())),
+        };
+        match read {
+            Ok(message) => waiting.extend(message),
+            Err(error) => {
+                load.append(waiting).await?;
+                let appended = counted(load.appended, "message", "messages");
+                return Err(error.context(format!("stopped at line {number} after appending {appended}")));
+            }
         }
+        bytes += line.len();
         line.clear();
         // A pipe may have given a part of the next line.
         let must_wait = !input.buffer().contains(&b'\n');
@@ -94,6 +97,23 @@ impl Load {
     }
 }
 
+/// The append of a line; none for an empty one. `topic` replaces the one that the line names.
+fn append_of(line: &[u8], topic: Option<&Bytes>, shape: Shape) -> Result<Option<Action>, String> {
+    let too_long = || format!("a message is above the limit of {VALUE_BYTES_MAX} bytes: shorten it");
+    if line.len() as u64 > LINE_BYTES {
+        return Err(too_long());
+    }
+    if line.trim_ascii().is_empty() {
+        return Ok(None);
+    }
+    let (named, message) = read_line(line)?;
+    let append = message.append(&topic.cloned().or(named).unwrap_or_default(), shape);
+    let append = append.map_err(|bad| bad.to_string())?;
+    // The server would refuse the good lines of its batch, too.
+    let row_bytes = 2 + message.routing_key.len() + message.value.len();
+    if row_bytes > VALUE_BYTES_MAX + MESSAGE_HEADER_BYTES_MAX { Err(too_long()) } else { Ok(Some(append)) }
+}
+
 /// The topic that a line names, if it does, and its message.
 fn read_line(line: &[u8]) -> Result<(Option<Bytes>, Message), String> {
     let object: Json = serde_json::from_slice(line).map_err(|error| format!("no JSON object: {error}"))?;
@@ -115,19 +135,32 @@ fn read_line(line: &[u8]) -> Result<(Option<Bytes>, Message), String> {
 mod tests {
     use super::*;
     use crate::cmd::log_message_json;
-    use crate::output::Notation;
+    use crate::output::{Format, Output};
     use ebla_client::{LogMessage, Offset};
+    use proptest::prelude::*;
+
+    /// Any bytes, and texts that look like escapes or hexadecimal digits.
+    fn tricky() -> impl Strategy<Value = Bytes> {
+        let texts = r#"(\\x?|[0-9a-f]{2}|["\x00\r\n ä\u{feff}\u{2028}]){0,5}"#.prop_map(String::into_bytes);
+        prop_oneof![proptest::collection::vec(any::<u8>(), 0..6), texts].prop_map(Bytes::from)
+    }
+
+    proptest! {
+        #[test]
+        fn every_printed_message_is_read_back(
+            (topic, routing_key, value) in (tricky(), tricky(), tricky()),
+            hex in any::<bool>(),
+        ) {
+            let printed = LogMessage { lane: 3, offset: Offset::default(), routing_key, value };
+            let line = log_message_json(&Output::new(Format::Jsonl, hex), &topic, &printed).to_string();
+            let LogMessage { routing_key, value, .. } = printed;
+            prop_assert!(append_of(&value, None, Shape::LOG).is_err() || value.trim_ascii().is_empty());
+            prop_assert_eq!(read_line(line.as_bytes()), Ok((Some(topic), Message { routing_key, value })));
+        }
+    }
 
     #[test]
-    fn messages_come_back_from_their_lines() {
-        for (key, value) in [(&b"customer-7"[..], &b"order 12"[..]), (b"", b"\xff\0\\"), (b"\xfe", b"a\\b")] {
-            let (routing_key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-            let (lane, offset) = (3, Offset::default());
-            let message = LogMessage { lane, offset, routing_key: routing_key.clone(), value: value.clone() };
-            let line = log_message_json(&Notation::default(), b"paid", &message).to_string();
-            let read = read_line(line.as_bytes()).unwrap();
-            assert_eq!(read, (Some(Bytes::from("paid")), Message { routing_key, value }), "{line}");
-        }
+    fn a_line_needs_only_a_value() {
         let short = read_line(br#"{"value":"order 12"}"#).unwrap();
         assert_eq!(short, (None, Message { routing_key: Bytes::new(), value: "order 12".into() }));
         for (line, hint) in [
