@@ -4,6 +4,10 @@
 //! A consumer joins its group at every tablet of the topic. When a stream breaks, it joins again, and what it
 //! had not acknowledged is redelivered, to it or to others. An acknowledgement of a message that came before
 //! answers `LANE_TAKEN`.
+//!
+//! `line.rs` holds what the deliveries of one stream share.
+
+mod line;
 
 use crate::channel::Lane;
 use crate::client::{Client, Taker, Tries};
@@ -12,21 +16,27 @@ use crate::limits::{CONSUMER_BEAT, CONSUMER_REQUESTS_AHEAD, WATCH_SILENCE};
 use crate::log::{LogMessage, offset, topic_start};
 use crate::retry::Deadline;
 use bytes::Bytes;
+use ebla_kernel::limits::LOG_TRIES_MAX;
 use ebla_kernel::shape::log::{Offset, check_group, check_topic};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::offset_to_wire;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
+use ebla_proto::v1::consume_batches_request::Request as BatchRequest;
 use ebla_proto::v1::consume_request::Request;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use futures::StreamExt as _;
+use line::{Answers, Line, Receipt, Said, for_older_server, wrap};
+use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Streaming};
 
 /// How to consume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -61,7 +71,8 @@ pub struct Delivery {
     pub message: LogMessage,
     /// How often it was given in vain.
     pub tries: u32,
-    turn: u64,
+    tries_max: u32,
+    receipt: Receipt,
     line: Arc<Line>,
 }
 
@@ -103,50 +114,6 @@ impl Results {
     }
 }
 
-/// The way back to the server that gave a message.
-#[derive(Debug)]
-struct Line {
-    said: mpsc::Sender<Said>,
-    /// The last stay of each lane that is over.
-    over: Mutex<BTreeMap<u16, u64>>,
-}
-
-/// Acknowledgements that wait for their answers, by number.
-type Answers = HashMap<u64, oneshot::Sender<Result<(), Error>>>;
-
-#[derive(Debug)]
-enum Said {
-    Ack { request: v1::AckMessages, answer: oneshot::Sender<Result<(), Error>> },
-    Reject { lane: u16, turn: u64 },
-}
-
-impl Said {
-    /// What the server is told. The answer to an acknowledgement comes with its number.
-    fn request(self, last_id: &mut u64, answers: &mut Answers) -> Request {
-        match self {
-            Self::Ack { request, answer } => {
-                *last_id += 1;
-                answers.insert(*last_id, answer);
-                Request::Ack(v1::AckMessages { id: *last_id, ..request })
-            }
-            Self::Reject { lane, turn } => Request::Reject(v1::RejectMessage { lane: u32::from(lane), turn }),
-        }
-    }
-}
-
-impl Line {
-    fn end(&self, lane: u16, turn: u64) {
-        let mut over = self.over.lock().unwrap_or_else(PoisonError::into_inner);
-        let last = over.entry(lane).or_default();
-        *last = turn.max(*last);
-    }
-
-    fn is_over(&self, lane: u16, turn: u64) -> bool {
-        let over = self.over.lock().unwrap_or_else(PoisonError::into_inner);
-        over.get(&lane).is_some_and(|last| turn <= *last)
-    }
-}
-
 fn taken() -> Error {
     let hint = "the consumer no longer holds the lane; nothing was written: the messages are redelivered";
     Error::new(Reason::LaneTaken, hint)
@@ -168,12 +135,14 @@ impl Delivery {
     /// written. Then the message is redelivered.
     pub async fn ack_with(self, results: Results) -> Result<(), Error> {
         let (answer, answered) = oneshot::channel();
-        let (lane, offset) = (u32::from(self.message.lane), Some(offset_to_wire(self.message.offset)));
+        let Receipt { lane, turn, offset } = self.receipt;
+        let (lane, offset) = (u32::from(lane), Some(offset_to_wire(offset)));
         let (results, routing_key) = (results.ops, self.message.routing_key.clone());
-        let request = v1::AckMessages { id: 0, lane, turn: self.turn, offset, results, routing_key };
+        let request = v1::AckMessages { id: 0, lane, turn, offset, results, routing_key };
         if self.line.said.send(Said::Ack { request, answer }).await.is_err() {
             return Err(taken());
         }
+        self.line.acknowledge(self.receipt);
         answered.await.unwrap_or_else(|_| {
             let hint = "the connection broke before the answer to the acknowledgement: if it had no effect, \
                         the message is redelivered";
@@ -181,28 +150,41 @@ impl Delivery {
         })
     }
 
-    /// Gives the message back, with all later ones of its lane. After five tries a message becomes a dead
-    /// letter.
+    /// Gives the message back, with all later ones of its lane. That counts as a try of this message only: after
+    /// five, or the number that its group has, it becomes a dead letter. Earlier messages of the lane can be
+    /// acknowledged for another second. Otherwise they are redelivered.
     pub async fn reject(self) {
-        let (lane, turn) = (self.message.lane, self.turn);
-        self.line.end(lane, turn);
+        self.line.end(self.receipt);
         // Without a connection it is redelivered anyway.
-        let _ = self.line.said.send(Said::Reject { lane, turn }).await;
+        let _ = self.line.said.send(Said::Reject(self.receipt)).await;
+    }
+
+    /// Whether the message becomes a dead letter if it is rejected.
+    #[must_use]
+    pub fn is_last_try(&self) -> bool {
+        self.tries.saturating_add(1) >= self.tries_max
     }
 
     /// Whether others may have the message already.
     #[must_use]
     pub fn is_taken(&self) -> bool {
-        self.line.said.is_closed() || self.line.is_over(self.message.lane, self.turn)
+        self.line.is_over(self.receipt)
     }
 }
 
 /// One consumer of a group: a stream of `Result<Consumed, Error>`.
+///
+/// A consumer that is dropped without [`Self::close`], as by a panic, has died. That counts as a try of the first
+/// message that the caller has taken and not answered.
 #[derive(Debug)]
 pub struct Consumer {
     heard: mpsc::UnboundedReceiver<Result<Consumed, Error>>,
     stop: watch::Sender<bool>,
     parts: JoinSet<()>,
+    /// The streams of which the caller has taken messages.
+    lines: Vec<Arc<Line>>,
+    /// How many messages it has taken.
+    taken: u64,
 }
 
 impl Client {
@@ -253,7 +235,7 @@ impl Client {
         };
         let mut parts = JoinSet::new();
         parts.spawn(coordinator.run());
-        Ok(Consumer { heard, stop, parts })
+        Ok(Consumer { heard, stop, parts, lines: Vec::new(), taken: 0 })
     }
 }
 
@@ -265,8 +247,31 @@ impl Consumer {
 
     /// Leaves the group. Others get the messages that are not acknowledged, at once and as if they were new.
     pub async fn close(mut self) {
+        self.lines.clear();
         self.stop.send_replace(true);
         while self.parts.join_next().await.is_some() {}
+    }
+
+    fn hand_out(&mut self, delivery: &Delivery) {
+        self.taken += 1;
+        delivery.line.hand_out(delivery.receipt, self.taken);
+        if !self.lines.iter().any(|line| Arc::ptr_eq(line, &delivery.line)) {
+            self.lines.retain(|line| !line.said.is_closed());
+            self.lines.push(Arc::clone(&delivery.line));
+        }
+    }
+}
+
+impl Drop for Consumer {
+    fn drop(&mut self) {
+        // The messages of other tablets only waited.
+        let open = self.lines.iter().filter_map(|line| Some((line.first_open()?, line)));
+        if let Some((_, line)) = open.min_by_key(|(number, _)| *number) {
+            line.has_failed.store(true, Ordering::Relaxed);
+        }
+        self.stop.send_replace(true);
+        // The parts still send what was acknowledged, and then end.
+        self.parts.detach_all();
     }
 }
 
@@ -348,16 +353,9 @@ impl Part {
 
     /// Consumes until the consumer stops or the stream breaks.
     async fn stream(&mut self, tries: &mut Tries) -> Result<(), Error> {
-        let address = self.client.leader(&self.join.table, &self.join.from, tries).await?.address;
-        let (requests, outgoing) = mpsc::channel(CONSUMER_REQUESTS_AHEAD);
+        let (requests, mut responses) = self.open(tries).await?;
         let (said, mut saying) = mpsc::channel(CONSUMER_REQUESTS_AHEAD);
-        let line = Arc::new(Line { said, over: Mutex::default() });
-        // The channel is empty, and its other end is here.
-        let _ = requests.try_send(request(Request::Join(self.join.clone())));
-        let mut service = self.client.logs(&address, Lane::Watches)?;
-        let opening = timeout(WATCH_SILENCE, service.consume(ReceiverStream::new(outgoing))).await;
-        let opened = opening.map_err(|_| Error::new(Reason::Unavailable, "the server does not answer"))?;
-        let mut responses = opened?.into_inner();
+        let line = Arc::new(Line::new(said));
         let mut answers = Answers::new();
         let (mut last_id, mut beat) = (0, tokio::time::interval(CONSUMER_BEAT));
         loop {
@@ -370,16 +368,22 @@ impl Part {
                     continue;
                 }
                 Some(said) = saying.recv() => said.request(&mut last_id, &mut answers),
-                _ = beat.tick() => Request::StillHere(v1::StillHere {}),
+                _ = beat.tick() => wrap(Request::StillHere(v1::StillHere {})),
                 () = stopped(&mut self.stop) => break,
             };
-            if requests.send(request(next)).await.is_err() {
+            if requests.send(next).await.is_err() {
                 return Err(Error::new(Reason::Unavailable, "the connection of the consumer broke"));
             }
         }
         // What the consumer said before it was closed still counts.
+        let mut last = Vec::new();
         while let Ok(said) = saying.try_recv() {
-            let said = request(said.request(&mut last_id, &mut answers));
+            last.push(said.request(&mut last_id, &mut answers));
+        }
+        if line.has_failed.load(Ordering::Relaxed) {
+            last.push(BatchRequest::Failed(v1::ConsumerFailed {}));
+        }
+        for said in last {
             if !matches!(timeout(WATCH_SILENCE, requests.send(said)).await, Ok(Ok(()))) {
                 break;
             }
@@ -392,14 +396,43 @@ impl Part {
         Ok(())
     }
 
+    /// Joins the group at the leader of the tablet.
+    async fn open(
+        &self,
+        tries: &mut Tries,
+    ) -> Result<(mpsc::Sender<BatchRequest>, Streaming<v1::ConsumeResponse>), Error> {
+        let address = self.client.leader(&self.join.table, &self.join.from, tries).await?.address;
+        let mut service = self.client.logs(&address, Lane::Watches)?;
+        let joining = || {
+            let (requests, outgoing) = mpsc::channel(CONSUMER_REQUESTS_AHEAD);
+            // The channel is empty, and its other end is here.
+            let _ = requests.try_send(wrap(Request::Join(self.join.clone())));
+            (requests, ReceiverStream::new(outgoing))
+        };
+        let opening = async {
+            let (requests, outgoing) = joining();
+            match service.consume_batches(outgoing.map(batch_request)).await {
+                Err(status) if status.code() == Code::Unimplemented => {
+                    let (requests, outgoing) = joining();
+                    (requests, service.consume(outgoing.map(for_older_server)).await)
+                }
+                opened => (requests, opened),
+            }
+        };
+        let silent = |_| Error::new(Reason::Unavailable, "the server does not answer");
+        let (requests, opened) = timeout(WATCH_SILENCE, opening).await.map_err(silent)?;
+        Ok((requests, opened?.into_inner()))
+    }
+
     async fn hear(&self, response: v1::ConsumeResponse, line: &Arc<Line>, answers: &mut Answers) {
-        let v1::ConsumeResponse { messages, turn, tries, taken, gaps, acks, next } = response;
+        let v1::ConsumeResponse { messages, turn, tries, taken, gaps, acks, next, tries_max } = response;
+        let tries_max = if tries_max == 0 { LOG_TRIES_MAX.into() } else { tries_max };
         if !next.is_empty() && !*self.stop.borrow() {
             // The coordinator lives as long as its parts.
             let _ = self.found.send(next).await;
         }
         for v1::TakenLane { lane, turn } in taken {
-            line.end(u16::try_from(lane).unwrap_or(u16::MAX), turn);
+            line.end(Receipt { lane: u16::try_from(lane).unwrap_or(u16::MAX), turn, offset: Offset::FIRST });
         }
         for v1::AckAnswer { id, error } in acks {
             if let Some(answer) = answers.remove(&id) {
@@ -415,7 +448,9 @@ impl Part {
         for (at, message) in messages.into_iter().enumerate() {
             let tries = if at == 0 { tries } else { 0 };
             let (message, line) = (LogMessage::from_wire(message), Arc::clone(line));
-            let _ = self.out.send(Ok(Consumed::Message(Delivery { message, tries, turn, line })));
+            let receipt = Receipt { lane: message.lane, turn, offset: message.offset };
+            let _ =
+                self.out.send(Ok(Consumed::Message(Delivery { message, tries, tries_max, receipt, line })));
         }
     }
 }
@@ -429,7 +464,12 @@ impl futures::Stream for Consumer {
             match ready!(self.heard.poll_recv(context)) {
                 // What was given to others meanwhile is not worth the work.
                 Some(Ok(Consumed::Message(delivery))) if delivery.is_taken() => {}
-                heard => return Poll::Ready(heard),
+                heard => {
+                    if let Some(Ok(Consumed::Message(delivery))) = &heard {
+                        self.hand_out(delivery);
+                    }
+                    return Poll::Ready(heard);
+                }
             }
         }
     }
@@ -441,29 +481,30 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-fn request(request: Request) -> v1::ConsumeRequest {
-    v1::ConsumeRequest { request: Some(request) }
+fn batch_request(request: BatchRequest) -> v1::ConsumeBatchesRequest {
+    v1::ConsumeBatchesRequest { request: Some(request) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::StreamExt as _;
 
     #[tokio::test]
     async fn a_message_that_others_have_got_is_left_out() {
         let (said, _saying) = mpsc::channel(1);
-        let line = Arc::new(Line { said, over: Mutex::default() });
+        let line = Arc::new(Line::new(said));
         let (out, heard) = mpsc::unbounded_channel();
         for lane in [1, 2] {
             let message = v1::LogMessage { lane, ..v1::LogMessage::default() };
             let message = LogMessage::from_wire(message);
-            let delivery = Delivery { message, tries: 0, turn: 7, line: Arc::clone(&line) };
+            let receipt = Receipt { lane: message.lane, turn: 7, offset: message.offset };
+            let delivery = Delivery { message, tries: 0, tries_max: 5, receipt, line: Arc::clone(&line) };
             out.send(Ok(Consumed::Message(delivery))).unwrap();
         }
         drop(out);
-        line.end(1, 7);
-        let consumer = Consumer { heard, stop: watch::Sender::new(false), parts: JoinSet::new() };
+        line.end(Receipt { lane: 1, turn: 7, offset: Offset::FIRST });
+        let (stop, parts) = (watch::Sender::new(false), JoinSet::new());
+        let consumer = Consumer { heard, stop, parts, lines: Vec::new(), taken: 0 };
         let lanes = consumer.map(|heard| match heard {
             Ok(Consumed::Message(delivery)) => delivery.message.lane,
             other => panic!("{other:?}"),

@@ -114,7 +114,7 @@ pub use ebla_tls::{Mode as TlsMode, TlsSettings};
 pub use error::Error;
 pub use heat::{Heat, HeatHistory};
 pub use inspect::{Files, InspectOptions, Inspected, InspectedProcess};
-pub use log::{LogGroup, LogMessage, LogStream, ReadLog};
+pub use log::{GroupPosition, GroupSettings, LogGroup, LogMessage, LogStream, ReadLog};
 pub use lost::{LostPage, LostPlace, LostRecords};
 pub use metadata::KeptMetadata;
 pub use outcome::{Committed, MalformedTicket, Outcome, Ticket};

@@ -11,6 +11,7 @@ use crate::split::Part as WritePart;
 use crate::write::{Batch, WriteOptions};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::limits::LOG_TRIES_MAX;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::log::{self, BadName, LogKey, Message, Offset};
@@ -19,6 +20,7 @@ use ebla_proto::convert::{non_empty, offset_to_wire};
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::log_service_client::LogServiceClient;
+use ebla_proto::v1::set_group_request::Position;
 use futures::StreamExt as _;
 use futures::future::try_join_all;
 use std::collections::VecDeque;
@@ -73,6 +75,30 @@ pub struct LogGroup {
     pub dead_letters: u64,
     /// Lanes and offsets of some of them: of the first hundred in each tablet.
     pub first_dead: Vec<(u16, Offset)>,
+}
+
+/// The settings of a consumer group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct GroupSettings {
+    /// After so many tries a message becomes a dead letter.
+    pub tries_max: u8,
+}
+
+/// Where a consumer group continues.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum GroupPosition {
+    /// With the oldest message.
+    Start,
+    /// With the messages that are appended from now on.
+    End,
+    /// With the message at this offset, or the next one.
+    At(Offset),
+    /// With the messages behind this offset.
+    After(Offset),
+    /// With the messages that were appended after this time.
+    Since(Hlc),
 }
 
 impl From<BadName> for Error {
@@ -178,8 +204,15 @@ impl Client {
 
     /// Reads the messages of a topic in the order of their offsets, as of now.
     pub fn read_log(&self, table: &str, topic: impl Into<Bytes>, read: ReadLog) -> LogStream {
+        self.read_log_at(table, topic, read, Hlc::MIN)
+    }
+
+    /// The same as of a timestamp within the retention of the table. A watch since that timestamp continues the
+    /// read without a gap.
+    pub fn read_log_at(&self, table: &str, topic: impl Into<Bytes>, read: ReadLog, at: Hlc) -> LogStream {
         let (out, messages) = mpsc::channel(LOG_MESSAGES_AHEAD);
-        let merge = Merge { client: self.clone(), table: table.to_owned(), topic: topic.into(), read, at: 0 };
+        let merge =
+            Merge { client: self.clone(), table: table.to_owned(), topic: topic.into(), read, at: at.0 };
         let mut tasks = JoinSet::new();
         tasks.spawn(merge.run(out));
         LogStream { messages, _tasks: tasks }
@@ -225,6 +258,19 @@ impl Client {
     /// # Errors
     /// As [`Self::get`]; `WRONG_SHAPE` for a table that is no log.
     pub async fn log_groups(&self, table: &str, topic: Option<Bytes>) -> Result<Vec<LogGroup>, Error> {
+        let groups = self.log_groups_with_settings(table, topic).await?;
+        Ok(groups.into_iter().map(|(group, _)| group).collect())
+    }
+
+    /// The same, with the settings of each group.
+    ///
+    /// # Errors
+    /// As [`Self::log_groups`].
+    pub async fn log_groups_with_settings(
+        &self,
+        table: &str,
+        topic: Option<Bytes>,
+    ) -> Result<Vec<(LogGroup, GroupSettings)>, Error> {
         let (mut from, mut groups) = (topic.as_deref().map_or_else(Bytes::new, topic_start), Vec::new());
         loop {
             let request = v1::ListGroupsRequest { table: table.to_owned(), topic: topic.clone(), from };
@@ -318,6 +364,89 @@ impl Client {
         Ok(found)
     }
 
+    /// Moves a consumer group, and creates it if there is none. False if it was created.
+    ///
+    /// Its consumers may be connected: they continue at the new position, and their acknowledgements of earlier
+    /// deliveries are refused. A position in the future means the end.
+    ///
+    /// ```no_run
+    /// # async fn f(client: ebla_client::Client) -> Result<(), ebla_client::Error> {
+    /// client.move_log_group("shop", "paid", "billing", ebla_client::GroupPosition::End).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Self::get`]. Tablets change one after the other, so repeat the call after an error.
+    pub async fn move_log_group(
+        &self,
+        table: &str,
+        topic: impl Into<Bytes>,
+        group: impl Into<Bytes>,
+        to: GroupPosition,
+    ) -> Result<bool, Error> {
+        let position = Some(match to {
+            GroupPosition::Start => Position::Start(true),
+            GroupPosition::End => Position::End(true),
+            GroupPosition::At(offset) => Position::After(offset_to_wire(offset.prev())),
+            GroupPosition::After(offset) => Position::After(offset_to_wire(offset)),
+            GroupPosition::Since(ts) => Position::After(offset_to_wire(Offset::end_of(ts))),
+        });
+        let (table, topic, group) = (table.to_owned(), topic.into(), group.into());
+        self.set_group(v1::SetGroupRequest { table, topic, group, position, ..Default::default() }).await
+    }
+
+    /// Sets after how many tries a message of a consumer group becomes a dead letter, and creates the group if
+    /// there is none. False if it was created.
+    ///
+    /// # Errors
+    /// As [`Self::move_log_group`]; `BAD_REQUEST` for 0; `NOT_FINALIZED` below cluster version 3.
+    pub async fn set_log_group_tries(
+        &self,
+        table: &str,
+        topic: impl Into<Bytes>,
+        group: impl Into<Bytes>,
+        tries_max: u8,
+    ) -> Result<bool, Error> {
+        if tries_max == 0 {
+            return Err(Error::new(Reason::BadRequest, "a message needs at least one try: give 1 to 255"));
+        }
+        let (table, topic, group, tries_max) =
+            (table.to_owned(), topic.into(), group.into(), tries_max.into());
+        self.set_group(v1::SetGroupRequest { table, topic, group, tries_max, ..Default::default() }).await
+    }
+
+    /// Sends the request to each tablet of its topic. Whether the group existed.
+    async fn set_group(&self, mut request: v1::SetGroupRequest) -> Result<bool, Error> {
+        let (start, mut found) = (topic_start(&request.topic), false);
+        request.from = start.clone();
+        while !request.from.is_empty() {
+            let call = |address: String| {
+                let request = request.clone();
+                async move {
+                    match self.logs(&address, Lane::Calls)?.set_group(request).await {
+                        Err(status) if status.code() == tonic::Code::Unimplemented => {
+                            let hint = format!(
+                                "the server at {address} is of an older release that cannot change a consumer \
+                                 group: upgrade all servers first"
+                            );
+                            Err(Error::new(Reason::NotFinalized, hint))
+                        }
+                        set => Ok(set?.into_inner()),
+                    }
+                }
+            };
+            let set = match self.at_leader(&request.table, &request.from, call).await {
+                Ok(set) => set,
+                Err(error) if request.from == start => return Err(error),
+                Err(error) => {
+                    return Err(error.context("only some lanes are changed; try again").indefinite());
+                }
+            };
+            (request.from, found) = (set.next, found || set.found);
+        }
+        Ok(found)
+    }
+
     /// The shape of a log, which says how many lanes a topic has.
     async fn log_shape(&self, table: &str) -> Result<Shape, Error> {
         match self.shape(table).await? {
@@ -363,13 +492,14 @@ pub(crate) fn topic_start(topic: &[u8]) -> Bytes {
 }
 
 /// A group has a part in every tablet of its topic.
-fn add_group(groups: &mut Vec<LogGroup>, part: v1::LogGroup) {
-    let v1::LogGroup { topic, group, consumers, behind, oldest_ts, dead_letters, first_dead } = part;
+fn add_group(groups: &mut Vec<(LogGroup, GroupSettings)>, part: v1::LogGroup) {
+    let v1::LogGroup { topic, group, consumers, behind, oldest_ts, dead_letters, first_dead, tries_max } =
+        part;
     let oldest = (oldest_ts > 0).then_some(Hlc(oldest_ts));
     let place = |dead: v1::DeadLetter| (u16::try_from(dead.lane).unwrap_or(u16::MAX), offset(dead.offset));
     let first_dead: Vec<_> = first_dead.into_iter().map(place).collect();
-    match groups.iter_mut().find(|known| known.topic == topic && known.group == group) {
-        Some(known) => {
+    match groups.iter_mut().find(|(known, _)| known.topic == topic && known.group == group) {
+        Some((known, _)) => {
             // Each consumer is at every tablet, or soon will be.
             known.consumers = known.consumers.max(u64::from(consumers));
             known.behind += behind;
@@ -379,7 +509,9 @@ fn add_group(groups: &mut Vec<LogGroup>, part: v1::LogGroup) {
         }
         None => {
             let consumers = u64::from(consumers);
-            groups.push(LogGroup { topic, group, consumers, behind, oldest, dead_letters, first_dead });
+            let tries_max = u8::try_from(tries_max).ok().filter(|tries| *tries > 0).unwrap_or(LOG_TRIES_MAX);
+            let group = LogGroup { topic, group, consumers, behind, oldest, dead_letters, first_dead };
+            groups.push((group, GroupSettings { tries_max }));
         }
     }
 }
@@ -436,7 +568,7 @@ impl Merge {
         log::check_topic(&self.topic)?;
         let mut readers: Vec<Reader> =
             self.tablets().await?.into_iter().map(|range| Reader::new(range, None)).collect();
-        if readers.len() > 1 {
+        if readers.len() > 1 && self.at == 0 {
             let mut times = Vec::new();
             for reader in &readers {
                 times.push(self.client.time_of(self.request(&reader.range, None)));
@@ -560,12 +692,14 @@ mod tests {
             oldest_ts,
             dead_letters,
             first_dead: Vec::new(),
+            tries_max: 0,
         };
         let mut groups = Vec::new();
         for part in [part(1, 0, 0, 1), part(2, 5, 9, 0), part(0, 1, 7, 0)] {
             add_group(&mut groups, part);
         }
-        let [group] = &groups[..] else { panic!("{groups:?}") };
+        let [(group, settings)] = &groups[..] else { panic!("{groups:?}") };
+        assert_eq!(settings.tries_max, LOG_TRIES_MAX, "an older server does not tell it");
         assert_eq!((group.consumers, group.behind, group.dead_letters), (2, 6, 1));
         assert_eq!(group.oldest, Some(Hlc(7)));
     }

@@ -40,8 +40,8 @@ pub use job::{Job, Patience};
 pub use keys::{DestroyKey, MasterKeys};
 pub use load::{Load, LoadFormat};
 pub use log::{
-    AppendLog, ConsumeLog, DeleteLogGroup, GetResult, LoadLog, Log, LogGroupName, LogGroups, LogName,
-    ReadLog, Since, Topic,
+    AppendLog, ConsumeLog, DeleteLogGroup, GetResult, LoadLog, Log, LogGroupName, LogGroups, LogName, MoveTo,
+    ReadLog, SetLogGroup, Since, Topic, WatchSince,
 };
 pub use lost::{DiscardLost, ListLost, Lost, LostRecord, ReplayLost};
 pub use masters::{Masters, RebuildMasters};
@@ -579,9 +579,9 @@ pub struct Watch {
     #[command(flatten)]
     pub keys: Keys,
     /// Begin after the event with this token, or after this timestamp: a version's ts, an RFC 3339
-    /// time, or a duration ago such as -5m
-    #[arg(long, allow_hyphen_values = true, value_parser = parse::since, value_name = "TS|TOKEN")]
-    pub since: Option<parse::Begin>,
+    /// time, or a duration ago such as -5m. In a log, also after the message with this offset
+    #[arg(long, allow_hyphen_values = true, value_name = "TS|TOKEN")]
+    pub since: Option<WatchSince>,
     /// Begin with all current rows
     #[arg(long, conflicts_with = "since")]
     pub snapshot: bool,

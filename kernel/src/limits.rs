@@ -646,12 +646,23 @@ pub const LOG_UNACKED_BYTES_MAX: u64 = 8 << 20;
 /// Bytes of the results that one batch takes with acknowledgements.
 pub const LOG_RESULTS_BYTES_MAX: u64 = 1 << 20;
 
-/// How often a message is given before it becomes a dead letter.
+/// How often a message is given before it becomes a dead letter, unless its group has another number.
 pub const LOG_TRIES_MAX: u8 = 5;
+
+/// Failed messages of one lane whose tries a group counts at once. They share a row, which is written with
+/// each acknowledgement. Beyond this number the lane is delivered one message at a time.
+pub const LOG_MARKS_MAX: usize = 100;
+
+/// How long a consumer that rejects a message can still acknowledge the earlier ones of the lane, in
+/// milliseconds. The lane waits meanwhile.
+pub const LOG_REJECT_GRACE_MS: u64 = 1_000;
 
 /// How long a message rests that a consumer rejected, in milliseconds; twice as long after each further try.
 /// So a failure that passes makes no dead letter.
 pub const LOG_REST_MS: u64 = 250;
+
+/// The longest of these rests: the lane waits, too.
+pub const LOG_REST_MS_MAX: u64 = 10_000;
 
 /// After so many milliseconds without a word a consumer counts as gone. Clients say something every ten
 /// seconds.

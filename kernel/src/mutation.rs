@@ -283,6 +283,10 @@ pub enum Mutation {
     ResultWithoutOffset,
     /// Messages expire unseen, and no consumer is told.
     GapUntold,
+    /// A rejection counts for the first message that the consumer has of the lane, whichever it names.
+    RejectBlamesFirst,
+    /// A consumer that dies with several messages makes a dead letter of the first one.
+    DeathBlamesFirst,
     /// A rule of journals; a world of its own finds these (`cluster-tests/src/sim/journals`).
     Journal(JournalBug),
 }
@@ -439,13 +443,15 @@ impl Mutation {
 
     /// Those that show themselves only in logs; a smaller world of its own finds them all
     /// (`kernel/tests/log_world.rs`).
-    pub const OF_LOGS: [Self; 6] = [
+    pub const OF_LOGS: [Self; 8] = [
         Self::AppendKeyByClock,
         Self::LogReadsAboveClosed,
         Self::OffsetBeforeAck,
         Self::LaneGivenTwice,
         Self::ResultWithoutOffset,
         Self::GapUntold,
+        Self::RejectBlamesFirst,
+        Self::DeathBlamesFirst,
     ];
 
     /// Those that show themselves only where a table in memory loses every copy; its golden script
@@ -611,6 +617,7 @@ impl Mutation {
             Self::LaneGivenTwice => "g3",
             Self::ResultWithoutOffset => "g5",
             Self::GapUntold => "g2",
+            Self::RejectBlamesFirst | Self::DeathBlamesFirst => "g6",
             Self::Journal(bug) => bug.rule(),
         }
     }
@@ -747,6 +754,7 @@ impl Mutation {
             Self::LaneGivenTwice => &["g3"],
             Self::ResultWithoutOffset => &["g5"],
             Self::GapUntold => &["g2"],
+            Self::RejectBlamesFirst | Self::DeathBlamesFirst => &["g6"],
             Self::Journal(_) => &[],
         }
     }

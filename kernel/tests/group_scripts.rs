@@ -2,12 +2,13 @@
 //!
 //! A script holds comments (`#`), commands (`>`) and, indented below each command, what the core wants done.
 //! `UPDATE=1` rewrites the files. An offset is a number; `9+` is the last place of timestamp 9. Consumers are
-//! `c1`, acknowledgements `a1`, reads `n1`, and each message has 100 bytes.
+//! `c1`, acknowledgements `a1`, reads `n1`, and each message has 100 bytes. `7x2` is a message that
+//! has failed twice.
 
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::limits::{CONSUMER_PATIENCE_MS_DEFAULT, LOG_UNACKED_MAX};
-use ebla_kernel::shape::group::{AckId, ConsumerId, Effect, Given, Group, Input, Place, Turn};
+use ebla_kernel::shape::group::{AckId, ConsumerId, Effect, Given, Group, Input, Mark, Place, Turn};
 use ebla_kernel::shape::log::Offset;
 use std::fmt::Write as _;
 use std::path::Path;
@@ -65,7 +66,11 @@ fn input(command: &str) -> Input {
             offset: offset(words[4]),
             bytes: named("bytes").map_or(0, number),
         },
-        "reject" => Input::Reject { consumer: consumer(), lane: lane(2), turn: turn() },
+        "reject" => {
+            let offset = named("offset").map(offset);
+            Input::Reject { consumer: consumer(), lane: lane(2), turn: turn(), offset }
+        }
+        "tries" => Input::TriesMax { lane: lane(1), tries_max: words[2].parse().expect("tries") },
         "read" => {
             let messages = words[3..].iter().filter(|word| !word.contains('='));
             Input::Read {
@@ -83,6 +88,14 @@ fn input(command: &str) -> Input {
     }
 }
 
+fn show_marks(marks: impl IntoIterator<Item = (Offset, Mark)>) -> String {
+    let mark = |(offset, mark)| match mark {
+        Mark::Tried(tries) => format!(", {}x{tries}", show(offset)),
+        Mark::Dead => format!(", without {}", show(offset)),
+    };
+    marks.into_iter().map(mark).collect()
+}
+
 fn line(effect: &Effect) -> String {
     match effect {
         Effect::Read { lane, number, after, messages_max, bytes_max } => {
@@ -91,8 +104,13 @@ fn line(effect: &Effect) -> String {
                 "read lane {lane} as n{number}: after {after}, {messages_max} messages, {bytes_max} bytes"
             )
         }
-        Effect::Give { consumer, lane, turn, number, tries } => {
-            format!("give c{} lane {lane} turn={}: n{number}, tries {tries}", consumer.0, turn.0)
+        Effect::Give { consumer, lane, turn, number, marks, .. } => {
+            format!(
+                "give c{} lane {lane} turn={}: n{number}{}",
+                consumer.0,
+                turn.0,
+                show_marks(marks.clone())
+            )
         }
         Effect::Gap { consumer, lane, from, to } => {
             format!("gap for c{} in lane {lane}: {} to {}", consumer.0, show(*from), show(*to))
@@ -100,10 +118,19 @@ fn line(effect: &Effect) -> String {
         Effect::Take { consumer, lane, turn } => {
             format!("take lane {lane} turn={} from c{}", turn.0, consumer.0)
         }
-        Effect::Commit { lane, place, acks, dead } => {
+        Effect::Commit { lane, place, acks, dead, retries } => {
             let acks: String = acks.iter().map(|ack| format!(", a{}", ack.0)).collect();
-            let dead = dead.map_or(String::new(), |dead| format!(", dead letter {}", show(dead)));
-            format!("write lane {lane}: place {}, tries {}{acks}{dead}", show(place.offset), place.tries)
+            let dead: String = dead.iter().map(|dead| format!(", dead letter {}", show(*dead))).collect();
+            let retries = retries.clone().unwrap_or_default();
+            let mut more = show_marks(retries.marks);
+            if retries.isolated_upto > Offset::FIRST {
+                write!(more, ", isolated up to {}", show(retries.isolated_upto)).unwrap();
+            }
+            format!(
+                "write lane {lane}: place {}, tries {}{acks}{dead}{more}",
+                show(place.offset),
+                place.tries
+            )
         }
         Effect::Answer { ack, answer } => format!("a{}: {answer:?}", ack.0),
         Effect::End(consumer) => format!("end c{}", consumer.0),

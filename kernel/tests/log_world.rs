@@ -6,7 +6,9 @@
 //! - g1: a reader of a lane never meets a message below one that it was given;
 //! - g3: a lane has one consumer, and only its acknowledgements count;
 //! - g4: the place of the group never passes a message that is not acknowledged;
-//! - g5: the results of an acknowledgement are written if and only if its offset is.
+//! - g5: the results of an acknowledgement are written if and only if its offset is;
+//! - g6: a dead letter was rejected, or its results were refused, or it was the only open message of a consumer
+//!   that failed.
 //!
 //! What must hold when everything is calm (g2): each message was acknowledged once, became a dead letter, or
 //! lies in a gap that a consumer was told of.

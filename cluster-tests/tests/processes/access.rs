@@ -169,6 +169,12 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             let join = v1::JoinGroup { table: name, group: key, ..Default::default() };
             v1::ConsumeRequest { request: Some(v1::consume_request::Request::Join(join)) }.encode_to_vec()
         }
+        "LogService.ConsumeBatches" => {
+            let join = v1::JoinGroup { table: name, group: key, ..Default::default() };
+            let join = v1::ConsumeRequest { request: Some(v1::consume_request::Request::Join(join)) };
+            let request = Some(v1::consume_batches_request::Request::Consume(join));
+            v1::ConsumeBatchesRequest { request }.encode_to_vec()
+        }
         "LogService.DeleteGroup" => {
             v1::DeleteGroupRequest { table: name, group: key, ..Default::default() }.encode_to_vec()
         }
@@ -182,6 +188,10 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             v1::ListTopicsRequest { table: name, ..Default::default() }.encode_to_vec()
         }
         "LogService.Read" => v1::ReadRequest { table: name, ..Default::default() }.encode_to_vec(),
+        "LogService.SetGroup" => {
+            v1::SetGroupRequest { table: name, group: key, tries_max: 1, ..Default::default() }
+                .encode_to_vec()
+        }
         "LostService.ListLost" => v1::ListLostRequest { table: name, ..Default::default() }.encode_to_vec(),
         "LostService.ShowLost" => v1::ShowLostRequest { id: 1 }.encode_to_vec(),
         "RoomService.Publish" => v1::PublishRequest { room, ..Default::default() }.encode_to_vec(),

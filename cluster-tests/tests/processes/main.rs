@@ -23,6 +23,7 @@ mod backups;
 mod balance;
 mod cli;
 mod clocks;
+mod consumers;
 mod copies;
 mod copy_reads;
 mod debug;

@@ -2,7 +2,7 @@
 
 use super::{Ack, Content, Wait};
 use crate::parse;
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use ebla_client::Offset;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -25,8 +25,10 @@ pub enum Log {
     Groups(LogGroups),
     /// Read a row that consumers wrote together with an acknowledgement
     Get(GetResult),
-    /// Print the messages that a consumer group gave up after five tries
+    /// Print the messages that a consumer group gave up after their last try
     DeadLetters(LogGroupName),
+    /// Move a consumer group to a time, an offset, the start or the end, or set its number of tries
+    SetGroup(SetLogGroup),
     /// Delete a consumer group with its dead letters
     DeleteGroup(DeleteLogGroup),
 }
@@ -43,6 +45,7 @@ impl Log {
             Self::Groups(args) => &args.table,
             Self::Get(args) => &args.table,
             Self::DeadLetters(args) => &args.table,
+            Self::SetGroup(args) => &args.table,
             Self::DeleteGroup(args) => &args.table,
         }
     }
@@ -129,6 +132,51 @@ impl FromStr for Since {
     }
 }
 
+/// Where a watch begins.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum WatchSince {
+    /// Behind a message of a log.
+    Offset(Offset),
+    /// As in every table.
+    Other(parse::Begin),
+}
+
+impl FromStr for WatchSince {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Offset::parse(text)
+            .map_or_else(|| parse::since(text).map(Self::Other), |offset| Ok(Self::Offset(offset)))
+    }
+}
+
+/// Where a consumer group is moved.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MoveTo {
+    /// To the oldest message.
+    Start,
+    /// Behind the newest message.
+    End,
+    /// To a message.
+    Offset(Offset),
+    /// To the first message after a time.
+    At(parse::At),
+}
+
+impl FromStr for MoveTo {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match (text, text.parse()) {
+            ("start", _) => Ok(Self::Start),
+            ("end", _) => Ok(Self::End),
+            (_, Ok(Since::Offset(offset))) => Ok(Self::Offset(offset)),
+            (_, Ok(Since::At(at))) => Ok(Self::At(at)),
+            (_, Err(error)) => Err(format!("{error}, or start or end")),
+        }
+    }
+}
+
 #[derive(Args, Debug)]
 pub struct ConsumeLog {
     /// Name of the table
@@ -195,6 +243,33 @@ pub struct LogGroupName {
     /// Name of the consumer group
     #[arg(long, allow_hyphen_values = true, value_name = "GROUP")]
     pub group: OsString,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("change").required(true).multiple(true).args(["to", "since", "tries"])))]
+pub struct SetLogGroup {
+    /// Name of the table
+    pub table: String,
+    #[command(flatten)]
+    pub topic: Topic,
+    /// Name of the consumer group; it is created if there is none
+    #[arg(long, allow_hyphen_values = true, value_name = "GROUP")]
+    pub group: OsString,
+    /// Continue at the start, at the end, with the message at this offset, or with the first one after this
+    /// time: an RFC 3339 time, or a duration ago such as -2h
+    #[arg(long, allow_hyphen_values = true, value_name = "start|end|TIME|OFFSET")]
+    pub to: Option<MoveTo>,
+    /// Continue with the messages that `ebla log read --since` prints: those after this offset or time
+    #[arg(long, allow_hyphen_values = true, value_name = "TIME|OFFSET", conflicts_with = "to")]
+    pub since: Option<Since>,
+    /// Make a message a dead letter after this number of tries, 1 to 255; a new group has 5
+    #[arg(long, value_name = "N", value_parser = parse::number(1, u8::MAX))]
+    pub tries: Option<u8>,
+    /// Do not ask for confirmation of a move
+    #[arg(long)]
+    pub yes: bool,
     #[command(flatten)]
     pub wait: Wait,
 }

@@ -9,7 +9,7 @@ use crate::parse::duration_text;
 use anyhow::Context as _;
 use bytes::Bytes;
 use ebla_client::{ConsumeOptions, Consumed, Consumer, Delivery, Reason};
-use ebla_kernel::limits::{CONSUMER_PATIENCE_MS_DEFAULT, LOG_TRIES_MAX};
+use ebla_kernel::limits::CONSUMER_PATIENCE_MS_DEFAULT;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::hex::to_hex;
 use futures::FutureExt as _;
@@ -177,7 +177,7 @@ impl Work {
                 // The message is redelivered as if it were new.
                 break;
             } else {
-                let is_last = delivery.tries + 1 >= u32::from(LOG_TRIES_MAX);
+                let is_last = delivery.is_last_try() && !delivery.is_taken();
                 let end = if is_last { "it is a dead letter now" } else { "it is redelivered" };
                 note(&format!("the command failed for message {offset} ({status}): {end}"));
                 delivery.reject().await;

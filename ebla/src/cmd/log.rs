@@ -1,14 +1,16 @@
-//! `ebla log`: append, read, topics, groups, get, delete-group; what consumes is in `consume.rs`.
+//! `ebla log`: append, read, topics, groups, get, set-group, delete-group; what consumes is in `consume.rs`.
 
 use super::{confirm, connect, consume, load_log, of_shape, output, timestamp, written};
 use crate::cli::{
-    AppendLog, DeleteLogGroup, GetResult, Global, Log, LogGroupName, LogGroups, LogName, ReadLog, Since,
-    Topic,
+    AppendLog, DeleteLogGroup, GetResult, Global, Log, LogGroupName, LogGroups, LogName, MoveTo, ReadLog,
+    SetLogGroup, Since, Topic,
 };
 use crate::exit::Failure;
 use crate::output::{Field, Notation, Output, argument_bytes, optional_bytes};
 use bytes::Bytes;
-use ebla_client::{Batch, Client, Hlc, LogGroup, LogMessage, Offset, Outcome, WriteOptions};
+use ebla_client::{
+    Batch, Client, GroupPosition, GroupSettings, Hlc, LogGroup, LogMessage, Offset, Outcome, WriteOptions,
+};
 use ebla_kernel::shape::log::Message;
 use futures::StreamExt as _;
 use serde_json::{Value as Json, json};
@@ -31,6 +33,7 @@ async fn run_command(global: &Global, command: Log) -> anyhow::Result<ExitCode> 
         Log::Groups(args) => groups(global, args, &mut out).await?,
         Log::Get(args) => get(global, args, &mut out).await?,
         Log::DeadLetters(args) => dead_letters(global, args, &mut out).await?,
+        Log::SetGroup(args) => change_group(global, args, &mut out).await?,
         Log::DeleteGroup(args) => delete_group(global, args, &mut out).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -131,13 +134,14 @@ pub fn topic_json(notation: &Notation, topic: &[u8]) -> Json {
 }
 
 /// How far a consumer group is, as an object. `now` is the time of the cluster.
-pub fn group_json(notation: &Notation, group: &LogGroup, now: Hlc) -> Json {
+pub fn group_json(notation: &Notation, (group, settings): &(LogGroup, GroupSettings), now: Hlc) -> Json {
     let oldest = group.oldest.map(|oldest| now.ms().saturating_sub(oldest.ms()) / 1_000);
     let others = json!({
         "consumers": group.consumers,
         "behind": group.behind,
         "oldest_unread_s": oldest,
         "dead_letters": group.dead_letters,
+        "tries": settings.tries_max,
     });
     notation.bytes_json(&[("topic", &group.topic), ("group", &group.group)], others)
 }
@@ -145,10 +149,10 @@ pub fn group_json(notation: &Notation, group: &LogGroup, now: Hlc) -> Json {
 async fn groups(global: &Global, args: LogGroups, out: &mut Output) -> anyhow::Result<()> {
     let topic = args.topic.as_ref().map(|topic| argument_bytes(topic, global.hex));
     let client = connect(global, args.wait).await?;
-    let groups = client.log_groups(&args.table, topic).await?;
+    let groups = client.log_groups_with_settings(&args.table, topic).await?;
     let now = client.now(&args.table).await?;
     let objects: Vec<Json> = groups.iter().map(|group| group_json(out, group, now)).collect();
-    out.list(&["topic", "group", "consumers", "behind", "oldest_unread_s", "dead_letters"], &objects)
+    out.list(&["topic", "group", "consumers", "behind", "oldest_unread_s", "dead_letters", "tries"], &objects)
 }
 
 async fn get(global: &Global, args: GetResult, out: &mut Output) -> anyhow::Result<()> {
@@ -181,6 +185,49 @@ async fn dead_letters(global: &Global, args: LogGroupName, out: &mut Output) -> 
     };
     client.visit_dead_letters(&args.table, (&topic, &name), print).await?;
     out.end_stream()
+}
+
+async fn change_group(global: &Global, args: SetLogGroup, out: &mut Output) -> anyhow::Result<()> {
+    let (topic, group) = (topic_name(&args.topic, global), argument_bytes(&args.group, global.hex));
+    let name = out.text(&group);
+    if args.to.is_some() || args.since.is_some() {
+        confirm(args.yes, &format!("moving the consumer group {name:?}"))?;
+    }
+    let object = set_group(&connect(global, args.wait).await?, (topic, group), &args, out).await?;
+    let state = object["state"].as_str().unwrap_or_default();
+    let (behind, tries) = (&object["behind"], &object["tries"]);
+    out.one(&object, || format!("{state} the consumer group {name:?} (behind={behind}, tries={tries})"))
+}
+
+/// Changes a consumer group, and tells how far it is then.
+pub async fn set_group(
+    client: &Client,
+    (topic, name): (Bytes, Bytes),
+    args: &SetLogGroup,
+    notation: &Notation,
+) -> anyhow::Result<Json> {
+    let table = &args.table;
+    let position = match args.to {
+        Some(MoveTo::Start) => Some(GroupPosition::Start),
+        Some(MoveTo::End) => Some(GroupPosition::End),
+        Some(MoveTo::Offset(offset)) => Some(GroupPosition::At(offset)),
+        Some(MoveTo::At(at)) => timestamp(client, table, Some(at)).await?.map(GroupPosition::Since),
+        None => offset_of(client, table, args.since).await?.map(GroupPosition::After),
+    };
+    let mut existed = true;
+    // The tries come first: the cluster may refuse them, and then nothing has changed.
+    if let Some(tries) = args.tries {
+        existed &= client.set_log_group_tries(table, topic.clone(), name.clone(), tries).await?;
+    }
+    if let Some(position) = position {
+        existed &= client.move_log_group(table, topic.clone(), name.clone(), position).await?;
+    }
+    let groups = client.log_groups_with_settings(table, Some(topic)).await?;
+    let group =
+        groups.iter().find(|(group, _)| group.group == name).ok_or_else(|| no_group(notation, &name))?;
+    let mut object = group_json(notation, group, client.now(table).await?);
+    object["state"] = if existed { "changed" } else { "created" }.into();
+    Ok(object)
 }
 
 async fn delete_group(global: &Global, args: DeleteLogGroup, out: &mut Output) -> anyhow::Result<()> {

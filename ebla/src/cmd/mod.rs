@@ -9,6 +9,7 @@
 //! | `restart_check.rs`, `rebuild.rs` | `ebla server restart-check`, `ebla masters rebuild` |
 //! | `written.rs`, `watched.rs` | how writes report their outcome; the wait for a job |
 //! | `feed.rs` | what watches of logs and series show |
+//! | `resume.rs` | opens a watch, also behind a message of a log |
 
 mod add;
 mod audit;
@@ -42,6 +43,7 @@ mod rebuild;
 mod reconfigure;
 mod recover;
 mod restart_check;
+mod resume;
 mod role;
 mod room;
 mod series;
@@ -71,10 +73,11 @@ pub use job::{begun_json, checked_json, job_json};
 pub use load::load_body;
 pub use log::{
     appended_json, deleted_group_json, group_json, message_json as log_message_json, no_group, offset_of,
-    topic_json,
+    set_group, topic_json,
 };
 pub use masters::master_json;
 pub use reconfigure::{begin as begin_table_change, set_json as changed_table_json};
+pub use resume::{FeedEvent, FeedEvents, open_watch};
 pub use room::{message_json, who_json};
 pub use series::{point_json, sums_json, time_us};
 pub use server::{forgotten_json, id_of, server_json};
@@ -86,7 +89,6 @@ pub use token::{
     changed_json as changed_token_json, limits as limits_request, token_json, wanted as token_request,
 };
 pub use top::picture as heat_json;
-pub use watch::since as watch_since;
 pub use written::to_json as written_json;
 
 use crate::cli::{Cli, Command, Global, Keys, Wait};

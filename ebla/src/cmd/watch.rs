@@ -1,24 +1,24 @@
 //! `ebla watch`: changes as they are committed, until it is ended.
 
-use super::{Feed, News, connect, key_bounds, note, output, timestamp};
-use crate::cli::{Global, Watch};
+use super::{FeedEvent, News, connect, key_bounds, note, open_watch, output};
+use crate::cli::{Global, Watch, WatchSince};
 use crate::output::{Output, argument_bytes, type_name};
 use crate::parse::Begin;
-use ebla_client::{Client, Since, WatchChange, WatchEvent, WatchToken};
+use ebla_client::{Since, WatchChange, WatchEvent};
 use futures::{FutureExt as _, StreamExt as _};
 use serde_json::Value as Json;
+use std::fmt::Display;
 use std::process::ExitCode;
 
 /// Prints events as they come.
 pub async fn run(global: &Global, args: Watch) -> anyhow::Result<ExitCode> {
     let (from, to, prefix) = key_bounds(&args.keys, global);
     let client = connect(global, args.wait).await?;
-    let begin = if args.snapshot { Begin::Snapshot } else { args.since.clone().unwrap_or(Begin::Now) };
-    let since = since(&client, &args.table, begin).await?;
+    let begin = if args.snapshot { Begin::Snapshot } else { Begin::Now };
+    let begin = args.since.clone().unwrap_or(WatchSince::Other(begin));
     let key = args.key.as_ref().map(|key| argument_bytes(key, global.hex));
-    let mut watch = ebla_client::Watch { key, from, to, prefix, since };
-    let feed = Feed::of(client.shape(&args.table).await?, &mut watch)?;
-    let mut events = client.watch(&args.table, watch)?;
+    let watch = ebla_client::Watch { key, from, to, prefix, since: Since::Now };
+    let (feed, mut events) = open_watch(&client, &args.table, watch, begin).await?;
     let mut out = output(global);
     let mut has_begun = false;
     loop {
@@ -30,10 +30,17 @@ pub async fn run(global: &Global, args: Watch) -> anyhow::Result<ExitCode> {
                 events.next().await
             }
         };
-        let Some(event) = next.transpose()? else { break };
+        let event = match next.transpose()? {
+            Some(FeedEvent::Live(event)) => event,
+            Some(FeedEvent::Stored(news, offset)) => {
+                print(&mut out, &news, offset)?;
+                continue;
+            }
+            None => break,
+        };
         let is_resolved = matches!(event.change, WatchChange::Resolved { .. });
         if let Some(news) = feed.as_ref().and_then(|feed| feed.news(&event.change)) {
-            print(&mut out, &news, &event.token)?;
+            print(&mut out, &news, Some(&event.token))?;
             continue;
         }
         if !out.is_table() {
@@ -50,18 +57,8 @@ pub async fn run(global: &Global, args: Watch) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Where a watch begins, as the cluster takes it.
-pub async fn since(client: &Client, table: &str, begin: Begin) -> anyhow::Result<Since> {
-    Ok(match begin {
-        Begin::Now => Since::Now,
-        Begin::Snapshot => Since::Snapshot,
-        Begin::Token(token) => Since::Token(token),
-        Begin::At(at) => timestamp(client, table, Some(at)).await?.map_or(Since::Now, Since::Ts),
-    })
-}
-
 /// Prints what was just written. The last object has the token, so that no later watch misses any.
-fn print(out: &mut Output, news: &News, token: &WatchToken) -> anyhow::Result<()> {
+fn print(out: &mut Output, news: &News, token: Option<impl Display>) -> anyhow::Result<()> {
     if out.is_table() {
         for line in news.lines(out) {
             let line = out.fit(line);
@@ -70,7 +67,7 @@ fn print(out: &mut Output, news: &News, token: &WatchToken) -> anyhow::Result<()
         return Ok(());
     }
     let mut objects = news.objects(out);
-    if let Some(last) = objects.last_mut() {
+    if let (Some(last), Some(token)) = (objects.last_mut(), token) {
         last["token"] = token.to_string().into();
     }
     objects.iter().try_for_each(|object| out.stream(object, String::new))

@@ -145,6 +145,7 @@ async fn run(operation: Operation, call: Call, body: Body) -> Answer {
         Operation::AppendMessage => messages::append(call, body).await,
         Operation::Topics => groups::topics(call).await,
         Operation::Groups => groups::all(call).await,
+        Operation::SetGroup => groups::set(call, body).await,
         Operation::DeleteGroup => groups::delete(call).await,
         Operation::Consume => consumer::open(call).await,
         Operation::Points => points::query(call).await,

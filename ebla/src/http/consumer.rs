@@ -7,7 +7,8 @@
 //! ```
 //!
 //! - An acknowledgement stands for all earlier messages of the lane, too. It may write rows, its `results`.
-//! - When the socket ends, others get at once what the client did not acknowledge.
+//! - When the socket ends, others get at once what the client did not acknowledge. Unless the client has
+//!   closed it in good order, that counts as a try of its first open message.
 //! - A client that does not read gets no more messages, and no other consumer waits for it.
 //! - A client may deal with a message for as long as the group leaves it to this client. Meanwhile the client
 //!   need not read or answer.
@@ -16,24 +17,25 @@ use super::answers::Answer;
 use super::api::Call;
 use super::batch::{bytes, whole};
 use super::body::Capacity;
+use super::deliveries::{Deliveries, Named, Outgoing};
 use super::limits::{
     CONSUMER_FRAMES_AHEAD, SOCKET_FAREWELL, SOCKET_MESSAGE_BYTES_MAX, SOCKET_PING_EVERY, SOCKET_READ_BYTES,
 };
 use super::trouble::Trouble;
 use super::websocket::frame::{Closing, Heard, PING, Reader, pong};
-use super::websocket::{Handshake, error, id_of, told};
+use super::websocket::{Handshake, closing_for, error, id_of, told};
 use crate::cmd::log_message_json;
 use crate::output::Notation;
 use crate::parse;
 use bytes::{Buf as _, Bytes, BytesMut};
-use ebla_client::{ConsumeOptions, Consumed, Consumer, Delivery, Error, Hlc, Offset, Results};
+use ebla_client::{ConsumeOptions, Consumed, Consumer, Delivery, Error, Offset, Results};
 use ebla_kernel::limits::LOG_UNACKED_MAX;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::OwnedSemaphorePermit;
@@ -47,6 +49,7 @@ enum Sent {
     Ack {
         lane: u16,
         offset: String,
+        delivery: Option<u64>,
         #[serde(default)]
         results: Vec<Row>,
         #[serde(default)]
@@ -54,7 +57,7 @@ enum Sent {
         id: Option<Value>,
     },
     /// A message is to be redelivered, with all later ones of its lane.
-    Reject { lane: u16, offset: String, id: Option<Value> },
+    Reject { lane: u16, offset: String, delivery: Option<u64>, id: Option<Value> },
 }
 
 /// A row that is written with an acknowledgement, as in a batch.
@@ -161,12 +164,9 @@ struct Work {
     part: Option<OwnedSemaphorePermit>,
     memory: Capacity,
     queue: Queue,
-    /// What the client has, by lane and offset. The values of these messages are gone.
-    given: BTreeMap<(u16, Offset), Delivery>,
-    /// Messages in `given` at which those are looked for that others have by now.
-    look_at: usize,
-    /// Answers that the cluster has not given yet.
-    asked: FuturesUnordered<BoxFuture<'static, Bytes>>,
+    deliveries: Deliveries,
+    /// Answers that the cluster has not given yet; each with its acknowledgement, if that is refused.
+    asked: FuturesUnordered<BoxFuture<'static, (Bytes, Option<Named>)>>,
     /// Why the socket ends, once it does.
     closing: Option<Closing>,
 }
@@ -180,8 +180,7 @@ impl Work {
             part: None,
             memory,
             queue: Queue::default(),
-            given: BTreeMap::new(),
-            look_at: LOG_UNACKED_MAX,
+            deliveries: Deliveries::default(),
             asked: FuturesUnordered::new(),
             closing: None,
         }
@@ -201,7 +200,15 @@ impl Work {
             }
             Ok::<(), io::Error>(())
         };
-        let _ = tokio::join!(timeout(SOCKET_FAREWELL, farewell), self.consumer.close());
+        let leave = async {
+            if self.closing.is_none_or(Closing::is_failure_of_client) {
+                // A consumer that is dropped has died.
+                drop(self.consumer);
+            } else {
+                self.consumer.close().await;
+            }
+        };
+        let _ = tokio::join!(timeout(SOCKET_FAREWELL, farewell), leave);
     }
 
     /// Ready when the last frame is sent, or the connection is lost.
@@ -211,6 +218,7 @@ impl Work {
         W: AsyncWrite + Unpin,
     {
         let (mut space, mut is_alive, mut has_ended) = (BytesMut::new(), true, false);
+        let mut is_broken = false;
         let mut ping = interval_at(Instant::now() + SOCKET_PING_EVERY, SOCKET_PING_EVERY);
         loop {
             if let Some(closing) = self.closing
@@ -219,15 +227,25 @@ impl Work {
             {
                 self.queue.frames.push_back(closing.frame());
             }
+            while self.closing.is_none()
+                && self.queue.has_capacity()
+                && let Some(delivery) = self.deliveries.released()
+            {
+                self.offer(delivery);
+            }
+            if is_broken {
+                self.queue = Queue::default();
+            }
             if has_ended && self.queue.is_done() {
                 return Ok(());
             }
             let goes_on = self.closing.is_none();
-            let (hears, gives) =
-                (goes_on && self.queue.has_capacity_for_answers(), goes_on && self.queue.has_capacity());
+            let hears = goes_on && self.queue.has_capacity_for_answers();
+            let gives = goes_on && !is_broken && self.queue.has_capacity();
             space.reserve(SOCKET_READ_BYTES);
             tokio::select! {
-                sent = self.queue.send(out), if !self.queue.is_done() => sent?,
+                // What the client has sent before the connection broke is still read.
+                sent = self.queue.send(out), if !self.queue.is_done() => is_broken = sent.is_err(),
                 read = input.read_buf(&mut space), if hears => {
                     if read? == 0 {
                         return Err(io::ErrorKind::UnexpectedEof.into());
@@ -237,7 +255,12 @@ impl Work {
                     space.clear();
                 }
                 consumed = self.consumer.next(), if gives => self.give(consumed),
-                Some(answer) = self.asked.next() => self.queue.frames.push_back(answer),
+                Some((answer, refused)) = self.asked.next() => {
+                    if let Some(named) = refused {
+                        self.deliveries.note_failure(named);
+                    }
+                    self.queue.frames.push_back(answer);
+                }
                 _ = ping.tick() => {
                     if !std::mem::replace(&mut is_alive, false) && !self.is_at_work() {
                         return Err(io::ErrorKind::TimedOut.into());
@@ -250,31 +273,21 @@ impl Work {
 
     /// Whether the client may be silent, because it has a message that the group has not given to others.
     fn is_at_work(&self) -> bool {
-        self.closing.is_none() && self.given.values().any(|delivery| !delivery.is_taken())
+        self.closing.is_none() && self.deliveries.has_open()
     }
 
     /// Tells the client what the group has for it.
     fn give(&mut self, consumed: Option<Result<Consumed, Error>>) {
         let told = match consumed {
-            Some(Ok(Consumed::Message(mut delivery))) => {
-                let mut object = log_message_json(&Notation::default(), &self.topic, &delivery.message);
-                object["tries"] = delivery.tries.into();
-                // The client has it now.
-                delivery.message.value = Bytes::new();
-                self.given.insert((delivery.message.lane, delivery.message.offset), delivery);
-                if self.given.len() >= self.look_at {
-                    self.given.retain(|_, delivery| !delivery.is_taken());
-                    self.look_at = LOG_UNACKED_MAX.max(2 * self.given.len());
-                }
-                told("message", object, None)
-            }
+            Some(Ok(Consumed::Message(delivery))) => return self.offer(delivery),
             Some(Ok(Consumed::Gap { lane, from, to })) => {
                 let (from, to) = (from.to_string(), to.to_string());
                 told("gap", json!({ "lane": lane, "from": from, "to": to }), None)
             }
             Some(Err(lost)) => {
-                self.closing = Some(Closing::Policy);
-                error(&lost.into(), None)
+                let trouble = Trouble::from(lost);
+                self.closing = Some(closing_for(&trouble));
+                error(&trouble, None)
             }
             None => {
                 self.closing = Some(Closing::Later);
@@ -282,6 +295,14 @@ impl Work {
             }
         };
         self.queue.frames.push_back(told);
+    }
+
+    fn offer(&mut self, delivery: Delivery) {
+        let Some(Outgoing { message, tries, delivery }) = self.deliveries.offer(delivery) else { return };
+        let mut object = log_message_json(&Notation::default(), &self.topic, &message);
+        object["tries"] = tries.into();
+        object["delivery"] = delivery.into();
+        self.queue.frames.push_back(told("message", object, None));
     }
 
     /// Takes bytes of the client.
@@ -306,71 +327,56 @@ impl Work {
     fn hear(&mut self, heard: Heard) {
         let answer = match heard {
             Heard::Text(text) => match read(&text) {
-                Ok(sent) => return self.answer(sent),
+                Ok(sent) => {
+                    let (Sent::Ack { id, .. } | Sent::Reject { id, .. }) = &sent;
+                    let id = id.clone();
+                    let Err(trouble) = self.answer(sent) else { return };
+                    error(&trouble, id)
+                }
                 Err((why, id)) => refused(why, id),
             },
             Heard::Binary => refused("a message is no text: send JSON as text".to_owned(), None),
             Heard::Ping(payload) => pong(&payload),
             Heard::Pong => return,
-            Heard::Close => {
-                self.closing = Some(Closing::Normal);
+            Heard::Close(code) => {
+                self.closing = Some(Closing::Echo(code));
                 return;
             }
         };
         self.queue.frames.push_back(answer);
     }
 
-    fn answer(&mut self, sent: Sent) {
-        let (lane, offset, id) = match &sent {
-            Sent::Ack { lane, offset, id, .. } | Sent::Reject { lane, offset, id } => {
-                (*lane, offset.clone(), id.clone())
-            }
-        };
-        let known = Offset::parse(&offset).filter(|offset| self.given.contains_key(&(lane, *offset)));
-        let Some(known) = known else {
-            let hint = format!(
-                "this socket has no message {offset} of lane {lane}: it is acknowledged or rejected already, \
-                 or was never given to it"
-            );
-            return self.queue.frames.push_back(refused(hint, id));
-        };
-        let place = json!({ "lane": lane, "offset": offset });
+    /// Passes an acknowledgement or a rejection on to the cluster.
+    fn answer(&mut self, sent: Sent) -> Result<(), Trouble> {
+        let (Sent::Ack { lane, offset, delivery, .. } | Sent::Reject { lane, offset, delivery, .. }) = &sent;
+        let malformed = || Trouble::bad_request(format!("{offset:?} is no offset: repeat that of a message"));
+        let (lane, offset, delivery) = (*lane, Offset::parse(offset).ok_or_else(malformed)?, *delivery);
+        let (named, place) =
+            (Named { lane, offset, delivery }, json!({ "lane": lane, "offset": offset.to_string() }));
+        let located =
+            move |trouble: Trouble| trouble.with_field("lane", lane).with_field("offset", offset.to_string());
         match sent {
-            Sent::Ack { results, escaped, .. } => {
-                let results = match rows(results, escaped) {
-                    Ok(results) => results,
-                    Err(why) => return self.queue.frames.push_back(refused(why, id)),
-                };
-                // The one that is acknowledged, without those before it.
-                let Some(delivery) = self.remove(lane, Offset::FIRST, known) else { return };
+            Sent::Ack { results, escaped, id, .. } => {
+                let results = rows(results, escaped).map_err(Trouble::bad_request)?;
+                let delivery = self.deliveries.acknowledge(named).map_err(located)?;
                 let acknowledged = async move {
                     match delivery.ack_with(results).await {
-                        Ok(()) => told("acknowledged", place, id),
-                        Err(why) => {
-                            let trouble = Trouble::from(why).with_field("lane", lane);
-                            error(&trouble.with_field("offset", offset), id)
-                        }
+                        Ok(()) => (told("acknowledged", place, id), None),
+                        Err(why) => (error(&located(why.into()), id), Some(named)),
                     }
                 };
                 self.asked.push(acknowledged.boxed());
             }
-            Sent::Reject { .. } => {
-                let Some(delivery) = self.given.remove(&(lane, known)) else { return };
-                let _ = self.remove(lane, known, Offset::end_of(Hlc::MAX));
+            Sent::Reject { id, .. } => {
+                let delivery = self.deliveries.reject(named).map_err(located)?;
                 let rejected = async move {
                     delivery.reject().await;
-                    told("rejected", place, id)
+                    (told("rejected", place, id), None)
                 };
                 self.asked.push(rejected.boxed());
             }
         }
-    }
-
-    /// Removes messages of a lane, and gives the last one.
-    fn remove(&mut self, lane: u16, from: Offset, to: Offset) -> Option<Delivery> {
-        let places: Vec<(u16, Offset)> =
-            self.given.range((lane, from)..=(lane, to)).map(|(place, _)| *place).collect();
-        places.into_iter().fold(None, |_, place| self.given.remove(&place))
+        Ok(())
     }
 }
 

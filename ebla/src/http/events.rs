@@ -9,6 +9,7 @@
 //!
 //! - The id of an event is its watch token. A browser whose connection was lost sends the last one back by
 //!   itself, and so misses nothing.
+//! - In a log, the offset of a message can stand in its place.
 //! - A browser never comes back after an answer that is an error. So where a later try may succeed, a browser
 //!   that resumes gets an answer without events ([`farewell`]).
 
@@ -17,15 +18,16 @@ use super::api::Call;
 use super::limits::{CHUNK_BYTES, EVENTS_RETRY_MS, EVENTS_SILENCE};
 use super::query::Query;
 use super::trouble::Trouble;
-use crate::cmd::{Feed, News, watch_since};
+use crate::cli::WatchSince;
+use crate::cmd::{Feed, FeedEvent, FeedEvents, News, open_watch};
 use crate::output::Notation;
-use crate::parse::{self, Begin};
+use crate::parse::Begin;
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, HeaderValue};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use ebla_client::{Error, MalformedWatchToken, Since, Watch, WatchEvent, WatchStream, WatchToken};
+use ebla_client::{Error, MalformedWatchToken, Offset, Since, Watch, WatchEvent};
 use futures::stream::unfold;
 use futures::{FutureExt as _, StreamExt as _};
 use std::convert::Infallible;
@@ -36,6 +38,9 @@ use tokio::time::timeout;
 /// The header with the id of the last event that a browser has seen.
 const LAST_EVENT_ID: &str = "last-event-id";
 
+/// With `no`, nginx passes each event on at once. Otherwise it waits until its buffer is full.
+const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+
 /// `ebla watch`.
 pub async fn watch(mut call: Call) -> Answer {
     let table = call.parameters.next_text()?;
@@ -44,20 +49,10 @@ pub async fn watch(mut call: Call) -> Answer {
     let (from, to, prefix) = (bytes("from"), bytes("to"), bytes("prefix"));
     let begin = begin(&mut call.query)?;
     call.query.end()?;
-    let last = last_id(&call.headers).map(|last| last.to_str().unwrap_or_default().parse::<WatchToken>());
-    let last = last.transpose();
-    let last = last.map_err(|error: MalformedWatchToken| {
-        Trouble::bad_request(format!("the last event id is none of this watch: {error}"))
-    })?;
+    let begin = last_id(&call.headers).map_or(Ok(begin), resumed)?;
     let place = call.site.place_for_stream()?;
-    let client = call.client().await?;
-    let since = match last {
-        Some(token) => Since::Token(token),
-        None => watch_since(&client, &table, begin).await?,
-    };
-    let mut watch = Watch { key, from, to, prefix, since };
-    let feed = Feed::of(client.shape(&table).await?, &mut watch).map_err(anyhow::Error::from)?;
-    let mut events = client.watch(&table, watch)?;
+    let watch = Watch { key, from, to, prefix, since: Since::Now };
+    let (feed, mut events) = open_watch(&call.client().await?, &table, watch, begin).await?;
     // What is refused is refused before the first event: then there is a status for it.
     let first = events.next().await.transpose()?;
     let told = Told { events, feed, first, is_begun: false, is_done: false, _place: place };
@@ -69,17 +64,28 @@ pub async fn watch(mut call: Call) -> Answer {
 }
 
 /// Where a watch begins that has no last event.
-fn begin(query: &mut Query) -> Result<Begin, Trouble> {
-    match (query.take("since", parse::since)?, query.take_switch("snapshot")?) {
-        (None, false) => Ok(Begin::Now),
-        (None, true) => Ok(Begin::Snapshot),
+fn begin(query: &mut Query) -> Result<WatchSince, Trouble> {
+    match (query.take("since", str::parse)?, query.take_switch("snapshot")?) {
+        (None, false) => Ok(WatchSince::Other(Begin::Now)),
+        (None, true) => Ok(WatchSince::Other(Begin::Snapshot)),
         (Some(begin), false) => Ok(begin),
         (Some(_), true) => Err(Trouble::bad_request("give since or snapshot, not both")),
     }
 }
 
+/// Where a watch continues behind the event with this id.
+fn resumed(last: &HeaderValue) -> Result<WatchSince, Trouble> {
+    let last = last.to_str().unwrap_or_default();
+    if let Some(offset) = Offset::parse(last) {
+        return Ok(WatchSince::Offset(offset));
+    }
+    last.parse().map(|token| WatchSince::Other(Begin::Token(token))).map_err(|error: MalformedWatchToken| {
+        Trouble::bad_request(format!("the last event id is none of this watch: {error}"))
+    })
+}
+
 fn stream(body: Body) -> Response {
-    ([(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"))], body).into_response()
+    ([(CONTENT_TYPE, "text/event-stream"), (BUFFERING, "no")], body).into_response()
 }
 
 /// What a browser that comes back to its events has seen last. It sends an empty id before its first event.
@@ -98,11 +104,11 @@ fn without_events(why: &str) -> String {
 
 /// An answer under way.
 struct Told {
-    events: WatchStream,
+    events: FeedEvents,
     /// Of a log or a series table.
     feed: Option<Feed>,
     /// The first event, until it is sent.
-    first: Option<WatchEvent>,
+    first: Option<FeedEvent>,
     is_begun: bool,
     is_done: bool,
     _place: OwnedSemaphorePermit,
@@ -133,11 +139,12 @@ impl Told {
         (!text.is_empty()).then(|| text.into())
     }
 
-    fn put(&mut self, next: Option<Result<WatchEvent, Error>>, text: &mut String) {
+    fn put(&mut self, next: Option<Result<FeedEvent, Error>>, text: &mut String) {
         let written = match next {
-            Some(Ok(WatchEvent { change, token })) => {
+            Some(Ok(FeedEvent::Stored(news, offset))) => put_news(&news, offset, text),
+            Some(Ok(FeedEvent::Live(WatchEvent { change, token }))) => {
                 match self.feed.as_ref().and_then(|feed| feed.news(&change)) {
-                    Some(news) => put_news(&news, &token, text),
+                    Some(news) => put_news(&news, Some(&token), text),
                     None => {
                         write!(text, "id: {token}\ndata: {}\n\n", Notation::default().change_json(&change))
                     }
@@ -158,11 +165,11 @@ impl Told {
 
 /// What was just written. The last event has the id: a browser that comes back gets all that it has not seen
 /// to the end.
-fn put_news(news: &News, token: &WatchToken, text: &mut String) -> fmt::Result {
+fn put_news(news: &News, id: Option<impl fmt::Display>, text: &mut String) -> fmt::Result {
     let objects = news.objects(&Notation::default());
     for (place, object) in (1..).zip(&objects) {
-        if place == objects.len() {
-            writeln!(text, "id: {token}")?;
+        if let Some(id) = id.as_ref().filter(|_| place == objects.len()) {
+            writeln!(text, "id: {id}")?;
         }
         write!(text, "data: {object}\n\n")?;
     }
@@ -176,9 +183,10 @@ mod tests {
     #[test]
     fn a_watch_begins_at_one_place() {
         let place = |text: &str| begin(&mut Query::parse(text).unwrap());
-        assert!(matches!(place(""), Ok(Begin::Now)));
-        assert!(matches!(place("snapshot=true"), Ok(Begin::Snapshot)));
-        assert!(matches!(place("since=17&snapshot=false"), Ok(Begin::At(_))));
+        assert!(matches!(place(""), Ok(WatchSince::Other(Begin::Now))));
+        assert!(matches!(place("snapshot=true"), Ok(WatchSince::Other(Begin::Snapshot))));
+        assert!(matches!(place("since=17&snapshot=false"), Ok(WatchSince::Other(Begin::At(_)))));
+        assert!(matches!(place("since=01a2310c010000000000"), Ok(WatchSince::Offset(_))));
         for wrong in ["since=17&snapshot", "since=yesterday", "since=w00"] {
             assert!(place(wrong).is_err(), "{wrong}");
         }

@@ -91,6 +91,9 @@ pub const SOCKET_BYTES_WAITING_MAX: usize = 4 * 1024 * 1024;
 /// more of its requests.
 pub const CONSUMER_FRAMES_AHEAD: usize = 64;
 
+/// Rejected messages that the socket of a consumer remembers: twice as many as it has open at a tablet.
+pub const CONSUMER_REJECTIONS_KEPT: usize = 2_000;
+
 /// Rooms of one socket: some MiB here, and a fiftieth of those that all sockets with the same token may join.
 pub const SOCKET_ROOMS_MAX: usize = 10_000;
 

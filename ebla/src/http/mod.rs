@@ -28,6 +28,7 @@
 //! | `rows.rs`, `scan.rs` | single rows; rows of a range |
 //! | `batch.rs`, `load.rs` | writes that belong together; files of rows |
 //! | `messages.rs`, `groups.rs`, `consumer.rs` | messages of logs; consumer groups; one consumer |
+//! | `deliveries.rs` | the messages that a consumer has |
 //! | `points.rs`, `series.rs` | queries of series; points as InfluxDB and Prometheus send them |
 //! | `influx.rs` | what clients of InfluxDB ask before that |
 //! | `writes.rs`, `conditions.rs` | what all writes have in common; what must hold of a row |
@@ -48,6 +49,7 @@ mod cluster;
 mod conditions;
 mod console;
 mod consumer;
+mod deliveries;
 mod document;
 mod endpoint;
 mod events;

@@ -10,30 +10,31 @@
 //! - The *place* of a group in a lane is a row of that lane. Everything up to its offset is acknowledged. The
 //!   results of an acknowledgement are written with it, in one batch.
 //! - A lane moves to another consumer when everything that its holder was given is acknowledged, or given up.
-//! - Messages that a consumer leaves unacknowledged are redelivered, in their order. If the consumer failed,
-//!   that was a try in vain for the message that it was dealing with. After [`LOG_TRIES_MAX`] such tries this
-//!   message becomes a dead letter, so that it never blocks its lane.
+//! - Messages that a consumer leaves unacknowledged are redelivered, in their order. A message that has used
+//!   up its tries becomes a dead letter, so that it never blocks its lane.
 //! - Messages expire. If some may have expired that the group has not seen, its next consumer of the lane
 //!   is told of the gap.
 //!
 //! Knows no messages, only their offsets: the shell reads and writes. Each read and each write that was asked
 //! for comes back as an input, and a lane has one of each under way at most.
 //!
-//! `lane.rs` has what the group knows of one lane, `lanes.rs` sorts all of them.
+//! `lane.rs` has what the group knows of one lane, `lanes.rs` sorts all of them. `blame.rs` decides which message
+//! a failure counts for, and `retries.rs` holds these counts.
 
+mod blame;
 mod lane;
 mod lanes;
+mod retries;
+
+pub use retries::{Mark, Retries};
 
 use super::log::Offset;
 use crate::ids::Tick;
-use crate::limits::{
-    CONSUMER_SILENT_MS, LOG_COMMIT_RETRY_MS, LOG_REST_MS, LOG_TRIES_MAX, LOG_UNACKED_BYTES_MAX,
-    LOG_UNACKED_MAX,
-};
+use crate::limits::{CONSUMER_SILENT_MS, LOG_COMMIT_RETRY_MS, LOG_UNACKED_BYTES_MAX, LOG_UNACKED_MAX};
 use crate::mutated;
 use lane::{Held, Lane, Waiting, Writing};
 use lanes::Lanes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A consumer of the group; the shell gives each a number of its own.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -79,6 +80,20 @@ pub enum Input {
         oldest: Option<Offset>,
         /// The newest message that may be there.
         newest: Offset,
+    },
+    /// The stored failures of a lane. It follows `Lane`.
+    Retries {
+        /// Which.
+        lane: u16,
+        /// As the last write left them.
+        retries: Retries,
+    },
+    /// The group has a number of tries of its own in a lane.
+    TriesMax {
+        /// Which.
+        lane: u16,
+        /// A message that fails so often becomes a dead letter.
+        tries_max: u8,
     },
     /// Messages of a lane can be read up to here.
     Appended {
@@ -127,7 +142,7 @@ pub enum Input {
         /// Bytes of its results.
         bytes: u64,
     },
-    /// A consumer could not deal with the first message that it has of a lane.
+    /// A consumer could not deal with a message. It returns the later ones of the lane, too.
     Reject {
         /// Who.
         consumer: ConsumerId,
@@ -135,6 +150,8 @@ pub enum Input {
         lane: u16,
         /// The stay in which it got the message.
         turn: Turn,
+        /// The message; none for the first one that it has not acknowledged.
+        offset: Option<Offset>,
     },
     /// What a read gave.
     Read {
@@ -222,8 +239,10 @@ pub enum Effect {
         turn: Turn,
         /// The number of the read.
         number: u64,
-        /// How often the first one was given in vain.
-        tries: u8,
+        /// Those that have failed before, in order. The consumer does not get the dead letters.
+        marks: Vec<(Offset, Mark)>,
+        /// The number of tries of the group.
+        tries_max: u8,
     },
     /// Tell a consumer that messages behind `from` and up to `to` may have expired unseen.
     Gap {
@@ -253,8 +272,10 @@ pub enum Effect {
         place: Place,
         /// Acknowledgements whose results go with it.
         acks: Vec<AckId>,
-        /// A message that becomes a dead letter.
-        dead: Option<Offset>,
+        /// Messages that become dead letters.
+        dead: Vec<Offset>,
+        /// The failures behind the place; none if the lane has no row for them, and needs none.
+        retries: Option<Retries>,
     },
     /// Tell a consumer how its acknowledgement ended.
     Answer {
@@ -281,6 +302,8 @@ struct Consumer {
     /// One of them is to move to another consumer.
     gives_lane: bool,
     is_reading: bool,
+    /// Its last read was that of an isolated message.
+    is_isolated: bool,
     /// It held a lane for too long, and seems to hang: until then others get lanes in its place.
     rests_until: Tick,
 }
@@ -308,7 +331,13 @@ impl Consumer {
     }
 
     fn has_room(&self) -> bool {
-        !self.is_reading && self.room() > 0 && self.bytes < LOG_UNACKED_BYTES_MAX
+        let is_busy = self.is_reading || (self.is_isolated && self.messages > 0);
+        !is_busy && self.room() > 0 && self.bytes < LOG_UNACKED_BYTES_MAX
+    }
+
+    /// How many messages it has not acknowledged.
+    fn open(&self) -> usize {
+        self.messages - self.acked
     }
 
     /// Whether it would soon wait for places, at the speed at which it acknowledges.
@@ -345,6 +374,16 @@ impl Group {
                 let seen = place.map_or(start, |place| place.offset);
                 self.lanes.insert(lane, Lane { place, seen, newest, ..Lane::default() });
             }
+            Input::Retries { lane, retries } => {
+                if let Some(lane) = self.lanes.get_mut(lane) {
+                    (lane.stored_retries, lane.retries) = (retries.clone(), retries);
+                }
+            }
+            Input::TriesMax { lane, tries_max } => {
+                if let Some(lane) = self.lanes.get_mut(lane) {
+                    lane.tries_max = Some(tries_max);
+                }
+            }
             Input::Appended { lane, offset } => self.lanes.append(lane, offset),
             Input::Closed { upto, expired } => {
                 self.expired = self.expired.max(expired);
@@ -355,17 +394,21 @@ impl Group {
                 let new = Consumer { patience_ms, messages_max, heard_at: now, ..Consumer::default() };
                 self.consumers.insert(consumer, new);
             }
-            Input::Leave { consumer, is_clean } => self.leave(consumer, !is_clean, effects),
+            Input::Leave { consumer, is_clean } => {
+                if !is_clean {
+                    self.suspect(now, consumer);
+                }
+                self.leave(consumer, effects);
+            }
             Input::Heard(consumer) => self.heard(now, consumer),
             Input::Ack { consumer, ack, lane, turn, offset, bytes } => {
                 self.works(now, consumer);
                 self.ack(consumer, (lane, turn), Waiting { ack, offset, bytes }, effects);
             }
-            Input::Reject { consumer, lane, turn } => {
+            Input::Reject { consumer, lane, turn, offset } => {
                 self.works(now, consumer);
                 if self.holds(consumer, (lane, turn)) {
-                    self.give_up(lane, true, effects);
-                    self.rest(now, lane);
+                    self.reject(now, lane, offset, effects);
                 }
             }
             Input::Read { lane, number, messages, upto, expired } => {
@@ -395,7 +438,8 @@ impl Group {
     /// When the holder of a lane has taken too long.
     fn is_slow_at(&self, lane: &Lane) -> Option<Tick> {
         let holder = lane.holder.and_then(|holder| self.consumers.get(&holder))?;
-        (!lane.given.is_empty()).then(|| lane.moved_at.plus_ms(holder.patience_ms))
+        let grace = lane.rejected.map(|rejected| rejected.grace_until);
+        grace.or_else(|| (!lane.given.is_empty()).then(|| lane.moved_at.plus_ms(holder.patience_ms)))
     }
 
     fn heard(&mut self, now: Tick, consumer: ConsumerId) {
@@ -417,27 +461,18 @@ impl Group {
         self.lanes.get(lane).is_some_and(is_holder)
     }
 
-    /// The lane whose message a consumer is dealing with. If the consumer fails, its other messages are not
-    /// to blame: they only waited.
-    fn busy_lane(&self, consumer: ConsumerId) -> Option<u16> {
-        let held = self.lanes.iter().filter(|(_, lane)| lane.holder == Some(consumer));
-        held.filter_map(|(id, lane)| Some((lane.first_open()?, id))).min().map(|(_, id)| id)
-    }
-
-    fn leave(&mut self, consumer: ConsumerId, is_vain: bool, effects: &mut Vec<Effect>) {
-        let busy = self.busy_lane(consumer).filter(|_| is_vain);
-        let held: Vec<u16> =
-            self.lanes.iter().filter(|(_, lane)| lane.holder == Some(consumer)).map(|(id, _)| id).collect();
-        held.into_iter().for_each(|lane| self.give_up(lane, busy == Some(lane), effects));
+    fn leave(&mut self, consumer: ConsumerId, effects: &mut Vec<Effect>) {
+        let held = self.lanes.ids(|lane| lane.holder == Some(consumer));
+        held.into_iter().for_each(|lane| self.give_up(lane, effects));
         self.consumers.remove(&consumer);
     }
 
     /// Takes a lane back from its holder. Its acknowledgements count, also those that are not written yet.
     /// The other messages are to be redelivered.
-    fn give_up(&mut self, id: u16, is_vain: bool, effects: &mut Vec<Effect>) {
+    fn give_up(&mut self, id: u16, effects: &mut Vec<Effect>) {
         let Some(lane) = self.lanes.get_mut(id) else { return };
         let Some(holder) = lane.holder.take() else { return };
-        lane.is_vain = is_vain;
+        lane.rejected = None;
         let was_to_move = std::mem::take(&mut lane.is_to_move);
         let was_reading = lane.reading.take().is_some();
         let acked = std::mem::take(&mut lane.acked);
@@ -453,15 +488,6 @@ impl Group {
         }
     }
 
-    /// What could not be dealt with is redelivered later, each time after twice as long.
-    fn rest(&mut self, now: Tick, id: u16) {
-        let Some(lane) = self.lanes.get_mut(id) else { return };
-        let tries = lane.place.unwrap_or_default().tries;
-        if tries.saturating_add(1) < LOG_TRIES_MAX {
-            lane.rests_until = now.plus_ms(LOG_REST_MS << tries);
-        }
-    }
-
     fn ack(
         &mut self,
         consumer: ConsumerId,
@@ -469,12 +495,13 @@ impl Group {
         waiting: Waiting,
         effects: &mut Vec<Effect>,
     ) {
-        if !self.holds(consumer, (id, turn)) {
+        let is_returned = self.lanes.get(id).is_some_and(|lane| lane.is_returned(waiting.offset));
+        if !self.holds(consumer, (id, turn)) || is_returned {
             if mutated!(ResultWithoutOffset)
                 && let Some(place) = self.lanes.get(id).and_then(|lane| lane.place)
             {
-                let (acks, dead) = (vec![waiting.ack], None);
-                effects.push(Effect::Commit { lane: id, place, acks, dead });
+                let (acks, dead) = (vec![waiting.ack], Vec::new());
+                effects.push(Effect::Commit { lane: id, place, acks, dead, retries: None });
             }
             effects.push(answer(waiting.ack, AckAnswer::Taken));
             return;
@@ -487,6 +514,9 @@ impl Group {
                 let acked = lane.acked.max(at + 1);
                 holder.acked += acked - lane.acked;
                 lane.acked = acked;
+            }
+            if lane.rejected.is_some() && lane.open().next().is_none() {
+                self.give_up(id, effects);
             }
         } else if is_acked && waiting.bytes == 0 {
             effects.push(answer(waiting.ack, AckAnswer::Done));
@@ -508,30 +538,36 @@ impl Group {
         let Some(holder) = lane.holder else { return };
         let Some(consumer) = self.consumers.get_mut(&holder) else { return };
         consumer.is_reading = false;
+        if lane.rejected.is_some() {
+            return;
+        }
         if lane.seen < expired && !mutated!(GapUntold) {
             effects.push(Effect::Gap { consumer: holder, lane: id, from: lane.seen, to: expired });
         }
         lane.seen = lane.seen.max(upto);
         lane.is_followed = true;
-        if !messages.is_empty() {
-            let (count, bytes) = total(messages.iter());
+        let marks = lane.marks_of(messages);
+        let live = || messages.iter().filter(|given| !lane.retries.is_dead(given.offset));
+        let (count, bytes) = total(live());
+        if count > 0 {
             consumer.messages += count;
             consumer.bytes += bytes;
-            let is_first = lane.given.is_empty();
-            if is_first {
+            if lane.given.is_empty() {
                 lane.moved_at = now;
             }
-            let tries = if is_first { lane.place.unwrap_or_default().tries } else { 0 };
-            lane.given.extend(messages.iter().map(|given| Held { given: *given, number }));
-            effects.push(Effect::Give { consumer: holder, lane: id, turn: lane.turn, number, tries });
+            lane.given.extend(live().map(|given| Held { given: *given, number }));
+            let (turn, tries_max) = (lane.turn, lane.tries_max());
+            effects.push(Effect::Give { consumer: holder, lane: id, turn, number, marks, tries_max });
         }
         self.release_if_done(id);
     }
 
     fn committed(&mut self, now: Tick, id: u16, effects: &mut Vec<Effect>) {
         let Some(lane) = self.lanes.get_mut(id) else { return };
-        let Some(Writing { place, acks, .. }) = lane.writing.take() else { return };
+        let Some(Writing { place, acks, retries, .. }) = lane.writing.take() else { return };
         lane.place = Some(place);
+        lane.stored_retries = retries.unwrap_or_default();
+        lane.retries.pass(place.offset);
         lane.seen = lane.seen.max(place.offset);
         lane.moved_at = now;
         let done = lane.given.partition_point(|held| held.given.offset <= place.offset);
@@ -550,22 +586,22 @@ impl Group {
 
     fn refused(&mut self, now: Tick, id: u16, is_final: bool, effects: &mut Vec<Effect>) {
         let Some(lane) = self.lanes.get_mut(id) else { return };
-        let Some(Writing { acks, dead, .. }) = lane.writing.take() else { return };
+        let Some(Writing { acks, .. }) = lane.writing.take() else { return };
         lane.write_after = now.plus_ms(LOG_COMMIT_RETRY_MS);
-        if dead.is_some() {
-            // It is no dead letter yet, so it is given once more.
-            lane.seen = lane.place.unwrap_or_default().offset;
-        }
         if is_final && !acks.is_empty() {
             let refused = acks.iter().map(|waiting| waiting.offset);
             lane.careful_upto = refused.fold(lane.careful_upto, Offset::max);
             effects.extend(acks.iter().map(|waiting| answer(waiting.ack, AckAnswer::Refused)));
             // Those that follow would acknowledge the same messages.
             effects.extend(lane.acks.drain(..).map(|waiting| answer(waiting.ack, AckAnswer::Taken)));
-            // Its holder may be gone.
-            lane.is_vain = true;
-            self.give_up(id, true, effects);
-            self.rest(now, id);
+            self.give_up(id, effects);
+            // Of several it is not known whose results are wrong: next time each is written alone.
+            let place = self.lanes.get(id).and_then(|lane| lane.place).unwrap_or_default();
+            if let [only] = acks[..]
+                && only.offset > place.offset
+            {
+                self.blame(now, id, only.offset);
+            }
         } else {
             acks.into_iter().rev().for_each(|waiting| lane.acks.push_front(waiting));
         }
@@ -574,7 +610,7 @@ impl Group {
     /// A lane of which everything is acknowledged has no holder, unless more is there for the same one.
     fn release_if_done(&mut self, id: u16) {
         let Some(lane) = self.lanes.get_mut(id) else { return };
-        let is_done = lane.is_settled() && (!lane.has_more() || lane.is_to_move);
+        let is_done = lane.is_settled() && (!lane.has_more() || lane.is_to_move || lane.is_isolated());
         if !is_done {
             return;
         }
@@ -593,30 +629,30 @@ impl Group {
         let silent: Vec<ConsumerId> =
             self.consumers.iter().filter(|(_, consumer)| is_silent(consumer)).map(|(id, _)| *id).collect();
         for consumer in silent {
-            self.leave(consumer, true, effects);
+            self.suspect(now, consumer);
+            self.leave(consumer, effects);
             effects.push(Effect::End(consumer));
         }
-        let slow: Vec<(u16, bool)> = self
-            .lanes
-            .iter()
-            .filter(|(_, lane)| self.is_slow_at(lane).is_some_and(|at| at <= now))
-            .map(|(id, lane)| (id, lane.holder.and_then(|holder| self.busy_lane(holder)) == Some(id)))
-            .collect();
-        for (id, is_busy) in slow {
-            let holder = self.lanes.get(id).and_then(|lane| lane.holder);
-            if let Some(consumer) = holder.and_then(|holder| self.consumers.get_mut(&holder)) {
+        let slow = self.lanes.ids(|lane| self.is_slow_at(lane).is_some_and(|at| at <= now));
+        let hangs = |id: &u16| self.lanes.get(*id).filter(|lane| lane.rejected.is_none())?.holder;
+        let hanging: BTreeSet<ConsumerId> = slow.iter().filter_map(hangs).collect();
+        for id in hanging {
+            if self.busy_message(id).is_some_and(|(busy, _)| slow.contains(&busy)) {
+                self.suspect(now, id);
+            }
+            if let Some(consumer) = self.consumers.get_mut(&id) {
                 consumer.rests_until = now.plus_ms(consumer.patience_ms);
             }
-            self.give_up(id, is_busy, effects);
         }
+        slow.into_iter().for_each(|id| self.give_up(id, effects));
     }
 
     /// Writes the places that have changed, one write for each lane at a time.
     fn write(&mut self, now: Tick, effects: &mut Vec<Effect>) {
         for (lane, writing) in self.lanes.writes(now, self.expired, self.refresh_ms) {
-            let Writing { place, acks, dead } = writing;
+            let Writing { place, acks, dead, retries } = writing;
             let acks = acks.iter().map(|waiting| waiting.ack).collect();
-            effects.push(Effect::Commit { lane, place, acks, dead });
+            effects.push(Effect::Commit { lane, place, acks, dead, retries });
         }
     }
 
@@ -650,6 +686,11 @@ impl Group {
         let (Some(lane), Some(consumer)) = (self.lanes.get_mut(lane_id), self.consumers.get_mut(&id)) else {
             return;
         };
+        if lane.is_isolated() && consumer.open() > 0 {
+            // The cursor stays. So consumers get nothing behind this lane, until one has no message left.
+            return;
+        }
+        consumer.is_isolated = lane.is_isolated();
         if lane.holder != Some(id) {
             self.turns += 1;
             (lane.holder, lane.turn) = (Some(id), Turn(self.turns));
@@ -663,7 +704,7 @@ impl Group {
             lane: lane_id,
             number: self.reads,
             after: lane.seen,
-            messages_max: consumer.room(),
+            messages_max: if consumer.is_isolated { 1 } else { consumer.room() },
             bytes_max: LOG_UNACKED_BYTES_MAX - consumer.bytes,
         });
     }

@@ -5,7 +5,9 @@
 //! group       := topic · 00 · lane (2 BE) · 02 · group               → offset · tries (1)
 //! dead letter := topic · 00 · lane (2 BE) · 03 · group · 00 · offset → reason
 //! result      := topic · 00 · lane (2 BE) · 04 · length (2 BE) · routing key · key → value
+//! retries     := topic · 00 · lane (2 BE) · 04 · ff ff · group       → offset · (offset · tries (1))*
 //! trimmed     := topic · 00 · lane (2 BE) · 05                       → offset
+//! settings    := topic · 00 · lane (2 BE) · 06 · group               → number of tries (1)
 //! offset      := timestamp of the log entry (8 BE) · place in its batch (2 BE)
 //! ```
 //!
@@ -43,6 +45,8 @@ pub enum Part {
     Results = 4,
     /// Up to where messages were deleted because the lane was too large, and what the others take.
     Trimmed = 5,
+    /// The settings of a consumer group.
+    Settings = 6,
 }
 
 /// The place of a message in its lane.
@@ -242,6 +246,13 @@ pub fn result_key(topic: &[u8], lane: u16, routing_key: Bytes, name: Bytes) -> R
     Ok(key(topic, lane, Part::Results, &name))
 }
 
+/// The key of the row with the failed messages of a group. It lies among the results, where every release
+/// passes over it: no routing key has this length.
+#[must_use]
+pub fn retries_key(topic: &[u8], lane: u16, group: &[u8]) -> Bytes {
+    key(topic, lane, Part::Results, &[&u16::MAX.to_be_bytes(), group].concat())
+}
+
 /// Every row of a topic.
 #[must_use]
 pub fn topic_range(topic: &[u8]) -> KeyRange {
@@ -295,6 +306,7 @@ impl LogKey {
             3 => Part::DeadLetters,
             4 => Part::Results,
             5 => Part::Trimmed,
+            6 => Part::Settings,
             _ => return None,
         };
         let lane = u16::from_be_bytes([high, low]);

@@ -4,7 +4,9 @@ use super::messages::{KEEP_MS, LANES, Messages, Row, is_expired};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::limits::{CONSUMER_SILENT_MS, LOG_UNACKED_MAX};
-use ebla_kernel::shape::group::{AckAnswer, AckId, ConsumerId, Effect, Given, Group, Input, Place, Turn};
+use ebla_kernel::shape::group::{
+    AckAnswer, AckId, ConsumerId, Effect, Given, Group, Input, Mark, Place, Retries, Turn,
+};
 use ebla_kernel::shape::log::{Offset, expired};
 use ebla_kernel::splitmix::SplitMix64;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +23,9 @@ const PATIENCE_MS: u64 = 5_000;
 
 /// No consumer can deal with each of so many messages.
 const POISON_EVERY: u64 = 23;
+
+/// Each of so many messages kills its consumer.
+const DEADLY_EVERY: u64 = 61;
 
 /// The chances of a world, which its seed decides.
 struct Chance(SplitMix64);
@@ -52,7 +57,8 @@ struct Write {
     lane: u16,
     place: Place,
     acks: Vec<AckId>,
-    dead: Option<Offset>,
+    dead: Vec<Offset>,
+    retries: Option<Retries>,
 }
 
 /// What a consumer is told, in order.
@@ -140,6 +146,10 @@ pub struct World {
     consumers: u64,
     acks: Vec<Ack>,
     places: BTreeMap<u16, Place>,
+    retries: BTreeMap<u16, Retries>,
+    tries_max: u8,
+    /// The messages that may become dead letters.
+    failed: BTreeSet<Offset>,
     began: BTreeMap<u16, Offset>,
     done: BTreeSet<u64>,
     dead: BTreeSet<u64>,
@@ -169,6 +179,9 @@ impl World {
             consumers: 0,
             acks: Vec::new(),
             places: BTreeMap::new(),
+            retries: BTreeMap::new(),
+            tries_max: [1, 2, 3, 5][seed as usize % 4],
+            failed: BTreeSet::new(),
             began: BTreeMap::new(),
             done: BTreeSet::new(),
             dead: BTreeSet::new(),
@@ -297,6 +310,9 @@ impl World {
             let oldest = self.readable_of(lane, offset).first().map(|(offset, _)| *offset);
             let gone = expired(self.fed.ts, Some(KEEP_MS));
             self.step(Input::lane(lane, place, oldest, (self.fed, gone)))?;
+            let retries = self.retries.get(&lane).cloned().unwrap_or_default();
+            self.step(Input::Retries { lane, retries })?;
+            self.step(Input::TriesMax { lane, tries_max: self.tries_max })?;
         }
         self.send_in(10, Event::Feed(self.epoch));
         Ok(())
@@ -321,6 +337,8 @@ impl World {
         let expired = expired(self.fed.ts, Some(KEEP_MS));
         self.step(Input::Closed { upto: self.fed, expired })?;
         if self.core.next_deadline().is_some_and(|deadline| deadline <= Tick(self.now)) {
+            let hanging: Vec<ConsumerId> = self.held.values().map(|held| held.0).collect();
+            hanging.into_iter().for_each(|consumer| self.fails(consumer));
             self.step(Input::Tick)?;
         }
         let pause = 20 + self.chance.below(60);
@@ -355,8 +373,12 @@ impl World {
                 let messages_max = messages_max.min(1 + self.chance.0.0 as usize % 8);
                 self.send_in(delay / 2, Event::Read { epoch, lane, number, after, messages_max });
             }
-            Effect::Give { consumer, lane, turn, number, .. } => {
-                let page = self.pages.get(&number).cloned().ok_or("a read was given twice")?;
+            Effect::Give { consumer, lane, turn, number, marks, .. } => {
+                let mut page = self.pages.get(&number).cloned().ok_or("a read was given twice")?;
+                page.retain(|(offset, _)| !marks.contains(&(*offset, Mark::Dead)));
+                if let Some((_, row)) = page.iter().find(|(_, row)| self.dead.contains(&row.number)) {
+                    return Err(format!("g6: the dead letter {} is given again", row.number));
+                }
                 let (holder, of, open) =
                     self.held.entry(lane).or_insert_with(|| (consumer, turn, BTreeSet::new()));
                 if (*holder, *of) != (consumer, turn) {
@@ -377,14 +399,17 @@ impl World {
                 }
                 self.tell(consumer, Told::Taken { lane, turn });
             }
-            Effect::Commit { lane, place, acks, dead } => {
+            Effect::Commit { lane, place, acks, dead, retries } => {
+                if let Some(offset) = dead.iter().find(|offset| !self.failed.contains(offset)) {
+                    return Err(format!("g6: {offset} of lane {lane} is a dead letter, and has not failed"));
+                }
                 // The offset of any other one is not covered: g5 looks at that when the batch is written.
                 let counts = |ack: &Ack| !ack.is_good && ack.offset <= place.offset;
                 if let Some(ack) = acks.iter().find(|ack| counts(&self.acks[ack.0 as usize])) {
                     return Err(format!("g3: {ack:?} counts, although its consumer lost lane {lane}"));
                 }
                 self.written += 1;
-                self.writes.insert(self.written, Write { lane, place, acks, dead });
+                self.writes.insert(self.written, Write { lane, place, acks, dead, retries });
                 self.send_in(delay, Event::Written { epoch, write: self.written });
             }
             Effect::Answer { answer: AckAnswer::Unknown, ack } => {
@@ -408,6 +433,9 @@ impl World {
         let lane = write.lane;
         if !self.is_calm && self.chance.one_in(25) {
             let is_final = self.chance.one_in(3);
+            if let (true, [only]) = (is_final, &write.acks[..]) {
+                self.failed.insert(self.acks[only.0 as usize].offset);
+            }
             return self.step(Input::Refused { lane, is_final });
         }
         self.write(&write)?;
@@ -416,7 +444,12 @@ impl World {
 
     /// g4 and g5: one batch takes effect.
     fn write(&mut self, write: &Write) -> Result<(), String> {
-        let Write { lane, place, acks, dead } = write;
+        let Write { lane, place, acks, dead, retries } = write;
+        self.retries.extend(retries.clone().map(|retries| (*lane, retries)));
+        for offset in dead {
+            let rows = self.messages.between(*lane, offset.prev(), *offset, self.now);
+            self.dead.extend(rows.iter().map(|(_, row)| row.number));
+        }
         let before = self.places.insert(*lane, *place);
         let before = before.map_or(place.offset, |before| before.offset);
         self.began.entry(*lane).or_insert(place.offset);
@@ -433,10 +466,7 @@ impl World {
             }
         }
         let passed = self.messages.between(*lane, before, place.offset, self.now);
-        for (offset, row) in passed {
-            if *dead == Some(offset) {
-                self.dead.insert(row.number);
-            }
+        for (_, row) in passed {
             let is_over = self.done.contains(&row.number) || self.dead.contains(&row.number);
             if !is_over && !is_expired(&row, self.fed.ts) {
                 return Err(format!("g4: the place of lane {lane} passes message {}", row.number));
@@ -501,12 +531,24 @@ impl World {
             todo.is_over = hangs;
             return Ok(());
         }
-        if count == 0 {
-            todo.is_over = true;
-            return self.step(Input::Reject { consumer, lane, turn });
+        if todo.messages.iter().take(wanted).any(|(_, row)| row.number.is_multiple_of(DEADLY_EVERY)) {
+            self.forget(consumer);
+            self.fails(consumer);
+            return self.step(Input::Leave { consumer, is_clean: false });
         }
+        // It rejects a message of its batch, and then may acknowledge the earlier ones.
+        let poison = todo.messages.get(count).filter(|_| count < wanted).map(|(offset, _)| *offset);
         let done: Page = todo.messages.drain(..count).collect();
         let has_more = !todo.messages.is_empty();
+        if let Some(poison) = poison {
+            todo.is_over = true;
+            self.failed.insert(poison);
+            let offset = (count > 0 || self.chance.one_in(2)).then_some(poison);
+            self.step(Input::Reject { consumer, lane, turn, offset })?;
+            if count == 0 || self.chance.one_in(2) {
+                return Ok(());
+            }
+        }
         let offset = done.last().map(|(offset, _)| *offset).unwrap_or_default();
         let held = self.held.get_mut(&lane).filter(|held| (held.0, held.1) == (consumer, turn));
         let is_good = held.is_some();
@@ -551,8 +593,19 @@ impl World {
 
     fn leave(&mut self, client: u64, is_clean: bool) -> Result<(), String> {
         match self.clients.insert(client, None).flatten() {
-            Some(Client { consumer, .. }) => self.step(Input::Leave { consumer, is_clean }),
+            Some(Client { consumer, .. }) => {
+                self.fails(consumer);
+                self.step(Input::Leave { consumer, is_clean })
+            }
             None => Ok(()),
+        }
+    }
+
+    /// g6: a consumer that dies or hangs proves something only of its only open message.
+    fn fails(&mut self, consumer: ConsumerId) {
+        let held = self.held.values().filter(|held| held.0 == consumer);
+        if let [only] = held.flat_map(|held| &held.2).collect::<Vec<_>>()[..] {
+            self.failed.insert(*only);
         }
     }
 

@@ -2,11 +2,11 @@
 //! comes of it.
 //!
 //! The task ends when the last consumer has gone and all acknowledgements are answered, when its tablet is no
-//! longer served here, and when it cannot know how a write ended. Consumers then join again, and the next task
+//! longer served here, when the group is moved, and when it cannot know how a write ended. Consumers then join again, and the next task
 //! begins from the rows.
 
 use super::groups::{GroupId, Groups};
-use super::known::{KnownLane, known_lane};
+use super::known::{KnownLane, known_lane, place_row, tries_max};
 use super::limits;
 use super::places::{Commit, Places};
 use super::read::{
@@ -19,12 +19,13 @@ use crate::request::{CheckedWrite, LogTable, Node};
 use crate::store::scan::{Order, PageLimits};
 use crate::tablets::TabletHandle;
 use crate::watch::feed::{Batch, Feed, FeedError};
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Seq;
-use ebla_kernel::limits::LOG_TRIES_MAX;
-use ebla_kernel::op::{Action, Body, Change, Condition, Op};
-use ebla_kernel::shape::group::{AckAnswer, AckId, ConsumerId, Effect, Given, Group, Input, Place, Turn};
+use ebla_kernel::op::{Action, Body, Cause, Change, Condition, Op};
+use ebla_kernel::shape::group::{
+    AckAnswer, AckId, ConsumerId, Effect, Given, Group, Input, Mark, Place, Retries, Turn,
+};
 use ebla_kernel::shape::log::{self, LogKey, Offset, Part};
 use ebla_proto::convert::offset_to_wire;
 use ebla_proto::error::{ApiError, Reason};
@@ -50,6 +51,8 @@ pub(super) enum Call {
     Gone { consumer: ConsumerId, is_clean: bool },
     /// A consumer says what none does: its stream ends with this.
     Odd { consumer: ConsumerId, error: ApiError },
+    /// The group was moved: its rows are no longer as the task left them.
+    Moved,
 }
 
 /// What a consumer says.
@@ -59,9 +62,11 @@ pub(super) enum Said {
     /// It has dealt with messages.
     Ack { id: u64, lane: u16, turn: Turn, offset: Offset, results: Vec<Op>, bytes: u64 },
     /// The same, but its results cannot be written.
-    BadAck { id: u64, lane: u16, turn: Turn, error: ApiError },
-    /// It could not deal with one.
-    Reject { lane: u16, turn: Turn },
+    BadAck { id: u64, lane: u16, turn: Turn, offset: Offset, error: ApiError },
+    /// It could not deal with one; without an offset, with the first one that it has not acknowledged.
+    Reject { lane: u16, turn: Turn, offset: Option<Offset> },
+    /// It leaves as if it had died.
+    Failed,
 }
 
 /// An acknowledgement that waits for its answer.
@@ -78,8 +83,8 @@ struct PendingAck {
 enum Done {
     /// A page, and up to where messages were deleted when it was read.
     Read { lane: u16, number: u64, at: Hlc, page: Result<(LanePage, Offset), ApiError> },
-    /// `dead` says whether the batch has a dead letter.
-    Written { lanes: Vec<u16>, dead: bool, result: Result<v1::WriteResponse, ApiError> },
+    /// `dead` counts the dead letters of the batch.
+    Written { lanes: Vec<u16>, dead: u64, result: Result<v1::WriteResponse, ApiError> },
 }
 
 /// The task of a group.
@@ -112,6 +117,7 @@ pub(super) struct Task {
     refusal: Option<ApiError>,
     /// Consumers that take nothing.
     deaf: Vec<ConsumerId>,
+    is_moved: bool,
     effects: Vec<Effect>,
 }
 
@@ -144,6 +150,7 @@ impl Task {
             page: Vec::new(),
             refusal: None,
             deaf: Vec::new(),
+            is_moved: false,
             effects: Vec::new(),
         }
     }
@@ -192,6 +199,12 @@ impl Task {
             while let Ok(call) = self.calls.try_recv() {
                 self.call(call);
             }
+            if self.is_moved {
+                return Err(ApiError::new(
+                    Reason::Unavailable,
+                    "the consumer group was moved: join it again",
+                ));
+            }
             if looked.elapsed() >= limits::GROUP_BEAT {
                 looked = Instant::now();
                 self.look()?;
@@ -227,7 +240,7 @@ impl Task {
         for KnownLane { lane, row, deleted, told } in read.await.map_err(|error| failed(&error))?? {
             self.rows.extend(row.map(|ts| (lane, ts)));
             self.deleted.insert(lane, deleted);
-            self.step(told);
+            told.into_iter().for_each(|input| self.step(input));
         }
         self.closed(end.ts);
         Ok(end.pos.seq)
@@ -276,7 +289,15 @@ impl Task {
                 }
                 Ok(None)
             }
-            Part::Groups | Part::DeadLetters | Part::Results => Ok(None),
+            Part::Settings if key.name == self.id.group => {
+                if let Body::Value(row) = self.node().keys.open(self.tablet.table, row, body.clone())?
+                    && let Some(tries_max) = tries_max(&row)
+                {
+                    self.step(Input::TriesMax { lane: key.lane, tries_max });
+                }
+                Ok(None)
+            }
+            Part::Groups | Part::DeadLetters | Part::Results | Part::Settings => Ok(None),
         }
     }
 
@@ -335,15 +356,16 @@ impl Task {
                 self.acks.insert(ack, PendingAck { consumer, out, id, results });
                 self.step(Input::Ack { consumer, ack, lane, turn, offset, bytes });
             }
-            Call::Said { consumer, said: Said::BadAck { id, lane, turn, error } } => {
-                // First it hears that what it has of the lane is void.
-                self.step(Input::Reject { consumer, lane, turn });
+            Call::Said { consumer, said: Said::BadAck { id, lane, turn, offset, error } } => {
+                self.step(Input::Reject { consumer, lane, turn, offset: Some(offset) });
                 let out = self.consumers.get(&consumer).cloned();
                 self.tell_answer((consumer, out), id, Some(error));
             }
-            Call::Said { consumer, said: Said::Reject { lane, turn } } => {
-                self.step(Input::Reject { consumer, lane, turn });
+            Call::Said { consumer, said: Said::Reject { lane, turn, offset } } => {
+                self.step(Input::Reject { consumer, lane, turn, offset });
             }
+            Call::Said { consumer, said: Said::Failed } => self.gone(consumer, false),
+            Call::Moved => self.is_moved = true,
             Call::Gone { consumer, is_clean } => self.gone(consumer, is_clean),
             Call::Odd { consumer, error } => {
                 if let Some(out) = self.consumers.get(&consumer) {
@@ -387,8 +409,8 @@ impl Task {
             Done::Written { lanes, dead, result } => {
                 let is_there =
                     |response: &v1::WriteResponse| response.outcome() == v1::WriteOutcome::Committed;
-                if dead && result.as_ref().is_ok_and(is_there) {
-                    metrics::counter!("ebla_log_dead_letters_total").increment(1);
+                if dead > 0 && result.as_ref().is_ok_and(is_there) {
+                    metrics::counter!("ebla_log_dead_letters_total").increment(dead);
                 }
                 let written = lanes.into_iter().try_for_each(|lane| self.written(lane, result.clone()));
                 self.tell_answers();
@@ -455,7 +477,9 @@ impl Task {
                 let limits = PageLimits { rows_max: messages_max, bytes_max, work_max: SCAN_PAGE_WORK };
                 self.read(lane, number, after, limits);
             }
-            Effect::Give { consumer, lane, turn, number: _, tries } => self.give(consumer, lane, turn, tries),
+            Effect::Give { consumer, lane, turn, number: _, marks, tries_max } => {
+                self.give(consumer, (lane, turn), &marks, tries_max);
+            }
             Effect::Gap { consumer, lane, from, to } => {
                 let (from, to) = (Some(offset_to_wire(from)), Some(offset_to_wire(to)));
                 let gaps = vec![v1::LogGap { lane: u32::from(lane), from, to }];
@@ -465,7 +489,9 @@ impl Task {
                 let taken = vec![v1::TakenLane { lane: u32::from(lane), turn: turn.0 }];
                 self.tell(consumer, v1::ConsumeResponse { taken, ..Default::default() });
             }
-            Effect::Commit { lane, place, acks, dead } => self.commit((lane, place), &acks, dead),
+            Effect::Commit { lane, place, acks, dead, retries } => {
+                self.commit((lane, place), &acks, &dead, retries);
+            }
             Effect::Answer { ack, answer } => self.answer(ack, answer),
             Effect::End(consumer) => {
                 if let Some(out) = self.consumers.remove(&consumer) {
@@ -514,39 +540,69 @@ impl Task {
         }));
     }
 
-    /// Gives a consumer the page that was just read, in messages that it takes.
-    fn give(&mut self, consumer: ConsumerId, lane: u16, turn: Turn, tries: u8) {
-        let page = std::mem::take(&mut self.page);
-        metrics::counter!("ebla_log_given_total").increment(page.len() as u64);
-        let messages = page.into_iter().map(|found| found.into_wire(lane)).collect();
-        for (at, messages) in packed(messages).into_iter().enumerate() {
-            let tries = if at == 0 { u32::from(tries) } else { 0 };
-            self.tell(consumer, v1::ConsumeResponse { messages, turn: turn.0, tries, ..Default::default() });
+    /// Gives a consumer the page that was just read. A response tells the tries of its first message only, so
+    /// each message that has failed begins one.
+    fn give(
+        &mut self,
+        consumer: ConsumerId,
+        (lane, turn): (u16, Turn),
+        marks: &[(Offset, Mark)],
+        tries_max: u8,
+    ) {
+        let mut runs: Vec<(u8, Vec<v1::LogMessage>)> = vec![(0, Vec::new())];
+        for found in std::mem::take(&mut self.page) {
+            match marks.binary_search_by_key(&found.offset, |(offset, _)| *offset).map(|at| marks[at].1) {
+                Ok(Mark::Dead) => continue,
+                Ok(Mark::Tried(tries)) => runs.push((tries, Vec::new())),
+                Err(_) => {}
+            }
+            runs.last_mut().expect("it begins with a run").1.push(found.into_wire(lane));
+        }
+        let (turn, tries_max) = (turn.0, u32::from(tries_max));
+        for (tries, messages) in runs {
+            metrics::counter!("ebla_log_given_total").increment(messages.len() as u64);
+            for (at, messages) in packed(messages).into_iter().enumerate() {
+                let tries = if at == 0 { u32::from(tries) } else { 0 };
+                let response = v1::ConsumeResponse { messages, turn, tries, tries_max, ..Default::default() };
+                self.tell(consumer, response);
+            }
         }
     }
 
-    /// Lets a place be written with the results of acknowledgements, or with a dead letter, in one batch.
-    fn commit(&mut self, (lane, place): (u16, Place), acks: &[AckId], dead: Option<Offset>) {
+    /// Lets a place be written in one batch with results, dead letters and the tries of failed messages.
+    fn commit(
+        &mut self,
+        (lane, place): (u16, Place),
+        acks: &[AckId],
+        dead: &[Offset],
+        retries: Option<Retries>,
+    ) {
         let GroupId { topic, group, .. } = &self.id;
-        let mut value = BytesMut::with_capacity(log::OFFSET_BYTES + 1);
-        value.put_slice(&place.offset.to_bytes());
-        value.put_u8(place.tries);
         let set = |key, value, ttl_ms| Action::Set { key, value, ttl_ms };
         // The row is as this task left it.
         let condition = self.rows.get(&lane).map_or(Condition::Absent, |ts| Condition::TsIs(*ts));
-        let row = set(log::key(topic, lane, Part::Groups, group), value.freeze(), None);
+        let row = set(log::key(topic, lane, Part::Groups, group), place_row(place), None);
         let mut ops = vec![Op { condition: Some(condition), action: row }];
         for ack in acks {
             ops.extend(self.acks.get(ack).into_iter().flat_map(|pending| pending.results.iter().cloned()));
         }
-        if let Some(offset) = dead {
-            let reason = Bytes::from(format!("given {LOG_TRIES_MAX} times in vain"));
+        if let Some(retries) = retries {
+            let key = log::retries_key(topic, lane, group);
+            let action = if retries.is_empty() {
+                Action::Delete { key, cause: Cause::Deleted }
+            } else {
+                set(key, retries.encode(), None)
+            };
+            ops.push(Op { condition: None, action });
+        }
+        for &offset in dead {
+            let reason = Bytes::from_static(b"no tries left");
             // It ends soon after its message.
             let letter =
                 set(log::dead_letter_key(topic, lane, group, offset), reason, self.table.new_keep_ms);
             ops.push(Op { condition: None, action: letter });
         }
-        self.places.add(Commit { lane, ops, dead: dead.is_some() });
+        self.places.add(Commit { lane, ops, dead: dead.len() as u64 });
         let holder = acks.first().and_then(|ack| self.acks.get(ack)).map(|pending| pending.consumer);
         if holder.is_none_or(|holder| !self.consumers.contains_key(&holder)) {
             // Others get messages of the lane when its place is written.
@@ -569,7 +625,7 @@ impl Task {
     fn write(&self, batch: Vec<Commit>) {
         let node = Arc::clone(self.node());
         let lanes = batch.iter().map(|commit| commit.lane).collect();
-        let dead = batch.iter().any(|commit| commit.dead);
+        let dead = batch.iter().map(|commit| commit.dead).sum();
         let write = CheckedWrite {
             table: Arc::clone(&self.table.table),
             ops: batch.into_iter().flat_map(|commit| commit.ops).collect(),
@@ -648,148 +704,4 @@ fn join_again(error: ApiError) -> ApiError {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::logs::tests::{Server, message};
-    use tokio::sync::mpsc::error::TryRecvError;
-
-    /// A group with one lane, and the way to it.
-    fn task(server: &Server) -> (mpsc::Sender<Call>, Task) {
-        let groups = Arc::new(Groups::new(Arc::clone(&server.node), Arc::clone(&server.opened.oplog)));
-        let id = GroupId { tablet: server.tablet.id, topic: "paid".into(), group: "billing".into() };
-        let table = LogTable { table: Arc::clone(&server.table), lanes: 1, keep_ms: None, new_keep_ms: None };
-        let (calls, waiting) = mpsc::channel(1);
-        let mut task = Task::new(groups, id, (&table, &server.tablet), waiting, Arc::default());
-        let place = Some(Place::default());
-        task.step(Input::Lane { lane: 0, place, oldest: None, newest: Offset::FIRST });
-        (calls, task)
-    }
-
-    /// Lets the log bring a message, and a consumer get it.
-    async fn give(task: &mut Task, ts: u64) {
-        let offset = Offset { ts: Hlc(ts), place: 0 };
-        assert_eq!(task.follow(&message(b"paid", 0, offset, b"order")).unwrap(), Some((0, offset)));
-        task.followed = Hlc(ts);
-        task.step(Input::Appended { lane: 0, offset });
-        let read = task.work.next().await.unwrap();
-        task.done(read).unwrap();
-    }
-
-    /// The place of the lane was written.
-    fn written() -> Done {
-        let outcome = v1::WriteOutcome::Committed as i32;
-        let result = Ok(v1::WriteResponse { outcome, ts: 6, ..v1::WriteResponse::default() });
-        Done::Written { lanes: vec![0], dead: false, result }
-    }
-
-    /// The log tells of messages and of deletions. What only the store says comes too late for them.
-    #[tokio::test]
-    async fn recent_messages_are_given_without_a_look_at_the_store() {
-        let server = Server::new();
-        let (_calls, mut task) = task(&server);
-        let (out, mut heard) = mpsc::channel(9);
-        task.call(Call::Join { consumer: ConsumerId(1), patience_ms: 1_000, messages_max: 9, out });
-        let (key, upto) = (log::prefix(b"paid", 0, Part::Trimmed), Offset { ts: Hlc(8), place: 0 });
-        let body = Body::Value(Bytes::copy_from_slice(&upto.to_bytes()));
-        let deletion = Change::Put { key, body, expires_ms: None };
-        server.put(Hlc(1), std::slice::from_ref(&deletion));
-        for (ts, given) in [(5, 1), (7, 0)] {
-            give(&mut task, ts).await;
-            let response = heard.try_recv().unwrap().unwrap();
-            assert_eq!((response.messages.len(), response.gaps.len()), (given, 1 - given));
-            assert_eq!(task.follow(&deletion).unwrap(), None);
-        }
-    }
-
-    /// If their place is refused, it is written later, and the group stays until then.
-    #[tokio::test]
-    async fn a_consumer_that_leaves_hears_of_its_acknowledgements() {
-        let busy = Err(ApiError::new(Reason::Overloaded, "busy"));
-        let refused = Done::Written { lanes: vec![0], dead: false, result: busy };
-        for (ended, is_written) in [(written(), true), (refused, false)] {
-            let server = Server::new();
-            let (_calls, mut task) = task(&server);
-            let (out, mut heard) = mpsc::channel(9);
-            task.call(Call::Join { consumer: ConsumerId(1), patience_ms: 1_000, messages_max: 9, out });
-            give(&mut task, 5).await;
-            let given = heard.try_recv().unwrap().unwrap();
-            let (turn, offset) = (Turn(given.turn), Offset { ts: Hlc(5), place: 0 });
-            let said = Said::Ack { id: 7, lane: 0, turn, offset, results: Vec::new(), bytes: 0 };
-            task.call(Call::Said { consumer: ConsumerId(1), said });
-            task.call(Call::Gone { consumer: ConsumerId(1), is_clean: true });
-            assert_eq!(task.places.take(Instant::now(), false).len(), 1);
-            task.done(ended).unwrap();
-            let mut acks = Vec::new();
-            while let Ok(Ok(response)) = heard.try_recv() {
-                acks.extend(response.acks);
-            }
-            let answer = v1::AckAnswer { id: 7, error: None };
-            assert_eq!(acks, if is_written { vec![answer] } else { Vec::new() });
-            let is_over = matches!(heard.try_recv(), Err(TryRecvError::Disconnected));
-            assert_eq!((is_over, task.is_idle()), (is_written, is_written));
-        }
-    }
-
-    #[tokio::test]
-    async fn acknowledgements_that_are_written_together_are_answered_together() {
-        let server = Server::new();
-        let (_calls, mut task) = task(&server);
-        let (out, mut heard) = mpsc::channel(9);
-        task.call(Call::Join { consumer: ConsumerId(1), patience_ms: 1_000, messages_max: 9, out });
-        give(&mut task, 5).await;
-        let (turn, offset) = (Turn(heard.try_recv().unwrap().unwrap().turn), Offset { ts: Hlc(5), place: 0 });
-        for id in 7..10 {
-            let said = Said::Ack { id, lane: 0, turn, offset, results: Vec::new(), bytes: 0 };
-            task.call(Call::Said { consumer: ConsumerId(1), said });
-        }
-        // The first one is written at once, and the others wait for it.
-        for together in [&[7_u64][..], &[8, 9]] {
-            task.done(written()).unwrap();
-            let answered = heard.try_recv().unwrap().unwrap().acks;
-            assert_eq!(answered.iter().map(|answer| answer.id).collect::<Vec<u64>>(), together);
-        }
-    }
-
-    #[tokio::test]
-    async fn places_wait_only_while_nobody_waits_for_them() {
-        // One that may have four messages soon gets no more.
-        for (messages_max, begun) in [(99, 2), (4, 3)] {
-            let (server, now) = (Server::new(), Instant::now());
-            let (_calls, mut task) = task(&server);
-            let (out, mut heard) = mpsc::channel(9);
-            task.call(Call::Join { consumer: ConsumerId(1), patience_ms: 1_000, messages_max, out });
-            for ts in 5..9 {
-                give(&mut task, ts).await;
-            }
-            let turn = Turn(heard.try_recv().unwrap().unwrap().turn);
-            let ack = |task: &mut Task, ts| {
-                let offset = Offset { ts: Hlc(ts), place: 0 };
-                let said = Said::Ack { id: ts, lane: 0, turn, offset, results: Vec::new(), bytes: 0 };
-                task.call(Call::Said { consumer: ConsumerId(1), said });
-                task.write_places(now);
-            };
-            ack(&mut task, 5);
-            task.done(written()).unwrap();
-            ack(&mut task, 6);
-            assert_eq!(task.work.len(), 2, "a consumer that waits for each answer is not delayed");
-            (7..9).for_each(|ts| ack(&mut task, ts));
-            task.done(written()).unwrap();
-            task.write_places(now);
-            assert_eq!(task.work.len(), begun);
-            task.write_places(now + limits::PLACES_APART);
-            assert_eq!(task.work.len(), 3);
-        }
-    }
-
-    #[tokio::test]
-    async fn a_consumer_that_is_not_understood_hears_why() {
-        let server = Server::new();
-        let (_calls, mut task) = task(&server);
-        let (out, mut heard) = mpsc::channel(9);
-        task.call(Call::Join { consumer: ConsumerId(1), patience_ms: 1_000, messages_max: 9, out });
-        let error = ApiError::new(Reason::BadRequest, "no offset");
-        task.call(Call::Odd { consumer: ConsumerId(1), error });
-        assert_eq!(heard.try_recv().unwrap().unwrap_err().message, "no offset");
-        assert!(matches!(heard.try_recv(), Err(TryRecvError::Disconnected)), "it is gone");
-    }
-}
+mod tests;

@@ -11,10 +11,11 @@ use bytes::Bytes;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::limits::{CONSUMER_PATIENCE_MS_DEFAULT, LOG_UNACKED_MAX};
 use ebla_kernel::shape::group::{ConsumerId, Turn};
-use ebla_kernel::shape::log;
+use ebla_kernel::shape::log::{self, Offset};
 use ebla_proto::convert::offset;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
+use ebla_proto::v1::consume_batches_request::Request as BatchRequest;
 use ebla_proto::v1::consume_request::Request;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -150,6 +151,14 @@ impl Groups {
         self.running().remove(id);
     }
 
+    /// Ends the task of a group whose places were replaced. Its consumers join again.
+    pub(super) async fn restart(&self, id: &GroupId) {
+        let Some(calls) = self.running().get(id).map(|group| group.calls.clone()) else { return };
+        if calls.send(Call::Moved).await.is_ok() {
+            calls.closed().await;
+        }
+    }
+
     /// How many consumers a group has.
     pub(super) fn consumers_of(&self, id: &GroupId) -> usize {
         self.running().get(id).map_or(0, |group| group.consumers.load(Ordering::Relaxed))
@@ -165,8 +174,21 @@ impl Consumer {
     ///
     /// # Errors
     /// `BAD_REQUEST` for a request that no consumer makes.
-    pub async fn say(&self, request: v1::ConsumeRequest) -> Result<bool, ApiError> {
+    pub async fn say(&self, request: v1::ConsumeBatchesRequest) -> Result<bool, ApiError> {
         let said = match request.request {
+            None => Said::Here,
+            Some(BatchRequest::Consume(request)) => self.read(request)?,
+            Some(BatchRequest::Reject(reject)) => {
+                let offset = Some(named_offset(reject.offset)?);
+                Said::Reject { lane: lane(reject.lane)?, turn: Turn(reject.turn), offset }
+            }
+            Some(BatchRequest::Failed(_)) => Said::Failed,
+        };
+        Ok(self.calls.send(Call::Said { consumer: self.id, said }).await.is_ok())
+    }
+
+    fn read(&self, request: v1::ConsumeRequest) -> Result<Said, ApiError> {
+        Ok(match request.request {
             None | Some(Request::StillHere(_)) => Said::Here,
             Some(Request::Join(_)) => {
                 let hint = "the consumer has joined already: open another stream for another group";
@@ -174,21 +196,16 @@ impl Consumer {
             }
             Some(Request::Ack(ack)) => {
                 let lane = lane(ack.lane)?;
-                let up_to = ack.offset.ok_or_else(|| {
-                    let hint = "the acknowledgement names no offset: repeat that of a message";
-                    ApiError::new(Reason::BadRequest, hint)
-                })?;
-                let (id, turn, offset) = (ack.id, Turn(ack.turn), offset(up_to)?);
+                let (id, turn, offset) = (ack.id, Turn(ack.turn), named_offset(ack.offset)?);
                 match results(&self.topic, (lane, &ack.routing_key), ack.results) {
                     Ok((results, bytes)) => Said::Ack { id, lane, turn, offset, results, bytes },
-                    Err(error) => Said::BadAck { id, lane, turn, error },
+                    Err(error) => Said::BadAck { id, lane, turn, offset, error },
                 }
             }
             Some(Request::Reject(reject)) => {
-                Said::Reject { lane: lane(reject.lane)?, turn: Turn(reject.turn) }
+                Said::Reject { lane: lane(reject.lane)?, turn: Turn(reject.turn), offset: None }
             }
-        };
-        Ok(self.calls.send(Call::Said { consumer: self.id, said }).await.is_ok())
+        })
     }
 
     /// The consumer is not understood: it goes, and hears why.
@@ -201,6 +218,11 @@ impl Consumer {
         // A group that has ended knows.
         let _ = self.calls.send(Call::Gone { consumer: self.id, is_clean }).await;
     }
+}
+
+fn named_offset(wire: Option<v1::LogOffset>) -> Result<Offset, ApiError> {
+    let hint = "the acknowledgement or rejection names no offset: repeat that of a message";
+    offset(wire.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?)
 }
 
 fn lane(wire: u32) -> Result<u16, ApiError> {

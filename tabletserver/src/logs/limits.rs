@@ -47,6 +47,13 @@ pub const GROUPS_MAX: usize = 10_000;
 /// How often a group looks at the time and at the lease of its tablet.
 pub const GROUP_BEAT: Duration = Duration::from_millis(500);
 
+/// How long a consumer that has ended its requests may take no response before it counts as having left. The
+/// responses of a cancelled call are dropped much sooner.
+pub const LEAVE_PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long the leading master may take to tell the version of the cluster: a client has time for another try.
+pub const VERSION_PATIENCE: Duration = Duration::from_secs(3);
+
 /// Answers to acknowledgements in one response: also errors of so many are far below what clients take.
 pub const ANSWERS_TOGETHER: usize = 1_000;
 

@@ -1,7 +1,7 @@
 //! Which topics there are, how far consumer groups are, and their deletion.
 
 use super::groups::{GroupId, Groups};
-use super::known::place;
+use super::known::{newest_row, place, tries_max};
 use super::limits;
 use super::read::{closed_at, next_tablet, scan};
 use crate::limits::{SCAN_PAGE_ROWS, SCAN_PAGE_WORK};
@@ -11,6 +11,7 @@ use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::successor;
+use ebla_kernel::limits::LOG_TRIES_MAX;
 use ebla_kernel::op::{Action, Body, Cause, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::log::{self, LogKey, Offset, Part};
@@ -36,6 +37,7 @@ struct Known {
     offsets: BTreeMap<u16, Offset>,
     dead_letters: u64,
     first_dead: Vec<v1::DeadLetter>,
+    tries_max: Option<u8>,
 }
 
 impl Groups {
@@ -91,7 +93,7 @@ impl Groups {
         listed.await.map_err(|error| ApiError::new(Reason::Internal, format!("a read failed: {error}")))?
     }
 
-    /// Deletes the places and dead letters of a group in one tablet.
+    /// Deletes the places, settings and dead letters of a group in one tablet.
     ///
     /// # Errors
     /// As the API says of `DeleteGroup`.
@@ -114,17 +116,19 @@ impl Groups {
         }
         let mut found = false;
         for lane in (0..table.lanes).filter(|lane| tablet.range.contains(&log::route(name, *lane))) {
-            let row = log::key(name, lane, Part::Groups, &id.group);
-            let place = self.node.reader.newest(&tablet, &row).map_err(crate::request::store_error)?;
-            let is_there = place.is_some_and(|place| place.is_live(self.node.clock.now()));
-            if !is_there {
+            let rows = [Part::Groups, Part::Settings].map(|part| log::key(name, lane, part, &id.group));
+            let mut ops = Vec::new();
+            for key in rows.into_iter().chain([log::retries_key(name, lane, &id.group)]) {
+                if newest_row(&self.node, &tablet, &key, self.node.clock.now())?.is_some() {
+                    ops.push(Action::Delete { key, cause: Cause::Deleted });
+                }
+            }
+            if ops.is_empty() {
                 continue;
             }
             found = true;
             let letters = log::dead_letters(name, lane, &id.group);
-            let delete = Action::Delete { key: row, cause: Cause::Deleted };
-            let (from, to) = (letters.start().clone(), letters.end().cloned());
-            let ops = [delete, Action::DeleteRange { from, to }];
+            ops.push(Action::DeleteRange { from: letters.start().clone(), to: letters.end().cloned() });
             let write = CheckedWrite {
                 table: Arc::clone(&table.table),
                 ops: ops.into_iter().map(|action| Op { condition: None, action }).collect(),
@@ -242,17 +246,23 @@ impl Listing {
         let mut groups: BTreeMap<Bytes, Known> = BTreeMap::new();
         for lane in 0..self.lanes {
             let all = |part| KeyRange::prefix(log::prefix(topic, lane, part));
-            self.rows(all(Part::Groups), Projection::Rows, |mut rows| {
-                self.node().keys.open_rows(self.tablet.table, &mut rows)?;
-                for row in rows {
-                    let (Some(key), Some(Body::Value(value))) = (LogKey::of(&row.key), row.body) else {
-                        continue;
-                    };
-                    let offset = place(&value).unwrap_or_default().offset;
-                    groups.entry(key.name).or_default().offsets.insert(lane, offset);
-                }
-                Ok(())
-            })?;
+            for part in [Part::Groups, Part::Settings] {
+                self.rows(all(part), Projection::Rows, |mut rows| {
+                    self.node().keys.open_rows(self.tablet.table, &mut rows)?;
+                    for row in rows {
+                        let (Some(key), Some(Body::Value(value))) = (LogKey::of(&row.key), row.body) else {
+                            continue;
+                        };
+                        let group = groups.entry(key.name).or_default();
+                        if part == Part::Groups {
+                            group.offsets.insert(lane, place(&value).unwrap_or_default().offset);
+                        } else {
+                            group.tries_max = tries_max(&value);
+                        }
+                    }
+                    Ok(())
+                })?;
+            }
             if !groups.values().any(|group| group.offsets.contains_key(&lane)) {
                 continue;
             }
@@ -296,6 +306,7 @@ impl Listing {
             oldest_ts: oldest.unwrap_or_default().0,
             dead_letters: known.dead_letters,
             first_dead: known.first_dead,
+            tries_max: known.tries_max.unwrap_or(LOG_TRIES_MAX).into(),
         })
     }
 }

@@ -20,6 +20,7 @@
 //! | `results.rs` | the rows that consumers write with an acknowledgement |
 //! | `recent.rs` | the newest messages of its topic, in memory |
 //! | `listing.rs`, `dead_letters.rs` | how far groups are, and their deletion; the messages that they gave up |
+//! | `set_group.rs` | moves a group, and sets its number of tries |
 //! | `lane_limit.rs`, `lane_bytes.rs` | the oldest messages of lanes that are too large are deleted; how large they are |
 //! | `limits.rs` | bounds |
 
@@ -35,6 +36,7 @@ mod places;
 mod read;
 mod recent;
 mod results;
+mod set_group;
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,8 @@ use std::time::Instant;
 pub(super) struct Commit {
     pub lane: u16,
     pub ops: Vec<Op>,
-    pub dead: bool,
+    /// How many dead letters.
+    pub dead: u64,
 }
 
 /// Those that are not under way yet, of each lane one at most.
@@ -73,7 +74,7 @@ mod tests {
     /// The place of a lane, and so many rows of results.
     fn commit(lane: u16, results: usize) -> Commit {
         let op = Op { condition: None, action: Action::Add { key: Bytes::new(), delta: 1 } };
-        Commit { lane, ops: vec![op; 1 + results], dead: false }
+        Commit { lane, ops: vec![op; 1 + results], dead: 0 }
     }
 
     fn lanes(batches: Vec<Vec<Commit>>) -> Vec<Vec<u16>> {

@@ -1,17 +1,22 @@
 //! `LogService`: wire in, wire out; everything between is [`crate::logs`].
 
+use crate::logs::limits::LEAVE_PATIENCE;
 use crate::logs::{Consumer, Groups, read};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::log::topic_range;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
+use ebla_proto::v1::consume_batches_request::Request as BatchRequest;
 use ebla_proto::v1::consume_request::Request as Said;
 use ebla_proto::v1::log_service_server::LogService;
-use futures::StreamExt as _;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -23,6 +28,8 @@ pub struct Log {
 
 type Answers<T> = BoxStream<'static, Result<T, Status>>;
 
+type Requests = BoxStream<'static, Result<v1::ConsumeBatchesRequest, Status>>;
+
 fn check(caller: &Caller, action: Action, table: &str, topic: &[u8]) -> Result<(), ApiError> {
     check_range(caller, action, table, &topic_range(topic))
 }
@@ -31,7 +38,7 @@ fn check_range(caller: &Caller, action: Action, table: &str, range: &KeyRange) -
     caller.check(action, Object::Table(table, Keys::Range(range)))
 }
 
-fn answers<T: Send + 'static>(answers: tokio::sync::mpsc::Receiver<Result<T, ApiError>>) -> Answers<T> {
+fn answers<T: Send + 'static>(answers: mpsc::Receiver<Result<T, ApiError>>) -> Answers<T> {
     ReceiverStream::new(answers).map(|answer| answer.map_err(Status::from)).boxed()
 }
 
@@ -39,6 +46,7 @@ fn answers<T: Send + 'static>(answers: tokio::sync::mpsc::Receiver<Result<T, Api
 impl LogService for Log {
     type ReadStream = Answers<v1::ReadResponse>;
     type ConsumeStream = Answers<v1::ConsumeResponse>;
+    type ConsumeBatchesStream = Answers<v1::ConsumeResponse>;
 
     async fn read(&self, request: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
         let asked = request.get_ref();
@@ -52,22 +60,17 @@ impl LogService for Log {
         &self,
         request: Request<Streaming<v1::ConsumeRequest>>,
     ) -> Result<Response<Self::ConsumeStream>, Status> {
-        if self.groups.node().stopping.load(Ordering::Relaxed) {
-            return Err(ApiError::new(Reason::Draining, "this server is stopping: use another one").into());
-        }
-        let (caller, mut requests) = (Caller::of(&request)?, request.into_inner());
-        let Some(v1::ConsumeRequest { request: Some(Said::Join(join)) }) = requests.message().await? else {
-            // Of a caller without any right nothing more is said.
-            caller.check_knows("")?;
-            let hint = "the first request of a consumer joins its group: send `join`";
-            return Err(ApiError::new(Reason::BadRequest, hint).into());
-        };
-        for action in [Action::Read, Action::Write] {
-            check(&caller, action, &join.table, &join.topic)?;
-        }
-        let (consumer, responses) = self.groups.join(&join)?;
-        tokio::spawn(listen(caller, consumer, requests));
-        Ok(Response::new(answers(responses)))
+        let wrap = |request| v1::ConsumeBatchesRequest { request: Some(BatchRequest::Consume(request)) };
+        let caller = Caller::of(&request)?;
+        self.join(caller, request.into_inner().map_ok(wrap).boxed()).await.map(Response::new)
+    }
+
+    async fn consume_batches(
+        &self,
+        request: Request<Streaming<v1::ConsumeBatchesRequest>>,
+    ) -> Result<Response<Self::ConsumeBatchesStream>, Status> {
+        let caller = Caller::of(&request)?;
+        self.join(caller, request.into_inner().boxed()).await.map(Response::new)
     }
 
     async fn list_topics(
@@ -106,12 +109,61 @@ impl LogService for Log {
         check(&Caller::of(&request)?, Action::Write, &asked.table, &asked.topic)?;
         Ok(Response::new(self.groups.delete(asked).await?))
     }
+
+    async fn set_group(
+        &self,
+        request: Request<v1::SetGroupRequest>,
+    ) -> Result<Response<v1::SetGroupResponse>, Status> {
+        let asked = request.get_ref();
+        check(&Caller::of(&request)?, Action::Write, &asked.table, &asked.topic)?;
+        // Consumers must hear of a move also if its caller goes.
+        let set = tokio::spawn(Arc::clone(&self.groups).set(request.into_inner())).await;
+        let failed = |error| ApiError::new(Reason::Internal, format!("cannot change the group: {error}"));
+        Ok(Response::new(set.map_err(failed)??))
+    }
 }
 
+impl Log {
+    /// Lets a consumer join with its first request, and gives its responses.
+    async fn join(
+        &self,
+        caller: Caller,
+        mut requests: Requests,
+    ) -> Result<Answers<v1::ConsumeResponse>, Status> {
+        if self.groups.node().stopping.load(Ordering::Relaxed) {
+            return Err(ApiError::new(Reason::Draining, "this server is stopping: use another one").into());
+        }
+        let first = requests.try_next().await?.and_then(|first| first.request);
+        let Some(BatchRequest::Consume(v1::ConsumeRequest { request: Some(Said::Join(join)) })) = first
+        else {
+            // Of a caller without any right nothing more is said.
+            caller.check_knows("")?;
+            let hint = "the first request of a consumer joins its group: send `join`";
+            return Err(ApiError::new(Reason::BadRequest, hint).into());
+        };
+        for action in [Action::Read, Action::Write] {
+            check(&caller, action, &join.table, &join.topic)?;
+        }
+        let (consumer, mut responses) = self.groups.join(&join)?;
+        let (probe, mut probes) = mpsc::channel(1);
+        tokio::spawn(listen(caller, consumer, requests, probe));
+        let responses = stream::poll_fn(move |context| {
+            if let Poll::Ready(Some(reply)) = probes.poll_recv(context) {
+                let _ = reply.send(());
+            }
+            responses.poll_recv(context)
+        });
+        Ok(responses.map_err(Status::from).boxed())
+    }
+}
+
+/// Asks the responses of a call whether they are still sent.
+type Probe = mpsc::Sender<oneshot::Sender<()>>;
+
 /// Takes what a consumer says until it goes, or its group ends.
-async fn listen(caller: Caller, consumer: Consumer, mut requests: Streaming<v1::ConsumeRequest>) {
+async fn listen(caller: Caller, consumer: Consumer, mut requests: Requests, probe: Probe) {
     let is_clean = loop {
-        match requests.message().await {
+        match requests.try_next().await {
             Ok(Some(request)) => {
                 caller.take_turn().await;
                 match consumer.say(request).await {
@@ -120,9 +172,16 @@ async fn listen(caller: Caller, consumer: Consumer, mut requests: Streaming<v1::
                     Err(error) => return consumer.refuse(error).await,
                 }
             }
-            Ok(None) => break true,
+            Ok(None) => break !is_cancelled(&probe).await,
             Err(_) => break false,
         }
     };
     consumer.leave(is_clean).await;
+}
+
+/// `tonic` ends the requests of a cancelled call as if the client had ended them. A proxy cancels the calls of a
+/// client that has died. Only the responses show the difference: they are dropped before they are polled again.
+async fn is_cancelled(probe: &Probe) -> bool {
+    let (reply, replied) = oneshot::channel();
+    probe.try_send(reply).is_err() || timeout(LEAVE_PATIENCE, replied).await.is_ok_and(|reply| reply.is_err())
 }

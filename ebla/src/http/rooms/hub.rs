@@ -8,7 +8,7 @@ use super::mailbox::Mailbox;
 use super::told;
 use crate::http::limits::{RELAY_PAUSE, ROOM_SOCKETS_AT_ONCE};
 use crate::http::trouble::Trouble;
-use crate::http::websocket::frame::Closing;
+use crate::http::websocket::closing_for;
 use bytes::Bytes;
 use ebla_client::{Client, Error, Reason, RelayEvent, RelayRooms, RoomRelay};
 use std::collections::HashMap;
@@ -110,10 +110,11 @@ impl Rooms {
 
     /// Closes all sockets that are in a room.
     fn end(&self, error: Error) {
-        let last = told::error(&Trouble::from(error), None);
+        let trouble = Trouble::from(error);
+        let (last, closing) = (told::error(&trouble, None), closing_for(&trouble));
         for (room, there) in self.known().drain() {
             self.relay.set(room, 0);
-            there.sockets.iter().for_each(|socket| socket.end(last.clone(), Closing::Policy));
+            there.sockets.iter().for_each(|socket| socket.end(last.clone(), closing));
         }
     }
 
@@ -158,6 +159,7 @@ async fn pass_on(mut stream: RoomRelay, rooms: Arc<Rooms>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::websocket::frame::Closing;
     use ebla_client::RoomMessage;
     use serde_json::json;
     use std::future::poll_fn;

@@ -124,7 +124,7 @@ mod tests {
     async fn a_socket_is_closed_behind_its_answers() {
         let mailbox = Mailbox::default();
         mailbox.put(Bytes::from_static(b"answer"));
-        mailbox.close(Closing::Normal);
-        assert_eq!(all(&mailbox).await, [Bytes::from_static(b"answer"), Closing::Normal.frame()]);
+        mailbox.close(Closing::Echo(1_000));
+        assert_eq!(all(&mailbox).await, [Bytes::from_static(b"answer"), Closing::Echo(1_000).frame()]);
     }
 }

@@ -194,7 +194,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
             }
             Heard::Ping(payload) => self.mailbox.put(pong(&payload)),
             Heard::Pong => {}
-            Heard::Close => self.close(Closing::Normal),
+            Heard::Close(code) => self.close(Closing::Echo(code)),
         }
     }
 
@@ -301,12 +301,12 @@ mod tests {
             masked(0x82, b"\xff"),
             masked(0x89, b"?"),
             masked(0x81, br#"{"type":"join","rooms":["a","b"],"id":7}"#),
-            masked(0x88, &[3, 232]),
+            masked(0x88, &4_321_u16.to_be_bytes()),
         ];
         let heard = answers(&sent).await;
         let text = String::from_utf8_lossy(&heard);
         assert_eq!(text.matches("BAD_REQUEST").count(), 2, "{text}");
-        assert!(heard.ends_with(&[&pong(b"?")[..], &Closing::Normal.frame()].concat()), "{text}");
+        assert!(heard.ends_with(&[&pong(b"?")[..], &Closing::Echo(4_321).frame()].concat()), "{text}");
     }
 
     #[tokio::test]

@@ -10,14 +10,20 @@ use bytes::Bytes;
 /// Payload of a frame that says how a socket is: at most so long, and never in parts.
 const CONTROL_BYTES_MAX: usize = 125;
 
+/// The close code of a socket that has served its purpose.
+pub const NORMAL: u16 = 1000;
+
+/// The close code of a page that the browser leaves.
+const GOING_AWAY: u16 = 1001;
+
 /// Asks the other side for a sign of life.
 pub const PING: Bytes = Bytes::from_static(&[0x89, 0]);
 
 /// Why a socket is closed, in the words of the protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Closing {
-    /// The other side has closed it.
-    Normal,
+    /// The other side has closed it with this code, which the answer repeats.
+    Echo(u16),
     /// The other side does not speak the protocol.
     Protocol,
     /// A text is not UTF-8.
@@ -26,6 +32,8 @@ pub enum Closing {
     Policy,
     /// A message is too long.
     TooLong,
+    /// The server has failed.
+    Internal,
     /// There is no space for a message now.
     Later,
 }
@@ -33,12 +41,22 @@ pub enum Closing {
 impl Closing {
     fn code(self) -> u16 {
         match self {
-            Self::Normal => 1000,
+            Self::Echo(code) => code,
             Self::Protocol => 1002,
             Self::NoText => 1007,
             Self::Policy => 1008,
             Self::TooLong => 1009,
+            Self::Internal => 1011,
             Self::Later => 1013,
+        }
+    }
+
+    /// Whether the client has failed: it says so, or breaks the protocol.
+    pub fn is_failure_of_client(self) -> bool {
+        match self {
+            Self::Echo(code) => code != NORMAL && code != GOING_AWAY,
+            Self::Protocol | Self::NoText | Self::TooLong => true,
+            Self::Policy | Self::Internal | Self::Later => false,
         }
     }
 
@@ -119,7 +137,8 @@ pub enum Heard {
     Binary,
     Ping(Vec<u8>),
     Pong,
-    Close,
+    /// With its code; [`NORMAL`] if it has none.
+    Close(u16),
 }
 
 /// Bytes of a client as they come, and the messages in them.
@@ -176,7 +195,7 @@ impl Reader {
     /// Takes a whole frame; gives what it ends.
     fn take(&mut self, head: &Head, payload: Vec<u8>) -> Result<Option<Heard>, Closing> {
         let (mut message, is_text) = match (head.opcode, self.message.take()) {
-            (Opcode::Close, _) => return Ok(Some(Heard::Close)),
+            (Opcode::Close, _) => return close_code(&payload).map(|code| Some(Heard::Close(code))),
             (Opcode::Ping, message) => {
                 self.message = message;
                 return Ok(Some(Heard::Ping(payload)));
@@ -223,7 +242,12 @@ impl Reader {
         let Some((length, rest)) = rest.split_at_checked(length_bytes) else { return Ok(None) };
         let long = length.iter().fold(0_u64, |sum, byte| (sum << 8) | u64::from(*byte));
         let length = if length_bytes == 0 { short } else { usize::try_from(long).unwrap_or(usize::MAX) };
-        let before = self.message.as_ref().map_or(0, |(message, _)| message.len());
+        if long >> 63 != 0 {
+            return Err(Closing::Protocol);
+        }
+        // A control frame is no part of the message that it interrupts.
+        let message = self.message.as_ref().filter(|_| !opcode.is_control());
+        let before = message.map_or(0, |(message, _)| message.len());
         if length.saturating_add(before) > bytes_max {
             return Err(Closing::TooLong);
         }
@@ -231,6 +255,18 @@ impl Reader {
         let begin = 2 + length_bytes + mask.len();
         Ok(Some(Head { is_final, opcode, mask: *mask, begin, end: begin + length }))
     }
+}
+
+/// Checks the payload of a close frame (sections 5.5.1 and 7.4), and gives its code.
+fn close_code(payload: &[u8]) -> Result<u16, Closing> {
+    let Some((code, reason)) = payload.split_first_chunk::<2>() else {
+        return if payload.is_empty() { Ok(NORMAL) } else { Err(Closing::Protocol) };
+    };
+    // 1012 to 1014 are in the registry of IANA. The others are reserved, or never stand in a frame.
+    let code @ (1000..=1003 | 1007..=1014 | 3000..=4999) = u16::from_be_bytes(*code) else {
+        return Err(Closing::Protocol);
+    };
+    std::str::from_utf8(reason).map(|_| code).map_err(|_| Closing::NoText)
 }
 
 /// A frame as clients send it.
@@ -294,8 +330,29 @@ mod tests {
     }
 
     #[test]
+    fn a_ping_does_not_count_as_a_part_of_a_message() {
+        let sent = [masked(0x01, &vec![b'x'; MAX]), masked(0x89, b"?")].concat();
+        assert_eq!(heard(&sent), Ok(Some(Heard::Ping(b"?".to_vec()))));
+    }
+
+    #[test]
+    fn close_frames_are_checked() {
+        let close = |code: u16, reason: &[u8]| heard(&masked(0x88, &[&code.to_be_bytes(), reason].concat()));
+        for code in [1000, 1001, 1003, 1007, 1011, 1014, 3000, 4999] {
+            assert_eq!(close(code, "tschüs".as_bytes()), Ok(Some(Heard::Close(code))));
+        }
+        for code in [0, 999, 1004, 1005, 1006, 1015, 1016, 2999, 5000, u16::MAX] {
+            assert_eq!(close(code, b""), Err(Closing::Protocol), "{code}");
+        }
+        assert_eq!(close(NORMAL, b"\xff"), Err(Closing::NoText));
+        assert_eq!(close(NORMAL, &[b'x'; 124]), Err(Closing::Protocol));
+        assert_eq!(heard(&masked(0x88, &[3])), Err(Closing::Protocol));
+        assert_eq!(heard(&masked(0x88, &[])), Ok(Some(Heard::Close(NORMAL))));
+    }
+
+    #[test]
     fn what_breaks_the_rules_is_closed_with_the_reason() {
-        assert_eq!(heard(&masked(0x88, &[3, 232])), Ok(Some(Heard::Close)));
+        assert_eq!(heard(&[&[0x81, 0xff, 0x80][..], &[0; 11]].concat()), Err(Closing::Protocol));
         assert_eq!(heard(&masked(0x82, b"\xff")), Ok(Some(Heard::Binary)));
         assert_eq!(heard(&masked(0x81, b"\xff")), Err(Closing::NoText));
         assert_eq!(heard(&masked(0x81, &vec![b'x'; MAX + 1])), Err(Closing::TooLong));

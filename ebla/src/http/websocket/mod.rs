@@ -19,6 +19,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use ebla_client::Reason;
+use frame::Closing;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
@@ -110,6 +111,20 @@ pub fn id_of(text: &str) -> Option<Value> {
 /// A request that was not carried out, or the end of the socket.
 pub fn error(trouble: &Trouble, id: Option<Value>) -> Bytes {
     told("error", trouble.object().clone(), id)
+}
+
+/// The close code for an error that ends a socket.
+pub fn closing_for(trouble: &Trouble) -> Closing {
+    if trouble.may_pass() {
+        Closing::Later
+    } else if [Reason::Internal, Reason::Corrupt]
+        .iter()
+        .any(|fault| trouble.object()["reason"] == fault.as_str())
+    {
+        Closing::Internal
+    } else {
+        Closing::Policy
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! One lane of a consumer group: the messages that its holder has, and the next write.
 
+use super::retries::{Mark, Retries};
 use super::{AckId, ConsumerId, Given, Place, Turn};
 use crate::ids::Tick;
 use crate::limits::{LOG_RESULTS_BYTES_MAX, LOG_TRIES_MAX};
@@ -21,13 +22,18 @@ pub(super) struct Waiting {
 pub(super) struct Writing {
     pub place: Place,
     pub acks: Vec<Waiting>,
-    pub dead: Option<Offset>,
+    /// New dead letters.
+    pub dead: Vec<Offset>,
+    /// None if the lane has no row for them, and needs none.
+    pub retries: Option<Retries>,
 }
 
-impl Writing {
-    pub fn only(place: Place) -> Self {
-        Self { place, acks: Vec::new(), dead: None }
-    }
+/// A message that the holder of a lane has rejected before it acknowledged the earlier ones.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rejected {
+    pub offset: Offset,
+    /// The holder can acknowledge the earlier ones until then.
+    pub grace_until: Tick,
 }
 
 /// A message that the holder of a lane has.
@@ -54,8 +60,13 @@ pub(super) struct Lane {
     pub given: VecDeque<Held>,
     /// So many of them, from the first one on, the holder has acknowledged.
     pub acked: usize,
-    /// The first of them was given in vain.
-    pub is_vain: bool,
+    pub rejected: Option<Rejected>,
+    /// The messages behind the place that have failed ...
+    pub retries: Retries,
+    /// ... and the same as it is stored.
+    pub stored_retries: Retries,
+    /// None for the default.
+    pub tries_max: Option<u8>,
     /// Those of the holder, or of the last one: they are written before another consumer gets the lane.
     pub acks: VecDeque<Waiting>,
     pub writing: Option<Writing>,
@@ -86,12 +97,37 @@ impl Lane {
         }
     }
 
-    /// The read that brought the first message with which the holder is not done.
-    pub fn first_open(&self) -> Option<u64> {
-        let acked = self.acks.iter().map(|waiting| waiting.offset);
-        let acked = acked.chain(self.writing.iter().map(|writing| writing.place.offset)).max();
-        let is_open = |held: &&Held| acked.is_none_or(|acked| held.given.offset > acked);
-        self.given.iter().find(is_open).map(|held| held.number)
+    /// How often a message may fail, at least once.
+    pub fn tries_max(&self) -> u8 {
+        self.tries_max.unwrap_or(LOG_TRIES_MAX).max(1)
+    }
+
+    /// The messages that the holder has neither acknowledged nor returned.
+    pub fn open(&self) -> impl Iterator<Item = &Held> {
+        self.given.iter().skip(self.acked).take_while(|held| !self.is_returned(held.given.offset))
+    }
+
+    /// Whether the holder has rejected this message, or an earlier one.
+    pub fn is_returned(&self, offset: Offset) -> bool {
+        self.rejected.is_some_and(|rejected| rejected.offset <= offset)
+    }
+
+    /// Whether the next message is delivered alone.
+    pub fn is_isolated(&self) -> bool {
+        self.seen < self.retries.isolated_upto
+    }
+
+    /// The marks of the messages that were just read.
+    pub fn marks_of(&mut self, messages: &[Given]) -> Vec<(Offset, Mark)> {
+        let (Some(first), Some(last)) = (messages.first(), messages.last()) else { return Vec::new() };
+        // Release 0.2.0 counts tries in the place only.
+        let tries = self.place.unwrap_or_default().tries;
+        if tries > 0 && self.given.is_empty() && self.retries.is_empty() {
+            self.retries.marks.insert(first.offset, Mark::Tried(tries));
+            self.stored_retries = self.retries.clone();
+        }
+        let marks = self.retries.marks.range(first.offset..=last.offset);
+        marks.map(|(offset, mark)| (*offset, *mark)).collect()
     }
 
     pub fn is_settled(&self) -> bool {
@@ -101,42 +137,50 @@ impl Lane {
 
     /// The next place to write, if there is one.
     pub fn next_place(&mut self, expired: Offset, refresh_ms: Option<u64>) -> Option<Writing> {
-        let Some(place) = self.place else {
+        let Some(stored) = self.place else {
             // From here on it is known what the group has not seen.
             let start = Place { offset: self.seen.max(expired), tries: 0 };
-            return self.has_more().then(|| Writing::only(start));
+            return self.has_more().then(|| self.write_of(start, Vec::new()));
         };
         if !self.acks.is_empty() {
-            return Some(self.after_acks(place.offset));
+            let (offset, acks) = self.after_acks(stored.offset);
+            return Some(self.write_of(self.place_at(offset), acks));
         }
-        if self.holder.is_none() && !self.given.is_empty() {
-            return self.after_failure(place);
+        let mut place = stored;
+        if let Some(first) = self.given.front().filter(|_| self.holder.is_none()) {
+            // What the last holder left unacknowledged is redelivered, or given up.
+            let first = first.given.offset;
+            self.seen = if self.retries.is_dead(first) { first } else { stored.offset };
+            place = self.place_at(stored.offset);
+            self.given.clear();
         }
+        // The place passes dead letters when everything before them is acknowledged.
+        let passed = self.retries.dead().rfind(|dead| *dead <= self.seen && self.given.is_empty());
         let is_old = |refresh_ms: u64| self.seen.ts.ms() >= place.offset.ts.ms().saturating_add(refresh_ms);
         let is_idle = self.holder.is_none() && !self.has_more() && self.is_settled();
-        let is_due = is_idle && refresh_ms.is_some_and(is_old);
-        is_due.then(|| Writing::only(Place { offset: self.seen, tries: 0 }))
+        let refreshed = (is_idle && refresh_ms.is_some_and(is_old)).then_some(self.seen);
+        let place = refreshed.or(passed).map_or(place, |offset| Place { offset, tries: 0 });
+        (place != stored || self.retries != self.stored_retries).then(|| self.write_of(place, Vec::new()))
     }
 
-    /// What the last holder left unacknowledged is redelivered, or given up.
-    fn after_failure(&mut self, place: Place) -> Option<Writing> {
-        let first = self.given.front().map(|held| held.given.offset)?;
-        self.given.clear();
-        self.seen = place.offset;
-        if !std::mem::take(&mut self.is_vain) {
-            return None;
-        }
-        let tries = place.tries.saturating_add(1);
-        if tries < LOG_TRIES_MAX {
-            return Some(Writing::only(Place { tries, ..place }));
-        }
-        self.seen = first;
-        Some(Writing { dead: Some(first), ..Writing::only(Place { offset: first, tries: 0 }) })
+    /// A place with the tries of the message behind it.
+    fn place_at(&self, offset: Offset) -> Place {
+        let next = self.given.partition_point(|held| held.given.offset <= offset);
+        Place { offset, tries: self.given.get(next).map_or(0, |held| self.retries.tries(held.given.offset)) }
+    }
+
+    /// A write of the place, with the failures that are not stored yet.
+    fn write_of(&self, place: Place, acks: Vec<Waiting>) -> Writing {
+        let dead = self.retries.dead().filter(|dead| !self.stored_retries.is_dead(*dead)).collect();
+        let mut retries = self.retries.clone();
+        retries.pass(place.offset);
+        let has_row = !retries.is_empty() || !self.stored_retries.is_empty();
+        Writing { place, acks, dead, retries: has_row.then_some(retries) }
     }
 
     /// As many acknowledgements as fit into one batch. One may come after that of a later message: then the
     /// place stays, and only its results are written.
-    fn after_acks(&mut self, place: Offset) -> Writing {
+    fn after_acks(&mut self, place: Offset) -> (Offset, Vec<Waiting>) {
         let (mut acks, mut bytes, mut offset) = (Vec::new(), 0, place);
         while let Some(waiting) = self.acks.front().copied() {
             bytes += waiting.bytes;
@@ -150,6 +194,6 @@ impl Lane {
         if mutated!(OffsetBeforeAck) {
             offset = self.seen;
         }
-        Writing { acks, ..Writing::only(Place { offset, tries: 0 }) }
+        (offset, acks)
     }
 }

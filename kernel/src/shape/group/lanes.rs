@@ -63,6 +63,11 @@ impl Lanes {
         self.all.iter().map(|(id, lane)| (*id, lane))
     }
 
+    /// The lanes that meet a condition.
+    pub fn ids(&self, is_wanted: impl Fn(&Lane) -> bool) -> Vec<u16> {
+        self.iter().filter(|(_, lane)| is_wanted(lane)).map(|(id, _)| id).collect()
+    }
+
     fn note(&mut self, id: u16) {
         self.unsorted.insert(id);
         self.unwritten.insert(id);
@@ -162,7 +167,7 @@ impl Lanes {
 fn reader(lane: &Lane) -> Option<Reader> {
     let is_ready = lane.place.is_some() && lane.reading.is_none() && lane.has_more();
     let reader = match lane.holder {
-        Some(holder) => (!lane.is_to_move).then_some(Reader::Holder(holder)),
+        Some(holder) => (!lane.is_to_move && lane.rejected.is_none()).then_some(Reader::Holder(holder)),
         None => lane.is_settled().then_some(Reader::Any),
     };
     reader.filter(|_| is_ready)

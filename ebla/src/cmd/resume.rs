@@ -1,0 +1,100 @@
+//! Opens a watch, also behind a message of a log.
+//!
+//! A watch reaches back for the retention of its table only, and a log keeps its messages for longer. So the
+//! stored messages of a topic are read as of one timestamp, and the watch begins there.
+
+use super::feed::{Feed, News};
+use super::timestamp;
+use crate::cli::WatchSince;
+use crate::exit::Failure;
+use crate::parse::Begin;
+use bytes::Bytes;
+use ebla_client::{
+    Client, Error, LogMessage, LogStream, Offset, ReadLog, Since, Watch, WatchChange, WatchEvent,
+};
+use ebla_kernel::shape::log::LogKey;
+use futures::future::ready;
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use std::pin::Pin;
+
+/// What a watch tells.
+pub enum FeedEvent {
+    /// A message that was there before the watch began. A later watch can continue behind the offset. It is none
+    /// if the next message has the same one.
+    Stored(News, Option<Offset>),
+    /// An event of the cluster.
+    Live(WatchEvent),
+}
+
+/// The events of a watch.
+pub type FeedEvents = BoxStream<'static, Result<FeedEvent, Error>>;
+
+/// Opens a watch of the keys that `watch` names. The feed is none for a table whose rows have keys.
+///
+/// # Errors
+/// For an offset in a table that is no log, and as [`Client::watch`].
+pub async fn open_watch(
+    client: &Client,
+    table: &str,
+    mut watch: Watch,
+    begin: WatchSince,
+) -> anyhow::Result<(Option<Feed>, FeedEvents)> {
+    let after = match begin {
+        WatchSince::Offset(offset) => offset,
+        WatchSince::Other(begin) => {
+            watch.since = since(client, table, begin).await?;
+            let feed = Feed::of(client.shape(table).await?, &mut watch)?;
+            return Ok((feed, client.watch(table, watch)?.map_ok(FeedEvent::Live).boxed()));
+        }
+    };
+    let topic = watch.key.clone().filter(|_| watch.from.is_empty() && watch.to.is_empty());
+    let feed = Feed::of(client.shape(table).await?, &mut watch)?;
+    if !matches!(feed, Some(Feed::Log)) {
+        let hint =
+            format!("table {table:?} is no log, so it has no offsets: give a time, or the token of an event");
+        return Err(Failure::usage(hint).into());
+    }
+    // A key that is left stands beside a prefix, which the watch refuses.
+    let (stored, begin) = match topic.filter(|_| watch.key.is_none()) {
+        Some(topic) => {
+            let at = client.now(table).await?;
+            let read = ReadLog { after: Some(after), ..ReadLog::default() };
+            (stored(client.read_log_at(table, topic.clone(), read, at), topic).boxed(), at)
+        }
+        None => (stream::empty().boxed(), after.ts.prev()),
+    };
+    // It begins when the stored messages are through: a watch that is not read is cut off.
+    let (client, table) = (client.clone(), table.to_owned());
+    let live = stream::once(async move { client.watch(&table, watch.since(Since::Ts(begin))) }).try_flatten();
+    let live = live.try_filter(move |event| ready(!is_message_upto(&event.change, after)));
+    Ok((feed, stored.chain(live.map_ok(FeedEvent::Live)).boxed()))
+}
+
+/// Where a watch begins, as the cluster takes it.
+async fn since(client: &Client, table: &str, begin: Begin) -> anyhow::Result<Since> {
+    Ok(match begin {
+        Begin::Now => Since::Now,
+        Begin::Snapshot => Since::Snapshot,
+        Begin::Token(token) => Since::Token(token),
+        Begin::At(at) => timestamp(client, table, Some(at)).await?.map_or(Since::Now, Since::Ts),
+    })
+}
+
+fn stored(messages: LogStream, topic: Bytes) -> impl Stream<Item = Result<FeedEvent, Error>> {
+    stream::unfold((messages.peekable(), topic), |(mut messages, topic)| async move {
+        let message = messages.next().await?;
+        // Lanes in different tablets can have messages with the same offset.
+        let offset_of =
+            |message: &Result<LogMessage, Error>| message.as_ref().ok().map(|message| message.offset);
+        let (offset, next) = (offset_of(&message), Pin::new(&mut messages).peek().await.map(offset_of));
+        let id = offset.filter(|_| next.is_none_or(|next| next > offset));
+        let event = message.map(|message| FeedEvent::Stored(News::Message(topic.clone(), message), id));
+        Some((event, (messages, topic)))
+    })
+}
+
+fn is_message_upto(change: &WatchChange, upto: Offset) -> bool {
+    let WatchChange::Set { key, .. } = change else { return false };
+    LogKey::of(key).and_then(|key| key.offset()).is_some_and(|offset| offset <= upto)
+}

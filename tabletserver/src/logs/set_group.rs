@@ -1,0 +1,161 @@
+//! Moves a consumer group, and sets its number of tries.
+//!
+//! One batch replaces the rows of all lanes of a tablet. The task of the group names the version of a place in
+//! each of its writes. So an acknowledgement is written before the move, or not at all. The task then begins
+//! again from the rows. It hears of a new number of tries from the log.
+
+use super::groups::{GroupId, Groups};
+use super::known::{newest_row, oldest, place_row};
+use super::limits::VERSION_PATIENCE;
+use super::listing::Listing;
+use super::read::deleted;
+use crate::limits::MASTER_MESSAGE_BYTES_MAX;
+use crate::master_link::connect;
+use crate::request::{CheckedWrite, Node};
+use bytes::Bytes;
+use ebla_kernel::meta::{ClusterVersion, Rejection};
+use ebla_kernel::op::{Action, Cause, Op};
+use ebla_kernel::shape::group::Place;
+use ebla_kernel::shape::log::{self, Offset, Part};
+use ebla_proto::convert;
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1;
+use ebla_proto::v1::admin_service_client::AdminServiceClient;
+use ebla_proto::v1::set_group_request::Position;
+use std::sync::Arc;
+use tokio::time::timeout;
+
+/// Where a group continues.
+#[derive(Clone, Copy)]
+enum Target {
+    Start,
+    End,
+    After(Offset),
+}
+
+/// A checked request.
+struct Wanted {
+    topic: Bytes,
+    group: Bytes,
+    target: Option<Target>,
+    tries_max: Option<u8>,
+}
+
+impl Groups {
+    /// Changes a group in one tablet.
+    ///
+    /// # Errors
+    /// As the API says of `SetGroup`.
+    pub async fn set(
+        self: Arc<Self>,
+        request: v1::SetGroupRequest,
+    ) -> Result<v1::SetGroupResponse, ApiError> {
+        let (node, wanted) = (&self.node, Wanted::of(&request)?);
+        let table = node.log_table(&request.table)?.table;
+        if wanted.tries_max.is_some() {
+            check_finalized(node).await?;
+        }
+        let topic = log::topic_range(&request.topic);
+        let from = if request.from.is_empty() { topic.start().clone() } else { request.from };
+        let plan = move |listing: &Listing, _, next| Ok((listing.tablet.id, wanted.plan(listing)?, next));
+        let (tablet, (actions, found), next) = self.look(&request.table, (topic, &from), plan).await?;
+        if actions.is_empty() {
+            return Ok(v1::SetGroupResponse { next, found });
+        }
+        let write = CheckedWrite {
+            table: Arc::clone(&table),
+            ops: actions.into_iter().map(|action| Op { condition: None, action }).collect(),
+            level: table.ack,
+            token: node.tokens.make(&node.clock),
+            deadline: node.deadline(0),
+            calls: 1,
+        };
+        let written = node.write_checked(write).await;
+        if request.position.is_some() && written.is_ok() {
+            self.restart(&GroupId { tablet, topic: request.topic, group: request.group }).await;
+        }
+        if node.locate(&table, &from)?.id != tablet {
+            return Err(ApiError::new(
+                Reason::StaleRoute,
+                "the tablet was split or merged meanwhile: try again",
+            ));
+        }
+        if written?.outcome() != v1::WriteOutcome::Committed {
+            let hint = "the copies did not answer in time, and the group may have been changed: try again";
+            return Err(ApiError::new(Reason::Unavailable, hint));
+        }
+        Ok(v1::SetGroupResponse { next, found })
+    }
+}
+
+impl Wanted {
+    fn of(request: &v1::SetGroupRequest) -> Result<Self, ApiError> {
+        log::check_topic(&request.topic)?;
+        log::check_group(&request.group)?;
+        let refuse = |hint| ApiError::new(Reason::BadRequest, hint);
+        let target = match request.position {
+            None => None,
+            Some(Position::Start(true)) => Some(Target::Start),
+            Some(Position::End(true)) => Some(Target::End),
+            Some(Position::After(after)) => Some(Target::After(convert::offset(after)?)),
+            Some(Position::Start(false) | Position::End(false)) => {
+                return Err(refuse("`start` or `end` is false: set it to true, or leave it out"));
+            }
+        };
+        let tries_max =
+            u8::try_from(request.tries_max).map_err(|_| refuse("too many tries: give 1 to 255"))?;
+        let tries_max = (tries_max > 0).then_some(tries_max);
+        if target.is_none() && tries_max.is_none() {
+            return Err(refuse("the request changes nothing: give a position or a number of tries"));
+        }
+        Ok(Self { topic: request.topic.clone(), group: request.group.clone(), target, tries_max })
+    }
+
+    /// The writes for the lanes of a tablet, and whether the group exists there.
+    fn plan(&self, listing: &Listing) -> Result<(Vec<Action>, bool), ApiError> {
+        let (node, Listing { tablet, at, .. }) = (listing.node(), listing);
+        let (Self { topic, group, .. }, end) = (self, Offset::end_of(*at));
+        let (mut actions, mut found) = (Vec::new(), false);
+        for lane in (0..listing.lanes).filter(|lane| tablet.range.contains(&log::route(topic, *lane))) {
+            let key = |part| log::key(topic, lane, part, group);
+            let set = |part, value| Action::Set { key: key(part), value, ttl_ms: None };
+            for part in [Part::Groups, Part::Settings] {
+                found = found || newest_row(node, tablet, &key(part), *at)?.is_some();
+            }
+            actions.extend(self.tries_max.map(|tries_max| set(Part::Settings, vec![tries_max].into())));
+            let offset = match self.target {
+                None => continue,
+                Some(Target::Start) => {
+                    // As a new group, it has missed nothing.
+                    let gone = deleted(node, tablet, (&topic[..], lane), *at)?;
+                    oldest(node, tablet, (&topic[..], lane), (gone, *at))?.map_or(end, Offset::prev)
+                }
+                Some(Target::End) => end,
+                // A place in the future would skip messages that are not appended yet.
+                Some(Target::After(after)) => after.min(end),
+            };
+            actions.push(set(Part::Groups, place_row(Place { offset, tries: 0 })));
+            actions.push(Action::Delete { key: log::retries_key(topic, lane, group), cause: Cause::Deleted });
+        }
+        Ok((actions, found))
+    }
+}
+
+/// Checks that no server of release 0.2.0 can lead the tablet: it would ignore the number of tries.
+async fn check_finalized(node: &Node) -> Result<(), ApiError> {
+    let leading = node.routes.watch_leading().borrow().clone();
+    let ask = async {
+        let line = connect(&node.transport, &leading?).await.ok()?;
+        let mut admin = AdminServiceClient::new(line).max_decoding_message_size(MASTER_MESSAGE_BYTES_MAX);
+        Some(admin.get_status(v1::GetStatusRequest {}).await.ok()?.into_inner().cluster_version)
+    };
+    let Ok(Some(version)) = timeout(VERSION_PATIENCE, ask).await else {
+        let hint = "no leading master tells the version of the cluster, on which the number of tries depends: \
+                    see `ebla status`, and try again";
+        return Err(ApiError::new(Reason::Unavailable, hint));
+    };
+    if ClusterVersion::said(version) < ClusterVersion::THIRD {
+        return Err(Rejection::NeedsVersion(ClusterVersion::THIRD).into());
+    }
+    Ok(())
+}
