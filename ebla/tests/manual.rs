@@ -518,7 +518,7 @@ fn limits_of_users() -> Vec<(&'static str, String)> {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 48] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 49] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
     ("BACKUP_KEEP_MAX", "a schedule"),
@@ -557,6 +557,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 48] = [
     ("ROOM_NAME_BYTES_MAX", "room name"),
     ("RUN_POINTS_MAX", "points of a series in one operation"),
     ("SERIES_BLOCK_MS_MIN", "`block_ms` of a series table"),
+    ("SERIES_NAME_BYTES_BEFORE_THIRD_MAX", "name of a series"),
     ("SERIES_NAME_BYTES_MAX", "name of a series"),
     ("SERVER_TEXT_BYTES_MAX", "address and zone of a server"),
     ("SOCKET_ROOMS_MAX", "rooms of a [WebSocket](http.md#rooms)"),

@@ -578,8 +578,11 @@ pub const SERIES_BLOCK_MS_DEFAULT: u64 = 7 * 24 * 3_600_000;
 /// Shortest block in milliseconds, an hour: numbers of blocks have 32 bits, and each costs a seek.
 pub const SERIES_BLOCK_MS_MIN: u64 = 3_600_000;
 
-/// Longest name of a series in bytes: it stands in the key of every run.
-pub const SERIES_NAME_BYTES_MAX: usize = 512;
+/// Longest name of a series in bytes: it stands in the key of every run, with 17 other bytes.
+pub const SERIES_NAME_BYTES_MAX: usize = 4_000;
+
+/// The same before cluster version 3: release 0.2.0 refuses to write or query a longer name.
+pub const SERIES_NAME_BYTES_BEFORE_THIRD_MAX: usize = 512;
 
 /// Most values of a point: each makes a column of its run.
 pub const POINT_VALUES_MAX: usize = 16;
@@ -613,6 +616,9 @@ pub const PACKED_VALUES_MAX: usize = 100_000;
 
 /// Most runs that one packed run takes the place of: one batch names them all.
 pub const PACKED_RUNS_MAX: usize = 5_000;
+
+/// Most bytes of the names in the keys of those runs: a quarter of a batch.
+pub const PACKED_NAMES_BYTES_MAX: usize = BATCH_BYTES_MAX / 4;
 
 /// How long a replaced copy of a `crdt` table may return with what it alone has, in milliseconds: 30 days.
 pub const REJOIN_MS_DEFAULT: u64 = 30 * 24 * 3_600_000;

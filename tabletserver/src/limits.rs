@@ -385,8 +385,9 @@ pub const LOAD_SAMPLERS_MAX: usize = 256;
 /// about thirty seconds before it is split.
 pub const LOAD_WINDOW: Duration = Duration::from_secs(10);
 
-/// Bytes of a key that a sample keeps: enough to cut between rows, little enough to be kept.
-pub const LOAD_SAMPLE_KEY_BYTES_MAX: usize = 256;
+/// Bytes of a key that a sample keeps: all of them, because only a whole key names a busy series. Only busy
+/// tablets have a sample.
+pub const LOAD_SAMPLE_KEY_BYTES_MAX: usize = ebla_kernel::limits::KEY_BYTES_MAX;
 
 /// Connections that have said what they are, and that their runtime has not taken yet.
 pub const CONNECTIONS_AT_THE_DOOR_MAX: usize = 1_024;

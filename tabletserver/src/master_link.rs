@@ -140,6 +140,7 @@ impl Introduction {
         masters.note_session(&session.master);
         let registered = &session.registered;
         self.node.witness.check(Incarnation(registered.incarnation), registered.files)?;
+        note_version(&self.node, registered.time.map_or(0, |time| time.cluster_version));
         self.node.clock.begin(session.registered.time.as_ref().map(word)).await;
         remember(&self.dir, &session.registered, self.registration.boot_id)?;
         if masters.trust() {
@@ -157,6 +158,11 @@ impl Introduction {
         let hint = "the masters run an older ebla, which cannot tell whether their metadata is as new as this server has seen: start them with this version";
         Err(ApiError::new(Reason::MetadataBehind, hint).into())
     }
+}
+
+/// A master that sends no cluster version has one below 3.
+fn note_version(node: &Node, version: u32) {
+    node.cluster_version.store(ClusterVersion::said(version).0, Ordering::Relaxed);
 }
 
 /// Every copy that is here; those that are on their way out have had their word.
@@ -420,6 +426,7 @@ impl Link {
             }
             Some(Down::Time(time)) => {
                 self.node.clock.hear(Some(word(&time)));
+                note_version(&self.node, time.cluster_version);
                 Ok(())
             }
             Some(Down::Access(list)) => {

@@ -461,6 +461,7 @@ pub(crate) fn make_node(
         stopping: AtomicBool::new(false),
         has_replicas: AtomicBool::new(false),
         resumed_as: AtomicU64::new(0),
+        cluster_version: 0.into(),
         tokens: TokenMaker::default(),
         meters: Meters::default(),
         slow: Arc::new(SlowLog::new(config.slow_after)),

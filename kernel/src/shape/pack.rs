@@ -11,7 +11,10 @@
 use super::log::Offset;
 use super::run::{MalformedRun, Points};
 use super::series::{Blocks, RunKey};
-use crate::limits::{PACKED_LATE_MS, PACKED_RUNS_MAX, PACKED_SOON_MS, PACKED_SOON_RUNS, PACKED_VALUES_MAX};
+use crate::limits::{
+    PACKED_LATE_MS, PACKED_NAMES_BYTES_MAX, PACKED_RUNS_MAX, PACKED_SOON_MS, PACKED_SOON_RUNS,
+    PACKED_VALUES_MAX,
+};
 use crate::mutated;
 use bytes::Bytes;
 
@@ -63,11 +66,13 @@ pub fn is_due(end_us: u64, runs: usize, now_ms: u64) -> bool {
 /// `MalformedRun`: the chunk stays as it is.
 pub fn pack(runs: &[Read], blocks: Blocks, capacity: Capacity) -> Result<Vec<Packed>, MalformedRun> {
     let (mut packed, mut open, mut values): (Vec<Packed>, Vec<(&Read, Points)>, usize) = Default::default();
+    let name_bytes = runs.first().map_or(0, |read| read.key.series.len());
+    let runs_max = capacity.runs.min(PACKED_NAMES_BYTES_MAX / name_bytes.max(1));
     for batch in runs.chunk_by(|one, next| one.key.offset.ts == next.key.offset.ts) {
         let decode = |read| decoded(read, blocks);
         let batch = batch.iter().map(decode).collect::<Result<Vec<(&Read, Points)>, MalformedRun>>()?;
         let more: usize = batch.iter().map(|(_, run)| run.values.len()).sum();
-        if values + more > capacity.values || open.len() + batch.len() > capacity.runs {
+        if values + more > capacity.values || open.len() + batch.len() > runs_max {
             packed.extend(merge(std::mem::take(&mut open), blocks));
             values = 0;
         }
@@ -120,6 +125,19 @@ mod tests {
         let offset = Offset { ts: Hlc(ts), place };
         let key = RunKey { slot: 1, series: "cpu".into(), chunk: CHUNK, offset };
         Read { key, run: run.encode(start_us).into() }
+    }
+
+    #[test]
+    fn the_runs_of_the_longest_name_are_replaced_in_batches_that_fit() {
+        use crate::limits::{BATCH_BYTES_MAX, KEY_BYTES_MAX, SERIES_NAME_BYTES_MAX};
+        let series = Bytes::from(vec![b'x'; SERIES_NAME_BYTES_MAX]);
+        let mut runs: Vec<Read> = (0..PACKED_RUNS_MAX as u64).map(|ts| read(ts, 0, &[(ts, 1.0)])).collect();
+        runs.iter_mut().for_each(|read| read.key.series = series.clone());
+        let packed = pack(&runs, blocks(), Capacity::default()).unwrap();
+        assert_eq!(packed.iter().map(|packed| packed.merged.len()).sum::<usize>(), runs.len());
+        for Packed { key, merged, .. } in packed {
+            assert!(key.len() < KEY_BYTES_MAX && merged.len() * key.len() < BATCH_BYTES_MAX / 2);
+        }
     }
 
     #[test]

@@ -72,8 +72,8 @@ impl fmt::Display for BadPoint {
                 POINT_AHEAD_MS / 1_000
             ),
             Self::Expired => f.write_str(
-                "a point is older than the table keeps points: leave it out, or keep more with `ebla table set \
-                 --keep`",
+                "a point is older than the table keeps points, or lies at the very start of 1970: check its time, \
+                 or keep more with `ebla table set --keep`",
             ),
         }
     }

@@ -77,7 +77,8 @@ impl ServerControlService for ServerControl {
         let (outbox, answers) = mpsc::channel(SESSION_QUEUE_MAX);
         let number = self.sessions.fetch_add(1, Ordering::Relaxed);
         // The queue is new and empty: the first message has its place.
-        let _ = outbox.try_send(Ok(self.registered_to_wire(&registered, time.map(word_to_wire))));
+        let time = time.map(|time| with_version(&self.shared, word_to_wire(time)));
+        let _ = outbox.try_send(Ok(self.registered_to_wire(&registered, time)));
         // What was revoked under an earlier leader is not accepted again.
         self.shared.access.catch_up(self.shared.raft.view());
         let tokens = self.shared.access.watch_list();
@@ -205,6 +206,11 @@ impl ServerControl {
     }
 }
 
+/// Adds the cluster version, so that servers learn it with every heartbeat.
+fn with_version(shared: &Shared, time: v1::ClusterTime) -> v1::ClusterTime {
+    v1::ClusterTime { cluster_version: shared.raft.view().state().cluster_version().0, ..time }
+}
+
 async fn first_message(inbound: &mut Streaming<SessionRequest>) -> Result<v1::Register, Status> {
     let first = timeout(REGISTER_TIMEOUT, inbound.message()).await;
     let hint = "a session must begin with a registration";
@@ -311,7 +317,7 @@ impl Session {
     /// Compares clocks.
     fn tell_time(&self, clock: Option<&v1::ServerClock>) {
         if let Some(time) = self.shared.liveness.hear_clock(self.server, clock) {
-            self.offer(Down::Time(word_to_wire(time)));
+            self.offer(Down::Time(with_version(&self.shared, word_to_wire(time))));
         }
     }
 

@@ -6,13 +6,13 @@
 use super::Shared;
 use super::answers::{unexpected, within};
 use super::warning::{Warning, WarningId};
-use crate::limits::{ADMIN_TIMEOUT, MASTERS_HEARD_TIMEOUT, SETTLE_POLL};
+use crate::limits::{ADMIN_TIMEOUT, HEARTBEAT_MS, MASTERS_HEARD_TIMEOUT, SETTLE_POLL};
 use ebla_kernel::meta::{ClusterVersion, Command, Reply, State};
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::upgrade_service_server::UpgradeService;
 use ebla_proto::v1::{FinalizeUpgradeRequest, FinalizeUpgradeResponse, Member};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tonic::{Request, Response, Status};
 
 /// Every member, masters first.
@@ -129,7 +129,11 @@ impl Upgrade {
             return Ok(FinalizeUpgradeResponse { cluster_version: version.0 });
         }
         match shared.propose(Command::Finalize { version }).await? {
-            Reply::Done => Ok(FinalizeUpgradeResponse { cluster_version: version.0 }),
+            Reply::Done => {
+                // Tablet servers learn the version with their next heartbeat.
+                tokio::time::sleep(Duration::from_millis(2 * HEARTBEAT_MS)).await;
+                Ok(FinalizeUpgradeResponse { cluster_version: version.0 })
+            }
             other => Err(unexpected(&other)),
         }
     }

@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn long_keys_are_cut_and_nobody_waits() {
         let sampler = Sampler::default();
-        sampler.note(&[b'k'; 4_000]);
+        sampler.note(&[b'k'; LOAD_SAMPLE_KEY_BYTES_MAX + 1]);
         let windows = sampler.windows.lock().unwrap();
         assert_eq!(windows.keys[0].len(), LOAD_SAMPLE_KEY_BYTES_MAX);
         sampler.note(b"left out");

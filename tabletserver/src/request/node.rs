@@ -36,7 +36,7 @@ use ebla_kernel::tablet::Answer;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_tls::Transport;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use tokio::sync::oneshot;
 
 /// The parts of the server that request tasks share.
@@ -81,6 +81,8 @@ pub struct Node {
     pub has_replicas: AtomicBool,
     /// The id of this server while it serves without having reached a master; else 0.
     pub resumed_as: AtomicU64,
+    /// The finalized cluster version; 0 until a master has answered.
+    pub cluster_version: AtomicU32,
     /// Makes tokens for writes that come without one.
     pub tokens: TokenMaker,
     /// Counts requests.

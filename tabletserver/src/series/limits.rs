@@ -15,6 +15,10 @@ pub const ANSWER_BYTES_MAX: usize = 3 << 20;
 /// Points that are added to an answer before its bytes are counted again. Each may begin a step.
 pub const POINTS_AT_ONCE: usize = 512;
 
+/// Bytes of a name up to which that many steps fit the rest of a message. With a longer name fewer points are
+/// added at once.
+pub const NAME_BYTES_AT_ONCE: usize = 512;
+
 /// Bytes that count for a step beside the name of its series: a time, and how long its parts are ...
 pub const STEP_BYTES: usize = 32;
 
@@ -24,7 +28,7 @@ pub const SUMS_BYTES: usize = 72;
 /// ... and for classes for percentiles: values rarely have more than a thousand.
 pub const CLASSES_BYTES: usize = 4 * 1_024;
 
-/// Names of series in one answer: with the longest names they fit a message.
+/// Names of series in one answer. It ends earlier when they have [`ANSWER_BYTES`].
 pub const ANSWER_NAMES: usize = 4_096;
 
 /// Bytes of the runs of one series in one chunk that a query reads together: more than a thousand points a
@@ -46,6 +50,9 @@ pub const PACK_EVERY: Duration = Duration::from_secs(60);
 
 /// Chunks of one tablet that are packed without a pause.
 pub const PACK_AT_ONCE: usize = 64;
+
+/// Bytes of their keys after which the pause comes earlier: all of them are in memory.
+pub const PACK_KEYS_BYTES: usize = 32 << 20;
 
 /// That pause: requests come first.
 pub const PACK_PAUSE: Duration = Duration::from_millis(20);

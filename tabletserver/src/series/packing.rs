@@ -10,7 +10,7 @@
 //!
 //! On its rounds it also lets old blocks be deleted (`old_blocks.rs`).
 
-use super::limits::{PACK_AT_ONCE, PACK_EVERY, PACK_PAUSE};
+use super::limits::{PACK_AT_ONCE, PACK_EVERY, PACK_KEYS_BYTES, PACK_PAUSE};
 use super::old_blocks::OldBlocks;
 use super::walk::{ChunkRuns, Walk};
 use crate::logs::closed_at;
@@ -167,17 +167,18 @@ fn find(
 ) -> Result<(Vec<Ready>, Option<Bytes>), ApiError> {
     let (end_us, now_ms) = (blocks.start_of(blocks.after(chunk)), node.clock.now_ms());
     let wanted = Selection { names: Names::Prefix(Bytes::new()), first: chunk, last: chunk };
-    let mut ready = Vec::new();
+    let (mut ready, mut keys_bytes) = (Vec::new(), 0);
     let next = Walk { node, tablet, range, at, wanted, merging: None }.chunks(|found| {
         if is_due(end_us, found.runs.len(), now_ms) {
             let series = found.series.clone();
+            keys_bytes += found.runs.len() * series.len();
             match merged(found, blocks, now_ms) {
                 Ok(merged) => ready.extend(merged),
                 // Queries of the series say so, too. The others are packed all the same.
                 Err(error) => warn!(series = %series.escape_ascii(), %error, "cannot pack points"),
             }
         }
-        Ok(ready.len() < PACK_AT_ONCE)
+        Ok(ready.len() < PACK_AT_ONCE && keys_bytes < PACK_KEYS_BYTES)
     })?;
     Ok((ready, next))
 }

@@ -5,8 +5,8 @@
 //! there. So every point counts once, whatever is split or moved meanwhile.
 
 use super::limits::{
-    ANSWER_BYTES, ANSWER_BYTES_MAX, ANSWER_NAMES, ANSWER_POINTS, CLASSES_BYTES, POINTS_AT_ONCE, STEP_BYTES,
-    SUMS_BYTES,
+    ANSWER_BYTES, ANSWER_BYTES_MAX, ANSWER_NAMES, ANSWER_POINTS, CLASSES_BYTES, NAME_BYTES_AT_ONCE,
+    POINTS_AT_ONCE, STEP_BYTES, SUMS_BYTES,
 };
 use super::walk::{Walk, damaged};
 use crate::heat::Counts;
@@ -184,11 +184,13 @@ impl Ready {
     fn add(&mut self, series: &Bytes, run: &Points, from_us: u64) -> Option<u64> {
         let mut at = run.times_us.partition_point(|time_us| *time_us < from_us);
         self.width = self.width.max(run.width);
+        // Each step has a copy of the name.
+        let weight = if self.wanted.is_some() { series.len().div_ceil(NAME_BYTES_AT_ONCE).max(1) } else { 1 };
         while at < run.len() {
             if self.bytes() >= ANSWER_BYTES_MAX {
                 return Some(run.times_us[at]);
             }
-            let end = run.len().min(at + POINTS_AT_ONCE);
+            let end = run.len().min(at + POINTS_AT_ONCE / weight);
             let is_all = end - at == run.len();
             let some = if is_all { Cow::Borrowed(run) } else { Cow::Owned(run.part(at..end)) };
             match &self.wanted {
@@ -262,6 +264,16 @@ mod tests {
         let counted = ready.bytes();
         let taken = ready.into_wire().encoded_len();
         assert!((taken..2 * taken).contains(&counted), "{counted} bytes count for {taken}");
+    }
+
+    #[test]
+    fn steps_of_the_longest_name_fit_a_message() {
+        let mut run = Points::of_width(POINT_VALUES_MAX);
+        (1..2_000_u64).for_each(|at| run.push(at, &[0.5; POINT_VALUES_MAX]));
+        let steps = Steps { from_us: 0, to_us: u64::MAX, step_us: 1, with_histogram: false };
+        let mut ready = Ready::new((0, u64::MAX), Some(steps));
+        assert!(ready.add(&vec![b'a'; SERIES_NAME_BYTES_MAX].into(), &run, 0).is_some());
+        assert!(ready.into_wire().encoded_len() < MESSAGE_BYTES);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A walk along the runs of one tablet that a query wants, chunk after chunk.
 
-use super::limits::{CHUNK_BYTES_MAX, MERGED_BYTES, MERGED_RUNS, PART_BYTES};
+use super::limits::{ANSWER_BYTES, CHUNK_BYTES_MAX, MERGED_BYTES, MERGED_RUNS, PART_BYTES};
 use crate::request::{Node, SCAN_PAGE, store_error};
 use crate::store::scan::{Order, PageLimits, Projection, Row, ScanSpec, Scanner, scan_page};
 use crate::tablets::TabletHandle;
@@ -106,16 +106,17 @@ impl Walk<'_> {
         Ok(None)
     }
 
-    /// Names each series that has a run, at most `names_max`. The same one may lie in several places. Tells
-    /// where to continue.
+    /// Names each series that has a run, at most `names_max` and as many as fit an answer. The same one may lie in
+    /// several places. Tells where to continue.
     ///
     /// # Errors
     /// `CORRUPT`.
     pub fn names(&self, names_max: usize) -> Result<(Vec<Bytes>, Option<Bytes>), ApiError> {
-        let (mut from, mut names) = (self.range.start().clone(), Vec::new());
+        let (mut from, mut names, mut bytes) = (self.range.start().clone(), Vec::new(), 0);
         while let Some(row) = self.first_from(from)? {
             let next = match self.wanted.next(&row) {
-                Next::Read(series, _) if names.len() < names_max => {
+                Next::Read(series, _) if names.len() < names_max && bytes < ANSWER_BYTES => {
+                    bytes += series.len();
                     names.push(owned(&series));
                     self.wanted.after_series(&row)
                 }
