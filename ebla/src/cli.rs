@@ -427,7 +427,7 @@ pub struct RowAt {
 pub struct Get {
     #[command(flatten)]
     pub row: RowAt,
-    /// Read as of a timestamp: a version's ts, an RFC 3339 time, or a duration ago such as -5m
+    /// Read as of a timestamp: a version's ts, an RFC 3339 or Unix time, or a duration ago such as -5m
     #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
     pub at: Option<parse::At>,
     /// Read from any copy that is at most this far behind, such as 5s
@@ -559,7 +559,7 @@ pub struct Range {
     /// Only count the rows
     #[arg(long)]
     pub count: bool,
-    /// Read as of a timestamp: a version's ts, an RFC 3339 time, or a duration ago such as -5m
+    /// Read as of a timestamp: a version's ts, an RFC 3339 or Unix time, or a duration ago such as -5m
     #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
     pub at: Option<parse::At>,
     /// Ask other copies first, until N of them together say what the rows are; for tables of shape crdt
@@ -579,7 +579,7 @@ pub struct Watch {
     #[command(flatten)]
     pub keys: Keys,
     /// Begin after the event with this token, or after this timestamp: a version's ts, an RFC 3339
-    /// time, or a duration ago such as -5m. In a log, also after the message with this offset
+    /// or Unix time, or a duration ago such as -5m. In a log, also after the message with this offset
     #[arg(long, allow_hyphen_values = true, value_name = "TS|TOKEN")]
     pub since: Option<WatchSince>,
     /// Begin with all current rows

@@ -1,6 +1,10 @@
-//! Arguments to values. Messages say what to give instead.
+//! Arguments to values. Messages say what to give instead. `time.rs` reads points in time.
 
-use ebla_client::{AckLevel, Hlc, LostPlace, SessionToken};
+mod time;
+
+pub use time::{At, UNIX_TIMES_US, at, time, time_us, unix_us};
+
+use ebla_client::{AckLevel, LostPlace, SessionToken};
 use ebla_kernel::access::Grant;
 use ebla_kernel::limits::{REPLICAS_MAX, VALUE_BYTES_MAX};
 use ebla_tabletserver::ScrubRate;
@@ -8,7 +12,7 @@ use ebla_tabletserver::limits::MEMORY_BYTES_MIN;
 use encoding_rs::Encoding;
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// A timestamp, or none for now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -284,20 +288,6 @@ pub fn session(text: &str) -> Result<SessionToken, String> {
     text.parse().map_err(|error: ebla_client::MalformedSession| error.to_string())
 }
 
-/// A timestamp to read at.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct At {
-    /// By the clock of this machine.
-    pub ts: Hlc,
-    /// How long ago that is, if it was given so: the cluster's time says when it was.
-    pub ago: Option<Duration>,
-}
-
-/// A timestamp to read at: a version's ts, an RFC 3339 time, or `-` and a duration.
-pub fn at(text: &str) -> Result<At, String> {
-    at_from(text, SystemTime::now())
-}
-
 /// Where a watch begins.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Begin {
@@ -319,22 +309,7 @@ pub fn since(text: &str) -> Result<Begin, String> {
             .map(Begin::Token)
             .map_err(|error: ebla_client::MalformedWatchToken| error.to_string());
     }
-    at(text).map(Begin::At).map_err(|error| format!("{error}, or the token of an event"))
-}
-
-fn at_from(text: &str, now: SystemTime) -> Result<At, String> {
-    let given = |ts| At { ts, ago: None };
-    if let Some(ago) = text.strip_prefix('-') {
-        let ago = humantime::parse_duration(ago)
-            .map_err(|error| format!("{error}: give a duration ago such as -5m or -1h"))?;
-        return Ok(At { ts: end_of_millisecond(now.checked_sub(ago))?, ago: Some(ago) });
-    }
-    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return version_ts(text).map(Hlc).map(given);
-    }
-    end_of_millisecond(rfc3339(text)).map(given).map_err(|_| {
-        "not a timestamp: give a version's ts, a time such as 2026-11-21T10:00:00Z, or a duration ago such as -5m".to_owned()
-    })
+    time(text).map(Begin::At).map_err(|error| format!("{error}, or the token of an event"))
 }
 
 /// The timestamp of a version.
@@ -347,47 +322,15 @@ pub fn version_ts(text: &str) -> Result<u64, String> {
     }
 }
 
-/// The last timestamp of the millisecond of `time`, so that a read sees all that was written in it.
-fn end_of_millisecond(time: Option<SystemTime>) -> Result<Hlc, String> {
-    let too_early = || "before 1970: give a later time".to_owned();
-    let since_1970 = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).ok_or_else(too_early)?;
-    let ms = u64::try_from(since_1970.as_millis()).map_err(|_| too_early())?;
-    Ok(Hlc::new(ms, u16::MAX))
-}
-
-/// The time of a point, in microseconds since 1970: a time of RFC 3339, or `-` and a duration by the clock of
-/// this machine.
-pub fn time_us(text: &str) -> Result<u64, String> {
-    let ago = text.strip_prefix('-').and_then(|ago| humantime::parse_duration(ago).ok());
-    let time = ago.map_or_else(|| rfc3339(text), |ago| SystemTime::now().checked_sub(ago));
-    let since_1970 = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    since_1970.and_then(|time| u64::try_from(time.as_micros()).ok()).ok_or_else(|| {
-        "not a time: give one such as 2026-11-21T10:00:00Z, or a duration ago such as -5m".to_owned()
-    })
-}
-
-/// A time of RFC 3339, with `Z` or an offset.
-fn rfc3339(text: &str) -> Option<SystemTime> {
-    let (time, offset_minutes) = match text.len().checked_sub(6).and_then(|at| text.split_at_checked(at)) {
-        Some((time, offset)) if offset.starts_with(['+', '-']) && time.contains(['T', 't', ' ']) => {
-            (format!("{time}Z"), offset_minutes(offset)?)
+/// A floating-point number, rounded correctly. `NaN` and `inf` are numbers too, and an overflow is an error.
+pub fn float(text: &str) -> Result<f64, String> {
+    match text.parse::<f64>() {
+        Ok(number) if number.is_infinite() && text.contains(|digit: char| digit.is_ascii_digit()) => {
+            Err("too large for a 64-bit floating-point number: give at most 1.79e308".to_owned())
         }
-        _ => (text.to_owned(), 0),
-    };
-    let time = humantime::parse_rfc3339(&time.replace(['t', ' '], "T").replace('z', "Z")).ok()?;
-    let offset = Duration::from_secs(offset_minutes.unsigned_abs() * 60);
-    if offset_minutes >= 0 { time.checked_sub(offset) } else { time.checked_add(offset) }
-}
-
-/// Minutes of `+HH:MM` or `-HH:MM`.
-fn offset_minutes(offset: &str) -> Option<i64> {
-    let (hours, minutes) = offset.get(1..)?.split_once(':')?;
-    let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok()?);
-    if hours > 23 || minutes > 59 {
-        return None;
+        Ok(number) => Ok(number),
+        Err(_) => Err("not a number: give one such as 0.5 or -1e3".to_owned()),
     }
-    let all = i64::from(hours) * 60 + i64::from(minutes);
-    Some(if offset.starts_with('-') { -all } else { all })
 }
 
 /// A number of masters.
@@ -466,11 +409,6 @@ pub fn duration_text(ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn at_second(text: &str) -> Option<u64> {
-        let now = UNIX_EPOCH + Duration::from_secs(1_000_000);
-        at_from(text, now).ok().map(|at| at.ts.ms() / 1_000)
-    }
 
     #[test]
     fn durations_read_back_as_they_are_shown() {
@@ -555,38 +493,8 @@ mod tests {
     }
 
     #[test]
-    fn timestamps_come_in_three_shapes() {
-        assert_eq!(at("123456789"), Ok(At { ts: Hlc(123_456_789), ago: None }));
-        assert_eq!(at_second("-5m"), Some(1_000_000 - 300));
-        assert_eq!(at_second("1970-01-01T00:00:10Z"), Some(10));
-        assert_eq!(at_second("1970-01-01T02:00:10+02:00"), Some(10));
-        assert_eq!(at_second("1970-01-01T00:00:10-01:30"), Some(10 + 5_400));
-        assert_eq!(at_second("1970-01-01T00:00:10.5Z"), Some(10));
-    }
-
-    #[test]
-    fn bad_timestamps_are_refused_with_a_hint() {
-        for bad in [
-            "",
-            "0",
-            "-",
-            "5m",
-            "-5",
-            "yesterday",
-            "2026-13-01T00:00:00Z",
-            "2026-01-01",
-            "99999999999999999999",
-            "-99999999y",
-            "é-01:00",
-        ] {
-            assert!(at(bad).is_err(), "{bad}");
-        }
-        assert!(at("soon").unwrap_err().contains("-5m"));
-    }
-
-    #[test]
     fn a_watch_begins_at_a_time_or_a_token() {
-        assert_eq!(since("17"), Ok(Begin::At(At { ts: Hlc(17), ago: None })));
+        assert!(matches!(since("17"), Ok(Begin::At(At { time_us: 17_000_000, .. }))));
         assert!(since("w00").unwrap_err().contains("token"));
         assert!(since("soon").unwrap_err().contains("token"));
     }

@@ -51,6 +51,7 @@ mod rooms;
 mod scenarios;
 mod scrub;
 mod series;
+mod series_formats;
 mod shapes;
 mod sim;
 mod splits;

@@ -14,6 +14,7 @@ const FILE_LINES_MAX: usize = 800;
 const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("cluster-tests/failpoints", &[]),
     ("kernel", &[]),
+    ("libs/re2", &[]),
     ("proto", &["ebla-kernel"]),
     ("proto/inspect", &["ebla-kernel", "ebla-proto"]),
     ("proto/tls", &["ebla-proto"]),
@@ -58,6 +59,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "ebla-kernel",
             "ebla-keys",
             "ebla-proto",
+            "ebla-re2",
             "ebla-master",
             "ebla-tabletserver",
             "ebla-client",

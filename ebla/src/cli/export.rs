@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 pub struct Export {
     /// Name of the table
     pub table: String,
-    /// Timestamp: a version's ts, an RFC 3339 time, or a duration ago such as -5m; default: now
+    /// Timestamp: a version's ts, an RFC 3339 or Unix time, or a duration ago such as -5m; default: now
     #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
     pub at: Option<parse::At>,
     /// Ask other copies first, until N of them together say what the rows are; for tables of shape crdt

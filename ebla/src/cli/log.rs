@@ -97,7 +97,7 @@ pub struct ReadLog {
     pub table: String,
     #[command(flatten)]
     pub topic: Topic,
-    /// Only messages after this offset, or after this time: an RFC 3339 time, or a duration ago such as -2h
+    /// Only messages after this offset, or after this time: RFC 3339, Unix time, or a duration ago such as -2h
     #[arg(long, allow_hyphen_values = true, value_name = "TIME|OFFSET")]
     pub since: Option<Since>,
     /// Maximum number of messages to read
@@ -125,9 +125,9 @@ impl FromStr for Since {
     fn from_str(text: &str) -> Result<Self, String> {
         match Offset::parse(text) {
             Some(offset) => Ok(Self::Offset(offset)),
-            None => {
-                parse::at(text).map(Self::At).map_err(|error| format!("{error}, or the offset of a message"))
-            }
+            None => parse::time(text)
+                .map(Self::At)
+                .map_err(|error| format!("{error}, or the offset of a message")),
         }
     }
 }

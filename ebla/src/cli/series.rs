@@ -38,9 +38,9 @@ pub struct WriteSeries {
     #[arg(required_unless_present = "file")]
     pub series: Option<OsString>,
     /// Values of the point, 1 to 16
-    #[arg(value_name = "VALUE", allow_negative_numbers = true, required_unless_present = "file")]
+    #[arg(value_name = "VALUE", allow_negative_numbers = true, value_parser = parse::float, required_unless_present = "file")]
     pub values: Vec<f64>,
-    /// Time of the point: an RFC 3339 time, or a duration ago such as -5m; default: now
+    /// Time of the point: an RFC 3339 or Unix time, or a duration ago such as -5m; default: now
     #[arg(long, allow_hyphen_values = true, value_parser = parse::time_us, value_name = "TIME")]
     pub time: Option<u64>,
     /// File with a point a line, as `ebla series query -o jsonl` prints them, - for standard input
@@ -61,11 +61,11 @@ pub struct QuerySeries {
     /// All series with this prefix
     #[arg(long, conflicts_with = "series", allow_hyphen_values = true, value_name = "P")]
     pub prefix: Option<OsString>,
-    /// First time: an RFC 3339 time, or a duration ago such as -7d; default: the oldest point
-    #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TIME")]
+    /// First time: an RFC 3339 or Unix time, or a duration ago such as -7d; default: the oldest point
+    #[arg(long, allow_hyphen_values = true, value_parser = parse::time, value_name = "TIME")]
     pub since: Option<parse::At>,
     /// First time after the points; default: the newest point is shown, too
-    #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TIME")]
+    #[arg(long, allow_hyphen_values = true, value_parser = parse::time, value_name = "TIME")]
     pub until: Option<parse::At>,
     /// Sum up the points of each step, such as 1h; without --step and --show, points are shown
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
@@ -85,8 +85,8 @@ pub struct ListSeries {
     /// Only series with this prefix
     #[arg(long, allow_hyphen_values = true, value_name = "P")]
     pub prefix: Option<OsString>,
-    /// Only series with points since an RFC 3339 time, or a duration ago such as -7d; to the hour or so
-    #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TIME")]
+    /// Only series with points since an RFC 3339 or Unix time, or a duration ago such as -7d; to the hour or so
+    #[arg(long, allow_hyphen_values = true, value_parser = parse::time, value_name = "TIME")]
     pub since: Option<parse::At>,
     #[command(flatten)]
     pub wait: Wait,

@@ -148,7 +148,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
 /// The timestamp that the user wants to read at. An age counts back from the time of the cluster, which need
 /// not be that of this machine.
 pub async fn timestamp(client: &Client, table: &str, at: Option<At>) -> anyhow::Result<Option<Hlc>> {
-    let Some(At { ts, ago }) = at else { return Ok(None) };
+    let Some(At { ts, ago, .. }) = at else { return Ok(None) };
     let Some(ago) = ago else { return Ok(Some(ts)) };
     let ago_ms = whole_ms(ago);
     let now = client.now(table).await?;

@@ -137,9 +137,12 @@ pub const READ_POINTS_MAX: usize = 5_000_000;
 /// Memory that a sample takes until its answer is sent: as it is read, encoded and compressed.
 pub const READ_POINT_BYTES: usize = 48;
 
-/// Memory that a series takes until then, without its samples: a name of 512 bytes, its labels, and both as
-/// they are sent.
+/// Memory that a series takes at least until then, without its samples: its name, its labels, and both as they
+/// are sent.
 pub const READ_SERIES_BYTES: usize = 2 * 1024;
+
+/// The same for each byte of a long name.
+pub const READ_NAME_FACTOR: usize = 4;
 
 /// Series that are read at once for it.
 pub const READS_AT_ONCE: usize = 16;

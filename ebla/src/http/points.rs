@@ -22,7 +22,7 @@ pub async fn query(mut call: Call) -> Answer {
         (Some(series), None) => Names::One(series),
         (None, prefix) => Names::Prefix(prefix.unwrap_or_default()),
     };
-    let (since, until) = (call.query.take("since", parse::at)?, call.query.take("until", parse::at)?);
+    let (since, until) = (call.query.take("since", parse::time)?, call.query.take("until", parse::time)?);
     let step = call.query.take("step", parse::duration)?;
     let show = call.query.take("show", wanted)?;
     call.query.end()?;
@@ -56,7 +56,7 @@ pub async fn query(mut call: Call) -> Answer {
 pub async fn names(mut call: Call) -> Answer {
     let table = call.parameters.next_text()?;
     let prefix = call.query.take_bytes("prefix").unwrap_or_default();
-    let since = call.query.take("since", parse::at)?;
+    let since = call.query.take("since", parse::time)?;
     let limit = call.query.take("limit", lines::count)?.unwrap_or(usize::MAX).min(POINTS_SHOWN_MAX + 1);
     call.query.end()?;
     let client = call.client().await?;

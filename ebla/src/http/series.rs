@@ -5,17 +5,18 @@ use super::answers::Answer;
 use super::api::Call;
 use super::body::{Capacity, Taken};
 use super::limits::{
-    POINTS_BYTES_MAX, POINTS_MEMORY_FACTOR, QUESTIONS_BYTES_MAX, READ_POINT_BYTES, READ_POINTS_MAX,
-    READ_SERIES_BYTES, READS_AT_ONCE, UNPACKED_AT_ONCE,
+    POINTS_BYTES_MAX, POINTS_MEMORY_FACTOR, QUESTIONS_BYTES_MAX, READ_NAME_FACTOR, READ_POINT_BYTES,
+    READ_POINTS_MAX, READ_SERIES_BYTES, READS_AT_ONCE, UNPACKED_AT_ONCE,
 };
 use super::trouble::Trouble;
 use crate::output::counted;
 use crate::parse;
-use crate::points::labels::{Labels, exact_labels_of, plain_labels_of};
+use crate::points::labels::Labels;
+use crate::points::selector::{Selector, Spellings, tell_apart};
 use crate::points::weight::{Weighed, weight_of};
 use crate::points::{lines, remote};
 use axum::body::Body;
-use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, USER_AGENT};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
@@ -23,7 +24,7 @@ use ebla_client::{Client, Error, Hlc, Names, Points, Reason, SeriesPoints, Serie
 use ebla_proto::clock::wall_us;
 use flate2::read::MultiGzDecoder;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::convert::identity;
 use std::io::Read as _;
 use std::sync::{Mutex, PoisonError};
@@ -99,12 +100,14 @@ fn in_part(trouble: Trouble) -> Trouble {
 /// # Errors
 /// When it is packed in another one.
 fn is_packed(headers: &HeaderMap, way: &str) -> Result<bool, Trouble> {
-    let encoding = headers.get(CONTENT_ENCODING).map(|encoding| encoding.to_str().unwrap_or("unknown"));
-    let encoding =
-        encoding.filter(|encoding| !(encoding.is_empty() || encoding.eq_ignore_ascii_case("identity")));
-    let Some(encoding) = encoding else { return Ok(false) };
-    if encoding.eq_ignore_ascii_case(way) {
-        return Ok(true);
+    let listed = headers.get_all(CONTENT_ENCODING).iter().map(|list| list.to_str().unwrap_or("unknown"));
+    let encodings =
+        listed.flat_map(|list| list.split(',')).map(|encoding| encoding.trim().to_ascii_lowercase());
+    let encodings: Vec<String> =
+        encodings.filter(|encoding| !matches!(&encoding[..], "" | "identity")).collect();
+    let encoding = encodings.join(", ");
+    if encoding.is_empty() || encoding == way || (encoding == "x-gzip" && way == "gzip") {
+        return Ok(!encoding.is_empty());
     }
     let hint = format!("the body has the encoding {encoding:?}: send {way}");
     Err(Trouble::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, Reason::BadRequest, hint))
@@ -119,13 +122,11 @@ pub async fn remote_write(mut call: Call, body: Body) -> Answer {
     call.query.end()?;
     is_packed(&call.headers, "snappy")?;
     check_version(&call.headers)?;
-    let ((points, has_histograms), _body) =
+    let ((points, left_out), _body) =
         decoded(call.site.bodies(), body, POINTS_BYTES_MAX, remote::points).await?;
     write(&call.client().await?, &table, points, WriteOptions::default()).await?;
-    if has_histograms {
-        let hint = "native histograms are not kept, all other samples are written: \
-            let Prometheus keep classic ones";
-        return Err(in_part(Trouble::bad_request(hint)));
+    if let Some(why) = left_out {
+        return Err(in_part(Trouble::bad_request(format!("{why}; all other samples are written"))));
     }
     Ok(StatusCode::NO_CONTENT.into_response())
 }
@@ -147,14 +148,19 @@ fn check_version(headers: &HeaderMap) -> Result<(), Trouble> {
 /// When the answer would be too long.
 pub async fn remote_read(mut call: Call, body: Body) -> Answer {
     let table = call.parameters.next_text()?;
+    let agent = call.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+    let spellings = call.query.take("names", Spellings::parse)?.unwrap_or(Spellings::of_user_agent(agent));
     call.query.end()?;
+    is_packed(&call.headers, "snappy")?;
     let decoding = decoded(call.site.bodies(), body, QUESTIONS_BYTES_MAX, identity::<remote::ReadRequest>);
     let (request, _body) = decoding.await?;
     let client = call.client().await?;
     let at = client.now(&table).await?;
     let (mut response, samples) = (remote::ReadResponse::default(), Samples::of(call.site.answers()));
-    for query in &request.queries {
-        let series = read(&client, (&table, at), query, &samples).await?;
+    for query in request.queries {
+        let time_us = query.time_us();
+        let selector = aside(move || Selector::new(&query.matchers, spellings).map_err(Trouble::bad_request));
+        let series = read(&client, (&table, at), (&selector.await?, time_us), &samples).await?;
         response.results.push(remote::QueryResult { series });
     }
     let compressed = aside(move || remote::encode(&response).map_err(Trouble::bad_request)).await?;
@@ -178,9 +184,12 @@ where
 {
     let (mut body, capacity) = (capacity.take(body, bytes_max).await?, capacity.clone());
     aside(move || {
-        let bytes = remote::length(&body.bytes).map_err(Trouble::bad_request)?.min(bytes_max);
+        let bytes = remote::length(&body.bytes).map_err(Trouble::bad_request)?;
+        if bytes > bytes_max {
+            return Err(too_large(bytes_max));
+        }
         body.grow(&capacity, POINTS_MEMORY_FACTOR * bytes)?;
-        let message = remote::unpacked(&body.bytes, bytes_max).map_err(Trouble::bad_request)?;
+        let message = remote::unpacked(&body.bytes).map_err(Trouble::bad_request)?;
         body.grow(&capacity, weight_of::<M>(&message))?;
         Ok((make(remote::decode(&message).map_err(Trouble::bad_request)?), body))
     })
@@ -196,7 +205,7 @@ struct Samples {
 #[derive(Default)]
 struct Held {
     samples: usize,
-    series: usize,
+    series_bytes: usize,
     part: Option<OwnedSemaphorePermit>,
 }
 
@@ -205,18 +214,18 @@ impl Samples {
         Self { capacity: capacity.clone(), held: Mutex::default() }
     }
 
-    /// Counts some more.
+    /// Counts more memory for series, and more samples.
     ///
     /// # Errors
     /// When the answer would be too long, or there is no space for it now.
-    fn add(&self, series: usize, samples: usize) -> Result<(), Trouble> {
+    fn add(&self, series_bytes: usize, samples: usize) -> Result<(), Trouble> {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        held.series += series;
+        held.series_bytes += series_bytes;
         held.samples += samples;
         if held.samples > READ_POINTS_MAX {
             return Err(too_many());
         }
-        let bytes = held.samples * READ_POINT_BYTES + held.series * READ_SERIES_BYTES;
+        let bytes = held.samples * READ_POINT_BYTES + held.series_bytes;
         self.capacity.reserve(&mut held.part, bytes)
     }
 }
@@ -224,35 +233,31 @@ impl Samples {
 async fn read(
     client: &Client,
     (table, at): (&str, Hlc),
-    query: &remote::Query,
+    (selector, (from_us, to_us)): (&Selector, (u64, u64)),
     samples: &Samples,
 ) -> Result<Vec<remote::TimeSeries>, Trouble> {
-    let is_wanted = query.filter().map_err(Trouble::bad_request)?;
-    let ((from_us, to_us), mut names) = (query.time_us(), BTreeSet::<Bytes>::new());
-    for prefix in query.prefixes() {
+    let mut selected = BTreeMap::<Bytes, Labels>::new();
+    for prefix in selector.prefixes() {
         let prefix = Names::Prefix(Bytes::copy_from_slice(prefix.as_bytes()));
         let all = SeriesQuery { names: prefix, from_us, to_us, at: Some(at) };
         let keep = |listed: Vec<Bytes>| {
             for name in listed {
-                if std::str::from_utf8(&name).is_ok_and(&is_wanted) && names.insert(name) {
-                    samples.add(1, 0)?;
+                if !selected.contains_key(&name)
+                    && let Some(labels) = selector.select(&name)
+                {
+                    samples.add(READ_SERIES_BYTES.max(READ_NAME_FACTOR * name.len()), 0)?;
+                    // A copy, so that the name does not keep its whole page of names in memory.
+                    selected.insert(Bytes::copy_from_slice(&name), labels);
                 }
             }
             Ok::<(), Trouble>(())
         };
         client.visit_series(table, &all, keep).await?;
-        if !names.is_empty() {
-            break;
-        }
     }
-    let exact = query.exact(names.iter().filter_map(|name| std::str::from_utf8(name).ok()));
-    // Their names are there once more.
-    samples.add(exact.len(), 0)?;
-    let reads = names.into_iter().map(|name| {
-        let is_exact = std::str::from_utf8(&name).is_ok_and(|name| exact.contains(name));
-        let labels_of: fn(&str) -> Labels = if is_exact { exact_labels_of } else { plain_labels_of };
+    tell_apart(&mut selected);
+    let reads = selected.into_iter().map(|(name, labels)| {
         let one = SeriesQuery { names: Names::One(name), from_us, to_us, at: Some(at) };
-        read_one(client, table, (one, labels_of), samples)
+        read_one(client, table, (one, labels), samples)
     });
     let parts: Vec<Option<remote::TimeSeries>> =
         stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await?;
@@ -263,13 +268,12 @@ async fn read(
 async fn read_one(
     client: &Client,
     table: &str,
-    (one, labels_of): (SeriesQuery, fn(&str) -> Labels),
+    (one, labels): (SeriesQuery, Labels),
     samples: &Samples,
 ) -> Result<Option<remote::TimeSeries>, Trouble> {
-    let (mut name, mut parts) = (Bytes::new(), Vec::new());
+    let mut parts = Vec::new();
     let keep = |part: SeriesPoints| {
         samples.add(0, part.points.len())?;
-        name = part.series;
         parts.push(part.points);
         Ok::<(), Trouble>(())
     };
@@ -277,7 +281,13 @@ async fn read_one(
     if parts.is_empty() {
         return Ok(None);
     }
-    Ok(Some(remote::answer(labels_of(&String::from_utf8_lossy(&name)), &Points::merged(parts))))
+    Ok(Some(remote::answer(labels, &Points::merged(parts))))
+}
+
+/// Senders drop a body that gets 400. After 413 Telegraf sends it again in halves.
+fn too_large(bytes_max: usize) -> Trouble {
+    let hint = format!("the body has more than {bytes_max} bytes when it is unpacked: send less at once");
+    Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::BadRequest, hint)
 }
 
 fn too_many() -> Trouble {
@@ -318,7 +328,7 @@ fn may_pass(error: &Error) -> bool {
 
 /// Whether the points themselves are to blame.
 fn is_refused(error: &Error) -> bool {
-    matches!(error.reason(), Reason::BadRequest | Reason::PointTime)
+    matches!(error.reason(), Reason::BadRequest | Reason::PointTime | Reason::NotFinalized)
 }
 
 /// Reads a body or makes one beside the threads that serve others: a long one takes a moment.
@@ -344,8 +354,7 @@ fn unzipped(body: &mut Taken, capacity: &Capacity) -> Result<Vec<u8>, Trouble> {
             return Ok(text);
         }
         if text.len() > POINTS_BYTES_MAX {
-            let hint = format!("the body has more than {POINTS_BYTES_MAX} bytes: send less at once");
-            return Err(Trouble::bad_request(hint));
+            return Err(too_large(POINTS_BYTES_MAX));
         }
         body.grow(capacity, POINTS_MEMORY_FACTOR * text.len())?;
     }
@@ -376,7 +385,7 @@ mod tests {
         assert_eq!(unzipped(first, &capacity).unwrap().len(), POINTS_BYTES_MAX);
         assert_eq!(unzipped(second, &capacity).unwrap_err().status(), StatusCode::SERVICE_UNAVAILABLE);
         taken.clear();
-        assert_eq!(unzipped(&mut long, &capacity).unwrap_err().status(), StatusCode::BAD_REQUEST);
+        assert_eq!(unzipped(&mut long, &capacity).unwrap_err().status(), StatusCode::PAYLOAD_TOO_LARGE);
     }
 
     #[tokio::test]
@@ -396,8 +405,11 @@ mod tests {
     #[test]
     fn an_answer_has_no_more_series_than_the_memory() {
         let samples = Samples::of(&Capacity::default());
-        assert!(samples.add(100_000, 1_000_000).is_ok());
-        assert_eq!(samples.add(100_000, 0).unwrap_err().status(), StatusCode::PAYLOAD_TOO_LARGE);
+        assert!(samples.add(100_000 * READ_SERIES_BYTES, 1_000_000).is_ok());
+        assert_eq!(
+            samples.add(100_000 * READ_SERIES_BYTES, 0).unwrap_err().status(),
+            StatusCode::PAYLOAD_TOO_LARGE
+        );
     }
 
     fn headers(encoding: &'static str, kind: &'static str) -> HeaderMap {
@@ -409,7 +421,8 @@ mod tests {
     fn a_body_that_would_be_misread_is_refused() {
         let packed = |encoding| is_packed(&headers(encoding, ""), "gzip").map_err(|trouble| trouble.status());
         assert_eq!(["gzip", "GZIP", "identity", ""].map(packed), [Ok(true), Ok(true), Ok(false), Ok(false)]);
-        assert_eq!(packed("zstd"), Err(StatusCode::UNSUPPORTED_MEDIA_TYPE));
+        assert_eq!(["x-gzip", "identity, gzip"].map(packed), [Ok(true); 2]);
+        assert_eq!(["zstd", "gzip, gzip"].map(packed), [Err(StatusCode::UNSUPPORTED_MEDIA_TYPE); 2]);
         assert!(check_version(&headers("snappy", "application/x-protobuf")).is_ok());
         let second = "application/x-protobuf;proto=io.prometheus.write.v2.Request";
         assert!(check_version(&headers("snappy", second)).is_err());

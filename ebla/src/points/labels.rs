@@ -1,6 +1,12 @@
 //! A metric with its labels as the name of a series: `up{instance="a:9100",job="node"}`.
+//!
+//! Names of metrics and labels stand there as they are. Where a `{` or `"` in one of them would make that
+//! ambiguous, all names are quoted, as Prometheus 3 does: `{"a{b","job"="node"}`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+/// What a name in the quoted form begins with.
+pub const QUOTED: &str = "{\"";
 
 /// The label that has the metric.
 pub const METRIC: &str = "__name__";
@@ -11,64 +17,74 @@ pub const EXACT: &str = "ebla_series";
 /// Labels by name, the metric among them.
 pub type Labels = BTreeMap<String, String>;
 
-/// The name of a series. The same labels always give the same one.
+/// The name of a series. The same labels always give the same one, and other labels another one. To Prometheus a
+/// label without a value is none.
 pub fn name_of(labels: &Labels) -> String {
-    let mut name = labels.get(METRIC).cloned().unwrap_or_default();
+    let present = || labels.iter().filter(|(_, value)| !value.is_empty());
+    let others = || present().filter(|(label, _)| *label != METRIC);
+    let metric = labels.get(METRIC).map_or("", String::as_str);
+    let mut name = metric.to_owned();
     let mut separator = '{';
-    for (label, value) in labels.iter().filter(|(label, value)| *label != METRIC && !value.is_empty()) {
+    for (label, value) in others() {
         name.push(separator);
         name.push_str(label);
-        name.push_str("=\"");
-        for character in value.chars() {
-            match character {
-                '\\' => name.push_str("\\\\"),
-                '"' => name.push_str("\\\""),
-                '\n' => name.push_str("\\n"),
-                _ => name.push(character),
-            }
-        }
-        name.push('"');
+        name.push('=');
+        push_quoted(&mut name, value);
         separator = ',';
     }
     if separator == ',' {
         name.push('}');
     }
-    name
+    let is_clear = !metric.contains('{') && !others().any(|(label, _)| label.contains('"'));
+    let reads_back = || {
+        let back = labels_of(&name).into_iter().filter(|(_, value)| !value.is_empty());
+        back.eq(present().map(|(label, value)| (label.clone(), value.clone())))
+    };
+    if is_clear || reads_back() {
+        return name;
+    }
+    let mut name = "{".to_owned();
+    push_quoted(&mut name, metric);
+    for (label, value) in others() {
+        name.push(',');
+        push_quoted(&mut name, label);
+        name.push('=');
+        push_quoted(&mut name, value);
+    }
+    name + "}"
+}
+
+fn push_quoted(name: &mut String, text: &str) {
+    name.push('"');
+    for character in text.chars() {
+        match character {
+            '\\' => name.push_str("\\\\"),
+            '"' => name.push_str("\\\""),
+            '\n' => name.push_str("\\n"),
+            _ => name.push(character),
+        }
+    }
+    name.push('"');
 }
 
 /// The labels of a series. A name that none of them gives is a metric by itself.
 pub fn labels_of(name: &str) -> Labels {
-    read(name).unwrap_or_else(|| Labels::from([(METRIC.to_owned(), name.to_owned())]))
+    let labels = read_quoted(name).or_else(|| read(name));
+    labels.unwrap_or_else(|| Labels::from([(METRIC.to_owned(), name.to_owned())]))
 }
 
-/// The same as Prometheus can name them. It refuses a whole answer for one name with a character that it does
-/// not know, so a `_` stands in place of each. To Prometheus a label without a value is none.
-pub fn plain_labels_of(name: &str) -> Labels {
-    let rename = |(label, value): (String, String)| match &label[..] {
-        METRIC => (label, plain(&value, "_:")),
-        _ => (plain(&label, "_"), value),
-    };
-    labels_of(name).into_iter().filter(|(_, value)| !value.is_empty()).map(rename).collect()
-}
-
-/// The same, and the exact name if they do not tell it.
-pub fn exact_labels_of(name: &str) -> Labels {
-    let mut labels = plain_labels_of(name);
-    if name_of(&labels) != name {
-        labels.insert(EXACT.to_owned(), name.to_owned());
-    }
-    labels
-}
-
-/// Which of these series have the same [`plain_labels_of`] as another one: Prometheus would mix their points.
-pub fn alike<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
-    let (mut known, mut alike) = (BTreeMap::<String, &str>::new(), BTreeSet::new());
-    for name in names {
-        if let Some(other) = known.insert(name_of(&plain_labels_of(name)), name) {
-            alike.extend([name, other].map(str::to_owned));
+/// Labels as Prometheus 2 can name them: a `_` stands in place of each character that it refuses. Where two labels
+/// get the same name, one that had it before keeps it.
+pub fn legacy(labels: &Labels) -> Labels {
+    let mut renamed = Labels::new();
+    for (label, value) in labels {
+        let value = if label == METRIC { plain(value, "_:") } else { value.clone() };
+        let name = plain(label, "_");
+        if name == *label || (name != METRIC && !labels.contains_key(&name)) {
+            renamed.insert(name, value);
         }
     }
-    alike
+    renamed
 }
 
 /// A name of letters, digits behind the first place, and these other characters.
@@ -96,6 +112,18 @@ fn read(name: &str) -> Option<Labels> {
             _ => rest = after.strip_prefix(',')?,
         }
     }
+}
+
+fn read_quoted(name: &str) -> Option<Labels> {
+    let (metric, mut rest) = unquoted(name.strip_prefix(QUOTED)?)?;
+    let mut labels = Labels::from([(METRIC.to_owned(), metric)]);
+    while rest != "}" {
+        let (label, after) = unquoted(rest.strip_prefix(",\"")?)?;
+        let (value, after) = unquoted(after.strip_prefix("=\"")?)?;
+        labels.insert(label, value);
+        rest = after;
+    }
+    Some(labels)
 }
 
 /// A quoted text up to its end, and what follows.
@@ -134,34 +162,35 @@ mod tests {
     }
 
     #[test]
-    fn prometheus_gets_names_that_it_takes() {
-        for (name, metric) in [("cpu/host-1", "cpu_host_1"), ("5xx:rate", "_xx:rate"), ("up_1", "up_1")] {
-            assert_eq!(plain_labels_of(name), labels(&[(METRIC, metric)]));
+    fn only_ambiguous_names_are_quoted() {
+        for (given, name) in [
+            (&[(METRIC, "http.server"), ("k8s.pod/ü", "a")][..], r#"http.server{k8s.pod/ü="a"}"#),
+            (&[(METRIC, "cpu"), ("\"host\"", "a")], r#"cpu{"host"="a"}"#),
+            (&[(METRIC, "a{b")], "a{b"),
+            (&[(METRIC, "a{b"), ("c", "d")], r#"{"a{b","c"="d"}"#),
+            (&[(METRIC, r#"a{b="c"}"#)], r#"{"a{b=\"c\"}"}"#),
+        ] {
+            assert_eq!((name_of(&labels(given)), labels_of(name)), (name.to_owned(), labels(given)));
         }
-        let labelled = plain_labels_of(r#"my room_temp{com.docker:id="a-b"}"#);
-        assert_eq!(labelled, labels(&[(METRIC, "my_room_temp"), ("com_docker_id", "a-b")]));
-        // One name that Prometheus refuses would spoil the whole answer.
-        assert_eq!(plain_labels_of(r#"{job="node",zone="",="x"}"#), labels(&[("job", "node"), ("_", "x")]));
     }
 
     #[test]
-    fn series_that_prometheus_would_mix_are_told_apart() {
-        let names = ["cpu/host-1", "cpu/host_1", "cpu_host_1", "disk/host-1", r#"up{b="1",a="2"}"#];
-        let mixed = ["cpu/host-1", "cpu/host_1", "cpu_host_1"].map(str::to_owned);
-        assert_eq!(alike(names.into_iter()), BTreeSet::from(mixed));
-        let exact = exact_labels_of("cpu/host-1");
-        assert_eq!(exact, labels(&[(METRIC, "cpu_host_1"), (EXACT, "cpu/host-1")]));
-        assert_eq!(exact_labels_of("cpu_host_1"), labels(&[(METRIC, "cpu_host_1")]));
-        let up = [r#"up{b="1",a="2"}"#, r#"up{a="2",b="1"}"#];
-        assert_eq!(alike(up.into_iter()).len(), 2);
-        assert_ne!(exact_labels_of(up[0]), exact_labels_of(up[1]));
+    fn prometheus_2_gets_names_that_it_takes() {
+        let legacy_of = |name| legacy(&labels_of(name));
+        for (name, metric) in [("cpu/host-1", "cpu_host_1"), ("5xx:rate", "_xx:rate"), ("up_1", "up_1")] {
+            assert_eq!(legacy_of(name), labels(&[(METRIC, metric)]));
+        }
+        let labelled = legacy_of(r#"my room_temp{com.docker:id="a-b"}"#);
+        assert_eq!(labelled, labels(&[(METRIC, "my_room_temp"), ("com_docker_id", "a-b")]));
+        let clashing = legacy_of(r#"up{="x",..name..="y",a_b="1",a~b="2"}"#);
+        assert_eq!(clashing, labels(&[(METRIC, "up"), ("_", "x"), ("a_b", "1")]));
     }
 
     proptest! {
         #[test]
         fn labels_come_back(
-            metric in "[a-z:]{1,5}",
-            all in proptest::collection::btree_map("[a-z_]{1,3}", ".{1,6}", 0..4),
+            metric in r#"[a.é{}",=\\\n]{1,6}"#,
+            all in proptest::collection::btree_map(r#"[a.é{}",=\\\n]{0,4}"#, r#"[a{}",=\\\n]{1,4}"#, 0..4),
         ) {
             let mut labels: Labels = all;
             labels.insert(METRIC.to_owned(), metric);

@@ -10,6 +10,3 @@ pub const REJECTED_BYTES: usize = 128;
 /// Memory for the expressions of one question. Prometheus sends a few of them, each with up to some thousand
 /// names.
 pub const EXPRESSIONS_BYTES_MAX: usize = 16 * 1024 * 1024;
-
-/// The part of it that speeds up the search.
-pub const EXPRESSIONS_CACHE_PART: usize = 8;

@@ -4,19 +4,25 @@
 //! left out. So are lines that begin with `#`.
 //!
 //! - In names, a `\` stands before each blank, comma and equals sign. Everywhere else it is a character like
-//!   any other.
+//!   any other. So no name can end in a `\`.
 //! - A text stands in quotes. It may have line ends and, behind a `\`, quotes.
 
 use super::labels::{Labels, METRIC, name_of};
 use super::limits::{REJECTED_BYTES, SERIES_BYTES};
+use crate::parse::{UNIX_TIMES_US, float, unix_us};
 use ebla_client::{Points, SeriesPoints};
 use std::collections::BTreeMap;
+
+/// The start of the year 2000. A number that gives an earlier time in a guessed unit is more likely an uptime.
+const GUESSED_MIN_US: u64 = 946_684_800_000_000;
 
 /// Units of timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Precision {
-    /// Nanoseconds.
+    /// Nanoseconds, unless that gives a time in 1970 and a coarser unit gives one in this century.
     #[default]
+    Auto,
+    /// Nanoseconds.
     Nanoseconds,
     /// Microseconds.
     Microseconds,
@@ -31,12 +37,14 @@ pub enum Precision {
 }
 
 impl Precision {
-    /// Reads a unit as the versions of InfluxDB name it: `ns`, `us`, `ms`, `s`, `m` or `h`.
+    /// Reads a unit as the versions of InfluxDB name it: `ns`, `us`, `ms`, `s`, `m` or `h`. Some clients
+    /// send an empty one.
     ///
     /// # Errors
     /// What to give instead.
     pub fn parse(text: &str) -> Result<Self, String> {
         match text {
+            "" | "auto" => Ok(Self::Auto),
             "ns" | "n" | "nanosecond" => Ok(Self::Nanoseconds),
             "us" | "u" | "µ" | "µs" | "microsecond" => Ok(Self::Microseconds),
             "ms" | "millisecond" => Ok(Self::Milliseconds),
@@ -49,7 +57,8 @@ impl Precision {
 
     fn to_us(self, time: u64) -> u64 {
         let unit_us = match self {
-            Self::Nanoseconds => return time / 1_000,
+            Self::Auto if unix_us(time) >= GUESSED_MIN_US => return unix_us(time),
+            Self::Auto | Self::Nanoseconds => return time / 1_000,
             Self::Microseconds => 1,
             Self::Milliseconds => 1_000,
             Self::Seconds => 1_000_000,
@@ -92,10 +101,10 @@ pub fn read<E>(
             let whole = line_end(rest);
             let line = rest[..whole].trim();
             make_room(held + weight_of(line))?;
-            match read_line(line) {
-                Ok(Line { series, time }) => {
+            match read_line(line, precision) {
+                Ok(Line { series, time_us }) => {
                     end = whole;
-                    let time_us = time.map_or(now_us, |time| precision.to_us(time));
+                    let time_us = time_us.unwrap_or(now_us);
                     for (name, value) in series {
                         let points = all.entry(name).or_insert_with_key(|name| {
                             held += SERIES_BYTES + name.len();
@@ -145,10 +154,10 @@ fn line_end(lines: &str) -> usize {
 
 struct Line {
     series: Vec<(String, f64)>,
-    time: Option<u64>,
+    time_us: Option<u64>,
 }
 
-fn read_line(line: &str) -> Result<Line, String> {
+fn read_line(line: &str, precision: Precision) -> Result<Line, String> {
     let (measurement, mut rest) = until(line, ", ");
     if measurement.is_empty() {
         return Err("it has no measurement".to_owned());
@@ -161,7 +170,15 @@ fn read_line(line: &str) -> Result<Line, String> {
         if name.is_empty() || value.is_empty() {
             return Err(format!("{name:?} is no tag: write it as NAME=VALUE"));
         }
-        labels.insert(plain(name), plain(value));
+        if swallows_more(value) {
+            return Err(format!(
+                "the value of the tag {name:?} ends in a backslash, which escapes the separator after it: remove \
+                 the backslash, or write \\ before each = in the value"
+            ));
+        }
+        if labels.insert(plain(name), plain(value)).is_some() {
+            return Err(format!("the tag {name:?} appears twice: give it once"));
+        }
         rest = behind;
     }
     rest = rest.trim_start();
@@ -185,9 +202,31 @@ fn read_line(line: &str) -> Result<Line, String> {
             }
         }
     }
-    let no_time = |_| format!("{rest:?} is no time: write a whole number, and \\ before blanks in names");
-    let time = if rest.is_empty() { None } else { Some(rest.parse::<u64>().map_err(no_time)?) };
-    Ok(Line { series, time })
+    let time_us = if rest.is_empty() { None } else { Some(time_of(rest, precision)?) };
+    Ok(Line { series, time_us })
+}
+
+/// Whether a tag value runs on into the next tag or field: an escaped separator comes before a bare `=`. InfluxDB
+/// refuses every bare `=` there. Elsewhere it is unambiguous, as in a URL.
+fn swallows_more(value: &str) -> bool {
+    value.find([',', ' ']).is_some_and(|at| !until(&value[at..], "=").1.is_empty())
+}
+
+/// A timestamp in microseconds. One in 1970, or a thousand years ahead, was meant in another unit.
+fn time_of(text: &str, precision: Precision) -> Result<u64, String> {
+    match text.parse::<u64>().map(|time| precision.to_us(time)) {
+        Ok(time_us) if UNIX_TIMES_US.contains(&time_us) => Ok(time_us),
+        Ok(time_us) => {
+            let place = if time_us < UNIX_TIMES_US.start { "in 1970" } else { "centuries ahead" };
+            Err(format!(
+                "the time {text} lies {place}: give its unit as `precision`, such as precision=s or precision=ms"
+            ))
+        }
+        Err(_) if text.parse::<i64>().is_ok() => {
+            Err(format!("the time {text} lies before 1970: send times from 1971 on"))
+        }
+        Err(_) => Err(format!("{text:?} is no time: write a whole number, and \\ before blanks in names")),
+    }
 }
 
 /// The value of a field, none for a text, and what follows.
@@ -213,7 +252,7 @@ fn value_of(fields: &str) -> Result<(Option<f64>, &str), String> {
         _ => match (value.strip_suffix('i'), value.strip_suffix('u')) {
             (Some(whole), _) => whole.parse::<i64>().ok().map(|whole| whole as f64),
             (None, Some(whole)) => whole.parse::<u64>().ok().map(|whole| whole as f64),
-            (None, None) => value.parse().ok(),
+            (None, None) => float(value).ok(),
         },
     };
     let number = number.ok_or_else(|| format!("{value:?} is no value of a field"))?;
@@ -330,7 +369,7 @@ mod tests {
     fn short_lines_with_long_results_ask_for_memory() {
         let series: String = (0..1_000).map(|number| format!("{number} v=1\n")).collect();
         assert!(memory_for(&series) > 500_000);
-        assert!(memory_for(&"a v=1 5\n".repeat(1_000)) < 2_000, "it is one series");
+        assert!(memory_for(&"a v=1 1700000000\n".repeat(1_000)) < 2_000, "it is one series");
         assert!(memory_for(&"a\n".repeat(1_000)) > 100_000);
         let fields = format!("a,b={} {}v=1", "x".repeat(1_000), "v=1,".repeat(500));
         assert!(memory_for(&fields) > 1_000_000);
@@ -342,6 +381,42 @@ mod tests {
         assert_eq!(["ns", "us", "ms", "s"].map(to_us), [5, 5_000, 5_000_000, 5_000_000_000]);
         assert_eq!(["n", "u", "m", "h"].map(to_us), [5, 5_000, 300_000_000_000, 18_000_000_000_000]);
         assert!(Precision::parse("day").is_err());
+    }
+
+    /// Why the only line of a text is rejected.
+    fn rejection(text: &str, precision: Precision) -> String {
+        let Lines { points, mut rejected } = read(text, precision);
+        assert!(points.is_empty() && rejected.len() == 1, "{text}");
+        rejected.remove(0).1
+    }
+
+    #[test]
+    fn no_time_lands_in_1970() {
+        for zeros in ["", "000", "000000", "000000000"] {
+            let lines = read(&format!("a v=1 1700000000{zeros}"), Precision::parse("").unwrap());
+            assert_eq!(lines.points[0].points.times_us, [1_700_000_000_000_000]);
+        }
+        for (time, precision, hint) in [
+            ("1700000000000000", Precision::Nanoseconds, "precision"),
+            ("1700000000", Precision::Milliseconds, "precision"),
+            ("1700000000000", Precision::Seconds, "precision"),
+            ("18446744073709551615", Precision::Hours, "precision"),
+            ("0", Precision::Auto, "precision"),
+            ("86400000000000", Precision::Auto, "precision"),
+            ("-157766400", Precision::Seconds, "before 1970"),
+        ] {
+            assert!(rejection(&format!("a v=1 {time}"), precision).contains(hint), "{time}");
+        }
+    }
+
+    #[test]
+    fn no_tag_is_swallowed_or_dropped() {
+        for line in [r"a,drive=D:\,host=a v=1", r"a,drive=D:\\,host=a v=1", r"a,drive=D:\ v=1 1700000000"] {
+            assert!(rejection(line, Precision::Auto).contains("backslash"), "{line}");
+        }
+        assert!(rejection("a,host=a,host=b v=1", Precision::Auto).contains("twice"));
+        assert!(rejection("a v=1e999", Precision::Auto).contains("1e999"));
+        assert_eq!(names(r"a,url=/?b=c,x=a\,b\=c v=1"), [r#"a_v{url="/?b=c",x="a,b=c"}"#]);
     }
 
     proptest! {

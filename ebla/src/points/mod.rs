@@ -8,6 +8,7 @@
 //! | `labels.rs` | metric and labels as the name of a series, and back |
 //! | `lines.rs` | InfluxDB line protocol |
 //! | `remote.rs` | messages of Prometheus, and what they mean |
+//! | `selector.rs` | the series that a query of Prometheus selects |
 //! | `weight.rs`, `limits.rs` | memory that such a message takes; memory for everything else |
 //!
 //! Knows nothing of HTTP.
@@ -16,4 +17,5 @@ pub mod labels;
 mod limits;
 pub mod lines;
 pub mod remote;
+pub mod selector;
 pub mod weight;

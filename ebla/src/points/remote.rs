@@ -4,12 +4,11 @@
 //! Prometheus counts time in milliseconds. Its marks for series that have ended are kept: they are values
 //! that are no number.
 
-use super::labels::{EXACT, Labels, METRIC, alike, exact_labels_of, name_of, plain_labels_of};
-use super::limits::{EXPRESSIONS_BYTES_MAX, EXPRESSIONS_CACHE_PART};
+use super::labels::{Labels, name_of};
+use crate::parse::UNIX_TIMES_US;
 use ebla_client::{Points, SeriesPoints};
 use prost::Message;
-use regex::{Regex, RegexBuilder};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Samples that are written.
 #[derive(Clone, PartialEq, Message)]
@@ -47,8 +46,8 @@ pub struct Label {
 /// One value.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Sample {
-    /// The value.
-    #[prost(double, tag = "1")]
+    /// The value. It is always sent: as a default, -0.0 would be left out and arrive as 0.0.
+    #[prost(double, required, tag = "1")]
     pub value: f64,
     /// Milliseconds since 1970.
     #[prost(int64, tag = "2")]
@@ -115,15 +114,11 @@ pub fn length(compressed: &[u8]) -> Result<usize, String> {
     snap::raw::decompress_len(compressed).map_err(|error| format!("it is no Snappy block: {error}"))
 }
 
-/// Unpacks a message that Prometheus sends.
+/// Unpacks a message that Prometheus sends. The caller has checked its [`length`].
 ///
 /// # Errors
-/// When it cannot be unpacked; also when it has more than `bytes_max` bytes.
-pub fn unpacked(compressed: &[u8], bytes_max: usize) -> Result<Vec<u8>, String> {
-    let bytes = length(compressed)?;
-    if bytes > bytes_max {
-        return Err(format!("it has {bytes} bytes, and {bytes_max} are allowed: send less at once"));
-    }
+/// When it cannot be unpacked.
+pub fn unpacked(compressed: &[u8]) -> Result<Vec<u8>, String> {
     let message = snap::raw::Decoder::new().decompress_vec(compressed);
     message.map_err(|error| format!("it is no Snappy block: {error}"))
 }
@@ -144,110 +139,38 @@ pub fn encode(message: &impl Message) -> Result<Vec<u8>, String> {
     snap::raw::Encoder::new().compress_vec(&message.encode_to_vec()).map_err(|error| error.to_string())
 }
 
-/// The points of a request, and whether it has some that are not kept: histograms of its newer kind.
-pub fn points(request: WriteRequest) -> (Vec<SeriesPoints>, bool) {
-    let mut has_histograms = false;
-    let mut all: BTreeMap<String, Points> = BTreeMap::new();
+/// The points of a request, and why some of its samples are not among them.
+pub fn points(request: WriteRequest) -> (Vec<SeriesPoints>, Option<&'static str>) {
+    let (mut all, mut left_out) = (BTreeMap::<String, Points>::new(), None);
     for TimeSeries { labels, samples, histograms } in request.series {
-        has_histograms |= !histograms.is_empty();
+        if !histograms.is_empty() {
+            left_out = Some("native histograms are not kept: let Prometheus keep classic ones");
+        }
         let labels: Labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
         let points = all.entry(name_of(&labels)).or_insert_with(|| Points::of_width(1));
         for sample in samples {
-            points.push(u64::try_from(sample.time_ms).unwrap_or(0).saturating_mul(1_000), &[sample.value]);
+            match us_of(sample.time_ms) {
+                time_us if time_us >= UNIX_TIMES_US.start => points.push(time_us, &[sample.value]),
+                _ => {
+                    left_out = Some("samples before 1971 are not kept: send times as milliseconds since 1970")
+                }
+            }
         }
     }
     let all = all.into_iter().filter(|(_, points)| !points.is_empty());
     let points = all.map(|(series, points)| SeriesPoints { series: series.into(), points });
-    (points.collect(), has_histograms)
+    (points.collect(), left_out)
+}
+
+/// Milliseconds since 1970 as microseconds; 0 for an earlier time.
+fn us_of(time_ms: i64) -> u64 {
+    u64::try_from(time_ms).unwrap_or(0).saturating_mul(1_000)
 }
 
 impl Query {
     /// The time of the query in microseconds since 1970: the first one, and the first one behind.
     pub fn time_us(&self) -> (u64, u64) {
-        let us = |ms: i64| u64::try_from(ms).unwrap_or(0).saturating_mul(1_000);
-        (us(self.start_ms), us(self.end_ms.saturating_add(1)))
-    }
-
-    /// What the names of all wanted series begin with. If there are none, the second text counts: in a series
-    /// that Prometheus has not written, other characters may stand in place of each `_`.
-    pub fn prefixes(&self) -> impl Iterator<Item = &str> {
-        let metric = self.matchers.iter().find(|matcher| matcher.name == METRIC && matcher.kind == 0);
-        let metric = metric.map(|metric| &metric.value[..]).unwrap_or_default();
-        let others = metric.split_once('_').map(|(before, _)| before);
-        [metric].into_iter().chain(others)
-    }
-
-    /// Which of these series are answered with their exact name: those that Prometheus would mix, or all if the
-    /// query has a matcher for that label.
-    pub fn exact<'a>(&self, names: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
-        if self.asks_for_exact_names() { names.map(str::to_owned).collect() } else { alike(names) }
-    }
-
-    fn asks_for_exact_names(&self) -> bool {
-        self.matchers.iter().any(|matcher| matcher.name == EXACT)
-    }
-
-    /// Tells which series are wanted.
-    ///
-    /// # Errors
-    /// Names an expression that is none.
-    pub fn filter(&self) -> Result<impl Fn(&str) -> bool + use<>, String> {
-        let expressions = self.matchers.iter().filter(|matcher| matcher.has_expression()).count();
-        let bytes_max = EXPRESSIONS_BYTES_MAX / expressions.max(1);
-        let tests = self.matchers.iter().map(|matcher| Test::new(matcher, bytes_max));
-        let tests = tests.collect::<Result<Vec<Test>, String>>()?;
-        let labels_of: fn(&str) -> Labels =
-            if self.asks_for_exact_names() { exact_labels_of } else { plain_labels_of };
-        Ok(move |series: &str| {
-            let labels = labels_of(series);
-            tests.iter().all(|test| test.holds(&labels))
-        })
-    }
-}
-
-impl Matcher {
-    fn has_expression(&self) -> bool {
-        matches!(self.kind, 2 | 3)
-    }
-}
-
-/// A matcher that is ready.
-struct Test {
-    label: String,
-    value: Wanted,
-    is_negated: bool,
-}
-
-enum Wanted {
-    Text(String),
-    Fitting(Regex),
-}
-
-impl Test {
-    /// Its expression may take so many bytes in memory. A short text can stand for a very long one.
-    fn new(matcher: &Matcher, bytes_max: usize) -> Result<Self, String> {
-        let Matcher { kind, name, value } = matcher;
-        let value = match kind {
-            0 | 1 => Wanted::Text(value.clone()),
-            2 | 3 => {
-                let mut regex = RegexBuilder::new(&format!("^(?s:{value})$"));
-                let regex = regex.size_limit(bytes_max).dfa_size_limit(bytes_max / EXPRESSIONS_CACHE_PART);
-                let regex = regex.build().map_err(|error| format!("{value:?} is no expression: {error}"));
-                Wanted::Fitting(regex?)
-            }
-            _ => return Err(format!("a matcher of kind {kind} is not known")),
-        };
-        Ok(Self { label: name.clone(), value, is_negated: kind % 2 == 1 })
-    }
-
-    /// A label that a series does not have is an empty text.
-    fn holds(&self, labels: &Labels) -> bool {
-        let present = labels.get(&self.label).map(String::as_str).unwrap_or_default();
-        let fits = match &self.value {
-            Wanted::Text(text) => present == text,
-            Wanted::Fitting(regex) => regex.is_match(present),
-        };
-        fits != self.is_negated
+        (us_of(self.start_ms), us_of(self.end_ms.saturating_add(1)))
     }
 }
 
@@ -264,89 +187,66 @@ pub fn answer(labels: Labels, points: &Points) -> TimeSeries {
 
 #[cfg(test)]
 mod tests {
+    use super::super::labels::{METRIC, labels_of};
     use super::*;
+
+    const NOW_MS: i64 = 1_796_119_200_000;
 
     fn up() -> TimeSeries {
         let label = |(name, value): (&str, &str)| Label { name: name.to_owned(), value: value.to_owned() };
         TimeSeries {
             labels: [(METRIC, "up"), ("instance", "a:9100"), ("job", "node")].map(label).to_vec(),
-            samples: vec![Sample { value: 1.0, time_ms: 5 }, Sample { value: 0.0, time_ms: 6 }],
+            samples: vec![Sample { value: 1.0, time_ms: NOW_MS }, Sample { value: 0.0, time_ms: NOW_MS + 1 }],
             histograms: Vec::new(),
         }
     }
 
-    fn read<M: Message + Default>(compressed: &[u8], bytes_max: usize) -> Result<M, String> {
-        decode(&unpacked(compressed, bytes_max)?)
+    fn read<M: Message + Default>(compressed: &[u8]) -> Result<M, String> {
+        decode(&unpacked(compressed)?)
     }
 
     #[test]
     fn samples_come_back_as_they_were_written() {
         let request = encode(&WriteRequest { series: vec![up()] }).unwrap();
-        let (points, has_histograms) = points(read(&request, 1_000).unwrap());
+        let (points, left_out) = points(read(&request).unwrap());
         let [SeriesPoints { series, points }] = &points[..] else { panic!("{points:?}") };
-        assert_eq!((&series[..], has_histograms), (&br#"up{instance="a:9100",job="node"}"#[..], false));
-        assert_eq!(points.times_us, [5_000, 6_000]);
-        assert_eq!(answer(plain_labels_of(std::str::from_utf8(series).unwrap()), points), up());
+        assert_eq!((&series[..], left_out), (&br#"up{instance="a:9100",job="node"}"#[..], None));
+        assert_eq!(points.times_us, [1_796_119_200_000_000, 1_796_119_200_001_000]);
+        assert_eq!(answer(labels_of(std::str::from_utf8(series).unwrap()), points), up());
     }
 
-    /// Prometheus ends a series with a number of its own among those that are none.
+    /// Prometheus ends a series with a NaN of its own.
     #[test]
-    fn marks_of_series_that_have_ended_stay_as_they_are() {
-        const STALE: u64 = 0x7FF0_0000_0000_0002;
-        let mut ended = up();
-        ended.samples[1].value = f64::from_bits(STALE);
-        let request = encode(&WriteRequest { series: vec![ended] }).unwrap();
-        let (points, _) = points(read(&request, 1_000).unwrap());
-        let stored = Points::decode(&points[0].points.encode(0), 0).unwrap();
-        let answered = encode(&answer(plain_labels_of("up"), &stored)).unwrap();
-        let answered: TimeSeries = read(&answered, 1_000).unwrap();
-        assert_eq!(answered.samples[1].value.to_bits(), STALE);
+    fn stale_markers_and_negative_zeros_stay_as_they_are() {
+        for bits in [0x7FF0_0000_0000_0002, (-0.0_f64).to_bits()] {
+            let mut ended = up();
+            ended.samples[1].value = f64::from_bits(bits);
+            let request = encode(&WriteRequest { series: vec![ended] }).unwrap();
+            let (points, _) = points(read(&request).unwrap());
+            let stored = Points::decode(&points[0].points.encode(0), 0).unwrap();
+            let answered: TimeSeries = read(&encode(&answer(labels_of("up"), &stored)).unwrap()).unwrap();
+            assert_eq!(answered.samples[1].value.to_bits(), bits);
+        }
+    }
+
+    #[test]
+    fn a_sample_in_seconds_or_before_1970_is_left_out() {
+        for time_ms in [NOW_MS / 1_000, -5] {
+            let mut early = up();
+            early.samples[0].time_ms = time_ms;
+            let (points, left_out) = points(WriteRequest { series: vec![early] });
+            assert!(points[0].points.len() == 1 && left_out.is_some_and(|why| why.contains("milliseconds")));
+        }
+        assert_eq!(Query { start_ms: -5, end_ms: 7, matchers: Vec::new() }.time_us(), (0, 8_000));
     }
 
     #[test]
     fn what_is_no_message_is_an_error() {
         let request = encode(&WriteRequest { series: vec![up()] }).unwrap();
-        for (bytes, bytes_max, hint) in
-            [(&request[..], 10, "are allowed"), (&request[..9], 1_000, "Snappy"), (b"", 10, "Snappy")]
-        {
-            assert!(read::<WriteRequest>(bytes, bytes_max).unwrap_err().contains(hint), "{bytes:?}");
+        for bytes in [&request[..9], b""] {
+            assert!(read::<WriteRequest>(bytes).unwrap_err().contains("Snappy"), "{bytes:?}");
         }
         let text = snap::raw::Encoder::new().compress_vec(b"\xffno message").unwrap();
-        assert!(read::<WriteRequest>(&text, 1_000).unwrap_err().contains("no message"));
-    }
-
-    #[test]
-    fn matchers_choose_series() {
-        let query = |matchers: &[(i32, &str, &str)]| {
-            let matcher = |(kind, name, value): &(i32, &str, &str)| Matcher {
-                kind: *kind,
-                name: (*name).to_owned(),
-                value: (*value).to_owned(),
-            };
-            Query { start_ms: -5, end_ms: 7, matchers: matchers.iter().map(matcher).collect() }
-        };
-        let series = r#"up{instance="a:9100",job="node"}"#;
-        for (matchers, is_wanted) in [
-            (&[(0, METRIC, "up"), (0, "job", "node")][..], true),
-            (&[(1, "job", "node")], false),
-            (&[(2, "instance", "a:.*|b:.*"), (3, "job", "no")], true),
-            (&[(2, "instance", "a")], false),
-            (&[(0, "zone", "")], true),
-        ] {
-            assert_eq!(query(matchers).filter().unwrap()(series), is_wanted, "{matchers:?}");
-        }
-        let up = query(&[(0, METRIC, "up")]);
-        assert_eq!((up.prefixes().collect::<Vec<_>>(), up.time_us()), (vec!["up"], (0, 8_000)));
-        let room = query(&[(0, METRIC, "my_room_temp")]);
-        assert_eq!(room.prefixes().collect::<Vec<_>>(), ["my_room_temp", "my"]);
-        assert!(room.filter().unwrap()(r#"my room_temp{place="a"}"#));
-        let names = ["cpu/host-1", "cpu/host_1", "disk/host-1"];
-        let exact = query(&[(0, METRIC, "cpu_host_1"), (2, EXACT, "cpu/host-.")]);
-        let is_wanted = exact.filter().unwrap();
-        assert_eq!(names.map(is_wanted), [true, false, false]);
-        assert_eq!([&exact, &room].map(|query| query.exact(names.into_iter()).len()), [3, 2]);
-        assert!(query(&[(2, "a", "(")]).filter().is_err());
-        let long = query(&[(2, "a", "(a{1000}){1000}"); 3]).filter().err();
-        assert!(long.is_some_and(|hint| hint.contains("size limit")));
+        assert!(read::<WriteRequest>(&text).unwrap_err().contains("no message"));
     }
 }

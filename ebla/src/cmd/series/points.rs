@@ -1,18 +1,26 @@
 //! Points as JSON objects: what queries and exports print, and files have.
+//!
+//! Every value comes back from its object bit for bit. JSON has no NaN, so its value is `null`, and a NaN other
+//! than the usual one has its bits in a field of their own.
 
 use crate::output::{Field, Notation, read_bytes};
 use crate::parse;
 use bytes::Bytes;
 use ebla_client::{Points, SeriesPoints};
+use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Words for infinite values, as JavaScript and Protobuf have them.
 const INFINITE: &str = "Infinity";
 const LEAST: &str = "-Infinity";
 
-/// The first microsecond of 1971. A smaller number was meant as seconds or milliseconds.
-const NUMBER_MIN_US: u64 = 365 * 24 * 3_600 * 1_000_000;
+/// The bits of the NaN for which `null` alone stands: the quiet one without sign and payload.
+const USUAL_NAN: u64 = 0x7FF8_0000_0000_0000;
+
+/// The field with the bits of other NaNs, such as Prometheus' stale marker. It has the form of `value`.
+const NAN_BITS: &str = "nan_bits";
 
 /// A time of points as people read it, with as many digits as it needs.
 pub fn time_text(time_us: u64) -> String {
@@ -36,26 +44,36 @@ pub fn number_json(value: f64) -> Json {
     }
 }
 
+/// The bits of a NaN for which `null` is not enough.
+fn unusual_nan(value: f64) -> Option<u64> {
+    Some(value.to_bits()).filter(|bits| value.is_nan() && *bits != USUAL_NAN)
+}
+
 /// A value, or several in a list.
-fn values_json(values: &[f64]) -> Json {
+fn values_json(values: &[f64], show: fn(f64) -> Json) -> Json {
     match values {
-        [value] => number_json(*value),
-        values => values.iter().copied().map(number_json).collect(),
+        [value] => show(*value),
+        values => values.iter().copied().map(show).collect(),
     }
 }
 
 /// A point as an object.
 pub fn point_json(notation: &Notation, series: &[u8], time_us: u64, values: &[f64]) -> Json {
-    notation.object(vec![
+    let mut object = notation.object(vec![
         ("series", Field::Bytes(series)),
         ("time", Field::Other(time_text(time_us).into())),
-        ("value", Field::Other(values_json(values))),
-    ])
+        ("value", Field::Other(values_json(values, number_json))),
+    ]);
+    if values.iter().any(|value| unusual_nan(*value).is_some()) {
+        object[NAN_BITS] =
+            values_json(values, |value| unusual_nan(value).map(|bits| format!("{bits:016x}")).into());
+    }
+    object
 }
 
 /// A point on one line: series, time, value, with TABs between.
 pub fn point_text(notation: &Notation, series: &[u8], time_us: u64, values: &[f64]) -> String {
-    let values = values_json(values).to_string().replace('"', "");
+    let values = values_json(values, number_json).to_string().replace('"', "");
     format!("{}\t{}\t{values}", notation.text(series), time_text(time_us))
 }
 
@@ -64,42 +82,85 @@ pub fn point_text(notation: &Notation, series: &[u8], time_us: u64, values: &[f6
 /// # Errors
 /// Names the field that is wrong.
 pub fn read_line(line: &str) -> Result<SeriesPoints, String> {
-    let object: Json = serde_json::from_str(line).map_err(|error| format!("no JSON object: {error}"))?;
-    if !object.is_object() {
-        return Err("no JSON object: each line holds one".to_owned());
-    }
-    // Null is a value: without this, a point with a misspelt field would be written as one that is no number.
-    let field = |name: &str| object.get(name).ok_or_else(|| format!("there is no field {name:?}"));
+    // Numbers stay text here: `serde_json` rounds some of them wrongly.
+    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(line)
+        .map_err(|error| format!("no JSON object ({error}): each line holds one"))?;
+    let (time, value) = (fields.remove("time"), fields.remove("value"));
+    let others =
+        fields.into_iter().map(|(name, raw)| (name, serde_json::from_str(raw.get()).unwrap_or(Json::Null)));
+    let others = Json::Object(others.collect());
     let series =
-        read_bytes(&object, "series").ok_or("the field \"series\" is no text as `ebla export` prints it")?;
-    let time_us = match field("time")? {
-        Json::Number(number) => number.as_u64().filter(|time_us| *time_us >= NUMBER_MIN_US).ok_or(
-            "the number in the field \"time\" lies before 1971: give microseconds since 1970, or a time such as \
-             2026-11-21T10:00:00Z",
-        )?,
-        time => parse::time_us(time.as_str().ok_or("the field \"time\" is no text and no number")?)?,
+        read_bytes(&others, "series").ok_or("the field \"series\" is no text as `ebla export` prints it")?;
+    let time = time.ok_or("there is no field \"time\"")?.get();
+    let time_us = parse::time_us(serde_json::from_str::<String>(time).as_deref().unwrap_or(time))
+        .map_err(|why| format!("the field \"time\": {why}"))?;
+    // Null is a value: without this, a point with a misspelt field would be written as one that is no number.
+    let (value, bits) = (value.ok_or("there is no field \"value\"")?, &others[NAN_BITS]);
+    let values = if value.get().starts_with('[') {
+        let list: Vec<&RawValue> = serde_json::from_str(value.get()).map_err(|error| error.to_string())?;
+        list.iter().enumerate().map(|(at, value)| read_value(value, &bits[at])).collect::<Result<_, _>>()?
+    } else {
+        vec![read_value(value, bits)?]
     };
-    let values = match field("value")? {
-        Json::Array(values) => values.iter().map(value).collect::<Option<Vec<f64>>>(),
-        one => value(one).map(|value| vec![value]),
-    };
-    let values = values.ok_or("the field \"value\" is no number and no list of numbers")?;
     Ok(SeriesPoints { series: Bytes::from(series), points: Points::one(time_us, &values) })
 }
 
-/// Reads a number of [`number_json`].
-fn value(json: &Json) -> Option<f64> {
-    match json {
-        Json::Null => Some(f64::NAN),
-        Json::String(text) if text == INFINITE => Some(f64::INFINITY),
-        Json::String(text) if text == LEAST => Some(f64::NEG_INFINITY),
-        number => number.as_f64(),
+/// Reads a number of [`number_json`]. `nan_bits` counts only if it is `null`.
+fn read_value(value: &RawValue, nan_bits: &Json) -> Result<f64, String> {
+    match value.get() {
+        "null" if nan_bits.is_null() => Ok(f64::from_bits(USUAL_NAN)),
+        "null" => {
+            let bits = nan_bits.as_str().and_then(|bits| u64::from_str_radix(bits, 16).ok());
+            bits.map(f64::from_bits).filter(|value| value.is_nan()).ok_or_else(|| {
+                format!(
+                    "the field {NAN_BITS:?} is not a NaN: give its 16 hexadecimal digits, or leave it out"
+                )
+            })
+        }
+        text if text.trim_matches('"') == INFINITE => Ok(f64::INFINITY),
+        text if text.trim_matches('"') == LEAST => Ok(f64::NEG_INFINITY),
+        number => parse::float(number).map_err(|why| format!("the field \"value\": {why}")),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+
+    /// Any bits, with more of the rare kinds: NaNs, infinities, subnormals, zeros and the extremes.
+    fn bits() -> impl Strategy<Value = u64> {
+        let exponent = prop_oneof![0_u64..0x800, Just(0), Just(0x3FF), Just(0x7FE), Just(0x7FF)];
+        let fraction = prop_oneof![0_u64..1 << 52, 0_u64..3, Just(1 << 51), Just((1 << 52) - 1)];
+        (0_u64..2, exponent, fraction)
+            .prop_map(|(sign, exponent, fraction)| sign << 63 | exponent << 52 | fraction)
+    }
+
+    proptest! {
+        #[test]
+        fn every_value_comes_back_bit_for_bit(
+            bits in proptest::collection::vec(bits(), 1..=16),
+            series in proptest::collection::vec(1_u8.., 1..8),
+            time_us in 0_u64..4_000_000_000_000_000,
+        ) {
+            for bits in [&bits[..], &bits[..1]] {
+                let values: Vec<f64> = bits.iter().copied().map(f64::from_bits).collect();
+                let line = point_json(&Notation::default(), &series, time_us, &values).to_string();
+                let read = read_line(&line).unwrap();
+                let back: Vec<u64> = read.points.values.iter().map(|value| value.to_bits()).collect();
+                prop_assert_eq!((&read.series[..], read.points.times_us[0], &back[..]), (&series[..], time_us, bits));
+            }
+        }
+    }
+
+    #[test]
+    fn a_nan_is_null_and_only_an_unusual_one_has_its_bits() {
+        let line = |values: &[f64]| point_json(&Notation::default(), b"up", 0, values).to_string();
+        let [usual, stale] = [USUAL_NAN, 0x7FF0_0000_0000_0002].map(f64::from_bits);
+        assert!(line(&[usual]).ends_with(r#""value":null}"#));
+        assert!(line(&[stale]).ends_with(r#""value":null,"nan_bits":"7ff0000000000002"}"#));
+        assert!(line(&[1.0, stale]).ends_with(r#""value":[1.0,null],"nan_bits":[null,"7ff0000000000002"]}"#));
+    }
 
     #[test]
     fn points_come_back_from_their_lines() {
@@ -131,8 +192,11 @@ mod tests {
             (r#"{"series":"cpu","value":1}"#, "no field \"time\""),
             (r#"{"series":"cpu","time":"2026-12-01T10:00:00Z","value":"1"}"#, "value"),
             (r#"{"series":"cpu","time":"2026-12-01T10:00:00Z","valeu":1}"#, "no field \"value\""),
-            (r#"{"series":"cpu","time":1796119200,"value":1}"#, "microseconds"),
-            (r#"{"series":"cpu","time":1796119200000,"value":1}"#, "microseconds"),
+            (r#"{"series":"cpu","time":86400,"value":1}"#, "1971"),
+            (r#"{"series":"cpu","time":-86400,"value":1}"#, "1970"),
+            (r#"{"series":"cpu","time":1796119200,"value":1e999}"#, "too large"),
+            (r#"{"series":"cpu","time":1796119200,"value":[1,[2]]}"#, "not a number"),
+            (r#"{"series":"cpu","time":1796119200,"value":null,"nan_bits":"3ff0000000000000"}"#, "nan_bits"),
             (r#"[{"series":"cpu","time":"2026-12-01T10:00:00Z","value":1}]"#, "each line"),
         ] {
             assert!(read_line(line).unwrap_err().contains(hint), "{line}");

@@ -135,7 +135,10 @@ pub async fn export(client: &Client, table: &str, prefix: Bytes, at: Option<Hlc>
 
 /// A time by the clock of the cluster, in microseconds since 1970.
 pub async fn time_us(client: &Client, table: &str, at: Option<At>) -> anyhow::Result<Option<u64>> {
-    Ok(timestamp(client, table, at).await?.map(|ts| ts.ms().saturating_mul(1_000)))
+    match at {
+        Some(At { time_us, ago: None, .. }) => Ok(Some(time_us)),
+        ago => Ok(timestamp(client, table, ago).await?.map(|ts| ts.ms().saturating_mul(1_000))),
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,142 @@
+//! Regular expressions with the syntax and meaning of [RE2](https://github.com/google/re2/wiki/Syntax).
+//!
+//! Other systems send RE2 patterns, and the crate `regex` reads some of them differently:
+//!
+//! | Pattern | RE2 | `regex` |
+//! |---|---|---|
+//! | `/users/{id}`, `[\w-.]`, `\Qa.b\E`, `\101` | valid | errors |
+//! | `\<` | the character `<` | the start of a word |
+//! | `\w`, `\d`, `\s`, `\b` | ASCII | Unicode |
+//! | `[a&&b]`, `[[a]]` | characters like any other | set operations |
+//! | `a**`, `a{1001}`, `(?x)` | errors | valid |
+//!
+//! So this crate parses patterns itself, and `regex-automata` runs the result in linear time. A pattern always
+//! matches the whole input. The crate knows nothing of the protocols that carry patterns.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `parser.rs` | groups, alternations and repetitions |
+//! | `class.rs` | character classes and case folding |
+//! | `escape.rs` | escapes of single characters |
+//! | `limits.rs` | bounds of a pattern |
+
+mod class;
+mod escape;
+mod limits;
+mod parser;
+#[cfg(test)]
+mod tests;
+
+use regex_automata::meta::Regex;
+use regex_syntax::hir::{Hir, Look};
+
+/// How a pattern is compiled.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// Whether `.` matches a line feed, as if the pattern began with `(?s)`.
+    pub dot_matches_newline: bool,
+    /// Memory for the compiled pattern. A short pattern can stand for a large automaton.
+    pub memory_bytes_max: usize,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { dot_matches_newline: false, memory_bytes_max: limits::MEMORY_BYTES_DEFAULT }
+    }
+}
+
+/// Why a pattern is refused.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// RE2 refuses it too.
+    #[error("{what} at character {position}")]
+    Syntax {
+        /// The fault, in the terms of RE2.
+        what: &'static str,
+        /// Where the faulty part begins, counted from 1.
+        position: usize,
+    },
+    /// It needs more than [`Options::memory_bytes_max`], which is the number here.
+    #[error("it exceeds the size limit of {0} bytes when compiled: use fewer or smaller repetitions")]
+    TooLarge(usize),
+}
+
+/// A compiled pattern.
+#[derive(Clone, Debug)]
+pub struct Pattern(Regex);
+
+impl Pattern {
+    /// Compiles a pattern for UTF-8 text, as Go's package `regexp` does. `.` matches one character.
+    ///
+    /// # Errors
+    /// When the pattern is invalid or too large. As in Go, `\C` is invalid.
+    pub fn text(pattern: &str, options: Options) -> Result<Self, Error> {
+        Self::compile(pattern, Alphabet::Unicode, options)
+    }
+
+    /// Compiles a pattern for raw bytes, as RE2 does in its Latin-1 mode. Each byte of the pattern and of the
+    /// input is one character, and `\C` matches any byte.
+    ///
+    /// # Errors
+    /// When the pattern is invalid or too large.
+    pub fn bytes(pattern: &[u8], options: Options) -> Result<Self, Error> {
+        let pattern: String = pattern.iter().copied().map(char::from).collect();
+        Self::compile(&pattern, Alphabet::Latin1, options)
+    }
+
+    /// Whether the pattern matches all of `input`.
+    #[must_use]
+    pub fn matches(&self, input: impl AsRef<[u8]>) -> bool {
+        self.0.is_match(input.as_ref())
+    }
+
+    fn compile(pattern: &str, alphabet: Alphabet, options: Options) -> Result<Self, Error> {
+        let body = parser::parse(pattern, alphabet, options)?;
+        let whole = Hir::concat(vec![Hir::look(Look::Start), body, Hir::look(Look::End)]);
+        let config = Regex::config()
+            .utf8_empty(false)
+            .nfa_size_limit(Some(options.memory_bytes_max))
+            .hybrid_cache_capacity(options.memory_bytes_max / limits::CACHE_PART);
+        // Only its size can keep a parsed pattern from compiling.
+        let regex = Regex::builder().configure(config).build_from_hir(&whole);
+        regex.map(Self).map_err(|_| Error::TooLarge(options.memory_bytes_max))
+    }
+}
+
+/// The characters of patterns and inputs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Alphabet {
+    Unicode,
+    Latin1,
+}
+
+impl Alphabet {
+    fn last(self) -> char {
+        match self {
+            Self::Unicode => char::MAX,
+            Self::Latin1 => '\u{FF}',
+        }
+    }
+}
+
+/// An error that does not know its position yet.
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Syntax(&'static str),
+    TooLarge,
+}
+
+/// Removes `prefix` from the start of `rest`, if it is there.
+fn eat(rest: &mut &str, prefix: &str) -> bool {
+    rest.strip_prefix(prefix).map(|after| *rest = after).is_some()
+}
+
+/// Removes the first character of `rest`.
+fn next_char(rest: &mut &str) -> Option<char> {
+    let mut characters = rest.chars();
+    let first = characters.next()?;
+    *rest = characters.as_str();
+    Some(first)
+}

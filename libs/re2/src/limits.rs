@@ -1,0 +1,17 @@
+//! Bounds of a pattern, each with its reason.
+
+/// Greatest count of a repetition, and greatest product of nested counts: RE2's own limit.
+pub const REPEAT_MAX: u32 = 1_000;
+
+/// Deepest nesting of groups and operators, as in Go. The compiler of the automaton is recursive.
+pub const DEPTH_MAX: usize = 1_000;
+
+/// Memory for a compiled pattern unless the caller says otherwise: RE2's default.
+pub const MEMORY_BYTES_DEFAULT: usize = 8 << 20;
+
+/// The cache that speeds up matching may take this fraction of the memory in addition.
+pub const CACHE_PART: usize = 8;
+
+/// Bytes that the parser counts for a node of the syntax tree. It stops early if the nodes alone exceed the
+/// memory of the pattern.
+pub const NODE_BYTES: usize = 64;
