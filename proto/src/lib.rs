@@ -16,8 +16,10 @@
 //! | `line.rs` | frames on connections without gRPC |
 //! | `access/` | tokens, the right that each call needs, the gate before all services, the audit log |
 //! | `hex.rs` | bytes as hexadecimal digits |
+//! | `address.rs`, `shell.rs` | why an address cannot be bound; words of commands that people paste |
 
 pub mod access;
+pub mod address;
 pub mod backup;
 pub mod clock;
 pub mod codec;
@@ -36,6 +38,7 @@ pub mod page;
 pub mod reconfigure;
 pub mod replication;
 pub mod shape;
+pub mod shell;
 pub mod split;
 
 /// Generated messages, clients and servers of package `ebla.v1`.

@@ -1,0 +1,58 @@
+//! The addresses that a process listens on and advertises.
+
+use std::io::{self, ErrorKind};
+use std::net::IpAddr;
+
+/// Whether HOST:PORT stands for all interfaces, as `0.0.0.0:7400` does. Other machines cannot connect to it.
+#[must_use]
+pub fn is_wildcard(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    // Resolvers read `0` and `0.0` as 0.0.0.0.
+    let is_zero = |part: &str| !part.is_empty() && part.bytes().all(|digit| digit == b'0');
+    host.split('.').all(is_zero) || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_unspecified())
+}
+
+/// The cause of a failed bind, and the next step. `flag` sets the address, and `advertise` the one for others.
+#[must_use]
+pub fn bind_advice(error: &io::Error, flag: &str, advertise: &str) -> String {
+    let elsewhere = format!("listen on all interfaces with {flag} 0.0.0.0:PORT, and give {advertise}");
+    match error.kind() {
+        ErrorKind::AddrInUse => {
+            format!("the port is in use: stop the process that uses it, or change {flag}")
+        }
+        ErrorKind::AddrNotAvailable => {
+            format!("this machine does not have that address: correct it. Behind a port mapping, {elsewhere}")
+        }
+        ErrorKind::PermissionDenied => "this user may not use the port: choose one above 1023".to_owned(),
+        // Errors of the resolver have no number.
+        _ if error.raw_os_error().is_none() => {
+            format!("the host name does not resolve: correct it, or start again when it does. Or {elsewhere}")
+        }
+        _ => format!("check {flag} and the network of this machine"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_all_interfaces_is_known() {
+        assert!(["0.0.0.0:1", "[::]:1", "0:1", "[::0]:1", "[::ffff:0.0.0.0]:1"].into_iter().all(is_wildcard));
+        assert!(!["10.0.0.0:1", "[::1]:1", "h0:1", ":1", ""].into_iter().any(is_wildcard));
+    }
+
+    #[test]
+    fn only_a_taken_port_is_blamed_on_another_process() {
+        for (error, words) in [
+            (io::Error::from(ErrorKind::AddrInUse), "stop the process"),
+            (ErrorKind::AddrNotAvailable.into(), "does not have that address"),
+            (ErrorKind::PermissionDenied.into(), "above 1023"),
+            (io::Error::other("failed to lookup address information"), "does not resolve"),
+        ] {
+            let advice = bind_advice(&error, "--listen", "--advertise");
+            assert!(advice.contains(words), "{advice}");
+            assert_eq!(advice.contains("process"), error.kind() == ErrorKind::AddrInUse);
+        }
+    }
+}
