@@ -9,19 +9,25 @@
 //! Each file is replaced as a whole. A process that reads a new key beside an old certificate keeps its old
 //! pair until both are there.
 
+use crate::algorithms::KEYS;
 use crate::certificate::Role;
 use crate::error::Error;
+use crate::fault::Fault;
+use crate::judge::Judge;
 use crate::limits::BEGINS_BEFORE;
+use crate::material::{certificates, check_passphrase, trust};
+use crate::reading::{is_issuer, unsupported_key};
 use ebla_proto::hex::to_hex;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, date_time_ymd,
 };
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Longest common name that a certificate may have.
@@ -52,6 +58,7 @@ impl Made {
 /// A CA whose key is at hand.
 pub struct Authority {
     dir: PathBuf,
+    certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -73,24 +80,38 @@ impl Authority {
         let mut params = params(Vec::new(), &format!("Ebla CA {number}"), until)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        files.write(&params.self_signed(&key)?.pem(), &key.serialize_pem())?;
-        Ok(Self { dir: dir.to_owned(), issuer: Issuer::new(params, key) })
+        let certificate = params.self_signed(&key)?;
+        files.write(&certificate.pem(), &key.serialize_pem())?;
+        Ok(Self {
+            dir: dir.to_owned(),
+            certificate: certificate.der().clone(),
+            issuer: Issuer::new(params, key),
+        })
     }
 
     /// The CA of a directory.
     ///
     /// # Errors
-    /// When there is none, or its files are damaged.
+    /// When there is none, its files are damaged or no pair, or it cannot sign.
     pub fn open(dir: &Path) -> Result<Self, Error> {
         let files = Made::at(dir, "ca");
         let read = |path: &Path| {
             fs::read_to_string(path).map_err(|source| Error::Read { path: path.to_owned(), source })
         };
-        let key = KeyPair::from_pem(&read(&files.key)?)
-            .map_err(|_| Error::NotPem { path: files.key.clone(), what: "private key of a CA" })?;
-        let issuer = Issuer::from_ca_cert_pem(&read(&files.certificate)?, key)
-            .map_err(|_| Error::NotPem { path: files.certificate.clone(), what: "certificate of a CA" })?;
-        Ok(Self { dir: dir.to_owned(), issuer })
+        let key = read(&files.key)?;
+        let all = certificates(read(&files.certificate)?.as_bytes(), &files.certificate)?;
+        let key = read_key(&key, &all[0], &files)?;
+        // While one CA replaces another, the file has both.
+        let has_key = |der: &&CertificateDer<'static>| {
+            let parsed = x509_parser::parse_x509_certificate(der);
+            parsed.is_ok_and(|(_, ca)| *ca.public_key().subject_public_key.data == *key.public_key_raw())
+        };
+        let Some(certificate) = all.iter().find(has_key).cloned() else {
+            return Err(Error::WrongKey { certificate: files.certificate, key: files.key });
+        };
+        check_signer(&certificate, &files.certificate)?;
+        let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|_| uncopied_subject(dir))?;
+        Ok(Self { dir: dir.to_owned(), certificate, issuer })
     }
 
     /// Makes a certificate for a master or a tablet server that others reach by these names and addresses,
@@ -158,9 +179,63 @@ impl Authority {
         params.extended_key_usages = uses;
         params.use_authority_key_identifier_extension = true;
         let made = Made::at(&self.dir, &format!("{kind}-{name}"));
-        made.write(&params.signed_by(&key, &self.issuer)?.pem(), &key.serialize_pem())?;
+        let certificate = params.signed_by(&key, &self.issuer)?;
+        self.check_signed(certificate.der(), &made.certificate)?;
+        made.write(&certificate.pem(), &key.serialize_pem())?;
         Ok(made)
     }
+
+    /// Verifies a new certificate as its peers will, before it replaces one that works.
+    fn check_signed(&self, signed: &CertificateDer<'static>, path: &Path) -> Result<(), Error> {
+        if !is_issuer(&self.certificate, signed) {
+            return Err(uncopied_subject(&self.dir));
+        }
+        let roots = trust(std::slice::from_ref(&self.certificate), &Made::at(&self.dir, "ca").certificate)?;
+        let judge = Judge::new(Arc::new(roots), Arc::new(rustls::crypto::ring::default_provider()));
+        match judge.check_client(std::slice::from_ref(signed)).err().map(|error| Fault::behind(&error)) {
+            // The caller chose the time.
+            None | Some(Fault::Ended(_)) => Ok(()),
+            Some(fault) => Err(Error::Certificate { path: path.to_owned(), why: fault.of_own() }),
+        }
+    }
+}
+
+/// The private key of a CA, which another tool may have made.
+fn read_key(pem: &str, certificate: &[u8], files: &Made) -> Result<KeyPair, Error> {
+    check_passphrase(pem, &files.key, &files.certificate)?;
+    KeyPair::from_pem(pem).map_err(|_| {
+        let why = match unsupported_key(certificate) {
+            Some(kind) => format!("has a key that is {kind}, which is not supported: use {KEYS}"),
+            None if pem.contains("BEGIN EC PRIVATE KEY") || pem.contains("BEGIN RSA PRIVATE KEY") => format!(
+                "has a key that is not in the form PKCS #8: convert it with `openssl pkey -in {} -out NEW.key`",
+                ebla_proto::shell::path(&files.key)
+            ),
+            None if pem.contains("BEGIN PRIVATE KEY") => format!("needs a key that is {KEYS}"),
+            None => return Error::NotPem { path: files.key.clone(), what: "private key of a CA" },
+        };
+        Error::Certificate { path: files.certificate.clone(), why }
+    })
+}
+
+/// Checks that other tools, too, accept what this certificate signs.
+fn check_signer(der: &[u8], path: &Path) -> Result<(), Error> {
+    let why = match x509_parser::parse_x509_certificate(der) {
+        // Version 1 has no extension that could say so.
+        Ok((_, ca)) if !ca.is_ca() && !ca.extensions().is_empty() => "is not that of a CA (CA:TRUE)",
+        Ok((_, ca)) if ca.key_usage().ok().flatten().is_some_and(|usage| !usage.value.key_cert_sign()) => {
+            "lacks the key usage keyCertSign"
+        }
+        Ok((_, ca)) if !ca.validity().is_valid() => "has ended, or does not hold yet",
+        Ok(_) | Err(_) => return Ok(()),
+    };
+    Err(Error::Certificate { path: path.to_owned(), why: format!("{why}: make a CA with `ebla cert init`") })
+}
+
+/// The library keeps one attribute of each type of a subject, so it cannot copy `DC=example,DC=net`.
+fn uncopied_subject(dir: &Path) -> Error {
+    let why = "has a subject that `ebla cert` cannot copy, such as one with two DC or OU: sign with the tool \
+               that made this CA";
+    Error::Certificate { path: Made::at(dir, "ca").certificate, why: why.to_owned() }
 }
 
 fn params(hosts: Vec<String>, name: &str, until: SystemTime) -> Result<CertificateParams, Error> {

@@ -1,5 +1,6 @@
 //! Why certificates cannot be used or made.
 
+use crate::algorithms::KEYS;
 use std::path::PathBuf;
 
 /// The error of this crate. Every message says what to do next.
@@ -22,7 +23,10 @@ pub enum Error {
         what: &'static str,
     },
     /// Key and certificate are not a pair.
-    #[error("the key {key} does not belong to the certificate {certificate}: give the two files of one pair")]
+    #[error(
+        "the key {key} does not belong to the certificate {certificate}: give the two files of one pair. In a \
+         file with several certificates, that of the key comes first"
+    )]
     WrongKey {
         /// The certificate.
         certificate: PathBuf,
@@ -30,7 +34,7 @@ pub enum Error {
         key: PathBuf,
     },
     /// The key is of a kind that is not known here.
-    #[error("cannot use the key {path}: give one that `ebla cert` made, or an ECDSA, Ed25519 or RSA key")]
+    #[error("cannot use the key {path}: give one that `ebla cert` made, or one that is {KEYS}")]
     Key {
         /// The key.
         path: PathBuf,

@@ -1,9 +1,11 @@
 //! Faults of certificates and hand-shakes, in messages that name the cause and the remedy.
 
+use crate::algorithms::{self, KEYS, SIGNATURES};
 use ebla_proto::convert::time_text;
 use rustls::pki_types::UnixTime;
 use rustls::{CertificateError, Error};
 use std::io;
+use std::net::IpAddr;
 
 /// A fault of a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -18,6 +20,8 @@ pub(crate) enum Fault {
     OtherHost(String),
     /// It may not be used for this.
     OtherUse,
+    /// Another tool made it in a form that is not supported: the cause and the remedy, as the rest of a sentence.
+    Unsupported(String),
     /// Anything else, in the words of the library.
     Damaged(String),
 }
@@ -38,8 +42,48 @@ impl Fault {
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
                 Self::OtherUse
             }
-            other => Self::Damaged(other.to_string()),
+            CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id, .. } => {
+                let name = algorithms::name(signature_algorithm_id).unwrap_or("an algorithm");
+                Self::Unsupported(format!(
+                    "is signed by {name}, which is not supported: let its CAs sign by {SIGNATURES}"
+                ))
+            }
+            CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
+                public_key_algorithm_id,
+                ..
+            } => Self::of_ca_key(algorithms::name(public_key_algorithm_id).unwrap_or("of a kind")),
+            other => Self::of_other(other.to_string()),
         })
+    }
+
+    /// The key of the CA is of this kind.
+    pub fn of_ca_key(kind: &str) -> Self {
+        Self::Unsupported(format!(
+            "is from a CA whose key is {kind}, which is not supported: use a CA whose key is {KEYS}"
+        ))
+    }
+
+    /// The library passes these errors on under their names only.
+    fn of_other(error: String) -> Self {
+        const KNOWN: [(&str, &str); 6] = [
+            (
+                "UnsupportedCertVersion",
+                "is of X.509 version 1: sign it with the extensions subjectAltName and extendedKeyUsage \
+                 (serverAuth, clientAuth)",
+            ),
+            (
+                "CaUsedAsEndEntity",
+                "is that of a CA (basicConstraints CA:TRUE): let this CA sign one with CA:FALSE",
+            ),
+            ("EndEntityUsedAsCa", "is signed by a certificate without CA:TRUE: let a CA sign it"),
+            ("CriticalExtension", "has a critical extension that is not supported: sign it without that"),
+            ("NameConstraintViolation", "has a name that the name constraints of its CA forbid: remove it"),
+            ("PathLenConstraintViolated", "has more CAs above it than one of them allows (pathlen)"),
+        ];
+        match KNOWN.iter().find(|(name, _)| error.contains(name)) {
+            Some((_, why)) => Self::Unsupported((*why).to_owned()),
+            None => Self::Damaged(error),
+        }
     }
 
     /// Reads an error of the library that came of a look at a certificate.
@@ -52,13 +96,16 @@ impl Fault {
         match self {
             Self::Ended(when) => format!("has ended{when}: make a new one with `ebla cert`"),
             Self::Early(when) => format!("does not hold yet{when}: set the clock of this machine"),
-            Self::Foreign => "is from none of the CAs in --tls-ca: give the CA that signed it".to_owned(),
+            Self::Foreign => "is from none of the CAs in --tls-ca: give the CA that signed it, and put \
+                              intermediate certificates behind this one in its file"
+                .to_owned(),
             Self::OtherHost(hosts) => format!("is for {hosts}: make one for this host with `ebla cert node`"),
             Self::OtherUse => {
-                "is not for servers: make one with `ebla cert node`, or one with the uses serverAuth and \
-                 clientAuth"
+                "is not for servers: make one with `ebla cert node`, or one with both extended key usages, \
+                 serverAuth and clientAuth"
                     .to_owned()
             }
+            Self::Unsupported(why) => why.clone(),
             Self::Damaged(why) => format!("cannot be used ({why}): make a new one with `ebla cert`"),
         }
     }
@@ -84,6 +131,7 @@ impl Fault {
             Self::OtherUse => {
                 format!("the certificate of {address} is not for servers: make one with `ebla cert node`")
             }
+            Self::Unsupported(why) => format!("the certificate of {address} {why}"),
             Self::Damaged(why) => {
                 format!("the certificate of {address} cannot be used ({why}): make one with `ebla cert node`")
             }
@@ -108,6 +156,7 @@ impl Fault {
                 "the certificate of this client is not for clients: make one with `ebla cert client`"
                     .to_owned()
             }
+            Self::Unsupported(why) => format!("the certificate of this client {why}"),
             Self::Damaged(why) => {
                 format!(
                     "the certificate of this client cannot be used ({why}): make one with `ebla cert client`"
@@ -119,9 +168,15 @@ impl Fault {
 
 /// Host names and addresses, which the library lists as `DnsName("h")` and `IpAddress(127.0.0.1)`.
 fn hosts(presented: &[String]) -> String {
-    let host = |name: &String| name.split(['(', ')']).nth(1).unwrap_or(name).trim_matches('"').to_owned();
+    let host = |name: &String| {
+        let host = name.split(['(', ')']).nth(1).unwrap_or(name).trim_matches('"');
+        if name.starts_with("DnsName") && host.parse::<IpAddr>().is_ok() {
+            return format!("{host} as a DNS name (an IP address must stand as IP:{host})");
+        }
+        host.to_owned()
+    };
     match presented {
-        [] => "no host".to_owned(),
+        [] => "no host (it has no subjectAltName, and the common name does not count)".to_owned(),
         presented => presented.iter().map(host).collect::<Vec<_>>().join(", "),
     }
 }

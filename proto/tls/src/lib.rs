@@ -16,6 +16,7 @@
 //! | `judge.rs`, `certificate.rs`, `reading.rs` | judge the certificate of a client; its holder; read it |
 //! | `guard.rs` | which requests may pass |
 //! | `fault.rs`, `said.rs` | messages about faults; log lines that do not repeat |
+//! | `algorithms.rs` | names of algorithms that are not supported |
 //! | `authority.rs` | makes certificates |
 //!
 //! This crate does not know who may read or write which rows.
@@ -25,6 +26,7 @@
 #![cfg_attr(not(any(test, feature = "server")), allow(dead_code))]
 
 mod accept;
+mod algorithms;
 #[cfg(any(test, feature = "authority"))]
 mod authority;
 mod certificate;
@@ -32,6 +34,8 @@ mod connect;
 mod connection;
 mod error;
 mod fault;
+#[cfg(test)]
+mod foreign_tests;
 mod guard;
 mod judge;
 pub mod limits;
@@ -53,6 +57,14 @@ mod reading {
 
     pub fn identity(_: &[u8]) -> Option<Identity> {
         None
+    }
+
+    pub fn unsupported_key(_: &[u8]) -> Option<String> {
+        None
+    }
+
+    pub fn is_issuer(_: &[u8], _: &[u8]) -> bool {
+        false
     }
 
     pub fn chain_ends_ms<'a>(

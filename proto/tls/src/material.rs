@@ -2,12 +2,15 @@
 //!
 //! Hand-shakes are never resumed: each one judges certificates by the files as they are now.
 
+use crate::algorithms::KEYS;
+use crate::certificate::Role;
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::judge::Judge;
 use crate::limits::FILE_BYTES_MAX;
-use crate::reading::chain_ends_ms;
-use crate::settings::{OwnFiles, TlsSettings};
+use crate::reading::{chain_ends_ms, identity, is_issuer, unsupported_key};
+use crate::settings::{Mode, OwnFiles, TlsSettings};
+use ebla_proto::address::is_wildcard;
 use rustls::client::{Resumption, verify_server_name};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -17,7 +20,6 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, InconsistentKeys, RootCertStore, ServerConfig};
 use std::fs::File;
 use std::io::Read as _;
-use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -101,6 +103,7 @@ impl Material {
             (Side::Server(host), Some(own), Some(files)) => {
                 let server = server_side(own, &files.certificate, &cas, judge)?;
                 check_host(&own.chain[0], host, &files.certificate)?;
+                check_role(&own.chain[0], settings.mode, &files.certificate)?;
                 Some(server)
             }
             (Side::Server(_), ..) => return Err(Error::NoCertificate),
@@ -123,13 +126,40 @@ fn check_time(own: &Own, path: &Path, judge: &Judge) -> Result<(), Error> {
     Ok(())
 }
 
+/// A certificate without extended key usages passes the hand-shake, but others take its holder for a client.
+fn check_role(leaf: &CertificateDer<'static>, mode: Mode, path: &Path) -> Result<(), Error> {
+    if identity(leaf).is_none_or(|holder| holder.role == Role::Node) {
+        return Ok(());
+    }
+    let why = "has no extended key usage, so other servers take its holder for a client: make one with `ebla \
+               cert node`, or one with serverAuth and clientAuth";
+    let error = Error::Certificate { path: path.to_owned(), why: why.to_owned() };
+    match mode {
+        Mode::Required => return Err(error),
+        Mode::Optional => tracing::warn!(%error, "this certificate will not work with --tls required"),
+    }
+    Ok(())
+}
+
+/// Refuses a key file with a passphrase, in the form of PKCS #8 or in the older one of OpenSSL.
+pub(crate) fn check_passphrase(pem: &str, key: &Path, certificate: &Path) -> Result<(), Error> {
+    if !pem.contains("BEGIN ENCRYPTED PRIVATE KEY") && !pem.contains("Proc-Type: 4,ENCRYPTED") {
+        return Ok(());
+    }
+    let why = format!(
+        "has a key with a passphrase, which is not supported: decrypt it with `openssl pkey -in {} -out NEW.key`",
+        ebla_proto::shell::path(key)
+    );
+    Err(Error::Certificate { path: certificate.to_owned(), why })
+}
+
 /// Others compare the certificate with the name by which they reach this server.
 fn check_host(leaf: &CertificateDer<'static>, host: &str, path: &Path) -> Result<(), Error> {
     let Ok(name) = ServerName::try_from(host.to_owned()) else { return Ok(()) };
     let checked = ParsedCertificate::try_from(leaf).and_then(|leaf| verify_server_name(&leaf, &name));
     let Some(fault) = checked.err().and_then(|error| Fault::of(&error)) else { return Ok(()) };
-    let why = if host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
-        format!("cannot be for {host}: give --listen with a host name or an address that others can reach")
+    let why = if is_wildcard(&format!("{host}:0")) {
+        format!("cannot be for {host}: give --advertise or --listen with a host that others can reach")
     } else {
         format!("{}; others reach this server as {host}", fault.of_own())
     };
@@ -143,13 +173,13 @@ fn parted(pem: &[u8]) -> String {
 }
 
 /// All certificates of a file.
-fn certificates(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+pub(crate) fn certificates(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(parted(pem).as_bytes()).collect();
     let read = read.ok().filter(|read| !read.is_empty());
     read.ok_or_else(|| Error::NotPem { path: path.to_owned(), what: "certificate" })
 }
 
-fn trust(cas: &[CertificateDer<'static>], path: &Path) -> Result<RootCertStore, Error> {
+pub(crate) fn trust(cas: &[CertificateDer<'static>], path: &Path) -> Result<RootCertStore, Error> {
     let mut roots = RootCertStore::empty();
     for ca in cas {
         let added = roots.add(ca.clone());
@@ -169,15 +199,21 @@ fn own(
     provider: &CryptoProvider,
 ) -> Result<Own, Error> {
     let chain = certificates(certificate, &files.certificate)?;
-    let key = PrivateKeyDer::from_pem_slice(parted(key).as_bytes())
+    let key = parted(key);
+    check_passphrase(&key, &files.key, &files.certificate)?;
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
         .map_err(|_| Error::NotPem { path: files.key.clone(), what: "private key" })?;
     let pair = CertifiedKey::from_der(chain.clone(), key, provider).map_err(|source| match source {
         rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
             Error::WrongKey { certificate: files.certificate.clone(), key: files.key.clone() }
         }
-        source => match Fault::of(&source) {
-            Some(fault) => unusable(&files.certificate, &fault),
-            None => Error::Key { path: files.key.clone(), source },
+        source => match (Fault::of(&source), unsupported_key(&chain[0])) {
+            (Some(fault), _) => unusable(&files.certificate, &fault),
+            (None, Some(kind)) => {
+                let why = format!("has a key that is {kind}, which is not supported: use {KEYS}");
+                Error::Certificate { path: files.certificate.clone(), why }
+            }
+            (None, None) => Error::Key { path: files.key.clone(), source },
         },
     })?;
     Ok(Own { chain, shown: Arc::new(SingleCertAndKey::from(pair)) })
@@ -207,7 +243,7 @@ fn server_side(
     judge: Judge,
 ) -> Result<ServerSide, Error> {
     let checked = judge.check_server(&own.chain).and_then(|()| judge.check_client(&own.chain));
-    checked.map_err(|error| unusable(path, &Fault::behind(&error)))?;
+    checked.map_err(|error| unusable(path, &chain_fault(&error, &own.chain, cas)))?;
     let config = || {
         let config = ServerConfig::builder_with_provider(Arc::clone(&judge.provider));
         config.with_safe_default_protocol_versions().expect("ring has ciphers for TLS 1.2 and 1.3")
@@ -219,6 +255,16 @@ fn server_side(
     let chain = own.chain.iter().map(|certificate| &certificate[..]);
     let ends_ms = chain_ends_ms(chain, cas.iter().map(|ca| &ca[..]));
     Ok(ServerSide { config: Arc::new(of_nodes), web: Arc::new(of_web), judge, ends_ms })
+}
+
+/// The fault of a chain. The library reports the signature of a short RSA key as a wrong one.
+fn chain_fault(error: &rustls::Error, chain: &[CertificateDer<'_>], cas: &[CertificateDer<'_>]) -> Fault {
+    let fault = Fault::behind(error);
+    let mut signers = chain.iter().chain(cas).filter(|ca| chain.iter().any(|signed| is_issuer(ca, signed)));
+    match signers.find_map(|ca| unsupported_key(ca)) {
+        Some(kind) if fault == Fault::Foreign => Fault::of_ca_key(&kind),
+        Some(_) | None => fault,
+    }
 }
 
 /// Hand-shakes that agree on this protocol and are never resumed.

@@ -1,9 +1,11 @@
 //! Reads what stands in certificates.
 
+use crate::algorithms;
 use crate::certificate::{Identity, Role};
 use std::net::IpAddr;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
+use x509_parser::public_key::PublicKey;
 
 /// The holder of a certificate; none if it is damaged.
 pub fn identity(der: &[u8]) -> Option<Identity> {
@@ -18,6 +20,23 @@ pub fn identity(der: &[u8]) -> Option<Identity> {
     };
     let role = if serves { Role::Node } else { Role::Client };
     Some(Identity { name, role })
+}
+
+/// The kind of the key in a certificate, if it is one that is known not to work.
+pub fn unsupported_key(der: &[u8]) -> Option<String> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+    let key = certificate.public_key();
+    if let Ok(PublicKey::RSA(rsa)) = key.parsed() {
+        let bits = rsa.key_size();
+        return (bits > 0 && !(2048..=4096).contains(&bits)).then(|| format!("RSA with {bits} bits"));
+    }
+    algorithms::name(key.raw).map(str::to_owned)
+}
+
+/// Whether a certificate names this CA as its issuer.
+pub fn is_issuer(ca: &[u8], der: &[u8]) -> bool {
+    let parsed = (x509_parser::parse_x509_certificate(ca), x509_parser::parse_x509_certificate(der));
+    matches!(parsed, (Ok((_, ca)), Ok((_, signed))) if ca.subject().as_raw() == signed.issuer().as_raw())
 }
 
 /// When the first certificate on the way from `chain` up to the CA ends, in milliseconds since 1970. Of
