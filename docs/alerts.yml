@@ -163,6 +163,11 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "Some servers ask for no access tokens, and others do."}
+      - alert: EblaWildcardAddress
+        expr: max by (id) (max_over_time(ebla_status_warnings_count{id="wildcard-address"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "A process advertises an address that other machines cannot reach."}
       - alert: EblaMasterKeyMissing
         expr: max by (id) (ebla_status_warnings_count{id="master-key-missing"}) > 0
         for: 2m

@@ -34,6 +34,8 @@ pub enum Signal {
     Term,
     /// Ctrl-C was pressed.
     Interrupt,
+    /// The terminal was closed, or a log was rotated.
+    Hangup,
     /// End at once, without a chance to say so.
     Kill,
     /// Freeze.
@@ -47,6 +49,7 @@ impl Signal {
         match self {
             Self::Term => "TERM",
             Self::Interrupt => "INT",
+            Self::Hangup => "HUP",
             Self::Kill => "KILL",
             Self::Stop => "STOP",
             Self::Cont => "CONT",

@@ -44,6 +44,7 @@ pub fn start_again(error: &anyhow::Error, times_max: u32) {
     let mut command = Command::new(program.unwrap_or_else(|| PathBuf::from(RUNNING_PROGRAM)));
     command.args(arguments(std::env::args_os().skip(1))).env(STARTED, (times + 1).to_string());
     close_files_at_start();
+    crate::stderr::drain();
     let error = command.exec();
     tracing::warn!(%error, "the process cannot start itself again");
 }

@@ -1,6 +1,7 @@
 //! Commands and flags. They are stable: scripts and tests depend on them.
 
 mod access;
+mod advertise;
 mod backup;
 mod bench;
 mod cert;
@@ -26,6 +27,7 @@ mod upgrade;
 mod web;
 
 pub use access::{Audit, Auth, AuthMode, CreateToken, LimitToken, RotateToken, TailAudit, Token, TokenName};
+pub use advertise::{Advertised, port_of};
 pub use backup::{
     Backup, BackupsAt, CreateBackup, DescribeBackup, PruneBackups, RestoreBackup, Schedule, SetSchedule,
     VerifyBackups,
@@ -75,6 +77,9 @@ pub const VERSION: &str = match ebla_failpoints::IS_ENABLED {
     false => env!("CARGO_PKG_VERSION"),
 };
 
+/// The cluster of a command that names none.
+pub const ENDPOINT_DEFAULT: &str = "127.0.0.1:7400";
+
 /// A tablet cluster database.
 #[derive(Parser, Debug)]
 #[command(name = "ebla", version = VERSION, about, arg_required_else_help = true)]
@@ -94,7 +99,7 @@ pub struct Global {
         long,
         global = true,
         env = "EBLA_ENDPOINTS",
-        default_value = "127.0.0.1:7400",
+        default_value = ENDPOINT_DEFAULT,
         value_delimiter = ',',
         value_name = "HOST:PORT,..."
     )]
@@ -259,6 +264,10 @@ pub struct Dev {
     /// Address of the first master, fixed when the data directory is created; default: 127.0.0.1:7400
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub listen: Option<String>,
+    /// Host at which clients reach all roles, which then listen on the host of --listen; with a port, that of
+    /// the first master behind a port mapping
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub advertise: Option<Advertised>,
     /// Serve HTTP here; default: 127.0.0.1:7480, or the next port that is free
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub http: Option<String>,
@@ -288,13 +297,16 @@ pub struct Master {
     #[arg(long, required_unless_present = "join", value_delimiter = ',', value_parser = parse::peer, value_name = "1=HOST:PORT,...")]
     pub peers: Vec<(u64, String)>,
     /// Join the cluster of these masters: wait with an empty directory until `ebla masters add` or `replace`
-    /// names the address of --listen
+    /// names the address that it advertises
     #[arg(long, requires = "listen", conflicts_with_all = ["id", "peers"], value_delimiter = ',', value_parser = parse::address, value_name = "HOST:PORT,...")]
     pub join: Vec<String>,
-    /// Address to listen on with --join; clients, tablet servers and other masters must reach it
-    // Without the conflicts, clap forgives a missing --join beside flags that exclude it.
-    #[arg(long, requires = "join", conflicts_with_all = ["id", "peers"], value_parser = parse::reachable_address, value_name = "HOST:PORT")]
+    /// Address to listen on; default: its own in --peers
+    #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub listen: Option<String>,
+    /// Address at which clients, tablet servers and other masters reach it; default: its own in --peers, or
+    /// --listen
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub advertise: Option<Advertised>,
     /// Directory for the metadata log
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -328,9 +340,12 @@ pub struct Tabletserver {
     /// Masters of the cluster
     #[arg(long, required = true, value_delimiter = ',', value_parser = parse::address, value_name = "HOST:PORT,...")]
     pub masters: Vec<String>,
-    /// Address to listen on; clients and other servers must reach it
+    /// Address to listen on
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub listen: String,
+    /// Address at which clients and other servers reach it; default: --listen
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub advertise: Option<Advertised>,
     /// Directory for the rows
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,

@@ -105,10 +105,15 @@ fn dev_file(dir: &Path) -> anyhow::Result<PathBuf> {
         return Ok(path);
     }
     let (secret, _) = random_secret().context("the system gives no random numbers")?;
-    let cannot = || format!("cannot write {}", path.display());
-    let made = File::options().write(true).create_new(true).mode(0o600).open(&path);
-    made.and_then(|mut file| writeln!(file, "{}", to_hex(&secret))).with_context(cannot)?;
+    write_secret(&path, &to_hex(&secret))?;
     Ok(path)
+}
+
+/// Makes a file with a secret that only this user can read.
+pub fn write_secret(path: &Path, secret: &str) -> anyhow::Result<()> {
+    let made = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let written = made.and_then(|mut file| writeln!(file, "{secret}").and_then(|()| file.sync_all()));
+    written.with_context(|| format!("cannot write {}", path.display()))
 }
 
 fn tell_open_secret(path: &Path) {

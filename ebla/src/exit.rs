@@ -3,12 +3,13 @@
 //! 0 ok, 1 failed, 2 usage, 3 not found, 4 unavailable or timed out, 130 interrupted.
 
 use crate::output::Format;
+use crate::{hints, stderr};
 use ebla_backup::BackupError;
 use ebla_client::Reason;
 use ebla_proto::error::ApiError;
 use serde_json::{Value as Json, json};
 use std::fmt;
-use std::io::{self, Write as _};
+use std::io;
 use std::process::ExitCode;
 
 /// It did not work.
@@ -94,7 +95,7 @@ pub fn report(error: &anyhow::Error, format: Format) -> ExitCode {
 /// The exit code of an error, and what programs are told of it.
 pub fn described(error: &anyhow::Error) -> (u8, Json) {
     let (code, reason, definite) = classify(error);
-    let mut object = error_json(reason, &format!("{error:#}"), definite);
+    let mut object = error_json(reason, &hints::complete(&format!("{error:#}")), definite);
     if let Some(error) = error.downcast_ref::<ebla_client::Error>() {
         let told = FACTS.iter().filter_map(|name| Some((*name, error.fact(name)?)));
         told.for_each(|(name, fact)| object[name] = fact_json(name, fact));
@@ -229,6 +230,5 @@ fn write_error(format: Format, error: &Json) {
         Format::Table => format!("error: {}", error["message"].as_str().unwrap_or_default()),
         Format::Json | Format::Jsonl => error.to_string(),
     };
-    // Nothing to be done when stderr is closed.
-    let _ = writeln!(io::stderr(), "{line}");
+    stderr::print(&line);
 }

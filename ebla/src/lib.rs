@@ -13,7 +13,9 @@
 //! | `credential.rs` | the secret that this process shows to servers |
 //! | `again.rs` | a process that starts itself again |
 //! | `output.rs`, `exit.rs` | tables and JSON; errors as messages and exit codes |
+//! | `hints.rs` | connection flags for the commands that messages suggest |
 //! | `http/`, `logging.rs` | the HTTP server; logs |
+//! | `stderr.rs` | a stderr that never blocks a server |
 //! | `allocator.rs` | bounds of the free memory that a server keeps |
 
 mod again;
@@ -23,11 +25,13 @@ mod cli;
 mod cmd;
 mod credential;
 mod exit;
+mod hints;
 mod http;
 mod logging;
 mod output;
 mod parse;
 mod points;
+mod stderr;
 
 use anyhow::Context as _;
 use std::process::ExitCode;
@@ -48,14 +52,21 @@ pub fn main() -> ExitCode {
         allocator::bound_free_memory();
     }
     let (format, restarts_max) = (cli.global.output, cli.command.restarts_max());
+    if cli.command.is_server() {
+        stderr::start_queue();
+    } else {
+        hints::start(&cli.global);
+    }
     logging::start(&cli);
-    match run(cli) {
+    let code = match run(cli) {
         Ok(code) => code,
         Err(error) => {
             again::start_again(&error, restarts_max);
             exit::report(&error, format)
         }
-    }
+    };
+    stderr::drain();
+    code
 }
 
 fn run(cli: cli::Cli) -> anyhow::Result<ExitCode> {

@@ -2,6 +2,7 @@
 //! their last lines in memory, for bundles.
 
 use crate::cli::{Cli, Command, LogFormat};
+use crate::stderr::Stderr;
 use ebla_inspect::LastLines;
 use std::io::IsTerminal as _;
 use tracing_subscriber::filter::LevelFilter;
@@ -60,7 +61,7 @@ pub fn start(cli: &Cli) {
     });
     let takes_colors = std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty());
     let has_colors = takes_colors && std::io::stderr().is_terminal();
-    let printed = fmt::layer().with_writer(std::io::stderr).with_ansi(has_colors);
+    let printed = fmt::layer().with_writer(|| Stderr).with_ansi(has_colors);
     let printed: Box<dyn Layer<Chosen> + Send + Sync> = match cli.global.log_format {
         LogFormat::Text => printed.boxed(),
         LogFormat::Json => printed.json().boxed(),

@@ -7,20 +7,22 @@ use crate::raft::view::View;
 use ebla_kernel::ids::ServerId;
 use ebla_kernel::meta::{ClusterId, SecretHash};
 use ebla_proto::access::wire::list_to_wire;
-use ebla_proto::access::{Audit, Gate, GateSettings};
+use ebla_proto::access::{Audit, Gate, GateSettings, Mode, STAYS_CLOSED, record_mode, recorded_mode};
 use ebla_proto::v1::AccessList;
 use ebla_tls::peer_at_gate;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
 /// Directory of the audit log below a master's own.
-const AUDIT_DIR: &str = "audit";
+pub(crate) const AUDIT_DIR: &str = "audit";
 
 /// What a master knows of callers.
 pub(crate) struct Access {
     /// Stands before all services.
     pub gate: Gate,
+    data_dir: PathBuf,
     /// Secrets of the file that this master reads.
     admin: Vec<SecretHash>,
     /// The cluster, and the version of its tokens, that this master knows.
@@ -36,17 +38,46 @@ impl Access {
     pub fn new(config: &Config, liveness: &Arc<Liveness>, view: &View) -> Self {
         let liveness = Arc::clone(liveness);
         let gate = Gate::new(GateSettings {
-            mode: config.auth,
+            mode: config.start_auth(),
             audit: Audit::new(config.data_dir.join(AUDIT_DIR), config.audit_keys),
             now_ms: Box::new(move || liveness.now_ms()),
             peer: peer_at_gate,
             lobby_places: config.unauthenticated_connections,
         });
+        if config.given_auth().is_none() && gate.mode() == Mode::Off && config.proves_itself() {
+            gate.follow();
+        }
         let admin = config.admin_secrets.hashes().to_vec();
         let (known, list, confirmed) = (Mutex::default(), watch::Sender::new(None), Mutex::default());
-        let access = Self { gate, admin, known, list, confirmed };
+        let access = Self { gate, data_dir: config.data_dir.clone(), admin, known, list, confirmed };
         access.catch_up(view);
         access
+    }
+
+    /// Records the mode of this start in the data directory, and warns if no operator chose it.
+    pub fn record(&self, config: &Config, view: &View) {
+        let has_tokens = view.state().access_tokens().iter().next().is_some();
+        match (config.given_auth(), recorded_mode(&self.data_dir)) {
+            (None, Some(Mode::Required)) => tracing::warn!("{STAYS_CLOSED}"),
+            (None, None) if has_tokens => tracing::warn!(
+                "the cluster has access tokens, and this master does not ask for them: give --auth required, \
+                 or --auth off if that is intended"
+            ),
+            (Some(_) | None, _) => {}
+        }
+        record_mode(&self.data_dir, self.gate.mode());
+    }
+
+    /// Notes that another master requires tokens. A master without `--auth` then does the same.
+    pub fn follow_peer(&self) {
+        if self.gate.hear(true) {
+            record_mode(&self.data_dir, Mode::Required);
+        }
+    }
+
+    /// Whether this master has secrets of `--admin-token-file`.
+    pub fn has_admin_secrets(&self) -> bool {
+        !self.admin.is_empty()
     }
 
     /// Knows the tokens of the applied state when it returns. A change of them calls it before it is
@@ -94,7 +125,6 @@ mod tests {
     use super::*;
     use ebla_kernel::access::Grant;
     use ebla_kernel::meta::{Command, NewAccessToken, State, TokenLimits, apply};
-    use std::path::PathBuf;
 
     #[test]
     fn servers_are_told_of_all_tokens_once_the_cluster_is_formed() {

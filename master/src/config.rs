@@ -4,11 +4,11 @@ use crate::error::Error;
 use crate::limits::{BALANCE_INTERVAL_DEFAULT, MASTERS, REPLACE_AFTER_DEFAULT, SNAPSHOT_ENTRIES_DEFAULT};
 use ebla_kernel::meta::Settings;
 use ebla_keys::KeySource;
-use ebla_proto::access::{AdminSecrets, Credential, LOBBY_PLACES_DEFAULT, Mode};
+use ebla_proto::access::{AdminSecrets, Credential, LOBBY_PLACES_DEFAULT, Mode, STAYS_CLOSED, start_mode};
+use ebla_proto::address::is_wildcard;
 use ebla_proto::clock::whole_ms;
 use ebla_tls::TlsSettings;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -22,8 +22,10 @@ pub struct Config {
     pub peers: BTreeMap<u64, String>,
     /// HOST:PORT of masters whose cluster this one joins; empty: it forms one with its peers.
     pub joins: Vec<String>,
-    /// HOST:PORT at which it listens and others reach it; none: its own among the peers.
+    /// HOST:PORT at which others reach it; none: its own among the peers.
     pub listen: Option<String>,
+    /// HOST:PORT that it binds; none: the one at which others reach it.
+    pub bind: Option<String>,
     /// Where log and snapshots lie.
     pub data_dir: PathBuf,
     /// Entries after which a snapshot is taken and the log is cut.
@@ -36,6 +38,9 @@ pub struct Config {
     pub tls: Option<TlsSettings>,
     /// Whether this master asks its callers for tokens.
     pub auth: Mode,
+    /// Whether an operator chose `auth`. If not, `Off` gives way to a data directory or a cluster that requires
+    /// tokens.
+    pub is_auth_given: bool,
     /// Secrets that allow everything, besides the access tokens of the cluster.
     pub admin_secrets: AdminSecrets,
     /// What this master shows to the others and to tablet servers.
@@ -57,12 +62,14 @@ impl Config {
             peers,
             joins: Vec::new(),
             listen: None,
+            bind: None,
             data_dir,
             snapshot_entries: SNAPSHOT_ENTRIES_DEFAULT,
             replace_after: Some(REPLACE_AFTER_DEFAULT),
             balance_interval: Some(BALANCE_INTERVAL_DEFAULT),
             tls: None,
             auth: Mode::Off,
+            is_auth_given: false,
             admin_secrets: AdminSecrets::default(),
             credential: Credential::default(),
             audit_keys: false,
@@ -82,9 +89,29 @@ impl Config {
         Settings { replaces_replicas: true, replace_after_ms: self.replace_after.map(whole_ms) }
     }
 
-    /// Where this master listens.
+    /// Where others reach this master.
     pub(crate) fn address(&self) -> &str {
         self.listen.as_ref().or_else(|| self.peers.get(&self.id)).map_or("", String::as_str)
+    }
+
+    /// Where this master listens.
+    pub(crate) fn bound_address(&self) -> &str {
+        self.bind.as_deref().unwrap_or_else(|| self.address())
+    }
+
+    /// The mode that an operator chose.
+    pub(crate) fn given_auth(&self) -> Option<Mode> {
+        (self.is_auth_given || self.auth != Mode::Off).then_some(self.auth)
+    }
+
+    /// The mode in which this master starts.
+    pub(crate) fn start_auth(&self) -> Mode {
+        start_mode(self.given_auth(), &self.data_dir)
+    }
+
+    /// Whether servers that require tokens can tell who this master is.
+    pub(crate) fn proves_itself(&self) -> bool {
+        !self.credential.is_none() || self.tls.as_ref().is_some_and(TlsSettings::proves_servers)
     }
 
     /// Checks that the parts agree.
@@ -94,12 +121,14 @@ impl Config {
         } else if let Some(bad) = self.joins.iter().chain(&self.listen).find(|at| !is_host_port(at)) {
             return Err(Error::Config(format!("the address of a master is not HOST:PORT: {bad:?}")));
         }
-        let shows_certificate = self.tls.as_ref().is_some_and(TlsSettings::proves_servers);
-        if self.auth == Mode::Required && self.credential.is_none() && !shows_certificate {
+        if self.start_auth() == Mode::Required && !self.proves_itself() {
             let hint = "with --auth required a master shows other masters and tablet servers who it is: give \
                         each a certificate with --tls-ca, --tls-cert and --tls-key, without --tls optional, \
                         or give all masters the same --admin-token-file";
-            return Err(Error::Config(hint.to_owned()));
+            return Err(Error::Config(match self.given_auth() {
+                Some(_) => hint.to_owned(),
+                None => format!("{STAYS_CLOSED}; {hint}"),
+            }));
         }
         Ok(())
     }
@@ -151,9 +180,7 @@ pub(crate) fn is_host_port(address: &str) -> bool {
 /// Whether other machines can connect to an address: one like 0.0.0.0 only says where to listen.
 #[must_use]
 pub fn is_reachable(address: &str) -> bool {
-    let Some((host, port)) = address.rsplit_once(':') else { return false };
-    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    is_host_port(address) && port != "0" && !ip.is_ok_and(|ip| ip.is_unspecified())
+    is_host_port(address) && !address.ends_with(":0") && !is_wildcard(address)
 }
 
 #[cfg(test)]

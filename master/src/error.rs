@@ -1,6 +1,7 @@
 //! Why a master does not start, or must end.
 
 use ebla_logfiles::is_disk_full;
+use ebla_proto::address::bind_advice;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
@@ -26,7 +27,7 @@ pub enum Error {
     #[error("{0}")]
     Refused(String),
     /// The port cannot be had.
-    #[error("cannot listen on {address}: choose a free port or stop the process that uses it")]
+    #[error("cannot listen on {address}: {}", bind_advice(.source, "--listen", "--advertise"))]
     Listen {
         /// Where.
         address: String,

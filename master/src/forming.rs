@@ -22,6 +22,7 @@ pub(crate) use joining::{Waiting, check_cluster, join};
 pub(crate) use removed::until_removed;
 
 use crate::error::Error;
+use crate::identity::{Discard, Identity};
 use crate::limits::HELLO_RETRY;
 use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::v1::HelloRequest;
@@ -37,12 +38,14 @@ pub(crate) struct Forming {
     /// The newest version of the cluster that all masters know, as far as they have answered.
     version: ClusterVersion,
     transport: Transport,
+    discard: Discard,
 }
 
 impl Forming {
-    pub fn new(id: u64, directory_id: u64, peers: BTreeMap<u64, String>, transport: Transport) -> Self {
+    pub fn new(identity: &Identity, transport: Transport, discard: Discard) -> Self {
+        let (id, directory_id, peers) = (identity.id, identity.directory_id, identity.peers.clone());
         let (directories, version) = (BTreeMap::from([(id, directory_id)]), ClusterVersion::NEWEST);
-        Self { id, directory_id, peers, directories, version, transport }
+        Self { id, directory_id, peers, directories, version, transport, discard }
     }
 
     /// Asks every peer that has not answered. True when this master may take part.
@@ -60,6 +63,8 @@ impl Forming {
                 )));
             }
             if !answer.refusal.is_empty() {
+                // The cluster was formed without this directory, which has never voted.
+                self.discard.order();
                 return Err(Error::Refused(answer.refusal));
             }
             self.directories.insert(id, answer.directory_id);

@@ -5,14 +5,22 @@
 //! are agreed upon when the cluster is formed and stand in its first command; an empty
 //! directory that comes later under the same id has another number and is refused. It may join
 //! under a new id, which the cluster gives it.
+//!
+//! A directory that was refused before it held anything of value is emptied again ([`Discard`]), so that the
+//! next start may have other flags.
 
+use crate::access::AUDIT_DIR;
 use crate::config::Config;
 use crate::error::Error;
+use crate::limits::BACKUP_SCRATCH;
+use ebla_proto::shell;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
 use std::io::{BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const FORMAT: u64 = 1;
 const IDENTITY: &str = "IDENTITY";
@@ -47,11 +55,46 @@ impl Identity {
     }
 }
 
+/// What a master makes in its directory before the first tablet server registers. The identity is last: a
+/// directory with files and no identity is refused.
+const MADE: [&str; 7] = [LOG_DIR, "snapshots", "REACHED", "AUTH", BACKUP_SCRATCH, AUDIT_DIR, IDENTITY];
+
+/// The order to empty a data directory when it is closed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Discard(Arc<AtomicBool>);
+
+impl Discard {
+    pub fn order(&self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+
+    pub fn is_ordered(&self) -> bool {
+        self.0.load(Ordering::SeqCst)
+    }
+}
+
 /// A data directory that no other process uses.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
+    /// Whether this run found it empty.
+    pub was_empty: bool,
+    pub discard: Discard,
     _lock: File,
+}
+
+impl Drop for DataDir {
+    fn drop(&mut self) {
+        if !self.discard.is_ordered() {
+            return;
+        }
+        let remove =
+            |path: PathBuf| if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+        let mut made = MADE.iter().map(|name| self.path.join(name)).filter(|path| path.exists());
+        if let Err(error) = made.try_for_each(remove) {
+            tracing::warn!(%error, dir = %self.path.display(), "empty this directory before the next start");
+        }
+    }
 }
 
 impl DataDir {
@@ -61,7 +104,12 @@ impl DataDir {
         fs::create_dir_all(path).map_err(Error::io(doing()))?;
         let lock = File::create(path.join(LOCK)).map_err(Error::io(doing()))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
+            Ok(()) => {
+                let discard = Discard::default();
+                let mut dir = Self { path: path.to_owned(), was_empty: false, discard, _lock: lock };
+                dir.was_empty = dir.first_file()?.is_none();
+                Ok(dir)
+            }
             Err(TryLockError::WouldBlock) => Err(Error::InUse(path.to_owned())),
             Err(TryLockError::Error(error)) => Err(Error::io(doing())(error)),
         }
@@ -69,6 +117,15 @@ impl DataDir {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Orders to empty the directory if this run found it empty, and it has not become that of a member.
+    pub fn discard_if_unused(&self) {
+        let path = self.path.join(IDENTITY);
+        let stored = fs::read_to_string(&path).ok().and_then(|text| parse(&text, &path).ok().flatten());
+        if self.was_empty && stored.is_some_and(|identity| identity.directories.is_empty()) {
+            self.discard.order();
+        }
     }
 
     /// The identity that the directory has or now gets, checked against the configuration.
@@ -92,13 +149,13 @@ impl DataDir {
         write_durably(&self.path, IDENTITY, print(identity).as_bytes())
     }
 
-    /// A file in the directory besides its lock; none when it is empty.
+    /// A file in the directory besides its lock and its audit log; none when it is empty.
     pub fn first_file(&self) -> Result<Option<OsString>, Error> {
         let mut entries =
             fs::read_dir(&self.path).map_err(Error::io(format!("reading {}", self.path.display())))?;
         Ok(entries.find_map(|entry| {
             let name = entry.ok()?.file_name();
-            (name != LOCK && name != "lost+found").then_some(name)
+            (name != LOCK && name != AUDIT_DIR && name != "lost+found").then_some(name)
         }))
     }
 
@@ -133,7 +190,7 @@ impl DataDir {
                 "{dir} belongs to a master that is to form a cluster: start it with --id {} --peers {}, or \
                  give an empty --data-dir",
                 stored.id,
-                print_peers(&stored.peers)
+                shell::word(&print_peers(&stored.peers))
             )));
         }
         if config.joins.is_empty() && stored.id != config.id {
@@ -145,8 +202,8 @@ impl DataDir {
         // The metadata of a formed group has the addresses of its masters.
         if !is_waiting && !is_formed && stored.peers != config.peers {
             return Err(Error::Identity(format!(
-                "{dir} was formed with other --peers: start with --peers {}",
-                print_peers(&stored.peers)
+                "{dir} was formed with other --peers: start with --peers {}, or give an empty --data-dir",
+                shell::word(&print_peers(&stored.peers))
             )));
         }
         if is_formed && !self.has_log() {

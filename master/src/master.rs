@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::forming::{Forming, check_cluster, join, until_claimed, until_removed};
-use crate::identity::{DataDir, Identity};
+use crate::identity::{DataDir, Discard, Identity};
 use crate::keys::Keys;
 use crate::limits::{STOP_TIMEOUT, TRANSFER_TIMEOUT};
 use crate::liveness::Liveness;
@@ -32,6 +32,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use tokio::net::TcpListener;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -49,6 +50,7 @@ pub struct Master {
     serving: tokio::task::JoinHandle<()>,
     tasks: JoinSet<()>,
     thread: ThreadSlot,
+    discard: Discard,
 }
 
 type FailureSender = Arc<watch::Sender<Option<Arc<Error>>>>;
@@ -69,14 +71,13 @@ struct Start {
     thread: ThreadSlot,
 }
 
-/// What a master finds in its data directory once it is a member.
+/// What a master has once nothing speaks against its start.
 struct Opened {
-    dir: DataDir,
     identity: Identity,
-    /// Whether it has just joined.
-    is_new: bool,
     storage: Storage,
     state: State,
+    forming: Forming,
+    listener: TcpListener,
 }
 
 impl Master {
@@ -90,22 +91,22 @@ impl Master {
         config.check()?;
         let transport = Transport::of_server(config.tls.as_ref(), config.address())?;
         let transport = transport.showing(config.credential.clone());
-        let Opened { dir, identity, is_new, storage, state } = open(&config, &transport).await?;
+        let dir = DataDir::open(&config.data_dir)?;
+        let Opened { identity, storage, state, forming, listener } =
+            open(&config, &dir, &transport).await.inspect_err(|_| dir.discard_if_unused())?;
         let config = Config { id: identity.id, ..config };
         let roster = Arc::new(Roster::new(identity.peers.clone(), state.master_group()));
         roster.hear(config.id, config.address());
         let (raft, inputs) = Raft::new(Arc::new(View::new(state)));
         let liveness = Arc::new(Liveness::new());
         let access = Arc::new(Access::new(&config, &liveness, raft.view()));
-        let gate = access.gate.clone();
+        access.record(&config, raft.view());
+        let (gate, discard) = (access.gate.clone(), dir.discard.clone());
         let keys = Arc::new(Keys::new(config.keys.clone(), raft.view()));
-        let outbox = Outbox::new(raft.view(), (&transport, config.auth), config.address());
+        let outbox = Outbox::new(raft.view(), (&transport, gate.clone()), config.address());
         outbox.follow(config.id, &roster.all());
         config.peers.iter().for_each(|(id, address)| outbox.suggest(*id, address));
         let mut tasks = JoinSet::new();
-        // A master that has waited to join may hold its port for another moment.
-        let patience = if is_new { STOP_TIMEOUT } else { Duration::ZERO };
-        let listener = listen(config.address(), patience).await?;
         let address = listener.local_addr().map_err(Error::io("reading its own address"))?;
         let (stopping, stop) = watch::channel(false);
         let known = (Arc::clone(&roster), Arc::clone(&keys));
@@ -128,7 +129,7 @@ impl Master {
             keys,
             balancer,
             backups: Arc::new(Backups::new(config.data_dir.clone())),
-            transport: transport.clone(),
+            transport,
             protection: Arc::new(PeerProtection::default()),
             versions: Arc::default(),
             claims: Arc::new(watch::channel(String::new()).0),
@@ -136,16 +137,12 @@ impl Master {
         };
         let failure: FailureSender = Arc::new(watch::channel(None).0);
         start_keepers(&mut tasks, &shared, identity.directory_id, &failure);
+        let claimed =
+            until_claimed(shared.clone(), identity.directory_id, dir.was_empty.then(|| discard.clone()));
+        tasks.spawn(report(claimed, Arc::clone(&failure)));
         let server = serve(shared, sender, identity.directory_id, !identity.directories.is_empty(), listener);
         let serving = tokio::spawn(report(server, Arc::clone(&failure)));
         let thread = ThreadSlot::default();
-        let mut forming = Forming::new(config.id, identity.directory_id, identity.peers.clone(), transport);
-        if identity.directories.is_empty()
-            && let Err(error) = forming.ask_all().await
-        {
-            serving.abort();
-            return Err(error);
-        }
         let start = Start {
             config,
             dir,
@@ -160,7 +157,7 @@ impl Master {
             thread: Arc::clone(&thread),
         };
         tasks.spawn(report(start.take_part(forming), Arc::clone(&failure)));
-        Ok(Self { address, gate, raft, roster, outbox, stopping, failure, serving, tasks, thread })
+        Ok(Self { address, gate, raft, roster, outbox, stopping, failure, serving, tasks, thread, discard })
     }
 
     /// Where it listens.
@@ -214,6 +211,14 @@ impl Master {
         failure.map_or(Ok(()), |error| Err(Error::Failed(error)))
     }
 
+    /// Ends a master that has failed. One that was refused with a new data directory leaves it empty.
+    pub async fn abandon(self) {
+        if self.discard.is_ordered() {
+            // The caller has the error.
+            let _ = self.stop().await;
+        }
+    }
+
     /// Resolves when the master has failed and the process must end.
     pub async fn failed(&self) -> Error {
         let mut failure = self.failure.subscribe();
@@ -235,18 +240,25 @@ impl Master {
     }
 }
 
-/// Opens the data directory. A master that joins waits until the cluster takes it in.
-async fn open(config: &Config, transport: &Transport) -> Result<Opened, Error> {
-    let dir = DataDir::open(&config.data_dir)?;
+/// Opens the data directory and takes the port. A master that joins waits until the cluster takes it in.
+async fn open(config: &Config, dir: &DataDir, transport: &Transport) -> Result<Opened, Error> {
     let identity = dir.identity(config, clock::random_id())?;
     let is_new = identity.id == 0;
-    let identity = if is_new { join(config, &dir, &identity, transport).await? } else { identity };
+    let identity = if is_new { join(config, dir, &identity, transport).await? } else { identity };
     let (storage, state) = Storage::open(dir.path(), identity.founders(), !identity.directories.is_empty())?;
     if !is_new {
         let ours = state.cluster_id().or_else(|| storage.cluster_of_log());
         check_cluster(&config.joins, &identity, ours, transport).await?;
     }
-    Ok(Opened { dir, identity, is_new, storage, state })
+    let mut forming = Forming::new(&identity, transport.clone(), dir.discard.clone());
+    if identity.directories.is_empty() {
+        // Before it serves: the directory may be discarded only while no peer knows its number.
+        forming.ask_all().await?;
+    }
+    // A master that has waited to join may hold its port for another moment.
+    let patience = if is_new { STOP_TIMEOUT } else { Duration::ZERO };
+    let listener = listen(config.bound_address(), patience).await?;
+    Ok(Opened { identity, storage, state, forming, listener })
 }
 
 /// Starts the tasks that look after the cluster and after the place of this master in it.
@@ -256,7 +268,6 @@ fn start_keepers(tasks: &mut JoinSet<()>, shared: &Shared, directory_id: u64, fa
     tasks.spawn(warning_counts::keep(shared.clone()));
     tasks.spawn(backup::run(shared.clone()));
     tasks.spawn(report(until_removed(shared.clone(), directory_id), Arc::clone(failure)));
-    tasks.spawn(report(until_claimed(shared.clone(), directory_id), Arc::clone(failure)));
 }
 
 /// Keeps what this master knows of access tokens and keys with the applied state, until the master ends.

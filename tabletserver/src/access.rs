@@ -8,8 +8,10 @@
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::durable_file::{self, replace_private};
-use ebla_proto::access::{Audit, Gate, GateSettings, wire};
-use ebla_proto::v1::AccessList;
+use ebla_proto::access::{
+    Audit, Gate, GateSettings, Mode, STAYS_CLOSED, record_mode, recorded_mode, start_mode, wire,
+};
+use ebla_proto::v1::{AccessList, Protection};
 use ebla_tls::peer_at_gate;
 use prost::Message as _;
 use std::io;
@@ -21,7 +23,7 @@ use tracing::{error, warn};
 const FILE: &str = "ACCESS";
 
 /// Directory of the audit log below the data directory.
-const AUDIT_DIR: &str = "audit";
+pub(crate) const AUDIT_DIR: &str = "audit";
 
 const FORMAT: u8 = 1;
 
@@ -29,6 +31,7 @@ const FORMAT: u8 = 1;
 pub struct Access {
     /// Stands before all services.
     pub gate: Gate,
+    data_dir: PathBuf,
     path: PathBuf,
     /// The tokens that are on disk.
     stored: Mutex<Option<AccessList>>,
@@ -40,13 +43,22 @@ impl Access {
     #[must_use]
     pub fn open(config: &Config, clock: Arc<Clock>) -> Self {
         let gate = Gate::new(GateSettings {
-            mode: config.auth,
+            mode: start_mode(config.given_auth(), &config.data_dir),
             audit: Audit::new(config.data_dir.join(AUDIT_DIR), config.audit_keys),
             now_ms: Box::new(move || clock.now_ms()),
             peer: peer_at_gate,
             lobby_places: config.unauthenticated_connections,
         });
-        let access = Self { gate, path: config.data_dir.join(FILE), stored: Mutex::default() };
+        match (config.given_auth(), recorded_mode(&config.data_dir)) {
+            (Some(given), _) => record_mode(&config.data_dir, given),
+            (None, Some(Mode::Required)) => warn!("{STAYS_CLOSED}"),
+            // Masters that require tokens do not accept this server.
+            (None, _) if !config.proves_itself() => {}
+            (None, Some(Mode::Off | Mode::Optional)) => gate.follow(),
+            (None, None) => gate.follow_undecided(),
+        }
+        let data_dir = config.data_dir.clone();
+        let access = Self { gate, data_dir, path: config.data_dir.join(FILE), stored: Mutex::default() };
         match read(&access.path) {
             Ok(Some(list)) if access.know(&list) => *access.stored() = Some(list),
             Ok(None) => {}
@@ -56,6 +68,18 @@ impl Access {
             }
         }
         access
+    }
+
+    /// Notes what the master of a new session requires. A server without `--auth` requires tokens if it does.
+    pub fn follow_master(&self, protection: Option<Protection>) {
+        self.gate.hear(protection.is_some_and(|protection| protection.requires_tokens));
+        record_mode(&self.data_dir, self.gate.mode());
+    }
+
+    /// Whether the masters had secrets in `--admin-token-file` when they last sent the tokens.
+    #[must_use]
+    pub fn has_admin_secrets(&self) -> bool {
+        self.stored().as_ref().is_some_and(|list| !list.admin_hashes.is_empty())
     }
 
     /// Knows these tokens and no others from now on, then writes them down. Each session begins with a list
@@ -96,6 +120,12 @@ impl Access {
         self.gate.take(Some(cluster), &tokens, admin);
         true
     }
+}
+
+/// Whether the masters had secrets in `--admin-token-file` when the server of this directory last heard them.
+#[must_use]
+pub fn had_admin_secrets(data_dir: &Path) -> bool {
+    read(&data_dir.join(FILE)).ok().flatten().is_some_and(|list| !list.admin_hashes.is_empty())
 }
 
 fn encode(list: &AccessList) -> Vec<u8> {

@@ -15,8 +15,10 @@ use std::time::Duration;
 pub struct Config {
     /// Masters to register with, as HOST:PORT; any of them knows the others.
     pub masters: Vec<String>,
-    /// Where to listen, as HOST:PORT; also the address that clients are told.
+    /// Where to listen, as HOST:PORT.
     pub listen: String,
+    /// The address that clients and other servers are told; none: `listen`. Port 0 stands for the bound port.
+    pub advertise: Option<String>,
     /// The data directory; belongs to this server alone.
     pub data_dir: PathBuf,
     /// Failure domain; copies of a tablet are spread over zones.
@@ -43,6 +45,9 @@ pub struct Config {
     pub tls: Option<TlsSettings>,
     /// Whether this server asks its callers for tokens.
     pub auth: Mode,
+    /// Whether an operator chose `auth`. If not, `Off` gives way to a data directory or a cluster that requires
+    /// tokens.
+    pub is_auth_given: bool,
     /// What this server shows to masters and to other servers.
     pub credential: Credential,
     /// Whether the audit log names keys.
@@ -62,6 +67,7 @@ impl Config {
         Self {
             masters,
             listen,
+            advertise: None,
             data_dir,
             zone: "default".to_owned(),
             memory: MemoryShares::default(),
@@ -75,6 +81,7 @@ impl Config {
             slow_after: Some(SLOW_AFTER_DEFAULT),
             tls: None,
             auth: Mode::Off,
+            is_auth_given: false,
             credential: Credential::default(),
             audit_keys: false,
             unauthenticated_connections: LOBBY_PLACES_DEFAULT,
@@ -83,14 +90,34 @@ impl Config {
         }
     }
 
-    /// The address that clients are told: the configured host with the port that was bound.
+    /// The address that clients are told. The bound port takes the place of port 0.
     #[must_use]
     pub fn advertised(&self, bound: SocketAddr) -> String {
-        match self.listen.rsplit_once(':') {
-            Some((host, _)) if !host.is_empty() && host != "0.0.0.0" && host != "[::]" => {
-                format!("{host}:{}", bound.port())
+        let address = self.advertise.as_ref().unwrap_or(&self.listen);
+        match address.strip_suffix(":0") {
+            Some(host) => format!("{host}:{}", bound.port()),
+            None => address.clone(),
+        }
+    }
+
+    /// The mode that an operator chose.
+    pub(crate) fn given_auth(&self) -> Option<Mode> {
+        (self.is_auth_given || self.auth != Mode::Off).then_some(self.auth)
+    }
+
+    /// Whether servers that require tokens can tell who this server is.
+    #[must_use]
+    pub fn proves_itself(&self) -> bool {
+        !self.credential.is_none() || self.tls.as_ref().is_some_and(TlsSettings::proves_servers)
+    }
+
+    /// The absolute path of the file with the master keys; empty for none.
+    pub(crate) fn key_file(&self) -> String {
+        match &self.keys {
+            Some(KeySource::File(path)) => {
+                std::path::absolute(path).unwrap_or_default().to_string_lossy().into_owned()
             }
-            Some(_) | None => bound.to_string(),
+            Some(KeySource::Command(_)) | None => String::new(),
         }
     }
 }

@@ -7,6 +7,7 @@ use crate::oplog::OplogError;
 use crate::registry::RegistryError;
 use crate::store::StoreError;
 use ebla_failpoints::Failed;
+use ebla_proto::address::bind_advice;
 use std::path::PathBuf;
 
 /// What is left to do with a damaged data directory. An older copy of it lacks what was written since,
@@ -78,7 +79,7 @@ pub enum Error {
     #[error("its copies were discarded: start the server again, it registers as a new one")]
     Discarded,
     /// The address cannot be listened on.
-    #[error("cannot listen on {listen}: give another --listen or stop the process that uses it")]
+    #[error("cannot listen on {listen}: {}", bind_advice(.source, "--listen", "--advertise"))]
     Listen {
         /// The address.
         listen: String,

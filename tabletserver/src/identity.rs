@@ -9,6 +9,7 @@
 //!
 //! It also says how far log and registry were durable (`marks.rs`).
 
+use crate::access::AUDIT_DIR;
 use crate::durable_file;
 use crate::limits::IDENTITY_BYTES_MAX;
 use crate::marks::Reached;
@@ -166,6 +167,8 @@ impl Verdict {
 pub struct DataDir {
     path: PathBuf,
     identity: Identity,
+    /// Whether this run found it empty.
+    was_empty: bool,
     _lock: File,
 }
 
@@ -179,7 +182,9 @@ impl DataDir {
         let io_error = |tried| move |source| IdentityError::Io { dir: path.into(), tried, source };
         fs::create_dir_all(path).map_err(io_error("create directories"))?;
         let lock = lock(path)?;
-        let identity = match read_identity(&path.join(IDENTITY)).map_err(io_error("read IDENTITY"))? {
+        let text = read_identity(&path.join(IDENTITY)).map_err(io_error("read IDENTITY"))?;
+        let was_empty = text.is_none();
+        let identity = match text {
             Some(text) => {
                 let identity = parse(path, &text)?;
                 if !has_checksum(&text) {
@@ -195,7 +200,7 @@ impl DataDir {
         let follows = u64::from(!identity.runs.registered.is_empty());
         let identity = Identity { starts: identity.starts.saturating_add(follows), ..identity };
         write(path, &identity)?;
-        Ok(Self { path: path.into(), identity, _lock: lock })
+        Ok(Self { path: path.into(), identity, was_empty, _lock: lock })
     }
 
     /// The directory.
@@ -208,6 +213,36 @@ impl DataDir {
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    /// Whether this run found it empty, and has not registered: it holds no rows.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        self.was_empty && self.identity.registered.is_none()
+    }
+
+    /// Empties an unused directory whose server has stopped. The identity goes last, because a directory with
+    /// files and no identity is refused.
+    pub fn discard(&self) {
+        let empty = || -> io::Result<()> {
+            for entry in fs::read_dir(&self.path)? {
+                let entry = entry?;
+                if ![LOCK, IDENTITY, "lost+found"].iter().any(|kept| entry.file_name() == *kept) {
+                    let path = entry.path();
+                    if entry.file_type()?.is_dir() {
+                        fs::remove_dir_all(path)
+                    } else {
+                        fs::remove_file(path)
+                    }?;
+                }
+            }
+            fs::remove_file(self.path.join(IDENTITY))
+        };
+        if self.is_unused()
+            && let Err(error) = empty()
+        {
+            tracing::warn!(%error, dir = %self.path.display(), "empty this directory before the next start");
+        }
     }
 
     /// Notes that the process with the random number `run` asks to be registered; durable on return.
@@ -352,7 +387,7 @@ fn refuse_data_without_identity(dir: &Path) -> Result<(), IdentityError> {
     let io_error = |source| IdentityError::Io { dir: dir.into(), tried: "list it", source };
     for entry in fs::read_dir(dir).map_err(io_error)? {
         let name = entry.map_err(io_error)?.file_name();
-        let is_ours = name == LOCK || name == "IDENTITY.new" || name == "lost+found";
+        let is_ours = name == LOCK || name == AUDIT_DIR || name == "IDENTITY.new" || name == "lost+found";
         if !is_ours {
             return Err(IdentityError::Missing {
                 dir: dir.into(),

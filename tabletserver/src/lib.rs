@@ -97,6 +97,7 @@ mod upkeep;
 mod watch;
 mod witness;
 
+pub use access::had_admin_secrets;
 pub use backup::{BackupRow, BackupTable};
 pub use budget::MemoryShares;
 pub use config::{Config, ScrubRate};

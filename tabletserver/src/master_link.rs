@@ -143,6 +143,7 @@ impl Introduction {
         note_version(&self.node, registered.time.map_or(0, |time| time.cluster_version));
         self.node.clock.begin(session.registered.time.as_ref().map(word)).await;
         remember(&self.dir, &session.registered, self.registration.boot_id)?;
+        self.node.access.follow_master(registered.protection);
         if masters.trust() {
             info!(master = %session.master, "the masters' metadata is as new as this server has seen");
             self.node.routes.take_any_map_next();

@@ -66,6 +66,7 @@ use tracing::{error, info, warn};
 /// A running tablet server.
 pub struct TabletServer {
     address: SocketAddr,
+    dir: Arc<Mutex<DataDir>>,
     node: Arc<Node>,
     resumption: Arc<Resumption>,
     registered: Arc<AtomicBool>,
@@ -103,7 +104,8 @@ impl TabletServer {
     /// # Errors
     /// When the directory cannot be used or the address cannot be listened on.
     pub async fn start(config: Config) -> Result<Self, Error> {
-        let transport = Transport::of_server(config.tls.as_ref(), &config.listen)?;
+        let advertised = config.advertise.as_ref().unwrap_or(&config.listen);
+        let transport = Transport::of_server(config.tls.as_ref(), advertised)?;
         let transport = transport.showing(config.credential.clone());
         let listen_error = |source| Error::Listen { listen: config.listen.clone(), source };
         let listener = TcpListener::bind(&config.listen).await.map_err(listen_error)?;
@@ -149,6 +151,7 @@ impl TabletServer {
             Resumption::open(&config, config.advertised(address), Arc::clone(&node), Arc::clone(&opened.dir));
         let mut server = Self {
             address,
+            dir: Arc::clone(&opened.dir),
             node,
             resumption: Arc::new(resumption),
             registered: Arc::default(),
@@ -206,6 +209,7 @@ impl TabletServer {
             replicas: Arc::clone(&opened.replicas),
             masters: Arc::clone(&masters),
             journal: Arc::clone(&journal),
+            key_file: config.key_file(),
         };
         let rate = Arc::new(Rate::new(config.bootstrap_bytes_per_s));
         let tickets = Arc::new(Tickets::default());
@@ -315,6 +319,17 @@ impl TabletServer {
             if let Some(error) = self.failed.first.lock().expect("no holder of this lock panics").take() {
                 return error;
             }
+        }
+    }
+
+    /// Ends a server that has failed with `error`. One that the masters refused at its first start leaves its
+    /// data directory empty.
+    pub async fn abandon(self, error: &Error) {
+        let shared = Arc::clone(&self.dir);
+        let dir = || shared.lock().expect("no holder of this lock panics");
+        let is_unused = matches!(error, Error::Refused { .. }) && dir().is_unused();
+        if is_unused && self.stop().await.is_ok() {
+            dir().discard();
         }
     }
 

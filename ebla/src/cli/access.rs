@@ -9,7 +9,8 @@ use std::time::Duration;
 /// How a server treats its callers.
 #[derive(Args, Clone, Copy, Default, Debug)]
 pub struct Auth {
-    /// Whether callers must show an access token; default: `off`, with `dev --secure` `required`
+    /// Whether callers must show an access token; default: `required` if the data directory or the masters
+    /// require tokens, and with `dev --secure`; else `off`
     #[arg(long, value_enum, value_name = "MODE")]
     pub auth: Option<AuthMode>,
     /// Write the keys of rows into the audit log, too
@@ -18,13 +19,6 @@ pub struct Auth {
     /// Connections at once that have made no allowed call yet; above it the oldest of them is closed
     #[arg(long, default_value_t = LOBBY_PLACES_DEFAULT, value_name = "N")]
     pub unauthenticated_connections: usize,
-}
-
-impl Auth {
-    /// What a server does that is told nothing else.
-    pub fn mode(self) -> AuthMode {
-        self.auth.unwrap_or(AuthMode::Off)
-    }
 }
 
 /// Whether a server asks for tokens.

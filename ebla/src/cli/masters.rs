@@ -1,6 +1,6 @@
 //! Commands and flags of `ebla masters`.
 
-use super::{Patience, Wait};
+use super::{Advertised, MasterKeys, Patience, Wait};
 use crate::parse;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub enum Masters {
 
 #[derive(Args, Debug)]
 pub struct AddMaster {
-    /// HOST:PORT of the new master: what it was given as --listen
+    /// HOST:PORT of the new master: the address that it advertises
     #[arg(value_parser = parse::reachable_address)]
     pub address: String,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub struct AddMaster {
 pub struct ReplaceMaster {
     /// Id of the master that goes
     pub id: u64,
-    /// The new master: what it was given as --listen
+    /// The new master: the address that it advertises
     #[arg(long, value_parser = parse::reachable_address, value_name = "HOST:PORT")]
     pub with: String,
     #[command(flatten)]
@@ -68,10 +68,18 @@ pub struct RebuildMasters {
     #[arg(
         long,
         required_unless_present = "dry_run",
-        value_parser = parse::reachable_address,
+        value_parser = parse::address,
         value_name = "HOST:PORT"
     )]
     pub listen: Option<String>,
+    /// Address at which clients and servers reach the new master; default: --listen
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub advertise: Option<Advertised>,
+    /// The file of the same flag of the lost masters, for the command that is printed
+    #[arg(long, value_name = "FILE")]
+    pub admin_token_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub master_keys: MasterKeys,
     /// Empty data directory of the new master, on this machine
     #[arg(long, required_unless_present = "dry_run", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,

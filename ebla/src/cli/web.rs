@@ -1,5 +1,6 @@
 //! Flags of the HTTP server that masters, tablet servers and `ebla dev` have.
 
+use super::Advertised;
 use crate::parse;
 use clap::Args;
 
@@ -9,4 +10,17 @@ pub struct Web {
     /// Other origins whose web pages may call, such as `https://app.example.net`; default: none
     #[arg(long, value_delimiter = ',', value_parser = parse::origin, value_name = "ORIGIN,...")]
     pub http_origins: Vec<String>,
+    /// Address at which browsers and HTTP clients reach --http; default: the host of --advertise
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub http_advertise: Option<Advertised>,
+}
+
+impl Web {
+    /// The origins that may call: those of the flag, and the advertised address of the server that listens on
+    /// `listen`. The server also answers to their host names.
+    pub fn origins(&self, listen: Option<&str>) -> Vec<String> {
+        let own = self.http_advertise.as_ref().zip(listen).map(|(advertised, listen)| advertised.of(listen));
+        let own = own.iter().flat_map(|own| ["http", "https"].map(|scheme| format!("{scheme}://{own}")));
+        self.http_origins.iter().cloned().chain(own).collect()
+    }
 }

@@ -8,16 +8,18 @@
 //! DIR/admin.token         with `--secure` or `--auth`: the secret of the roles, which allows everything
 //! ```
 //!
-//! The roles are those of `ebla master` and `ebla tabletserver` and talk over loopback.
+//! The roles are those of `ebla master` and `ebla tabletserver` and talk over loopback, or by the host of
+//! `--advertise`.
 
 use super::dev_http::{self, Door};
-use super::dev_plan::Plan;
+use super::dev_plan::{self, Plan};
 use super::dev_protection::Protection;
-use super::role::{Role, Signals, warn_if_open};
+use super::role::{Role, Signals, warn_if_open, warn_if_wildcard};
 use crate::again::Died;
 use crate::cli::{Dev, Global};
 use crate::credential::master_keys;
 use crate::http::Pages;
+use crate::stderr;
 use anyhow::Context as _;
 use ebla_client::Client;
 use ebla_master::Master;
@@ -39,18 +41,33 @@ const READY_ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs the cluster until a signal or the death of a role.
 pub async fn run(global: &Global, args: Dev) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
+    let is_first = !args.data_dir.join(dev_plan::FILE).exists();
     let plan = Plan::load_or_make(&args)?;
-    let protection = Protection::new(global, &args, &plan)?;
-    let (door, pages) = (Door::open(&args).await?, Pages::default());
+    run_plan(global, &args, &plan, &mut signals).await.inspect_err(|_| {
+        if is_first {
+            Plan::forget_unused(&args.data_dir);
+        }
+    })
+}
+
+async fn run_plan(
+    global: &Global,
+    args: &Dev,
+    plan: &Plan,
+    signals: &mut Signals,
+) -> anyhow::Result<ExitCode> {
+    let (door, pages) = (Door::open(args).await?, Pages::default());
+    let protection = Protection::new(global, args, plan)?;
     let cluster = tokio::select! {
-        started = Cluster::start(&plan, &args, &protection) => started?,
+        started = Cluster::start(plan, args, &protection) => started?,
         () = signals.next() => return Ok(ExitCode::SUCCESS),
     };
     let endpoint = cluster.endpoint.clone();
+    warn_if_wildcard(&endpoint);
     if let Some(master) = cluster.masters.first() {
         pages.set_gate(Role::gate(master));
     }
-    let url = door.serve(&args, &plan, &protection, &pages)?;
+    let url = door.serve(args, &plan.advertised(args)?, &protection, &pages)?;
     let ended = {
         let running = async {
             cluster.wait_until_ready(&endpoint, &protection).await;
@@ -74,10 +91,13 @@ pub async fn run(global: &Global, args: Dev) -> anyhow::Result<ExitCode> {
 
 /// The first line on stdout, and behind it lines that users paste.
 fn announce(endpoint: &str, protection: &Protection) {
-    let mut out = std::io::stdout().lock();
-    let lines = protection.exports(endpoint);
-    // The reader of stdout may be gone; the cluster runs on.
-    let _ = write!(out, "ready endpoints={endpoint}\n{lines}").and_then(|()| out.flush());
+    let lines = format!("ready endpoints={endpoint}\n{}", protection.exports(endpoint));
+    // The reader of stdout may be stuck or gone; the cluster runs on.
+    std::thread::spawn(move || {
+        stderr::drain();
+        let mut out = std::io::stdout().lock();
+        let _ = out.write_all(lines.as_bytes()).and_then(|()| out.flush());
+    });
 }
 
 /// The roles of this process.
@@ -95,13 +115,16 @@ impl Cluster {
         let mut cluster = Self { endpoint: String::new(), masters: Vec::new(), servers: Vec::new() };
         let keys = master_keys(&args.master_keys);
         let peers = plan.peers(&args.data_dir);
-        let masters = (1..).zip(peers.keys()).map(|(number, id): (u64, _)| {
+        let (bound, advertised) = (plan.bound(args), plan.advertised(args)?);
+        let addresses = bound.masters.iter().zip(&advertised.masters);
+        let masters = (1_u64..).zip(peers.keys()).zip(addresses).map(|((number, id), (bind, listen))| {
             let data_dir = args.data_dir.join(format!("master-{number}"));
             let config = ebla_master::Config::new(*id, peers.clone(), data_dir);
-            Master::start(protection.of_master(ebla_master::Config { keys: keys.clone(), ..config }))
+            let (bind, listen, keys) = (Some(bind.clone()), Some(listen.clone()), keys.clone());
+            Master::start(protection.of_master(ebla_master::Config { listen, bind, keys, ..config }))
         });
         let started = join_all(masters).await;
-        let first = peers.values().zip(&started).find(|(_, master)| master.is_ok());
+        let first = advertised.masters.iter().zip(&started).find(|(_, master)| master.is_ok());
         cluster.endpoint = first.map(|(address, _)| address.clone()).unwrap_or_default();
         let goes_on = most_run(&started);
         if let Err(error) = keep_started("master", started, &mut cluster.masters) {
@@ -112,13 +135,15 @@ impl Cluster {
             tracing::warn!(%why, "the cluster runs without this master");
         }
         let memory = MemoryShares::of_one_among(plan.servers.len(), args.memory);
-        let servers = (1..).zip(&plan.servers).map(|(number, listen): (u64, _)| {
-            let data_dir = args.data_dir.join(format!("server-{number}"));
-            let config = ebla_tabletserver::Config::new(plan.masters.clone(), listen.clone(), data_dir);
-            let (keys, accepts_loss) = (keys.clone(), args.accept_loss);
-            let config = ebla_tabletserver::Config { memory, keys, accepts_loss, ..config };
-            TabletServer::start(protection.of_server(config))
-        });
+        let servers =
+            (1_u64..).zip(&bound.servers).zip(&advertised.servers).map(|((number, listen), told)| {
+                let data_dir = args.data_dir.join(format!("server-{number}"));
+                let config = ebla_tabletserver::Config::new(plan.masters.clone(), listen.clone(), data_dir);
+                let (keys, accepts_loss) = (keys.clone(), args.accept_loss);
+                let advertise = Some(told.clone());
+                let config = ebla_tabletserver::Config { advertise, memory, keys, accepts_loss, ..config };
+                TabletServer::start(protection.of_server(config))
+            });
         let started = keep_started("tablet server", join_all(servers).await, &mut cluster.servers);
         match started {
             Ok(()) => {
@@ -149,12 +174,12 @@ impl Cluster {
             }
         };
         if tokio::time::timeout(READY_WITHIN, ready).await.is_err() {
-            // Nothing to be done when stderr is closed.
-            let _ = writeln!(
-                std::io::stderr(),
-                "warning: some tablets do not serve after {} s: see `ebla status --endpoints {endpoint}`",
-                READY_WITHIN.as_secs()
-            );
+            stderr::print(&format!(
+                "warning: some tablets do not serve after {} s, or this process cannot reach {endpoint}: see \
+                 `ebla status {}`",
+                READY_WITHIN.as_secs(),
+                protection.client_flags(endpoint)
+            ));
         }
     }
 

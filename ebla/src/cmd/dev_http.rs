@@ -5,7 +5,8 @@ use super::dev_protection::Protection;
 use super::role::warn_if_open;
 use crate::cli::Dev;
 use crate::http::{self, Pages, Settings};
-use std::io::{ErrorKind, Write as _};
+use ebla_proto::address::is_wildcard;
+use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::ops::Range;
 use tokio::net::TcpListener;
@@ -35,7 +36,7 @@ impl Door {
         Ok(Self { listener: None })
     }
 
-    /// Serves the cluster by HTTP, and gives the URL; none without a port.
+    /// Serves the cluster by HTTP, and gives the URL; none without a port. `plan` has the advertised addresses.
     pub fn serve(
         self,
         args: &Dev,
@@ -46,13 +47,21 @@ impl Door {
         let Some(listener) = self.listener else { return Ok(None) };
         let address = listener.local_addr()?;
         let endpoints = plan.masters.iter().chain(&plan.servers).cloned().collect();
-        let (tls, origins) = (protection.tls.clone(), args.web.http_origins.clone());
+        let (tls, origins) = (protection.tls.clone(), args.web.origins(Some(&address.to_string())));
         // On this machine a browser needs no certificate.
         let is_encrypted = tls.is_some() && !address.ip().is_loopback();
         if tls.is_none() {
             warn_if_open(address);
         }
         http::start(listener, pages.clone(), Settings { endpoints, tls, origins, zone: None })?;
+        let bound = address.to_string();
+        let address = match (&args.web.http_advertise, &args.advertise) {
+            (Some(advertised), _) => advertised.of(&bound),
+            (None, Some(advertised)) if is_wildcard(&bound) => {
+                format!("{}:{}", advertised.host, address.port())
+            }
+            (None, _) => bound,
+        };
         Ok(Some(format!("{}://{address}", if is_encrypted { "https" } else { "http" })))
     }
 }
@@ -63,6 +72,5 @@ pub fn announce(url: Option<&str>) {
         Some(url) => format!("HTTP at {url}"),
         None => format!("no HTTP: the ports {} to {} are taken; give --http", PORTS.start, PORTS.end - 1),
     };
-    // Nothing to be done when stderr is closed.
-    let _ = writeln!(std::io::stderr(), "{line}");
+    crate::stderr::print(&line);
 }

@@ -1,9 +1,12 @@
 //! Which roles `ebla dev` runs and where: decided once, kept in `dev.json`, so that masters
 //! and servers find each other again after a restart.
+//!
+//! `--advertise` is not kept. It changes the hosts of a start, and shifts the advertised ports.
 
-use crate::cli::Dev;
+use crate::cli::{Dev, port_of};
 use crate::exit::Failure;
 use anyhow::{Context as _, bail};
+use ebla_proto::address::{bind_advice, is_wildcard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,6 +21,9 @@ const SERVERS_DEFAULT: u64 = 3;
 /// Where the first master of a new cluster listens.
 const LISTEN_DEFAULT: &str = "127.0.0.1:7400";
 
+/// The file of the plan, in the data directory.
+pub const FILE: &str = "dev.json";
+
 /// Addresses of all roles, in order of their number.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -31,7 +37,7 @@ impl Plan {
     pub fn load_or_make(args: &Dev) -> anyhow::Result<Self> {
         fs::create_dir_all(&args.data_dir)
             .with_context(|| format!("cannot create the data directory {}", args.data_dir.display()))?;
-        let path = args.data_dir.join("dev.json");
+        let path = args.data_dir.join(FILE);
         let kept = read(&path)?;
         let mut plan = kept.clone().unwrap_or(Self { masters: Vec::new(), servers: Vec::new() });
         // The group of masters is what its members say, whatever happened to the file.
@@ -43,10 +49,45 @@ impl Plan {
         plan.check(args, kept.is_some())?;
         plan.fill(args)?;
         plan.check_ports(&path, kept.as_ref())?;
+        plan.advertised(args)?;
         if kept.as_ref() != Some(&plan) {
             plan.write(&path)?;
         }
         Ok(plan)
+    }
+
+    /// The addresses on which the roles listen in this start.
+    pub fn bound(&self, args: &Dev) -> Self {
+        let first = args.listen.as_deref().filter(|listen| !is_any_port(listen) || is_wildcard(listen));
+        let host = host_in(first.unwrap_or_else(|| self.endpoint()));
+        let moved =
+            |all: &[String]| all.iter().map(|address| format!("{host}:{}", port_of(address))).collect();
+        match args.advertise {
+            Some(_) => Self { masters: moved(&self.masters), servers: moved(&self.servers) },
+            None => self.clone(),
+        }
+    }
+
+    /// The addresses that clients are told in this start. All ports shift as that of the first master does.
+    pub fn advertised(&self, args: &Dev) -> Result<Self, Failure> {
+        let Some(advertised) = &args.advertise else { return Ok(self.clone()) };
+        let shift = advertised.port.map_or(0, |port| i32::from(port) - i32::from(port_of(self.endpoint())));
+        let moved = |address: &String| match u16::try_from(i32::from(port_of(address)) + shift) {
+            Ok(port @ 1..) => Ok(format!("{}:{port}", advertised.host)),
+            Ok(0) | Err(_) => Err(Failure::usage(format!(
+                "the port in --advertise shifts that of {address} out of range: give the host alone"
+            ))),
+        };
+        let all = |addresses: &[String]| addresses.iter().map(moved).collect::<Result<Vec<_>, _>>();
+        Ok(Self { masters: all(&self.masters)?, servers: all(&self.servers)? })
+    }
+
+    /// Removes the plan of a first start that has failed before it founded a cluster: it would fix the flags.
+    pub fn forget_unused(data_dir: &Path) {
+        if group(data_dir).is_none() {
+            // There may be none.
+            let _ = fs::remove_file(data_dir.join(FILE));
+        }
     }
 
     /// Addresses of the masters by id, in the order of their folders. A master that `ebla masters rebuild` has
@@ -78,7 +119,12 @@ impl Plan {
             );
             return Err(Failure::usage(hint).into());
         }
-        let is_other = |listen: &&String| !is_any_port(listen) && *listen != self.endpoint();
+        // On all interfaces the roles still have their kept addresses.
+        let widens = |listen: &str| {
+            args.advertise.is_some() && is_wildcard(listen) && port_of(listen) == port_of(self.endpoint())
+        };
+        let is_other =
+            |listen: &&String| !is_any_port(listen) && *listen != self.endpoint() && !widens(listen);
         if let Some(listen) = args.listen.as_ref().filter(is_other) {
             let hint = format!(
                 "the cluster in {} listens at {}, and that address is fixed: leave --listen {listen} out, or use another --data-dir",
@@ -105,12 +151,26 @@ impl Plan {
             self.masters.push(if is_any_port(listen) { free_address(&mut held)? } else { listen.to_owned() });
         }
         while (self.masters.len() as u64) < masters {
-            self.masters.push(free_address(&mut held)?);
+            self.masters.push(self.next_address(args, &mut held)?);
         }
         while (self.servers.len() as u64) < servers {
-            self.servers.push(free_address(&mut held)?);
+            self.servers.push(self.next_address(args, &mut held)?);
         }
         Ok(())
+    }
+
+    /// The address of a new role. With `--advertise` the ports follow that of the first master, so that a
+    /// container can publish them.
+    fn next_address(&self, args: &Dev, held: &mut Vec<TcpListener>) -> anyhow::Result<String> {
+        if args.advertise.is_none() || args.listen.as_deref().is_some_and(is_any_port) {
+            return free_address(held);
+        }
+        let first = self.endpoint();
+        let is_free =
+            |port: &u16| self.masters.iter().chain(&self.servers).all(|other| port_of(other) != *port);
+        let port =
+            (port_of(first)..=u16::MAX).find(is_free).context("no port is left above that of --listen")?;
+        Ok(format!("{}:{port}", if is_wildcard(first) { "127.0.0.1" } else { host_in(first) }))
     }
 
     /// Says clearly which port is taken, before any role fails over it.
@@ -120,7 +180,8 @@ impl Plan {
         for address in &all(self) {
             let Err(error) = TcpListener::bind(address) else { continue };
             if error.kind() != ErrorKind::AddrInUse {
-                return Err(error).with_context(|| format!("cannot listen at {address}"));
+                let advice = bind_advice(&error, "--listen", "--advertise");
+                return Err(error).context(format!("cannot listen on {address}: {advice}"));
             }
             if kept.contains(address) {
                 bail!(
@@ -145,6 +206,11 @@ impl Plan {
 /// The masters as the first of them knows them, if it has run before.
 fn group(data_dir: &Path) -> Option<BTreeMap<u64, String>> {
     ebla_master::group_of(&data_dir.join("master-1")).filter(|group| !group.is_empty())
+}
+
+/// The host in HOST:PORT, with the brackets of IPv6.
+fn host_in(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
 /// Whether an address leaves its port to this machine.
@@ -183,6 +249,7 @@ mod tests {
             servers: None,
             memory: 384 << 20,
             listen: Some("127.0.0.1:0".to_owned()),
+            advertise: None,
             http: None,
             web: Web::default(),
             accept_loss: false,
@@ -247,6 +314,23 @@ mod tests {
             assert_eq!(plan.servers.len(), 4);
             fs::remove_file(dir.path().join("dev.json")).unwrap();
         }
+    }
+
+    #[test]
+    fn advertised_roles_have_neighbouring_ports_on_all_interfaces() {
+        let advertise = |text: &str| Dev {
+            listen: Some("0.0.0.0:7400".to_owned()),
+            advertise: text.parse().ok(),
+            servers: Some(2),
+            ..args(Path::new("/nowhere"))
+        };
+        let (mut plan, mapped) = (Plan { masters: Vec::new(), servers: Vec::new() }, advertise("db:17400"));
+        plan.fill(&mapped).unwrap();
+        assert_eq!(plan.servers, ["127.0.0.1:7401", "127.0.0.1:7402"]);
+        assert_eq!(plan.bound(&mapped).servers, ["0.0.0.0:7401", "0.0.0.0:7402"]);
+        let told = plan.advertised(&mapped).unwrap();
+        assert_eq!([told.masters, told.servers].concat(), ["db:17400", "db:17401", "db:17402"]);
+        assert!(plan.advertised(&advertise("db:65535")).is_err());
     }
 
     #[test]

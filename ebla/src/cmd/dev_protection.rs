@@ -7,6 +7,8 @@ use crate::credential::{DEV_FILE, Secrets};
 use crate::exit::Failure;
 use anyhow::Context as _;
 use ebla_client::Builder;
+use ebla_proto::access::{Mode, STAYS_CLOSED, recorded_mode};
+use ebla_proto::shell;
 use ebla_tls::{Authority, TlsSettings, host_of};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -33,9 +35,21 @@ impl Protection {
     /// That which the flags ask for. `--secure` turns on all that they do not turn off.
     pub fn new(global: &Global, args: &Dev, plan: &Plan) -> anyhow::Result<Self> {
         let dir = args.data_dir.canonicalize().context("the data directory is gone")?;
-        let auth = if args.secure { AuthMode::Required } else { AuthMode::Off };
-        let auth = args.auth.auth.unwrap_or(auth);
-        let tls = if args.secure { Some(make_certificates(&dir, plan)?) } else { given(global)? };
+        let auth = match args.auth.auth {
+            Some(given) => given,
+            None if args.secure => AuthMode::Required,
+            None if required_tokens(&dir) => {
+                tracing::warn!("{STAYS_CLOSED}");
+                AuthMode::Required
+            }
+            None => AuthMode::Off,
+        };
+        let tls = if args.secure { Some(make_certificates(&dir, args, plan)?) } else { given(global)? };
+        if tls.is_none() && auth != AuthMode::Off && dir.join(CERTIFICATES).exists() {
+            tracing::warn!(
+                "an earlier start encrypted connections, and this one does not: give --secure again"
+            );
+        }
         let protection = Self { tls, auth, secrets: Secrets::of_dev(&dir, auth)?, flags: args.auth, dir };
         if protection.is_given_up() {
             tracing::warn!(
@@ -57,6 +71,7 @@ impl Protection {
         ebla_master::Config {
             tls: self.tls.clone(),
             auth: self.auth.into(),
+            is_auth_given: true,
             admin_secrets: self.secrets.accepted.clone(),
             credential: self.secrets.shown.clone(),
             audit_keys: self.flags.audit_keys,
@@ -70,6 +85,7 @@ impl Protection {
         ebla_tabletserver::Config {
             tls: self.tls.clone(),
             auth: self.auth.into(),
+            is_auth_given: true,
             credential: self.secrets.shown.clone(),
             audit_keys: self.flags.audit_keys,
             unauthenticated_connections: self.flags.unauthenticated_connections,
@@ -88,21 +104,41 @@ impl Protection {
         builder
     }
 
+    /// The flags with which a command reaches the cluster.
+    pub fn client_flags(&self, endpoint: &str) -> String {
+        let mut flags = format!("--endpoints {}", shell::word(endpoint));
+        if let Some(tls) = &self.tls {
+            flags += &format!(" --tls-ca {}", shell::path(&tls.ca));
+        }
+        if self.auth != AuthMode::Off {
+            flags += &format!(" --token-file {}", shell::path(self.dir.join(DEV_FILE)));
+        }
+        flags
+    }
+
     /// Lines that users paste into the shell in which they run commands; none for an open cluster.
     pub fn exports(&self, endpoint: &str) -> String {
         let mut lines = Vec::new();
         if let Some(tls) = &self.tls {
-            lines.push(format!("export EBLA_TLS_CA={}\n", quoted(&tls.ca)));
+            lines.push(format!("export EBLA_TLS_CA={}\n", shell::path(&tls.ca)));
         }
         if self.auth != AuthMode::Off {
             // The secret itself would stay in the history of the terminal.
-            lines.push(format!("export EBLA_TOKEN=\"$(cat {})\"\n", quoted(&self.dir.join(DEV_FILE))));
+            lines.push(format!("export EBLA_TOKEN=\"$(cat {})\"\n", shell::path(self.dir.join(DEV_FILE))));
         }
         if !lines.is_empty() {
-            lines.insert(0, format!("export EBLA_ENDPOINTS={endpoint}\n"));
+            lines.insert(0, format!("export EBLA_ENDPOINTS={}\n", shell::word(endpoint)));
         }
         lines.concat()
     }
+}
+
+/// Whether the last start required tokens. Release 0.2.0 recorded no mode, but its roles had a secret only if
+/// they asked for tokens.
+fn required_tokens(dir: &Path) -> bool {
+    let modes = ["master-1", "master-2", "master-3", "server-1"].map(|role| recorded_mode(&dir.join(role)));
+    modes.contains(&Some(Mode::Required))
+        || (modes.iter().all(Option::is_none) && ebla_tabletserver::had_admin_secrets(&dir.join("server-1")))
 }
 
 /// The certificates that the flags name.
@@ -118,7 +154,7 @@ fn given(global: &Global) -> anyhow::Result<Option<TlsSettings>> {
 }
 
 /// Makes a certificate for all roles of this start; the CA stays the same.
-fn make_certificates(data_dir: &Path, plan: &Plan) -> anyhow::Result<TlsSettings> {
+fn make_certificates(data_dir: &Path, args: &Dev, plan: &Plan) -> anyhow::Result<TlsSettings> {
     let dir = data_dir.join(CERTIFICATES);
     let until = SystemTime::now() + HOLDS;
     let is_new = !dir.join("ca.key").exists();
@@ -126,15 +162,10 @@ fn make_certificates(data_dir: &Path, plan: &Plan) -> anyhow::Result<TlsSettings
     let addresses = plan.masters.iter().chain(&plan.servers);
     let mut hosts: BTreeSet<String> = addresses.map(|address| host_of(address).to_owned()).collect();
     hosts.extend(["127.0.0.1".to_owned(), "localhost".to_owned()]);
+    let advertised = args.advertise.iter().chain(&args.web.http_advertise);
+    hosts.extend(advertised.map(|advertised| host_of(&advertised.host).to_owned()));
     let node = authority.node(&hosts.into_iter().collect::<Vec<_>>(), until)?;
     Ok(TlsSettings::new(dir.join("ca.crt")).certificate(node.certificate, node.key))
-}
-
-/// A path as a shell takes it.
-fn quoted(path: &Path) -> String {
-    let path = path.to_string_lossy();
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);
-    if path.chars().all(is_plain) { path.into_owned() } else { format!("'{}'", path.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

@@ -19,7 +19,10 @@ pub async fn run(global: &Global, args: MergeTablets, out: &mut Output) -> anyho
     let both = format!("tablets {} and {}", args.id, args.other);
     if args.no_wait {
         return out.one(&object, || {
-            format!("job {id} merges {both} into tablet {tablet}: follow `ebla job show {id}`")
+            format!(
+                "job {id} merges {both} into tablet {tablet}: follow `ebla job show {id}{}`",
+                crate::hints::flags()
+            )
         });
     }
     watched::wait(&admin, id, args.patience).await?;

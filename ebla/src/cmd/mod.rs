@@ -7,6 +7,7 @@
 //! | `split.rs`, `merge.rs`, `moves.rs`, `verify.rs`, `recover.rs` | commands below `ebla tablet` |
 //! | `reconfigure.rs` | the job of `ebla table set` |
 //! | `restart_check.rs`, `rebuild.rs` | `ebla server restart-check`, `ebla masters rebuild` |
+//! | `rebuild_start.rs` | the command that starts a rebuilt master |
 //! | `written.rs`, `watched.rs` | how writes report their outcome; the wait for a job |
 //! | `feed.rs` | what watches of logs and series show |
 //! | `resume.rs` | opens a watch, also behind a message of a log |
@@ -40,6 +41,7 @@ mod moves;
 mod outcome;
 mod range;
 mod rebuild;
+mod rebuild_start;
 mod reconfigure;
 mod recover;
 mod restart_check;
@@ -179,8 +181,9 @@ fn of_shape(error: anyhow::Error, shape: &str, table: &str) -> anyhow::Error {
     if known.is_none_or(|known| known.reason() != Reason::TableNotFound) {
         return error;
     }
+    let word = ebla_proto::shell::word(table);
     let hint =
-        format!("there is no table {table}: create it with `ebla table create {table} --shape {shape}`");
+        format!("there is no table {table}: create it with `ebla table create {word} --shape {shape}`");
     ebla_client::Error::new(Reason::TableNotFound, hint).into()
 }
 
@@ -192,8 +195,7 @@ fn key_bounds(keys: &Keys, global: &Global) -> (Bytes, Bytes, Bytes) {
 
 /// Tells people something that is no answer.
 fn note(text: &str) {
-    // Nothing to be done when stderr is closed.
-    let _ = writeln!(io::stderr(), "{text}");
+    crate::stderr::print(&crate::hints::complete(text));
 }
 
 /// Stdout as the flags want it.

@@ -19,8 +19,9 @@ pub async fn move_tablet(global: &Global, args: MoveTablet, out: &mut Output) ->
     let id = admin.move_tablet(args.id, from, to).await?;
     let object = begun_json(id, args.id);
     if args.no_wait {
-        return out
-            .one(&object, || format!("job {id} moves tablet {}: follow `ebla job show {id}`", args.id));
+        return out.one(&object, || {
+            format!("job {id} moves tablet {}: follow `ebla job show {id}{}`", args.id, crate::hints::flags())
+        });
     }
     watched::wait(&admin, id, args.patience).await?;
     out.one(&object, || format!("the copy of tablet {} on server {from} is on server {to} now", args.id))

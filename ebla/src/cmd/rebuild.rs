@@ -1,6 +1,8 @@
 //! `ebla masters rebuild`: after the loss of all masters, makes a new one from the metadata that tablet
 //! servers kept.
 
+use super::rebuild_start::{Needs, Start};
+use super::role::master_address;
 use super::{backup, confirm, connect, note, output};
 use crate::cli::{Global, RebuildMasters};
 use crate::exit::Failure;
@@ -23,6 +25,8 @@ const MASTERS_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Shows the metadata that the servers kept, and makes a new master from it unless `--dry-run` is given.
 pub async fn run(global: &Global, args: RebuildMasters) -> anyhow::Result<()> {
+    let advertised = args.listen.as_ref().map(|listen| master_address(listen, args.advertise.as_ref()));
+    let advertised = advertised.transpose()?;
     let global = Global { endpoints: args.from_servers.clone(), ..global.clone() };
     let client = connect(&global, args.wait).await.context("no server in --from-servers can be asked")?;
     let backup = match &args.from_backup {
@@ -38,7 +42,7 @@ pub async fn run(global: &Global, args: RebuildMasters) -> anyhow::Result<()> {
         ));
     }
     let mut out = output(&global);
-    let (Some(address), Some(data_dir), false) = (args.listen, args.data_dir, args.dry_run) else {
+    let (Some(address), Some(data_dir), false) = (advertised, args.data_dir.clone(), args.dry_run) else {
         out.one(&found.json(), || found.text())?;
         if out.is_table() {
             note(
@@ -49,12 +53,16 @@ pub async fn run(global: &Global, args: RebuildMasters) -> anyhow::Result<()> {
         return Ok(());
     };
     found.check_free(&address)?;
+    let servers: Vec<_> =
+        found.heard.values().map(|server| (server.address.as_str(), &server.keeper)).collect();
+    let start = Start::new(&global, &args, &Needs::of(&global, &found.state, &servers).await?, &address)?;
     note(&found.text());
     confirm(args.yes, "replacing all masters of the cluster by a new one")?;
 
     let Found { cluster_id, state, heard, .. } = found;
     let (to, dir) = (address.clone(), data_dir.clone());
     let id = tokio::task::spawn_blocking(move || ebla_master::rebuild(state, &to, &dir)).await??;
+    let start = start.finish(id, &data_dir);
     let master = v1::Master { id, address: address.clone(), leader: false };
     let (client, cluster_id, master) = (&client, &cluster_id, &master);
     let told = heard.values().map(|server| async move {
@@ -66,7 +74,6 @@ pub async fn run(global: &Global, args: RebuildMasters) -> anyhow::Result<()> {
             note(&format!("the tablet server at {server} does not know the new master: {error}"));
         }
     }
-    let start = format!("ebla master --id {id} --peers {id}={address} --data-dir {}", data_dir.display());
     let object = json!({ "id": id, "address": address, "start": start });
     out.one(&object, || format!("master {id} is ready. Start it on this machine:\n{start}"))
 }

@@ -1,15 +1,16 @@
 //! `ebla master` and `ebla tabletserver`: one role until a signal or its death.
 
 use crate::again::Died;
-use crate::cli::{AuthMode, Global, Master as MasterArgs, Tabletserver};
+use crate::cli::{Advertised, Global, Master as MasterArgs, Tabletserver};
 use crate::credential::{Secrets, credential, master_keys};
 use crate::exit::Failure;
 use crate::http::{self, Pages};
+use crate::parse;
 use anyhow::Context as _;
 use ebla_master::Master;
-use ebla_proto::access::Gate;
+use ebla_proto::access::{Gate, Mode, STAYS_CLOSED, start_mode};
+use ebla_proto::address::is_wildcard;
 use ebla_tabletserver::{MemoryShares, TabletServer};
-use ebla_tls::TlsSettings;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -34,6 +35,8 @@ pub trait Role: Sized {
     fn failed(&self) -> impl Future<Output = anyhow::Error> + Send;
     /// Hands its work over and ends.
     fn stop(self) -> impl Future<Output = anyhow::Result<()>> + Send;
+    /// Ends after it has died of `error`. A role that was refused at its first start empties its directory.
+    fn abandon(self, error: &anyhow::Error) -> impl Future<Output = ()>;
 }
 
 impl Role for Master {
@@ -57,6 +60,10 @@ impl Role for Master {
 
     async fn stop(self) -> anyhow::Result<()> {
         Ok(self.stop().await?)
+    }
+
+    async fn abandon(self, _: &anyhow::Error) {
+        self.abandon().await;
     }
 }
 
@@ -82,9 +89,15 @@ impl Role for TabletServer {
     async fn stop(self) -> anyhow::Result<()> {
         Ok(self.stop().await?)
     }
+
+    async fn abandon(self, error: &anyhow::Error) {
+        if let Some(error) = error.downcast_ref() {
+            self.abandon(error).await;
+        }
+    }
 }
 
-/// SIGINT and SIGTERM, both of which ask for a clean end.
+/// SIGINT and SIGTERM, both of which ask for a clean end. Signals that make other servers reload are ignored.
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
@@ -93,6 +106,20 @@ pub struct Signals {
 impl Signals {
     /// Takes the signals over from the system's default, which is to die.
     pub fn listen() -> anyhow::Result<Self> {
+        for (name, kind) in [
+            ("SIGHUP", SignalKind::hangup()),
+            ("SIGUSR1", SignalKind::user_defined1()),
+            ("SIGUSR2", SignalKind::user_defined2()),
+        ] {
+            let mut ignored = signal(kind)?;
+            tokio::spawn(async move {
+                while ignored.recv().await.is_some() {
+                    tracing::warn!(
+                        "ignored {name}: the process rereads certificates and keys by itself, and SIGTERM stops it"
+                    );
+                }
+            });
+        }
         Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
     }
 
@@ -108,8 +135,10 @@ impl Signals {
 /// Who a master is by its flags: one that joins a cluster, or one of those that form it.
 fn master_of(args: &MasterArgs) -> anyhow::Result<ebla_master::Config> {
     let data_dir = args.data_dir.clone();
-    if let Some(listen) = &args.listen {
-        return Ok(ebla_master::Config::joining(args.join.clone(), listen.clone(), data_dir));
+    if let Some(listen) = args.listen.as_ref().filter(|_| !args.join.is_empty()) {
+        let address = master_address(listen, args.advertise.as_ref())?;
+        let config = ebla_master::Config::joining(args.join.clone(), address, data_dir);
+        return Ok(ebla_master::Config { bind: Some(listen.clone()), ..config });
     }
     let mut peers = BTreeMap::new();
     for (id, address) in &args.peers {
@@ -118,29 +147,45 @@ fn master_of(args: &MasterArgs) -> anyhow::Result<ebla_master::Config> {
         }
     }
     let id = args.id.unwrap_or_default();
-    if !peers.contains_key(&id) {
+    let Some(own) = peers.get_mut(&id) else {
         let hint = format!(
             "--peers does not name master {id}: give the addresses of all masters, including this one"
         );
         return Err(Failure::usage(hint).into());
+    };
+    let bind = args.listen.clone().unwrap_or_else(|| own.clone());
+    if args.advertise.is_some() {
+        *own = master_address(own, args.advertise.as_ref())?;
     }
-    Ok(ebla_master::Config::new(id, peers, data_dir))
+    Ok(ebla_master::Config { bind: Some(bind), ..ebla_master::Config::new(id, peers, data_dir) })
+}
+
+/// The address that a master advertises. Others must be able to connect to it.
+pub fn master_address(listen: &str, advertise: Option<&Advertised>) -> Result<String, Failure> {
+    let address = advertise.map_or_else(|| listen.to_owned(), |advertised| advertised.of(listen));
+    parse::reachable_address(&address).map_err(|_| {
+        Failure::usage(format!(
+            "others cannot connect to {address}: give the HOST:PORT at which they reach this master in --listen \
+             or --advertise"
+        ))
+    })
 }
 
 /// The addresses of masters that are known by the flags, that of this one first.
-fn addresses_of(args: &MasterArgs) -> Vec<String> {
-    let (own, others): (Vec<_>, Vec<_>) = args.peers.iter().partition(|(id, _)| Some(*id) == args.id);
+fn addresses_of(config: &ebla_master::Config) -> Vec<String> {
+    let (own, others): (Vec<_>, Vec<_>) = config.peers.iter().partition(|(id, _)| **id == config.id);
     let peers = own.into_iter().chain(others).map(|(_, address)| address);
-    args.listen.iter().chain(peers).chain(&args.join).cloned().collect()
+    config.listen.iter().chain(peers).chain(&config.joins).cloned().collect()
 }
 
 /// Runs a master.
 pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<ExitCode> {
     let master = master_of(&args)?;
-    let endpoints = addresses_of(&args);
+    let endpoints = addresses_of(&master);
     let secrets = Secrets::of_master(global, args.admin_token_file.as_deref())?;
     let config = ebla_master::Config {
-        auth: args.auth.mode().into(),
+        auth: args.auth.auth.map(Mode::from).unwrap_or_default(),
+        is_auth_given: args.auth.auth.is_some(),
         audit_keys: args.auth.audit_keys,
         unauthenticated_connections: args.auth.unauthenticated_connections,
         admin_secrets: secrets.accepted,
@@ -152,7 +197,7 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
         keys: master_keys(&args.master_keys),
         ..master
     };
-    let (origins, zone) = (args.web.http_origins, std::env::var("EBLA_ZONE").ok());
+    let (origins, zone) = (args.web.origins(args.http.as_deref()), std::env::var("EBLA_ZONE").ok());
     let http = http::Settings { endpoints, tls: config.tls.clone(), origins, zone };
     run(async { Ok(Master::start(config).await?) }, args.http.as_deref(), http).await
 }
@@ -160,21 +205,18 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
 /// Runs a tablet server.
 pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Result<ExitCode> {
     let (credential, tls) = (credential(global)?, global.tls.settings()?);
-    let shows_certificate = tls.as_ref().is_some_and(TlsSettings::proves_servers);
-    if args.auth.mode() == AuthMode::Required && credential.is_none() && !shows_certificate {
-        let hint = "with --auth required a tablet server shows masters and other servers who it is: give a \
-                    certificate with --tls-ca, --tls-cert and --tls-key, without --tls optional, or a secret \
-                    with --token-file or EBLA_TOKEN";
-        return Err(Failure::usage(hint).into());
-    }
-    let endpoints = [std::slice::from_ref(&args.listen), &args.masters].concat();
-    let (origins, zone) = (args.web.http_origins, Some(args.zone.clone()));
+    let advertise = args.advertise.map(|advertised| advertised.of(&args.listen));
+    let endpoints =
+        [std::slice::from_ref(advertise.as_ref().unwrap_or(&args.listen)), &args.masters].concat();
+    let (origins, zone) = (args.web.origins(args.http.as_deref()), Some(args.zone.clone()));
     let http = http::Settings { endpoints, tls: tls.clone(), origins, zone };
     let config = ebla_tabletserver::Config {
-        auth: args.auth.mode().into(),
+        auth: args.auth.auth.map(Mode::from).unwrap_or_default(),
+        is_auth_given: args.auth.auth.is_some(),
         audit_keys: args.auth.audit_keys,
         unauthenticated_connections: args.auth.unauthenticated_connections,
         credential,
+        advertise,
         zone: args.zone,
         memory: MemoryShares::of(args.memory),
         flush_interval: args.flush_interval.0,
@@ -189,7 +231,24 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         keys: master_keys(&args.master_keys),
         ..ebla_tabletserver::Config::new(args.masters, args.listen, args.data_dir)
     };
+    let given = args.auth.auth.map(Mode::from);
+    if start_mode(given, &config.data_dir) == Mode::Required && !config.proves_itself() {
+        let hint = "with --auth required a tablet server shows masters and other servers who it is: give a \
+                    certificate with --tls-ca, --tls-cert and --tls-key, without --tls optional, or a secret \
+                    with --token-file or EBLA_TOKEN";
+        let hint = if given.is_some() { hint.to_owned() } else { format!("{STAYS_CLOSED}; {hint}") };
+        return Err(Failure::usage(hint).into());
+    }
     run(async { Ok(TabletServer::start(config).await?) }, args.http.as_deref(), http).await
+}
+
+/// Says that other machines cannot use the address that they are told.
+pub fn warn_if_wildcard(advertised: &str) {
+    if is_wildcard(advertised) {
+        tracing::warn!(
+            "clients are told {advertised}, which other machines cannot reach: give --advertise HOST"
+        );
+    }
 }
 
 /// Says that a server in plain text can be reached from other machines.
@@ -210,6 +269,9 @@ async fn run<R: Role>(
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
     let (pages, is_encrypted) = (Pages::default(), http.tls.is_some());
+    if let Some(own) = http.endpoints.first() {
+        warn_if_wildcard(own);
+    }
     if let Some(address) = address {
         http::start(http::bind(address).await?, pages.clone(), http)?;
     }
@@ -223,7 +285,7 @@ async fn run<R: Role>(
         warn_if_open(role.address());
     }
     let mut look_at = Instant::now();
-    loop {
+    let failure = loop {
         tokio::select! {
             () = tokio::time::sleep_until(look_at) => {
                 let began = Instant::now();
@@ -231,11 +293,15 @@ async fn run<R: Role>(
                 // A server looks at each of its tablets: a hundredth of a core at most.
                 look_at = Instant::now() + READINESS_EVERY.max(100 * began.elapsed());
             }
-            error = role.failed() => return Err(error.context(Died(format!("the {}", R::NAME)))),
-            () = signals.next() => break,
+            error = role.failed() => break Some(error),
+            () = signals.next() => break None,
         }
-    }
+    };
     pages.set_ready(false);
+    if let Some(error) = failure {
+        role.abandon(&error).await;
+        return Err(error.context(Died(format!("the {}", R::NAME))));
+    }
     tracing::info!("{} is stopping; a second signal ends it at once", R::NAME);
     tokio::select! {
         stopped = role.stop() => stopped.with_context(|| format!("the {} did not stop cleanly", R::NAME))?,

@@ -32,7 +32,7 @@ pub async fn run(global: &Global, wait: Wait) -> anyhow::Result<ExitCode> {
     // A master of an older version tells no ids.
     let ids = status.warning_ids.iter().map(|id| format!(" [{id}]")).chain(std::iter::repeat(String::new()));
     for (warning, id) in status.warnings.iter().zip(ids) {
-        out.one(&object, || format!("warning: {warning}{id}"))?;
+        out.one(&object, || format!("warning: {}{id}", crate::hints::complete(warning)))?;
     }
     Ok(ExitCode::SUCCESS)
 }

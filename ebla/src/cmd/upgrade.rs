@@ -29,7 +29,7 @@ async fn status(global: &Global, wait: Wait) -> anyhow::Result<()> {
     let all_know = status.members.iter().map(|member| member.cluster_version.max(FIRST)).min();
     let object = json!({ "cluster_version": version, "all_know": all_know, "members": members });
     let mut out = output(global);
-    out.one(&object, || next_step(version, &status.members))?;
+    out.one(&object, || crate::hints::complete(&next_step(version, &status.members)))?;
     if out.is_table() && !members.is_empty() {
         out.list(&COLUMNS, &members)?;
     }

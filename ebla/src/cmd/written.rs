@@ -45,7 +45,10 @@ fn to_line(outcome: &Outcome) -> String {
         }
         Outcome::Reverted => "reverted: the write did not take effect and never will".to_owned(),
         Outcome::Unknown(ticket) => {
-            format!("unknown: no answer in time, ask for the outcome with\n  ebla outcome {ticket}")
+            format!(
+                "unknown: no answer in time, ask for the outcome with\n  ebla outcome {ticket}{}",
+                crate::hints::flags()
+            )
         }
     }
 }

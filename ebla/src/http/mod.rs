@@ -81,7 +81,6 @@ mod writes;
 pub use pages::Pages;
 
 use accounts::{Account, Accounts, Cluster};
-use anyhow::Context as _;
 use axum::extract::FromRef;
 use axum::http::{HeaderMap, StatusCode};
 use body::Capacity;
@@ -145,7 +144,10 @@ impl FromRef<Site> for Origins {
 /// When it cannot be had.
 pub async fn bind(address: &str) -> anyhow::Result<TcpListener> {
     let bound = TcpListener::bind(address).await;
-    bound.with_context(|| format!("cannot serve HTTP at {address}: choose another address with --http"))
+    bound.map_err(|error| {
+        let advice = ebla_proto::address::bind_advice(&error, "--http", "--http-advertise");
+        anyhow::Error::from(error).context(format!("cannot serve HTTP at {address}: {advice}"))
+    })
 }
 
 /// Serves HTTP until the process ends.

@@ -5,13 +5,19 @@
 
 use super::ask;
 use crate::error::Error;
+use crate::identity::Discard;
 use crate::limits::HELLO_RETRY;
 use crate::service::Shared;
 use ebla_proto::v1::HelloRequest;
 
 /// Ends when a master of another cluster says that this one had another data directory there. Only a cluster
-/// without tablet servers gives way: nothing is lost with it.
-pub(crate) async fn until_claimed(shared: Shared, directory_id: u64) -> Result<(), Error> {
+/// without tablet servers gives way: nothing is lost with it. `discard` is that of a directory which this run
+/// found empty.
+pub(crate) async fn until_claimed(
+    shared: Shared,
+    directory_id: u64,
+    discard: Option<Discard>,
+) -> Result<(), Error> {
     let request = HelloRequest { id: shared.id, directory_id, is_member: true };
     let mut claims = shared.claims.subscribe();
     while claims.changed().await.is_ok() {
@@ -23,6 +29,11 @@ pub(crate) async fn until_claimed(shared: Shared, directory_id: u64) -> Result<(
         if let Ok(Some(answer)) = ask(&shared.transport, &address, request).await
             && !answer.refusal.is_empty()
         {
+            // A server may have registered during the question.
+            let is_unused = shared.raft.view().state().servers().next().is_none();
+            if let Some(discard) = discard.filter(|_| is_unused) {
+                discard.order();
+            }
             return Err(Error::Refused(format!(
                 "{}; if a new cluster is to begin at this address, first run `ebla masters remove {}` in the \
                  other one",

@@ -16,7 +16,9 @@ use crate::raft::storage::Storage;
 use crate::raft::view::View;
 use crate::server::{listen, serve_waiting};
 use ebla_kernel::meta::{ClusterId, ClusterVersion, State};
+use ebla_proto::access::{Mode, record_mode};
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::shell;
 use ebla_proto::v1::meta_raft_service_server::MetaRaftService;
 use ebla_proto::v1::{HelloRequest, HelloResponse, Master, SendRequest, SendResponse};
 use ebla_tls::Transport;
@@ -39,7 +41,7 @@ pub(crate) async fn join(
     waiting: &Identity,
     transport: &Transport,
 ) -> Result<Identity, Error> {
-    let listener = listen(config.address(), Duration::ZERO).await?;
+    let listener = listen(config.bound_address(), Duration::ZERO).await?;
     let view = View::new(State::default());
     let access = Access::new(config, &Arc::new(Liveness::new()), &view);
     let (stopping, stop) = watch::channel(false);
@@ -70,18 +72,38 @@ async fn until_taken_in(
     let mut hosts = Hosts { named: &config.joins, cluster: None, others: Vec::new() };
     loop {
         if rounds.is_multiple_of(ROUNDS_PER_LINE) {
-            let address = config.address();
+            let (address, flags) = (shell::word(config.address()), client_flags(config));
             tracing::info!(
-                "this master waits to join: run `ebla masters add {address}`, or `ebla masters replace ID \
-                 --with {address}`"
+                "this master waits to join: run `ebla masters add {address}{flags}`, or `ebla masters replace ID \
+                 --with {address}{flags}`"
             );
         }
         rounds = rounds.wrapping_add(1);
         if let Some(answer) = hosts.ask_all(transport, request).await? {
+            if answer.requires_tokens && config.given_auth().is_none() {
+                record_mode(&config.data_dir, Mode::Required);
+            }
             return Ok(taken_in(waiting, answer));
         }
         tokio::time::sleep(JOIN_RETRY).await;
     }
+}
+
+/// The flags with which a command on this machine reaches the masters in `--join`.
+fn client_flags(config: &Config) -> String {
+    let mut flags = format!(" --endpoints {}", shell::word(&config.joins.join(",")));
+    if let Some(tls) = &config.tls {
+        flags += &format!(" --tls-ca {}", shell::path(&tls.ca));
+    }
+    if let Some(own) = config.tls.as_ref().filter(|tls| tls.proves_servers()).and_then(|tls| tls.own.as_ref())
+    {
+        // The certificate of a node allows everything.
+        flags +=
+            &format!(" --tls-cert {} --tls-key {}", shell::path(&own.certificate), shell::path(&own.key));
+    } else if !config.credential.is_none() {
+        flags += " --token-file ADMIN_TOKEN_FILE";
+    }
+    flags
 }
 
 /// The masters that a waiting one asks.

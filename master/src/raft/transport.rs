@@ -16,7 +16,7 @@ use crate::limits::{
 };
 use crate::roster::Known;
 use ebla_kernel::meta::ClusterVersion;
-use ebla_proto::access::{Line, Mode};
+use ebla_proto::access::{Gate, Line};
 use ebla_proto::v1::meta_raft_service_client::MetaRaftServiceClient;
 use ebla_proto::v1::{SendRequest, SendResponse};
 use ebla_tls::Transport;
@@ -55,8 +55,8 @@ struct Ways {
     runtime: Handle,
     view: Arc<View>,
     transport: Transport,
-    /// Whether this master asks its callers for tokens.
-    auth: Mode,
+    /// Knows whether this master asks its callers for tokens.
+    gate: Gate,
     /// Where this master is reached.
     own_address: String,
 }
@@ -149,9 +149,9 @@ impl News {
 
 impl Outbox {
     /// An outbox without peers. Call it in a runtime.
-    pub fn new(view: &Arc<View>, (transport, auth): (&Transport, Mode), own_address: &str) -> Self {
+    pub fn new(view: &Arc<View>, (transport, gate): (&Transport, Gate), own_address: &str) -> Self {
         let (runtime, view, transport) = (Handle::current(), Arc::clone(view), transport.clone());
-        let ways = Some(Ways { runtime, view, transport, auth, own_address: own_address.to_owned() });
+        let ways = Some(Ways { runtime, view, transport, gate, own_address: own_address.to_owned() });
         Self { links: Arc::new(Links { ways, ..Links::default() }) }
     }
 
@@ -385,7 +385,7 @@ impl Link {
         Some(SendRequest {
             message: bytes.into(),
             cluster_id: cluster_id.unwrap_or_default(),
-            protection: Some(self.ways.transport.protection(self.ways.auth)),
+            protection: Some(self.ways.transport.protection(self.ways.gate.mode())),
             address: self.ways.own_address.clone(),
             cluster_version: ClusterVersion::NEWEST.0,
             committed: self.ways.view.committed(),

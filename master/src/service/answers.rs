@@ -5,6 +5,7 @@ use super::Shared;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::meta::{Command, Rejection, Reply, State};
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::shell;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Response, Status};
@@ -36,7 +37,7 @@ pub(super) async fn within<T>(
 
 /// The answer when there is no such table.
 pub(crate) fn no_table(name: &str) -> ApiError {
-    let hint = format!("there is no table {name}: create it with `ebla table create {name}`");
+    let hint = format!("there is no table {name}: create it with `ebla table create {}`", shell::word(name));
     ApiError::new(Reason::TableNotFound, hint)
 }
 

@@ -14,8 +14,11 @@ use crate::roster::Known;
 use ebla_kernel::meta::{
     ClusterVersion, Command, MasterGroup, MasterStep, Reply, State, VoterChange, missed_after,
 };
+use ebla_proto::access::Mode;
+use ebla_proto::address::is_wildcard;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::masters::master_state;
+use ebla_proto::shell;
 use ebla_proto::v1::{
     AddMasterRequest, AddMasterResponse, HelloRequest, HelloResponse, ListMastersResponse, MasterSummary,
     RemoveMasterRequest, RemoveMasterResponse,
@@ -42,7 +45,7 @@ pub(super) async fn add(shared: &Shared, request: AddMasterRequest) -> Result<Ad
     let address = request.address;
     if !is_reachable(&address) {
         let hint = format!(
-            "others cannot reach a master at {address:?}: give the HOST:PORT that the new one has in --listen"
+            "others cannot reach a master at {address:?}: give the HOST:PORT that the new one advertises"
         );
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
@@ -116,6 +119,14 @@ pub(super) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
                     leader; add a third with `ebla masters add`";
         warnings.push(WarningId::TwoMasters.says(hint));
     }
+    let masters = all.iter().map(|(id, known)| ("master", *id, &known.address));
+    let servers = state.servers().filter(|server| shared.liveness.health(server.id).connected);
+    let members = masters.chain(servers.map(|server| ("tablet server", server.id.0, &server.address)));
+    warnings.extend(members.filter(|(.., address)| is_wildcard(address)).map(|(role, id, address)| {
+        WarningId::WildcardAddress.says(format!(
+            "{role} {id} advertises {address}, which other machines cannot reach: start it with --advertise HOST"
+        ))
+    }));
     warnings
 }
 
@@ -155,16 +166,15 @@ async fn answer_of(shared: &Shared, address: &str) -> Result<HelloResponse, ApiE
     match said {
         Ok(Some(answer)) => Ok(answer),
         Ok(None) => {
-            let ours = shared.roster.address_of(shared.id).unwrap_or_default();
             let hint = match is_tablet_server(&shared.transport, address).await {
                 true => format!(
                     "a tablet server answers at {address}, not a master: start a master with an empty \
-                     directory at another address, `ebla master --join {ours} --listen HOST:PORT --data-dir \
-                     DIR`, and name that address"
+                     directory at another address, `{}`, and name that address",
+                    join_command(shared, "HOST:PORT")
                 ),
                 false => format!(
-                    "no master answers at {address}: start it there with an empty directory, `ebla master \
-                     --join {ours} --listen {address} --data-dir DIR`"
+                    "no master answers at {address}: start it there with an empty directory, `{}`",
+                    join_command(shared, address)
                 ),
             };
             Err(ApiError::new(Reason::BadRequest, hint))
@@ -172,6 +182,28 @@ async fn answer_of(shared: &Shared, address: &str) -> Result<HelloResponse, ApiE
         Err(Error::Refused(why)) => Err(ApiError::new(Reason::BadRequest, why)),
         Err(other) => Err(ApiError::new(Reason::Internal, other.to_string())),
     }
+}
+
+/// The command that starts a new master with the protection of this one. Its files are on another machine.
+fn join_command(shared: &Shared, listen: &str) -> String {
+    let ours = shared.roster.address_of(shared.id).unwrap_or_default();
+    let protection = shared.transport.protection(shared.access.gate.mode());
+    let (has_tls, has_secrets) = (protection.certificate_ends_ms > 0, shared.access.has_admin_secrets());
+    let auth = match shared.access.gate.mode() {
+        Mode::Off => "",
+        Mode::Optional => " --auth optional",
+        Mode::Required => " --auth required",
+    };
+    let needs_secret = has_secrets || (protection.requires_tokens && !protection.requires_tls);
+    let flags = [
+        (needs_secret, " --admin-token-file FILE"),
+        (has_tls, " --tls-ca FILE --tls-cert FILE --tls-key FILE"),
+        (has_tls && !protection.requires_tls, " --tls optional"),
+        (shared.keys.look_every().is_some(), " --key-file FILE"),
+    ];
+    let flags: String = flags.into_iter().filter_map(|(is_needed, flag)| is_needed.then_some(flag)).collect();
+    let (ours, listen) = (shell::word(&ours), shell::word(listen));
+    format!("ebla master --join {ours} --listen {listen} --data-dir DIR{auth}{flags}")
 }
 
 /// Whether the leading master reaches a master.

@@ -4,6 +4,7 @@ use super::{Shared, stopped};
 use crate::raft::node::Input;
 use crate::raft::transport::decode;
 use ebla_kernel::meta::{ClusterId, ClusterVersion, MasterStanding, State};
+use ebla_proto::access::Mode;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::meta_raft_service_server::MetaRaftService;
 use ebla_proto::v1::{HelloRequest, HelloResponse, SendRequest, SendResponse};
@@ -58,6 +59,9 @@ impl MetaRaft {
             self.shared.roster.hear(message.from, &request.address);
             self.shared.outbox.meet(message.from, &request.address);
         }
+        if request.protection.is_some_and(|protection| protection.requires_tokens) {
+            self.shared.access.follow_peer();
+        }
         self.shared.protection.note(message.from, request.protection.unwrap_or_default());
         self.shared.versions.note_master(message.from, ClusterVersion::said(request.cluster_version));
         self.shared.outbox.hear_committed(message.from, request.committed);
@@ -88,6 +92,7 @@ impl MetaRaft {
             directory_id: self.directory_id,
             refusal: formed.and_then(|cluster| refusal(&state, cluster, request)).unwrap_or_default(),
             cluster_version: ClusterVersion::NEWEST.0,
+            requires_tokens: self.shared.access.gate.mode() == Mode::Required,
             given_id: given_id.unwrap_or(0),
             masters: self.shared.masters(),
             founders: state.masters().iter().map(|(id, directory)| (*id, *directory)).collect(),

@@ -201,6 +201,7 @@ impl ServerControl {
             time,
             starts: registered.server.starts,
             files: self.shared.liveness.files_of(registered.server.id),
+            protection: Some(self.shared.transport.protection(self.shared.access.gate.mode())),
         });
         SessionResponse { message: Some(message) }
     }

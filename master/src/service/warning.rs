@@ -77,6 +77,8 @@ warnings! {
     PlainConnections = "plain-connections";
     /// Some servers ask for no access tokens, and others do.
     TokensNotAsked = "tokens-not-asked";
+    /// A process tells others an address such as 0.0.0.0.
+    WildcardAddress = "wildcard-address";
     /// A tablet server lacks a master key of encrypted tables.
     MasterKeyMissing = "master-key-missing";
     /// A tablet server would lack a master key of encrypted tables after a restart.

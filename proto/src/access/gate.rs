@@ -2,6 +2,9 @@
 //!
 //! [`Gate::take`] replaces the tokens as a whole. A call whose token the server does not know yet waits for a
 //! moment, so that a new token works everywhere at once.
+//!
+//! A server without `--auth` may follow its cluster ([`Gate::follow`]): it requires tokens as soon as a master
+//! does. No message opens a gate that has closed.
 
 use super::audit::Audit;
 use super::caller::{Caller, Pass, Record};
@@ -12,7 +15,7 @@ use super::lobby::{Lobby, Visitor};
 use super::secret::{BadSecret, ClusterTag, Secret, hash, is_same};
 use super::stranger::Stranger;
 use super::usage::Usage;
-use crate::error::ApiError;
+use crate::error::{ApiError, Reason};
 use arc_swap::ArcSwap;
 use ebla_kernel::access::{Holder, Identity, Object, Rights};
 use ebla_kernel::ids::AccessTokenId;
@@ -20,6 +23,7 @@ use ebla_kernel::meta::{AccessTokens, ClusterId, SecretHash};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tonic::Extensions;
@@ -77,8 +81,19 @@ pub struct GateSettings {
 #[derive(Clone)]
 pub struct Gate(Arc<Parts>);
 
+/// The mode is that of the settings, and stays.
+const FIXED: u8 = 0;
+/// The mode is that of the settings until a master requires tokens.
+const FOLLOWS: u8 = 1;
+/// No master has said yet whether it requires tokens. Only known callers pass.
+const UNDECIDED: u8 = 2;
+/// A master has required tokens.
+const CLOSED: u8 = 3;
+
 struct Parts {
     settings: GateSettings,
+    /// One of the four constants above.
+    following: AtomicU8,
     lobby: Lobby,
     known: ArcSwap<Known>,
     /// Tells of every new list of tokens.
@@ -142,13 +157,46 @@ impl Gate {
     #[must_use]
     pub fn new(settings: GateSettings) -> Self {
         let lobby = Lobby::new(settings.lobby_places);
-        Self(Arc::new(Parts { settings, lobby, known: ArcSwap::default(), lists: watch::Sender::new(()) }))
+        let (following, known, lists) = (AtomicU8::new(FIXED), ArcSwap::default(), watch::Sender::new(()));
+        Self(Arc::new(Parts { settings, following, lobby, known, lists }))
     }
 
     /// Whether it asks for tokens.
     #[must_use]
     pub fn mode(&self) -> Mode {
-        self.0.settings.mode
+        match self.0.following.load(Ordering::SeqCst) {
+            UNDECIDED | CLOSED => Mode::Required,
+            _ => self.0.settings.mode,
+        }
+    }
+
+    /// Lets [`Self::hear`] close the gate. Call it before the server serves.
+    pub fn follow(&self) {
+        self.0.following.store(FOLLOWS, Ordering::SeqCst);
+    }
+
+    /// The same, and unknown callers get `UNAVAILABLE` until the first [`Self::hear`]. A stream that they opened
+    /// before it would never be checked.
+    pub fn follow_undecided(&self) {
+        self.0.following.store(UNDECIDED, Ordering::SeqCst);
+    }
+
+    /// Whether it waits for the first [`Self::hear`].
+    #[must_use]
+    pub fn is_undecided(&self) -> bool {
+        self.0.following.load(Ordering::SeqCst) == UNDECIDED
+    }
+
+    /// Notes whether a master requires tokens. Returns true if that has closed the gate.
+    pub fn hear(&self, requires_tokens: bool) -> bool {
+        let next = if requires_tokens { CLOSED } else { FOLLOWS };
+        let step = |now| matches!(now, FOLLOWS | UNDECIDED).then_some(next);
+        let has_closed = self.0.following.fetch_update(Ordering::SeqCst, Ordering::SeqCst, step).is_ok()
+            && requires_tokens;
+        if has_closed {
+            tracing::warn!("a master requires access tokens, so this server does too: add --auth required");
+        }
+        has_closed
     }
 
     /// Where new connections wait until a call is allowed on them.
@@ -242,6 +290,15 @@ impl Gate {
         let address = shown.peer.address;
         let is_asked = self.mode() != Mode::Off && call.needs != Needs::Nothing;
         let known = if is_asked { self.recognise(shown).await.map(Some) } else { Ok(None) };
+        let is_unknown = match &known {
+            Ok(known) => known.as_ref().is_some_and(|(who, _)| matches!(**who, Identity::Anonymous)),
+            Err(_) => true,
+        };
+        if is_unknown && self.is_undecided() {
+            let hint = "no master has told this server yet whether access tokens are required: try again, or \
+                        start the server with --auth";
+            return Err(ApiError::new(Reason::Unavailable, hint));
+        }
         let record = Record { gate: self.clone(), call, address };
         match known {
             Ok(Some((identity, pass))) => {

@@ -14,6 +14,7 @@
 //! | `calls.rs` | the right that each call needs |
 //! | `layer.rs` | the gate before all services of a server |
 //! | `gate.rs`, `stranger.rs` | the known tokens; why a token is not accepted |
+//! | `recorded.rs` | the mode that a data directory remembers |
 //! | `caller.rs`, `messages.rs` | the caller as services see it; which rows a request is about |
 //! | `usage.rs`, `fair_use.rs` | what a token uses of this server, and what happens at its limits |
 //! | `metered.rs` | requests and answers whose bytes count for a token |
@@ -40,6 +41,7 @@ mod lobby;
 mod messages;
 mod metered;
 mod page;
+mod recorded;
 mod secret;
 mod stranger;
 #[cfg(test)]
@@ -57,4 +59,5 @@ pub use gate::{Gate, GateSettings, Mode, Peer, Proof};
 pub use layer::{GateLayer, Gated};
 pub use limits::{LOBBY_PLACES_DEFAULT, OPEN_REQUEST_BYTES_MAX};
 pub use lobby::{Closed, Lobby, Newcomer, Visitor};
+pub use recorded::{STAYS_CLOSED, record_mode, recorded_mode, start_mode};
 pub use secret::{Secret, random_secret};

@@ -79,7 +79,8 @@ impl fmt::Display for Stranger {
             Self::Certificate(name) => write!(
                 f,
                 "no access token belongs to the certificate of {name}: create one with `ebla token create \
-                 {name} --certificate`, or give the secret of a token with --token-file or EBLA_TOKEN"
+                 {} --certificate`, or give the secret of a token with --token-file or EBLA_TOKEN",
+                crate::shell::word(name)
             ),
             Self::NothingHeard => f.write_str(
                 "no master has sent the access tokens to this server yet: try again, or another server",

@@ -34,6 +34,8 @@ pub struct Metadata {
     pub masters: Arc<Masters>,
     /// What it keeps.
     pub journal: Arc<Journal>,
+    /// The path of its `--key-file`; empty for none.
+    pub key_file: String,
 }
 
 type Pieces = mpsc::Sender<Result<v1::GetMetadataResponse, Status>>;
@@ -111,11 +113,15 @@ impl Metadata {
         let own = self.node.peers.identity().map(|own| (own.cluster_id.clone(), own.run.server));
         let before = self.registered.as_ref().map(|before| (before.cluster_id.clone(), before.server_id));
         let (cluster_id, server_id) = own.or(before).unwrap_or_default();
+        let gate = &self.node.access.gate;
         v1::MetadataKeeper {
             cluster_id,
             server_id: server_id.0,
             newest: self.replicas.newest().map(version_to_wire),
             without_masters_ms: self.node.routes.old_ms(),
+            protection: (!gate.is_undecided()).then(|| self.node.transport.protection(gate.mode())),
+            has_admin_secrets: self.node.access.has_admin_secrets(),
+            key_file: self.key_file.clone(),
         }
     }
 }

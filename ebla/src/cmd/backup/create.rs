@@ -42,7 +42,12 @@ pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
         | v1::JobState::Running
         | v1::JobState::Failed
         | v1::JobState::Cancelled => {
-            format!("backup {} is under way: follow it with `ebla job wait {}`", backup.backup_id, done.id)
+            format!(
+                "backup {} is under way: follow it with `ebla job wait {}{}`",
+                backup.backup_id,
+                done.id,
+                crate::hints::flags()
+            )
         }
     })
 }

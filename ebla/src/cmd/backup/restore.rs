@@ -32,7 +32,11 @@ pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
             | v1::JobState::Running
             | v1::JobState::Failed
             | v1::JobState::Cancelled => {
-                format!("{names} are being restored: follow it with `ebla job wait {}`", done.id)
+                format!(
+                    "{names} are being restored: follow it with `ebla job wait {}{}`",
+                    done.id,
+                    crate::hints::flags()
+                )
             }
         }
     })
