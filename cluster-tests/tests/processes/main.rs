@@ -49,6 +49,7 @@ mod reconfigure;
 mod released;
 mod restarts;
 mod rooms;
+mod round_trips;
 mod scenarios;
 mod scrub;
 mod series;

@@ -30,4 +30,6 @@ pub enum ExportFormat {
     Tsv,
     /// A JSON object on each line.
     Jsonl,
+    /// A header and a row of cells for each row, which a spreadsheet keeps as text.
+    Csv,
 }

@@ -1,11 +1,11 @@
 //! `ebla export`: all rows of a table at one timestamp, a line each, as `ebla load` takes them back.
 
-use super::load::ESCAPED_LINE;
+use super::load::{BYTES, COUNTER, ESCAPED_LINE, EXPIRY_COLUMN, TEXT_MARK, TYPE_COLUMN, misleads};
 use super::log::print_topic;
-use super::{connect, key_bounds, series, timestamp};
+use super::{connect, key_bounds, note, series, timestamp};
 use crate::cli::{Export, ExportFormat, Global};
 use crate::exit::Failure;
-use crate::output::{Format, Output};
+use crate::output::{Format, Output, counted};
 use ebla_client::{Client, Hlc, Offset, ReadLog, Row, Scan, Shape, Value};
 use ebla_kernel::text::escape;
 use futures::StreamExt as _;
@@ -34,7 +34,7 @@ pub async fn run(global: &Global, args: Export) -> anyhow::Result<ExitCode> {
                 let hint = "--from and --to are for rows with keys: choose series with --prefix";
                 return Err(Failure::usage(hint).into());
             }
-            if args.format == ExportFormat::Tsv {
+            if args.format != ExportFormat::Jsonl {
                 let hint = "points are exported as jsonl, which `ebla series write --file` takes";
                 return Err(Failure::usage(hint).into());
             }
@@ -49,15 +49,29 @@ pub async fn run(global: &Global, args: Export) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, io::stdout());
     // Not with --hex: bytes are written so that they can be read back.
     let plain = Output::new(Format::Jsonl, false);
+    if args.format == ExportFormat::Csv {
+        out.write_all(csv_header().as_bytes())?;
+    }
+    let (mut counters, mut expiring) = (0, 0);
     while let Some(row) = rows.next().await {
         let row = row?;
+        counters += u64::from(matches!(row.value, Value::Counter(_)));
+        expiring += u64::from(row.expires_ms.is_some());
         let line = match args.format {
             ExportFormat::Jsonl => json_line(&plain, &row),
             ExportFormat::Tsv => tsv_line(&row),
+            ExportFormat::Csv => csv_line(&row),
         };
         out.write_all(line.as_bytes())?;
     }
     out.flush()?;
+    if args.format == ExportFormat::Tsv && counters + expiring > 0 {
+        note(&format!(
+            "note: tsv has {} as text and leaves out the expiry of {}: --format jsonl and csv keep both",
+            counted(counters, "counter", "counters"),
+            counted(expiring, "row", "rows")
+        ));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -65,7 +79,7 @@ pub async fn run(global: &Global, args: Export) -> anyhow::Result<ExitCode> {
 async fn export_log(client: &Client, args: &Export, at: Option<Hlc>) -> anyhow::Result<ExitCode> {
     let keys = &args.keys;
     let has_bounds = keys.from.is_some() || keys.to.is_some() || keys.prefix.is_some();
-    if has_bounds || args.format == ExportFormat::Tsv {
+    if has_bounds || args.format != ExportFormat::Jsonl {
         let hint =
             "a log is exported whole, as jsonl: for one topic use `ebla log read --topic TOPIC -o jsonl`";
         return Err(Failure::usage(hint).into());
@@ -102,12 +116,15 @@ pub fn tsv_line(row: &Row) -> String {
             number.as_bytes()
         }
     };
-    match (std::str::from_utf8(&row.key), std::str::from_utf8(value)) {
-        (Ok(key), Ok(text)) if is_plain(key, text) => format!("{key}\t{text}\n"),
-        (Ok(_) | Err(_), Ok(_) | Err(_)) => {
-            format!("{ESCAPED_LINE}{}\t{}\n", on_one_line(&row.key), on_one_line(value))
+    if let (Ok(key), Ok(text)) = (std::str::from_utf8(&row.key), std::str::from_utf8(value))
+        && is_plain(key, text)
+    {
+        let line = format!("{key}\t{text}");
+        if !misleads(line.as_bytes()) {
+            return line + "\n";
         }
     }
+    format!("{ESCAPED_LINE}{}\t{}\n", on_one_line(&row.key), on_one_line(value))
 }
 
 /// Whether a line can say them as they are, and is taken for nothing else: NULs look like UTF-16, and
@@ -118,6 +135,67 @@ fn is_plain(key: &str, value: &str) -> bool {
         && !key.contains(|c: char| c.is_ascii_control())
         && !value.contains(['\n', '\0'])
         && !value.ends_with('\r')
+}
+
+/// The first line of a CSV export. Without a byte order mark, Excel does not read it as UTF-8.
+pub fn csv_header() -> String {
+    format!("\u{feff}key,value,{TYPE_COLUMN},{EXPIRY_COLUMN}\n")
+}
+
+/// A row below [`csv_header`].
+pub fn csv_line(row: &Row) -> String {
+    let (value, kind) = match &row.value {
+        Value::Bytes(bytes) => (csv_cell(bytes), BYTES),
+        Value::Counter(count) => (format!("{TEXT_MARK}{count}"), COUNTER),
+    };
+    let expires_ms = row.expires_ms.map(|ms| format!("{TEXT_MARK}{ms}")).unwrap_or_default();
+    format!("{},{value},{kind},{expires_ms}\n", csv_cell(&row.key))
+}
+
+/// Bytes as a cell that a spreadsheet shows as text and saves unchanged.
+fn csv_cell(bytes: &[u8]) -> String {
+    let text = match std::str::from_utf8(bytes).ok().filter(|text| !needs_escapes(text)) {
+        Some(text) if stays_text(text) => text.to_owned(),
+        Some(text) => format!("{TEXT_MARK}{text}"),
+        None => format!("{ESCAPED_LINE}{}", on_one_line(bytes).replace(';', "\\x3b")),
+    };
+    let needs_quotes = text.contains([',', ';', '|', '\t', '\n', '"']) || text.ends_with(' ');
+    if needs_quotes { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
+}
+
+/// Whether a spreadsheet would change control characters of a text, or find a formula inside of it. One that
+/// expects another separator ignores the quotes, and begins a cell behind that separator or a line end.
+fn needs_escapes(text: &str) -> bool {
+    let is_formula = |part: &str| part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@']);
+    text.contains(|c: char| c.is_ascii_control() && !matches!(c, '\t' | '\n'))
+        || text.ends_with('\n')
+        || text.split([';', '\t', '\n']).skip(1).any(is_formula)
+}
+
+/// The first three letters of months in common languages, and of English weekdays.
+const DATE_WORDS: &str = "abr ago agu apr ara aug avg avr bal bir cze dec des dez dic dis dub eki elo ene eyl \
+    feb fev fri gen giu gru haz hei hel huh ian iul iun jan jou jui jul jun kas kes kov kwi lap led lie lip lis \
+    lok lug lut maa maf mag mai maj mar may mei mon mrt mrz nis noi nov oca oct okt ott out paz pro rug sat sau \
+    sep set sie spa srp sty sun syy sze tam tem thu tou tue vas wed wrz";
+
+/// Truth values in common languages.
+const TRUTH_WORDS: &str = "true false wahr falsch vrai faux verdadero verdadeiro vero falso waar onwaar sant \
+    sann sand falskt falsk usann tosi epätosi prawda fałsz pravda nepravda igaz hamis doğru yanlış истина ложь";
+
+/// Whether no spreadsheet takes a text for a formula, a number, a date, an amount or a truth value.
+fn stays_text(text: &str) -> bool {
+    let (word, rest) = text.split_at(text.find(|c: char| !c.is_alphabetic()).unwrap_or(text.len()));
+    if word.is_empty() {
+        return text.is_empty() || text.starts_with(['{', '[', '<', '_', '/']);
+    }
+    let lower = word.to_lowercase();
+    if !text.contains(char::is_numeric) {
+        return !rest.trim().is_empty() || !TRUTH_WORDS.split(' ').any(|truth| truth == lower);
+    }
+    // Such as `EUR 5`, `kr 5`, `R$ 5`, and the Japanese era in `H30.1.1`.
+    let is_symbol = word.len() <= 3 && (word != lower || ["kr", "lei"].contains(&word));
+    let may_be_date = !word.is_ascii() || DATE_WORDS.split(' ').any(|date| lower.starts_with(date));
+    rest.starts_with([':', '_']) || !(is_symbol || may_be_date)
 }
 
 /// Bytes escaped, and control characters too.

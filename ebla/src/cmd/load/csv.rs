@@ -1,14 +1,15 @@
 //! Rows of cells below a line that names them. Cells are text as it stands: numbers, dates and what
-//! looks like a formula too.
+//! looks like a formula too. Only the cells of an export are decoded (`exported.rs`).
 
+use super::exported::Cells;
 use super::json::utf8;
-use super::layout::{Layout, Name};
-use super::line::LINE_BYTES_MAX;
+use super::layout::{Exported, Layout, Name};
 use super::oddity::Oddity;
-use super::row::{BYTE_ORDER_MARK, Line, LoadedRow, Parsed, is_blank};
+use super::records::{Fault, Records};
+use super::row::{Line, LoadedRow, Parsed, is_blank};
 use crate::output::counted;
-use csv_core::{ReadRecordResult, ReaderBuilder};
-use std::io::{self, BufRead, Read};
+use ebla_kernel::limits::VALUE_BYTES_MAX;
+use std::io::{self, BufRead};
 
 /// Rows of a CSV text, without those that are blank.
 pub struct CsvRows<R> {
@@ -27,6 +28,7 @@ impl<R: BufRead> CsvRows<R> {
     /// The rows of a text that begins behind the header.
     pub fn new(reader: R, layout: Layout) -> Self {
         let records = Records::new(reader, layout.separator, layout.next_line);
+        let records = if layout.is_spaced { records.spaced() } else { records };
         let names = layout.names.iter().enumerate();
         let members = names.map(|(at, name)| (at, serde_json::Value::from(name.text.clone()).to_string()));
         let is_nameless = |(at, name): (usize, &Name)| {
@@ -39,13 +41,13 @@ impl<R: BufRead> CsvRows<R> {
 
     fn parse(&mut self) -> Result<Option<Parsed>, String> {
         let (records, layout) = (&self.records, &self.layout);
+        if let Some(fault) = records.fault() {
+            return Err(fault.to_string());
+        }
         if records.cells().all(is_blank) {
             return Ok(None);
         }
-        if let Some(fault) = quoting_fault(&records.raw, layout.separator) {
-            return Err(fault.to_owned());
-        }
-        utf8(&records.raw)?;
+        utf8(records.raw())?;
         let cells: Vec<_> =
             records.cells().map(|cell| std::str::from_utf8(cell).unwrap_or_default()).collect();
         self.check_shape(&cells)?;
@@ -64,11 +66,14 @@ impl<R: BufRead> CsvRows<R> {
             ));
         }
         let key = cell(layout.key);
-        let value = match layout.value {
-            Some(at) => cell(at).to_owned(),
-            None => self.object(cell),
+        let row = match (layout.value, layout.exported) {
+            (Some(at), Some(Exported { kind, expires_ms })) => {
+                let (kind, expires_ms) = (kind.map_or("", cell), expires_ms.map_or("", cell));
+                Cells { key, value: cell(at), kind, expires_ms }.row()?
+            }
+            (Some(at), None) => LoadedRow::new(key.to_owned(), cell(at).to_owned()),
+            (None, _) => LoadedRow::new(key.to_owned(), self.object(cell)),
         };
-        let row = LoadedRow::new(key.to_owned(), value);
         row.check()?;
         let oddity = if std::mem::take(&mut self.repeats_header) {
             Some(Oddity::HeaderAgain)
@@ -80,14 +85,34 @@ impl<R: BufRead> CsvRows<R> {
         Ok(Some((row, oddity)))
     }
 
+    /// Makes sure that a rejected record which begins in `line` hides no other lines.
+    fn reject(&mut self, line: u64, why: String) -> String {
+        let (records, columns) = (&mut self.records, self.layout.names.len());
+        let is_swollen = records.cells().count() != columns || records.raw().len() > VALUE_BYTES_MAX;
+        if is_swollen && records.looks_like_rows(columns) {
+            records.keep_first_line();
+            return Fault::OpenQuote.to_string();
+        }
+        match records.next_line() - 1 {
+            last if last > line => format!("{why}; its quoted text continues to line {last}"),
+            _ => why,
+        }
+    }
+
     /// What about a row may be meant otherwise.
     fn oddity(&self, key: &str, cells: &[&str]) -> Option<Oddity> {
         let layout = &self.layout;
+        if layout.exported.is_some() {
+            return None;
+        }
+        if self.records.looks_like_rows(layout.names.len()) {
+            return Some(Oddity::RowsInCell);
+        }
         let is_key = |name: &Name| name.is_given && name.text == key.trim();
         if layout.line > 0 && layout.names.iter().any(is_key) {
             return Some(Oddity::OtherHeader);
         }
-        if self.records.raw.contains(&0) {
+        if self.records.raw().contains(&0) {
             return Some(Oddity::Nul);
         }
         match layout.value {
@@ -124,7 +149,7 @@ impl<R: BufRead> CsvRows<R> {
 
     /// The row as a JSON object; columns without a name are in it where they are not empty.
     fn object<'a>(&self, cell: impl Fn(usize) -> &'a str) -> String {
-        let mut object = String::with_capacity(2 * self.records.raw.len());
+        let mut object = String::with_capacity(2 * self.records.raw().len());
         for (at, name) in &self.members {
             let cell = cell(*at);
             if cell.is_empty() && !self.layout.names[*at].is_given {
@@ -150,194 +175,8 @@ impl<R: BufRead> Iterator for CsvRows<R> {
                 Err(error) => return Some(Err(error)),
             };
             if let Some(parsed) = self.parse().transpose() {
+                let parsed = parsed.map_err(|why| self.reject(number, why));
                 return Some(Ok(Line { number, parsed }));
-            }
-        }
-    }
-}
-
-/// The records of a CSV text, one at a time.
-pub struct Records<R> {
-    reader: R,
-    core: csv_core::Reader,
-    /// The record as it stands in the file.
-    raw: Vec<u8>,
-    /// Its cells, one behind the other, and where each ends.
-    text: Vec<u8>,
-    ends: Vec<usize>,
-    cells: usize,
-    /// The line that is next.
-    line: u64,
-}
-
-impl<R: BufRead> Records<R> {
-    /// The records of a text whose first line has this number.
-    pub fn new(reader: R, separator: u8, line: u64) -> Self {
-        let core = ReaderBuilder::new().delimiter(separator).build();
-        Self { reader, core, raw: Vec::new(), text: vec![0; 1024], ends: vec![0; 32], cells: 0, line }
-    }
-
-    /// Reads the next record that is not blank; gives the line where it begins.
-    pub fn read(&mut self) -> io::Result<Option<u64>> {
-        self.raw.clear();
-        let (mut bytes, mut cells) = (0, 0);
-        let mut begun = self.skip_mark()?;
-        loop {
-            let is_begun = !begun.is_empty();
-            let text = if is_begun { begun } else { self.reader.fill_buf()? };
-            let (result, read, written, ended) =
-                self.core.read_record(text, &mut self.text[bytes..], &mut self.ends[cells..]);
-            self.raw.extend_from_slice(&text[..read]);
-            if is_begun {
-                begun = &begun[read..];
-            } else {
-                self.reader.consume(read);
-            }
-            (bytes, cells) = (bytes + written, cells + ended);
-            match result {
-                ReadRecordResult::InputEmpty => {}
-                ReadRecordResult::OutputFull => self.text.resize(2 * self.text.len(), 0),
-                ReadRecordResult::OutputEndsFull => self.ends.resize(2 * self.ends.len(), 0),
-                ReadRecordResult::Record => break,
-                ReadRecordResult::End => return Ok(None),
-            }
-            if self.raw.len() > LINE_BYTES_MAX {
-                let message = format!(
-                    "line {}: a row of more than {LINE_BYTES_MAX} bytes begins here: check for a quote that is not closed",
-                    self.line
-                );
-                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-            }
-        }
-        self.cells = cells;
-        // Of CR LF, the parser has taken the first.
-        if self.raw.ends_with(b"\r") && self.reader.fill_buf()?.starts_with(b"\n") {
-            self.raw.push(b'\n');
-            self.reader.consume(1);
-        }
-        let blank = self.raw.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
-        let number = self.line + line_ends(&self.raw[..blank]).count() as u64;
-        let is_ended = matches!(self.raw.last(), Some(b'\r' | b'\n'));
-        self.line += line_ends(&self.raw).count() as u64 + u64::from(!is_ended);
-        self.raw.drain(..blank);
-        Ok(Some(number))
-    }
-
-    /// Skips byte order marks in front of a record, and the blank lines there. Gives back what was read
-    /// of a character that only begins like a mark.
-    fn skip_mark(&mut self) -> io::Result<&'static [u8]> {
-        loop {
-            let mut same = 0;
-            while same < BYTE_ORDER_MARK.len()
-                && self.reader.fill_buf()?.first() == Some(&BYTE_ORDER_MARK[same])
-            {
-                self.reader.consume(1);
-                same += 1;
-            }
-            match self.reader.fill_buf()?.first().copied() {
-                _ if same == BYTE_ORDER_MARK.len() => {}
-                Some(end @ (b'\r' | b'\n')) if same == 0 => {
-                    self.raw.push(end);
-                    self.reader.consume(1);
-                }
-                _ => return Ok(&BYTE_ORDER_MARK[..same]),
-            }
-        }
-    }
-
-    /// The cells of the record.
-    pub fn cells(&self) -> impl Iterator<Item = &[u8]> {
-        let ends = &self.ends[..self.cells];
-        let begins = std::iter::once(&0).chain(ends);
-        begins.zip(ends).map(|(begin, end)| &self.text[*begin..*end])
-    }
-
-    /// The line behind the record.
-    pub fn next_line(&self) -> u64 {
-        self.line
-    }
-}
-
-/// Where lines end: behind LF, CR LF, or CR alone, as old Macs write it.
-pub fn line_ends(text: &[u8]) -> impl Iterator<Item = usize> {
-    let ends =
-        move |at: &usize| text[*at] == b'\n' || (text[*at] == b'\r' && text.get(at + 1) != Some(&b'\n'));
-    (0..text.len()).filter(ends).map(|at| at + 1)
-}
-
-/// What is wrong with the quotes of a record. The parser takes such text too, and would make
-/// something else of it.
-fn quoting_fault(record: &[u8], separator: u8) -> Option<&'static str> {
-    if !record.contains(&b'"') {
-        return None;
-    }
-    let mut rest = record;
-    loop {
-        if let Some(inside) = rest.strip_prefix(b"\"") {
-            rest = inside;
-            loop {
-                let Some(quote) = rest.iter().position(|byte| *byte == b'"') else {
-                    return Some("a quote is not closed");
-                };
-                rest = &rest[quote + 1..];
-                match rest.strip_prefix(b"\"") {
-                    Some(behind) => rest = behind,
-                    None => break,
-                }
-            }
-            if !matches!(rest.first(), None | Some(b'\r' | b'\n')) && rest.first() != Some(&separator) {
-                return Some("text follows a closing quote: write a quote inside quoted text twice");
-            }
-        }
-        let next = rest.iter().position(|byte| *byte == separator)?;
-        rest = &rest[next + 1..];
-    }
-}
-
-/// A CSV text without the blanks that follow its separators.
-pub struct Unspaced<R> {
-    from: R,
-    separator: u8,
-    is_at_begin: bool,
-    /// Whether the cell began with a quote, and whether the text is inside of quotes.
-    is_quoted: bool,
-    is_inside: bool,
-}
-
-impl<R> Unspaced<R> {
-    pub fn new(from: R, separator: u8) -> Self {
-        Self { from, separator, is_at_begin: true, is_quoted: false, is_inside: false }
-    }
-
-    fn keeps(&mut self, byte: u8) -> bool {
-        if self.is_at_begin && byte == b' ' {
-            return false;
-        }
-        if self.is_at_begin && BYTE_ORDER_MARK.contains(&byte) {
-            return true;
-        }
-        if self.is_at_begin {
-            self.is_quoted = byte == b'"';
-        }
-        self.is_inside ^= self.is_quoted && byte == b'"';
-        self.is_at_begin = !self.is_inside && (byte == self.separator || matches!(byte, b'\r' | b'\n'));
-        true
-    }
-}
-
-impl<R: Read> Read for Unspaced<R> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let read = self.from.read(out)?;
-            let mut kept = 0;
-            for at in 0..read {
-                if self.keeps(out[at]) {
-                    out[kept] = out[at];
-                    kept += 1;
-                }
-            }
-            if kept > 0 || read == 0 {
-                return Ok(kept);
             }
         }
     }
@@ -443,6 +282,31 @@ mod tests {
         assert_eq!(rows("key,v,\na,1,50,\n", None), [row(2, "a", r#"{"key":"a","v":"1","column3":"50"}"#)]);
         assert_eq!(rows(",key,v\n0,a,1\n", Some("v")), [row(2, "a", "1")]);
         assert_eq!(rows("key,v,\na,1,50\n", Some("column3")), [row(2, "a", "50")]);
+    }
+
+    #[test]
+    fn stray_quotes_hide_no_rows() {
+        let lines = |text: &str| -> Vec<_> {
+            rows(text, Some("v")).into_iter().map(|(line, row)| (line, row.map(|(_, v)| v).ok())).collect()
+        };
+        let some = |value: &str| Some(value.to_owned());
+        for text in [
+            "key,v\na,\"open\nb,1\nc,2\n",
+            "key,v\r\na,\"open\r\nb,1\r\nc,\"2\"",
+            "key, v\na, \"open\nb, 1\nc, \"2\"\n",
+            "key,v\n\"a,open\nb,1\nc,2\n",
+        ] {
+            assert_eq!(lines(text), [(2, None), (3, some("1")), (4, some("2"))], "{text}");
+        }
+        let text = "key,v\na,\"open\nb,\"1\n2\"\nc,3\n";
+        assert_eq!(lines(text), [(2, None), (3, some("1\n2")), (5, some("3"))]);
+        // Two of them make valid CSV.
+        assert_eq!(lines("key,v\n\"a,1\nb,2\nc,5\"\n"), [(2, None), (3, some("2")), (4, some("5\""))]);
+        let mut valid = CsvRows::new(&b"a,\"1\nb,2\nc,5\"\n"[..], layout("key,v\n", Some("v")));
+        assert_eq!(valid.next().unwrap().unwrap().parsed.unwrap().1, Some(Oddity::RowsInCell));
+        // The lines of a cell that is meant so do not become rows.
+        let rows = rows("key,v\n,\"1\nb,2\nc,3\"\n", Some("v"));
+        assert!(rows.len() == 1 && rows[0].1.as_ref().unwrap_err().contains("to line 4"), "{rows:?}");
     }
 
     #[test]

@@ -1,94 +1,159 @@
 //! JSON that is not one object per line: an array of objects, or objects one after the other, with line
 //! breaks anywhere. It is cut into its elements, which are read as lines are, so that a
 //! file of any size takes the memory of one element and a wrong one does not hide the others.
+//!
+//! An element that lacks a closing bracket would swallow the rest of the text. So one that is no valid JSON ends
+//! at the first line that looks like the start of another element, and the text from there is read again, once.
 
 use super::json::Fields;
 use super::line::LINE_BYTES_MAX;
-use super::row::{BYTE_ORDER_MARK, Line};
-use std::io::{self, BufRead};
+use super::row::{BYTE_ORDER_MARK, Line, Parsed};
+use serde::de::IgnoredAny;
+use std::io::{self, BufRead, Cursor};
+
+/// A rejected element of this length is reported with its extent: rows may be lost in it.
+const LONG_ELEMENT_BYTES: usize = 256;
 
 /// The elements of a JSON text as rows.
 pub struct Elements<R> {
     reader: R,
+    /// The rest of a broken element. It is read before `reader`.
+    again: Cursor<Vec<u8>>,
     fields: Fields,
     cutter: Cutter,
     element: Vec<u8>,
-    /// The line that is read, counted from 1.
-    line: u64,
+    /// The first line within the element that looks like the start of another one, and its offset.
+    restart: Option<(Position, usize)>,
+    position: Position,
     is_at_end: bool,
+}
+
+/// A place in the text.
+#[derive(Clone, Copy)]
+struct Position {
+    /// Counted from 1.
+    line: u64,
+    /// Blanks at the start of the line, and whether anything else came after them.
+    indent: u64,
+    has_text: bool,
+}
+
+impl Position {
+    fn advance(&mut self, byte: u8) {
+        match byte {
+            b'\n' => *self = Self { line: self.line + 1, indent: 0, has_text: false },
+            b' ' | b'\t' if !self.has_text => self.indent += 1,
+            _ => self.has_text = true,
+        }
+    }
+
+    /// Whether this is the start of a line that is not nested in an element which begins at `begin`. That one
+    /// may stand behind the bracket of its array.
+    fn is_beside(self, begin: Self) -> bool {
+        !self.has_text && self.indent <= begin.indent + u64::from(begin.has_text)
+    }
 }
 
 impl<R: BufRead> Elements<R> {
     pub fn new(reader: R, fields: Fields) -> Self {
-        Self { reader, fields, cutter: Cutter::default(), element: Vec::new(), line: 1, is_at_end: false }
+        Self {
+            reader,
+            again: Cursor::default(),
+            fields,
+            cutter: Cutter::default(),
+            element: Vec::new(),
+            restart: None,
+            position: Position { line: 1, indent: 0, has_text: false },
+            is_at_end: false,
+        }
     }
 
     /// Reads up to the end of the next element, of which at most [`LINE_BYTES_MAX`] are kept; gives the
     /// line where it begins, or none at the end of the text.
     fn read(&mut self) -> io::Result<Option<u64>> {
         self.element.clear();
-        let mut begin = None;
-        loop {
-            let text = self.reader.fill_buf()?;
-            if text.is_empty() {
-                self.is_at_end = true;
-                return Ok(begin);
-            }
-            // What of the element stands in this piece of the text.
-            let mut first = begin.map(|_| 0);
-            let mut end = None;
-            for (at, byte) in text.iter().enumerate() {
-                match self.cutter.step(*byte) {
-                    Place::Between => end = first.map(|_| at),
-                    Place::Inside => _ = first.get_or_insert(at),
-                    Place::Last => {
-                        first.get_or_insert(at);
-                        end = Some(at + 1);
-                    }
-                }
-                if first.is_some() {
-                    begin.get_or_insert(self.line);
-                }
-                if end.is_some() {
+        let (mut begin, mut is_ended) = (None::<Position>, false);
+        while !is_ended {
+            let is_again = !self.again.fill_buf()?.is_empty();
+            let text =
+                if is_again || self.is_at_end { self.again.fill_buf()? } else { self.reader.fill_buf()? };
+            self.is_at_end |= text.is_empty();
+            is_ended = text.is_empty();
+            let mut used = 0;
+            while !is_ended && let Some(&byte) = text.get(used) {
+                let is_full = self.element.len() > LINE_BYTES_MAX;
+                let is_beside = byte == b'{' && begin.is_some_and(|begin| self.position.is_beside(begin));
+                let must_end = (is_beside && (is_again || is_full)) || (is_full && self.restart.is_some());
+                if must_end || self.cutter.is_next_element(byte) {
+                    self.cutter.leave_element();
+                    is_ended = true;
                     break;
                 }
-                self.line += u64::from(*byte == b'\n');
+                if is_beside {
+                    self.restart.get_or_insert((self.position, self.element.len()));
+                }
+                let place = self.cutter.step(byte);
+                is_ended = place == Place::Last || (place == Place::Between && begin.is_some());
+                if place != Place::Between {
+                    begin.get_or_insert(self.position);
+                    self.element.extend((!is_full).then_some(byte));
+                } else if is_ended {
+                    break;
+                }
+                self.position.advance(byte);
+                used += 1;
             }
-            let stop = end.unwrap_or(text.len());
-            if self.element.len() <= LINE_BYTES_MAX {
-                self.element.extend_from_slice(&text[first.unwrap_or(stop)..stop]);
-            }
-            self.reader.consume(stop);
-            if end.is_some() {
-                return Ok(begin);
-            }
+            if is_again { self.again.consume(used) } else { self.reader.consume(used) }
         }
+        // No restart is noted in text that is read again, so that text is used up here.
+        if let Some((position, offset)) = self.restart.take().filter(|_| !is_json(&self.element)) {
+            self.again = Cursor::new(self.element.split_off(offset));
+            self.position = position;
+            self.cutter.leave_element();
+        }
+        Ok(begin.map(|begin| begin.line))
     }
+
+    /// The row of the element that begins in `line`.
+    fn parse(&self, line: u64) -> Result<Option<Parsed>, String> {
+        let bytes = self.element.len();
+        if bytes > LINE_BYTES_MAX {
+            return Err(format!(
+                "longer than {LINE_BYTES_MAX} bytes: if the rows are nested inside, extract them first"
+            ));
+        }
+        self.fields.parse(&self.element).map_err(|why| {
+            if bytes < LONG_ELEMENT_BYTES || is_json(&self.element) {
+                return why;
+            }
+            let last =
+                line + self.element.trim_ascii_end().iter().filter(|byte| **byte == b'\n').count() as u64;
+            format!("{why}; no row is loaded from its {bytes} bytes, which end in line {last}")
+        })
+    }
+}
+
+fn is_json(text: &[u8]) -> bool {
+    serde_json::from_slice::<IgnoredAny>(text).is_ok()
 }
 
 impl<R: BufRead> Iterator for Elements<R> {
     type Item = io::Result<Line>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while !self.is_at_end {
+        loop {
             let number = match self.read() {
                 Ok(Some(number)) => number,
                 Ok(None) => break,
                 Err(error) => return Some(Err(error)),
             };
-            let parsed = match self.element.len() {
-                bytes if bytes > LINE_BYTES_MAX => Err(format!(
-                    "longer than {LINE_BYTES_MAX} bytes: if the rows are nested inside, extract them first"
-                )),
-                _ => self.fields.parse(&self.element),
-            };
-            if let Some(parsed) = parsed.transpose() {
+            if let Some(parsed) = self.parse(number).transpose() {
                 return Some(Ok(Line { number, parsed }));
             }
         }
         if std::mem::take(&mut self.cutter.is_in_array) {
             let parsed = Err("the array does not end: check whether the file is cut off".to_owned());
-            return Some(Ok(Line { number: self.line, parsed }));
+            return Some(Ok(Line { number: self.position.line, parsed }));
         }
         None
     }
@@ -114,13 +179,25 @@ struct Cutter {
     depth: u64,
     is_in_string: bool,
     is_escaped: bool,
+    /// The byte that opened the element, and the last one outside of strings that is no blank.
+    opening: u8,
+    last: u8,
 }
 
 impl Cutter {
+    fn leave_element(&mut self) {
+        *self = Self { is_in_array: self.is_in_array, ..Self::default() };
+    }
+
+    /// Whether an object begins where the element must have the name of a field: the element lacks its end.
+    fn is_next_element(&self, byte: u8) -> bool {
+        (byte, self.depth, self.opening, self.last) == (b'{', 1, b'{', b',')
+    }
+
     fn step(&mut self, byte: u8) -> Place {
         if self.is_in_string && byte == b'\n' {
             // No string goes over a line: a quote is missing, and what follows is read again.
-            *self = Self { is_in_array: self.is_in_array, ..Self::default() };
+            self.leave_element();
             return Place::Between;
         }
         if self.is_in_string {
@@ -142,8 +219,11 @@ impl Cutter {
                 _ if byte.is_ascii_whitespace() && !self.is_in_element => return Place::Between,
                 // It stands between files that were joined; no element begins with one of its bytes.
                 _ if BYTE_ORDER_MARK.contains(&byte) && !self.is_in_element => return Place::Between,
-                _ => self.is_in_element = true,
+                _ => (self.is_in_element, self.opening) = (true, byte),
             }
+        }
+        if !byte.is_ascii_whitespace() {
+            self.last = byte;
         }
         match byte {
             b'"' => self.is_in_string = true,
@@ -201,6 +281,32 @@ mod tests {
         assert_eq!(lines, [(1, false), (1, false), (2, false), (2, false), (3, false), (3, true)]);
         let said = rows("// \"made by\n{\"k\":1,\"v\":\"1}\n{\"k\":2,\"v\":2}");
         assert_eq!(said.iter().map(|(_, value)| value.is_ok()).collect::<Vec<_>>(), [false, false, true]);
+    }
+
+    #[test]
+    fn an_element_without_its_end_does_not_hide_others() {
+        let (good, nested) = (r#"{"k":2,"v":2}"#, "{\n \"k\":3,\n \"v\":[\n  {\"k\":9,\"v\":9}\n ]\n}");
+        for broken in [r#"{"k":1,"v":1"#, r#"{"k":1,"v":{"a":[1"#, r#"{"k":1,"v":"#, r#"{"k":1,"v":"1}"#] {
+            for (begin, between, end) in [("", "\n", ""), ("[", ",\n ", "]"), ("[\r\n", ",\r\n", "\r\n]\r\n")]
+            {
+                let text = format!("{begin}{}{end}", [broken, good, broken, nested, good].join(between));
+                let values: Vec<_> = rows(&text).into_iter().map(|(_, value)| value.ok()).collect();
+                let values: Vec<_> = values.iter().map(Option::as_deref).collect();
+                assert_eq!(values, [None, Some("2"), None, Some(r#"[{"k":9,"v":9}]"#), Some("2")], "{text}");
+            }
+        }
+        assert_eq!(rows(&format!("[{{\"k\":1,\"v\":1,{good}]"))[1..], [(1, Ok("2".to_owned()))]);
+        // On one line, nothing tells where the next element begins.
+        let lost = rows(&format!("[{{\"k\":1,\"v\":\"1}},{}]", [good; 50].join(",")));
+        assert!(lost[0].1.as_ref().is_err_and(|why| why.contains("no row is loaded from its 7")), "{lost:?}");
+        // An element that is valid stays whole, however it is indented.
+        assert_eq!(rows(&nested.replace(' ', "")).len(), 1);
+    }
+
+    #[test]
+    fn many_open_elements_take_linear_time() {
+        let lines = rows(&"{\"v\":[\n".repeat(30_000)).into_iter().map(|(line, _)| line);
+        assert!(lines.eq(1..=30_000));
     }
 
     #[test]

@@ -37,8 +37,8 @@ const NO_TEXT: [(&[u8], &str); 8] = [
     (b"\0\0\xfe\xff", "UTF-32: convert it, as with `iconv -f UTF-32 -t UTF-8`"),
 ];
 
-/// What stands at this place of a tar archive.
-const TAR: (usize, &[u8]) = (257, b"ustar");
+/// What stands at this place of a tar archive, as POSIX and GNU write it. Text may have the letters there.
+const TAR: (usize, [&[u8]; 2]) = (257, [b"ustar\0", b"ustar  \0"]);
 
 /// How often a file may be packed with gzip: some programs pack what was packed.
 const GZIP_LAYERS_MAX: usize = 2;
@@ -118,10 +118,16 @@ impl Text {
     }
 }
 
+/// Whether a TSV file that begins with this line, which lacks its LF, would be taken for a packed file, or for
+/// one whose lines end in CR.
+pub fn misleads(line: &[u8]) -> bool {
+    no_text(line).is_some() || (line.len() >= HEAD_BYTES && ends_lines_in_cr(line, LoadFormat::Tsv))
+}
+
 /// What a file is that holds no text.
 fn no_text(head: &[u8]) -> Option<&'static str> {
-    let (at, mark) = TAR;
-    if head.get(at..).is_some_and(|rest| rest.starts_with(mark)) {
+    let (at, marks) = TAR;
+    if head.get(at..).is_some_and(|rest| marks.iter().any(|mark| rest.starts_with(mark))) {
         return Some("a tar archive: unpack it, as with `tar -xf FILE`, and load the files in it");
     }
     NO_TEXT.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, what)| *what)

@@ -1,9 +1,11 @@
 //! How a CSV file is laid out: what separates its cells, and which line names them. Both are found by
 //! looking for the field of the key; where that leaves a doubt, the user is asked for a flag.
 
-use super::csv::{CsvRows, Records, Unspaced, line_ends};
+use super::csv::CsvRows;
+use super::exported::{EXPIRY_COLUMN, TYPE_COLUMN};
 use super::input::{READ_BYTES, Source};
 use super::json::{Fields, lacks};
+use super::records::{Fault, Records, line_ends};
 use super::row::Lines;
 use crate::output::counted;
 use std::io::{self, BufReader, Read as _};
@@ -45,6 +47,16 @@ pub struct Layout {
     pub key: usize,
     pub value: Option<usize>,
     pub takes_short_rows: bool,
+    /// None unless `ebla export` wrote the file.
+    pub exported: Option<Exported>,
+    has_open_quote: bool,
+}
+
+/// The columns in which an export has the type and the expiry of a value.
+#[derive(Clone, Copy, Debug)]
+pub struct Exported {
+    pub kind: Option<usize>,
+    pub expires_ms: Option<usize>,
 }
 
 /// Name of a column; those without one are called `column1`, `column2` and so on.
@@ -59,12 +71,7 @@ impl Layout {
     pub fn rows(self, text: Source) -> io::Result<Lines> {
         let mut text = BufReader::with_capacity(READ_BYTES, text);
         io::copy(&mut text.by_ref().take(self.above_bytes), &mut io::sink())?;
-        Ok(if self.is_spaced {
-            let text = BufReader::with_capacity(READ_BYTES, Unspaced::new(text, self.separator));
-            Box::new(CsvRows::new(text, self))
-        } else {
-            Box::new(CsvRows::new(text, self))
-        })
+        Ok(Box::new(CsvRows::new(text, self)))
     }
 
     fn column(&self, field: &str, role: &str) -> Result<usize, String> {
@@ -116,6 +123,9 @@ pub fn find(head: &[u8], is_whole: bool, wanted: &Wanted) -> Result<Layout, Stri
             widest(likely.unwrap_or_else(|| layouts(first_line).collect()))?
         }
     };
+    if layout.has_open_quote && wanted.header_row != Some(0) {
+        return Err(format!("line {}: a quote in the header is not closed: close it", layout.line));
+    }
     if !is_whole && from_line(head, layout.next_line).is_empty() {
         return Err(format!(
             "line {}: the header does not end within the first {HEADER_END_MAX} bytes of the file: check for a \
@@ -168,8 +178,12 @@ fn with_columns(mut layout: Layout, header: &[u8], wanted: &Wanted) -> Result<La
     let another = "; if another line names the fields, give --header-row LINE, 0 for none";
     let key = layout.column(&wanted.fields.key, "key");
     layout.key = key.map_err(|why| said(&layout, why + if layout.line > 0 { another } else { "" }))?;
-    if let Some(field) = &wanted.fields.value {
+    let [kind, expires_ms] = [TYPE_COLUMN, EXPIRY_COLUMN].map(|name| layout.column(name, "value").ok());
+    let is_export = kind.or(expires_ms).is_some();
+    if let Some(field) = wanted.fields.value.as_deref().or(is_export.then_some("value")) {
         let value = layout.column(field, "value").map_err(|why| said(&layout, why))?;
+        let kind = kind.filter(|_| field.eq_ignore_ascii_case("value"));
+        layout.exported = is_export.then_some(Exported { kind, expires_ms });
         layout.value = Some(value);
         return Ok(layout);
     }
@@ -207,7 +221,7 @@ fn layout_at(head: &[u8], line: u64, separator: u8, wanted: &Wanted) -> Option<L
     let mut next_line = records.next_line();
     let is_spaced = names.len() > 1 && names[1..].iter().all(|name| name.starts_with(' '));
     if is_spaced {
-        let mut records = Records::new(BufReader::new(Unspaced::new(text, separator)), separator, line);
+        records = Records::new(text, separator, line).spaced();
         number = records.read().ok()??;
         (names, next_line) = (names_of(&records), records.next_line());
     }
@@ -225,6 +239,8 @@ fn layout_at(head: &[u8], line: u64, separator: u8, wanted: &Wanted) -> Option<L
         key: 0,
         value: None,
         takes_short_rows: wanted.takes_short_rows,
+        exported: None,
+        has_open_quote: records.fault() == Some(Fault::OpenQuote),
     })
 }
 
@@ -324,7 +340,7 @@ mod tests {
 
     #[test]
     fn a_header_that_is_cut_is_none() {
-        for head in ["id,a,b", "Title\n\nid,a", "id,\"a\n\n"] {
+        for head in ["id,a,b", "Title\n\nid,a"] {
             let why = find(head.as_bytes(), false, &wanted("id")).unwrap_err();
             assert!(why.contains("does not end within"), "{head}: {why}");
             assert!(find(head.as_bytes(), true, &wanted("id")).is_ok(), "{head}");
@@ -351,6 +367,7 @@ mod tests {
             ("name;a,b\n", "--separator"),
             ("id,a,a\n", "--value-field"),
             ("id,id\n", "appears twice"),
+            ("id,\"a\n1,2\n", "line 1: a quote in the header is not closed"),
             ("", "empty"),
             ("\n\n", "empty"),
         ] {

@@ -11,6 +11,7 @@
 //! | `input.rs`, `decode.rs`, `line.rs` | bytes to text and lines |
 //! | `shape.rs`, `layout.rs` | finds the format of the file; the separator and the header of a CSV file |
 //! | `tsv.rs`, `json.rs`, `document.rs`, `csv.rs` | text to rows (`row.rs`) |
+//! | `records.rs`, `exported.rs` | the cells of a CSV file; those that `ebla export` wrote |
 //! | `oddity.rs` | what is loaded as it stands and may be meant otherwise |
 //! | `chunk.rs` | rows to groups that are written at once |
 //! | `account.rs`, `dry_run.rs` | counts and reports every line; `--dry-run` |
@@ -21,18 +22,21 @@ mod csv;
 mod decode;
 mod document;
 mod dry_run;
+mod exported;
 mod input;
 mod json;
 mod layout;
 mod line;
 mod oddity;
+mod records;
 mod row;
 mod shape;
 #[cfg(test)]
 mod tests;
 mod tsv;
 
-pub use input::{Source, json_lines, open};
+pub use exported::{BYTES, COUNTER, EXPIRY_COLUMN, TEXT_MARK, TYPE_COLUMN};
+pub use input::{Source, json_lines, misleads, open};
 pub use tsv::ESCAPED_LINE;
 
 use super::{connect, output};
@@ -42,8 +46,8 @@ use account::Account;
 use anyhow::Context as _;
 use bytes::Bytes;
 use chunk::{Chunk, Loaded};
-use ebla_client::{Batch, Client, Error, Outcome, Reason, Shape as Meaning, Value, WriteOptions};
-use ebla_proto::clock::wall_ms;
+use ebla_client::{Batch, Client, Error, Hlc, Outcome, Reason, Shape as Meaning, Value, WriteOptions};
+use ebla_proto::clock::{wall_ms, whole_ms};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use row::LoadedRow;
 use serde_json::{Value as Json, json};
@@ -51,7 +55,7 @@ use shape::{ReadAs, Shape};
 use std::collections::HashSet;
 use std::io;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// Chunks that are written at once; with a chunk's bound, at most some ten MiB.
@@ -116,7 +120,7 @@ async fn load(
     let (read_as, chunks) = read(shape, file).await?;
     account.begin(read_as);
     let options = WriteOptions { ack: args.ack.ack };
-    let mut load = Loading { client, table: args.table, options, account };
+    let mut load = Loading { client, table: args.table, options, account, clock: None };
     let result = load.run(chunks).await;
     if result.is_ok() {
         load.account.note_if_empty();
@@ -161,6 +165,27 @@ struct Loading {
     table: String,
     options: WriteOptions,
     account: Account,
+    /// Read when the first row with an expiry comes.
+    clock: Option<Clock>,
+}
+
+/// The time of the cluster. Servers count a time to live by it, and the clock of this machine may differ.
+#[derive(Clone, Copy)]
+struct Clock {
+    read_at: Instant,
+    ms: u64,
+}
+
+impl Clock {
+    /// Falls back on the clock of this machine: a `crdt` table takes writes without its leader.
+    async fn of(client: &Client, table: &str) -> Self {
+        let ms = client.now(table).await.map_or_else(|_| wall_ms(), Hlc::ms);
+        Self { read_at: Instant::now(), ms }
+    }
+
+    fn now_ms(self) -> u64 {
+        self.ms + whole_ms(self.read_at.elapsed())
+    }
 }
 
 /// How the rows of a chunk ended.
@@ -193,10 +218,19 @@ impl Loading {
         let mut writes = FuturesUnordered::new();
         let mut keys: HashSet<Bytes> = HashSet::new();
         let mut result = Ok(());
-        while let Some(chunk) = chunks.recv().await {
+        while result.is_ok() {
+            // Writes proceed while a pipe is silent. Otherwise their deadlines would pass.
+            let chunk = tokio::select! {
+                chunk = chunks.recv() => chunk,
+                Some(written) = writes.next() => {
+                    result = self.settle(written, &mut keys);
+                    continue;
+                }
+            };
             let chunk = match chunk {
-                Ok(chunk) => chunk,
-                Err(error) => {
+                None => break,
+                Some(Ok(chunk)) => chunk,
+                Some(Err(error)) => {
                     result = Err(anyhow::Error::new(error).context("cannot read the rest of the file"));
                     break;
                 }
@@ -211,7 +245,14 @@ impl Loading {
                 break;
             }
             keys.extend(chunk.rows.iter().map(|at| at.row.key.clone()));
-            writes.push(write(self.client.clone(), self.table.clone(), self.options, chunk.rows));
+            if self.clock.is_none() && chunk.rows.iter().any(|at| at.row.expires_ms.is_some()) {
+                // Writes in flight must not wait for the clock.
+                while let Some(written) = writes.next().await {
+                    result = result.and(self.settle(written, &mut keys));
+                }
+                self.clock = Some(Clock::of(&self.client, &self.table).await);
+            }
+            writes.push(write(self.client.clone(), self.table.clone(), self.options, self.clock, chunk.rows));
         }
         // Whatever happened, what is in flight is accounted for.
         while let Some(written) = writes.next().await {
@@ -241,7 +282,13 @@ impl Loading {
     }
 }
 
-async fn write(client: Client, table: String, options: WriteOptions, rows: Vec<Loaded>) -> Written {
+async fn write(
+    client: Client,
+    table: String,
+    options: WriteOptions,
+    clock: Option<Clock>,
+    rows: Vec<Loaded>,
+) -> Written {
     if rows.is_empty() {
         return Written { rows, ends: Vec::new() };
     }
@@ -255,7 +302,7 @@ async fn write(client: Client, table: String, options: WriteOptions, rows: Vec<L
     if !places.is_empty() {
         send(&client, &table, batch, options, &places, &mut ends).await;
     }
-    let now_ms = wall_ms();
+    let now_ms = clock.map_or_else(wall_ms, Clock::now_ms);
     let (mut places, mut batch) = (Vec::new(), Batch::new());
     for (place, at) in rows.iter().enumerate().filter(|(place, _)| ends[*place].is_loaded()) {
         places.push(place);

@@ -40,6 +40,8 @@ pub enum Oddity {
     NamelessColumn,
     /// A field of the object stands in it twice.
     FieldTwice,
+    /// A quoted cell holds lines that look like rows.
+    RowsInCell,
 }
 
 impl Oddity {
@@ -96,6 +98,9 @@ impl fmt::Display for Oddity {
                 "has text in a column without a name, which is loaded too: a number or text that contains the separator needs quotes"
             }
             Self::FieldTwice => "a field appears twice in the object: the last one counts",
+            Self::RowsInCell => {
+                "a quoted cell holds several lines that look like rows, and is loaded as one value: check for a stray quote"
+            }
         })
     }
 }

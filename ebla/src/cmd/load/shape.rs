@@ -168,6 +168,7 @@ impl ReadAs {
         });
         if let Some(layout) = &self.layout {
             object["separator"] = char::from(layout.separator).to_string().into();
+            object["export"] = layout.exported.is_some().into();
             object["header_line"] = layout.line.into();
             object["fields"] = layout.names.iter().map(|name| name.text.clone()).collect();
         }
@@ -191,6 +192,9 @@ impl fmt::Display for ReadAs {
             f.write_str(", unpacked with gzip")?;
         }
         let Some(layout) = &self.layout else { return Ok(()) };
+        if layout.exported.is_some() {
+            f.write_str(", written by ebla export")?;
+        }
         let separator = char::from(layout.separator).escape_default();
         match layout.line {
             0 => write!(f, ", cells separated by '{separator}', no header"),

@@ -129,6 +129,96 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
     vec(prop_oneof![8 => special, 1 => any::<u8>()], 0..60)
 }
 
+/// Bytes that spreadsheets and the detection of formats take for something else, and others.
+fn datum() -> impl Strategy<Value = Vec<u8>> {
+    let pieces =
+        "' \\: \\x41 = + - @ ; , \" \t \n \r 007 1e5 key value true Jan ä \u{feff} sep= BZh91AY&SY {";
+    let pieces: Vec<&str> = pieces.split(' ').chain([" "]).collect();
+    prop_oneof![
+        bytes(),
+        vec(prop::sample::select(pieces), 0..5).prop_map(|parts| parts.concat().into_bytes())
+    ]
+}
+
+/// Rows with any key, value and expiry. A counter has no expiry.
+fn stored_row() -> impl Strategy<Value = Row> {
+    let count = prop_oneof![any::<i64>(), prop::sample::select(vec![0, i64::MIN, i64::MAX])];
+    let value = prop_oneof![
+        4 => (datum().prop_map(|bytes| Value::Bytes(bytes.into())), any::<Option<u64>>()),
+        1 => (count.prop_map(Value::Counter), Just(None)),
+    ];
+    let row =
+        |(key, (value, expires_ms)): (Vec<u8>, _)| Row { key: key.into(), value, ts: Hlc(7), expires_ms };
+    (datum().prop_filter("no key is empty", |key| !key.is_empty()), value).prop_map(row)
+}
+
+/// Exports rows in every format, and checks what comes back.
+fn check_round_trip(stored: &[Row]) {
+    let plain = Output::new(Format::Jsonl, false);
+    let loaded =
+        |row: &Row| LoadedRow { key: row.key.clone(), value: row.value.clone(), expires_ms: row.expires_ms };
+    let exact = Ok((stored.iter().map(loaded).collect(), vec![]));
+    let json: String = stored.iter().map(|row| export::json_line(&plain, row)).collect();
+    let csv = export::csv_header() + &stored.iter().map(export::csv_line).collect::<String>();
+    for (name, file) in [("t.jsonl", &json), ("t.json", &json), ("t.csv", &csv)] {
+        assert_eq!(rows(&[name], file.as_bytes()), exact, "{file}");
+    }
+    let as_text = |row: &Row| match &row.value {
+        Value::Bytes(bytes) => LoadedRow::new(row.key.clone(), bytes.clone()),
+        Value::Counter(count) => LoadedRow::new(row.key.clone(), count.to_string()),
+    };
+    let tsv: String = stored.iter().map(export::tsv_line).collect();
+    assert_eq!(rows(&["t.tsv"], tsv.as_bytes()), Ok((stored.iter().map(as_text).collect(), vec![])), "{tsv}");
+}
+
+fn text_row(key: &str, value: &str) -> Row {
+    Row {
+        key: key.to_owned().into(),
+        value: Value::Bytes(value.to_owned().into()),
+        ts: Hlc(7),
+        expires_ms: None,
+    }
+}
+
+#[test]
+fn an_export_is_not_taken_for_another_kind_of_file() {
+    check_round_trip(&[]);
+    check_round_trip(&[text_row("k", &"a\tb\rc".repeat(20_000)), text_row("l", "v")]);
+    // A tar archive has these letters at byte 257.
+    for padding in 200..260 {
+        check_round_trip(&[text_row("k", &("x".repeat(padding) + "mustard"))]);
+    }
+}
+
+#[test]
+fn cells_of_an_export_stay_text_in_a_spreadsheet() {
+    let cell = |text: &str| export::csv_line(&text_row("k", text))[2..].replace(",bytes,\n", "");
+    let marked = "=1+1|+1|-1|@A1| =1|＝1|007|1e5|12345678901234567890|2024-03-05|12:30|5%|(5)|$5|EUR 5|SEPT2|\
+        March 1|März 5|H30.1.1|TRUE|wahr|#N/A|'a|\\:a";
+    for text in marked.split('|') {
+        assert_eq!(cell(text), format!("'{text}"));
+    }
+    for text in ["", "hello", "order 12", "user:7", "settings:7", "Zürich", "true story", "[1]", "/a/1"] {
+        assert_eq!(cell(text), text);
+    }
+    assert_eq!(cell("a;=1+1"), "\\:a\\x3b=1+1");
+    assert_eq!(cell("a\r\nb"), "\\:a\\x0d\\x0ab");
+    assert_eq!(cell("a;\"b\"\nc"), "\"a;\"\"b\"\"\nc\"");
+}
+
+#[test]
+fn only_the_header_of_an_export_makes_marks_count() {
+    let value = |text: &str, flags: &[&str]| read(&[&["t.csv"], flags].concat(), text.as_bytes()).unwrap();
+    let one = |key: &str, value: &str| (vec![(key.to_owned(), value.to_owned())], vec![]);
+    let of_value = ["--value-field", "value"];
+    assert_eq!(value("key,value,type\n'1,\\:\\x41,counter\n", &of_value), one("'1", "\\:\\x41"));
+    // As a spreadsheet saves it, with a column that someone has added.
+    let saved = "key;value;note;ebla_type;ebla_expires_ms\r\n'1;\\:\\x41;new; Bytes;\r\n";
+    assert_eq!((value(saved, &[]), value(saved, &of_value)), (one("1", "A"), one("1", "A")));
+    let damaged = export::csv_header() + "a,1.2E+18,counter,\nb,v,bytes,1.8E+12\nc,v,text,\nd,\\:\\,bytes,\n";
+    assert_eq!(value(&damaged, &[]), (vec![], vec![2, 3, 4, 5]));
+}
+
 /// Text with what needs care in a CSV file.
 fn cell() -> impl Strategy<Value = String> {
     prop::string::string_regex("[a-c\"',;\t\n ä]{0,6}").unwrap()
@@ -155,6 +245,11 @@ proptest! {
         }
         let want = cells.iter().enumerate().map(|(at, (key, value))| (format!("{at}{key}"), value.clone())).collect();
         prop_assert_eq!(read(&["t.csv", "--value-field", "v"], text.as_bytes()), Ok((want, vec![])));
+    }
+
+    #[test]
+    fn exported_files_come_back(stored in vec(stored_row(), 1..6)) {
+        check_round_trip(&stored);
     }
 
     #[test]
