@@ -13,7 +13,8 @@ const SHOWN_BYTES = 20_000
 
 /** Reads the row of a key, and shows it. */
 export async function openRow(place, table, key) {
-  const path = `${tablePath(table)}/rows/${percent(bytesOf(key))}`
+  // In the path, the browser would remove the keys `.` and `..`.
+  const path = `${tablePath(table)}/rows/-?key=${percent(bytesOf(key))}`
   const version = await read(path)
   const [old, editor] = [make('div', {}), make('div', {})]
   const versions = [version].filter(Boolean)
@@ -22,7 +23,7 @@ export async function openRow(place, table, key) {
   const older = make('button', {
     onclick: async () => {
       const before = BigInt(versions.at(-1).ts) - 1n
-      const found = await read(`${path}?at=${before}`).catch(error => {
+      const found = await read(`${path}&at=${before}`).catch(error => {
         note(error.status === 410 ? 'Older versions are not kept any more.' : error.message)
         return undefined
       })

@@ -69,7 +69,7 @@ function rotate(token, done) {
     verb: 'Make a new secret',
     check: () => 'Give the new secret to each program that uses this token.',
     run: async () => {
-      const made = await order(`tokens/${name(token)}:rotate`, { keep: keep.value })
+      const made = await order(`tokens/-:rotate?name=${name(token)}`, { keep: keep.value })
       done()
       tellSecret(`New secret of ${made.name}`, made.secret)
       return `${made.name} has a new secret.`
@@ -83,7 +83,7 @@ function revoke(token, done) {
     verb: 'Revoke',
     check: () => 'Servers would refuse it within two seconds, and end its streams.',
     run: async () => {
-      await get(`tokens/${name(token)}`, { method: 'DELETE' })
+      await get(`tokens/-?name=${name(token)}`, { method: 'DELETE' })
       done()
       return `${token.name} is revoked.`
     },

@@ -34,6 +34,7 @@ mod export;
 mod fair_use;
 mod faults;
 mod http;
+mod http_headers;
 mod load;
 mod logs;
 mod long_rows;

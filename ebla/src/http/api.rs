@@ -3,7 +3,9 @@
 
 use super::accounts::Account;
 use super::answers::Answer;
+use super::conditions::Conditions;
 use super::endpoint::{self, Operation, Parameters};
+use super::headers::admit;
 use super::listen::{IsPlain, Stalls};
 use super::query::Query;
 use super::trouble::Trouble;
@@ -29,7 +31,7 @@ pub struct Call {
     pub parameters: Parameters,
     pub query: Query,
     pub headers: HeaderMap,
-    /// The method and the path.
+    /// The method and the path, with the parameters that the query gave.
     pub target: String,
     /// Whether the connection is not encrypted.
     pub is_plain: bool,
@@ -105,17 +107,23 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     site.check_line(is_plain, address)?;
     // The body of an answer to HEAD is left out on its way.
     let method = if parts.method == Method::HEAD { "GET" } else { parts.method.as_str() };
-    let (operation, parameters) = endpoint::find(method, parts.uri.path())?;
-    let query = Query::parse(parts.uri.query().unwrap_or_default())?;
+    let (operation, mut parameters) = endpoint::find(method, parts.uri.path())?;
+    let mut query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let (upgrade, stalls) = (parts.extensions.remove(), parts.extensions.remove().unwrap_or_default());
-    let target = format!("{method} {}", parts.uri.path());
+    let target = format!("{method} {}{}", parts.uri.path(), parameters.fill_from(&mut query));
     let mut headers = parts.headers;
     session::translate_scheme(&mut headers);
     session::show_cookie(&mut headers);
     let account =
         if operation.is_for_all() { site.stranger() } else { site.let_in(&headers, address).await? };
+    let (body, _verified) = admit((&parts.method, operation), &headers, body, site.bodies()).await?;
+    let conditions = parts.method.is_safe().then(|| Conditions::of(&headers));
     let call = Call { site, account, parameters, query, headers, target, is_plain, stalls, upgrade };
-    run(operation, call, body).await
+    let response = run(operation, call, body).await?;
+    match conditions {
+        Some(conditions) => conditions.apply_to_read(response),
+        None => Ok(response),
+    }
 }
 
 async fn run(operation: Operation, call: Call, body: Body) -> Answer {

@@ -1,20 +1,27 @@
-//! Conditions of writes, from the headers `If-Match` and `If-None-Match`.
+//! Preconditions: the headers `If-Match`, `If-None-Match` and `If-Unmodified-Since` (RFC 9110, 13).
 //!
 //! A server checks one condition together with the write: the row has this version, or it does not exist. Any
 //! other condition is judged by the version that the row has now. The write then insists on that version.
+//!
+//! A read is judged by the `ETag` of its response, so its handler needs to know nothing of conditions.
 
-use crate::parse;
-use axum::http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH};
-use axum::http::{HeaderMap, HeaderValue};
-use ebla_client::{Condition, Hlc};
+use super::answers::Answer;
+use super::trouble::Trouble;
+use axum::extract::Request;
+use axum::http::header::{ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use ebla_client::{Condition, Hlc, Reason};
+use std::time::UNIX_EPOCH;
 
 /// Versions that a header names.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Tags {
     /// `*`: every version.
     Any,
-    /// These; others that it names are none.
-    These(Vec<Hlc>),
+    /// These, without their quotes.
+    These(Vec<String>),
 }
 
 /// Who decides whether conditions hold.
@@ -31,6 +38,8 @@ pub enum Judge {
 pub struct Conditions {
     has: Option<Tags>,
     has_not: Option<Tags>,
+    /// The last second since 1970 in which the row may have been written.
+    unmodified_since: Option<u64>,
 }
 
 /// A version as a tag.
@@ -38,9 +47,37 @@ pub fn tag(ts: Hlc) -> HeaderValue {
     HeaderValue::try_from(format!("\"{}\"", ts.0)).expect("digits and quotes may stand in a header")
 }
 
-/// Whether a reader has this version already.
-pub fn knows(headers: &HeaderMap, ts: Hlc) -> bool {
-    Tags::of(headers, IF_NONE_MATCH).is_some_and(|tags| tags.have(ts))
+/// The text of a tag. Proxies that compress answers weaken their tags, which still name one version.
+fn opaque(tag: &str) -> &str {
+    tag.trim_start_matches("W/").trim_matches('"')
+}
+
+/// The version that the text of a tag names.
+fn version(opaque: &str) -> Option<Hlc> {
+    opaque.parse().ok().filter(|ts| *ts > 0).map(Hlc)
+}
+
+/// An HTTP date in seconds since 1970. RFC 9110 says to ignore a header with any other text.
+fn seconds(date: &HeaderValue) -> Option<u64> {
+    let text = date.to_str().ok()?;
+    // The parser rejects two kinds of well-formed dates: those before 1970 and those with a wrong weekday.
+    let is_early = |year: &str| year.parse::<u16>().is_ok_and(|year| year < 1970);
+    if text.ends_with(" GMT") && text.get(12..16).is_some_and(is_early) {
+        return Some(0);
+    }
+    let on = |day| httpdate::parse_http_date(&format!("{day}{}", text.get(3..)?)).ok();
+    let on_any_day = || ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"].into_iter().find_map(on);
+    let time = httpdate::parse_http_date(text).ok().or_else(on_any_day)?;
+    Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs())
+}
+
+/// Applies the conditions of a request to a page outside of `/v1`.
+///
+/// # Errors
+/// As [`Conditions::apply_to_read`].
+pub async fn guard_page(request: Request, next: Next) -> Answer {
+    let conditions = Conditions::of(request.headers());
+    conditions.apply_to_read(next.run(request).await)
 }
 
 impl Tags {
@@ -53,15 +90,14 @@ impl Tags {
         if tags.contains(&"*") {
             return Some(Self::Any);
         }
-        // Proxies that compress answers weaken their tags.
-        let version = |tag: &&str| parse::version_ts(tag.trim_start_matches("W/").trim_matches('"')).ok();
-        Some(Self::These(tags.iter().filter_map(version).map(Hlc).collect()))
+        Some(Self::These(tags.into_iter().map(|tag| opaque(tag).to_owned()).collect()))
     }
 
-    fn have(&self, ts: Hlc) -> bool {
+    /// Whether they match something that exists and has this tag, or has none.
+    fn have(&self, tag: Option<&str>) -> bool {
         match self {
             Self::Any => true,
-            Self::These(versions) => versions.contains(&ts),
+            Self::These(tags) => tags.iter().any(|named| Some(named.as_str()) == tag),
         }
     }
 }
@@ -69,27 +105,64 @@ impl Tags {
 impl Conditions {
     /// Those of a request.
     pub fn of(headers: &HeaderMap) -> Self {
-        Self { has: Tags::of(headers, IF_MATCH), has_not: Tags::of(headers, IF_NONE_MATCH) }
+        let has = Tags::of(headers, IF_MATCH);
+        // A version is more exact than a date.
+        let unmodified_since = headers.get(IF_UNMODIFIED_SINCE).filter(|_| has.is_none()).and_then(seconds);
+        Self { has, has_not: Tags::of(headers, IF_NONE_MATCH), unmodified_since }
     }
 
     /// Who can judge them.
     pub fn judge(&self) -> Judge {
         match (&self.has, &self.has_not) {
-            (None, None) => Judge::Server(None),
-            (Some(Tags::These(versions)), None) if versions.len() == 1 => {
-                Judge::Server(Some(Condition::TsIs(versions[0])))
+            (None, None) if self.unmodified_since.is_none() => Judge::Server(None),
+            (Some(Tags::These(tags)), None) if tags.len() == 1 => {
+                version(&tags[0]).map_or(Judge::Here, |ts| Judge::Server(Some(Condition::TsIs(ts))))
             }
             (None, Some(Tags::Any)) => Judge::Server(Some(Condition::Absent)),
-            (Some(_), _) | (None, Some(Tags::These(_))) => Judge::Here,
+            (Some(_), _) | (None, None | Some(Tags::These(_))) => Judge::Here,
         }
     }
 
     /// The condition that a write must insist on while the row has this version, or does not exist. None: the
     /// headers exclude the write.
     pub fn insist(&self, ts: Option<Hlc>) -> Option<Condition> {
-        let has = |tags: &Tags| ts.is_some_and(|ts| tags.have(ts));
-        let holds = self.has.as_ref().is_none_or(has) && !self.has_not.as_ref().is_some_and(has);
-        holds.then(|| ts.map_or(Condition::Absent, Condition::TsIs))
+        let Some(ts) = ts else { return self.has.is_none().then_some(Condition::Absent) };
+        let tag = ts.0.to_string();
+        (self.is_expected(Some(&tag)) && !self.is_known(Some(&tag))).then_some(Condition::TsIs(ts))
+    }
+
+    /// The response to a read: 304 if the caller has it. An error stays as it is.
+    ///
+    /// # Errors
+    /// 412 if the caller expects another version.
+    pub fn apply_to_read(&self, response: Response) -> Answer {
+        if !response.status().is_success() {
+            return Ok(response);
+        }
+        let etag = response.headers().get(ETAG);
+        let tag = etag.and_then(|tag| tag.to_str().ok()).map(opaque);
+        if !self.is_expected(tag) {
+            let hint = "this is not the version that If-Match or If-Unmodified-Since asks for: read it \
+                without the header";
+            return Err(Trouble::new(StatusCode::PRECONDITION_FAILED, Reason::ConditionFailed, hint));
+        }
+        if self.is_known(tag) {
+            let headers: HeaderMap = etag.map(|etag| (ETAG, etag.clone())).into_iter().collect();
+            return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+        }
+        Ok(response)
+    }
+
+    /// Whether `If-Match` and `If-Unmodified-Since` hold for something that exists.
+    fn is_expected(&self, tag: Option<&str>) -> bool {
+        let written = tag.and_then(version).map(|ts| ts.ms() / 1_000);
+        self.has.as_ref().is_none_or(|tags| tags.have(tag))
+            && self.unmodified_since.zip(written).is_none_or(|(since, written)| written <= since)
+    }
+
+    /// Whether `If-None-Match` names it.
+    fn is_known(&self, tag: Option<&str>) -> bool {
+        self.has_not.as_ref().is_some_and(|tags| tags.have(tag))
     }
 }
 
@@ -135,10 +208,41 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_names_the_versions_that_it_knows() {
-        let headers = |value| HeaderMap::from_iter([(IF_NONE_MATCH, HeaderValue::from_static(value))]);
-        let knows = |value| knows(&headers(value), Hlc(7));
-        assert!(knows("\"7\"") && knows("W/\"7\"") && knows("\"6\", \"7\"") && knows("*"));
-        assert!(!knows("\"6\"") && !knows(""));
+    fn a_date_is_compared_with_the_second_of_the_version() {
+        let noon_ms = 946_728_000_000;
+        let now = [None, Some(Hlc::new(noon_ms + 999, 7)), Some(Hlc::new(noon_ms + 1_000, 0))];
+        for (date, holds) in [
+            ("Sat, 01 Jan 2000 12:00:00 GMT", [true, true, false]),
+            ("Saturday, 01-Jan-00 12:00:00 GMT", [true, true, false]),
+            ("Sat Jan  1 12:00:00 2000", [true, true, false]),
+            ("Mon, 01 Jan 2000 12:00:00 GMT", [true, true, false]),
+            ("Mon, 01 Jan 0001 00:00:00 GMT", [true, false, false]),
+            ("yesterday", [true, true, true]),
+        ] {
+            let since = conditions(&[(IF_UNMODIFIED_SINCE, date)]);
+            assert_eq!(now.map(|ts| since.insist(ts).is_some()), holds, "{date}");
+            assert_eq!(since.judge() == Judge::Here, holds.contains(&false), "{date}");
+            assert!(conditions(&[(IF_UNMODIFIED_SINCE, date), (IF_MATCH, "*")]).insist(now[2]).is_some());
+        }
+    }
+
+    #[test]
+    fn a_read_is_judged_by_its_response() {
+        // A row, a list without a tag, and an error.
+        for (name, value, statuses) in [
+            (IF_NONE_MATCH, "\"6\", W/\"7\"", [304, 200, 404]),
+            (IF_NONE_MATCH, "\"6\"", [200, 200, 404]),
+            (IF_NONE_MATCH, "", [200, 200, 404]),
+            (IF_NONE_MATCH, "*", [304, 304, 404]),
+            (IF_MATCH, "\"7\"", [200, 412, 404]),
+            (IF_MATCH, "\"6\"", [412, 412, 404]),
+            (IF_MATCH, "*", [200, 200, 404]),
+        ] {
+            let row = ([(ETAG, tag(Hlc(7)))], "v").into_response();
+            let responses = [row, "[]".into_response(), StatusCode::NOT_FOUND.into_response()];
+            let conditions = conditions(&[(name.clone(), value)]);
+            let status = |response| conditions.apply_to_read(response).into_response().status().as_u16();
+            assert_eq!(responses.map(status), statuses, "{name}: {value}");
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! Every address below `/v1`, with what the server does there. The OpenAPI document has the same ones: a test
 //! compares them.
 
-use super::percent::decode;
+use super::percent::{decode, encode};
+use super::query::Query;
 use super::trouble::Trouble;
 use axum::http::header::ALLOW;
 use axum::http::{HeaderValue, StatusCode};
@@ -177,14 +178,28 @@ pub static ENDPOINTS: &[Endpoint] = &[
 /// The one parameter that may have any byte in it, also `/` and `:`. It goes up to the end of the path.
 const KEY: &str = "key";
 
-/// What stands in a path in place of the parameters, in their order.
+/// Stands in a path for a parameter that the query gives: `rows/-?key=..`. Browsers remove `.` and `..` from
+/// a path, also when they are percent-encoded.
+const IN_QUERY: &str = "-";
+
+/// The parameters of a path with their names, in their order.
 #[derive(Debug)]
-pub struct Parameters(std::vec::IntoIter<Bytes>);
+pub struct Parameters(std::vec::IntoIter<(&'static str, Bytes)>);
 
 impl Parameters {
+    /// Replaces each `-` with the field of the same name, if the query has it. Returns those fields as text.
+    pub fn fill_from(&mut self, query: &mut Query) -> String {
+        let open = self.0.as_mut_slice().iter_mut().filter(|(_, value)| *value == IN_QUERY);
+        let filled = open.filter_map(|(name, value)| {
+            *value = query.take_bytes(name)?;
+            Some(format!("?{name}={}", encode(value)))
+        });
+        filled.collect()
+    }
+
     /// The next one, as bytes.
     pub fn next_bytes(&mut self) -> Bytes {
-        self.0.next().unwrap_or_default()
+        self.0.next().map(|(_, value)| value).unwrap_or_default()
     }
 
     /// The next one, as text.
@@ -235,14 +250,15 @@ pub fn find(method: &str, path: &str) -> Result<(Operation, Parameters), Trouble
     Err(refused.with_header(ALLOW, allowed))
 }
 
-fn read(found: &[&str]) -> Result<Parameters, Trouble> {
-    let bytes: Option<Vec<Bytes>> = found.iter().map(|text| decode(text).map(Bytes::from)).collect();
+fn read(found: &[(&'static str, &str)]) -> Result<Parameters, Trouble> {
+    let bytes: Option<Vec<_>> =
+        found.iter().map(|(name, text)| Some((*name, decode(text)?.into()))).collect();
     let hint = "a `%` in the address begins no byte: write it as %25";
     bytes.map(|bytes| Parameters(bytes.into_iter())).ok_or_else(|| Trouble::bad_request(hint))
 }
 
 /// What stands in `path` in place of the parameters of a template; none when it does not fit.
-fn fit<'a>(template: &str, path: &'a str) -> Option<Vec<&'a str>> {
+fn fit<'a>(template: &'static str, path: &'a str) -> Option<Vec<(&'static str, &'a str)>> {
     let (mut template, mut path, mut found) = (template, path, Vec::new());
     while let Some((before, rest)) = template.split_once('{') {
         let (name, after) = rest.split_once('}')?;
@@ -254,7 +270,7 @@ fn fit<'a>(template: &str, path: &'a str) -> Option<Vec<&'a str>> {
         if value.is_empty() {
             return None;
         }
-        found.push(value);
+        found.push((name, value));
         (template, path) = (after, &path[value.len()..]);
     }
     (template == path).then_some(found)
@@ -266,7 +282,7 @@ mod tests {
 
     fn asked(method: &str, path: &str) -> (Operation, Vec<Bytes>) {
         let (operation, parameters) = find(method, path).unwrap();
-        (operation, parameters.0.collect())
+        (operation, parameters.0.map(|(_, value)| value).collect())
     }
 
     fn refused(method: &str, path: &str) -> StatusCode {

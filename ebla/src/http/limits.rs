@@ -35,6 +35,14 @@ pub const CONDITION_LOOKS_MAX: usize = 10;
 /// with several letters.
 pub const BATCH_BODY_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
 
+/// Longest body with a digest. It is in memory until it is verified, also if it is a file. No other body in
+/// memory is longer.
+pub const DIGEST_BODY_BYTES_MAX: usize = BATCH_BODY_BYTES_MAX;
+
+/// Bytes by which a gzip stream may exceed twice its data. Encoders add far less, and a stream of empty
+/// blocks would never reach the limit of its route.
+pub const GZIP_OVERHEAD_BYTES_MAX: u64 = 1024 * 1024;
+
 /// Longest body with an order to the cluster: a new table may name some hundred keys.
 pub const ORDER_BODY_BYTES_MAX: usize = 1024 * 1024;
 

@@ -2,6 +2,7 @@
 
 use super::answers::Answer;
 use super::api::Call;
+use super::body::{kind_of, status_of};
 use super::limits::{BODY_CHUNKS_AHEAD, BODY_TIMEOUT, LOAD_BYTES_MIN, LOADS_MAX};
 use super::query::Query;
 use super::trouble::Trouble;
@@ -71,17 +72,25 @@ pub async fn load(mut call: Call, body: Body) -> Answer {
     // The body comes while its first rows are written.
     let passing = pass_on(body, sender, || call.site.loads().must_yield());
     let (loaded, ()) = tokio::join!(load_body(client, args, Box::new(file)), passing);
-    let (account, rejected, result) = loaded?;
+    let (account, rejected, result) = loaded.map_err(trouble_of)?;
     let trouble = match result {
         Ok(()) if rejected == 0 => return Ok(Json(account).into_response()),
         Ok(()) => {
             let hint = format!("{rejected} lines were rejected, all others are loaded: see `messages`");
             Trouble::new(StatusCode::UNPROCESSABLE_ENTITY, Reason::BadRequest, hint)
         }
-        Err(error) => error.into(),
+        Err(error) => trouble_of(error),
     };
     let fields = account.as_object().into_iter().flatten();
     Err(fields.fold(trouble, |trouble, (name, value)| trouble.with_field(name, value.clone())))
+}
+
+/// A file that cannot be read is the fault of the sender.
+fn trouble_of(error: anyhow::Error) -> Trouble {
+    match error.downcast_ref::<io::Error>() {
+        Some(cause) => Trouble::new(status_of(cause.kind()), Reason::BadRequest, format!("{error:#}")),
+        None => error.into(),
+    }
 }
 
 /// The flags of the command, as fields of the query.
@@ -159,7 +168,7 @@ async fn pass_on(body: Body, file: mpsc::Sender<io::Result<Bytes>>, must_yield: 
                 Err(io::Error::new(ErrorKind::TimedOut, hint))
             }
             Ok(Some(Ok(chunk))) if chunk.is_empty() => continue,
-            Ok(Some(chunk)) => chunk.map_err(io::Error::other),
+            Ok(Some(chunk)) => chunk.map_err(|error| io::Error::new(kind_of(&error), error.to_string())),
             Ok(None) => Ok(Bytes::new()),
             Err(_) => Err(ErrorKind::TimedOut.into()),
         };

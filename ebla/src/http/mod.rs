@@ -7,6 +7,7 @@
 //!                    │ origin.rs    may the web page call?
 //!                    │ endpoint.rs  what does the request ask for?
 //!                    │ accounts.rs  a client that shows the caller's token
+//!                    │ headers.rs   do its headers change its meaning?
 //!                    └─▶ rows.rs, cluster.rs ...
 //! ```
 //!
@@ -23,6 +24,7 @@
 //! | `origin.rs`, `session.rs` | web pages that may call; the token of a browser |
 //! | `accounts.rs` | connections to the cluster in the name of callers |
 //! | `query.rs`, `percent.rs`, `body.rs` | parts of a request |
+//! | `headers.rs`, `digest.rs` | headers that change the meaning of a request; checksums of bodies |
 //! | `answers.rs`, `lines.rs` | answers with one object or a list; answers of any length |
 //! | `trouble.rs` | errors as responses |
 //! | `rows.rs`, `scan.rs` | single rows; rows of a range |
@@ -50,11 +52,13 @@ mod conditions;
 mod console;
 mod consumer;
 mod deliveries;
+mod digest;
 mod document;
 mod endpoint;
 mod events;
 mod flags;
 mod groups;
+mod headers;
 mod heat_map;
 mod influx;
 mod limits;
@@ -83,6 +87,7 @@ pub use pages::Pages;
 use accounts::{Account, Accounts, Cluster};
 use axum::extract::FromRef;
 use axum::http::{HeaderMap, StatusCode};
+use axum::middleware::from_fn;
 use body::Capacity;
 use ebla_client::{Reason, TlsSettings};
 use ebla_proto::access::Mode;
@@ -168,7 +173,8 @@ pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow:
         streams: Arc::new(Semaphore::new(limits::STREAMS_MAX)),
         loads: Places::default(),
     }));
-    let routes = pages::routes().merge(console::routes()).fallback(api::answer).with_state(site);
+    let routes = pages::routes().merge(console::routes()).route_layer(from_fn(conditions::guard_page));
+    let routes = routes.fallback(api::answer).with_state(site);
     tokio::spawn(listen::serve(listener, transport, routes));
     Ok(())
 }

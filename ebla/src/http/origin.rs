@@ -20,7 +20,8 @@ use ebla_tls::host_of;
 use std::net::{IpAddr, SocketAddr};
 
 /// Headers that pages of other origins may send.
-const SENT: &str = "authorization, content-type, idempotency-key, if-match, if-none-match, last-event-id";
+const SENT: &str = "authorization, content-digest, content-encoding, content-md5, content-type, digest, \
+    idempotency-key, if-match, if-none-match, if-unmodified-since, last-event-id, repr-digest";
 
 /// Headers of answers that they may read.
 const READ: &str = "etag, retry-after";

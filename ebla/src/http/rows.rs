@@ -2,7 +2,7 @@
 
 use super::answers::Answer;
 use super::api::Call;
-use super::conditions::{knows, tag};
+use super::conditions::tag;
 use super::limits::{DELTA_BODY_BYTES_MAX, VALUE_BODY_BYTES_MAX};
 use super::trouble::Trouble;
 use super::writes::answer;
@@ -12,8 +12,8 @@ use crate::output::Notation;
 use crate::parse;
 use axum::Json;
 use axum::body::Body;
+use axum::http::HeaderValue;
 use axum::http::header::{CONTENT_TYPE, ETAG};
-use axum::http::{HeaderValue, StatusCode};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use ebla_client::{Action, Cause, MalformedTicket, Ticket, Value};
@@ -34,9 +34,6 @@ pub async fn get(mut call: Call) -> Answer {
         return Err(anyhow::Error::from(Failure::key_not_found(hint)).into());
     };
     let tag = tag(cell.ts);
-    if knows(&call.headers, cell.ts) {
-        return Ok((StatusCode::NOT_MODIFIED, [(ETAG, tag)]).into_response());
-    }
     let (kind, value) = match cell.value {
         Value::Bytes(bytes) => ("application/octet-stream", bytes),
         Value::Counter(count) => ("text/plain", Bytes::from(count.to_string())),
