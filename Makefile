@@ -127,6 +127,7 @@ sim: deps ## check the models, then run many simulator seeds; SEEDS=20000, or ex
 	$(if $(SEED),,"$(TARGET_DIR)/release/models")
 	"$(TARGET_DIR)/release/sim" $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 	$(if $(SEED),,"$(TARGET_DIR)/release/sim" --journals --seeds $(SEEDS))
+	$(if $(SEED),,"$(TARGET_DIR)/release/sim" --deaths --seeds 2000)
 	$(if $(SEED),,SPLIT_SEEDS=$(SEEDS) ROOM_SEEDS=1000 cargo test --locked --release -p ebla-kernel \
 		--test split_world --test room_world)
 

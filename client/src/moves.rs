@@ -67,14 +67,58 @@ impl Admin {
     /// Forgets a server that is gone and holds nothing.
     ///
     /// # Errors
-    /// `SERVER_NOT_FOUND`, `NOT_MOVABLE`, `UNAVAILABLE` and what a master reports.
+    /// `NOT_MOVABLE` while it is connected, holds copies, or may hold writes to a `crdt` table that it has not
+    /// delivered; `SERVER_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
     pub async fn forget_server(&self, server_id: u64) -> Result<(), Error> {
+        self.forget_server_with_costs(server_id).await.map(drop)
+    }
+
+    /// As [`Self::forget_server`]. Returns the tables of which failovers may have dropped writes that only this
+    /// server had: these never reach a loss ledger.
+    ///
+    /// # Errors
+    /// As [`Self::forget_server`].
+    pub async fn forget_server_with_costs(&self, server_id: u64) -> Result<Vec<v1::Cost>, Error> {
         let mut lost = false;
         let request = v1::ForgetServerRequest { server_id };
         let call = |mut admin: AdminClient| async move { admin.forget_server(request).await };
         match self.call(Kind::Change(self.client.timeout), &mut lost, call).await {
-            Err(error) if lost && error.reason() == Reason::ServerNotFound => Ok(()),
-            forgotten => forgotten.map(drop),
+            Err(error) if lost && error.reason() == Reason::ServerNotFound => Ok(Vec::new()),
+            forgotten => Ok(forgotten?.costs),
+        }
+    }
+
+    /// What [`Self::declare_dead`] would cost now. Changes nothing.
+    ///
+    /// # Errors
+    /// `NOT_MOVABLE` for a server that is connected or has been offline for seconds only; `SERVER_NOT_FOUND`,
+    /// `NOT_FINALIZED`, `UNAVAILABLE` and what a master reports.
+    pub async fn plan_declare_dead(&self, server_ids: Vec<u64>) -> Result<v1::DeclareDeadResponse, Error> {
+        let request = v1::DeclareDeadRequest { server_ids, confirmed: false };
+        let call = |mut admin: AdminClient| {
+            let request = request.clone();
+            async move { admin.declare_dead(request).await }
+        };
+        self.ask(call).await
+    }
+
+    /// Gives up servers that are gone for good. **What only they hold is lost**, and the masters never accept
+    /// them again. Returns the costs at once; the cluster elects leaders and builds new copies afterwards.
+    ///
+    /// # Errors
+    /// As [`Self::plan_declare_dead`].
+    pub async fn declare_dead(&self, server_ids: Vec<u64>) -> Result<v1::DeclareDeadResponse, Error> {
+        let planned = self.plan_declare_dead(server_ids.clone()).await?;
+        let (request, mut lost) = (v1::DeclareDeadRequest { server_ids, confirmed: true }, false);
+        let call = |mut admin: AdminClient| {
+            let request = request.clone();
+            async move { admin.declare_dead(request).await }
+        };
+        match self.call(Kind::Change(self.client.timeout), &mut lost, call).await {
+            // If the answer of the first try was lost, the second one finds nothing left to lose.
+            Ok(_) if lost => Ok(planned),
+            Err(error) if lost && error.reason() == Reason::ServerNotFound => Ok(planned),
+            declared => declared,
         }
     }
 }

@@ -30,7 +30,7 @@ export function openServers(place) {
 const stateOf = ({ state, silent_ms: silent }) => [make('span', { class: `state ${state === 'up' ? 'good' : state === 'draining' ? 'warn' : 'bad'}` }, state), state === 'down' && ` for ${duration(silent)}`]
 
 function serverCard(server, done) {
-  const isGone = server.state === 'down' && server.tablets === 0
+  const isGone = server.state === 'down' && server.tablets === 0 && !server.undelivered_tables && !server.dead
   const button = (name, act) => make('button', { id: name, onclick: () => act(server, done) }, name)
   const facts = [['State', stateOf(server)], ['Duty', DUTIES[server.duty]], ['Address', server.address], ['Zone', server.zone],
     ['Disk', server.disk_bytes ? `${bytes(server.disk_bytes_free)} of ${bytes(server.disk_bytes)} are free` : 'not known yet']]
@@ -38,7 +38,8 @@ function serverCard(server, done) {
     server.alarm && make('p', { class: 'failed' }, server.alarm),
     factList(facts),
     make('p', { class: 'buttons' }, server.duty === 'serves' && button('Drain', drain), server.duty !== 'leaves' && button('Empty', empty),
-      server.duty !== 'serves' && button('Activate', activate), isGone && button('Forget', forget)))
+      server.duty !== 'serves' && button('Activate', activate), isGone && button('Forget', forget),
+      server.state === 'down' && !server.dead && button('Declare dead', declareDead)))
 }
 
 function drain(server, done) {
@@ -83,6 +84,25 @@ async function activate(server, done) {
   await order(`servers/${server.id}:activate`)
   note(`s${server.id} may lead and hold copies again.`, 'good')
   done()
+}
+
+function declareDead(server, done) {
+  const path = `servers/${server.id}:declare-dead`
+  giveOrder({
+    title: `Declare s${server.id} dead`,
+    intro: 'The cluster gives up all data that only this server holds, and never accepts it again.',
+    verb: 'Declare dead',
+    check: async () => {
+      const { costs } = await order(path, { dry_run: true })
+      const line = ({ table: name, tablets, meaning }) => make('li', {}, `${name ?? 'The server'}${tablets.length ? `, ${some(tablets.length, 'tablet')}` : ''}: ${meaning}`)
+      return costs.length ? make('ul', {}, costs.map(line)) : 'No data would be lost.'
+    },
+    run: async () => {
+      await order(path)
+      done()
+      return `s${server.id} is declared dead.`
+    },
+  })
 }
 
 function forget(server, done) {

@@ -50,7 +50,7 @@ pub use masters::{Masters, RebuildMasters};
 pub use restarts::Restarts;
 pub use room::{ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
 pub use series::{ListSeries, QuerySeries, Series, Show, WriteSeries};
-pub use server::{CheckRestart, DiscardCopies, EmptyServer, Server, ServerAct};
+pub use server::{CheckRestart, DeclareDead, DiscardCopies, EmptyServer, Server, ServerAct};
 pub use shape::{PlaceFlags, Shape, ShapeFlags};
 pub use table::{
     AutoMerge, CreateTable, DropTable, Eviction, Kind, Policy, SetTable, Switch, Table, TableName,

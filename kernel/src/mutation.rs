@@ -263,6 +263,8 @@ pub enum Mutation {
     AbsenceIsAnOrder,
     /// Metadata that was rebuilt continues with the next epochs.
     RebuiltEpochsRepeat,
+    /// A server that was declared dead registers again.
+    DeadServerReturns,
     /// A leader whose own copy is wrong has the others rebuilt from it.
     RepairedFromDamaged,
     /// A master that was removed keeps its vote.
@@ -303,7 +305,7 @@ impl Mutation {
     ];
 
     /// The seeded bugs that the simulator is to find, or not to find.
-    pub const ALL: [Self; 118] = [
+    pub const ALL: [Self; 119] = [
         Self::LowerEpochAccepted,
         Self::AnyIncarnationLeads,
         Self::SharedEpochResumed,
@@ -421,6 +423,7 @@ impl Mutation {
         Self::HalfRestoreOpens,
         Self::AbsenceIsAnOrder,
         Self::RebuiltEpochsRepeat,
+        Self::DeadServerReturns,
         Self::RepairedFromDamaged,
     ];
 
@@ -608,6 +611,7 @@ impl Mutation {
             Self::HalfRestoreOpens => "1.16 a restore is whole",
             Self::AbsenceIsAnOrder => "absence is not an order",
             Self::RebuiltEpochsRepeat => "no epoch is given twice",
+            Self::DeadServerReturns => "a dead server stays dead",
             Self::RepairedFromDamaged => "rebuilt out of good copies",
             Self::RemovedMasterVotes => "removed masters do not vote",
             Self::UncommittedChangeCounts => "voters change by commits",
@@ -746,6 +750,7 @@ impl Mutation {
             Self::HalfRestoreOpens => &["I14"],
             Self::AbsenceIsAnOrder => &["I19"],
             Self::RebuiltEpochsRepeat => &["I1"],
+            Self::DeadServerReturns => &["I20"],
             Self::RepairedFromDamaged => &["I18"],
             Self::RemovedMasterVotes | Self::UncommittedChangeCounts => &["I17"],
             Self::OlderMembersForgotten => &["upgrade"],

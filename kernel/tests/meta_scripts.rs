@@ -7,6 +7,7 @@
 mod meta_scripts {
     pub mod access;
     pub mod backups;
+    pub mod dead;
     pub mod masters;
     pub mod reconfigure;
     pub mod show;
@@ -29,7 +30,7 @@ use ebla_kernel::op::AckLevel;
 use ebla_kernel::plan::{Picture, Planner, TabletView};
 use ebla_kernel::shape::Shape;
 use meta_scripts::show::{command_text, job_text, succession_text, tablet_text};
-use meta_scripts::{access, backups, masters, reconfigure};
+use meta_scripts::{access, backups, dead, masters, reconfigure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
@@ -351,6 +352,9 @@ impl World {
                 reconfigure::quorums(&self.state).for_each(|text| writeln!(self.out, "  {text}").unwrap())
             }
             name if access::NAMES.contains(&name) => self.apply(access::command(name, &args, self.now.0)),
+            name if dead::NAMES.contains(&name) => self.apply(dead::command(name, &args, self.now.0)),
+            "costs" => self.out += &dead::costs_text(&self.state, &args),
+            "servers" => self.out += &dead::servers_text(&self.state),
             name if masters::NAMES.contains(&name) => self.apply(masters::command(name, &args)),
             "master-work" => {
                 writeln!(self.out, "  {}", masters::work_text(self.state.master_group(), &args)).unwrap();

@@ -491,7 +491,13 @@ impl Controller {
                 self.send(server, v1::session_response::Message::SealOrders(orders))
             }
             Effect::EndSession { server } => {
-                self.end(server, superseded(server));
+                let is_removed = {
+                    let state = self.raft.view().state();
+                    state.is_dead(server) || state.server(server).is_none()
+                };
+                // The server then registers again, and learns why.
+                let removed = ApiError::new(Reason::Unavailable, "the masters have removed this server");
+                self.end(server, if is_removed { removed } else { superseded(server) });
                 None
             }
         }

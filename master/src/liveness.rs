@@ -41,6 +41,7 @@ struct Seen {
     disk_hangs_ms: u64,
     /// Writes in its loss ledger.
     lost_writes: u64,
+    has_journals: Option<bool>,
 }
 
 impl Seen {
@@ -109,6 +110,8 @@ pub(crate) struct Health {
     pub disk_hangs: bool,
     /// Writes in its loss ledger.
     pub lost_writes: u64,
+    /// Whether it has journals of `crdt` tables; none if it has not reported that.
+    pub has_journals: Option<bool>,
     pub protection: Protection,
 }
 
@@ -321,6 +324,7 @@ impl Liveness {
             // Its first orders may stop it before it speaks.
             disk_hangs_ms: inner.servers.get(&server).map_or(0, |before| before.disk_hangs_ms),
             lost_writes: 0,
+            has_journals: None,
         };
         inner.servers.insert(server, seen);
         // If there still is damage, the next heartbeat names it.
@@ -355,6 +359,8 @@ impl Liveness {
         seen.sync_us = heartbeat.sync_us;
         seen.disk_hangs_ms = heartbeat.disk_hangs_ms;
         seen.lost_writes = heartbeat.lost_writes;
+        seen.has_journals =
+            heartbeat.journals.as_ref().map(|held| !held.table_ids.is_empty()).or(seen.has_journals);
         if !heartbeat.damage.is_empty() && !inner.damaged.contains_key(&server) {
             inner.damaged.insert(server, heartbeat.damage.clone());
         }
@@ -636,6 +642,7 @@ impl Inner {
             disk_bytes_free: seen.map_or(0, |seen| seen.disk_bytes_free),
             disk_hangs: seen.is_some_and(|seen| seen.disk_hangs(silent)),
             lost_writes: seen.map_or(0, |seen| seen.lost_writes),
+            has_journals: seen.and_then(|seen| seen.has_journals),
             protection: seen.map(|seen| seen.protection).unwrap_or_default(),
         }
     }

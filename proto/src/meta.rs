@@ -17,6 +17,9 @@ use ebla_kernel::meta::{
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::shape::Shape;
 
+/// Key in the metadata of an error: the id of a server that was declared dead or forgotten.
+pub const REMOVED_SERVER: &str = "removed_server";
+
 impl From<BadTable> for ApiError {
     fn from(error: BadTable) -> Self {
         Self::new(Reason::BadRequest, error.to_string())
@@ -29,7 +32,7 @@ impl From<Rejection> for ApiError {
             Rejection::NotFormed => Reason::Unavailable,
             Rejection::WrongCluster { .. } => Reason::WrongCluster,
             Rejection::UnknownServer(_) => Reason::WrongCluster,
-            Rejection::Superseded(_) => Reason::Superseded,
+            Rejection::Superseded(_) | Rejection::ServerRemoved(_) => Reason::Superseded,
             Rejection::TextTooLong | Rejection::BadTable(_) => Reason::BadRequest,
             Rejection::LimitReached(_) | Rejection::KeysFull(_) => Reason::LimitReached,
             Rejection::TableExists(_) => Reason::TableExists,
@@ -61,7 +64,7 @@ impl From<Rejection> for ApiError {
             | Rejection::EnoughReplicas(_)
             | Rejection::CopiesApart(..) => Reason::NotMovable,
             Rejection::TooFewLeft(..) | Rejection::LastToServe(_) => Reason::TooFewServers,
-            Rejection::ServerInUse(_) => Reason::NotMovable,
+            Rejection::ServerInUse(_) | Rejection::JournalsAwaited(..) => Reason::NotMovable,
             Rejection::NoServer(_) => Reason::ServerNotFound,
             Rejection::JobCommitted(_) => Reason::JobEnded,
             Rejection::Retired(..) => Reason::TabletRetired,
@@ -94,6 +97,9 @@ impl From<Rejection> for ApiError {
         if let Rejection::Retired(_, successors) = &rejection {
             let ids = successors.iter().map(|id| id.0.to_string()).collect::<Vec<_>>();
             return error.with("successors", ids.join(","));
+        }
+        if let Rejection::ServerRemoved(server) = &rejection {
+            return error.with(REMOVED_SERVER, server.0);
         }
         if let Rejection::JobRuns(job) | Rejection::JobEnded(job) | Rejection::BackupRuns(job) = &rejection {
             return error.with("job", job.id.0);

@@ -13,6 +13,7 @@
 //! | `master_link/masters.rs` | finds the leading master, by asking all at once |
 //! | `master_link/orders.rs` | what the master says, in its order; orders wait for the metadata behind them |
 //! | `master_link/named.rs` | which masters the map named last, on disk |
+//! | `master_link/removed.rs` | remembers that the masters have removed this server |
 //! | `master_link/journal.rs` | keeps the masters' metadata, for the day on which they are lost |
 //! | `master_link/map.rs` | keeps the map of the cluster fresh, from any master |
 
@@ -21,10 +22,12 @@ mod map;
 mod masters;
 mod named;
 mod orders;
+mod removed;
 
 pub use journal::{Journal, keep_journal};
 pub use map::keep_map;
 pub use masters::{Masters, connect};
+pub use removed::check_not_removed;
 
 use crate::assignments::{AssignedReplicas, clock_floor};
 use crate::error::Error;
@@ -547,6 +550,7 @@ impl Link {
             keys_at_risk: self.node.keys.at_risk(),
             disk_hangs_ms: self.node.disk.hangs_ms(),
             lost_writes: self.set.owed.lost_writes(),
+            journals: self.set.held_journals(),
         }
     }
 }

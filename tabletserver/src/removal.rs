@@ -57,6 +57,11 @@ impl Removals {
         self.leaving().contains_key(&tablet)
     }
 
+    /// Whether any copy is on its way out.
+    pub fn is_any_leaving(&self) -> bool {
+        !self.leaving().is_empty()
+    }
+
     /// Waits until no more rows of any of these copies will come.
     pub async fn until_left(&self, tablets: &[TabletId]) {
         while tablets.iter().any(|tablet| self.is_leaving(*tablet)) {

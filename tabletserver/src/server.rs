@@ -112,6 +112,7 @@ impl TabletServer {
         let address = listener.local_addr().map_err(listen_error)?;
         // It goes to the runtime of another thread.
         let listener = listener.into_std().map_err(listen_error)?;
+        master_link::check_not_removed(&config.data_dir)?;
         reserve::give(&config.data_dir);
         let opened = damage::open_or_replace(&config, &transport).await.map_err(Error::of_start)?;
         let leftovers = backup_dir(&config);

@@ -144,6 +144,13 @@ impl AdminService for Server {
         Err(Status::internal("the fake forgets nothing"))
     }
 
+    async fn declare_dead(
+        &self,
+        _: Request<v1::DeclareDeadRequest>,
+    ) -> Result<Response<v1::DeclareDeadResponse>, Status> {
+        Err(Status::internal("the fake gives up no server"))
+    }
+
     async fn cancel_job(
         &self,
         _: Request<v1::CancelJobRequest>,

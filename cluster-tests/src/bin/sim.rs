@@ -1,7 +1,7 @@
 //! `sim`: many seeds of the simulated cluster, or one of them in words.
 
 use anyhow::{Context, Result, bail};
-use ebla_cluster_tests::sim::{Narration, Report, run, run_bereft};
+use ebla_cluster_tests::sim::{Narration, Report, run, run_bereft, run_with_deaths};
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -9,6 +9,7 @@ const USAGE: &str = "\
 usage: sim [--seeds N] [--start S]     runs seeds S to S+N-1 (default 500 from 1)
        sim --seed X                    runs one seed and tells every step
        sim --bereft ...                the same seeds, with tables in memory that lose every copy
+       sim --deaths ...                the same seeds, with servers that are lost for good and an operator
        sim --journals ...              the same, and --mutants, of tables whose every copy takes writes
        sim --mutants [--seeds N]       seeds every known bug; each must be found
        sim --mutant NAME [--seed X]    one known bug
@@ -24,11 +25,15 @@ struct Args {
     mutants: bool,
     control: bool,
     bereft: bool,
+    deaths: bool,
     journals: bool,
 }
 
 impl Args {
     fn run(&self, seed: u64, narration: Narration) -> Report {
+        if self.deaths {
+            return run_with_deaths(seed, narration);
+        }
         if self.bereft { run_bereft(seed, narration) } else { run(seed, narration) }
     }
 }
@@ -67,6 +72,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args> {
             "--mutants" => args.mutants = true,
             "--control" => args.control = true,
             "--bereft" => args.bereft = true,
+            "--deaths" => args.deaths = true,
             "--journals" => args.journals = true,
             _ => bail!("unknown flag {word}\n{USAGE}"),
         }

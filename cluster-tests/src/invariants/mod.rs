@@ -399,6 +399,11 @@ impl Watch {
         }
     }
 
+    /// Turns off all invariants except those whose names begin with one of these.
+    pub fn keep_only(&mut self, names: &[&str]) {
+        self.invariants.retain(|invariant| names.iter().any(|name| invariant.name().starts_with(name)));
+    }
+
     /// Tells every invariant that the next metadata was rebuilt.
     pub fn rebuilt(&mut self) {
         self.invariants.iter_mut().for_each(|invariant| invariant.rebuilt());

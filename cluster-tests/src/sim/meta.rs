@@ -106,7 +106,7 @@ pub(super) struct Run {
     number: u64,
     pub began_us: u64,
     pub state: State,
-    control: Control,
+    pub control: Control,
     /// Commands that are not durable yet, and who waits for each reply.
     waiting: Vec<(Command, Waits)>,
     writing: Vec<(Command, Waits)>,

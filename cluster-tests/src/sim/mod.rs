@@ -32,6 +32,7 @@
 //! | `resuming.rs` | a server that starts while no master answers |
 //! | `archivist.rs`, `restoring.rs` | an operator who makes backups, and restores them elsewhere |
 //! | `reconfiguring.rs` | an operator who changes R and D |
+//! | `deaths.rs` | servers that are lost for good, and an operator with the runbook |
 //! | `rebuilding.rs`, `scrubbing.rs` | new metadata after the loss of all masters; a copy that has lost a row |
 //!
 //! Tables whose every copy takes writes have a world of their own, [`journals`].
@@ -43,6 +44,7 @@ pub mod archivist;
 mod assigning;
 pub mod clock;
 pub mod copying;
+mod deaths;
 pub mod directed;
 pub mod disk;
 mod effects;
@@ -174,6 +176,15 @@ pub fn run_bereft(seed: u64, narration: Narration) -> Report {
     run_and_add(seed, narration, Profile::bereave)
 }
 
+/// One seed in which servers are lost for good, and an operator follows the runbook.
+#[must_use]
+pub fn run_with_deaths(seed: u64, narration: Narration) -> Report {
+    let mut rng = Rng::new(seed);
+    let mut profile = Profile::draw(&mut rng);
+    profile.prepare_deaths(&mut rng);
+    report(seed, narration, World::new(rng, profile), World::run_with_deaths)
+}
+
 fn run_and_add(seed: u64, narration: Narration, add: impl FnOnce(&mut Profile)) -> Report {
     // Draws of their own: what other seeds do does not change with them.
     let is_in_memory = Rng::new(!seed).chance(MEMORY_PM);
@@ -230,6 +241,9 @@ fn run_and_add(seed: u64, narration: Narration, add: impl FnOnce(&mut Profile)) 
 #[cfg(feature = "mutations")]
 #[must_use]
 pub fn run_suited(seed: u64, narration: Narration, mutation: Mutation) -> Report {
+    if mutation == Mutation::DeadServerReturns {
+        return run_with_deaths(seed, narration);
+    }
     if let Some(scenario) = Scenario::showing(mutation) {
         return report(seed, narration, Directed::new(seed, scenario.suit), |cluster| {
             scenario.run_in(cluster)

@@ -124,6 +124,8 @@ pub struct Server {
     pub clock: MonotonicClock,
     /// It does nothing until then.
     pub asleep_until_us: u64,
+    /// It is gone for good, and does not start.
+    pub(super) is_buried: bool,
     runs: u64,
     /// Copies that were begun.
     pub(super) builds: u64,
@@ -218,6 +220,7 @@ impl Server {
             wall: WallClock::default(),
             clock,
             asleep_until_us: 0,
+            is_buried: false,
             runs: 0,
             builds: 0,
             run: None,
@@ -348,6 +351,9 @@ impl Server {
 
     /// Starts a process: it presents itself, and opens its copies when it is known.
     pub fn start(&mut self, env: &mut Env) {
+        if self.is_buried {
+            return;
+        }
         self.runs += 1;
         self.asleep_until_us = 0;
         let (mut clock, now) = (HlcClock::new(self.disk.registry.bound), self.now(env));

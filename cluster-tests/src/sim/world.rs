@@ -592,7 +592,7 @@ impl World {
     }
 
     /// Ends the faults, and starts everything that is down.
-    fn heal(&mut self) {
+    pub(super) fn heal(&mut self) {
         self.is_healed = true;
         let env = &mut self.env;
         env.say(|| "everything is healed".into());
@@ -621,7 +621,7 @@ impl World {
     }
 
     /// E2: in a healed cluster every tablet is written and every row read, in time.
-    fn be_alive(&mut self) -> Result<(), Violation> {
+    pub(super) fn be_alive(&mut self) -> Result<(), Violation> {
         let until = self.env.now_us + LIVENESS_US;
         let quiet = |world: &Self| {
             !world.env.directory.routes.is_empty() && world.clients.iter().all(Client::is_idle)
@@ -721,7 +721,7 @@ impl World {
 
     /// Whether every tablet is led, and every copy that is not lost is in sync and has
     /// everything.
-    fn is_at_rest(&self) -> bool {
+    pub(super) fn is_at_rest(&self) -> bool {
         let now_us = self.env.now_us;
         if self.env.profile.repairs && !self.meta.is_quiet() {
             return false;
@@ -737,7 +737,7 @@ impl World {
             })
     }
 
-    fn judge(&self, when: &str) -> Result<(), Violation> {
+    pub(super) fn judge(&self, when: &str) -> Result<(), Violation> {
         let stores = self.servers.iter().map(|server| server.disk.store.rows()).collect();
         match self.env.watch.finish(&self.env.history, stores, &self.fates()) {
             None => Ok(()),

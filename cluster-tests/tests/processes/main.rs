@@ -27,6 +27,7 @@ mod consumers;
 mod containers;
 mod copies;
 mod copy_reads;
+mod dead_servers;
 mod debug;
 mod directories;
 mod encryption;

@@ -3,7 +3,7 @@
 //! `EBLA_SIM_SEEDS` says how many fresh ones; `EBLA_SIM_SEED` runs one alone. `make check` and `make sim` run
 //! many more of them.
 
-use ebla_cluster_tests::sim::{Narration, Report, journals, run};
+use ebla_cluster_tests::sim::{Narration, Report, journals, run, run_with_deaths};
 
 /// Enough to meet every kind of fault, in a few seconds.
 const SEEDS_DEFAULT: u64 = 30;
@@ -53,6 +53,22 @@ fn the_same_seed_is_the_same_run() {
         assert_eq!((first.trace, first.events), (second.trace, second.events), "seed {seed}");
     }
     assert_ne!(holds(1).trace, holds(2).trace, "the hash says nothing");
+}
+
+/// Seeds with servers that are lost for good: some seconds.
+const DEATH_SEEDS: u64 = 30;
+
+#[test]
+fn the_runbook_leads_out_of_every_loss_of_servers() {
+    let mut losses = 0;
+    for seed in 1..=DEATH_SEEDS {
+        let report = run_with_deaths(seed, Narration::Silent);
+        if let Some(violation) = &report.violation {
+            panic!("seed {seed}: {violation}\nrun it again: sim --deaths --seed {seed}");
+        }
+        losses += report.losses;
+    }
+    assert!(losses > 0, "no tablet lost its last copy");
 }
 
 /// Seeds of tables whose every copy takes writes: some seconds.

@@ -17,6 +17,8 @@ pub enum Server {
     Activate(ServerAct),
     /// Forget a server that is gone and holds no copies
     Forget(ServerAct),
+    /// Give up servers that are gone for good, with all data that only they hold; --dry-run names the cost
+    DeclareDead(DeclareDead),
     /// Discard the copies of a server that the masters refuse because it has seen newer metadata
     DiscardCopies(DiscardCopies),
     /// Check whether a master or tablet server may stop now while others serve; the exit code is 1 if not
@@ -39,6 +41,24 @@ pub struct EmptyServer {
     pub server: parse::ServerName,
     #[command(flatten)]
     pub patience: Patience,
+}
+
+#[derive(Args, Debug)]
+pub struct DeclareDead {
+    /// The server: its id, such as 3 or s3, or its HOST:PORT
+    #[arg(value_parser = parse::server)]
+    pub server: parse::ServerName,
+    /// Other servers that are gone, too
+    #[arg(value_parser = parse::server)]
+    pub others: Vec<parse::ServerName>,
+    /// Only show what would be lost
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub wait: Wait,
 }
 
 #[derive(Args, Debug)]

@@ -6,6 +6,7 @@
 //! | `dev_plan.rs`, `dev_protection.rs` | the roles of `ebla dev` and their ports; certificates and tokens |
 //! | `split.rs`, `merge.rs`, `moves.rs`, `verify.rs`, `recover.rs` | commands below `ebla tablet` |
 //! | `reconfigure.rs` | the job of `ebla table set` |
+//! | `declare_dead.rs` | `ebla server declare-dead` |
 //! | `restart_check.rs`, `rebuild.rs` | `ebla server restart-check`, `ebla masters rebuild` |
 //! | `rebuild_start.rs` | the command that starts a rebuilt master |
 //! | `written.rs`, `watched.rs` | how writes report their outcome; the wait for a job |
@@ -20,6 +21,7 @@ mod bench;
 mod cert;
 mod consume;
 mod debug;
+mod declare_dead;
 mod delete;
 mod delete_range;
 mod dev;
@@ -70,6 +72,7 @@ pub use backup::{
     schedule_request, unscheduled_json,
 };
 pub use balancer::{balancer_json, explained_json, paused_json};
+pub use declare_dead::{dead_ids, dead_json};
 pub use feed::{Feed, News};
 pub use job::{begun_json, checked_json, job_json};
 pub use load::load_body;

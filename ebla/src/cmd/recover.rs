@@ -58,6 +58,11 @@ fn what_is_lost(recovery: &v1::TabletRecovery) -> String {
     let kept = recovery.kept_server_ids.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
     let may_help = recovery.missing.iter().any(|copy| !copy.lost);
     let instead = if may_help { "; to lose nothing, start one of these with its data instead" } else { "" };
+    if recovery.kept_server_ids.is_empty() {
+        return format!(
+            "tablet {id}: all of its rows will be lost, and it restarts empty; its copies were on: {others}{instead}"
+        );
+    }
     format!(
         "tablet {id}: acknowledged writes that server {kept} lacks will be lost; only these servers have them: {others}{instead}"
     )

@@ -1,6 +1,7 @@
 //! `ebla server`: lists, drains, decommissions, activates and forgets tablet servers. Whether one may stop
 //! now: `restart_check.rs`. Copies that the masters do not know: `discard_copies.rs`.
 
+use super::declare_dead::{self, cost_lines, costs_json};
 use super::{connect, discard_copies, note, output, restart_check, watched};
 use crate::cli::{EmptyServer, Global, Patience, Server, ServerAct};
 use crate::exit::Failure;
@@ -34,6 +35,7 @@ pub async fn run(global: &Global, command: Server) -> anyhow::Result<ExitCode> {
         Server::Decommission(args) => decommission(global, args, &mut out).await?,
         Server::Activate(args) => activate(global, args, &mut out).await?,
         Server::Forget(args) => forget(global, args, &mut out).await?,
+        Server::DeclareDead(args) => declare_dead::run(global, args, &mut out).await?,
         Server::DiscardCopies(args) => discard_copies::run(global, args, &mut out).await?,
         Server::RestartCheck(args) => return restart_check::run(global, args, &mut out).await,
     }
@@ -48,7 +50,8 @@ async fn drain(global: &Global, args: EmptyServer, out: &mut Output) -> anyhow::
 
 /// Takes everything off a server, and waits until it holds nothing.
 async fn decommission(global: &Global, args: EmptyServer, out: &mut Output) -> anyhow::Result<()> {
-    let is_done = |server: &v1::ServerSummary| server.tablets + server.system_tablets == 0;
+    let is_done =
+        |server: &v1::ServerSummary| server.tablets + server.system_tablets + server.undelivered_tables == 0;
     act(global, args, out, v1::ServerDuty::Leaves, is_done, "holds no copy now").await
 }
 
@@ -63,8 +66,8 @@ async fn activate(global: &Global, args: ServerAct, out: &mut Output) -> anyhow:
 async fn forget(global: &Global, args: ServerAct, out: &mut Output) -> anyhow::Result<()> {
     let client = connect(global, args.wait).await?;
     let id = id_of(&client, &args.server).await?;
-    client.admin().forget_server(id).await?;
-    out.one(&forgotten_json(id), || format!("server {id} is forgotten"))
+    let costs = client.admin().forget_server_with_costs(id).await?;
+    out.one(&forgotten_json(id, &costs), || format!("server {id} is forgotten{}", cost_lines(&costs)))
 }
 
 async fn act(
@@ -122,6 +125,13 @@ fn not_yet(id: u64, duty: v1::ServerDuty, summary: &v1::ServerSummary) -> String
     if !summary.alarm.is_empty() {
         return format!("{}; the cluster continues as soon as it can", summary.alarm);
     }
+    if summary.tablets + summary.system_tablets == 0 && summary.undelivered_tables > 0 {
+        return format!(
+            "server {id} holds no copy, and has yet to deliver writes to {} crdt tables: keep it running, and run the \
+             command again",
+            summary.undelivered_tables
+        );
+    }
     let of_all = |users: u64, own: u64| match own {
         0 => users.to_string(),
         _ => format!("{} ({own} of them of system tables)", users + own),
@@ -162,8 +172,8 @@ pub async fn id_of(client: &Client, name: &ServerName) -> anyhow::Result<u64> {
 }
 
 /// A server that is forgotten, as an object.
-pub fn forgotten_json(id: u64) -> Json {
-    json!({ "server": id })
+pub fn forgotten_json(id: u64, costs: &[v1::Cost]) -> Json {
+    json!({ "server": id, "costs": costs_json(costs) })
 }
 
 /// A server as an object.
@@ -193,5 +203,7 @@ pub fn server_json(summary: &v1::ServerSummary) -> Json {
         "disk_bytes": (!summary.usage_hidden).then_some(summary.disk_bytes),
         "disk_bytes_free": (!summary.usage_hidden).then_some(summary.disk_bytes_free),
         "alarm": summary.alarm,
+        "undelivered_tables": summary.undelivered_tables,
+        "dead": summary.dead,
     })
 }

@@ -188,6 +188,7 @@ async fn run(operation: Operation, call: Call, body: Body) -> Answer {
         Operation::DecommissionServer => operate::set_duty(call, ServerDuty::Leaves).await,
         Operation::ActivateServer => operate::set_duty(call, ServerDuty::Serves).await,
         Operation::ForgetServer => operate::forget(call).await,
+        Operation::DeclareDead => operate::declare_dead(call, body).await,
         Operation::PauseBalancer => operate::pause(call, true).await,
         Operation::ResumeBalancer => operate::pause(call, false).await,
         Operation::Tokens => tokens::all(call).await,

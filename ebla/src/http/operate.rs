@@ -6,10 +6,10 @@ use super::api::Call;
 use super::flags;
 use super::limits::ORDER_BODY_BYTES_MAX;
 use super::trouble::Trouble;
-use crate::cli::{CreateTable, MergeTablets, MoveTablet, SetTable, SplitTablet, TransferLeader};
+use crate::cli::{CreateTable, DeclareDead, MergeTablets, MoveTablet, SetTable, SplitTablet, TransferLeader};
 use crate::cmd::{
     begin_table_change, begun_json, changed_table_json, checked_json, create_request, create_table,
-    described_json, dropped_json, forgotten_json, id_of, job_json, led_json, paused_json, server_json,
+    dead_ids, dead_json, described_json, dropped_json, forgotten_json, id_of, job_json, led_json, paused_json, server_json,
 };
 use crate::output::Notation;
 use crate::parse;
@@ -121,8 +121,19 @@ pub async fn set_duty(mut call: Call, duty: v1::ServerDuty) -> Answer {
 /// `ebla server forget`.
 pub async fn forget(mut call: Call) -> Answer {
     let (client, id) = call.server().await?;
-    client.admin().forget_server(id).await?;
-    one(forgotten_json(id))
+    one(forgotten_json(id, &client.admin().forget_server_with_costs(id).await?))
+}
+
+/// `ebla server declare-dead`.
+pub async fn declare_dead(mut call: Call, body: Body) -> Answer {
+    let wanted: DeclareDead = call.flags(body, &["server"]).await?;
+    let client = call.client().await?;
+    let ids = dead_ids(&client, &wanted).await?;
+    let response = match wanted.dry_run {
+        true => client.admin().plan_declare_dead(ids.clone()).await?,
+        false => client.admin().declare_dead(ids.clone()).await?,
+    };
+    one(dead_json(&ids, &response, &wanted))
 }
 
 /// `ebla balancer pause` and `resume`.

@@ -8,11 +8,13 @@ use super::access;
 use super::backup;
 use super::cluster_version::ClusterVersion;
 use super::command::Command;
+use super::dead_servers;
 use super::duty::{forget_server, set_duty};
 use super::history::begin_reign;
 use super::in_sync::alter;
 use super::job;
 use super::keys;
+use super::left_journals;
 use super::master_steps;
 use super::memory_reset;
 use super::merge;
@@ -69,6 +71,13 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         }
         Command::SetDuty { server, duty } => set_duty(state, server, duty, &mut changes),
         Command::ForgetServer { server } => forget_server(state, server, &mut changes),
+        Command::DeclareDead { servers, time_ms } => {
+            dead_servers::declare(state, &servers, time_ms, &mut changes)
+        }
+        Command::ReportJournals(report) => {
+            left_journals::take_report(state, &report);
+            Ok(Reply::Done)
+        }
         Command::StartJob { wish, origin, time_ms } => job::start(state, wish, origin, time_ms, &mut changes),
         Command::EndJob { job, attempt, end, time_ms } => {
             job::end(state, job, attempt, end, time_ms, &mut changes)
@@ -146,6 +155,8 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         }
     };
     if !changes.is_empty() {
+        left_journals::record_removed(state, &changes);
+        dead_servers::remove_empty(state, &mut changes);
         state.changed = index;
     }
     (reply.unwrap_or_else(Reply::Rejected), changes)
@@ -171,6 +182,9 @@ fn init(state: &mut State, cluster_id: ClusterId, masters: BTreeMap<u64, u64>) -
 
 /// From now on every member must know `version`. There is no way back.
 fn finalize(state: &mut State, version: ClusterVersion) -> Reply {
+    if !state.is_of_version_3() && version >= ClusterVersion::THIRD {
+        left_journals::record_all(state);
+    }
     state.cluster_version = state.cluster_version.max(version);
     Reply::Done
 }

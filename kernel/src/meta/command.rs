@@ -7,6 +7,7 @@ use super::cluster_version::ClusterVersion;
 use super::command_12;
 use super::job::{JobEnd, Origin, TransferJob, Wish};
 use super::keys::{KeyChange, WrappedKey};
+use super::left_journals::JournalReport;
 use super::masters::MasterStep;
 use super::merge::MergeStep;
 use super::past::Reign;
@@ -22,7 +23,7 @@ use crate::ids::{Attempt, DiskGeneration, Epoch, Incarnation, JobId, ServerId, T
 use crate::mutated;
 use crate::shape::{KeepChange, Shape};
 use borsh::{BorshDeserialize, BorshSerialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The newest version of the command layout, the first byte of every command. A master that reads one that it
@@ -338,6 +339,15 @@ pub enum Command {
         /// When, milliseconds since 1970.
         time_ms: u64,
     },
+    /// Gives up servers for good, with everything that only they have. Since format 14.
+    DeclareDead {
+        /// Which.
+        servers: BTreeSet<ServerId>,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
+    /// A server has delivered the journals of copies that left it, except those that it names. Since format 14.
+    ReportJournals(JournalReport),
 }
 
 /// How a server process presents itself.
@@ -429,6 +439,10 @@ impl Command {
             // A master that does not know the next version must stop at this command.
             Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
             Self::StartJob { wish: Wish::Reconfigure { .. }, .. } | Self::AdvanceReconfiguration { .. } => {
+                ClusterVersion::THIRD
+            }
+            Self::DeclareDead { .. } | Self::ReportJournals(_) => ClusterVersion::THIRD,
+            Self::RecoverUnclean { tablets, .. } if tablets.iter().any(|tablet| tablet.keeps.is_empty()) => {
                 ClusterVersion::THIRD
             }
             Self::ChangeRestore {

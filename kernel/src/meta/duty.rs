@@ -2,7 +2,8 @@
 //!
 //! These commands only change the record. The control core then moves leaderships and copies
 //! ([`super::Control`]). A server is drained only while another server may lead. It leaves only while
-//! enough other servers take copies of every table. It is forgotten only when it holds no copy.
+//! enough other servers take copies of every table. It is forgotten only when it holds no copy and no
+//! journal.
 
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
@@ -34,13 +35,16 @@ impl State {
     /// `counts` holds, enough must serve.
     ///
     /// # Errors
-    /// `LastToServe`, `TooFewLeft`.
+    /// `LastToServe`, `TooFewLeft`, `ServerRemoved`.
     pub fn check_duty(
         &self,
         id: ServerId,
         duty: Duty,
         counts: impl Fn(ServerId) -> bool,
     ) -> Result<(), Rejection> {
+        if self.is_dead(id) {
+            return Err(Rejection::ServerRemoved(id));
+        }
         let others = self.servers().filter(|server| server.id != id && server.duty == Duty::Serves);
         let others = others.filter(|server| counts(server.id)).count();
         let needed = self.servers_needed_without(id);
@@ -49,6 +53,18 @@ impl State {
             Duty::Drained if others == 0 => Err(Rejection::LastToServe(id)),
             Duty::Leaves | Duty::Drained | Duty::Serves => Ok(()),
         }
+    }
+
+    /// Checks that a server holds no copy, and no journal of these tables.
+    ///
+    /// # Errors
+    /// `ServerInUse`, `JournalsAwaited`.
+    pub fn check_forget(&self, id: ServerId, journals: &BTreeSet<TableId>) -> Result<(), Rejection> {
+        if self.tablet_count_on(id) > 0 {
+            return Err(Rejection::ServerInUse(id));
+        }
+        let Some(first) = journals.first() else { return Ok(()) };
+        Err(Rejection::JournalsAwaited(id, self.name_of_table(*first).to_owned(), journals.len() - 1))
     }
 
     /// How many servers must be left without `id`, for the copies of every table that has some on
@@ -104,9 +120,7 @@ pub(super) fn forget_server(
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
     let server = state.server(id).ok_or(Rejection::NoServer(id))?.clone();
-    if state.tablet_count_on(id) > 0 {
-        return Err(Rejection::ServerInUse(id));
-    }
+    state.check_forget(id, &state.left_journals(id).collect())?;
     state.remove_server(id);
     changes.servers.insert(id);
     Ok(Reply::Server(Box::new(server)))

@@ -1,4 +1,5 @@
-//! A tablet in memory restarts empty once every copy of it is lost.
+//! A tablet in memory restarts empty once every copy of it is lost. A tablet on disk does so only when an
+//! operator has declared the server of its last copy dead.
 //!
 //! A copy in memory is lost with its process. As long as one in-sync copy may still return, the tablet
 //! waits for it: that copy may hold acknowledged writes. Once all in-sync copies are lost, the leading
@@ -19,6 +20,7 @@ use super::spec::TableKind;
 use super::state::{Emptied, State, Tablet};
 use super::tables::create_replica;
 use super::tablet_changes::NewBeginning;
+use super::unclean::is_whole;
 use crate::hlc::Hlc;
 use crate::ids::{JobId, ServerId, TabletId};
 use crate::mutated;
@@ -27,15 +29,23 @@ use crate::mutated;
 const JOBS_ENDED_MAX: usize = 3;
 
 impl State {
-    /// Whether a tablet keeps its rows in memory and has lost every in-sync copy.
+    /// Whether a tablet keeps its rows in memory and has lost every in-sync copy, or has lost its last whole
+    /// copy on disk with a dead server.
     ///
     /// If it restarted empty and has had no leader since, one lost copy is enough: the others are empty, too.
     #[must_use]
     pub fn is_bereft(&self, tablet: &Tablet) -> bool {
         let kind = self.table(tablet.table).map(|table| table.spec.kind);
+        if kind != Some(TableKind::Memory) {
+            return tablet.replicas.iter().any(|replica| self.is_dead(replica.server))
+                && !tablet
+                    .replicas
+                    .iter()
+                    .any(|replica| self.holds_data(replica) && is_whole(tablet, replica));
+        }
         let (here, lost): (Vec<_>, Vec<_>) =
             tablet.in_sync_replicas().partition(|replica| self.holds_data(replica));
-        kind == Some(TableKind::Memory) && (here.is_empty() || (is_untouched(tablet) && !lost.is_empty()))
+        here.is_empty() || (is_untouched(tablet) && !lost.is_empty())
     }
 }
 
@@ -60,9 +70,10 @@ pub(super) fn empty(
     if !state.is_bereft(tablet) {
         return Err(Rejection::HasData(Box::new(tablet.clone())));
     }
-    if let Some(unknown) = servers.iter().find(|server| state.server(**server).is_none()) {
+    if let Some(unknown) = servers.iter().find(|id| state.server(**id).is_none() || state.is_dead(**id)) {
         return Err(Rejection::NoServer(*unknown));
     }
+    let kind = state.table(tablet.table).ok_or(Rejection::NoTablet(id))?.spec.kind;
     end_jobs(state, id, time_ms, changes);
     let mut tablet = state.tablet(id).ok_or(Rejection::NoTablet(id))?.clone();
     if !is_untouched(&tablet) {
@@ -75,8 +86,7 @@ pub(super) fn empty(
         tablet.emptied = Some(Emptied { time_ms, before, times });
     }
     note_replicas_gone(&tablet, servers, changes);
-    tablet.replicas =
-        servers.iter().map(|server| create_replica(state, TableKind::Memory, *server)).collect();
+    tablet.replicas = servers.iter().map(|server| create_replica(state, kind, *server)).collect();
     tablet.in_sync = tablet.replicas.iter().map(|replica| replica.id).collect();
     tablet.config_version = tablet.config_version.next();
     (tablet.leader, tablet.former, tablet.moving) = (None, None, None);
@@ -116,7 +126,7 @@ fn fail(state: &mut State, job: JobId, time_ms: u64, changes: &mut Changes) {
 }
 
 fn why() -> String {
-    "every copy in memory was lost, and the tablet restarted empty".to_owned()
+    "every copy was lost, and the tablet restarted empty".to_owned()
 }
 
 /// Servers that get no new copy are told that they hold none.

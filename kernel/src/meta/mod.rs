@@ -30,6 +30,7 @@
 //! | `apply.rs`, `rejection.rs`, `reply.rs` | guards and their application; why a command is refused; what it gave |
 //! | `tables.rs`, `spec.rs` | tables that come and go; what a table may promise |
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
+//! | `dead_servers.rs`, `left_journals.rs` | servers that are declared dead; servers that may hold undelivered `crdt` writes |
 //! | `in_sync.rs`, `replicas.rs` | who joins and leaves an in-sync set; copies that come and go |
 //! | `job.rs`, `split.rs`, `merge.rs` | jobs; which splits and merges are allowed |
 //! | `guarantees.rs`, `reconfigure.rs` | R, D, level and retention of a table; the job that changes them |
@@ -41,7 +42,7 @@
 //! | `keys.rs` | keys of encrypted tables |
 //! | `owed.rs` | which deposed leaders may alone hold acknowledged writes |
 //! | `unclean.rs` | tablets that continue without copies that they needed, because an operator says so |
-//! | `memory_reset.rs` | tablets in memory that lost every copy and restart empty |
+//! | `memory_reset.rs` | tablets that lost every copy and restart empty |
 //! | `past.rs` | what the state remembers of reigns, deposed leaders and unclean recoveries, as plain data |
 //! | `history.rs` | whether metadata is as new as what a server has seen |
 //! | `snapshot.rs` | the state as bytes, and its hash |
@@ -57,6 +58,7 @@ mod cluster_version;
 mod command;
 mod command_12;
 mod control;
+mod dead_servers;
 mod duty;
 mod guarantees;
 mod history;
@@ -64,6 +66,7 @@ mod in_sync;
 mod job;
 mod journal;
 mod keys;
+mod left_journals;
 mod master_steps;
 mod masters;
 mod memory_reset;
@@ -99,12 +102,14 @@ pub use command::{Command, CommandError, RegisterServer};
 pub use control::{
     Control, Effect, Fence, FenceAnswer, GaveUp, Input, SealOrder, Settings, TransferRefusal, UncleanRefusal,
 };
+pub use dead_servers::{Cost, Costs};
 pub use guarantees::{GuaranteeChange, Guarantees, ReconfigureJob};
 pub use history::{HeldReplica, MetaVersion, Seen};
 pub use in_sync::PROGRESS_IN_SYNC;
 pub use job::{Job, JobEnd, JobKind, JobState, MoveJob, Origin, TransferJob, Wish};
 pub use journal::{journal_entry, journal_with, read_journal};
 pub use keys::{KeyChange, Keyring, WrappedKey};
+pub use left_journals::JournalReport;
 pub use masters::{
     MasterGroup, MasterRefusal, MasterStanding, MasterStep, MasterWork, Member, VoterChange, missed_after,
 };

@@ -80,9 +80,17 @@ pub(super) fn register_server(
     let cluster_id = check_registration(state, &register)?;
     let known = known(state, &register);
     if let (None, Some(id)) = (known, register.server_id) {
-        return Err(Rejection::UnknownServer(id));
+        // Ids are given once, so one that was given and has no record was removed.
+        return Err(if id < state.next.server {
+            Rejection::ServerRemoved(id)
+        } else {
+            Rejection::UnknownServer(id)
+        });
     }
     let server = match known.cloned() {
+        Some(server) if state.is_dead(server.id) && !mutated!(DeadServerReturns) => {
+            return Err(Rejection::ServerRemoved(server.id));
+        }
         Some(server) if server.boot_id == register.boot_id => server,
         Some(server) if !runs.include(&server, &register) && !mutated!(StartsUnchecked) => {
             return Err(Rejection::Superseded(Box::new(server)));

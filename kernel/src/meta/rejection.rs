@@ -156,6 +156,10 @@ pub enum Rejection {
     NeedsVersion(ClusterVersion),
     /// The members of the metadata group stay as they are.
     Masters(MasterRefusal),
+    /// The server was declared dead or forgotten.
+    ServerRemoved(ServerId),
+    /// The server may hold acknowledged writes to the `crdt` table of this name, and to so many others.
+    JournalsAwaited(ServerId, String, usize),
 }
 
 impl fmt::Display for Rejection {
@@ -244,11 +248,25 @@ impl fmt::Display for Rejection {
                 "only server {} may lead, so no other could take over its tablets: start another first, or activate one that `ebla server list` shows as drained",
                 id.0
             ),
-            Self::ServerInUse(id) => write!(
+            Self::ServerInUse(ServerId(id)) => write!(
                 f,
-                "server {} still holds copies or is not being decommissioned: run `ebla server decommission {}` and wait until it holds none",
-                id.0, id.0
+                "server {id} still holds copies or is not being decommissioned: run `ebla server decommission {id}` and wait until it holds none; if it is gone for good, see `ebla server declare-dead {id} --dry-run`"
             ),
+            Self::ServerRemoved(id) => write!(
+                f,
+                "server {} was declared dead or forgotten, and the masters never accept it again: to use its machine, start a tablet server there with an empty --data-dir",
+                id.0
+            ),
+            Self::JournalsAwaited(ServerId(id), table, others) => {
+                write!(f, "server {id} may hold the only copy of acknowledged writes to table {table}")?;
+                if *others > 0 {
+                    write!(f, " and {others} more")?;
+                }
+                write!(
+                    f,
+                    ": start it with its data directory, and it delivers them; if its data is gone for good, see `ebla server declare-dead {id} --dry-run`"
+                )
+            }
             Self::HasReplica(tablet, server) => {
                 write!(f, "server {} already has a copy of tablet {}: choose another", server.0, tablet.0)
             }

@@ -10,7 +10,7 @@ use super::cluster_version::ClusterVersion;
 use super::keys::Keyring;
 use super::past::History;
 use super::state::State;
-use borsh::BorshDeserialize as _;
+use borsh::BorshDeserialize;
 use std::collections::BTreeMap;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
@@ -124,6 +124,8 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
     if format == FORMAT {
         state.preparing = BTreeMap::deserialize(&mut body)?;
         state.set_first_retentions(&BTreeMap::deserialize(&mut body)?);
+        state.dead = BorshDeserialize::deserialize(&mut body)?;
+        state.left_journals = BTreeMap::deserialize(&mut body)?;
     }
     match body {
         [] => Ok(state),
@@ -159,6 +161,8 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
     if state.is_of_version_3() {
         put(&state.preparing, &mut body);
         put(&state.first_retentions(), &mut body);
+        put(&state.dead, &mut body);
+        put(&state.left_journals, &mut body);
     }
     body
 }

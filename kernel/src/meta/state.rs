@@ -228,11 +228,11 @@ pub struct Tablet {
     /// The last attempt to retire it that was aborted, 0 for none. While the tablet is there,
     /// no attempt up to this one will ever be committed (m29).
     pub aborted: Attempt,
-    /// The last time that every copy in memory was lost and the tablet restarted empty.
+    /// The last time that every copy was lost and the tablet restarted empty.
     pub emptied: Option<Emptied>,
 }
 
-/// When a tablet of a memory table last lost all it had.
+/// When a tablet last lost all it had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Emptied {
     /// When the tablet restarted empty, milliseconds since 1970. Everything written before is lost.
@@ -386,6 +386,12 @@ pub struct State {
     /// Tables whose tablets prepare for other guarantees.
     #[borsh(skip)]
     pub(super) preparing: BTreeMap<TableId, Preparation>,
+    /// Servers that were declared dead, until their last copy is removed.
+    #[borsh(skip)]
+    pub(super) dead: BTreeSet<ServerId>,
+    /// Servers that may hold the journal of a copy that has left, with the index at which the last one left.
+    #[borsh(skip)]
+    pub(super) left_journals: BTreeMap<(ServerId, TableId), u64>,
     #[borsh(skip)]
     pub(super) index: Indexes,
 }
@@ -650,7 +656,14 @@ impl State {
         if let Some(server) = self.servers.remove(&id) {
             self.index.generations.remove(&server.disk_generation);
         }
+        self.dead.remove(&id);
+        self.remove_debts(id);
+    }
+
+    /// Gives up the writes that only this server may have.
+    pub(super) fn remove_debts(&mut self, id: ServerId) {
         self.owed.retain(|(_, server), _| *server != id);
+        self.left_journals.retain(|(server, _), _| *server != id);
     }
 
     pub(super) fn insert_table(&mut self, table: Table) {
@@ -703,6 +716,7 @@ impl State {
         self.keys.forget(id, self.applied);
         // Writes to a dropped table are owed no longer.
         self.owed.retain(|_, owed| owed.table != id);
+        self.left_journals.retain(|(_, table), _| *table != id);
         Some((table, tablets))
     }
 

@@ -10,6 +10,9 @@
 //!   in sync: r1, r2 gone, r3 gone ──RecoverUnclean──▶ in sync: r1, epoch + 1, marked ──▶ election
 //! ```
 //!
+//! A tablet in memory, or one with a copy on a dead server, may keep no copy at all. Its copies then count as
+//! lost, and it restarts empty.
+//!
 //! The leading master checks first which servers are connected, and for how long the others have been
 //! offline ([`super::Control::plan_unclean`]). The guards here check the records.
 
@@ -17,6 +20,7 @@ use super::job::{self, JobEnd, JobState};
 use super::past::Unclean;
 use super::rejection::Rejection;
 use super::reply::Changes;
+use super::spec::TableKind;
 use super::state::{Replica, State, Tablet};
 use super::succession::present;
 use crate::ids::{Epoch, ReplicaId, TabletId};
@@ -30,7 +34,7 @@ pub struct UncleanRecovery {
     pub tablet: TabletId,
     /// Its epoch as the proposer knows it.
     pub epoch: Epoch,
-    /// The copies that are left: the in-sync set from now on.
+    /// The copies that are left: the in-sync set from now on. None: the tablet restarts empty.
     pub keeps: BTreeSet<ReplicaId>,
 }
 
@@ -58,6 +62,12 @@ pub(super) fn is_whole(tablet: &Tablet, replica: &Replica) -> bool {
     tablet.in_sync.contains(&replica.id) || tablet.moving.is_none_or(|moving| moving.to != replica.id)
 }
 
+/// Whether a tablet restarts empty when all of its copies count as lost.
+pub(super) fn may_keep_none(state: &State, tablet: &Tablet) -> bool {
+    state.table(tablet.table).is_some_and(|table| table.spec.kind == TableKind::Memory)
+        || tablet.replicas.iter().any(|replica| state.is_dead(replica.server))
+}
+
 pub(super) fn check_open(state: &State, tablet: &Tablet) -> Result<(), Rejection> {
     match state.table(tablet.table).filter(|table| table.restoring.is_some()) {
         Some(table) => Err(Rejection::TableRestoring(Box::new(table.clone()))),
@@ -76,6 +86,14 @@ pub(super) fn recover(
     check_open(state, tablet)?;
     if tablet.epoch != asked.epoch {
         return Err(Rejection::StaleEpoch(Box::new(tablet.clone())));
+    }
+    if asked.keeps.is_empty() && may_keep_none(state, tablet) && state.is_of_version_3() {
+        let mut tablet = tablet.clone();
+        tablet.replicas.iter_mut().for_each(|replica| replica.lost = true);
+        tablet.begin_epoch(tablet.epoch.next());
+        changes.tablets.insert(tablet.id);
+        state.replace_tablet(tablet.clone());
+        return Ok(tablet);
     }
     let is_usable = |id: &ReplicaId| {
         tablet.replica(*id).is_some_and(|replica| state.holds_data(replica) && is_whole(tablet, replica))

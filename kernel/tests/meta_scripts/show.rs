@@ -138,6 +138,8 @@ pub fn command_text(command: &Command) -> String {
         | Command::AlterInSync { .. }
         | Command::SetDuty { .. }
         | Command::ForgetServer { .. }
+        | Command::DeclareDead { .. }
+        | Command::ReportJournals(_)
         | Command::BeginReign { .. }
         | Command::CompareState { .. } => {
             panic!("the control core never proposes this")

@@ -195,6 +195,9 @@ fn tables(
     }
     let since = |table: &Table| {
         let known = parent.filter(|parent| parent.tables.iter().any(|entry| entry.id == table.id.0));
+        // A tablet that restarted empty has no deletes for the rows that the parent has.
+        let emptied_ms = state.tablets_of(table.id).filter_map(|tablet| Some(tablet.emptied?.time_ms)).max();
+        let known = known.filter(|parent| emptied_ms.is_none_or(|time_ms| time_ms < Hlc(parent.ts).ms()));
         match table.spec.kind {
             TableKind::Durable => known.map_or(Hlc::MIN, |parent| Hlc(parent.ts)),
             TableKind::Memory => Hlc::MIN,

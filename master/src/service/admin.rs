@@ -4,6 +4,7 @@ use super::answers::{no_table, no_tablet, within};
 use super::backup;
 use super::balancer;
 use super::check_job::check_job;
+use super::dead_servers;
 use super::job;
 use super::keys;
 use super::masters;
@@ -297,7 +298,14 @@ impl AdminService for Admin {
         &self,
         request: Request<ForgetServerRequest>,
     ) -> Result<Response<ForgetServerResponse>, Status> {
-        self.admitted(ADMIN_TIMEOUT, request, |request| moves::forget(&self.shared, request)).await
+        self.admitted(ADMIN_TIMEOUT, request, |request| dead_servers::forget(&self.shared, request)).await
+    }
+
+    async fn declare_dead(
+        &self,
+        request: Request<v1::DeclareDeadRequest>,
+    ) -> Result<Response<v1::DeclareDeadResponse>, Status> {
+        self.admitted(ADMIN_TIMEOUT, request, |request| dead_servers::declare(&self.shared, request)).await
     }
 
     async fn list_jobs(

@@ -1,8 +1,10 @@
 //! Why a server that is being decommissioned keeps copies until people help, and what to do.
 
 use super::Shared;
+use super::dead_servers::{undelivered, way_out};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{Duty, Server, State, Tablet};
+use ebla_proto::v1::ServerState;
 use std::collections::BTreeSet;
 
 /// How many tables a message names.
@@ -11,30 +13,66 @@ const TABLES_NAMED: usize = 5;
 /// Why a server cannot leave; none if nothing holds it, or it need not leave.
 pub(super) fn held(shared: &Shared, state: &State, server: &Server) -> Option<String> {
     let tables = holding(shared, state, server);
-    let names: Vec<&str> = tables.iter().map(|table| state.name_of_table(*table)).collect();
-    (!names.is_empty()).then(|| text(server, &names))
+    if tables.is_empty() {
+        held_offline(shared, state, server)
+    } else {
+        Some(text(server, &names(state, &tables)))
+    }
+}
+
+/// Why a server that is down must return before it can leave.
+fn held_offline(shared: &Shared, state: &State, server: &Server) -> Option<String> {
+    let is_down = shared.liveness.health(server.id).state == ServerState::Down;
+    if server.duty != Duty::Leaves || !is_down || state.is_dead(server.id) {
+        return None;
+    }
+    let tablets = || state.tablets_on(server.id);
+    let stopped = tablets().count() - shared.liveness.count_serving(state, tablets());
+    let journals = undelivered(shared, state, server.id);
+    let why = if stopped > 0 {
+        format!("{stopped} of its tablets do not serve")
+    } else if !journals.is_empty() {
+        format!("it may hold the only copy of acknowledged writes to {}", names(state, &journals))
+    } else {
+        return None;
+    };
+    Some(format!(
+        "server {} cannot leave yet: it is down, and {why}; start it with its data directory; {}",
+        server.id.0,
+        way_out(server.id)
+    ))
+}
+
+/// The names of some of these tables, for a message.
+pub(super) fn names(state: &State, tables: &BTreeSet<TableId>) -> String {
+    list(&tables.iter().map(|table| state.name_of_table(*table)).collect::<Vec<_>>())
+}
+
+fn list(tables: &[&str]) -> String {
+    let names = tables.iter().take(TABLES_NAMED).copied().collect::<Vec<_>>().join(", ");
+    match tables.len().saturating_sub(TABLES_NAMED) {
+        0 => names,
+        more => format!("{names} and {more} more"),
+    }
 }
 
 /// The same for the server of a tablet's copy, if the table of the tablet holds it.
 pub(super) fn held_by(shared: &Shared, state: &State, tablet: &Tablet) -> Option<String> {
     let mut servers = tablet.replicas.iter().filter_map(|replica| state.server(replica.server));
     let server = servers.find(|server| holding(shared, state, server).contains(&tablet.table))?;
-    Some(text(server, &[state.name_of_table(tablet.table)]))
+    Some(text(server, state.name_of_table(tablet.table)))
 }
 
 fn holding(shared: &Shared, state: &State, server: &Server) -> BTreeSet<TableId> {
     match server.duty {
+        Duty::Leaves if state.is_dead(server.id) => BTreeSet::new(),
         Duty::Leaves => state.tables_holding(server.id, |other| shared.liveness.health(other).connected),
         Duty::Serves | Duty::Drained => BTreeSet::new(),
     }
 }
 
-fn text(server: &Server, tables: &[&str]) -> String {
+fn text(server: &Server, names: &str) -> String {
     let (id, zone) = (server.id.0, &server.zone);
-    let mut names = tables.iter().take(TABLES_NAMED).copied().collect::<Vec<_>>().join(", ");
-    if tables.len() > TABLES_NAMED {
-        names += &format!(" and {} more", tables.len() - TABLES_NAMED);
-    }
     format!(
         "server {id} cannot leave yet: each copy of {names} needs a zone of its own (--spread zone), and no \
          server of a free zone is connected; start another tablet server with --zone {zone:?} or with a zone \
@@ -61,7 +99,7 @@ mod tests {
             registered_ms: 1,
             duty: Duty::Leaves,
         };
-        let told = text(&server, &["a", "b", "c", "d", "e", "f", "g"]);
+        let told = text(&server, &list(&["a", "b", "c", "d", "e", "f", "g"]));
         assert!(told.contains("each copy of a, b, c, d, e and 2 more needs"), "{told}");
         assert!(told.contains("--zone \"east\" ") && told.contains("`ebla server activate 3`"), "{told}");
     }

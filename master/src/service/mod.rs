@@ -9,6 +9,7 @@
 //! | `job.rs`, `check_job.rs` | starts, lists and ends jobs for operators; whether one would begin |
 //! | `split.rs`, `merge.rs`, `moves.rs`, `transfer.rs` | the jobs about tablets; duties of servers |
 //! | `unclean_recovery.rs` | tablets that continue without copies that are gone |
+//! | `dead_servers.rs` | forgets servers, or declares them dead; what only they may hold |
 //! | `backup.rs` | backups, restores and their schedules |
 //! | `access.rs` | `AccessService`: access tokens |
 //! | `keys.rs` | keys of encrypted tables: new, wrapped by another master key, destroyed |
@@ -42,6 +43,7 @@ mod check_job;
 pub(crate) mod clock_warnings;
 mod copy_warnings;
 mod damaged_servers;
+mod dead_servers;
 mod disk_warnings;
 mod job;
 mod journal;

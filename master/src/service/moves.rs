@@ -8,10 +8,7 @@ use ebla_kernel::ids::{ServerId, TabletId};
 use ebla_kernel::meta::{Command, Reply, Wish};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::meta::duty;
-use ebla_proto::v1::{
-    ForgetServerRequest, ForgetServerResponse, MoveTabletRequest, MoveTabletResponse, SetServerDutyRequest,
-    SetServerDutyResponse,
-};
+use ebla_proto::v1::{MoveTabletRequest, MoveTabletResponse, SetServerDutyRequest, SetServerDutyResponse};
 
 /// The job of a move.
 pub(super) fn wish(shared: &Shared, request: MoveTabletRequest) -> Result<Wish, ApiError> {
@@ -47,23 +44,6 @@ pub(super) async fn set_duty(
             let state = shared.raft.view().state();
             Ok(SetServerDutyResponse { server: Some(summary::server(shared, &state, &server)) })
         }
-        other => Err(unexpected(&other)),
-    }
-}
-
-/// Forgets a server that is gone and holds nothing.
-pub(super) async fn forget(
-    shared: &Shared,
-    request: ForgetServerRequest,
-) -> Result<ForgetServerResponse, ApiError> {
-    shared.confirm_leading().await?;
-    let server = ServerId(request.server_id);
-    if shared.liveness.health(server).connected {
-        let hint = format!("server {} is connected: stop it first", server.0);
-        return Err(ApiError::new(Reason::NotMovable, hint));
-    }
-    match shared.propose(Command::ForgetServer { server }).await? {
-        Reply::Server(_) => Ok(ForgetServerResponse {}),
         other => Err(unexpected(&other)),
     }
 }

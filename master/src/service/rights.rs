@@ -368,6 +368,7 @@ macro_rules! about_the_cluster {
 about_the_cluster! {
     SetServerDutyRequest(it) format!("server {}: {}", it.server_id, it.duty().as_str_name());
     ForgetServerRequest(it) format!("server {}", it.server_id);
+    DeclareDeadRequest(it) format!("servers {:?}{}", it.server_ids, if it.confirmed { "" } else { ", dry run" });
     AddMasterRequest(it) format!("master at {}", it.address);
     RemoveMasterRequest(it) format!("master {}", it.id);
     PauseBalancerRequest(it) if it.paused { "pause".to_owned() } else { "resume".to_owned() };

@@ -2,7 +2,7 @@
 //! assignments down. Only the leading master has sessions.
 
 use super::answers::unexpected;
-use super::{Answers, Shared, damaged_servers, journal, stopped};
+use super::{Answers, Shared, damaged_servers, dead_servers, journal, stopped};
 use crate::controller::{Event, Events, superseded};
 use crate::limits::{HEARTBEAT_MS, REGISTER_TIMEOUT, SESSION_QUEUE_MAX, SUSPECT_SILENCE};
 use crate::refused_servers::{Refused, Stranger, WAY_BACK};
@@ -403,6 +403,9 @@ impl Session {
             // A word that is lost is given again in the next session.
             let (raft, command) = (self.shared.raft.clone(), Command::TakeWord { server, tablets });
             tokio::spawn(async move { drop(raft.propose(command).await) });
+        }
+        if let Some(held) = &heartbeat.journals {
+            dead_servers::take_report(&self.shared, server, held);
         }
         let leaders: BTreeSet<_> = heartbeat.silent_leaders.iter().copied().map(server_run).collect();
         if leaders != self.silent {

@@ -1,6 +1,8 @@
 //! Records with what the leading master knows of their health, for people.
 
 use super::Shared;
+use super::dead_servers::{undelivered, way_out};
+use super::leaving_servers::names;
 use super::tablet_faults::{TabletFaults, awaited};
 use super::warning::{Warning, WarningId};
 use crate::liveness::Unfolded;
@@ -153,6 +155,8 @@ pub(super) fn server(shared: &Shared, state: &State, server: &Server) -> v1::Ser
         disk_bytes_free: health.disk_bytes_free,
         usage_hidden: false,
         alarm: super::leaving_servers::held(shared, state, server).unwrap_or_default(),
+        undelivered_tables: undelivered(shared, state, server.id).len() as u64,
+        dead: state.is_dead(server.id),
     }
 }
 
@@ -198,7 +202,7 @@ pub(super) fn warnings(shared: &Shared, state: &State, faults: &TabletFaults) ->
     warnings.extend(servers.filter_map(|server| server_warning(shared, state, server)));
     if faults.not_serving > 0 {
         warnings.push(WarningId::TabletsNotServing.says(format!(
-            "{} tablets do not serve: no leader, or too few copies for one; bring back the servers that `ebla server list` shows as down",
+            "{} tablets do not serve: no leader, or too few copies for one; bring back the servers that `ebla server list` shows as down; if one is gone for good, see `ebla server declare-dead SERVER --dry-run`",
             faults.not_serving
         )));
     }
@@ -257,32 +261,54 @@ fn replica_warnings(shared: &Shared, faults: &TabletFaults) -> Vec<Warning> {
     }
     warnings.extend(faults.awaited.iter().map(|(server, tablets)| {
         WarningId::WritesAwaited.says(format!(
-            "server {} led {} tablets and is offline: start it again to find lost writes",
+            "server {} led {} tablets and is offline: start it again to find lost writes; {}",
             server.0,
-            tablets.len()
+            tablets.len(),
+            way_out(*server)
         ))
     }));
     warnings
 }
 
 fn server_warning(shared: &Shared, state: &State, server: &Server) -> Option<Warning> {
-    let holds_copies = || state.tablets_on(server.id).any(|tablet| is_users(state, tablet));
     let health = shared.liveness.health(server.id);
     if health.disk_hangs {
         // To start it again would not help: `disk_warnings.rs` says what does.
         return None;
     }
     let (id, what) = match health.state {
-        ServerState::Up | ServerState::Unspecified => return None,
-        ServerState::Suspect => (WarningId::ServerSilent, "does not answer"),
-        ServerState::Down if holds_copies() => {
-            (WarningId::ServerDown, "is down: start it again with its data directory")
+        _ if state.is_dead(server.id) => {
+            let what =
+                "was declared dead: it is listed until its tablets have leaders and have removed its copies";
+            (WarningId::ServerDown, what.to_owned())
         }
-        ServerState::Down => (
-            WarningId::ServerDownEmpty,
-            "is down and holds no copies: start it again, or remove it with `ebla server forget`",
-        ),
-        ServerState::Draining => (WarningId::ServerStopping, "is stopping"),
+        ServerState::Up | ServerState::Unspecified => return None,
+        ServerState::Suspect => (WarningId::ServerSilent, "does not answer".to_owned()),
+        ServerState::Down => down_warning(shared, state, server.id),
+        ServerState::Draining => (WarningId::ServerStopping, "is stopping".to_owned()),
     };
     Some(id.says(format!("tablet server {} at {} {what}", server.id.0, server.address)))
+}
+
+/// What to do about a server that is down. `forget` is advised only if it loses nothing.
+fn down_warning(shared: &Shared, state: &State, server: ServerId) -> (WarningId, String) {
+    let start = format!("start it again with its data directory; {}", way_out(server));
+    if state.tablet_count_on(server) > 0 {
+        return (WarningId::ServerDown, format!("is down: {start}"));
+    }
+    let mut tables = undelivered(shared, state, server);
+    tables.extend(state.owed_by(server, None).iter().map(|(_, owed)| owed.table));
+    tables.retain(|table| !is_system_name(state.name_of_table(*table)));
+    let holds = if !tables.is_empty() {
+        format!("may hold the only copy of acknowledged writes to {}", names(state, &tables))
+    } else if shared.liveness.health(server).lost_writes > 0 {
+        "has writes in its loss ledger".to_owned()
+    } else {
+        let what = format!(
+            "is down and holds no copies: start it again, or remove it with `ebla server forget {}`",
+            server.0
+        );
+        return (WarningId::ServerDownEmpty, what);
+    };
+    (WarningId::ServerDown, format!("is down and {holds}: {start}"))
 }

@@ -7,7 +7,7 @@ use crate::clock;
 use crate::controller::{Event, Events, UncleanPlan};
 use crate::limits::{CREATE_POLL, RECOVER_TIMEOUT};
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::meta::{Command, Replica, Reply, State, Tablet, UncleanRecovery, UncleanRefusal};
+use ebla_kernel::meta::{Command, Rejection, Replica, Reply, State, Tablet, UncleanRecovery, UncleanRefusal};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{MissingCopy, RecoverTabletsRequest, RecoverTabletsResponse, TabletRecovery};
@@ -51,9 +51,18 @@ async fn plan(shared: &Shared, events: &Events, named: &[u64]) -> Result<Vec<Unc
     events.send(Event::Unclean { tablets, answer }).await.map_err(|_| shared.not_leader())?;
     let plans: Vec<UncleanPlan> = answered.await.map_err(|_| shared.not_leader())?;
     let is_waiting = |plan: &UncleanPlan| matches!(plan, Err(UncleanRefusal::BrieflyAway { .. }));
+    let is_beyond_help = |plan: &UncleanPlan| {
+        matches!(
+            plan,
+            Err(UncleanRefusal::NothingLeft(_) | UncleanRefusal::Rejected(Rejection::NeedsVersion(_)))
+        )
+    };
+    // A call for all tablets is refused while a server has been offline only briefly: it may return. It is also
+    // refused if it can help none of the tablets that need help.
+    let helps = plans.iter().any(Result::is_ok);
+    let counts = |plan: &UncleanPlan| plan.is_ok() || is_waiting(plan) || (!helps && is_beyond_help(plan));
     let mut wanted = Vec::new();
-    // A call for all tablets is refused while a server has been offline only briefly: it may return.
-    for plan in plans.into_iter().filter(|plan| !named.is_empty() || plan.is_ok() || is_waiting(plan)) {
+    for plan in plans.into_iter().filter(|plan| !named.is_empty() || counts(plan)) {
         wanted.push(plan?);
     }
     Ok(wanted)
@@ -105,7 +114,8 @@ fn to_wire(shared: &Shared, state: &State, plan: &UncleanRecovery) -> Option<Tab
         server_id: replica.server.0,
         address: state.server(replica.server).map(|server| server.address.clone()).unwrap_or_default(),
         away_ms: whole_ms(shared.liveness.health(replica.server).silent),
-        lost: !state.holds_data(replica),
+        // A copy on a connected server is left out only if it never answers.
+        lost: !state.holds_data(replica) || shared.liveness.health(replica.server).connected,
     });
     Some(TabletRecovery {
         tablet: Some(summary::tablet(shared, state, tablet)),

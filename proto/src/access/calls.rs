@@ -128,6 +128,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.AdminService/CreateTable", Named(Operate), "the table; `read`, too, to publish it")
         .act(),
     Call::new("/ebla.v1.AdminService/CreateTableInZone", Named(Operate), "as `CreateTable`").act(),
+    Call::new("/ebla.v1.AdminService/DeclareDead", Cluster(Operate), CLUSTER).act(),
     Call::new("/ebla.v1.AdminService/DescribeJob", Named(Operate), "the tablets of the job"),
     Call::new("/ebla.v1.AdminService/DescribeTable", Token, "a table that the token has a right to"),
     Call::new("/ebla.v1.AdminService/DescribeTablet", Named(Operate), TABLETS),

@@ -51,6 +51,16 @@ impl AssignedReplicas {
         Ok(())
     }
 
+    /// The journals here, for the masters. None while a copy is on its way out: its journal is then neither in
+    /// the directory nor among those that were left.
+    #[must_use]
+    pub fn held_journals(&self) -> Option<ebla_proto::v1::HeldJournals> {
+        let metadata_index = self.replicas.newest().map_or(0, |newest| newest.index);
+        let table_ids = || self.node.journals.held_tables(&self.node).iter().map(|table| table.0).collect();
+        let is_settled = !self.removals.is_any_leaving();
+        is_settled.then(|| ebla_proto::v1::HeldJournals { table_ids: table_ids(), metadata_index })
+    }
+
     /// Clears copies that have left.
     async fn clear(
         &self,

@@ -58,8 +58,9 @@ pub use succession::{Heir, LeftJournals};
 
 use crate::request::Node;
 use crate::tablets::TabletHandle;
-use ebla_kernel::ids::{ServerId, TabletId};
+use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_proto::v1;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Journals {
@@ -96,6 +97,15 @@ impl Journals {
         if handle.set_journal(Arc::clone(&journal)) {
             tokio::spawn(keeper::keep(Arc::clone(node), journal));
         }
+    }
+
+    /// The tables of which this server has a journal: of a copy that is here, or of one that has left.
+    #[must_use]
+    pub fn held_tables(&self, node: &Node) -> BTreeSet<TableId> {
+        let mut tables: BTreeSet<TableId> = self.left().values().copied().collect();
+        let directory = node.directory.load();
+        tables.extend(directory.tablets().filter(|copy| copy.journal().is_some()).map(|copy| copy.table));
+        tables
     }
 
     /// Closes all journals, and lets their thread end. Their records are on disk.

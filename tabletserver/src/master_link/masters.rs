@@ -10,11 +10,13 @@
 //! So the server ends only when all masters that it knows belong to another cluster.
 
 use super::named::Named;
+use super::removed::mark_removed;
 use super::{Introduction, Session, try_open};
 use crate::error::Error;
 use crate::limits;
 use ebla_proto::access::Line;
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::meta::REMOVED_SERVER;
 use ebla_proto::v1;
 use ebla_tls::{REFUSED, Transport};
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -266,6 +268,10 @@ impl Question<'_> {
                 Err(error) => return Tried::Failed(error),
             };
             let error = ApiError::from_status(&status);
+            if error.metadata.contains_key(REMOVED_SERVER) {
+                let dir = self.introduction.dir.lock().expect("no holder of this lock panics");
+                mark_removed(dir.path(), &error.message);
+            }
             // Masters that lost their directories may have formed a new cluster. The one of this run is not
             // over by that: its rows are served until its own masters are back.
             let runs = self.introduction.node.peers.identity().is_some();

@@ -155,7 +155,7 @@ impl Control {
             self.note_proposed(now, tablet.id);
             return;
         }
-        if !self.poll(state, tablet, batch) {
+        if !self.poll(now, state, tablet, batch) {
             return;
         }
         self.try_appoint(now, state, tablet, batch);
@@ -171,7 +171,7 @@ impl Control {
 
     /// Fences every copy that can answer and was not asked. False when there is none at all:
     /// then the election sleeps until a server connects.
-    fn poll(&mut self, state: &State, tablet: &Tablet, batch: &mut Batch) -> bool {
+    fn poll(&mut self, now: Tick, state: &State, tablet: &Tablet, batch: &mut Batch) -> bool {
         let gone = self.gone(state, tablet);
         let Some(election) = self.elections.get_mut(&tablet.id) else { return false };
         if gone > election.gone {
@@ -185,6 +185,7 @@ impl Control {
                 continue;
             }
             reachable = true;
+            election.asked_since.entry(replica.id).or_insert(now);
             if !election.answers.contains_key(&replica.id) && election.asked.insert(replica.id) {
                 let fence = Fence { tablet: tablet.id, replica: replica.id, epoch: tablet.epoch, gone };
                 batch.fences.entry(replica.server).or_default().push(fence);

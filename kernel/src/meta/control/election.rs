@@ -69,6 +69,8 @@ pub(super) struct Election {
     pub gone: Epoch,
     /// Copies that were asked and have not answered.
     pub asked: BTreeSet<ReplicaId>,
+    /// When each copy was first asked in the present session of its server.
+    pub asked_since: BTreeMap<ReplicaId, Tick>,
     /// Answers of the epoch.
     pub answers: BTreeMap<ReplicaId, FenceAnswer>,
     /// When the first of the answers came.
@@ -112,6 +114,7 @@ impl Election {
     /// Forgets what a copy said and that it was asked, and what was proposed upon it: when
     /// its server is back it is asked at once, without the pauses so far.
     pub fn forget(&mut self, replica: ReplicaId) {
+        self.asked_since.remove(&replica);
         let polled = self.asked.remove(&replica) | self.answers.remove(&replica).is_some();
         if polled {
             self.enough_since = None;

@@ -17,7 +17,7 @@
 //! | `drains.rs` | which leaderships leave a drained server first |
 //! | `seals.rs` | which leaders seal their tablets for a split or a merge, and when an attempt is given up |
 //! | `gathering.rs` | how the copies and leaders of two tablets come together before a merge |
-//! | `new_beginning.rs` | on which servers a tablet in memory restarts empty |
+//! | `new_beginning.rs` | on which servers a tablet restarts empty |
 //! | `unclean_plan.rs` | whether a tablet may continue without the copies that it lacks |
 //! | `assignments.rs` | which copies each connected server holds, and what it is told about them |
 //!
@@ -225,9 +225,10 @@ impl Control {
         self.dirty.extend(state.tablets().map(|tablet| tablet.id));
     }
 
-    /// A session of a former run of its server ends. The reports of that run no longer count.
+    /// A session of a former run, or of a dead server, ends. The reports of that run no longer count.
     fn end_if_over(&mut self, state: &State, server: ServerId, effects: &mut Vec<Effect>) {
-        let current = state.server(server).map(|server| server.incarnation);
+        let current =
+            state.server(server).filter(|_| !state.is_dead(server)).map(|server| server.incarnation);
         if self.sessions.get(&server).is_some_and(|held| Some(*held) != current) {
             self.on_closed(state, server);
             effects.push(Effect::EndSession { server });

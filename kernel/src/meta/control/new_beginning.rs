@@ -1,4 +1,4 @@
-//! On which servers a tablet in memory restarts empty once every copy of it is lost.
+//! On which servers a tablet restarts empty once every copy of it is lost.
 //!
 //! The guards of [`crate::meta::Command::Empty`] decide whether it may.
 
@@ -33,9 +33,17 @@ impl Control {
         let servers = servers.filter(|server| is_there(server) && known.insert(*server)).take(wanted);
         let mut servers: Vec<ServerId> = servers.collect();
         let serves = |id: &ServerId| state.server(*id).is_some_and(|server| server.duty == Duty::Serves);
-        let others = self.sessions.keys().filter(|id| serves(id) && !servers.contains(id));
-        let others: Vec<ServerId> = others.take(least.saturating_sub(servers.len())).copied().collect();
-        servers.extend(others);
+        let zone = |id: &ServerId| state.server(*id).map(|server| &server.zone);
+        for id in self.sessions.keys().filter(|id| serves(id)) {
+            if servers.len() >= least {
+                break;
+            }
+            let collides =
+                |other: &ServerId| other == id || (spec.shape.is_apart() && zone(other) == zone(id));
+            if !servers.iter().any(collides) {
+                servers.push(*id);
+            }
+        }
         let anew = NewBeginning { tablet: tablet.id, epoch: tablet.epoch, servers };
         ((is_whole || is_impatient) && anew.servers.len() >= least).then_some(anew)
     }

@@ -100,6 +100,9 @@ impl Control {
         for server in state.servers().filter(|server| !self.sessions.contains_key(&server.id)) {
             self.repairs.away.entry(server.id).or_insert(now);
         }
+        for server in &state.dead {
+            self.is_gone(state, *server);
+        }
     }
 
     /// For how many milliseconds a server has been offline; none when that is long enough to give it up.
@@ -242,7 +245,10 @@ impl Control {
                 batch.replicas.push(ReplicaChange::Add { tablet: id, server, instead_of });
                 return true;
             }
-            let is_hopeless = self.repairs.gone.contains(&replica.server);
+            // A server that is decommissioned while it is offline would wait for this copy, and the copy for it.
+            let is_offline = !self.sessions.contains_key(&replica.server);
+            let is_hopeless = self.repairs.gone.contains(&replica.server)
+                || (is_offline && duty_of(state, replica.server) == Duty::Leaves);
             if is_hopeless {
                 batch.replicas.push(ReplicaChange::Remove { tablet: id, replica: replica.id });
             }
@@ -332,6 +338,13 @@ impl Control {
     fn begin(&mut self, state: &State, tablet: &Tablet, batch: &mut Batch) -> bool {
         self.repairs.waiting.remove(&tablet.id);
         let wanted = state.replicas_wanted(tablet.table);
+        // A copy on a dead server waits for no successor.
+        let is_dead =
+            |replica: &&Replica| state.is_dead(replica.server) && !tablet.in_sync.contains(&replica.id);
+        if let Some(replica) = tablet.replicas.iter().find(is_dead) {
+            batch.replicas.push(ReplicaChange::Remove { tablet: tablet.id, replica: replica.id });
+            return true;
+        }
         let leaves = |replica: &&Replica| duty_of(state, replica.server) == Duty::Leaves;
         let ill = tablet.replicas.iter().find(|replica| self.is_ill(tablet, replica));
         let ill = ill.or_else(|| tablet.replicas.iter().find(leaves));

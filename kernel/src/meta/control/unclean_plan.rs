@@ -5,13 +5,14 @@
 
 use super::Control;
 use super::election::{may_answer, tablet_quota};
-use crate::ids::{ReplicaId, ServerId, TabletId, Tick};
+use crate::ids::{Generation, ReplicaId, ServerId, TabletId, Tick};
 use crate::limits::UNCLEAN_AWAY_MS_MIN;
+use crate::meta::cluster_version::ClusterVersion;
 use crate::meta::rejection::Rejection;
 use crate::meta::spec::Policy;
 use crate::meta::state::{Replica, State, Tablet};
 use crate::meta::succession::present;
-use crate::meta::unclean::{UncleanRecovery, check_open, is_whole};
+use crate::meta::unclean::{UncleanRecovery, check_open, is_whole, may_keep_none};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -35,7 +36,7 @@ pub enum UncleanRefusal {
         /// For how many milliseconds it has been offline.
         away_ms: u64,
     },
-    /// No copy is left.
+    /// No copy of a tablet on disk is left.
     NothingLeft(TabletId),
 }
 
@@ -63,7 +64,7 @@ impl fmt::Display for UncleanRefusal {
             ),
             Self::NothingLeft(tablet) => write!(
                 f,
-                "no connected server has a copy of tablet {}: start one that `ebla tablet describe {}` names, or drop the table and restore it from a backup",
+                "no connected server has a copy of tablet {}: start one that `ebla tablet describe {}` names; if they are gone for good, see `ebla server declare-dead SERVER --dry-run`, or drop the table and restore it from a backup",
                 tablet.0, tablet.0
             ),
         }
@@ -85,26 +86,41 @@ impl Control {
     ) -> Result<UncleanRecovery, UncleanRefusal> {
         let tablet = present(state, id).map_err(UncleanRefusal::Rejected)?;
         check_open(state, tablet).map_err(UncleanRefusal::Rejected)?;
-        let is_here =
-            |replica: &&Replica| self.sessions.contains_key(&replica.server) && may_answer(state, replica);
+        let is_there =
+            |replica: &&Replica| may_answer(state, replica) && !self.is_mute(now, tablet, replica.id);
+        let is_here = |replica: &&Replica| is_there(replica) && self.sessions.contains_key(&replica.server);
         let here: BTreeSet<ReplicaId> = tablet.in_sync_replicas().filter(is_here).map(|it| it.id).collect();
         self.check_stuck(state, tablet, here.len())?;
-        for replica in
-            tablet.in_sync_replicas().filter(|replica| !is_here(replica) && state.holds_data(replica))
-        {
+        for replica in tablet.in_sync_replicas().filter(|replica| is_there(replica) && !is_here(replica)) {
             if let Some(away_ms) = self.briefly_away(now, replica.server) {
                 let address = state.server(replica.server).map(|server| server.address.clone());
                 let (server, address) = (replica.server, address.unwrap_or_default());
                 return Err(UncleanRefusal::BrieflyAway { tablet: id, server, address, away_ms });
             }
         }
-        let outside =
-            || tablet.replicas.iter().filter(|replica| is_whole(tablet, replica) && is_here(replica));
-        let keeps = if here.is_empty() { outside().map(|replica| replica.id).collect() } else { here };
-        match keeps.is_empty() {
-            true => Err(UncleanRefusal::NothingLeft(id)),
-            false => Ok(UncleanRecovery { tablet: id, epoch: tablet.epoch, keeps }),
+        let whole = || tablet.replicas.iter().filter(|replica| is_whole(tablet, replica));
+        let keeps =
+            if here.is_empty() { whole().filter(is_here).map(|replica| replica.id).collect() } else { here };
+        if keeps.is_empty() {
+            // Rows on the disk of an offline server are given up only when it is declared dead.
+            let is_on_disk = |replica: &Replica| matches!(replica.generation, Generation::Disk(_));
+            if !may_keep_none(state, tablet) || whole().filter(is_there).any(is_on_disk) {
+                return Err(UncleanRefusal::NothingLeft(id));
+            }
+            if !state.is_of_version_3() {
+                return Err(UncleanRefusal::Rejected(Rejection::NeedsVersion(ClusterVersion::THIRD)));
+            }
         }
+        Ok(UncleanRecovery { tablet: id, epoch: tablet.epoch, keeps })
+    }
+
+    /// Whether a copy on a connected server has not answered its fence for long. An earlier unclean recovery may
+    /// have kept a copy that was never built, and no leader is left to build it from.
+    fn is_mute(&self, now: Tick, tablet: &Tablet, replica: ReplicaId) -> bool {
+        let election =
+            self.elections.get(&tablet.id).filter(|election| !election.answers.contains_key(&replica));
+        let since = election.and_then(|election| election.asked_since.get(&replica));
+        since.is_some_and(|since| now.ms_since(*since) >= UNCLEAN_AWAY_MS_MIN)
     }
 
     /// Whether `here` copies of the in-sync set neither keep a leader nor elect one.
