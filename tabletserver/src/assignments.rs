@@ -691,7 +691,7 @@ impl Assigned {
 
     /// Of a leader on disk: the epoch that it may continue after a restart. Copies with journals need no leader.
     fn sole_epoch(&self) -> Option<(TabletId, ReplicaId, Option<Epoch>)> {
-        let is_sole = self.membership.is_sole(self.replica, self.min_in_sync) && !self.is_crdt;
+        let is_sole = self.membership.is_sole(self.replica) && !self.is_crdt;
         (self.leads && self.kind == TableKind::Durable).then_some((
             self.tablet,
             self.replica,

@@ -20,7 +20,7 @@ impl Server {
     /// Records whether a leader is the sole copy, before its core hears of the assignment.
     pub(super) fn note_sole(&mut self, assignment: &Assignment, is_late: bool) {
         let copy = (assignment.tablet, assignment.replica);
-        if !assignment.membership.is_sole(assignment.replica, assignment.min_in_sync) {
+        if !assignment.membership.is_sole(assignment.replica) {
             self.disk.resumable.sole.remove(&copy);
         } else if !is_late {
             self.disk.resumable.sole.insert(copy, assignment.epoch);

@@ -8,8 +8,9 @@ use super::limits::ORDER_BODY_BYTES_MAX;
 use super::trouble::Trouble;
 use crate::cli::{CreateTable, DeclareDead, MergeTablets, MoveTablet, SetTable, SplitTablet, TransferLeader};
 use crate::cmd::{
-    begin_table_change, begun_json, changed_table_json, checked_json, create_request, create_table,
-    dead_ids, dead_json, described_json, dropped_json, forgotten_json, id_of, job_json, led_json, paused_json, server_json,
+    begin_table_change, begun_json, changed_table_json, checked_json, create_request, create_table, dead_ids,
+    dead_json, described_json, dropped_json, forgotten_json, id_of, job_json, led_json, paused_json,
+    server_json,
 };
 use crate::output::Notation;
 use crate::parse;

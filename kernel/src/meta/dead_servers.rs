@@ -139,7 +139,7 @@ impl State {
         let Some(spec) = self.table(tablet.table).map(|table| &table.spec) else { return true };
         let leads = tablet.leader.is_some_and(|it| copies.contains(&it.replica) && self.is_current(&it));
         // The quota of an election (m1).
-        let elect = copies.len() + usize::from(spec.min_in_sync) > tablet.in_sync.len();
+        let elect = copies.len() + self.min_in_sync(tablet) > tablet.in_sync.len();
         (leads || elect) && copies.len() >= spec.in_sync_min().min(tablet.in_sync.len())
     }
 

@@ -8,7 +8,7 @@
 //! copy can be elected, because the in-sync set grows only when the leader proposes it. The shell keeps the record
 //! of a sole copy, and removes it durably before the leader learns of another copy.
 
-use super::{Appointment, Context, Effect, Membership, Tablet};
+use super::{Appointment, Context, Effect, Membership, Quorum, Tablet};
 use crate::hlc::Hlc;
 use crate::ids::{Attempt, ConfigVersion, Epoch, Pos, ReplicaId, Seq, ServerId};
 use crate::mutated;
@@ -16,9 +16,9 @@ use crate::mutated;
 impl Membership {
     /// Whether `replica` is the only copy of its tablet, and enough to make a write safe.
     #[must_use]
-    pub fn is_sole(&self, replica: ReplicaId, min_in_sync: u8) -> bool {
+    pub fn is_sole(&self, replica: ReplicaId) -> bool {
         let is_alone = self.in_sync.iter().eq([&replica]) && self.members.keys().eq([&replica]);
-        (is_alone && min_in_sync == 1) || mutated!(SharedEpochResumed)
+        (is_alone && self.quorum.min_in_sync == 1) || mutated!(SharedEpochResumed)
     }
 }
 
@@ -42,15 +42,18 @@ impl Tablet {
             let own = self.replica;
             // The own server is never looked up, and the masters tell no set of this epoch to another process.
             let members = [(own, ServerId(0))].into();
-            let membership =
-                Membership { version: ConfigVersion(0), in_sync: [own].into(), members, leaving: None };
+            let membership = Membership {
+                version: ConfigVersion(0),
+                in_sync: [own].into(),
+                members,
+                leaving: None,
+                quorum: Quorum::of(1),
+            };
             self.appointment = Some(Appointment {
                 epoch,
                 replica: own,
                 incarnation: self.incarnation,
                 membership,
-                min_in_sync: 1,
-                shrink_floor: 1,
                 ts: Hlc::MIN,
             });
         }
