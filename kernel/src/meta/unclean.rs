@@ -102,6 +102,10 @@ pub(super) fn recover(
         return Err(Rejection::NotEligible(Box::new(tablet.clone())));
     }
     end_job(state, asked.tablet, time_ms, changes);
+    // A merge that ends may leave a move behind, which nothing could end later. Masters of 0.2.0 keep it.
+    if state.is_of_version_3() {
+        end_job(state, asked.tablet, time_ms, changes);
+    }
     let mut tablet = state.tablet(asked.tablet).ok_or(Rejection::NoTablet(asked.tablet))?.clone();
     let left_out = tablet.in_sync_replicas().filter(|replica| !asked.keeps.contains(&replica.id));
     let left_out = left_out.map(|replica| replica.server).collect();
