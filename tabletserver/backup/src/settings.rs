@@ -119,7 +119,16 @@ impl TableSettings {
     #[must_use]
     pub fn of_table(table: &Table) -> Self {
         // The pattern names every field, so a new setting does not compile until backups handle it.
-        let Table { spec, leader_zone, id: _, name: _, encrypted: _, restoring: _, created_ms: _ } = table;
+        let Table {
+            spec,
+            leader_zone,
+            id: _,
+            name: _,
+            encrypted: _,
+            restoring: _,
+            created_ms: _,
+            first_retention_ms: _,
+        } = table;
         Self { leader_zone: Some(leader_zone.clone()), ..Self::of(spec) }
     }
 
