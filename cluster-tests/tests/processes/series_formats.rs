@@ -10,6 +10,8 @@ use rand::{Rng as _, SeedableRng as _};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::process::Command;
 
 /// 2024-05-01T10:00:00Z.
@@ -234,6 +236,16 @@ fn senders_are_told_what_was_not_written() -> Result<()> {
             let (status, body) = rig.ask(&format!("{route}?precision=ns"), Some(line.as_bytes()))?;
             ensure!(status == 400 && String::from_utf8(body)?.contains(hint), "{route}: {line}");
         }
+    }
+    // Some senders write the whole body before they read the status.
+    let lines = vec![b'\n'; 32 << 20];
+    let chunked = format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n", lines.len());
+    for framing in [format!("content-length: {}\r\n\r\n", lines.len()), chunked] {
+        let (mut socket, mut status) = (TcpStream::connect(&rig.web)?, [0_u8; 12]);
+        write!(socket, "POST /v1/tables/m/write HTTP/1.1\r\nhost: {}\r\n{framing}", rig.web)?;
+        socket.write_all(&lines)?;
+        socket.read_exact(&mut status)?;
+        ensure!(&status == b"HTTP/1.1 413", "{}", status.escape_ascii());
     }
     ensure!(rig.prometheus("m:remote-write", &vec![0; 17 << 20])?.0 == 413);
     ensure!(rig.cli.json(&["series", "list", "m"]) == Json::Array(Vec::new()));

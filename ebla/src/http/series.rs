@@ -5,8 +5,8 @@ use super::answers::Answer;
 use super::api::Call;
 use super::body::{Capacity, Taken};
 use super::limits::{
-    POINTS_BYTES_MAX, POINTS_MEMORY_FACTOR, QUESTIONS_BYTES_MAX, READ_NAME_FACTOR, READ_POINT_BYTES,
-    READ_POINTS_MAX, READ_SERIES_BYTES, READS_AT_ONCE, UNPACKED_AT_ONCE,
+    BODY_TIMEOUT, POINTS_BYTES_MAX, POINTS_MEMORY_FACTOR, QUESTIONS_BYTES_MAX, READ_NAME_FACTOR,
+    READ_POINT_BYTES, READ_POINTS_MAX, READ_SERIES_BYTES, READS_AT_ONCE, UNPACKED_AT_ONCE,
 };
 use super::trouble::Trouble;
 use crate::output::counted;
@@ -15,7 +15,7 @@ use crate::points::labels::Labels;
 use crate::points::selector::{Selector, Spellings, tell_apart};
 use crate::points::weight::{Weighed, weight_of};
 use crate::points::{lines, remote};
-use axum::body::Body;
+use axum::body::{Body, BodyDataStream, HttpBody as _};
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, USER_AGENT};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::IntoResponse as _;
@@ -27,7 +27,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use std::collections::BTreeMap;
 use std::convert::identity;
 use std::io::Read as _;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Fields in which clients of InfluxDB name a database and a user. Here the table and the token say that.
@@ -50,7 +50,7 @@ pub async fn write_lines(mut call: Call, body: Body) -> Answer {
     call.query.end()?;
     let is_zipped = is_packed(&call.headers, "gzip")?;
     let capacity = call.site.bodies().clone();
-    let mut body = capacity.take(body, POINTS_BYTES_MAX).await?;
+    let mut body = receive(&capacity, body, POINTS_BYTES_MAX).await?;
     let now_us = wall_us();
     let read = aside(move || {
         let is_zipped = is_zipped || body.bytes.starts_with(&GZIP);
@@ -75,6 +75,29 @@ pub async fn write_lines(mut call: Call, body: Body) -> Answer {
         Ok(()) => in_part(Trouble::bad_request(hint("all others are written"))),
         Err(trouble) => with_more(trouble, &hint("too")),
     })
+}
+
+/// Takes a body. The rest of one that is refused is read and discarded for a while: many senders write all of it
+/// before they read the status, and would see only a closed connection.
+async fn receive(capacity: &Capacity, body: Body, bytes_max: usize) -> Result<Taken, Trouble> {
+    let is_too_large = body.size_hint().lower() > bytes_max as u64;
+    let chunks = Arc::new(Mutex::new(body.into_data_stream()));
+    let share = |chunks: Arc<Mutex<BodyDataStream>>| {
+        stream::poll_fn(move |context| {
+            chunks.lock().unwrap_or_else(PoisonError::into_inner).poll_next_unpin(context)
+        })
+    };
+    let taken = if is_too_large {
+        Err(too_large(bytes_max))
+    } else {
+        capacity.take(Body::from_stream(share(Arc::clone(&chunks))), bytes_max).await
+    };
+    if taken.is_err() {
+        let mut rest = share(chunks);
+        let discard = async move { while let Some(Ok(_)) = rest.next().await {} };
+        tokio::spawn(tokio::time::timeout(BODY_TIMEOUT, discard));
+    }
+    taken
 }
 
 /// Adds what else was wrong, if the sender must not send the same again. Otherwise it hears of that next time.
@@ -182,7 +205,7 @@ where
     M: Weighed + 'static,
     T: Send + 'static,
 {
-    let (mut body, capacity) = (capacity.take(body, bytes_max).await?, capacity.clone());
+    let (mut body, capacity) = (receive(capacity, body, bytes_max).await?, capacity.clone());
     aside(move || {
         let bytes = remote::length(&body.bytes).map_err(Trouble::bad_request)?;
         if bytes > bytes_max {
@@ -286,7 +309,7 @@ async fn read_one(
 
 /// Senders drop a body that gets 400. After 413 Telegraf sends it again in halves.
 fn too_large(bytes_max: usize) -> Trouble {
-    let hint = format!("the body has more than {bytes_max} bytes when it is unpacked: send less at once");
+    let hint = format!("the body has more than {bytes_max} bytes, as sent or unpacked: send less at once");
     Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::BadRequest, hint)
 }
 
@@ -311,6 +334,10 @@ async fn write(
     let points = counted(points as u64, "point is", "points are");
     let what = format!("{points} not written; series \"{}\"", told.points.series.escape_ascii());
     let error = told.error.clone().context(what);
+    if error.reason() == Reason::NotFinalized {
+        // Senders may repeat a body for ever unless it gets 400.
+        return Err(in_part(Trouble::new(StatusCode::BAD_REQUEST, error.reason(), error.message())));
+    }
     if is_refused(&error) {
         return Err(in_part(error.into()));
     }
@@ -328,7 +355,7 @@ fn may_pass(error: &Error) -> bool {
 
 /// Whether the points themselves are to blame.
 fn is_refused(error: &Error) -> bool {
-    matches!(error.reason(), Reason::BadRequest | Reason::PointTime | Reason::NotFinalized)
+    matches!(error.reason(), Reason::BadRequest | Reason::PointTime)
 }
 
 /// Reads a body or makes one beside the threads that serve others: a long one takes a moment.
