@@ -290,7 +290,10 @@ async fn set(global: &Global, args: SetTable, out: &mut Output) -> anyhow::Resul
         let id = plan.job_id;
         let head = match (flags.dry_run, flags.no_wait) {
             (true, _) => format!("dry run: table {name:?} could change now"),
-            (false, true) => format!("job {id} changes table {name:?}: follow `ebla job show {id}`"),
+            (false, true) => format!(
+                "job {id} changes table {name:?}: follow `ebla job show {id}{}`",
+                crate::hints::flags()
+            ),
             (false, false) => format!("job {id} has changed table {name:?}"),
         };
         lines.push(head + &reconfigure::plan_text(plan, &described));
