@@ -403,7 +403,7 @@ impl Control {
             || (is_out && is_back && self.is_behind(tablet, replica.id))
     }
 
-    fn is_behind(&self, tablet: &Tablet, replica: ReplicaId) -> bool {
+    pub(super) fn is_behind(&self, tablet: &Tablet, replica: ReplicaId) -> bool {
         self.repairs.behind.get(&tablet.id) == Some(&(tablet.epoch, replica))
     }
 

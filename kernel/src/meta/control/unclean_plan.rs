@@ -86,8 +86,13 @@ impl Control {
     ) -> Result<UncleanRecovery, UncleanRefusal> {
         let tablet = present(state, id).map_err(UncleanRefusal::Rejected)?;
         check_open(state, tablet).map_err(UncleanRefusal::Rejected)?;
-        let is_there =
-            |replica: &&Replica| may_answer(state, replica) && !self.is_mute(now, tablet, replica.id);
+        // A copy that its leader cannot bring up from the log acknowledges nothing, even in the in-sync set.
+        let is_led = tablet
+            .leader
+            .is_some_and(|leader| self.sessions.get(&leader.server) == Some(&leader.incarnation));
+        let is_useless =
+            |id: ReplicaId| self.is_mute(now, tablet, id) || (is_led && self.is_behind(tablet, id));
+        let is_there = |replica: &&Replica| may_answer(state, replica) && !is_useless(replica.id);
         let is_here = |replica: &&Replica| is_there(replica) && self.sessions.contains_key(&replica.server);
         let here: BTreeSet<ReplicaId> = tablet.in_sync_replicas().filter(is_here).map(|it| it.id).collect();
         self.check_stuck(state, tablet, here.len())?;
