@@ -132,6 +132,7 @@ fn a_longer_retention_never_answers_from_collected_versions() -> Result<()> {
     let first = cluster.leader_of(cluster.tablet_ids()[0])?;
     set(&cli, "t", &["--replicas", "2"]);
     cluster.servers[first].kill_and_restart()?;
+    let _ = cli.run(&["set", "t", "other", "v", "--timeout", "60s"]).expect(exit::OK);
     for server in [first, 1 - first] {
         cluster.wait_until_whole(2, &[])?;
         cluster.let_lead(cluster.id_of(server)?);

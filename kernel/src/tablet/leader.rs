@@ -243,8 +243,8 @@ impl Leader {
     fn answer(&self, seq: Seq, wait: Wait) -> Answer {
         match wait {
             Wait::Decided(Answer::Committed(committed)) if !self.progress.reached(committed.level, seq) => {
-                let replicas = u8::try_from(self.progress.min_in_sync()).unwrap_or(u8::MAX);
-                Answer::Committed(Committed { level: AckLevel::Copies(replicas), ..committed })
+                // Q may have passed it before this leader began to wait for a higher D.
+                Answer::Committed(Committed { level: AckLevel::Copies(self.quorum.min_in_sync), ..committed })
             }
             wait => wait.into_answer(),
         }
