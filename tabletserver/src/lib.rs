@@ -20,7 +20,7 @@
 //! | `succession.rs` | splits and merges: other tablets take a tablet's place |
 //! | `ledger.rs`, `owed.rs` | the loss ledger; which writes only a deposed leader here has |
 //! | `upkeep/` | work in the background: flushes, garbage, eviction, expiry |
-//! | `retention.rs` | how far back versions are complete after a table's retention has changed |
+//! | `retention.rs` | the retentions that the server has collected garbage by |
 //! | `scrub/` | compares copies, and finds damage |
 //! | `journals/` | tables whose every copy takes writes: journals, what folds them, and their requests |
 //! | `series/` | queries of series where the points lie, and packing |

@@ -1,8 +1,9 @@
 //! An operator who gives the table other numbers of copies, up and down, while everything else happens.
 
+use super::clock::EPOCH_MS;
 use super::env::Env;
 use super::meta::MetaNode;
-use ebla_kernel::meta::{GuaranteeChange, Policy, Wish};
+use ebla_kernel::meta::{Command, GuaranteeChange, Policy};
 
 impl MetaNode {
     /// Asks for a random R and D that the table can have.
@@ -21,6 +22,8 @@ impl MetaNode {
             ..GuaranteeChange::default()
         };
         let table = table.id;
-        self.wish(env, Wish::Reconfigure { table, change });
+        env.say(|| format!("an operator wants {change:?}"));
+        let time_ms = EPOCH_MS + env.now_us / 1_000;
+        self.command(env, Command::StartReconfiguration { table, change, time_ms });
     }
 }

@@ -55,7 +55,8 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
             create_table(state, (name, time_ms), spec, tablets, &mut changes)
         }
         Command::ChangeTable { table, change } => change_table(state, table, &change, &mut changes),
-        Command::DropTable { table, time_ms } => drop_table(state, table, time_ms, &mut changes),
+        Command::DropTable { table, time_ms } => drop_table(state, table, time_ms, &mut changes)
+            .inspect(|_| reconfigure::forget_table(state, table, &mut changes)),
         Command::Recover { tablets } => {
             let recover = |(id, epoch): (TabletId, Epoch)| recover(state, id, epoch, &mut changes);
             Ok(Reply::Elections(tablets.into_iter().map(recover).collect()))
@@ -81,6 +82,7 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         Command::StartJob { wish, origin, time_ms } => job::start(state, wish, origin, time_ms, &mut changes),
         Command::EndJob { job, attempt, end, time_ms } => {
             job::end(state, job, attempt, end, time_ms, &mut changes)
+                .inspect(|_| reconfigure::note_end(state, job, time_ms, &mut changes))
         }
         Command::ChangeMerge { job, attempt, step } => merge::step(state, job, attempt, step, &mut changes),
         Command::CommitSuccession { proposer, commits, time_ms } => {
@@ -146,6 +148,9 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         }
         Command::ChangeKeep { table, change } => change_keep(state, table, change, &mut changes),
         Command::SetLeaderZone { table, zone } => set_leader_zone(state, table, zone, &mut changes),
+        Command::StartReconfiguration { table, change, time_ms } => {
+            reconfigure::start(state, table, change, time_ms, &mut changes)
+        }
         Command::AdvanceReconfiguration { job, time_ms } => {
             reconfigure::advance(state, job, time_ms, &mut changes)
         }

@@ -5,6 +5,7 @@ use super::access_token::{NewAccessToken, SecretHash, TokenLimitsChange};
 use super::backup::{BackupStep, RefusedWish, RestoreStep};
 use super::cluster_version::ClusterVersion;
 use super::command_12;
+use super::guarantees::GuaranteeChange;
 use super::job::{JobEnd, Origin, TransferJob, Wish};
 use super::keys::{KeyChange, WrappedKey};
 use super::left_journals::JournalReport;
@@ -332,6 +333,15 @@ pub enum Command {
         /// The zone; empty: anywhere.
         zone: String,
     },
+    /// Starts a job that gives a table other guarantees. Since format 14.
+    StartReconfiguration {
+        /// Which.
+        table: TableId,
+        /// What is to change.
+        change: GuaranteeChange,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
     /// Takes a job that reconfigures a table as far as its tablets allow. Since format 14.
     AdvanceReconfiguration {
         /// Which.
@@ -438,9 +448,7 @@ impl Command {
         match self {
             // A master that does not know the next version must stop at this command.
             Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
-            Self::StartJob { wish: Wish::Reconfigure { .. }, .. } | Self::AdvanceReconfiguration { .. } => {
-                ClusterVersion::THIRD
-            }
+            Self::StartReconfiguration { .. } | Self::AdvanceReconfiguration { .. } => ClusterVersion::THIRD,
             Self::DeclareDead { .. } | Self::ReportJournals(_) => ClusterVersion::THIRD,
             Self::RecoverUnclean { tablets, .. } if tablets.iter().any(|tablet| tablet.keeps.is_empty()) => {
                 ClusterVersion::THIRD

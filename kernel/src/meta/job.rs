@@ -13,16 +13,15 @@
 //! - [`JobKind`] says what a job changes; the control core takes its next step.
 
 use super::backup::{self, BackupJob, BackupWish, RefusedWish, RestoreJob, RestoreWish};
-use super::guarantees::{GuaranteeChange, ReconfigureJob};
+use super::guarantees::ReconfigureJob;
 use super::merge::{self, MergeJob};
-use super::reconfigure;
 use super::rejection::Rejection;
 use super::replicas;
 use super::reply::{Changes, Reply};
 use super::split;
 use super::state::{State, Tablet};
 use super::succession::{self, Succession};
-use crate::ids::{Attempt, JobId, ReplicaId, ServerId, TableId, TabletId};
+use crate::ids::{Attempt, JobId, ReplicaId, ServerId, TabletId};
 use crate::limits::{JOB_ERROR_BYTES_MAX, JOBS_FINISHED_MAX, JOBS_RUNNING_MAX};
 use crate::mutated;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -71,13 +70,6 @@ pub enum Wish {
     Backup(Box<BackupWish>),
     /// Bring tables back from files.
     Restore(Box<RestoreWish>),
-    /// Give a table other guarantees.
-    Reconfigure {
-        /// Which.
-        table: TableId,
-        /// What is to change.
-        change: GuaranteeChange,
-    },
 }
 
 impl Wish {
@@ -87,7 +79,7 @@ impl Wish {
         match self {
             Self::Split { tablet, .. } | Self::Move { tablet, .. } => vec![*tablet],
             Self::Merge { stays, comes } => vec![*stays, *comes],
-            Self::Backup(_) | Self::Restore(_) | Self::Reconfigure { .. } => Vec::new(),
+            Self::Backup(_) | Self::Restore(_) => Vec::new(),
         }
     }
 }
@@ -353,14 +345,8 @@ pub(super) fn start(
         Wish::Merge { stays, comes } => merge::plan(state, stays, comes)?,
         Wish::Backup(wish) => backup::plan_backup(state, *wish, time_ms)?,
         Wish::Restore(wish) => backup::plan_restore(state, *wish)?,
-        Wish::Reconfigure { table, change } => reconfigure::plan(state, table, change, time_ms, changes)?,
     };
-    let job = register(state, kind, origin, time_ms, changes);
-    match job.kind.reconfiguration() {
-        // A change that needs no preparation takes effect at once.
-        Some(_) => reconfigure::advance(state, job.id, time_ms, changes),
-        None => Ok(Reply::Job(Box::new(job))),
-    }
+    Ok(Reply::Job(Box::new(register(state, kind, origin, time_ms, changes))))
 }
 
 /// Whether tablets and servers allow a job.
@@ -368,7 +354,6 @@ fn check_wish(state: &State, wish: &Wish, origin: Origin) -> Result<(), Rejectio
     check_open(state, wish)?;
     match wish {
         Wish::Backup(_) | Wish::Restore(_) => Ok(()),
-        Wish::Reconfigure { table, change } => reconfigure::check(state, *table, *change),
         Wish::Split { tablet, at } => split::check(state, *tablet, at),
         Wish::Move { tablet, from, to } => replicas::check_move(state, *tablet, *from, *to),
         Wish::Merge { stays, comes } => {
@@ -540,7 +525,8 @@ pub(super) fn end(
         JobKind::Reconfigure(work) if work.committed => {
             return Err(Rejection::JobCommitted(Box::new(job.clone())));
         }
-        JobKind::Reconfigure(work) => reconfigure::end_preparation(state, work.table, time_ms, changes),
+        // `reconfigure::note_end` undoes its preparation.
+        JobKind::Reconfigure(_) => {}
         JobKind::Restore(restore) => backup::undo_restore(state, restore, changes),
         // Its tablets are free for other jobs only when it has ended.
         JobKind::Merge(_) | JobKind::Backup(_) | JobKind::Transfer(_) => {}

@@ -1,7 +1,7 @@
 //! The job that changes R, D, the default level and the retention of a table in use.
 //!
 //! ```text
-//!   StartJob ──▶ prepare ──(commit point)──▶ shed ──▶ done
+//!   start    ──▶ prepare ──(commit point)──▶ shed ──▶ done
 //!                   │
 //!                   └── EndJob ──▶ cancelled
 //! ```
@@ -16,7 +16,7 @@
 //! leader is told about D raises the version of its tablet's in-sync set, so a late proposal fails.
 
 use super::guarantees::{GuaranteeChange, Preparation, ReconfigureJob};
-use super::job::{self, Job, JobEnd, JobKind, JobState};
+use super::job::{self, Job, JobEnd, JobKind, JobState, Origin};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::spec::Policy;
@@ -91,10 +91,10 @@ impl State {
         remaining
     }
 
-    /// The job that a change would begin now. Nothing changes.
+    /// The job that a change asks for. Nothing changes.
     ///
     /// # Errors
-    /// Why it would not begin.
+    /// Why the table cannot have these settings.
     pub fn plan_reconfiguration(
         &self,
         id: TableId,
@@ -106,6 +106,17 @@ impl State {
         }
         let to = table.spec.resolve(change).map_err(Rejection::BadTable)?;
         Ok(ReconfigureJob { table: id, from: table.spec.guarantees(), to, committed: false })
+    }
+
+    /// Whether a job for the table may begin. One that is past its commit point is not in the way.
+    ///
+    /// # Errors
+    /// What is in the way.
+    pub fn check_reconfiguration(&self, table: TableId) -> Result<(), Rejection> {
+        match running(self, table) {
+            Some((job, work)) if !work.committed => Err(Rejection::JobRuns(Box::new(job.clone()))),
+            Some(_) | None => job::check_capacity(self),
+        }
     }
 
     /// Lets the elections of a tablet count on the D that its job wants.
@@ -132,24 +143,17 @@ fn running(state: &State, table: TableId) -> Option<(&Job, &ReconfigureJob)> {
     state.reconfigurations().find(|(_, job)| job.table == table)
 }
 
-/// The guard of a start. A job past its commit point is not in the way.
-pub(super) fn check(state: &State, table: TableId, change: GuaranteeChange) -> Result<(), Rejection> {
-    state.plan_reconfiguration(table, change)?;
-    match running(state, table) {
-        Some((job, work)) if !work.committed => Err(Rejection::JobRuns(Box::new(job.clone()))),
-        Some(_) | None => Ok(()),
-    }
-}
-
-/// Begins to prepare the tablets. The new job decides how many copies stay, so an earlier one ends.
-pub(super) fn plan(
+/// Begins to prepare the tablets. A change that needs no preparation takes effect at once.
+pub(super) fn start(
     state: &mut State,
     table: TableId,
     change: GuaranteeChange,
     time_ms: u64,
     changes: &mut Changes,
-) -> Result<JobKind, Rejection> {
+) -> Result<Reply, Rejection> {
     let job = state.plan_reconfiguration(table, change)?;
+    state.check_reconfiguration(table)?;
+    // The new job decides how many copies stay.
     if let Some(earlier) = running(state, table).map(|(job, _)| job.id) {
         state.finish_job(earlier, JobState::Done, None, time_ms, changes);
     }
@@ -160,7 +164,8 @@ pub(super) fn plan(
     if job.to.min_in_sync > job.from.min_in_sync {
         tell_leaders(state, table, changes);
     }
-    Ok(JobKind::Reconfigure(job))
+    let id = job::register(state, JobKind::Reconfigure(job), Origin::Operator, time_ms, changes).id;
+    advance(state, id, time_ms, changes)
 }
 
 /// Takes a job as far as its tablets allow.
@@ -205,9 +210,16 @@ fn commit(
     Ok(())
 }
 
+/// A job was cancelled or has failed. If it prepared a table, that ends.
+pub(super) fn note_end(state: &mut State, id: JobId, time_ms: u64, changes: &mut Changes) {
+    if let Some(table) = state.job(id).and_then(|job| job.kind.reconfiguration()).map(|work| work.table) {
+        end_preparation(state, table, time_ms, changes);
+    }
+}
+
 /// From now on the tablets follow the settings of their table: the new ones after a commit, otherwise the old
 /// ones. That can only lower R and D.
-pub(super) fn end_preparation(state: &mut State, table: TableId, time_ms: u64, changes: &mut Changes) {
+fn end_preparation(state: &mut State, table: TableId, time_ms: u64, changes: &mut Changes) {
     let (Some(preparation), Some(kept)) = (state.preparing.remove(&table), state.table(table)) else {
         return;
     };

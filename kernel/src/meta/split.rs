@@ -86,11 +86,7 @@ pub(super) fn fitting(state: &State, wish: Wish) -> Wish {
             at.dedup();
             Wish::Split { tablet, at }
         }
-        Wish::Backup(_)
-        | Wish::Restore(_)
-        | Wish::Move { .. }
-        | Wish::Merge { .. }
-        | Wish::Reconfigure { .. } => wish,
+        Wish::Backup(_) | Wish::Restore(_) | Wish::Move { .. } | Wish::Merge { .. } => wish,
     }
 }
 

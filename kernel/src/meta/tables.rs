@@ -1,7 +1,6 @@
 //! Tables come, change and go, each with its tablets and their copies.
 
 use super::job::{self, Origin};
-use super::reconfigure;
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name};
@@ -201,7 +200,6 @@ pub(super) fn drop_tables(state: &mut State, ids: &[TableId], changes: &mut Chan
         let Some((_, tablets)) = state.remove_table(*id) else { continue };
         changes.removed_tables.insert(*id);
         job::end_all_of(state, &tablets, changes);
-        reconfigure::forget_table(state, *id, changes);
         for tablet in tablets {
             let servers = tablet.replicas.iter().map(|replica| replica.server).collect();
             changes.removed_tablets.insert(tablet.id, (*id, servers));

@@ -1,7 +1,7 @@
 //! Commands of the scripts that change the guarantees of a table.
 
 use crate::{Args, alter};
-use ebla_kernel::meta::{ClusterVersion, Command, GuaranteeChange, Origin, State, Wish};
+use ebla_kernel::meta::{ClusterVersion, Command, GuaranteeChange, State};
 
 pub const NAMES: [&str; 3] = ["finalize", "reconfigure", "raise"];
 
@@ -14,7 +14,7 @@ pub fn command(name: &str, args: &Args, state: &State, time_ms: u64) -> Command 
             let retention_ms = args.text("retention").map(|_| args.number("retention"));
             let change =
                 GuaranteeChange { replicas: small("r"), min_in_sync: small("d"), ack: None, retention_ms };
-            Command::StartJob { wish: Wish::Reconfigure { table, change }, origin: Origin::Operator, time_ms }
+            Command::StartReconfiguration { table, change, time_ms }
         }
         _ => {
             let Command::AlterInSync { proposer, mut changes } = alter(args) else { unreachable!() };

@@ -132,6 +132,7 @@ pub fn command_text(command: &Command) -> String {
         | Command::CreateShapedTable { .. }
         | Command::ChangeKeep { .. }
         | Command::SetLeaderZone { .. }
+        | Command::StartReconfiguration { .. }
         | Command::CreateTable { .. }
         | Command::ChangeTable { .. }
         | Command::DropTable { .. }

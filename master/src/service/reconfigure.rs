@@ -1,11 +1,11 @@
 //! Gives a table another R, D, default level or retention, and tells how far that job is.
 
 use super::Shared;
-use super::answers::no_table;
+use super::answers::{no_table, unexpected};
 use super::tables::refuse_system_table;
 use crate::placement::too_few_zones;
 use ebla_kernel::meta::{
-    ClusterVersion, Job, PROGRESS_IN_SYNC, ReconfigureJob, Rejection, Replica, State, Table, Wish,
+    ClusterVersion, Command, Job, PROGRESS_IN_SYNC, ReconfigureJob, Rejection, Replica, Reply, State, Table,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::reconfigure::{guarantee_change, guarantees_to_wire};
@@ -32,15 +32,18 @@ pub(super) async fn reconfigure(
         let same = state.reconfigurations().find(|(_, job)| (job.table, job.to) == (plan.table, plan.to));
         match same {
             Some((job, _)) => response.job_id = job.id.0,
-            None => state.check_job(&Wish::Reconfigure { table: table.id, change })?,
+            None => state.check_reconfiguration(table.id)?,
         }
         (table, plan, response)
     };
     if response.job_id == 0 {
         check_servers(shared, &table, &plan)?;
         if !request.dry_run {
-            let job = super::job::start(shared, Wish::Reconfigure { table: table.id, change }).await?;
-            response.job_id = job.id.0;
+            let command = Command::StartReconfiguration { table: table.id, change, time_ms: shared.now_ms() };
+            match shared.propose(command).await? {
+                Reply::Job(job) => response.job_id = job.id.0,
+                other => return Err(unexpected(&other)),
+            }
         }
     }
     Ok(response)

@@ -6,6 +6,7 @@
 //! | `read.rs` | the way of a read of the leader |
 //! | `replica_read.rs`, `part_read.rs` | reads from other copies; long values in parts |
 //! | `snapshot.rs` | reads at a timestamp: what they wait for, which versions stay for them |
+//! | `history.rs` | how far back versions are complete after a change of the retention |
 //! | `reader.rs` | rows out of the cache and the store |
 //! | `file_reads.rs` | reads that may wait for a file |
 //! | `write.rs` | the way of a write |
@@ -17,6 +18,7 @@
 
 mod admission;
 mod file_reads;
+mod history;
 mod meters;
 mod node;
 mod part_read;

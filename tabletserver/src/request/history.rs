@@ -1,0 +1,46 @@
+//! How far back the versions of a table are complete on this server, by the records of [`crate::retention`].
+
+use super::Node;
+use crate::registry::{RegistryError, RetentionRecord};
+use crate::routes::TableInfo;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::TableId;
+
+impl Node {
+    /// Reads before this timestamp may miss versions, because an earlier retention let them go.
+    #[must_use]
+    pub fn complete_from(&self, table: &TableInfo) -> Hlc {
+        match self.retentions.of(table) {
+            None => Hlc::MIN,
+            Some(record) if record.retention_ms == table.retention_ms => record.complete_from,
+            Some(record) => record.complete_from.max(self.collected_by(table.id, record.retention_ms)),
+        }
+    }
+
+    /// The timestamp up to which this server may have collected garbage of a table, by any retention.
+    #[must_use]
+    pub fn collected_until(&self, table: &TableInfo) -> Hlc {
+        self.complete_from(table).max(self.collected_by(table.id, table.retention_ms))
+    }
+
+    fn collected_by(&self, table: TableId, retention_ms: u64) -> Hlc {
+        let kept = Hlc::new(self.clock.now().ms().saturating_sub(retention_ms), 0);
+        kept.min(self.routes.now().held_at()).max(self.floors.floor(table))
+    }
+
+    /// Records the present retention of a table. `arrived_from` is the timestamp from which the versions of a
+    /// new copy are complete.
+    ///
+    /// # Errors
+    /// When the registry fails. The server must not collect by this retention then.
+    pub fn record_retention(&self, table: &TableInfo, arrived_from: Hlc) -> Result<(), RegistryError> {
+        self.retentions.change(table, |known| {
+            if known.retention_ms == table.retention_ms && known.complete_from >= arrived_from {
+                return None;
+            }
+            let has_rows = self.directory.load().tablets().any(|tablet| tablet.table == table.id);
+            let own = if has_rows { self.complete_from(table) } else { known.complete_from };
+            Some(RetentionRecord { retention_ms: table.retention_ms, complete_from: own.max(arrived_from) })
+        })
+    }
+}
