@@ -29,11 +29,7 @@ pub async fn run(global: &Global, args: RebuildMasters) -> anyhow::Result<()> {
     let advertised = advertised.transpose()?;
     let global = Global { endpoints: args.from_servers.clone(), ..global.clone() };
     let client = connect(&global, args.wait).await.context("no server in --from-servers can be asked")?;
-    let backup = match &args.from_backup {
-        Some(url) => newest_backup(url).await?,
-        None => None,
-    };
-    let found = Found::ask(&client, &args.from_servers, backup).await?;
+    let found = Found::ask(&client, &args.from_servers, args.from_backup.as_deref()).await?;
     found.check(&client).await?;
     for (id, address) in &found.silent {
         note(&format!(
@@ -113,7 +109,7 @@ struct Found {
 
 impl Found {
     /// Asks the named servers for all that they kept, and the others what they have seen.
-    async fn ask(client: &Client, named: &[String], backup: Option<State>) -> anyhow::Result<Self> {
+    async fn ask(client: &Client, named: &[String], backup_url: Option<&str>) -> anyhow::Result<Self> {
         let (mut kept, mut heard) = (Kept::default(), BTreeMap::new());
         let mut cluster_id = String::new();
         for address in named {
@@ -129,8 +125,9 @@ impl Found {
             cluster_id.clone_from(&answer.keeper.cluster_id);
             heard.insert(answer.keeper.server_id, Server { address: address.clone(), keeper: answer.keeper });
         }
-        let is_ours = |state: &State| state.cluster_id().is_some_and(|id| id.to_string() == cluster_id);
-        kept.0.extend(backup.filter(is_ours));
+        if let Some(url) = backup_url {
+            kept.0.extend(newest_backup(url, &cluster_id).await?);
+        }
         let others: Vec<(u64, String)> = {
             let others = kept.best(&heard)?.servers().filter(|server| !heard.contains_key(&server.id.0));
             others.map(|server| (server.id.0, server.address.clone())).collect()
@@ -249,10 +246,16 @@ impl Found {
     }
 }
 
-/// The metadata in the newest backup at a URL.
-async fn newest_backup(url: &str) -> anyhow::Result<Option<State>> {
+/// The metadata in the newest backup of a cluster at a URL. Other clusters may share the target.
+async fn newest_backup(url: &str, cluster_id: &str) -> anyhow::Result<Option<State>> {
     let repository = backup::repository(url).await?;
-    let Some(newest) = repository.list().await?.pop() else { return Ok(None) };
+    let inventory = repository.inventory().await?;
+    let Some(newest) = inventory.newest_by_cluster().remove(cluster_id) else {
+        note(&format!(
+            "warning: {url} has no readable backup of cluster {cluster_id}, so only the servers count"
+        ));
+        return Ok(None);
+    };
     Ok(repository.metadata_with_keys(&newest.id, newest.key_id()).await?)
 }
 
