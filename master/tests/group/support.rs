@@ -322,7 +322,7 @@ impl Run {
             copies: memory.copies.clone(),
             clock: None,
             seals_values: true,
-            cluster_version: 2,
+            cluster_version: ebla_kernel::meta::ClusterVersion::NEWEST.0,
         }
     }
 

@@ -51,9 +51,6 @@ pub const GROUP_BEAT: Duration = Duration::from_millis(500);
 /// responses of a cancelled call are dropped much sooner.
 pub const LEAVE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long the leading master may take to tell the version of the cluster: a client has time for another try.
-pub const VERSION_PATIENCE: Duration = Duration::from_secs(3);
-
 /// Answers to acknowledgements in one response: also errors of so many are far below what clients take.
 pub const ANSWERS_TOGETHER: usize = 1_000;
 

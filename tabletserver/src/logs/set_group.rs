@@ -6,11 +6,8 @@
 
 use super::groups::{GroupId, Groups};
 use super::known::{newest_row, oldest, place_row};
-use super::limits::VERSION_PATIENCE;
 use super::listing::Listing;
 use super::read::deleted;
-use crate::limits::MASTER_MESSAGE_BYTES_MAX;
-use crate::master_link::connect;
 use crate::request::{CheckedWrite, Node};
 use bytes::Bytes;
 use ebla_kernel::meta::{ClusterVersion, Rejection};
@@ -20,10 +17,9 @@ use ebla_kernel::shape::log::{self, Offset, Part};
 use ebla_proto::convert;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use ebla_proto::v1::admin_service_client::AdminServiceClient;
 use ebla_proto::v1::set_group_request::Position;
 use std::sync::Arc;
-use tokio::time::timeout;
+use std::sync::atomic::Ordering;
 
 /// Where a group continues.
 #[derive(Clone, Copy)]
@@ -53,7 +49,7 @@ impl Groups {
         let (node, wanted) = (&self.node, Wanted::of(&request)?);
         let table = node.log_table(&request.table)?.table;
         if wanted.tries_max.is_some() {
-            check_finalized(node).await?;
+            check_finalized(node)?;
         }
         let topic = log::topic_range(&request.topic);
         let from = if request.from.is_empty() { topic.start().clone() } else { request.from };
@@ -142,18 +138,13 @@ impl Wanted {
 }
 
 /// Checks that no server of release 0.2.0 can lead the tablet: it would ignore the number of tries.
-async fn check_finalized(node: &Node) -> Result<(), ApiError> {
-    let leading = node.routes.watch_leading().borrow().clone();
-    let ask = async {
-        let line = connect(&node.transport, &leading?).await.ok()?;
-        let mut admin = AdminServiceClient::new(line).max_decoding_message_size(MASTER_MESSAGE_BYTES_MAX);
-        Some(admin.get_status(v1::GetStatusRequest {}).await.ok()?.into_inner().cluster_version)
-    };
-    let Ok(Some(version)) = timeout(VERSION_PATIENCE, ask).await else {
-        let hint = "no leading master tells the version of the cluster, on which the number of tries depends: \
-                    see `ebla status`, and try again";
+fn check_finalized(node: &Node) -> Result<(), ApiError> {
+    let version = node.cluster_version.load(Ordering::Relaxed);
+    if version == 0 {
+        let hint = "no master has told this server the version of the cluster, on which the number of tries \
+                    depends: see `ebla status`, and try again";
         return Err(ApiError::new(Reason::Unavailable, hint));
-    };
+    }
     if ClusterVersion::said(version) < ClusterVersion::THIRD {
         return Err(Rejection::NeedsVersion(ClusterVersion::THIRD).into());
     }
