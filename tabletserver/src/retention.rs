@@ -31,9 +31,9 @@ impl Retentions {
     /// What the server last collected by; none if the table has always had one retention.
     #[must_use]
     pub fn of(&self, table: &TableInfo) -> Option<RetentionRecord> {
-        let first =
-            RetentionRecord { retention_ms: table.table.first_retention_ms?, complete_from: Hlc::MIN };
-        Some(self.records.load().get(&table.id).copied().unwrap_or(first))
+        let first = |retention_ms| RetentionRecord { retention_ms, complete_from: Hlc::MIN };
+        // The map may be older than the record.
+        self.records.load().get(&table.id).copied().or_else(|| table.table.first_retention_ms.map(first))
     }
 
     /// Replaces the record of a table durably, if the table has one and `change` gives another.

@@ -136,11 +136,11 @@ impl State {
 
     /// Whether these in-sync copies keep or elect a leader that has every safe write, and can serve.
     fn suffice(&self, tablet: &Tablet, copies: &BTreeSet<ReplicaId>) -> bool {
-        let Some(spec) = self.table(tablet.table).map(|table| &table.spec) else { return true };
+        let least = if self.quorum(tablet).is_strict { self.min_in_sync(tablet) } else { 1 };
         let leads = tablet.leader.is_some_and(|it| copies.contains(&it.replica) && self.is_current(&it));
         // The quota of an election (m1).
         let elect = copies.len() + self.min_in_sync(tablet) > tablet.in_sync.len();
-        (leads || elect) && copies.len() >= spec.in_sync_min().min(tablet.in_sync.len())
+        (leads || elect) && copies.len() >= least.min(tablet.in_sync.len())
     }
 
     fn survives(&self, replica: &Replica, dead: &BTreeSet<ServerId>) -> bool {

@@ -4,7 +4,6 @@ use super::Node;
 use crate::registry::{RegistryError, RetentionRecord};
 use crate::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::TableId;
 
 impl Node {
     /// Reads before this timestamp may miss versions, because an earlier retention let them go.
@@ -13,19 +12,22 @@ impl Node {
         match self.retentions.of(table) {
             None => Hlc::MIN,
             Some(record) if record.retention_ms == table.retention_ms => record.complete_from,
-            Some(record) => record.complete_from.max(self.collected_by(table.id, record.retention_ms)),
+            // What a backup holds now, it may not have held then.
+            Some(record) => {
+                record.complete_from.max(self.ago(record.retention_ms)).max(self.floors.floor(table.id))
+            }
         }
     }
 
     /// The timestamp up to which this server may have collected garbage of a table, by any retention.
     #[must_use]
     pub fn collected_until(&self, table: &TableInfo) -> Hlc {
-        self.complete_from(table).max(self.collected_by(table.id, table.retention_ms))
+        let kept = self.ago(table.retention_ms).min(self.routes.now().held_at());
+        kept.max(self.floors.floor(table.id)).max(self.complete_from(table))
     }
 
-    fn collected_by(&self, table: TableId, retention_ms: u64) -> Hlc {
-        let kept = Hlc::new(self.clock.now().ms().saturating_sub(retention_ms), 0);
-        kept.min(self.routes.now().held_at()).max(self.floors.floor(table))
+    fn ago(&self, ms: u64) -> Hlc {
+        Hlc::new(self.clock.now().ms().saturating_sub(ms), 0)
     }
 
     /// Records the present retention of a table. `arrived_from` is the timestamp from which the versions of a

@@ -99,7 +99,9 @@ impl Janitor {
     /// version that only one is above which may yet be cut or reverted: so none moves before the
     /// copies are known that say so.
     fn publish_floors(&self) {
-        if !self.node.has_replicas.load(Ordering::Acquire) {
+        let routes = self.node.routes.now();
+        // The map of the last run has version 0. It names no backup, and its retentions may be old.
+        if !self.node.has_replicas.load(Ordering::Acquire) || routes.version == 0 {
             return;
         }
         let now = self.node.clock.now();
@@ -112,7 +114,6 @@ impl Janitor {
                 *least = journal.reads_at(tablet.applied_seq()).min(*least);
             }
         }
-        let routes = self.node.routes.now();
         if let Err(error) = routes.tables().try_for_each(|table| self.node.record_retention(table, Hlc::MIN))
         {
             error!(
