@@ -173,6 +173,13 @@ impl Node {
         Ok(line.with_context(|| format!("there is no metric {name}"))?.trim().parse()?)
     }
 
+    /// Whether a tablet server has stored a map with this table, for a start without masters.
+    #[must_use]
+    pub fn has_stored_table(&self, name: &str) -> bool {
+        let map = std::fs::read(self.data_dir.join("MAP")).unwrap_or_default();
+        map.windows(name.len()).any(|bytes| bytes == name.as_bytes())
+    }
+
     /// Whether it does its work: registered, and every tablet that it has a copy of is served.
     #[must_use]
     pub fn is_ready(&self) -> bool {

@@ -73,10 +73,7 @@ fn both_sides_of_a_cut_write_and_agree_afterwards() -> Result<()> {
     let _ = many.expect(exit::USAGE).saying(&["give 1 to 3"]);
 
     // A start without masters needs what the server has written down of them.
-    let map = cluster.servers[2].data_dir.join("MAP");
-    eventually("server 3 has stored its part of the map", SOON, || {
-        std::fs::read(&map).is_ok_and(|bytes| bytes.windows(5).any(|name| name == b"carts"))
-    })?;
+    eventually("server 3 has stored the map", SOON, || cluster.servers[2].has_stored_table("carts"))?;
     cluster.servers[2].process().kill()?;
     let _ = here.run(&["delete", "carts", "apple"]).expect(exit::OK);
     let _ = here.run(&["delete", "carts", "pear"]).expect(exit::OK);

@@ -68,13 +68,14 @@ fn a_dev_cluster_advertises_all_roles_and_outlasts_a_hangup() -> Result<()> {
 
     dev.process().signal(Signal::Hangup)?;
     eventually("the log names the signal", READY_MAX, || dev.process().log_text().contains("SIGHUP"))?;
-    let status = Cli::new(ready.trim_start_matches("ready endpoints=")).json(&["status"]);
-    for role in ["masters", "servers"] {
-        ensure!(
-            status[role][0]["address"].as_str().is_some_and(|at| at.starts_with("127.0.0.2:")),
-            "{status}"
-        );
-    }
+    let cli = Cli::new(ready.trim_start_matches("ready endpoints="));
+    // The master records its new address with a command of its own.
+    eventually("all roles have the advertised host", READY_MAX, || {
+        let status = cli.json(&["status"]);
+        let is_advertised =
+            |role| status[role][0]["address"].as_str().is_some_and(|at| at.starts_with("127.0.0.2:"));
+        is_advertised("masters") && is_advertised("servers")
+    })?;
     dev.process().stop()
 }
 

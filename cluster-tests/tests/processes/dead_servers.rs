@@ -142,8 +142,9 @@ fn a_server_is_not_forgotten_before_it_has_delivered_its_writes() -> Result<()> 
     let (cli, away) = (cluster.cli(), cluster.id_of(2)?.to_string());
     let _ = cli.run(&["table", "create", "carts", "--shape", "crdt"]).expect(exit::OK);
     succeeds(&cli, &["set", "carts", "a", "1", "--ack", "copies=3"])?;
-    let map = cluster.servers[2].data_dir.join("MAP");
-    eventually("the server has stored its part of the map", PATIENCE, || map.exists())?;
+    eventually("the server has stored its part of the map", PATIENCE, || {
+        cluster.servers[2].has_stored_table("carts")
+    })?;
     cluster.kill_all()?;
     cluster.servers[2].start()?;
     succeeds(&cluster.servers[2].cli(), &["set", "carts", "b", "only here"])?;

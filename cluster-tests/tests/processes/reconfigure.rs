@@ -126,6 +126,8 @@ fn a_longer_retention_never_answers_from_collected_versions() -> Result<()> {
     eventually("the old version has expired", PATIENCE, || read_at(&old).text().is_empty())?;
     ensure!(set(&cli, "t", &["--retention", "1h"])["retention_ms"] == 3_600_000);
     let is_refused = || drop(read_at(&old).expect(exit::FAILED).saying(&["read at"]));
+    // Until the server has recorded the new retention, the oldest readable time follows the old one.
+    eventually("the oldest readable time stands", PATIENCE, || read_at(&old).stderr == read_at(&old).stderr)?;
     is_refused();
     let kept = write("kept")?;
     write("newest")?;
