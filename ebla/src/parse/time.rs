@@ -26,7 +26,7 @@ const VERSIONS: Range<u64> = UNIX_TIMES_US.end..500_000_000_000_000_000;
 const BEFORE_1970: &str = "before 1970: give a later time, or a duration ago with its unit, such as -5m";
 
 const NO_TIME: &str = "not a time: give one such as 2026-11-21T10:00:00Z, a Unix time such as 1795255200, a \
-                       version's ts, or a duration ago such as -5m";
+                       version's timestamp, or a duration ago such as -5m";
 
 /// A point in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
