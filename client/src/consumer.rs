@@ -24,7 +24,8 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::consume_batches_request::Request as BatchRequest;
 use ebla_proto::v1::consume_request::Request;
-use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use line::{Answers, Line, Receipt, Said, for_older_server, wrap};
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -36,7 +37,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Streaming};
+use tonic::{Code, Status};
+
+/// What the leader of one tablet sends to a consumer.
+type Responses = BoxStream<'static, Result<v1::ConsumeResponse, Status>>;
 
 /// How to consume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -360,7 +364,7 @@ impl Part {
         let (mut last_id, mut beat) = (0, tokio::time::interval(CONSUMER_BEAT));
         loop {
             let next = tokio::select! {
-                response = responses.message() => {
+                response = responses.try_next() => {
                     let response = response?;
                     let ended = || Error::new(Reason::Unavailable, "the server ended the consumer group");
                     *tries = self.tries();
@@ -390,17 +394,14 @@ impl Part {
         }
         // The end of the requests says goodbye. Answers that are on their way still count.
         drop(requests);
-        while let Ok(Ok(Some(response))) = timeout(WATCH_SILENCE, responses.message()).await {
+        while let Ok(Ok(Some(response))) = timeout(WATCH_SILENCE, responses.try_next()).await {
             self.hear(response, &line, &mut answers).await;
         }
         Ok(())
     }
 
     /// Joins the group at the leader of the tablet.
-    async fn open(
-        &self,
-        tries: &mut Tries,
-    ) -> Result<(mpsc::Sender<BatchRequest>, Streaming<v1::ConsumeResponse>), Error> {
+    async fn open(&self, tries: &mut Tries) -> Result<(mpsc::Sender<BatchRequest>, Responses), Error> {
         let address = self.client.leader(&self.join.table, &self.join.from, tries).await?.address;
         let mut service = self.client.logs(&address, Lane::Watches)?;
         let joining = || {
@@ -414,14 +415,18 @@ impl Part {
             match service.consume_batches(outgoing.map(batch_request)).await {
                 Err(status) if status.code() == Code::Unimplemented => {
                     let (requests, outgoing) = joining();
-                    (requests, service.consume(outgoing.map(for_older_server)).await)
+                    let opened = service.consume(outgoing.map(for_older_server)).await;
+                    (requests, opened.map(|call| call.into_inner().boxed()))
                 }
-                opened => (requests, opened),
+                opened => {
+                    let inner = |response: v1::ConsumeBatchesResponse| response.consume.unwrap_or_default();
+                    (requests, opened.map(|call| call.into_inner().map_ok(inner).boxed()))
+                }
             }
         };
         let silent = |_| Error::new(Reason::Unavailable, "the server does not answer");
         let (requests, opened) = timeout(WATCH_SILENCE, opening).await.map_err(silent)?;
-        Ok((requests, opened?.into_inner()))
+        Ok((requests, opened?))
     }
 
     async fn hear(&self, response: v1::ConsumeResponse, line: &Arc<Line>, answers: &mut Answers) {

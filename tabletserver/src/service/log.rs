@@ -46,7 +46,7 @@ fn answers<T: Send + 'static>(answers: mpsc::Receiver<Result<T, ApiError>>) -> A
 impl LogService for Log {
     type ReadStream = Answers<v1::ReadResponse>;
     type ConsumeStream = Answers<v1::ConsumeResponse>;
-    type ConsumeBatchesStream = Answers<v1::ConsumeResponse>;
+    type ConsumeBatchesStream = Answers<v1::ConsumeBatchesResponse>;
 
     async fn read(&self, request: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
         let asked = request.get_ref();
@@ -70,7 +70,9 @@ impl LogService for Log {
         request: Request<Streaming<v1::ConsumeBatchesRequest>>,
     ) -> Result<Response<Self::ConsumeBatchesStream>, Status> {
         let caller = Caller::of(&request)?;
-        self.join(caller, request.into_inner().boxed()).await.map(Response::new)
+        let responses = self.join(caller, request.into_inner().boxed()).await?;
+        let wrap = |response| v1::ConsumeBatchesResponse { consume: Some(response) };
+        Ok(Response::new(responses.map_ok(wrap).boxed()))
     }
 
     async fn list_topics(
