@@ -97,6 +97,8 @@ pub(super) struct Session {
     pub place: usize,
     incarnation: Incarnation,
     heard_us: u64,
+    /// Whether the network dropped one of its assignments.
+    has_gap: bool,
     /// What time it was there by its last word.
     pub said: Hlc,
 }
@@ -336,7 +338,7 @@ impl MetaNode {
             return;
         }
         let (server, incarnation, held) = (name.server, name.incarnation, presence.held);
-        let session = Session { place, incarnation, heard_us: env.now_us, said: Hlc::MIN };
+        let session = Session { place, incarnation, heard_us: env.now_us, has_gap: false, said: Hlc::MIN };
         run.sessions.insert(server, session);
         self.step(env, Input::SessionOpened { server, incarnation, held });
     }
@@ -476,9 +478,18 @@ impl MetaNode {
     }
 
     /// Sessions end that were not heard for long.
-    fn close_sessions(&mut self, env: &mut Env) {
+    fn close_silent_sessions(&mut self, env: &mut Env) {
+        let now_us = env.now_us;
+        self.close_sessions(env, |session| now_us - session.heard_us > SESSION_US);
+    }
+
+    /// A real session is a stream: it cannot lose a message and continue. The next one gets all assignments.
+    pub fn close_sessions_with_gaps(&mut self, env: &mut Env) {
+        self.close_sessions(env, |session| session.has_gap);
+    }
+
+    fn close_sessions(&mut self, env: &mut Env, is_over: impl Fn(&Session) -> bool) {
         let Some(run) = &mut self.run else { return };
-        let is_over = |session: &Session| env.now_us - session.heard_us > SESSION_US;
         let over: Vec<ServerId> =
             run.sessions.iter().filter(|(_, session)| is_over(session)).map(|(id, _)| *id).collect();
         for server in over {
@@ -493,7 +504,7 @@ impl MetaNode {
     fn tick(&mut self, env: &mut Env) {
         let wall = self.now(env);
         self.step(env, Input::Tick { wall });
-        self.close_sessions(env);
+        self.close_silent_sessions(env);
         self.create_table(env);
         let Some(run) = &self.run else { return };
         env.after(TICK_US, Event::Meta { run: run.number, event: Internal::Tick });
@@ -637,7 +648,8 @@ impl MetaNode {
         let (place, incarnation) = (registration.server, server.incarnation);
         let known = run.sessions.get(&server.id).filter(|session| session.incarnation == incarnation);
         let said = known.map_or(Hlc::MIN, |session| session.said);
-        run.sessions.insert(server.id, Session { place, incarnation, heard_us: env.now_us, said });
+        run.sessions
+            .insert(server.id, Session { place, incarnation, heard_us: env.now_us, has_gap: false, said });
         self.hear_clock(env, server.id, registration.clock);
         let Some(time) = self.begin_clock(env, server.id) else { return };
         let (id, incarnation, boot_id) = (server.id, server.incarnation, registration.boot_id);
@@ -683,7 +695,8 @@ impl MetaNode {
                 let owed = owed(&run.state, server, (!full).then_some(&named));
                 let newest = run.state.newest();
                 let message = Assignments { run: name, number, full, assignments, removed, newest, owed };
-                env.send(Address::Meta, to, Message::Assignments(message));
+                let arrives = env.send(Address::Meta, to, Message::Assignments(message));
+                run.sessions.entry(server).and_modify(|session| session.has_gap |= !arrives);
             }
             Effect::SendTransfer { server, tablet, epoch, replica } => {
                 let Some(to) = address(server) else { return };

@@ -602,6 +602,7 @@ impl World {
         if !self.meta.is_up() {
             self.meta.start(env);
         }
+        self.meta.close_sessions_with_gaps(env);
         for server in self.servers.iter_mut().filter(|server| !server.is_up()) {
             server.start(env);
         }

@@ -273,8 +273,6 @@ fn shed(
     job::check_capacity(state)?;
     let mut tablet = tablet.clone();
     tablet.moving = Some(Move { to: heir.id, from: Some(replica) });
-    // The leader orders what it hears by this version. Without a new one, a late answer would undo the shed.
-    tablet.config_version = tablet.config_version.next();
     changes.tablets.insert(id);
     state.replace_tablet(tablet.clone());
     job::register(state, JobKind::Move(moved), Origin::Automatic, time_ms, changes);
