@@ -10,6 +10,7 @@ use super::network::{
     Address, Assignment, Assignments, FenceAnswers, Message, Presence, Registration, Welcome,
 };
 use super::owed::owed;
+pub use super::wishes::Wishes;
 use crate::invariants::Observation;
 use bytes::Bytes;
 use ebla_kernel::clocks::Clocks;
@@ -18,9 +19,9 @@ use ebla_kernel::ids::{
     Attempt, DiskGeneration, Epoch, Generation, Incarnation, ReplicaId, ServerId, ServerRun, TabletId,
 };
 use ebla_kernel::meta::{
-    Changes, ClusterId, Command, Control, Effect, GaveUp, InSyncChange, Input, Job, JobEnd, JobKind,
-    JobState, NewTablet, Origin, RegisterServer, Reign, Rejection, ReplicaChange, Reply, Seen, Settings,
-    State, SuccessionCommit, Tablet, Wish, apply, state_hash,
+    Changes, ClusterId, Command, Control, Effect, GaveUp, InSyncChange, Input, Job, JobEnd, NewTablet,
+    Origin, RegisterServer, Reign, Rejection, ReplicaChange, Reply, Seen, Settings, State, SuccessionCommit,
+    Tablet, Wish, apply, state_hash,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::room::subscriptions::RoomId;
@@ -72,23 +73,6 @@ pub struct MetaNode {
     wishes: Wishes,
     /// It runs on an older copy of the log: only servers ever hear of it.
     is_older: bool,
-}
-
-/// How wishes ended, for tests that check whether the world does anything.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Wishes {
-    /// Splits that were committed.
-    pub splits: u64,
-    /// Merges that were committed.
-    pub merges: u64,
-    /// Copies that took the place of others.
-    pub moves: u64,
-    /// Changes of R and D that took effect.
-    pub reconfigurations: u64,
-    /// Jobs that came to nothing.
-    pub aborts: u64,
-    /// Copies that count as lost because they had diverged from their leaders.
-    pub forsaken: u64,
 }
 
 /// A server that is connected.
@@ -713,23 +697,6 @@ impl MetaNode {
 impl Default for MetaNode {
     fn default() -> Self {
         Self::new()
-    }
-}
-
-impl Wishes {
-    fn count(&mut self, state: &State, changes: &Changes) {
-        for job in changes.jobs.iter().filter_map(|id| state.job(*id)) {
-            match (job.state, &job.kind) {
-                (JobState::Running, _) => {}
-                (JobState::Done, JobKind::Split(_)) => self.splits += 1,
-                (JobState::Done, JobKind::Move(_)) => self.moves += 1,
-                (JobState::Done, JobKind::Merge(_)) => self.merges += 1,
-                (JobState::Done, JobKind::Reconfigure(_)) => self.reconfigurations += 1,
-                // No operator wishes for one here.
-                (JobState::Done, JobKind::Backup(_) | JobKind::Restore(_) | JobKind::Transfer(_)) => {}
-                (JobState::Failed | JobState::Cancelled, _) => self.aborts += 1,
-            }
-        }
     }
 }
 

@@ -24,6 +24,7 @@
 //! | `pipeline.rs`, `requests.rs`, `replication.rs`, `promises.rs` | entries, requests, streams, leases |
 //! | `registering.rs`, `assigning.rs`, `recorded.rs` | a server presents itself; metadata's assignments are carried out; the registry |
 //! | `copying.rs`, `removal.rs`, `truncation.rs`, `owed.rs` | copies that are built and removed; tails that are cut; the loss ledger |
+//! | `wishes.rs` | how many jobs ended in which way |
 //! | `succession.rs`, `rooms.rs`, `exporting.rs` | splits and merges, rooms, exports |
 //!
 //! | Its users | |
@@ -79,6 +80,7 @@ pub mod subscribers;
 mod succession;
 pub mod truncation;
 pub mod watcher;
+mod wishes;
 pub mod workload;
 pub mod world;
 
