@@ -12,12 +12,12 @@ const FILE_LINES_MAX: usize = 800;
 
 /// Crates of the workspace, and what of ours each may depend on.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("cluster-tests/failpoints", &[]),
+    ("libs/failpoints", &[]),
     ("kernel", &[]),
     ("libs/re2", &[]),
     ("proto", &["ebla-kernel"]),
-    ("proto/inspect", &["ebla-kernel", "ebla-proto"]),
-    ("proto/tls", &["ebla-proto"]),
+    ("libs/inspect", &["ebla-kernel", "ebla-proto"]),
+    ("libs/tls", &["ebla-proto"]),
     (
         "master",
         &[
@@ -33,9 +33,9 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("cluster-tests/bucket", &[]),
     ("cluster-tests/partitions", &["ebla-client", "ebla-kernel", "ebla-proto"]),
-    ("tabletserver/backup", &["ebla-kernel", "ebla-keys", "ebla-proto"]),
-    ("tabletserver/keys", &["ebla-kernel", "ebla-proto"]),
-    ("tabletserver/logfiles", &[]),
+    ("libs/backup", &["ebla-kernel", "ebla-keys", "ebla-proto"]),
+    ("libs/keys", &["ebla-kernel", "ebla-proto"]),
+    ("libs/logfiles", &[]),
     (
         "tabletserver",
         &[
@@ -76,17 +76,17 @@ const PLACES: &[(&str, &[&str])] = &[
         &[
             "tabletserver/src/store/",
             "tabletserver/src/registry",
-            "tabletserver/backup/src/sst.rs",
+            "libs/backup/src/sst.rs",
             "bench/src/",
         ],
     ),
-    ("aws_config", &["tabletserver/backup/src/target/s3/"]),
-    ("aws_credential_types", &["tabletserver/backup/src/target/s3/"]),
-    ("aws_sdk_s3", &["tabletserver/backup/src/target/s3/"]),
-    ("aws_smithy_runtime_api", &["tabletserver/backup/src/target/s3/"]),
-    ("pprof", &["proto/inspect/src/profile.rs"]),
+    ("aws_config", &["libs/backup/src/target/s3/"]),
+    ("aws_credential_types", &["libs/backup/src/target/s3/"]),
+    ("aws_sdk_s3", &["libs/backup/src/target/s3/"]),
+    ("aws_smithy_runtime_api", &["libs/backup/src/target/s3/"]),
+    ("pprof", &["libs/inspect/src/profile.rs"]),
     ("raft", &["master/src/raft/", "master/src/error.rs"]),
-    ("rustls", &["proto/tls/", "tabletserver/backup/src/target/s3/"]),
+    ("rustls", &["libs/tls/", "libs/backup/src/target/s3/"]),
     (
         "tonic",
         &[
