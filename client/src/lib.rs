@@ -34,49 +34,27 @@
 // - `log.rs`, `consumer.rs`: topics of log tables; consumers of their messages
 // - `room.rs`, `publisher.rs`: subscribers and publishers of rooms
 // - `relay.rs`: a subscriber that passes messages on to others
-// - `admin.rs`: calls to the leading master; by subject in `backup.rs`, `balancer.rs`, `job.rs`,
-//   `masters.rs`, `merge.rs`, `moves.rs`, `recover.rs`, `upgrade.rs` and `verify.rs`
-// - `access.rs`, `audit.rs`: access tokens; the audit logs of all servers
-// - `inspect.rs`: metrics, logs and profiles of all processes
-// - `heat.rs`, `lost.rs`: busy tablets and keys, loss ledgers, from all tablet servers
-// - `replay.rs`, `lost_messages.rs`, `lost_points.rs`: writes lost rows, messages and points again
-// - `metadata.rs`: the copies of the masters' metadata that tablet servers keep
+// - `admin/`: what operators ask of a cluster
 // - `remembered.rs`: addresses of the cluster on the disk of a client
-mod access;
 mod admin;
-mod audit;
-mod backup;
-mod balancer;
 mod channel;
 mod client;
 mod consumer;
 mod copies;
 mod error;
 mod first_page;
-mod heat;
 mod held;
-mod inspect;
-pub mod job;
 mod joined;
 pub mod limits;
 mod log;
-mod lost;
-mod lost_messages;
-mod lost_points;
-mod masters;
-mod merge;
-mod metadata;
-mod moves;
 mod nearest;
 mod outcome;
 mod pipe;
 mod points;
 mod publisher;
 mod read;
-mod recover;
 mod relay;
 mod remembered;
-mod replay;
 mod retry;
 mod room;
 mod route;
@@ -90,14 +68,18 @@ mod split;
 mod spreads;
 mod survey;
 mod undated;
-mod upgrade;
-mod verify;
 mod watch;
 mod watch_piece;
 mod write;
 
-pub use admin::Admin;
-pub use audit::{AuditLine, AuditLog};
+pub use admin::audit::{AuditLine, AuditLog};
+pub use admin::heat::{Heat, HeatHistory};
+pub use admin::inspect::{Files, InspectOptions, Inspected, InspectedProcess};
+pub use admin::lost::{LostPage, LostPlace, LostRecords};
+pub use admin::metadata::KeptMetadata;
+pub use admin::replay::Replayed;
+pub use admin::upgrade::RestartCheck;
+pub use admin::{Admin, job};
 pub use bytes::Bytes;
 pub use client::{Builder, Client};
 pub use consumer::{ConsumeOptions, Consumed, Consumer, Delivery, Results};
@@ -112,17 +94,12 @@ pub use ebla_proto::error::Reason;
 pub use ebla_proto::v1;
 pub use ebla_tls::{Mode as TlsMode, TlsSettings};
 pub use error::Error;
-pub use heat::{Heat, HeatHistory};
-pub use inspect::{Files, InspectOptions, Inspected, InspectedProcess};
 pub use log::{GroupPosition, GroupSettings, LogGroup, LogMessage, LogStream, ReadLog};
-pub use lost::{LostPage, LostPlace, LostRecords};
-pub use metadata::KeptMetadata;
 pub use outcome::{Committed, MalformedTicket, Outcome, Ticket};
 pub use points::{SeriesPoints, UnwrittenPoints};
 pub use publisher::{RoomPublisher, Sending};
 pub use read::Consistency;
 pub use relay::{RelayEvent, RelayRooms, RoomRelay};
-pub use replay::Replayed;
 pub use room::{Published, RoomEvent, RoomMessage, RoomSubscriber, Who};
 pub use route::TabletRoute;
 pub use row::{Cell, Row, Value};
@@ -130,6 +107,5 @@ pub use scan::{Scan, ScanCount, ScanStream};
 pub use series::SeriesQuery;
 pub use session::{MalformedSession, SessionToken};
 pub use split::Part;
-pub use upgrade::RestartCheck;
 pub use watch::{MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken};
 pub use write::{Batch, WriteOptions};

@@ -4,11 +4,11 @@
 //! win over one that replaced it meanwhile. The client therefore writes only points at whose times the series
 //! has none.
 
+use crate::admin::replay::Replayed;
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::REPLAYS_IN_FLIGHT;
 use crate::points::SeriesPoints;
-use crate::replay::Replayed;
 use crate::series::SeriesQuery;
 use crate::write::WriteOptions;
 use bytes::Bytes;

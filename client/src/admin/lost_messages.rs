@@ -3,11 +3,11 @@
 //! A producer that heard of the loss has appended its message again. So the client counts the equal messages
 //! that came since, and appends only as many as are missing. That is also why a replay can run again.
 
+use crate::admin::replay::Replayed;
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::{REPLAY_BATCH_BYTES, REPLAY_BATCH_MESSAGES};
 use crate::log::{LogMessage, ReadLog};
-use crate::replay::Replayed;
 use crate::write::WriteOptions;
 use bytes::Bytes;
 use futures::StreamExt as _;

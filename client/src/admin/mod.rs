@@ -1,4 +1,34 @@
-//! Calls of operators, sent to the leading master.
+//! Calls of operators. This file sends them to the leading master; the others hold one subject each.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `job.rs`, `merge.rs`, `moves.rs`, `balancer.rs` | jobs and splits; merges; moves; the balancer |
+//! | `masters.rs`, `upgrade.rs` | the masters' group; restarts and upgrades |
+//! | `backup.rs`, `verify.rs`, `recover.rs` | backups; comparison of copies; unclean recovery |
+//! | `access.rs`, `audit.rs` | access tokens; the audit logs of all servers |
+//! | `inspect.rs`, `heat.rs` | metrics, logs and profiles of all processes; busy tablets and keys |
+//! | `lost.rs` | the loss ledgers of all tablet servers |
+//! | `replay.rs`, `lost_messages.rs`, `lost_points.rs` | replay of lost rows, messages and points |
+//! | `metadata.rs` | the copies of the masters' metadata that tablet servers keep |
+
+mod access;
+pub(crate) mod audit;
+mod backup;
+mod balancer;
+pub(crate) mod heat;
+pub(crate) mod inspect;
+pub mod job;
+pub(crate) mod lost;
+mod lost_messages;
+mod lost_points;
+mod masters;
+mod merge;
+pub(crate) mod metadata;
+mod moves;
+mod recover;
+pub(crate) mod replay;
+pub(crate) mod upgrade;
+mod verify;
 
 use crate::channel::Lane;
 use crate::client::Client;
