@@ -76,43 +76,43 @@ deb: deps ## pack this checkout for Debian and Ubuntu: a .deb in the target dire
 
 bench: deps ## measure the cluster beside raw RocksDB, as a markdown table; ARGS="--rows 100000"
 	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	"$(TARGET_DIR)/release/ebla-bench" rows --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-backup: deps ## measure a backup and a restore beside cp; ARGS="--rows 1000000"
-	cargo build --locked --release --bin ebla --bin ebla-bench-backup
-	"$(TARGET_DIR)/release/ebla-bench-backup" --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" backup --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-logs: deps ## measure logs beside nats-server and redis-server, if installed; ARGS="--topics 0"
-	cargo build --locked --release --bin ebla --bin ebla-bench-logs
-	"$(TARGET_DIR)/release/ebla-bench-logs" --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" logs --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-memory: deps ## measure a table in memory beside one on disk; ARGS="--rows 100000"
-	cargo build --locked --release --bin ebla --bin ebla-bench-memory
-	"$(TARGET_DIR)/release/ebla-bench-memory" --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" memory --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-meta: deps ## measure the metadata core with 1,000 servers and 1,000,000 tablets
-	cargo build --locked --release --bin ebla-bench-meta
-	"$(TARGET_DIR)/release/ebla-bench-meta" $(ARGS)
+	cargo build --locked --release --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" meta $(ARGS)
 
 bench-rooms: deps ## measure rooms beside nats-server and redis-server, if installed; ARGS="--rooms 100000"
-	cargo build --locked --release --bin ebla --bin ebla-bench-rooms
-	"$(TARGET_DIR)/release/ebla-bench-rooms" --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" rooms --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-series: deps ## measure series beside Prometheus, if installed; ARGS="--days 1"
-	cargo build --locked --release --bin ebla --bin ebla-bench-series
-	"$(TARGET_DIR)/release/ebla-bench-series" --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" series --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-ops: deps ## measure how splits, drains, drops and deletions slow other requests; ARGS="--split-mb 10"
-	cargo build --locked --release --bin ebla --bin ebla-bench-ops
-	"$(TARGET_DIR)/release/ebla-bench-ops" --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" ops --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-watch: deps ## measure how long changes take to reach watches; ARGS="--rate 10000 --watches 1"
-	cargo build --locked --release --bin ebla --bin ebla-bench-watch
-	"$(TARGET_DIR)/release/ebla-bench-watch" --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" watch --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-web: deps ## measure 50,000 idle WebSockets, which need 110,000 open files; ARGS="--sockets 5000"
-	cargo build --locked --release --bin ebla --bin ebla-bench-web
-	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench-web" --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" web --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-zones: deps ## measure a table whose every copy takes writes in three zones, as root; CUT=10m cuts one off
 	cargo build --locked --release --bin ebla

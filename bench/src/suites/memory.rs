@@ -1,14 +1,13 @@
-//! `ebla-bench-memory`: a table in memory beside one on disk, in one run of one cluster.
+//! `ebla-bench memory`: a table in memory beside one on disk, in one run of one cluster.
 //!
 //! Both tables have the same rows, copies and boundaries, and are asked by the same client in turns,
 //! so that what else the machine does hits both. What counts is the ratio.
 
+use crate::closed_loop::Measured;
+use crate::dev::{Dev, scratch};
+use crate::ebla::{get, load, set};
+use crate::rows::Rows;
 use anyhow::{Context as _, Result};
-use clap::Parser;
-use ebla_bench::closed_loop::Measured;
-use ebla_bench::dev::{Dev, scratch};
-use ebla_bench::ebla::{get, load, set};
-use ebla_bench::rows::Rows;
 use ebla_client::{AckLevel, Client, v1};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,9 +22,8 @@ const TABLETS: u64 = 6;
 /// Callers at the same time.
 const CALLERS: [usize; 3] = [1, 16, 256];
 
-#[derive(Parser)]
-#[command(about = "Measures a table in memory beside one on disk and prints a markdown table")]
-struct Args {
+#[derive(clap::Args)]
+pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: PathBuf,
@@ -46,9 +44,7 @@ struct Args {
     dir: PathBuf,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let args = Args::parse();
+pub async fn run(args: Args) -> Result<()> {
     let place = scratch(&args.dir)?;
     let rows = Rows { count: args.rows, value_bytes: args.value_bytes };
     let time = Duration::from_secs(args.seconds);

@@ -1,14 +1,13 @@
-//! `ebla-bench-web`: what idle and slow WebSockets cost a server, and whether others notice them.
+//! `ebla-bench web`: what idle and slow WebSockets cost a server, and whether others notice them.
 //!
 //! It starts a whole cluster of its own in one process, opens the sockets, and joins one room with each. Then
 //! it measures the memory of the process, gets by HTTP beside the sockets, and a message to all of them. At
 //! the end it publishes more to another room than its sockets read. One of them reads everything.
 
+use crate::closed_loop::new_histogram;
+use crate::dev::{Dev, scratch};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use clap::Parser;
-use ebla_bench::closed_loop::new_histogram;
-use ebla_bench::dev::{Dev, scratch};
 use ebla_client::{Batch, WriteOptions, v1};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hdrhistogram::Histogram;
@@ -44,9 +43,8 @@ const UNREAD_BYTES: u32 = 4 * 1024;
 const PING: u8 = 0x89;
 const PONG: [u8; 6] = [0x8a, 0x80, 0, 0, 0, 0];
 
-#[derive(Parser)]
-#[command(about = "Measures idle WebSockets and prints a markdown table")]
-struct Args {
+#[derive(clap::Args)]
+pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: PathBuf,
@@ -64,9 +62,7 @@ struct Args {
     dir: PathBuf,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let args = Args::parse();
+pub async fn run(args: Args) -> Result<()> {
     let place = scratch(&args.dir)?;
     let web = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let address = web.to_string();

@@ -1,4 +1,4 @@
-//! `ebla-bench-rooms`: what rooms cost and how fast they are, with NATS core and Redis pub/sub beside
+//! `ebla-bench rooms`: what rooms cost and how fast they are, with NATS core and Redis pub/sub beside
 //! them in the same run.
 //!
 //! - one to one: messages to many subjects with one subscriber each;
@@ -9,11 +9,10 @@
 //!
 //! Publishers wait while too much is under way, so that latencies are of a system that keeps up.
 
+use crate::brokers::{Broker, Subscriber};
+use crate::closed_loop::new_histogram;
+use crate::dev::{Dev, scratch};
 use anyhow::{Context as _, Result};
-use clap::Parser;
-use ebla_bench::brokers::{Broker, Subscriber};
-use ebla_bench::closed_loop::new_histogram;
-use ebla_bench::dev::{Dev, scratch};
 use hdrhistogram::Histogram;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -30,9 +29,8 @@ const MESSAGE_BYTES: usize = 100;
 /// Deliveries that may be under way before publishers wait.
 const UNDER_WAY_MAX: u64 = 4_000;
 
-#[derive(Parser)]
-#[command(about = "Measures rooms beside NATS core and Redis pub/sub and prints markdown tables")]
-struct Args {
+#[derive(clap::Args)]
+pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: PathBuf,
@@ -83,9 +81,7 @@ struct Plan {
     fan_out: u64,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let args = Args::parse();
+pub async fn run(args: Args) -> Result<()> {
     let place = scratch(&args.dir)?;
     let dev = Dev::start(&args.ebla, &place.path().join("cluster")).await.context("the cluster")?;
     let mut brokers = vec![Broker::ebla(&dev.address, args.subscribers).await?];

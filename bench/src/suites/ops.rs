@@ -1,4 +1,4 @@
-//! `ebla-bench-ops`: what an operation on tablets costs those who write and read meanwhile.
+//! `ebla-bench ops`: what an operation on tablets costs those who write and read meanwhile.
 //!
 //! It starts a whole cluster of its own (one process, three copies of each tablet) and measures:
 //! - splits of a small and of a large tablet: the longest write that met each of them, beside the
@@ -9,13 +9,12 @@
 //!   of a neighbouring table take meanwhile, and when the disk space is back;
 //! - a scan over the field that the deletion leaves behind, before it is collected.
 
+use crate::closed_loop::{Measured, run_tasks};
+use crate::dev::{Dev, scratch};
+use crate::ebla::load;
+use crate::rows::Rows;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use clap::Parser;
-use ebla_bench::closed_loop::{Measured, run_tasks};
-use ebla_bench::dev::{Dev, scratch};
-use ebla_bench::ebla::load;
-use ebla_bench::rows::Rows;
 use ebla_client::{AckLevel, Batch, Client, Reason, Scan, WriteOptions, v1};
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
@@ -44,9 +43,8 @@ const SPACE_MAX: Duration = Duration::from_secs(900);
 /// Retention of the table whose range is deleted.
 const RETENTION_MS: u64 = 60_000;
 
-#[derive(Parser)]
-#[command(about = "Measures what operations on tablets cost others and prints markdown tables")]
-struct Args {
+#[derive(clap::Args)]
+pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: PathBuf,
@@ -64,9 +62,7 @@ struct Args {
     dir: PathBuf,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let args = Args::parse();
+pub async fn run(args: Args) -> Result<()> {
     let place = scratch(&args.dir)?;
     let dev = Dev::start(&args.ebla, &place.path().join("cluster")).await.context("the cluster")?;
     if !args.split_mb.is_empty() {

@@ -4,12 +4,11 @@
 //! Three tablet servers in one process, one copy of each tablet: a backup reads every row once,
 //! a restore writes it once, as `cp` does. Rates are of bytes of keys and values.
 
+use crate::closed_loop::Measured;
+use crate::dev::{Dev, scratch, size};
+use crate::ebla::{get, load};
+use crate::rows::Rows;
 use anyhow::{Context as _, Result, bail};
-use clap::Parser;
-use ebla_bench::closed_loop::Measured;
-use ebla_bench::dev::{Dev, scratch, size};
-use ebla_bench::ebla::{get, load};
-use ebla_bench::rows::Rows;
 use ebla_client::{AckLevel, Client, v1};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -22,9 +21,8 @@ const CALLERS: usize = 16;
 const UNLIMITED: u64 = 1 << 40;
 
 /// Measures backups beside `cp` and prints markdown tables.
-#[derive(Parser)]
-#[command(version, about)]
-struct Args {
+#[derive(clap::Args)]
+pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: PathBuf,
@@ -42,9 +40,7 @@ struct Args {
     dir: PathBuf,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let args = Args::parse();
+pub async fn run(args: Args) -> Result<()> {
     let place = scratch(&args.dir)?;
     let rows = Rows { count: args.rows, value_bytes: args.value_bytes };
     let dev = Dev::start(&args.ebla, &place.path().join("cluster")).await.context("the cluster")?;

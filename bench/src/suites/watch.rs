@@ -1,15 +1,14 @@
-//! `ebla-bench-watch`: how long a committed change takes to a watcher.
+//! `ebla-bench watch`: how long a committed change takes to a watcher.
 //!
 //! It starts a whole cluster of its own (one process, three copies of each tablet), writes small
 //! rows at a steady rate, and watches the table from one or more clients in this process. The lag
 //! of a change is the time from the call of its write to its event: it holds the write itself, the
 //! second copy and the way to the watcher. Whether every change came is checked.
 
+use crate::closed_loop::new_histogram;
+use crate::dev::{Dev, scratch};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use clap::Parser;
-use ebla_bench::closed_loop::new_histogram;
-use ebla_bench::dev::{Dev, scratch};
 use ebla_client::{Batch, Client, Since, Value, Watch, WatchChange, WriteOptions, v1};
 use futures::StreamExt as _;
 use hdrhistogram::Histogram;
@@ -26,9 +25,8 @@ const PACE: Duration = Duration::from_millis(10);
 /// Longest wait for the last changes.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-#[derive(Parser)]
-#[command(about = "Measures the lag of watches and prints a markdown table")]
-struct Args {
+#[derive(clap::Args)]
+pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: PathBuf,
@@ -58,9 +56,7 @@ struct Watched {
     lag_us: Histogram<u64>,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let args = Args::parse();
+pub async fn run(args: Args) -> Result<()> {
     ensure!(args.value_bytes >= 8, "--value-bytes must be 8 or more: a value holds when it was written");
     let place = scratch(&args.dir)?;
     let dev = Dev::start(&args.ebla, &place.path().join("cluster")).await.context("the cluster")?;

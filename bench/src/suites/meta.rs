@@ -1,4 +1,4 @@
-//! `ebla-bench-meta`: the metadata core at the size of a large cluster, without network or disk.
+//! `ebla-bench meta`: the metadata core at the size of a large cluster, without network or disk.
 //!
 //! It registers servers, creates tables, elects a leader for every tablet through the control
 //! core, then measures what one master holds and does: memory, a snapshot, the loss of a
@@ -7,7 +7,6 @@
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use clap::Parser;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{DiskGeneration, Epoch, Incarnation, Pos, Seq, ServerId, TabletId, Tick};
 use ebla_kernel::meta::{
@@ -21,9 +20,8 @@ use std::time::{Duration, Instant};
 /// Tablets of one table.
 const TABLETS_PER_TABLE: u64 = 10_000;
 
-#[derive(Parser)]
-#[command(about = "Measures the metadata core at the size of a large cluster and prints a markdown table")]
-struct Args {
+#[derive(clap::Args)]
+pub struct Args {
     /// Tablet servers
     #[arg(long, default_value_t = 1_000)]
     servers: u64,
@@ -32,8 +30,7 @@ struct Args {
     tablets: u64,
 }
 
-fn main() -> Result<()> {
-    let args = Args::parse();
+pub fn run(args: &Args) -> Result<()> {
     let quarter = measure(args.servers / 4, args.tablets / 4)?;
     let whole = measure(args.servers, args.tablets)?;
     let (servers, tablets) = (args.servers, args.tablets);

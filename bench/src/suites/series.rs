@@ -1,16 +1,15 @@
-//! `ebla-bench-series`: points that are written, their space, and their sums, with Prometheus beside them on
+//! `ebla-bench series`: points that are written, their space, and their sums, with Prometheus beside them on
 //! the same points.
 //!
 //! All points lie in the past, every ten seconds one for each series. They go in runs of 100 into one table
 //! with one copy. Servers pack points some time after they were written, so their space is computed here:
 //! that of the packed runs and their keys. Each part ends after a time, also when a server no longer answers.
 
+use crate::brokers::version;
+use crate::dev::{Dev, scratch};
+use crate::prometheus::Prometheus;
+use crate::report::machine;
 use anyhow::{Context as _, Result, ensure};
-use clap::Parser;
-use ebla_bench::brokers::version;
-use ebla_bench::dev::{Dev, scratch};
-use ebla_bench::prometheus::Prometheus;
-use ebla_bench::report::machine;
 use ebla_client::{Client, Points, SeriesPoints, SeriesQuery, Shape, WriteOptions, v1};
 use ebla_kernel::limits::SERIES_BLOCK_MS_DEFAULT;
 use ebla_kernel::shape::series::{Blocks, home_slot, route};
@@ -42,9 +41,8 @@ const QUERIES: usize = 7;
 /// How long one of them may take over everything.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-#[derive(Parser)]
-#[command(about = "Measures series beside Prometheus and prints a markdown table")]
-struct Args {
+#[derive(clap::Args)]
+pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: PathBuf,
@@ -69,9 +67,7 @@ struct Measured {
     summed: Duration,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let args = Args::parse();
+pub async fn run(args: Args) -> Result<()> {
     let place = scratch(&args.dir)?;
     let now_us = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?;
     let to_us = now_us / HOUR_US * HOUR_US;

@@ -1,4 +1,4 @@
-//! `ebla-bench-logs`: how fast logs take and give messages, with NATS JetStream and Redis Streams beside them
+//! `ebla-bench logs`: how fast logs take and give messages, with NATS JetStream and Redis Streams beside them
 //! in the same run.
 //!
 //! - appends: many callers, each with one message under way;
@@ -8,13 +8,12 @@
 //!
 //! Each part ends after a time, also when a server no longer answers.
 
+use crate::brokers::version;
+use crate::closed_loop::{Measured, new_histogram, run_tasks};
+use crate::dev::{Dev, scratch};
+use crate::queues::{Appender, Consumer, Queue};
+use crate::report::machine;
 use anyhow::{Context as _, Result, ensure};
-use clap::Parser;
-use ebla_bench::brokers::version;
-use ebla_bench::closed_loop::{Measured, new_histogram, run_tasks};
-use ebla_bench::dev::{Dev, scratch};
-use ebla_bench::queues::{Appender, Consumer, Queue};
-use ebla_bench::report::machine;
 use ebla_client::{Batch, Bytes, Client, ReadLog, WriteOptions};
 use ebla_kernel::shape::log::Message;
 use futures::StreamExt as _;
@@ -37,9 +36,8 @@ const BATCH: u64 = 1_000;
 /// How much longer than planned a part may take.
 const SLACK: Duration = Duration::from_secs(60);
 
-#[derive(Parser)]
-#[command(about = "Measures logs beside NATS JetStream and Redis Streams and prints markdown tables")]
-struct Args {
+#[derive(clap::Args)]
+pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: PathBuf,
@@ -72,9 +70,7 @@ struct Row {
     arrived_us: Histogram<u64>,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let args = Args::parse();
+pub async fn run(args: Args) -> Result<()> {
     let place = scratch(&args.dir)?;
     let dev = Dev::start(&args.ebla, &place.path().join("cluster")).await.context("the cluster")?;
     let mut rows = vec![measure(&Queue::ebla(&dev.client).await?, &args).await?];

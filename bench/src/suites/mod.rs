@@ -1,0 +1,20 @@
+//! One file for each benchmark.
+//!
+//! | File | What it measures |
+//! |---|---|
+//! | `rows.rs`, `memory.rs` | a table beside raw RocksDB; a table in memory beside one on disk |
+//! | `logs.rs`, `rooms.rs`, `series.rs` | logs, rooms and series beside their peers |
+//! | `watch.rs`, `web.rs` | the lag of watches; idle WebSockets |
+//! | `backup.rs`, `ops.rs` | backups beside `cp`; what splits, drains and drops cost other requests |
+//! | `meta.rs` | the metadata core at the size of a large cluster |
+
+pub mod backup;
+pub mod logs;
+pub mod memory;
+pub mod meta;
+pub mod ops;
+pub mod rooms;
+pub mod rows;
+pub mod series;
+pub mod watch;
+pub mod web;
