@@ -4,12 +4,23 @@
 # RocksDB is the largest part of a first build. This script shortens it in four ways:
 #
 # - It uses clang, which the bindings need anyway, and which is faster than g++.
-# - It precompiles the headers that most files include.
+# - It compiles the sources in groups (a unity build, which RocksDB supports), so that headers and templates are
+#   compiled once for each group. The first source of a group gets the whole object, and the others an empty one.
 # - It leaves out the parts that Ebla never calls. The linker names a function that is missing.
 # - It keeps each object in ~/.cache/ebla/rocksdb for all profiles and checkouts. That directory may be deleted.
 #
 # Set CXX to build with another compiler, and without this script.
 set -eu
+
+# Larger groups take less CPU in all, but more memory, and they keep fewer cores busy.
+GROUP_SOURCES=48
+
+UNUSED='^(db/(experimental|repair|db_impl/db_impl_follower)\.cc'
+UNUSED="$UNUSED"'|table/(adaptive/|external_table\.cc|sst_file_dumper\.cc)|test_util/transaction_|tools/'
+UNUSED="$UNUSED"'|utilities/(agg_merge/|backup/|blob_db/|cache_dump_|cassandra/|debug\.cc|env_mirror\.cc'
+UNUSED="$UNUSED"'|fault_injection_|leveldb_options/|option_change_migration/|persistent_cache/|secondary_index/'
+UNUSED="$UNUSED"'|simulator_cache/|sorted_run_builder/|transactions/))'
+USED_AFTER_ALL=utilities/transactions/snapshot_checker.cc
 
 compiler=$(command -v clang++) || exec c++ "$@"
 
@@ -22,10 +33,8 @@ for argument; do
     esac
     previous=$argument
 done
-case $source in
-    rocksdb/*.cc) ;;
-    *) exec "$compiler" "$@" ;;
-esac
+# The crate of the bindings lists the sources. Without that list, or outside it, a source is compiled alone.
+grep -qsxF "${source#rocksdb/}" rocksdb_lib_sources.txt || exec "$compiler" "$@"
 for argument; do
     shift
     case $argument in
@@ -34,27 +43,23 @@ for argument; do
     esac
 done
 
-is_unused() {
-    case ${1#rocksdb/} in
-        utilities/transactions/snapshot_checker.cc) return 1 ;;
-        db/experimental.cc | db/repair.cc | db/db_impl/db_impl_follower.cc) ;;
-        table/adaptive/* | table/external_table.cc | table/sst_file_dumper.cc | test_util/transaction_* | tools/*) ;;
-        utilities/agg_merge/* | utilities/backup/* | utilities/blob_db/* | utilities/cache_dump_* | utilities/cassandra/*) ;;
-        utilities/debug.cc | utilities/env_mirror.cc | utilities/fault_injection_* | utilities/leveldb_options/*) ;;
-        utilities/option_change_migration/* | utilities/persistent_cache/* | utilities/secondary_index/*) ;;
-        utilities/simulator_cache/* | utilities/sorted_run_builder/* | utilities/transactions/*) ;;
-        *) return 1 ;;
-    esac
-}
-if is_unused "$source"; then
-    exec "$compiler" "$@" -w -x c++ -c /dev/null -o "$object"
+# The includes of the group that this source begins, if any. The crate brings its own build_version.cc.
+group=$(
+    { grep -Ev "$UNUSED|^util/build_version\.cc|^$" rocksdb_lib_sources.txt && echo "$USED_AFTER_ALL"; } |
+        awk -v first="${source#rocksdb/}" -v size=$GROUP_SOURCES '
+            (NR - 1) % size == 0 { inside = ($0 == first) }
+            inside { print "#include \"" $0 "\"" }'
+)
+if [ -z "$group" ]; then
+    exec "$compiler" -x c++ -c /dev/null -o "$object"
 fi
 
-# Prints all that the objects depend on. The working directory names the version of RocksDB. Each profile has the
+# Prints all that the object depends on. The working directory names the version of RocksDB. Each profile has the
 # headers of the compression libraries at another path, so their contents count.
 inputs() {
     pwd
     ls -lL "$compiler"
+    echo "$group"
     for flag; do
         case $flag in
             /*) cat "$flag"/*.h 2>/dev/null || true ;;
@@ -62,22 +67,14 @@ inputs() {
         esac
     done
 }
-kept=${XDG_CACHE_HOME:-${HOME:-$OUT_DIR}/.cache}/ebla/rocksdb/$(inputs "$@" | cksum | tr ' ' -)/${source%.cc}.o
+kept=${XDG_CACHE_HOME:-${HOME:-$OUT_DIR}/.cache}/ebla/rocksdb/$(inputs "$@" | cksum | tr ' ' -).o
 if cp "$kept" "$object" 2>/dev/null; then
     exit 0
 fi
 
-# Several calls run at once: the first one precompiles, and the others wait for it.
-headers=$OUT_DIR/headers.pch
-(
-    flock 9
-    [ -e "$headers" ] || "$compiler" "$@" -w -fpch-instantiate-templates -x c++-header "${0%.sh}.h" -o "$headers"
-) 9>"$headers.lock" || true
-
-# Some files clash with headers that they do not include themselves, and some clangs fail with new C++ libraries.
-"$compiler" -include-pch "$headers" "$@" -w -c "$source" -o "$object" 2>/dev/null ||
-    "$compiler" "$@" -w -c "$source" -o "$object" 2>/dev/null ||
-    c++ "$@" -w -c "$source" -o "$object"
+# Some clangs fail with new C++ libraries.
+echo "$group" >"$object.cc"
+"$compiler" "$@" -w -c "$object.cc" -o "$object" 2>/dev/null || c++ "$@" -w -c "$object.cc" -o "$object"
 
 # A build goes on if the cache takes nothing.
 { mkdir -p "${kept%/*}" && cp "$object" "$kept.$$" && mv "$kept.$$" "$kept"; } 2>/dev/null || true
