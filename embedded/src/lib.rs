@@ -1,0 +1,1 @@
+//! Ebla as a library: a database inside your process.

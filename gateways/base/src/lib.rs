@@ -1,0 +1,1 @@
+//! What every port for a protocol of others needs.

@@ -1,0 +1,1 @@
+//! One set of features for the dependencies of all tests.
