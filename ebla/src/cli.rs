@@ -94,7 +94,7 @@ pub struct Cli {
 /// Flags of every command.
 #[derive(Args, Clone, Debug)]
 pub struct Global {
-    /// Addresses of masters or tablet servers, separated by commas; one that answers is enough
+    /// Comma-separated addresses of masters or tablet servers; one reachable address is enough
     #[arg(
         long,
         global = true,
@@ -104,17 +104,16 @@ pub struct Global {
         value_name = "HOST:PORT,..."
     )]
     pub endpoints: Vec<String>,
-    /// File with the access token that goes with every call; default: the token in EBLA_TOKEN
+    /// File with the access token to send with every request; default: the token in EBLA_TOKEN
     #[arg(long, alias = "token", global = true, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// Format of the result on stdout
+    /// Output format
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
     pub output: Format,
-    /// Print bytes that are not UTF-8 as hexadecimal digits, and read keys and values of
-    /// hexadecimal digit pairs as bytes
+    /// Print non-UTF-8 bytes as hex, and decode keys and values that are valid hex
     #[arg(long, global = true)]
     pub hex: bool,
-    /// Format of the logs on stderr; EBLA_LOG sets which lines are logged
+    /// Format of the logs on stderr; EBLA_LOG sets the log level
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, value_name = "FORMAT")]
     pub log_format: LogFormat,
     #[command(flatten)]
@@ -124,9 +123,9 @@ pub struct Global {
 /// How logs are written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -138,21 +137,21 @@ pub enum Command {
     Master(Master),
     /// Run a tablet server
     Tabletserver(Tabletserver),
-    /// Show the cluster at a glance
+    /// Show the cluster's health and warnings
     Status(Wait),
     /// Create, list, describe, change and drop tables
     #[command(subcommand)]
     Table(Table),
-    /// List, describe, split, merge, move and verify tablets, and hand leadership over
+    /// List, describe, split, merge, move, verify and recover tablets, and transfer leadership
     #[command(subcommand)]
     Tablet(Tablet),
     /// List, drain and decommission tablet servers
     #[command(subcommand)]
     Server(Server),
-    /// List, add, replace and remove masters
+    /// List, add, replace, remove and rebuild masters
     #[command(subcommand)]
     Masters(Masters),
-    /// Show and finalize an upgrade of the cluster to a new release
+    /// Show the status of a rolling upgrade, and finalize it
     #[command(subcommand)]
     Upgrade(Upgrade),
     /// List, show, wait for and cancel jobs
@@ -169,47 +168,47 @@ pub enum Command {
     Delete(Delete),
     /// Delete all rows from one key up to, but not including, another
     DeleteRange(DeleteRange),
-    /// Add to a counter
+    /// Increment or decrement a counter atomically
     Add(Add),
     /// Read rows in key order
     Range(Range),
-    /// Show changes as they are committed
+    /// Stream changes as they are committed
     Watch(Watch),
-    /// Load the rows of a file into a table
+    /// Load rows from a CSV, TSV or JSON file into a table
     Load(Load),
-    /// Print all rows of a table as of one timestamp, in a format that `load` reads
+    /// Print a consistent snapshot of a table, in a format that `load` reads
     Export(Export),
-    /// Ask for the outcome of a write that ended as `unknown`
+    /// Look up the outcome of a write that ended as `unknown`
     Outcome(Outcome),
-    /// List, show, replay and discard writes that failovers lost
+    /// List, show, replay and discard writes lost in a failover
     #[command(subcommand)]
     Lost(Lost),
     /// Show the busiest tablets and keys, live
     Top(Top),
-    /// Measure how fast the cluster answers, with a table that is dropped afterwards
+    /// Measure throughput and latency on a temporary table
     Bench(Bench),
-    /// Subscribe to rooms, publish to them and count their subscribers
+    /// Publish and subscribe to rooms (pub/sub channels), and count subscribers
     #[command(subcommand)]
     Room(Room),
-    /// Append messages to the topics of a log, read them, and consume them in groups
+    /// Append, read and consume the messages of a log table, and manage consumer groups
     #[command(subcommand)]
     Log(Log),
-    /// Write, query and list series of measurements
+    /// Write, query and list time series
     #[command(subcommand)]
     Series(Series),
-    /// Create, list, verify and restore backups
+    /// Create, schedule, list, verify and restore backups
     #[command(subcommand)]
     Backup(Backup),
-    /// Make certificates for encrypted connections
+    /// Create TLS certificates
     #[command(subcommand)]
     Cert(Cert),
     /// Create, list, limit, rotate and revoke access tokens
     #[command(subcommand)]
     Token(Token),
-    /// Show administrative calls and refusals
+    /// Show the audit log: administrative calls and denied requests
     #[command(subcommand)]
     Audit(Audit),
-    /// Collect what helps to find the cause of a fault
+    /// Collect diagnostics
     #[command(subcommand)]
     Debug(FindCause),
 }
@@ -224,7 +223,7 @@ impl Command {
 /// How long to wait.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Wait {
-    /// How long to wait for an answer, such as 2s or 500ms
+    /// Request timeout, such as 2s or 500ms
     #[arg(long, default_value = ANSWER_TIMEOUT, value_parser = parse::duration, value_name = "DURATION")]
     pub timeout: Duration,
 }
@@ -241,15 +240,15 @@ impl Default for Wait {
 /// How a write is acknowledged.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Ack {
-    /// Copies that must have the write: leader, copies=N or in-sync, with the shape crdt local or copies=N;
-    /// default: the table's level
+    /// Acknowledgement level of writes: leader, copies=N or in-sync (crdt tables: local or copies=N);
+    /// default: the table's level, which `table create --ack` sets
     #[arg(long, value_parser = parse::ack, value_name = "LEVEL")]
     pub ack: Option<AckLevel>,
 }
 
 #[derive(Args, Debug)]
 pub struct Dev {
-    /// Directory for all data of the cluster
+    /// Data directory of the whole cluster
     #[arg(long, default_value = "./ebla-data", value_name = "DIR")]
     pub data_dir: PathBuf,
     /// Number of masters, 1 or 3; default: as in the data directory, or 1
@@ -258,26 +257,27 @@ pub struct Dev {
     /// Number of tablet servers; default: as in the data directory, or 3
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=64), value_name = "N")]
     pub servers: Option<u64>,
-    /// Memory for caches and buffers of all tablet servers together, at least 32MiB for each
+    /// Total memory for the caches and buffers of all tablet servers; at least 32MiB per server
     #[arg(long, env = "EBLA_MEMORY", default_value = "1536MiB", value_parser = parse::memory, value_name = "BYTES")]
     pub memory: u64,
     /// Address of the first master, fixed when the data directory is created; default: 127.0.0.1:7400
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub listen: Option<String>,
-    /// Host at which clients reach all roles, which then listen on the host of --listen; with a port, that of
-    /// the first master behind a port mapping
+    /// Host to advertise to clients; all servers then listen on the host of --listen. PORT is the first
+    /// master's external port behind a port mapping
     #[arg(long, value_name = "HOST[:PORT]")]
     pub advertise: Option<Advertised>,
-    /// Serve HTTP here; default: 127.0.0.1:7480, or the next port that is free
+    /// HTTP address to listen on; default: 127.0.0.1:7480, or the next free port
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub http: Option<String>,
     #[command(flatten)]
     pub web: Web,
-    /// Start although a log is damaged and no other copy has the rows: acknowledged writes are missing then
+    /// Start even if a write-ahead log is damaged and no other copy has the rows. This loses acknowledged
+    /// writes
     #[arg(long)]
     pub accept_loss: bool,
-    /// Encrypt all connections and ask callers for tokens; certificates and a first token are made in the
-    /// data directory. Give it at every start
+    /// Require TLS and access tokens; creates certificates and a first token in the data directory. Pass it
+    /// at every start
     #[arg(long)]
     pub secure: bool,
     #[command(flatten)]
@@ -293,42 +293,43 @@ pub struct Master {
     /// Id of this master in --peers
     #[arg(long, required_unless_present = "join", value_parser = clap::value_parser!(u64).range(1..))]
     pub id: Option<u64>,
-    /// All masters that form the cluster, this one included
+    /// All masters of the cluster, including this one
     #[arg(long, required_unless_present = "join", value_delimiter = ',', value_parser = parse::peer, value_name = "1=HOST:PORT,...")]
     pub peers: Vec<(u64, String)>,
-    /// Join the cluster of these masters: wait with an empty directory until `ebla masters add` or `replace`
-    /// names the address that it advertises
+    /// Join the cluster of these masters: start with an empty data directory, and wait for `ebla masters add`
+    /// or `replace` with this master's advertised address
     #[arg(long, requires = "listen", conflicts_with_all = ["id", "peers"], value_delimiter = ',', value_parser = parse::address, value_name = "HOST:PORT,...")]
     pub join: Vec<String>,
-    /// Address to listen on; default: its own in --peers
+    /// Address to listen on; default: this master's address in --peers
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub listen: Option<String>,
-    /// Address at which clients, tablet servers and other masters reach it; default: its own in --peers, or
-    /// --listen
+    /// Address to advertise to clients, tablet servers and other masters; default: this master's address in
+    /// --peers, or --listen
     #[arg(long, value_name = "HOST[:PORT]")]
     pub advertise: Option<Advertised>,
     /// Directory for the metadata log
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// How long a tablet server may be offline before its copies are replaced on other servers;
-    /// `off`: forever
+    /// How long a tablet server may be offline before its copies are rebuilt on other servers; `off`: never
+    /// rebuild them
     #[arg(long, default_value = "10m", value_parser = parse::interval, value_name = "TIME")]
     pub replace_after: parse::Interval,
-    /// Time between two rounds of the balancer; an imbalance must last for 12 rounds. `off`: no
-    /// automatic splits, merges and moves while this master leads
+    /// Interval between balancer rounds; an imbalance must last for 12 rounds. `off`: no automatic splits,
+    /// merges or moves while this master is the leader
     #[arg(long, default_value = "5s", value_parser = parse::interval, value_name = "TIME")]
     pub balance_interval: parse::Interval,
-    /// Metadata changes after which the master writes a snapshot and truncates its log
+    /// Number of metadata changes after which the master writes a snapshot and truncates its log
     #[arg(long, default_value_t = ebla_master::SNAPSHOT_ENTRIES_DEFAULT, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_entries: u64,
-    /// File with secrets that allow everything, one a line; masters know each other by the first one
+    /// File with admin tokens, one per line; masters without certificates authenticate to each other with the
+    /// first one
     #[arg(long, value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
     #[command(flatten)]
     pub auth: Auth,
     #[command(flatten)]
     pub master_keys: MasterKeys,
-    /// Serve HTTP here: rows, events and rooms of the cluster, /health and /metrics of this process
+    /// HTTP address to listen on; serves the HTTP API, the console, and this process's /health and /metrics
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub http: Option<String>,
     #[command(flatten)]
@@ -337,59 +338,59 @@ pub struct Master {
 
 #[derive(Args, Debug)]
 pub struct Tabletserver {
-    /// Masters of the cluster
+    /// Comma-separated addresses of the masters
     #[arg(long, required = true, value_delimiter = ',', value_parser = parse::address, value_name = "HOST:PORT,...")]
     pub masters: Vec<String>,
     /// Address to listen on
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub listen: String,
-    /// Address at which clients and other servers reach it; default: --listen
+    /// Address to advertise to clients and other servers; default: --listen
     #[arg(long, value_name = "HOST[:PORT]")]
     pub advertise: Option<Advertised>,
-    /// Directory for the rows
+    /// Data directory
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
     /// Failure domain of this server, such as a rack
     #[arg(long, default_value = "default")]
     pub zone: String,
-    /// Memory for caches and buffers; tables in memory, tablets and connections take more
+    /// Memory for caches and buffers; in-memory tables, tablets and connections use additional memory
     #[arg(long, env = "EBLA_MEMORY", default_value = "512MiB", value_parser = parse::memory, value_name = "BYTES")]
     pub memory: u64,
-    /// Longest time before rows are flushed to data files; `off`: until a clean stop, and a restart
-    /// replays the whole log. The log keeps every acknowledged row either way
+    /// Maximum time before rows are flushed to data files; `off`: no periodic flush, so crash recovery
+    /// replays more of the write-ahead log. No acknowledged write depends on a flush
     #[arg(long, default_value = "60s", value_parser = parse::interval, value_name = "TIME")]
     pub flush_interval: parse::Interval,
-    /// Size of the log above which the server removes old entries even if an offline copy or a
-    /// retry may still need them; such a copy is rebuilt
+    /// Size limit of the write-ahead log. Above it, the server removes old entries even if an offline copy or
+    /// a retry may still need them; such a copy is rebuilt
     #[arg(long, default_value = "8GiB", value_parser = parse::bytes, value_name = "BYTES")]
     pub log_max: u64,
-    /// Bytes per second, such as 50MiB, at which this server sends copies to servers that lack them
+    /// Rate limit for sending copies to other servers, in bytes per second
     #[arg(long, default_value = "50MiB", value_parser = parse::bytes, value_name = "BYTES")]
     pub bootstrap_rate: u64,
-    /// Bytes per second that this server reads to compare copies; `weekly`: all of them once a week; `off`:
-    /// only tablets of which a copy was wrong
+    /// Read rate of the scrubber, which compares copies, in bytes per second; `weekly`: scrub everything once
+    /// a week; `off`: scrub only tablets that had a corrupt copy
     #[arg(long, default_value = "weekly", value_parser = parse::scrub_rate, value_name = "BYTES")]
     pub scrub_rate: ScrubRate,
-    /// Log requests that take longer than this, with the time of their stages; `off`: none
+    /// Log requests slower than this, with the time spent in each stage; `off`: log none
     #[arg(long, default_value = "1s", value_parser = parse::interval, value_name = "TIME")]
     pub slow_log: parse::Interval,
-    /// Serve what is left if the log is damaged and no other copy has the rows: acknowledged writes are
-    /// missing then
+    /// Start even if the write-ahead log is damaged and no other copy has the rows. This loses acknowledged
+    /// writes
     #[arg(long)]
     pub accept_loss: bool,
     #[command(flatten)]
     pub restarts: Restarts,
-    /// Maximum number of rooms per stream of a subscriber
+    /// Maximum number of rooms per subscriber stream
     #[arg(long, default_value_t = ebla_tabletserver::limits::SUBSCRIPTIONS_PER_STREAM_DEFAULT, value_name = "N")]
     pub subscriptions_per_stream: usize,
-    /// Maximum number of room subscriptions at this server
+    /// Maximum number of room subscriptions on this server
     #[arg(long, default_value_t = ebla_tabletserver::limits::SUBSCRIPTIONS_PER_SERVER_DEFAULT, value_name = "N")]
     pub subscriptions_max: usize,
     #[command(flatten)]
     pub auth: Auth,
     #[command(flatten)]
     pub master_keys: MasterKeys,
-    /// Serve HTTP here: rows, events and rooms of the cluster, /health and /metrics of this process
+    /// HTTP address to listen on; serves the HTTP API, the console, and this process's /health and /metrics
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub http: Option<String>,
     #[command(flatten)]
@@ -398,19 +399,19 @@ pub struct Tabletserver {
 
 #[derive(Subcommand, Debug)]
 pub enum Balancer {
-    /// Show whether the balancer runs, and its latest decisions
+    /// Show whether the balancer is running, and its latest decisions
     Status(BalancerStatus),
     /// Stop automatic splits, merges and moves; lost copies are still replaced
     Pause(Wait),
     /// Resume automatic splits, merges and moves
     Resume(Wait),
-    /// Explain the place of a tablet, and list past decisions about it
+    /// Explain a tablet's placement, and list past decisions about it
     Why(TabletId),
 }
 
 #[derive(Args, Clone, Copy, Debug)]
 pub struct BalancerStatus {
-    /// Also show the steps that the balancer would begin now, even if it is paused; begin none
+    /// Also show what the balancer would do now, even if it is paused; change nothing
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]
@@ -419,7 +420,7 @@ pub struct BalancerStatus {
 
 #[derive(Args, Debug)]
 pub struct Top {
-    /// Time between two updates: 100ms to 60s
+    /// Refresh interval, 100ms to 60s
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse::window)]
     pub interval: std::time::Duration,
     /// Maximum number of tablets, and of keys, to show
@@ -445,13 +446,13 @@ pub struct Get {
     /// Read as of a timestamp: a version's ts, an RFC 3339 or Unix time, or a duration ago such as -5m
     #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
     pub at: Option<parse::At>,
-    /// Read from any copy that is at most this far behind, such as 5s
+    /// Read from any copy with at most this staleness, such as 5s
     #[arg(long, conflicts_with = "at", value_parser = parse::duration, value_name = "DURATION")]
     pub bounded: Option<Duration>,
-    /// Read from any copy that has a given write: the `session` that it printed with -o json
+    /// Read your own write from any copy: pass the `session` token that the write printed with -o json
     #[arg(long, conflicts_with_all = ["at", "bounded"], value_parser = parse::session, value_name = "TOKEN")]
     pub session: Option<ebla_client::SessionToken>,
-    /// Ask other copies first, until N of them together say what the row is; for tables of shape crdt
+    /// Read from N copies and merge the results (crdt tables only)
     #[arg(
         long,
         conflicts_with_all = ["at", "bounded", "session"],
@@ -459,11 +460,10 @@ pub struct Get {
         value_name = "N"
     )]
     pub merged: Option<u8>,
-    /// Print only the bytes of the value, without a newline
+    /// Print only the raw value, without a newline
     #[arg(long)]
     pub raw: bool,
-    /// Write only the bytes of the value to a file, - for standard output; if the row does not exist,
-    /// create no file
+    /// Write the raw value to a file, or - for stdout; no file is created if the row does not exist
     #[arg(long, conflicts_with = "raw", value_name = "FILE")]
     pub out: Option<PathBuf>,
     #[command(flatten)]
@@ -493,7 +493,7 @@ pub struct Set {
     /// Write only if the row has this value
     #[arg(long, group = "condition", allow_hyphen_values = true, value_name = "V")]
     pub if_value: Option<OsString>,
-    /// The row expires after this time, such as 10s
+    /// Time to live of the row, such as 10s
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub ttl: Option<Duration>,
     #[command(flatten)]
@@ -516,9 +516,9 @@ pub struct Delete {
 pub struct DeleteRange {
     /// Name of the table
     pub table: String,
-    /// First key to delete; empty: from the first key of the table
+    /// Start key, inclusive; empty: the start of the table
     pub from: OsString,
-    /// First key to keep; empty: delete to the end of the table
+    /// End key, exclusive; empty: the end of the table
     pub to: OsString,
     /// Do not ask for confirmation
     #[arg(long)]
@@ -533,7 +533,7 @@ pub struct DeleteRange {
 pub struct Add {
     #[command(flatten)]
     pub row: RowAt,
-    /// Signed 64-bit number to add
+    /// Signed 64-bit integer to add
     #[arg(allow_hyphen_values = true, value_parser = dashes::delta)]
     pub delta: i64,
     #[command(flatten)]
@@ -545,10 +545,10 @@ pub struct Add {
 /// Which keys of a table.
 #[derive(Args, Debug)]
 pub struct Keys {
-    /// First key
+    /// Start key, inclusive
     #[arg(long, allow_hyphen_values = true, value_name = "K")]
     pub from: Option<OsString>,
-    /// First key after the range
+    /// End key, exclusive
     #[arg(long, allow_hyphen_values = true, value_name = "K")]
     pub to: Option<OsString>,
     /// Only keys with this prefix
@@ -565,10 +565,10 @@ pub struct Range {
     /// Maximum number of rows to read
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,
-    /// Read from the last key to the first
+    /// Read in descending key order
     #[arg(long)]
     pub reverse: bool,
-    /// Leave the values out
+    /// Print keys without values
     #[arg(long)]
     pub keys_only: bool,
     /// Only count the rows
@@ -577,7 +577,7 @@ pub struct Range {
     /// Read as of a timestamp: a version's ts, an RFC 3339 or Unix time, or a duration ago such as -5m
     #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
     pub at: Option<parse::At>,
-    /// Ask other copies first, until N of them together say what the rows are; for tables of shape crdt
+    /// Read from N copies and merge the results (crdt tables only)
     #[arg(long, conflicts_with_all = ["at", "count"], value_parser = parse::copies, value_name = "N")]
     pub merged: Option<u8>,
     #[command(flatten)]
@@ -593,11 +593,11 @@ pub struct Watch {
     pub key: Option<OsString>,
     #[command(flatten)]
     pub keys: Keys,
-    /// Begin after the event with this token, or after this timestamp: a version's ts, an RFC 3339
-    /// or Unix time, or a duration ago such as -5m. In a log, also after the message with this offset
+    /// Resume after the event with this token, or after this timestamp: a version's ts, an RFC 3339 or Unix
+    /// time, or a duration ago such as -5m. A log table also accepts a message offset
     #[arg(long, allow_hyphen_values = true, value_name = "TS|TOKEN")]
     pub since: Option<WatchSince>,
-    /// Begin with all current rows
+    /// Print a snapshot of the current rows first
     #[arg(long, conflicts_with = "since")]
     pub snapshot: bool,
     #[command(flatten)]

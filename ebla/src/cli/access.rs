@@ -9,14 +9,14 @@ use std::time::Duration;
 /// How a server treats its callers.
 #[derive(Args, Clone, Copy, Default, Debug)]
 pub struct Auth {
-    /// Whether callers must show an access token; default: `required` if the data directory or the masters
-    /// require tokens, and with `dev --secure`; else `off`
+    /// Whether clients must authenticate with an access token; default: `required` with `dev --secure` or if
+    /// the data directory or the masters require tokens, otherwise `off`
     #[arg(long, value_enum, value_name = "MODE")]
     pub auth: Option<AuthMode>,
-    /// Write the keys of rows into the audit log, too
+    /// Include row keys in the audit log
     #[arg(long)]
     pub audit_keys: bool,
-    /// Connections at once that have made no allowed call yet; above it the oldest of them is closed
+    /// Maximum number of unauthenticated connections; above it, the oldest one is closed
     #[arg(long, default_value_t = LOBBY_PLACES_DEFAULT, value_name = "N")]
     pub unauthenticated_connections: usize,
 }
@@ -24,40 +24,40 @@ pub struct Auth {
 /// Whether a server asks for tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum AuthMode {
-    /// Allow every call.
+    /// Allow every request.
     Off,
-    /// Allow every call, and log those that `required` would refuse.
+    /// Allow every request, and log those that `required` would deny.
     Optional,
-    /// Refuse calls that their token does not allow.
+    /// Deny requests without a token that allows them.
     Required,
 }
 
 #[derive(Subcommand, Debug)]
 pub enum Token {
-    /// Create a token and print its secret, which is never shown again; or one for a certificate
+    /// Create a token and print its secret once, or grant permissions to a client certificate
     Create(CreateToken),
     /// List all tokens
     List(Wait),
     /// Describe one token
     Describe(TokenName),
-    /// Revoke a token: servers refuse it and end its streams
+    /// Revoke a token: servers reject it and close its streams
     Revoke(TokenName),
-    /// Give a token a new secret and print it
+    /// Generate a new secret for a token and print it
     Rotate(RotateToken),
-    /// Change how much servers take from the holder of a token; its secret stays
+    /// Change a token's rate and connection limits; its secret stays the same
     Limit(LimitToken),
 }
 
 /// How much one server takes from the holder of a token.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct TokenLimits {
-    /// Requests per second at each server, or `none` for no limit
+    /// Maximum requests per second on each server, or `none` for no limit
     #[arg(long, value_parser = parse::limit, value_name = "N")]
     pub requests_per_second: Option<parse::Limit>,
-    /// Bytes of requests and answers per second at each server, such as 10MiB, or `none`
+    /// Maximum request and response bytes per second on each server, such as 10MiB, or `none`
     #[arg(long, value_parser = parse::limit_of_bytes, value_name = "BYTES")]
     pub bytes_per_second: Option<parse::Limit>,
-    /// Connections to each server at the same time, or `none`
+    /// Maximum concurrent connections to each server, or `none`
     #[arg(long, value_parser = parse::limit, value_name = "N")]
     pub connections: Option<parse::Limit>,
 }
@@ -67,13 +67,13 @@ pub struct TokenLimits {
 pub struct CreateToken {
     /// Name of the token: who or what uses it
     pub name: String,
-    /// Right, such as 'read,write orders' or 'read customers/eu/'; may be repeated
+    /// Permission to grant, such as 'read,write orders' or 'read customers/eu/'; may be repeated
     #[arg(long, group = "rights", value_parser = parse::right, value_name = "RIGHT")]
     pub allow: Vec<String>,
-    /// Allow everything
+    /// Grant all permissions
     #[arg(long, group = "rights")]
     pub admin: bool,
-    /// Give it no secret: the holder of a client certificate with this name has these rights
+    /// Create no secret: grant the permissions to the client certificate with this name
     #[arg(long)]
     pub certificate: bool,
     /// How long the token is valid, such as 90d; default: until it is revoked
@@ -111,7 +111,7 @@ pub struct TokenName {
 pub struct RotateToken {
     /// Name of the token
     pub name: String,
-    /// How long the present secret is still accepted; 0s: no longer
+    /// Grace period in which the old secret is still accepted; 0s: none
     #[arg(long, default_value = "1h", value_parser = parse::age, value_name = "DURATION")]
     pub keep: Duration,
     #[command(flatten)]
@@ -120,16 +120,16 @@ pub struct RotateToken {
 
 #[derive(Subcommand, Debug)]
 pub enum Audit {
-    /// Show the latest administrative calls and refusals of all servers
+    /// Show the latest audit log entries of all servers
     Tail(TailAudit),
 }
 
 #[derive(Args, Debug)]
 pub struct TailAudit {
-    /// Number of lines to begin with
+    /// Number of recent entries to show
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(..=10_000), value_name = "N")]
     pub lines: u32,
-    /// Continue with new lines until interrupted
+    /// Keep printing new entries until interrupted
     #[arg(long)]
     pub follow: bool,
     #[command(flatten)]

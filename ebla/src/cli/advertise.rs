@@ -48,7 +48,7 @@ impl FromStr for Advertised {
             return Err(FORM);
         }
         if port == Some(0) || is_wildcard(&format!("{host}:0")) {
-            return Err("others cannot connect to this: give the host and the port at which they reach it");
+            return Err("clients cannot connect to this address: give a host and a port that they can reach");
         }
         Ok(Self { host, port })
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub enum Backup {
-    /// Back up tables as of one timestamp to a target
+    /// Back up a consistent snapshot of tables to S3 or a directory
     Create(CreateBackup),
     /// Restore tables from a backup; existing tables are never changed
     Restore(RestoreBackup),
@@ -19,7 +19,7 @@ pub enum Backup {
     Verify(VerifyBackups),
     /// Remove files that no backup needs, such as those of unfinished backups
     Prune(PruneBackups),
-    /// List all attempts to back up and restore, with their results
+    /// List all backup and restore attempts, with their results
     Log(Wait),
     /// Schedule automatic backups
     #[command(subcommand)]
@@ -28,13 +28,13 @@ pub enum Backup {
 
 #[derive(Args, Debug)]
 pub struct CreateBackup {
-    /// Target: s3://BUCKET/PREFIX or file:///DIRECTORY, a directory that every server sees
+    /// Backup target: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory shared by all servers
     #[arg(long, alias = "from", value_name = "URL")]
     pub to: String,
     /// Only this table; may be repeated
     #[arg(long = "table", value_parser = parse::name, value_name = "TABLE")]
     pub tables: Vec<String>,
-    /// Timestamp of the backup; `now` includes every write acknowledged before
+    /// Timestamp of the snapshot; `now` includes every write acknowledged so far
     #[arg(
         long,
         default_value = "now",
@@ -43,13 +43,13 @@ pub struct CreateBackup {
         value_name = "TS|now"
     )]
     pub at: parse::AtOrNow,
-    /// Back up only changes since this backup at the same target
+    /// Take an incremental backup: only the changes since this backup at the same target
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub incremental_from: Option<String>,
-    /// Maximum bytes per second that each server sends; default: what one otherwise idle core can send
+    /// Upload rate limit per server, in bytes per second; default: what one idle CPU core can send
     #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
     pub rate: Option<u64>,
-    /// Encrypt the files with the key of the servers (EBLA_BACKUP_KEY_FILE)
+    /// Encrypt the files with the servers' backup key (EBLA_BACKUP_KEY_FILE)
     #[arg(long)]
     pub encrypt: bool,
     /// Wait until the backup is done
@@ -61,25 +61,25 @@ pub struct CreateBackup {
 
 #[derive(Args, Debug)]
 pub struct RestoreBackup {
-    /// Target with the backup: s3://BUCKET/PREFIX or file:///DIRECTORY, a directory that every server sees
+    /// Backup target: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory shared by all servers
     #[arg(long, alias = "to", value_name = "URL")]
     pub from: String,
-    /// Id of the backup; default: the newest of this cluster
+    /// Id of the backup; default: this cluster's newest backup
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub id: Option<String>,
     /// Only this table
     #[arg(long, value_parser = parse::name, value_name = "TABLE")]
     pub table: Option<String>,
-    /// New name of the table
+    /// Restore the table under this name
     #[arg(long = "as", requires = "table", value_parser = parse::name, value_name = "NEWNAME")]
     pub new_name: Option<String>,
-    /// Copies of each tablet; default: as many as the table had
+    /// Replication factor (copies of each tablet); default: that of the original table
     #[arg(long, value_parser = parse::copies, value_name = "R")]
     pub replicas: Option<u8>,
-    /// Maximum bytes per second that each server fetches; default: what half a core can fetch
+    /// Download rate limit per server, in bytes per second; default: what half a CPU core can fetch
     #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
     pub rate: Option<u64>,
-    /// Return when the restore has begun
+    /// Start the restore and return without waiting
     #[arg(long)]
     pub no_wait: bool,
     #[command(flatten)]
@@ -88,7 +88,7 @@ pub struct RestoreBackup {
 
 #[derive(Args, Debug)]
 pub struct BackupsAt {
-    /// Target with the backups: s3://BUCKET/PREFIX or file:///DIRECTORY
+    /// Backup target: s3://BUCKET/PREFIX or file:///DIRECTORY
     #[arg(long = "to", visible_alias = "from", value_name = "URL")]
     pub url: String,
 }
@@ -98,7 +98,7 @@ pub struct DescribeBackup {
     /// Id of the backup; default: the newest
     #[arg(value_name = "ID")]
     pub id: Option<String>,
-    /// Id of the backup, as a flag
+    /// Same as the ID argument
     #[arg(long = "id", value_name = "ID", conflicts_with = "id", id = "id_flag")]
     pub id_flag: Option<String>,
     #[command(flatten)]
@@ -107,14 +107,14 @@ pub struct DescribeBackup {
 
 #[derive(Args, Debug)]
 pub struct VerifyBackups {
-    /// Target with the backups: s3://BUCKET/PREFIX or file:///DIRECTORY
+    /// Backup target: s3://BUCKET/PREFIX or file:///DIRECTORY
     #[arg(long = "from", visible_alias = "to", value_name = "URL")]
     pub url: String,
-    /// Only this backup and those that it builds on
+    /// Only this backup and the backups it depends on
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub id: Option<String>,
-    /// Also compare this share of the rows, such as 10%, with the cluster's tables, if the backup
-    /// is of this cluster and the tables can still be read at its timestamp
+    /// Also compare this percentage of the rows, such as 10%, with the live tables. The backup must come from
+    /// this cluster, and the tables must still be readable at its timestamp
     #[arg(long, value_parser = parse::share, value_name = "PERCENT")]
     pub sample: Option<parse::Share>,
     #[command(flatten)]
@@ -125,9 +125,9 @@ pub struct VerifyBackups {
 pub struct PruneBackups {
     #[command(flatten)]
     pub at: BackupsAt,
-    /// Keep unfinished backups that were written to within this time, such as 1h. Default: a backup
-    /// that the cluster no longer makes is removed at once; one that the cluster does not know, or
-    /// if the cluster does not answer, after 2m without a sign of life
+    /// Keep unfinished backups modified within this time, such as 1h. By default, a backup that the cluster
+    /// has abandoned is removed at once; if the cluster does not know it or is unreachable, it is removed
+    /// after 2m of inactivity
     #[arg(long, value_parser = parse::age, value_name = "DURATION")]
     pub min_age: Option<Duration>,
     /// Remove the files; without this flag they are only listed
@@ -137,35 +137,35 @@ pub struct PruneBackups {
 
 #[derive(Subcommand, Debug)]
 pub enum Schedule {
-    /// Make backups to a target at regular intervals
+    /// Back up to a target at regular intervals
     Set(SetSchedule),
-    /// Show the schedules
+    /// List the backup schedules
     List(Wait),
-    /// Make no more backups to a target; existing backups stay
+    /// Remove the schedule of a target; existing backups are kept
     Remove(RemoveSchedule),
 }
 
 #[derive(Args, Debug)]
 pub struct SetSchedule {
-    /// Target of the backups
+    /// Backup target: s3://BUCKET/PREFIX or file:///DIRECTORY
     #[arg(long, alias = "from", value_name = "URL")]
     pub to: String,
-    /// Time from the start of one backup to the start of the next
+    /// Interval between backups, from start to start
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub every: Duration,
-    /// Time from the start of one full backup to the start of the next full one; default: 24h
+    /// Interval between full backups, from start to start; default: 24h
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub full_every: Option<Duration>,
-    /// Number of backups to keep, besides those that they build on
+    /// Number of backups to keep, in addition to the backups they depend on
     #[arg(long, default_value = "7", value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub keep: u32,
     /// Only this table; may be repeated
     #[arg(long = "table", value_parser = parse::name, value_name = "TABLE")]
     pub tables: Vec<String>,
-    /// Maximum bytes per second that each server sends; default: what one otherwise idle core can send
+    /// Upload rate limit per server, in bytes per second; default: what one idle CPU core can send
     #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
     pub rate: Option<u64>,
-    /// Encrypt the files with the key of the servers (EBLA_BACKUP_KEY_FILE)
+    /// Encrypt the files with the servers' backup key (EBLA_BACKUP_KEY_FILE)
     #[arg(long)]
     pub encrypt: bool,
     #[command(flatten)]
@@ -174,7 +174,7 @@ pub struct SetSchedule {
 
 #[derive(Args, Debug)]
 pub struct RemoveSchedule {
-    /// Target of the backups
+    /// Backup target: s3://BUCKET/PREFIX or file:///DIRECTORY
     #[arg(long, alias = "from", value_name = "URL")]
     pub to: String,
     #[command(flatten)]

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub enum Cert {
-    /// Make a CA for a cluster, and the first certificates
+    /// Create a cluster's certificate authority (CA) and its first certificates
     Init(InitCerts),
-    /// Make or renew the certificate of a master or a tablet server
+    /// Create or renew the certificate of a master or tablet server
     Node(NodeCert),
-    /// Make or renew the certificate of a program or a person
+    /// Create or renew a client certificate
     Client(ClientCert),
 }
 
@@ -23,7 +23,7 @@ pub struct InitCerts {
     /// Host names and IP addresses of one master or tablet server; may be repeated
     #[arg(long = "node", value_parser = parse::hosts, value_name = "HOST,...")]
     pub nodes: Vec<parse::Hosts>,
-    /// Name of a program or a person; may be repeated
+    /// Name of a client (an application or a user); may be repeated
     #[arg(long = "client", value_name = "NAME")]
     pub clients: Vec<String>,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub struct InitCerts {
 
 #[derive(Args, Debug)]
 pub struct NodeCert {
-    /// Host names and IP addresses by which others reach it
+    /// Host names and IP addresses of the server
     #[arg(value_parser = parse::hosts, value_name = "HOST,...")]
     pub hosts: parse::Hosts,
     /// Directory with the CA
@@ -44,7 +44,7 @@ pub struct NodeCert {
 
 #[derive(Args, Debug)]
 pub struct ClientCert {
-    /// Name of the program or the person
+    /// Name of the client (an application or a user)
     pub name: String,
     /// Directory with the CA
     #[arg(long, value_name = "DIR")]
@@ -56,7 +56,8 @@ pub struct ClientCert {
 /// How long a certificate holds.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Holds {
-    /// How long the certificates hold. A new CA holds ten years, or as long as they do
+    /// Validity period of the certificates. A new CA is valid for ten years, or for this period if it is
+    /// longer
     #[arg(long, default_value = "365d", value_parser = parse::duration, value_name = "DURATION")]
     pub expires: Duration,
 }

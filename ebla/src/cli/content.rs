@@ -14,10 +14,10 @@ use std::path::PathBuf;
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
 pub struct Content {
-    /// The bytes
+    /// The value or message
     #[arg(allow_hyphen_values = true, value_name = "VALUE")]
     pub value: Option<OsString>,
-    /// Take the bytes of this file instead, unchanged; - for standard input
+    /// Read the value from this file instead, byte for byte; - for stdin
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
 }

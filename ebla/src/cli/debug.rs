@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 #[derive(Subcommand, Debug)]
 pub enum FindCause {
-    /// Write what every process of the cluster tells of itself into one file
+    /// Write the state, logs, metrics and CPU profile of every process into one archive
     Bundle(Bundle),
 }
 
@@ -16,10 +16,10 @@ pub struct Bundle {
     /// File to write, a compressed tar archive such as bundle.tar.gz
     #[arg(long, value_name = "FILE")]
     pub out: PathBuf,
-    /// How long to note what the processors work at, up to 5m; `off`: not at all
+    /// Duration of the CPU profile, up to 5m; `off`: no profile
     #[arg(long, default_value = "60s", value_parser = parse::interval, value_name = "TIME")]
     pub profile: parse::Interval,
-    /// Include keys of rows, which are left out by default; values are never included
+    /// Include row keys, which are omitted by default; values are never included
     #[arg(long)]
     pub keys: bool,
     #[command(flatten)]

@@ -11,7 +11,7 @@ pub struct Export {
     /// Timestamp: a version's ts, an RFC 3339 or Unix time, or a duration ago such as -5m; default: now
     #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
     pub at: Option<parse::At>,
-    /// Ask other copies first, until N of them together say what the rows are; for tables of shape crdt
+    /// Read from N copies and merge the results (crdt tables only)
     #[arg(long, conflicts_with = "at", value_parser = parse::copies, value_name = "N")]
     pub merged: Option<u8>,
     /// Format of the rows
@@ -26,10 +26,10 @@ pub struct Export {
 /// Format of the rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum ExportFormat {
-    /// Key, TAB, value on each line.
+    /// One row per line: key, TAB, value.
     Tsv,
-    /// A JSON object on each line.
+    /// One JSON object per line.
     Jsonl,
-    /// A header and a row of cells for each row, which a spreadsheet keeps as text.
+    /// CSV with a header; spreadsheets import the cells as text.
     Csv,
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub enum Job {
-    /// List running jobs and the last ones that ended
+    /// List running and recently finished jobs
     List(ListJobs),
     /// Show one job
     Show(JobId),
-    /// Wait until a job ends; fails unless the job is done
+    /// Wait until a job finishes; fail unless it succeeded
     Wait(WaitForJob),
-    /// Cancel a job that has not reached its commit point; its changes are undone
+    /// Cancel and roll back a job that has not reached its commit point
     Cancel(JobId),
 }
 
@@ -45,7 +45,7 @@ pub struct WaitForJob {
 /// How long to wait for a job that the cluster works at.
 #[derive(Args, Clone, Copy, Default, Debug)]
 pub struct Patience {
-    /// How long to wait, such as 5m; default: until the job ends. The cluster continues the job either way
+    /// How long to wait, such as 5m; default: until the job finishes. The job continues after a timeout
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub timeout: Option<Duration>,
 }

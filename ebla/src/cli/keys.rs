@@ -8,10 +8,10 @@ use std::path::PathBuf;
 /// Where a server finds the master keys.
 #[derive(Args, Clone, Default, Debug)]
 pub struct MasterKeys {
-    /// File with the master keys of encrypted tables, one a line; the first one wraps the keys of tables
+    /// File with the master keys for encrypted tables, one per line; the first one wraps the table keys
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
-    /// Shell command that prints the master keys instead, such as a call of a key service
+    /// Shell command that prints the master keys, such as a call to a KMS; an alternative to --key-file
     #[arg(long, conflicts_with = "key_file", value_name = "COMMAND")]
     pub key_command: Option<String>,
 }

@@ -10,34 +10,31 @@ use std::path::PathBuf;
 pub struct Load {
     /// Name of the table
     pub table: String,
-    /// File to read, - for stdin; it may be compressed with gzip
+    /// File to read, or - for stdin; may be gzip-compressed
     pub file: PathBuf,
-    /// Format of the file; default: from its name: .tsv, .csv, .jsonl, .json
+    /// File format; default: detected from the extension (.tsv, .csv, .jsonl, .json)
     #[arg(long, value_enum)]
     pub format: Option<LoadFormat>,
-    /// Field of each JSON object, CSV row or TSV row below a header that holds the key; default: `key`
+    /// JSON field or CSV/TSV header column that holds the key; default: `key`
     #[arg(long, value_name = "F")]
     pub key_field: Option<String>,
-    /// Field of each JSON object, CSV row or TSV row below a header that holds the value; default: the
-    /// whole object or row, as a JSON object
+    /// JSON field or CSV/TSV header column that holds the value; default: the whole record, as a JSON object
     #[arg(long, value_name = "F")]
     pub value_field: Option<String>,
-    /// Encoding of the text, such as windows-1252, shift_jis or utf-16le; default: UTF-8, or UTF-16
-    /// if the file shows it
+    /// Character encoding, such as windows-1252, shift_jis or utf-16le; default: UTF-8, or UTF-16 if detected
     #[arg(long, value_parser = parse::encoding, value_name = "NAME")]
     pub encoding: Option<&'static Encoding>,
-    /// Separator of the cells of a CSV row, a character or `tab`; default: the one of , ; | and TAB
-    /// that the header uses
+    /// CSV delimiter: a character or `tab`; default: detected from the header (comma, semicolon, | or TAB)
     #[arg(long, value_parser = parse::separator, value_name = "CHAR")]
     pub separator: Option<u8>,
-    /// Line of a CSV file that names its fields, 0 for none: they are column1, column2 and so on;
-    /// default: the first below a title
+    /// Line number of the CSV header; 0: no header, and the columns are named column1, column2 and so on;
+    /// default: the first line after any title lines
     #[arg(long, value_name = "LINE")]
     pub header_row: Option<u64>,
-    /// Accept CSV rows that end before the last column: the missing cells are empty
+    /// Accept CSV rows with fewer cells than the header; missing cells are empty
     #[arg(long)]
     pub short_rows: bool,
-    /// Write nothing: show how the file is read, its first rows and the errors in others
+    /// Write nothing; show the detected format, the first rows and any parse errors
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]
@@ -49,12 +46,12 @@ pub struct Load {
 /// How a file of rows is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum LoadFormat {
-    /// Key, TAB, value on each line.
+    /// One row per line: key, TAB, value.
     Tsv,
-    /// A JSON object on each line.
+    /// One JSON object per line.
     Jsonl,
-    /// One array of JSON objects, or one object after another.
+    /// A JSON array of objects, or concatenated objects.
     Json,
-    /// Cells between commas, semicolons, tabs or bars, below a line that names the fields.
+    /// A header and rows, delimited by commas, semicolons, tabs or pipes.
     Csv,
 }

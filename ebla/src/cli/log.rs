@@ -13,23 +13,23 @@ use std::time::Duration;
 pub enum Log {
     /// Append a message to a topic
     Append(AppendLog),
-    /// Append the messages of a file, as `ebla export` prints them
+    /// Append messages from a file in the format of `ebla export`
     Load(LoadLog),
     /// Print the messages of a topic
     Read(ReadLog),
-    /// Take the messages of a topic as one of a group of consumers, and acknowledge them
+    /// Consume and acknowledge the messages of a topic as a member of a consumer group
     Consume(ConsumeLog),
     /// List the topics that have messages
     Topics(LogName),
-    /// List consumer groups, and how far they are
+    /// List consumer groups and their progress
     Groups(LogGroups),
     /// Read a row that consumers wrote together with an acknowledgement
     Get(GetResult),
-    /// Print the messages that a consumer group gave up after their last try
+    /// Print a consumer group's dead letters: messages that used up their delivery attempts
     DeadLetters(LogGroupName),
-    /// Move a consumer group to a time, an offset, the start or the end, or set its number of tries
+    /// Seek a consumer group to a time, an offset, the start or the end, or set its maximum delivery attempts
     SetGroup(SetLogGroup),
-    /// Delete a consumer group with its dead letters
+    /// Delete a consumer group and its dead letters
     DeleteGroup(DeleteLogGroup),
 }
 
@@ -54,7 +54,7 @@ impl Log {
 /// Which topic.
 #[derive(Args, Debug)]
 pub struct Topic {
-    /// Name of the topic; default: the topic without a name
+    /// Name of the topic; default: the unnamed topic
     #[arg(long, allow_hyphen_values = true, value_name = "TOPIC")]
     pub topic: Option<OsString>,
 }
@@ -67,7 +67,7 @@ pub struct AppendLog {
     pub content: Content,
     #[command(flatten)]
     pub topic: Topic,
-    /// Routing key: messages with the same one keep their order; default: none
+    /// Routing key; messages with the same key stay in order. Default: none
     #[arg(long, allow_hyphen_values = true, value_name = "K")]
     pub key: Option<OsString>,
     #[command(flatten)]
@@ -80,9 +80,9 @@ pub struct AppendLog {
 pub struct LoadLog {
     /// Name of the table
     pub table: String,
-    /// File with a JSON object on each line: `value`, and perhaps `topic` and `key`; - for standard input
+    /// JSON Lines file with the field `value` and optionally `topic` and `key`; - for stdin
     pub file: PathBuf,
-    /// Topic for all messages; default: the one that each line names, or the topic without a name
+    /// Topic for all messages; default: each line's `topic`, or the unnamed topic
     #[arg(long, allow_hyphen_values = true, value_name = "TOPIC")]
     pub topic: Option<OsString>,
     #[command(flatten)]
@@ -183,17 +183,18 @@ pub struct ConsumeLog {
     pub table: String,
     #[command(flatten)]
     pub topic: Topic,
-    /// Name of the consumer group; a new one begins with the oldest message
+    /// Name of the consumer group; a new group starts at the oldest message
     #[arg(long, allow_hyphen_values = true, value_name = "GROUP")]
     pub group: OsString,
-    /// Run this shell command for each message, which it gets as its standard input. If it ends with exit
-    /// code 0, the message is acknowledged, otherwise it is redelivered
+    /// Run this shell command for each message, with the message on stdin. Exit code 0 acknowledges the
+    /// message; otherwise it is redelivered
     #[arg(long, value_name = "COMMAND")]
     pub exec: Option<OsString>,
-    /// End when this number of messages is acknowledged
+    /// Exit after acknowledging this many messages
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
-    /// Give the messages of a lane to others if none is acknowledged for so long; default: 5m
+    /// Redeliver a lane (partition) to other consumers if none of its messages is acknowledged within this
+    /// time; default: 5m
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub redeliver_after: Option<Duration>,
     #[command(flatten)]
@@ -223,11 +224,11 @@ pub struct LogGroups {
 pub struct GetResult {
     /// Name of the table
     pub table: String,
-    /// Key of the row, as the consumers chose it
+    /// Key of the row that the consumers wrote
     pub result: OsString,
     #[command(flatten)]
     pub topic: Topic,
-    /// Routing key of the messages beside which the row lies; default: none
+    /// Routing key of the messages that the row was written with; default: none
     #[arg(long, allow_hyphen_values = true, value_name = "K")]
     pub key: Option<OsString>,
     #[command(flatten)]
@@ -254,20 +255,20 @@ pub struct SetLogGroup {
     pub table: String,
     #[command(flatten)]
     pub topic: Topic,
-    /// Name of the consumer group; it is created if there is none
+    /// Name of the consumer group; it is created if it does not exist
     #[arg(long, allow_hyphen_values = true, value_name = "GROUP")]
     pub group: OsString,
-    /// Continue at the start, at the end, with the message at this offset, or with the first one after this
-    /// time: an RFC 3339 time, or a duration ago such as -2h
+    /// Seek to the start, the end, the message at this offset, or the first message after this time: an RFC
+    /// 3339 time, or a duration ago such as -2h
     #[arg(long, allow_hyphen_values = true, value_name = "start|end|TIME|OFFSET")]
     pub to: Option<MoveTo>,
-    /// Continue with the messages that `ebla log read --since` prints: those after this offset or time
+    /// Seek to the first message after this offset or time, like `ebla log read --since`
     #[arg(long, allow_hyphen_values = true, value_name = "TIME|OFFSET", conflicts_with = "to")]
     pub since: Option<Since>,
-    /// Make a message a dead letter after this number of tries, 1 to 255; a new group has 5
+    /// Delivery attempts before a message becomes a dead letter, 1 to 255; a new group has 5
     #[arg(long, value_name = "N", value_parser = parse::number(1, u8::MAX))]
     pub tries: Option<u8>,
-    /// Do not ask for confirmation of a move
+    /// Do not ask for confirmation before seeking
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]

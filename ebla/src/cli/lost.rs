@@ -7,25 +7,25 @@ use ebla_client::LostPlace;
 
 #[derive(Subcommand, Debug)]
 pub enum Lost {
-    /// List the records of lost writes of all servers, and the servers whose records are still missing
+    /// List the lost-write records of all servers, and the servers whose records are still missing
     List(ListLost),
     /// Show the rows of one record
     Show(LostRecord),
-    /// Write the rows of one record again, unless they have newer versions
+    /// Replay the writes of one record, except for rows that have newer versions
     Replay(ReplayLost),
-    /// Remove one record for good
+    /// Delete one record permanently
     Discard(DiscardLost),
 }
 
 #[derive(Args, Debug)]
 pub struct ListLost {
-    /// Only of this table
+    /// Only records of this table
     #[arg(long, value_name = "NAME")]
     pub table: Option<String>,
     /// Maximum number of records
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub limit: Option<u32>,
-    /// Only records that follow this one
+    /// Only records after this one
     #[arg(long, value_parser = parse::lost_place, value_name = "SERVER/ID")]
     pub after: Option<LostPlace>,
     #[command(flatten)]
@@ -34,8 +34,8 @@ pub struct ListLost {
 
 #[derive(Args, Debug)]
 pub struct LostRecord {
-    /// Server that holds the record: its id, such as 3 or s3, or its HOST:PORT. To show or replay a record,
-    /// its id alone is enough if only one server has a record with this id
+    /// Server that holds the record: its id, such as 3 or s3, or its HOST:PORT. `show` and `replay` also
+    /// accept the record id alone, if only one server has that id
     #[arg(value_parser = parse::server)]
     pub server: parse::ServerName,
     /// Id of the record on that server
@@ -48,7 +48,7 @@ pub struct LostRecord {
 pub struct ReplayLost {
     #[command(flatten)]
     pub record: LostRecord,
-    /// Replace newer versions, too
+    /// Also overwrite newer versions
     #[arg(long)]
     pub force: bool,
 }

@@ -9,19 +9,19 @@ use std::path::PathBuf;
 pub enum Masters {
     /// List all masters
     List(Wait),
-    /// Add a master that was started with --join, and wait until it has a vote
+    /// Add a master that was started with --join, and wait until it is a voting member
     Add(AddMaster),
-    /// Let a master that was started with --join take the place of another one, and wait until it has
+    /// Replace a master with one that was started with --join, and wait until that is done
     Replace(ReplaceMaster),
-    /// Remove a master, and wait until it has no vote
+    /// Remove a master, and wait until it is no longer a voting member
     Remove(RemoveMaster),
-    /// After the loss of all masters: make a new one out of what tablet servers kept
+    /// Recover from the loss of all masters: build a new master from the metadata on the tablet servers
     Rebuild(RebuildMasters),
 }
 
 #[derive(Args, Debug)]
 pub struct AddMaster {
-    /// HOST:PORT of the new master: the address that it advertises
+    /// Advertised address of the new master, as HOST:PORT
     #[arg(value_parser = parse::reachable_address)]
     pub address: String,
     #[command(flatten)]
@@ -30,9 +30,9 @@ pub struct AddMaster {
 
 #[derive(Args, Debug)]
 pub struct ReplaceMaster {
-    /// Id of the master that goes
+    /// Id of the master to replace
     pub id: u64,
-    /// The new master: the address that it advertises
+    /// Advertised address of the new master
     #[arg(long, value_parser = parse::reachable_address, value_name = "HOST:PORT")]
     pub with: String,
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub struct RemoveMaster {
 
 #[derive(Args, Debug)]
 pub struct RebuildMasters {
-    /// Tablet servers that run, separated by commas; the others are found through them
+    /// Comma-separated addresses of running tablet servers; the others are discovered through them
     #[arg(
         long,
         required = true,
@@ -58,13 +58,13 @@ pub struct RebuildMasters {
         value_name = "HOST:PORT,..."
     )]
     pub from_servers: Vec<String>,
-    /// Also look into the newest backup there, in case the servers kept nothing
+    /// Also read the newest backup at this target, in case the servers have no metadata
     #[arg(long, value_name = "URL")]
     pub from_backup: Option<String>,
-    /// Only show what the servers kept
+    /// Only show what metadata the servers have
     #[arg(long)]
     pub dry_run: bool,
-    /// Address of the new master; clients and servers find it at once if a lost one had it
+    /// Address of the new master; if you reuse a lost master's address, clients and servers find it at once
     #[arg(
         long,
         required_unless_present = "dry_run",
@@ -72,10 +72,10 @@ pub struct RebuildMasters {
         value_name = "HOST:PORT"
     )]
     pub listen: Option<String>,
-    /// Address at which clients and servers reach the new master; default: --listen
+    /// Address that the new master advertises to clients and servers; default: --listen
     #[arg(long, value_name = "HOST[:PORT]")]
     pub advertise: Option<Advertised>,
-    /// The file of the same flag of the lost masters, for the command that is printed
+    /// The --admin-token-file of the lost masters; used in the start command that is printed
     #[arg(long, value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
     #[command(flatten)]

@@ -5,8 +5,8 @@ use clap::Args;
 
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Restarts {
-    /// How many times the process may start itself again to replace damaged files, when other copies have all
-    /// rows; 0: it ends instead, and replaces them when something starts it
+    /// Maximum number of automatic restarts to replace corrupt files, when other copies have all rows; 0:
+    /// exit instead, and replace the files at the next start
     #[arg(long, default_value_t = 3, value_name = "N")]
     pub restarts_max: u32,
 }

@@ -21,7 +21,7 @@ pub struct SubscribeRooms {
     /// Names of the rooms
     #[arg(required = true, value_name = "ROOM")]
     pub rooms: Vec<OsString>,
-    /// End after this number of messages
+    /// Exit after this many messages
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
     #[command(flatten)]

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub enum Series {
-    /// Write points of series; a point that is written again is replaced
+    /// Write data points; a point with the same series and time is overwritten
     Write(WriteSeries),
-    /// Show points of series, or what they add up to
+    /// Query raw points or aggregates
     Query(QuerySeries),
     /// List the series that have points
     List(ListSeries),
@@ -40,10 +40,10 @@ pub struct WriteSeries {
     /// Values of the point, 1 to 16
     #[arg(value_name = "VALUE", allow_negative_numbers = true, value_parser = parse::float, required_unless_present = "file")]
     pub values: Vec<f64>,
-    /// Time of the point: an RFC 3339 or Unix time, or a duration ago such as -5m; default: now
+    /// Timestamp of the point: an RFC 3339 or Unix time, or a duration ago such as -5m; default: now
     #[arg(long, allow_hyphen_values = true, value_parser = parse::time_us, value_name = "TIME")]
     pub time: Option<u64>,
-    /// File with a point a line, as `ebla series query -o jsonl` prints them, - for standard input
+    /// File with one point per line, in the format of `ebla series query -o jsonl`; - for stdin
     #[arg(long, conflicts_with_all = ["series", "values", "time"], value_name = "FILE")]
     pub file: Option<PathBuf>,
     #[command(flatten)]
@@ -61,17 +61,18 @@ pub struct QuerySeries {
     /// All series with this prefix
     #[arg(long, conflicts_with = "series", allow_hyphen_values = true, value_name = "P")]
     pub prefix: Option<OsString>,
-    /// First time: an RFC 3339 or Unix time, or a duration ago such as -7d; default: the oldest point
+    /// Start time, inclusive: an RFC 3339 or Unix time, or a duration ago such as -7d; default: the oldest
+    /// point
     #[arg(long, allow_hyphen_values = true, value_parser = parse::time, value_name = "TIME")]
     pub since: Option<parse::At>,
-    /// First time after the points; default: the newest point is shown, too
+    /// End time, exclusive; default: no limit
     #[arg(long, allow_hyphen_values = true, value_parser = parse::time, value_name = "TIME")]
     pub until: Option<parse::At>,
-    /// Sum up the points of each step, such as 1h; without --step and --show, points are shown
+    /// Aggregate points into buckets of this width, such as 1h; without --step and --show, print raw points
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub step: Option<Duration>,
-    /// What to show of the points: count, sum, min, max, avg, first, last, or percentiles such as p99;
-    /// default: avg
+    /// Aggregates to compute: count, sum, min, max, avg, first, last, or percentiles such as p99; default:
+    /// avg
     #[arg(long, value_delimiter = ',', value_name = "WHAT,...")]
     pub show: Vec<Show>,
     #[command(flatten)]
@@ -85,7 +86,8 @@ pub struct ListSeries {
     /// Only series with this prefix
     #[arg(long, allow_hyphen_values = true, value_name = "P")]
     pub prefix: Option<OsString>,
-    /// Only series with points since an RFC 3339 or Unix time, or a duration ago such as -7d; to the hour or so
+    /// Only series with points since this time, accurate to about an hour: an RFC 3339 or Unix time, or a
+    /// duration ago such as -7d
     #[arg(long, allow_hyphen_values = true, value_parser = parse::time, value_name = "TIME")]
     pub since: Option<parse::At>,
     #[command(flatten)]

@@ -9,19 +9,20 @@ use std::time::Duration;
 pub enum Server {
     /// List all tablet servers
     List(Wait),
-    /// Hand all leaderships of a server over to others, and wait until it leads nothing; it keeps its copies
+    /// Transfer all tablet leaders off a server, and wait until that is done; the server keeps its copies
     Drain(EmptyServer),
     /// Move all copies off a server, and wait until it holds none
     Decommission(EmptyServer),
     /// Undo drain or decommission: the server may lead and hold copies again
     Activate(ServerAct),
-    /// Forget a server that is gone and holds no copies
+    /// Remove a server that is gone and holds no copies from the cluster
     Forget(ServerAct),
-    /// Give up servers that are gone for good, with all data that only they hold; --dry-run names the cost
+    /// Declare servers permanently lost, along with any data that only they hold; --dry-run shows what is
+    /// lost
     DeclareDead(DeclareDead),
-    /// Discard the copies of a server that the masters refuse because it has seen newer metadata
+    /// Discard the copies on a server that the masters reject because its metadata is newer than theirs
     DiscardCopies(DiscardCopies),
-    /// Check whether a master or tablet server may stop now while others serve; the exit code is 1 if not
+    /// Check whether a master or tablet server can stop now without an outage; exit with code 1 if not
     RestartCheck(CheckRestart),
 }
 
@@ -48,7 +49,7 @@ pub struct DeclareDead {
     /// The server: its id, such as 3 or s3, or its HOST:PORT
     #[arg(value_parser = parse::server)]
     pub server: parse::ServerName,
-    /// Other servers that are gone, too
+    /// Further servers to declare dead
     #[arg(value_parser = parse::server)]
     pub others: Vec<parse::ServerName>,
     /// Only show what would be lost
@@ -63,7 +64,7 @@ pub struct DeclareDead {
 
 #[derive(Args, Debug)]
 pub struct DiscardCopies {
-    /// The server, as the warning of `ebla status` names it: its HOST:PORT, or its id, such as 3 or s3
+    /// The server named in the `ebla status` warning: its HOST:PORT, or its id, such as 3 or s3
     #[arg(value_parser = parse::server)]
     pub server: parse::ServerName,
     /// Only show what the server would discard
@@ -81,13 +82,13 @@ pub struct CheckRestart {
     /// The process: id of a tablet server, such as 3 or s3, or HOST:PORT of a tablet server or master
     #[arg(value_parser = parse::server)]
     pub server: parse::ServerName,
-    /// Wait until it may stop
+    /// Wait until it is safe to stop
     #[arg(long = "wait")]
     pub until_free: bool,
-    /// Pass over tables with a single copy, which are unavailable during every restart
+    /// Ignore tables with a single copy, which are unavailable during any restart
     #[arg(long)]
     pub allow_single_copies: bool,
-    /// How long to wait, such as 5m; default: 10s for an answer, and no limit with --wait
+    /// Timeout, such as 5m; default: 10s, or no limit with --wait
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub timeout: Option<Duration>,
 }

@@ -7,26 +7,26 @@ use std::time::Duration;
 /// Flags of `ebla table create`.
 #[derive(Args, Clone, Debug)]
 pub struct ShapeFlags {
-    /// What the rows of the table mean
+    /// Data model of the table
     #[arg(long, value_enum, default_value_t = Shape::Rows, value_name = "SHAPE")]
     pub shape: Shape,
-    /// Lanes of each topic of a log, 1 to 1,024; default: 64
+    /// Number of lanes (partitions) per topic of a log table, 1 to 1,024; default: 64
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub lanes: Option<u32>,
-    /// How long a log keeps a message, or a series table its points, such as 90d; default: for ever
+    /// Retention period of log messages or time series points, such as 90d; default: forever
     #[arg(long, value_parser = parse::interval, value_name = "TIME")]
     pub keep: Option<parse::Interval>,
-    /// Bytes, such as 1GiB, that the messages of each lane of a log may take; default: no limit
+    /// Size limit per lane (partition) of a log table, such as 1GiB; default: no limit
     #[arg(long, value_parser = parse::lane_bytes, value_name = "BYTES")]
     pub keep_lane: Option<u64>,
-    /// How long a copy of a crdt table that was replaced may come back with writes that it alone has;
+    /// How long a replaced copy of a crdt table may still rejoin and contribute its unreplicated writes;
     /// default: 30d
     #[arg(long, value_parser = parse::duration, value_name = "TIME")]
     pub rejoin_within: Option<Duration>,
-    /// `zone`: each copy of a crdt table has a zone of its own, and the cluster waits for one that is offline
+    /// Place each copy of a crdt table in a different zone; the cluster waits for an offline copy to return
     #[arg(long, value_enum, value_name = "zone")]
     pub spread: Option<Spread>,
-    /// Zone in which the leaders of the table are, while a copy there is in sync
+    /// Preferred zone for the table's leaders; applies while a copy there is in sync
     #[arg(long, value_name = "ZONE")]
     pub leader_zone: Option<String>,
 }
@@ -34,13 +34,13 @@ pub struct ShapeFlags {
 /// Flags of `ebla table set`.
 #[derive(Args, Clone, Debug)]
 pub struct PlaceFlags {
-    /// Bytes, such as 1GiB, that the messages of each lane of a log may take; `off`: no limit
+    /// Size limit per lane (partition) of a log table, such as 1GiB; `off`: no limit
     #[arg(long, value_parser = parse::lane_bytes, value_name = "BYTES")]
     pub keep_lane: Option<u64>,
-    /// Zone in which the leaders of the table are, while a copy there is in sync; '': any
+    /// Preferred zone for the table's leaders; applies while a copy there is in sync. '': no preference
     #[arg(long, value_name = "ZONE")]
     pub leader_zone: Option<String>,
-    /// Fixed
+    /// The shape of a table cannot be changed
     #[arg(long, hide = true, value_parser = parse::other_shape)]
     pub shape: Option<String>,
 }
@@ -48,20 +48,20 @@ pub struct PlaceFlags {
 /// What no two copies of a tablet share.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Spread {
-    /// The zone of their servers.
+    /// One copy per zone.
     Zone,
 }
 
 /// What the rows of a table mean.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Shape {
-    /// Each row has a key.
+    /// Key-value rows in key order.
     Rows,
-    /// Messages in topics.
+    /// A message log with topics and consumer groups.
     Log,
-    /// Points of series.
+    /// Time series.
     Series,
-    /// Each row has a key, and every copy takes writes.
+    /// Key-value rows; every copy accepts writes (multi-leader).
     Crdt,
 }
 

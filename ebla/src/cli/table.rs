@@ -9,19 +9,19 @@ use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub enum Table {
-    /// Create a table and wait until it serves
+    /// Create a table and wait until it is available
     Create(CreateTable),
     /// List all tables
     List(ListTables),
     /// Describe one table
     Describe(TableName),
-    /// Change settings of a table in use, such as its number of copies
+    /// Change a table's settings online, such as its replication factor
     Set(SetTable),
-    /// Seal what is written to an encrypted table with a new key from now on
+    /// Rotate the key of an encrypted table; new writes use the new key
     RotateKey(TableName),
-    /// Destroy the keys of an encrypted table: its values are lost for ever
+    /// Destroy the keys of an encrypted table; its values become permanently unreadable
     DestroyKey(DestroyKey),
-    /// Drop a table with all its rows
+    /// Drop a table and all its rows
     Drop(DropTable),
 }
 
@@ -38,24 +38,25 @@ pub struct ListTables {
 pub struct CreateTable {
     /// Name of the table
     pub name: String,
-    /// Copies of each tablet, 1 to 7; default: 3, or the number of servers that are up if that is less
+    /// Replication factor (copies of each tablet), 1 to 7; default: 3, or the number of live servers if that
+    /// is lower
     #[arg(long, value_parser = parse::copies, value_name = "R")]
     pub replicas: Option<u8>,
-    /// Copies that a write above the level `leader` must reach; default: 2 with three copies or
-    /// more, else 1
+    /// Minimum number of in-sync copies for writes above the ack level `leader`; default: 2 with three or
+    /// more copies, otherwise 1
     #[arg(long, value_parser = parse::copies, value_name = "D")]
     pub min_in_sync: Option<u8>,
-    /// Reaction to too few in-sync copies: stay unavailable, or continue and perhaps lose writes;
-    /// default: `strict`, for a table in memory `degraded`
+    /// What to do when too few copies are in sync: stay unavailable, or continue and risk losing writes;
+    /// default: `strict`, or `degraded` for in-memory tables
     #[arg(long, value_enum, value_name = "POLICY")]
     pub policy: Option<Policy>,
-    /// Where the rows are kept
+    /// Where the rows are stored
     #[arg(long, value_enum, default_value_t = Kind::Durable, value_name = "KIND")]
     pub kind: Kind,
-    /// Bytes that a table in memory may use on one server, such as 1GiB; default: no limit
+    /// Memory limit of an in-memory table per server, such as 1GiB; default: no limit
     #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
     pub max_memory: Option<u64>,
-    /// Reaction of a table in memory to its limit; default: `none`
+    /// Eviction policy of an in-memory table at its memory limit; default: `none`
     #[arg(long, value_enum, value_name = "EVICTION")]
     pub eviction: Option<Eviction>,
     #[command(flatten)]
@@ -69,13 +70,13 @@ pub struct CreateTable {
     /// Requests per second above which a tablet is split, 0 for never; default: 5000
     #[arg(long, value_name = "OPS")]
     pub split_load: Option<u64>,
-    /// Key at which the new table is split into tablets; may be repeated
+    /// Pre-split the table at this key; may be repeated
     #[arg(long, allow_hyphen_values = true, value_name = "KEY")]
     pub split_at: Vec<OsString>,
-    /// Publish every committed change of key K in the room TABLE/K
+    /// Publish every committed change of key K to the room TABLE/K
     #[arg(long)]
     pub publish_changes: bool,
-    /// Seal the values with a key of the table; the keys of rows stay readable
+    /// Encrypt values at rest with a per-table key; row keys are not encrypted
     #[arg(long)]
     pub encrypt: bool,
     #[command(flatten)]
@@ -89,25 +90,25 @@ pub struct CreateTable {
 pub struct SetTable {
     /// Name of the table
     pub name: String,
-    /// Size, such as 512MiB, above which a tablet is split
+    /// Size above which a tablet is split, such as 512MiB
     #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
     pub split_size: Option<u64>,
     /// Requests per second above which a tablet is split; 0 for never
     #[arg(long, value_name = "OPS")]
     pub split_load: Option<u64>,
-    /// Which small idle neighbours the cluster merges automatically
+    /// Which small, idle, adjacent tablets are merged automatically
     #[arg(long, value_enum, value_name = "WHICH")]
     pub auto_merge: Option<AutoMerge>,
-    /// Whether every committed change of key K is published in the room TABLE/K
+    /// Whether to publish every committed change of key K to the room TABLE/K
     #[arg(long, value_enum, value_name = "on|off")]
     pub publish_changes: Option<Switch>,
-    /// Bytes, such as 1GiB, that a table in memory may use on one server
+    /// Memory limit of an in-memory table per server, such as 1GiB
     #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
     pub max_memory: Option<u64>,
-    /// Reaction of a table in memory to its limit
+    /// Eviction policy of an in-memory table at its memory limit
     #[arg(long, value_enum, value_name = "HOW")]
     pub eviction: Option<Eviction>,
-    /// How long a log keeps new messages, or a series table its points, such as 90d; `off`: for ever
+    /// Retention period of new log messages or of time series points, such as 90d; `off`: forever
     #[arg(long, value_parser = parse::interval, value_name = "TIME")]
     pub keep: Option<parse::Interval>,
     #[command(flatten)]
@@ -121,22 +122,23 @@ pub struct SetTable {
 /// The flags of `ebla table set` that begin a job.
 #[derive(Args, Debug)]
 pub struct GuaranteeFlags {
-    /// Copies of each tablet, 1 to 7
+    /// Replication factor (copies of each tablet), 1 to 7
     #[arg(long, value_parser = parse::copies, value_name = "R")]
     pub replicas: Option<u8>,
-    /// Copies that a write above the level `leader` must reach; if it has its default, it follows --replicas
+    /// Minimum number of in-sync copies for writes above the ack level `leader`; if it is at its default, it
+    /// follows --replicas
     #[arg(long, value_parser = parse::copies, value_name = "D")]
     pub min_in_sync: Option<u8>,
-    /// Level of writes that name none: leader, copies=N or in-sync, with the shape crdt local or copies=N
+    /// Default acknowledgement level of writes: leader, copies=N or in-sync (crdt tables: local or copies=N)
     #[arg(long, value_parser = parse::ack, value_name = "LEVEL")]
     pub ack: Option<AckLevel>,
     /// How long old versions are kept, such as 1h
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub retention: Option<Duration>,
-    /// Only say what --replicas, --min-in-sync, --ack and --retention would change and cost
+    /// Only show the effect and cost of --replicas, --min-in-sync, --ack and --retention
     #[arg(long, conflicts_with_all = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone"])]
     pub dry_run: bool,
-    /// Return when the job has begun
+    /// Start the job and return without waiting
     #[arg(long)]
     pub no_wait: bool,
 }
@@ -153,9 +155,9 @@ pub enum Switch {
 /// Which idle neighbours are merged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum AutoMerge {
-    /// Those that the cluster split automatically.
+    /// Only tablets that were split automatically.
     Own,
-    /// Any, including those split by hand.
+    /// All tablets, including those split manually.
     All,
     /// None.
     Off,
@@ -166,7 +168,7 @@ pub enum AutoMerge {
 pub enum Policy {
     /// Stay unavailable rather than lose an acknowledged write.
     Strict,
-    /// Elect a leader with fewer answers after ten seconds (a table in memory: three).
+    /// Elect a leader from the reachable copies after 10s (in-memory tables: 3s); may lose writes.
     Degraded,
 }
 
@@ -175,18 +177,18 @@ pub enum Policy {
 pub enum Kind {
     /// On disk.
     Durable,
-    /// Only in the memory of its copies: the table is empty after all of them are lost.
+    /// In memory only; the data is gone if all copies are lost.
     Memory,
 }
 
 /// What a full table in memory does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Eviction {
-    /// Refuse writes that need more memory.
+    /// Reject writes that need more memory.
     None,
-    /// Remove the least recently used rows.
+    /// Evict the least recently used rows.
     Lru,
-    /// Remove the least frequently used rows.
+    /// Evict the least frequently used rows.
     Lfu,
 }
 

@@ -8,22 +8,22 @@ use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub enum Tablet {
-    /// List the tablets of one table or of all
+    /// List the tablets of one table or of all tables
     List(ListTablets),
     /// Describe one tablet
     Describe(TabletId),
-    /// Hand leadership over to the copy on another server, and wait until it leads
+    /// Transfer leadership to the copy on another server, and wait until it is the leader
     TransferLeader(TransferLeader),
-    /// Split a tablet into several, and wait until they serve; no row moves
+    /// Split a tablet, and wait until the new tablets are available; no data is moved
     Split(SplitTablet),
-    /// Merge two neighbouring tablets into one, and wait until it serves
+    /// Merge two adjacent tablets, and wait until the new tablet is available
     Merge(MergeTablets),
-    /// Move a copy from one server to another, and wait until it is there
+    /// Move a copy from one server to another, and wait until that is done
     Move(MoveTablet),
-    /// Compare the rows of all copies, and replace a copy that the majority contradicts
+    /// Compare the rows of all copies, and replace any copy that differs from the majority
     Verify(VerifyTablet),
-    /// Let tablets without a leader continue with the copies that are left; writes that only the
-    /// others have are lost
+    /// Force leaderless tablets to elect a leader from the surviving copies; writes that only the other
+    /// copies have are lost
     Recover(RecoverTablets),
 }
 
@@ -33,10 +33,10 @@ pub struct RecoverTablets {
     /// Ids of the tablets
     #[arg(value_name = "ID")]
     pub ids: Vec<u64>,
-    /// Every tablet that cannot elect a leader, including those of system tables
+    /// Recover every tablet that cannot elect a leader, including those of system tables
     #[arg(long)]
     pub all: bool,
-    /// Elect without copies that an election needs: they are gone for good
+    /// Confirm an unclean leader election: the missing copies are permanently lost
     #[arg(long, required = true)]
     pub unclean: bool,
     /// Recover the tablets; without this flag the command only shows what would be lost
@@ -50,12 +50,12 @@ pub struct RecoverTablets {
 pub struct MergeTablets {
     /// Id of a tablet
     pub id: u64,
-    /// Id of its neighbour, above or below
+    /// Id of an adjacent tablet, on either side
     pub other: u64,
-    /// Only say whether they could be merged now
+    /// Only check whether the tablets can be merged now
     #[arg(long)]
     pub dry_run: bool,
-    /// Return when the job has begun
+    /// Start the job and return without waiting
     #[arg(long)]
     pub no_wait: bool,
     #[command(flatten)]
@@ -66,14 +66,14 @@ pub struct MergeTablets {
 pub struct VerifyTablet {
     /// Id of the tablet
     pub id: u64,
-    /// Only compare; replace no copy
+    /// Only compare; do not replace any copy
     #[arg(long, conflicts_with = "replace_on")]
     pub dry_run: bool,
-    /// If copies differ and no majority is right, replace the copy on this server: its id, such as 3
-    /// or s3, or its HOST:PORT
+    /// If copies differ and there is no majority, replace the copy on this server: its id, such as 3 or s3,
+    /// or its HOST:PORT
     #[arg(long, value_parser = parse::server, value_name = "SERVER")]
     pub replace_on: Option<parse::ServerName>,
-    /// Longest time for the comparison, such as 5m; default: until it is done
+    /// Timeout for the comparison, such as 5m; default: none
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub timeout: Option<Duration>,
 }
@@ -82,16 +82,16 @@ pub struct VerifyTablet {
 pub struct MoveTablet {
     /// Id of the tablet
     pub id: u64,
-    /// Server that has a copy: its id, such as 3 or s3, or its HOST:PORT
+    /// Source server: its id, such as 3 or s3, or its HOST:PORT
     #[arg(long, value_parser = parse::server, value_name = "SERVER")]
     pub from: parse::ServerName,
-    /// Server that gets the copy
+    /// Destination server: its id or its HOST:PORT
     #[arg(long, value_parser = parse::server, value_name = "SERVER")]
     pub to: parse::ServerName,
-    /// Only say whether the copy could move now
+    /// Only check whether the copy can be moved now
     #[arg(long)]
     pub dry_run: bool,
-    /// Return when the job has begun
+    /// Start the job and return without waiting
     #[arg(long)]
     pub no_wait: bool,
     #[command(flatten)]
@@ -103,14 +103,13 @@ pub struct MoveTablet {
 pub struct SplitTablet {
     /// Id of the tablet
     pub id: u64,
-    /// First key of a new tablet, strictly inside the old one; may be repeated
+    /// Split key: the first key of a new tablet, strictly inside the old one; may be repeated
     #[arg(long, allow_hyphen_values = true, value_name = "KEY")]
     pub at: Vec<OsString>,
-    /// Number of tablets of about the same size, 2 to 64; the server finds the keys
+    /// Split into this many tablets of about equal size, 2 to 64; the server chooses the split keys
     #[arg(long, value_parser = clap::value_parser!(u32).range(2..=64), value_name = "N")]
     pub parts: Option<u32>,
-    /// Split into parts of about the same load, not size; the tablet needs at least half of its
-    /// table's --split-load
+    /// Split by load instead of size; the tablet's load must be at least half of its table's --split-load
     #[arg(long, requires = "parts", conflicts_with = "at")]
     pub by_load: bool,
     /// Only show where the tablet would be split
@@ -124,7 +123,7 @@ pub struct SplitTablet {
 pub struct TransferLeader {
     /// Id of the tablet
     pub id: u64,
-    /// Server whose in-sync copy will lead: its id, such as 3 or s3, or its HOST:PORT
+    /// New leader, a server with an in-sync copy: its id, such as 3 or s3, or its HOST:PORT
     #[arg(long, value_parser = parse::server, value_name = "SERVER")]
     pub to: parse::ServerName,
     #[command(flatten)]
@@ -133,7 +132,7 @@ pub struct TransferLeader {
 
 #[derive(Args, Debug)]
 pub struct ListTablets {
-    /// Name of a table
+    /// Name of the table; default: all tables
     pub table: Option<String>,
     #[command(flatten)]
     pub wait: Wait,

@@ -8,16 +8,16 @@ use std::ffi::OsString;
 /// The certificates of this process. An empty variable for a file counts as none.
 #[derive(Args, Clone, Debug)]
 pub struct Tls {
-    /// Certificates of the CAs to trust; turns encryption on
+    /// Trusted CA certificates; enables TLS
     #[arg(long, global = true, env = "EBLA_TLS_CA", value_name = "FILE")]
     pub tls_ca: Option<OsString>,
-    /// Certificate to show to others; servers need one
+    /// TLS certificate of this process; required for servers
     #[arg(long, global = true, env = "EBLA_TLS_CERT", value_name = "FILE")]
     pub tls_cert: Option<OsString>,
-    /// Private key of this certificate
+    /// Private key for --tls-cert
     #[arg(long, global = true, env = "EBLA_TLS_KEY", value_name = "FILE")]
     pub tls_key: Option<OsString>,
-    /// Which connections are encrypted; default: `required` with --tls-ca, else `off`
+    /// TLS mode; default: `required` with --tls-ca, otherwise `off`
     #[arg(long = "tls", global = true, env = "EBLA_TLS", value_enum, value_name = "MODE")]
     pub tls_mode: Option<TlsMode>,
 }
@@ -25,11 +25,11 @@ pub struct Tls {
 /// Which connections are encrypted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum TlsMode {
-    /// None, whatever certificates are given.
+    /// No TLS, even if certificates are given.
     Off,
-    /// Those whose other side can do it.
+    /// Use TLS if the peer supports it, otherwise plaintext.
     Optional,
-    /// All.
+    /// Use TLS for every connection.
     Required,
 }
 

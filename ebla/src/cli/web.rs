@@ -7,10 +7,10 @@ use clap::Args;
 /// Who may call by HTTP.
 #[derive(Args, Clone, Default, Debug)]
 pub struct Web {
-    /// Other origins whose web pages may call, such as `https://app.example.net`; default: none
+    /// Origins allowed to make cross-origin (CORS) requests, such as `https://app.example.net`; default: none
     #[arg(long, value_delimiter = ',', value_parser = parse::origin, value_name = "ORIGIN,...")]
     pub http_origins: Vec<String>,
-    /// Address at which browsers and HTTP clients reach --http; default: the host of --advertise
+    /// HTTP address to advertise to browsers and HTTP clients; default: the host of --advertise
     #[arg(long, value_name = "HOST[:PORT]")]
     pub http_advertise: Option<Advertised>,
 }
