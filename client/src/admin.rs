@@ -471,7 +471,7 @@ impl Round {
 
 fn too_old(address: &str) -> Error {
     let hint = format!(
-        "the leading master, at {address}, is of an older release that cannot do this: upgrade all masters \
+        "the leading master, at {address}, runs an older release that cannot do this: upgrade all masters \
          first"
     );
     Error::new(Reason::NotFinalized, hint)
@@ -479,8 +479,8 @@ fn too_old(address: &str) -> Error {
 
 fn no_master_leads(tried: &[String]) -> Error {
     let hint = format!(
-        "no master leads, tried {}: start the masters that are down, or run `ebla masters rebuild` if most of \
-         them have lost their data; rows are read and written meanwhile",
+        "the masters have no leader, tried {}: start the masters that are down, or run `ebla masters \
+         rebuild` if most of them have lost their data; reads and writes continue meanwhile",
         tried.join(", ")
     );
     Error::new(Reason::Unavailable, hint)

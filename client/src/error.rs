@@ -185,7 +185,8 @@ impl Error {
         let why = last.map(|last| format!("; the last error: {}", last.message)).unwrap_or_default();
         let timeout = timeout.as_millis();
         let message = format!(
-            "{what} did not succeed within {timeout} ms: check the cluster with `ebla status` or give more time{why}"
+            "{what} did not succeed within {timeout} ms: check the cluster with `ebla status` or raise the \
+             timeout{why}"
         );
         let unavailable = last.is_some_and(|last| last.reason == Reason::Unavailable);
         Self::new(if unavailable { Reason::Unavailable } else { Reason::TimedOut }, message)

@@ -156,7 +156,7 @@ impl Admin {
                 return Ok(job);
             }
             if Instant::now() >= until {
-                let hint = format!("job {id} still runs: wait longer, or see `ebla job show {id}`");
+                let hint = format!("job {id} is still running: wait longer, or see `ebla job show {id}`");
                 return Err(Error::new(Reason::TimedOut, hint));
             }
             tokio::time::sleep(JOB_POLL).await;

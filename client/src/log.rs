@@ -426,8 +426,8 @@ impl Client {
                     match self.logs(&address, Lane::Calls)?.set_group(request).await {
                         Err(status) if status.code() == tonic::Code::Unimplemented => {
                             let hint = format!(
-                                "the server at {address} is of an older release that cannot change a consumer \
-                                 group: upgrade all servers first"
+                                "the server at {address} runs an older release that cannot change a \
+                                 consumer group: upgrade all servers first"
                             );
                             Err(Error::new(Reason::NotFinalized, hint))
                         }

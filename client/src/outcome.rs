@@ -86,7 +86,7 @@ pub struct MalformedTicket;
 
 impl fmt::Display for MalformedTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this is not a token of a write: give the whole token that the write printed")
+        f.write_str("this is not a write token: give the whole token that the write printed")
     }
 }
 

@@ -165,7 +165,7 @@ impl Client {
         let shape = self.shape(table).await?;
         Blocks::of(shape).ok_or_else(|| {
             let hint = format!(
-                "table {table:?} has the shape {}: points lie in tables with the shape series",
+                "table {table:?} has the shape {}: points need a table with the shape series",
                 shape.name()
             );
             Error::new(Reason::WrongShape, hint)

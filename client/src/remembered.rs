@@ -19,7 +19,7 @@ pub(crate) async fn keep(path: PathBuf, mut addresses: watch::Receiver<Vec<Strin
         let to = path.clone();
         let written = tokio::task::spawn_blocking(move || write(&to, &text)).await;
         if let Ok(Err(error)) = written {
-            tracing::warn!(path = %path.display(), %error, "cannot write down the addresses of the cluster");
+            tracing::warn!(path = %path.display(), %error, "cannot save the addresses of the cluster");
         }
     }
 }

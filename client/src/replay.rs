@@ -71,7 +71,7 @@ impl Client {
         })?;
         let mut tables = self.admin().list_tables().await?.into_iter().filter_map(|summary| summary.table);
         let table = tables.find(|table| table.id == record.table_id).ok_or_else(|| {
-            let hint = "the table of the record was dropped, or the token may not know it";
+            let hint = "the table of the record was dropped, or the token has no right to it";
             Error::new(Reason::TableNotFound, hint)
         })?;
         Ok((record, table))

@@ -37,7 +37,7 @@ impl Client {
     ) -> Result<Outcome, Error> {
         check_batch(&batch.ops)?;
         if self.shape(table).await?.is_crdt() {
-            let hint = "a write to a table of the shape crdt needs a name with the time of its first try: a \
+            let hint = "a write to a crdt table needs an id that holds the time of its first attempt: a \
                         UUID of version 7";
             return Err(Error::new(Reason::BadRequest, hint));
         }

@@ -151,7 +151,7 @@ fn check_server(
     }
     let blocker = |(table, lacking): (&str, Lacking)| match lacking.tablets {
         1 => format!("table {table}: {}", lacking.first),
-        count => format!("table {table}: {}, and {} more are like it", lacking.first, count - 1),
+        count => format!("table {table}: {}, and {} more like it", lacking.first, count - 1),
     };
     let blockers = lacking.into_iter().map(blocker).collect();
     RestartCheck { blockers, single_copies: single.into_iter().collect() }
@@ -174,7 +174,8 @@ fn check_master(master_id: u64, status: &v1::GetStatusResponse) -> RestartCheck 
     }
     if status.tablets_serving < status.tablets {
         let waiting = status.tablets - status.tablets_serving;
-        blockers.push(format!("{waiting} tablets do not serve now, and masters give them a leader"));
+        blockers
+            .push(format!("{waiting} tablets are unavailable and wait for the masters to elect a leader"));
     }
     RestartCheck { blockers, single_copies: Vec::new() }
 }

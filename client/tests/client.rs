@@ -63,7 +63,7 @@ async fn a_token_that_cannot_be_one_is_told_before_anything_is_sent() {
     let with = |token: &str| Client::builder().endpoints(fake.addresses.clone()).token(token).connect();
     let error = with("ebla_1 2").await.unwrap_err();
     assert_eq!(error.reason(), Reason::BadRequest);
-    assert!(error.message().contains("blank"), "{error}");
+    assert!(error.message().contains("contains a space"), "{error}");
     // One that ends with the line of its file is as good as without.
     with("ebla_12\n").await.unwrap().set("t", "k", "1").await.unwrap().committed().unwrap();
 }

@@ -104,7 +104,7 @@ fn dev_file(dir: &Path) -> anyhow::Result<PathBuf> {
     if fs::exists(&path).unwrap_or(false) {
         return Ok(path);
     }
-    let (secret, _) = random_secret().context("the system gives no random numbers")?;
+    let (secret, _) = random_secret().context("the system's random number generator failed")?;
     write_secret(&path, &to_hex(&secret))?;
     Ok(path)
 }

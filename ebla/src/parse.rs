@@ -367,8 +367,8 @@ pub fn address(text: &str) -> Result<String, String> {
 
 /// HOST:PORT at which a master is reached by others.
 pub fn reachable_address(text: &str) -> Result<String, String> {
-    let hint = "others cannot connect to this: give the HOST:PORT at which clients, tablet servers and other \
-                masters reach it, such as m1.example.net:7401";
+    let hint = "others cannot connect to this address: give the HOST:PORT at which clients, tablet servers \
+                and other masters reach it, such as m1.example.net:7401";
     address(text).and_then(|address| match ebla_master::is_reachable(&address) {
         true => Ok(address),
         false => Err(hint.to_owned()),
@@ -382,8 +382,7 @@ pub fn origin(text: &str) -> Result<String, String> {
     match host {
         Some(host) if !host.is_empty() && host.chars().all(is_host) => Ok(text.to_ascii_lowercase()),
         Some(_) | None => {
-            Err("give the beginning of the page's address up to its host or port, such as https://app.example.net"
-                .to_owned())
+            Err("give an origin (scheme, host and optional port), such as https://app.example.net".to_owned())
         }
     }
 }

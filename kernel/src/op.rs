@@ -331,7 +331,8 @@ impl fmt::Display for BadRequest {
             }
             Self::ValueTooLong { bytes } => write!(
                 f,
-                "a value of {bytes} bytes is above the limit of {VALUE_BYTES_MAX}: cut it into several rows"
+                "a value of {bytes} bytes is above the limit of {VALUE_BYTES_MAX}: split it into several \
+                 rows"
             ),
             Self::InvertedRange => {
                 f.write_str("the range ends at or before its start: give a `to` above `from`")

@@ -60,8 +60,8 @@ impl Access {
         match (config.given_auth(), recorded_mode(&self.data_dir)) {
             (None, Some(Mode::Required)) => tracing::warn!("{STAYS_CLOSED}"),
             (None, None) if has_tokens => tracing::warn!(
-                "the cluster has access tokens, and this master does not ask for them: give --auth required, \
-                 or --auth off if that is intended"
+                "the cluster has access tokens, and this master does not require them: give --auth \
+                 required, or --auth off if that is intended"
             ),
             (Some(_) | None, _) => {}
         }

@@ -260,9 +260,11 @@ impl Balancer {
             SplitFinding::HotKey if matches!(shape, Shape::Series { .. }) => {
                 match self.spread(table, found.hot_key).await? {
                     0 => {
-                        refuse(Refusal::HotKey, "one series has most of its requests, and is spread already")
+                        refuse(Refusal::HotKey, "one series gets most of its requests, and is already spread")
                     }
-                    ways => Ok(format!("its busiest series goes to {ways} tablets from some minutes on")),
+                    ways => {
+                        Ok(format!("its busiest series will be spread over {ways} tablets in a few minutes"))
+                    }
                 }
             }
             SplitFinding::HotKey => {
@@ -271,7 +273,7 @@ impl Balancer {
                 self.memory().hot_keys.insert(tablet, hot);
                 Err(NotBegun { refusal: Refusal::HotKey, why })
             }
-            SplitFinding::Wandering => refuse(Refusal::Wandering, "its requests go along its keys"),
+            SplitFinding::Wandering => refuse(Refusal::Wandering, "its keys are accessed sequentially"),
             SplitFinding::TooFewSamples => refuse(Refusal::TooEarly, "it had too few requests so far"),
             SplitFinding::TooFewRows | SplitFinding::Unspecified => {
                 refuse(Refusal::Failed, "it has too few rows to be split by size")

@@ -122,9 +122,9 @@ impl Config {
             return Err(Error::Config(format!("the address of a master is not HOST:PORT: {bad:?}")));
         }
         if self.start_auth() == Mode::Required && !self.proves_itself() {
-            let hint = "with --auth required a master shows other masters and tablet servers who it is: give \
-                        each a certificate with --tls-ca, --tls-cert and --tls-key, without --tls optional, \
-                        or give all masters the same --admin-token-file";
+            let hint = "with --auth required a master must authenticate to other masters and tablet \
+                        servers: give each a certificate with --tls-ca, --tls-cert and --tls-key, without \
+                        --tls optional, or give all masters the same --admin-token-file";
             return Err(Error::Config(match self.given_auth() {
                 Some(_) => hint.to_owned(),
                 None => format!("{STAYS_CLOSED}; {hint}"),

@@ -510,7 +510,7 @@ impl Controller {
             if degraded > 0 {
                 tracing::warn!(
                     tablets = degraded,
-                    "appointed leaders with too few answers, as the policy of their tables allows"
+                    "elected leaders without a quorum, as the policy of their tables allows"
                 );
             }
         }
@@ -594,10 +594,10 @@ fn fences_to_wire(fences: &[Fence]) -> v1::session_response::Message {
 pub(crate) fn not_leader(leader: Option<&str>) -> ApiError {
     match leader {
         Some(address) => {
-            let hint = format!("this master does not lead: ask the one at {address}");
+            let hint = format!("this master is not the leader: ask the one at {address}");
             ApiError::new(Reason::NotLeader, hint).with("leader", address)
         }
-        None => ApiError::new(Reason::NotLeader, "no master leads now: try again in a moment"),
+        None => ApiError::new(Reason::NotLeader, "the masters have no leader now: try again in a moment"),
     }
 }
 

@@ -68,8 +68,8 @@ pub enum Error {
     /// This master's state is not what the leader's is after the same commands.
     #[error(
         "the metadata of this master differs from the leader's at entry {index}: the master stops before it \
-         makes a decision; keep its data directory for inspection and let a new one take its place with \
-         `ebla masters replace`"
+         makes a decision; keep its data directory for inspection and replace this master with `ebla \
+         masters replace`"
     )]
     Diverged {
         /// Index of the comparison in the log.
@@ -130,13 +130,13 @@ impl Error {
 fn way_back(masters: usize) -> &'static str {
     match masters {
         1 => {
-            "restore a copy of its --data-dir that was made after its last run, or make a new master out of \
-             what the tablet servers kept with `ebla masters rebuild`; if masters were added since, let a \
-             new one take its place with `ebla masters replace`"
+            "restore a copy of its --data-dir that was made after its last run, or rebuild a master from \
+             the tablet servers' metadata with `ebla masters rebuild`; if masters were added since, replace \
+             this one with `ebla masters replace`"
         }
         _ => {
-            "the other masters continue while they are a majority; let a new one take its place with `ebla \
-             masters replace`, or restore a copy of its --data-dir that was made after its last run"
+            "the other masters continue while they are a majority; replace this one with `ebla masters \
+             replace`, or restore a copy of its --data-dir that was made after its last run"
         }
     }
 }

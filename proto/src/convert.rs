@@ -89,7 +89,7 @@ fn one_op(wire: v1::WriteOp, shape: Shape) -> Result<Op, ApiError> {
         }
         // Servers that know the time of the cluster read them.
         Some(WireOp::Points(_)) => {
-            let hint = "points go into series tables, and into no batch with other operations";
+            let hint = "points go into series tables, and cannot be batched with other operations";
             return Err(ApiError::new(Reason::BadRequest, hint));
         }
         None => {

@@ -178,7 +178,7 @@ pub struct ApiError {
 
 /// What a caller reads when a server has no such call, such as a master that is asked for rows.
 const NO_SUCH_CALL: &str =
-    "the server does not know this call: it is of another kind, or of an older release";
+    "the server does not know this call: it has another role, or runs an older release";
 
 impl ApiError {
     /// An error without metadata.

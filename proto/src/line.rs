@@ -97,7 +97,10 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             if self.buffer.is_empty() {
                 return Ok(None);
             }
-            return Err(io::Error::new(ErrorKind::UnexpectedEof, "the line ended within a frame"));
+            return Err(io::Error::new(
+                ErrorKind::UnexpectedEof,
+                "the connection closed in the middle of a frame",
+            ));
         }
     }
 
@@ -136,7 +139,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             }
             let until = self.heard + self.silence_max;
             if until <= Instant::now() {
-                let hint = format!("nothing came for {} s", self.silence_max.as_secs());
+                let hint = format!("nothing was received for {} s", self.silence_max.as_secs());
                 return Err(io::Error::new(ErrorKind::TimedOut, hint));
             }
             self.alarm.as_mut().reset(until);

@@ -164,7 +164,7 @@ async fn let_in((mut stream, mut newcomer): Arrival, ways: &Ways) -> io::Result<
     stream.set_nodelay(true)?;
     let way = tokio::select! {
         way = way_of(&mut stream, ways) => way?,
-        _ = &mut newcomer => return Err(io::Error::other("another connection needed its place")),
+        _ = &mut newcomer => return Err(io::Error::other("closed to admit a newer connection")),
         () = tokio::time::sleep(limits::FIRST_BYTES_TIMEOUT) => {
             return Err(io::Error::other(newcomer.time_out()));
         }

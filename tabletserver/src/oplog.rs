@@ -631,7 +631,7 @@ fn engine_config(dir: &Path, config: &OplogConfig) -> Config {
 }
 
 fn not_noted(error: IdentityError) -> OplogError {
-    OplogError::Write { tried: "note how far it reaches", source: Box::new(error) }
+    OplogError::Write { tried: "record its end position", source: Box::new(error) }
 }
 
 fn write_failed(tried: &'static str, source: raft_engine::Error) -> OplogError {

@@ -163,7 +163,7 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
         let cut = ebla_logfiles::cut_damage(&log_dir, &config.data_dir.join("damaged"));
         let failed = |source| OplogError::Open { dir: log_dir.display().to_string(), source };
         for part in cut.map_err(|source| failed(source.into()))? {
-            warn!(%part, "a part of the log is given up: damaged/ keeps it");
+            warn!(%part, "a part of the log is discarded: damaged/ keeps it");
         }
     }
     let oplog = Arc::new(Oplog::open(&log_dir, &oplog_config)?);

@@ -68,7 +68,7 @@ fn compare(data_dir: &Path, changes: u64) -> Result<bool, RegistryError> {
             }
             error!(
                 error = &damage as &dyn std::error::Error,
-                "the registry is damaged, and its copy takes its place: nothing is lost; check the disk"
+                "the registry is damaged, and its copy replaces it: nothing is lost; check the disk"
             );
             put_aside(data_dir).and_then(|()| duplicate(&copy, &own)).map_err(failed)?;
             Ok(true)

@@ -101,7 +101,7 @@ impl Removals {
         {
             warn!(
                 error = error as &dyn std::error::Error,
-                "the disk is full: rows of removed copies go when it has space"
+                "the disk is full: rows of removed copies are deleted when it has space"
             );
             self.delayed.notify_one();
             return Ok(());

@@ -344,7 +344,7 @@ impl TabletServer {
         let (done, finished) = oneshot::channel();
         let _ = self.node.sequencer.control.send(Control::Finish(done));
         if tokio::time::timeout(limits::STOP_TIMEOUT, finished).await.is_err() {
-            warn!("writes in flight did not finish in time; the next start replays them");
+            warn!("in-flight writes did not finish in time; the next start replays them");
         }
         let _ = self.ending.send(true);
         self.stop.store(true, Ordering::Relaxed);

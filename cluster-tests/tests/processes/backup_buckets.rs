@@ -112,7 +112,7 @@ fn credentials_come_from_a_file_by_profile() -> Result<()> {
     let _ = refused.saying(&["AWS_PROFILE"]);
     let nobody = Cli::new(NOWHERE).with_environment(&nothing_else(files.path()));
     let refused = nobody.run(&["backup", "list", "--to", &bucket.url("file")]).expect(exit::FAILED);
-    let _ = refused.saying(&["AWS_ACCESS_KEY_ID", "every process"]);
+    let _ = refused.saying(&["AWS_ACCESS_KEY_ID", "every Ebla process"]);
     Ok(())
 }
 

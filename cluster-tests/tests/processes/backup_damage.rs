@@ -268,7 +268,7 @@ fn a_bucket_that_fails_every_third_request_loses_nothing() -> Result<()> {
     // One that never answers is an error that says so.
     bucket.fail_every(1);
     let failed = cli.run(&["backup", "list", "--to", &to]).expect(exit::UNAVAILABLE);
-    let _ = failed.saying(&["check the server of the bucket"]);
+    let _ = failed.saying(&["check the S3 server"]);
     Ok(())
 }
 

@@ -463,7 +463,7 @@ fn a_benchmark_measures_and_drops_its_table() -> Result<()> {
     let hurried = || bench(&["--rows", "5000", "--timeout", "10ms"]);
     eventually("there is a result", Duration::from_secs(60), || !hurried().stdout.is_empty())?;
     let busy = ["--workload", "set", "--rows", "50", "--callers", "1", "--rate", "1000000"];
-    let busy = bench(&busy).expect(exit::OK).saying(&["not made", "--callers", name]).json();
+    let busy = bench(&busy).expect(exit::OK).saying(&["calls were skipped", "--callers", name]).json();
     assert!(busy["missed"].as_u64() > Some(0) && busy["calls"][0]["errors"] == 0, "{busy}");
     let _ = bench(&["--table", "t"]).expect(exit::USAGE).saying(&["did not make table", "leave --table out"]);
     let _ = bench(&["--table", "none"]).expect(exit::NOT_FOUND);

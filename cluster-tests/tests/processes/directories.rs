@@ -127,7 +127,7 @@ fn a_server_with_the_only_copies_outlives_damage_to_its_registry() -> Result<()>
     // The masters may not know yet that the server was away.
     eventually("the damaged files are put aside", BEGIN_MAX, || dir.join("damaged/registry").exists())?;
     cluster.wait_until_serving()?;
-    ensure!(cluster.servers[0].process().log_text().contains("its copy takes its place"));
+    ensure!(cluster.servers[0].process().log_text().contains("its copy replaces it"));
     for key in ["a", "b", "c"] {
         ensure!(cli.json(&["get", "t", key])["value"] == "1", "{key} is gone");
     }

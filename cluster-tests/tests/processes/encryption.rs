@@ -231,7 +231,7 @@ fn backups_bring_their_keys_until_these_are_destroyed() -> Result<()> {
     // Everything else stays, also in later backups of all tables.
     let _ = cli.run(&create).expect(exit::OK);
     let all = abroad.run(&["backup", "restore", "--from", &url]).expect(exit::OK);
-    let _ = all.saying(&["not restored are notes:"]);
+    let _ = all.saying(&["warning: skipped notes:"]);
     for (cli, table) in [(&cli, "copy"), (&cli, "open"), (&abroad, "notes"), (&abroad, "open")] {
         ensure!(read(cli, table).as_deref() == Some("v"), "table {table}");
     }

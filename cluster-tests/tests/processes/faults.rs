@@ -238,7 +238,10 @@ fn a_server_outlives_a_table_that_is_dropped_on_its_full_disk() -> Result<()> {
     let ballast = disk.fill()?;
     let _ = cli.run(&["table", "drop", "dropped", "--yes"]).expect(exit::OK);
     eventually("the server notices that it has no space", PATIENCE, || {
-        cluster.servers[0].process().log_text().contains("rows of removed copies go when it has space")
+        cluster.servers[0]
+            .process()
+            .log_text()
+            .contains("rows of removed copies are deleted when it has space")
     })?;
     assert_eq!(cli.json(&["get", "kept", "a"])["value"], "1");
     fs::remove_file(ballast)?;

@@ -147,7 +147,7 @@ fn watch_range(cli: &Cli) -> Result<()> {
         eventually("the hot range is split and spread", SPLIT_MAX, || is_spread(&tablets(cli, "range")))?;
     println!("the hot range was split and spread after {took:?}");
     let decisions = cli.json(&["balancer", "status"])["decisions"].to_string();
-    ensure!(decisions.contains("by load") && decisions.contains("requests a second"), "{decisions}");
+    ensure!(decisions.contains("by load") && decisions.contains("requests per second"), "{decisions}");
     let inner = &tablets(cli, "range")[1];
     ensure!(inner["boundary"] == "cluster", "{inner}");
     ensure!(why(cli, inner).contains("it is not merged with"), "{}", why(cli, inner));
@@ -172,7 +172,7 @@ fn watch_others(cli: &Cli) -> Result<()> {
     ensure!(one["tablet_percent"].as_u64() > Some(50), "{one}");
     // New rows at the end: no cut would halve those to come.
     let [only] = &tablets(cli, "end")[..] else { anyhow::bail!("the end was split") };
-    let along = || why(cli, only).contains("go along its keys");
+    let along = || why(cli, only).contains("they are sequential");
     eventually("requests that go along the keys are told", SPLIT_MAX, along)?;
     Ok(())
 }

@@ -45,7 +45,7 @@ async fn clients_write_while_masters_come_and_go_and_after_the_loss_of_all() -> 
     take_in(&mut cluster, "third", &["masters", "add"])?;
     let third = cluster.masters[2].address.clone();
     let mistaken = cluster.cli().run(&["masters", "replace", "2", "--with", &third]);
-    let _ = mistaken.expect(exit::USAGE).saying(&["is a member already", "`ebla masters remove 2`"]);
+    let _ = mistaken.expect(exit::USAGE).saying(&["is already a member", "`ebla masters remove 2`"]);
     lose(&mut cluster.masters[0])?;
     take_in(&mut cluster, "fourth", &["masters", "replace", "1", "--with"])?;
     drop(cluster.masters.remove(0));

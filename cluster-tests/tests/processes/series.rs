@@ -203,7 +203,7 @@ fn mistakes_are_named(cli: &Cli) -> Result<()> {
         cli.run(&["series", "write", "none", "cpu", "1"]).expect(exit::NOT_FOUND).saying(&["--shape series"]);
     let write = |time: &str| cli.run(&["series", "write", "metrics", "late", "1", "--time", time]);
     let _ = write("2100-01-01T00:00:00Z").expect(exit::FAILED).saying(&["in the future"]);
-    let _ = write("-200d").expect(exit::FAILED).saying(&["older than the table keeps"]);
+    let _ = write("-200d").expect(exit::FAILED).saying(&["older than the table's retention period"]);
     let input = b"{\"series\":\"late\",\"time\":1796119200000000,\"value\":\"x\"}\n";
     let _ = cli
         .run_with_input(&["series", "write", "metrics", "--file", "-"], input)
@@ -219,7 +219,7 @@ fn mistakes_are_named(cli: &Cli) -> Result<()> {
     let _ = cli
         .run_with_input(&["series", "write", "metrics", "--file", "-"], lines.as_bytes())
         .expect(exit::FAILED)
-        .saying(&["1 point is written, 1 is not", "older than the table keeps"]);
+        .saying(&["1 point is written, 1 is not", "older than the table's retention period"]);
     let listed = cli.json(&["series", "list", "metrics", "--prefix", "some"]);
     ensure!(listed == json!([{ "series": "some" }]), "{listed}");
     // Nor does a wrong line behind it.

@@ -73,12 +73,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 const PLACES: &[(&str, &[&str])] = &[
     (
         "rocksdb",
-        &[
-            "tabletserver/src/store/",
-            "tabletserver/src/registry",
-            "libs/backup/src/sst.rs",
-            "bench/src/",
-        ],
+        &["tabletserver/src/store/", "tabletserver/src/registry", "libs/backup/src/sst.rs", "bench/src/"],
     ),
     ("aws_config", &["libs/backup/src/target/s3/"]),
     ("aws_credential_types", &["libs/backup/src/target/s3/"]),

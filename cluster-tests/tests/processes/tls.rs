@@ -247,8 +247,8 @@ fn mistakes_are_told_within_two_seconds() -> Result<()> {
         [std::slice::from_ref(&ca), &pair[..]].concat()
     };
     for (node, environment, code, words) in [
-        (&closed, vec![], exit::USAGE, "takes only encrypted connections"),
-        (&open, vec![ca.clone()], exit::UNAVAILABLE, "takes no encrypted connections"),
+        (&closed, vec![], exit::USAGE, "accepts only encrypted connections"),
+        (&open, vec![ca.clone()], exit::UNAVAILABLE, "does not accept TLS connections"),
         (&closed, vec![("EBLA_TLS_CA", file(other, "ca.crt"))], exit::UNAVAILABLE, "is not trusted here"),
         (&closed, vec![("EBLA_TLS_CA", "/nowhere".to_owned())], exit::USAGE, "cannot read /nowhere"),
         (&closed, vec![("EBLA_TLS_CA", file(ours, "ca.key"))], exit::USAGE, "no certificate in PEM form"),

@@ -42,7 +42,8 @@ impl Content {
         match read {
             Ok(_) if bytes.len() <= VALUE_BYTES_MAX => Ok(bytes.into()),
             Ok(_) => Err(Failure::usage(format!(
-                "{shown} has more than {VALUE_BYTES_MAX} bytes, the limit of one value: cut it into several"
+                "{shown} has more than {VALUE_BYTES_MAX} bytes, the limit of one value: split it into \
+                 several"
             ))
             .into()),
             Err(error) => {

@@ -60,7 +60,8 @@ pub fn time_us(text: &str) -> Result<u64, String> {
     let time_us = time(text)?.time_us;
     if time_us < UNIX_TIMES_US.start && text.parse::<f64>().is_ok() {
         return Err(
-            "the number lies before 1971: give seconds, milliseconds or microseconds since 1970".to_owned()
+            "the number is a time before 1971: give seconds, milliseconds or microseconds since 1970"
+                .to_owned(),
         );
     }
     Ok(time_us)

@@ -168,7 +168,7 @@ fn read_line(line: &str, precision: Precision) -> Result<Line, String> {
         let (name, value) = until(tag, "=, ");
         let (value, behind) = until(value.strip_prefix('=').unwrap_or_default(), ", ");
         if name.is_empty() || value.is_empty() {
-            return Err(format!("{name:?} is no tag: write it as NAME=VALUE"));
+            return Err(format!("{name:?} is not a tag: write it as NAME=VALUE"));
         }
         if swallows_more(value) {
             return Err(format!(
@@ -188,7 +188,7 @@ fn read_line(line: &str, precision: Precision) -> Result<Line, String> {
     loop {
         let (name, value) = until(rest, "=, ");
         let value = value.strip_prefix('=').filter(|_| !name.is_empty());
-        let value = value.ok_or_else(|| format!("{name:?} is no field: write it as NAME=VALUE"))?;
+        let value = value.ok_or_else(|| format!("{name:?} is not a field: write it as NAME=VALUE"))?;
         let (value, behind) = value_of(value)?;
         if let Some(value) = value {
             labels.insert(METRIC.to_owned(), format!("{measurement}_{}", plain(name)));
@@ -219,13 +219,16 @@ fn time_of(text: &str, precision: Precision) -> Result<u64, String> {
         Ok(time_us) => {
             let place = if time_us < UNIX_TIMES_US.start { "in 1970" } else { "centuries ahead" };
             Err(format!(
-                "the time {text} lies {place}: give its unit as `precision`, such as precision=s or precision=ms"
+                "the time {text} is {place}: give its unit as `precision`, such as precision=s or \
+                 precision=ms"
             ))
         }
         Err(_) if text.parse::<i64>().is_ok() => {
-            Err(format!("the time {text} lies before 1970: send times from 1971 on"))
+            Err(format!("the time {text} is before 1970: send times from 1971 on"))
         }
-        Err(_) => Err(format!("{text:?} is no time: write a whole number, and \\ before blanks in names")),
+        Err(_) => {
+            Err(format!("{text:?} is not a timestamp: write an integer, and \\ before spaces in names"))
+        }
     }
 }
 
@@ -242,7 +245,7 @@ fn value_of(fields: &str) -> Result<(Option<f64>, &str), String> {
         let behind = end.map(|end| &text[end + 1..]).filter(is_over);
         return Ok((
             None,
-            behind.ok_or("a text has no end: write \" behind it, and \\ before quotes in it")?,
+            behind.ok_or("a string is not terminated: write \" after it, and \\ before quotes in it")?,
         ));
     }
     let (value, behind) = until(fields, ", ");
@@ -255,7 +258,7 @@ fn value_of(fields: &str) -> Result<(Option<f64>, &str), String> {
             (None, None) => float(value).ok(),
         },
     };
-    let number = number.ok_or_else(|| format!("{value:?} is no value of a field"))?;
+    let number = number.ok_or_else(|| format!("{value:?} is not a valid field value"))?;
     Ok((Some(number), behind))
 }
 

@@ -111,7 +111,7 @@ pub struct QueryResult {
 /// # Errors
 /// When it does not say so.
 pub fn length(compressed: &[u8]) -> Result<usize, String> {
-    snap::raw::decompress_len(compressed).map_err(|error| format!("it is no Snappy block: {error}"))
+    snap::raw::decompress_len(compressed).map_err(|error| format!("it is not a Snappy block: {error}"))
 }
 
 /// Unpacks a message that Prometheus sends. The caller has checked its [`length`].
@@ -120,7 +120,7 @@ pub fn length(compressed: &[u8]) -> Result<usize, String> {
 /// When it cannot be unpacked.
 pub fn unpacked(compressed: &[u8]) -> Result<Vec<u8>, String> {
     let message = snap::raw::Decoder::new().decompress_vec(compressed);
-    message.map_err(|error| format!("it is no Snappy block: {error}"))
+    message.map_err(|error| format!("it is not a Snappy block: {error}"))
 }
 
 /// Reads a message that is unpacked.
@@ -128,7 +128,7 @@ pub fn unpacked(compressed: &[u8]) -> Result<Vec<u8>, String> {
 /// # Errors
 /// What is wrong with it.
 pub fn decode<M: Message + Default>(message: &[u8]) -> Result<M, String> {
-    M::decode(message).map_err(|error| format!("it is no message of Prometheus: {error}"))
+    M::decode(message).map_err(|error| format!("it is not a Prometheus message: {error}"))
 }
 
 /// A message as Prometheus takes it.
@@ -144,7 +144,8 @@ pub fn points(request: WriteRequest) -> (Vec<SeriesPoints>, Option<&'static str>
     let (mut all, mut left_out) = (BTreeMap::<String, Points>::new(), None);
     for TimeSeries { labels, samples, histograms } in request.series {
         if !histograms.is_empty() {
-            left_out = Some("native histograms are not kept: let Prometheus keep classic ones");
+            left_out =
+                Some("native histograms are not supported: configure Prometheus to use classic histograms");
         }
         let labels: Labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
         let points = all.entry(name_of(&labels)).or_insert_with(|| Points::of_width(1));
@@ -247,6 +248,6 @@ mod tests {
             assert!(read::<WriteRequest>(bytes).unwrap_err().contains("Snappy"), "{bytes:?}");
         }
         let text = snap::raw::Encoder::new().compress_vec(b"\xffno message").unwrap();
-        assert!(read::<WriteRequest>(&text).unwrap_err().contains("no message"));
+        assert!(read::<WriteRequest>(&text).unwrap_err().contains("not a Prometheus message"));
     }
 }

@@ -53,13 +53,13 @@ impl fmt::Display for Denied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoToken => f.write_str(
-                "this cluster asks for a token: give one with --token-file or EBLA_TOKEN, or in the header \
+                "this cluster requires a token: give one with --token-file or EBLA_TOKEN, or in the header \
                  `authorization: Bearer TOKEN`",
             ),
             Self::NoRight { holder, needed } => write!(
                 f,
-                "token {holder} lacks the right `{needed}`, or has it for other places only: use a token \
-                 that has it, see `ebla token create --allow`"
+                "token {holder} lacks the right `{needed}`, or has it only for other tables or keys: use a \
+                 token that has it, see `ebla token create --allow`"
             ),
             Self::NoTable { holder, table } => write!(
                 f,

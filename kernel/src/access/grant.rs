@@ -82,20 +82,19 @@ impl fmt::Display for BadGrant {
         match self {
             Self::Action(word) => write!(
                 f,
-                "{word:?} is not an action: give read, write, room, operate or admin, with commas and \
-                 without blanks between them, then the place, such as 'read,write orders'"
+                "{word:?} is not an action: give read, write, room, operate or admin, separated by commas \
+                 without spaces, then the scope, such as 'read,write orders'"
             ),
             Self::Escape => f.write_str(
                 "a backslash in a right begins \\xNN, the hexadecimal digits of a byte: write \\x5c for it",
             ),
             Self::Table(bad) => write!(
                 f,
-                "the place of a right is a table, or a table, '/' and the beginning of its keys, such as \
-                 'read customers/eu/': {bad}"
+                "the scope of a right is TABLE or TABLE/KEY-PREFIX, such as 'read customers/eu/': {bad}"
             ),
             Self::TooLong => write!(
                 f,
-                "the place of a right is longer than a table name ({TABLE_NAME_BYTES_MAX} bytes) and a key \
+                "the scope of a right is longer than a table name ({TABLE_NAME_BYTES_MAX} bytes) and a key \
                  ({KEY_BYTES_MAX} bytes): shorten it"
             ),
         }
@@ -242,7 +241,7 @@ mod tests {
     fn mistakes_are_told_with_an_example() {
         for (text, hint) in [
             ("", "read, write, room"),
-            ("read, write orders", "without blanks"),
+            ("read, write orders", "without spaces"),
             ("reads orders", "'read,write orders'"),
             ("read or*ders", "letters, digits"),
             ("read /eu", "'read customers/eu/'"),

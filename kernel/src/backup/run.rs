@@ -273,7 +273,7 @@ fn choose(effort: &mut Effort<TabletId>, slots: &Slots<'_>, site: &Site, now: Ti
     }
     let class = |replica: &ReplicaAt| (effort.was_refused_by(tablet, replica.server), replica.leads);
     let Some(best) = able().map(class).min() else {
-        effort.blocked(format!("no server with a copy of tablet {} in sync is connected", tablet.0));
+        effort.blocked(format!("no server with an in-sync copy of tablet {} is connected", tablet.0));
         return None;
     };
     // The run waits for a busy server rather than ask one that suits less.
@@ -401,9 +401,9 @@ mod tests {
         assert!(run.plan(Tick(0), &map, &servers(&[1, 2, 3])).is_empty());
         assert_eq!(run.waits_for(Tick(1)), None);
         let waits_for = run.waits_for(Tick(BACKUP_WAIT_SHOWN_MS));
-        assert_eq!(waits_for, Some("no server with a copy of tablet 100 in sync is connected"));
+        assert_eq!(waits_for, Some("no server with an in-sync copy of tablet 100 is connected"));
         let given_up = run.standing(Tick(BACKUP_PATIENCE_MS));
-        assert!(matches!(given_up, Standing::GivenUp(reason) if reason.contains("in sync")));
+        assert!(matches!(given_up, Standing::GivenUp(reason) if reason.contains("in-sync copy")));
     }
 
     #[test]

@@ -92,19 +92,19 @@ impl fmt::Display for Refusal {
             Self::Known(id) => write!(f, "the write is already there as {id}"),
             Self::Condition { op } => write!(
                 f,
-                "operation {op} has a condition, which copies that write alone cannot check: use a table of \
-                 shape rows, or leave the condition out"
+                "operation {op} has a condition, which a crdt table cannot check: use a table of shape \
+                 rows, or leave the condition out"
             ),
             Self::Ordered { op } => write!(
                 f,
-                "operation {op} is a message or belongs to a room, and these need one order: use a table of that \
-                 shape"
+                "operation {op} is a message or belongs to a room, and these need a total order: use a \
+                 table of that shape"
             ),
             Self::NotACounter { op } => {
-                write!(f, "operation {op} adds to a row that is no counter: set or delete the row first")
+                write!(f, "operation {op} adds to a row that is not a counter: set or delete the row first")
             }
             Self::CounterOverflow { op, value } => {
-                write!(f, "operation {op} takes a counter of {value} out of 64 bits: add less")
+                write!(f, "operation {op} overflows a 64-bit counter that is at {value}: add less")
             }
             Self::RangeTooLong { op } => write!(
                 f,

@@ -133,7 +133,7 @@ impl fmt::Display for MasterRefusal {
                 match change.comes {
                     Some(new) => write!(
                         f,
-                        "wait until `ebla masters list` shows master {new} as a voter, or give it up with \
+                        "wait until `ebla masters list` shows master {new} as a voter, or remove it with \
                          `ebla masters remove {new}`"
                     ),
                     None => f.write_str("wait until `ebla masters list` shows that this is done"),
@@ -153,7 +153,7 @@ impl fmt::Display for MasterRefusal {
                 "the cluster has {MASTERS_MAX} masters, and more would only make each change slower: replace \
                  one with `ebla masters replace`"
             ),
-            Self::OutOfStep => f.write_str("the masters have changed meanwhile: try again"),
+            Self::OutOfStep => f.write_str("the masters changed concurrently: try again"),
         }
     }
 }
@@ -161,7 +161,7 @@ impl fmt::Display for MasterRefusal {
 impl fmt::Display for VoterChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.comes, self.goes) {
-            (Some(new), Some(old)) => write!(f, "master {new} is taking the place of master {old}"),
+            (Some(new), Some(old)) => write!(f, "master {new} is replacing master {old}"),
             (Some(new), None) => write!(f, "master {new} is being added"),
             (None, Some(old)) => write!(f, "master {old} is being removed"),
             (None, None) => f.write_str("the masters are changing"),

@@ -168,7 +168,10 @@ impl fmt::Display for Rejection {
             Self::NotFormed => f.write_str("the cluster is not formed yet: try again"),
             Self::WrongCluster { ours, theirs } => write!(
                 f,
-                "the data directory belongs to cluster {theirs}, the masters to {ours}: point --masters at its own cluster; if the masters were started with empty directories, stop them, and start them with their own or run `ebla masters rebuild`; an empty --data-dir here gives up the rows"
+                "the data directory belongs to cluster {theirs}, the masters to {ours}: point --masters at \
+                 its own cluster; if the masters were started with empty directories, stop them, and start \
+                 them with their own or run `ebla masters rebuild`; an empty --data-dir here discards the \
+                 rows"
             ),
             Self::UnknownServer(id) => write!(
                 f,
@@ -250,7 +253,9 @@ impl fmt::Display for Rejection {
             ),
             Self::ServerInUse(ServerId(id)) => write!(
                 f,
-                "server {id} still holds copies or is not being decommissioned: run `ebla server decommission {id}` and wait until it holds none; if it is gone for good, see `ebla server declare-dead {id} --dry-run`"
+                "server {id} still holds copies or is not being decommissioned: run `ebla server \
+                 decommission {id}` and wait until it holds none; if it is permanently lost, see `ebla \
+                 server declare-dead {id} --dry-run`"
             ),
             Self::ServerRemoved(id) => write!(
                 f,
@@ -264,7 +269,8 @@ impl fmt::Display for Rejection {
                 }
                 write!(
                     f,
-                    ": start it with its data directory, and it delivers them; if its data is gone for good, see `ebla server declare-dead {id} --dry-run`"
+                    ": start it with its data directory, and it delivers them; if its data is permanently \
+                     lost, see `ebla server declare-dead {id} --dry-run`"
                 )
             }
             Self::HasReplica(tablet, server) => {
@@ -328,12 +334,15 @@ impl fmt::Display for Rejection {
             ),
             Self::CopiesApart(one, other) => write!(
                 f,
-                "the copies of tablets {} and {} lie on different servers, and one of the tablets has two copies in one zone, although its table has --spread zone: bring one of these to a server of a free zone with `ebla tablet move` first",
+                "the copies of tablets {} and {} are on different servers, and one of the tablets has two \
+                 copies in one zone, although its table has --spread zone: bring one of these to a server \
+                 of a free zone with `ebla tablet move` first",
                 one.0, other.0
             ),
             Self::NotWhole(tablet) => write!(
                 f,
-                "tablet {} lacks its leader or a copy in sync: wait until `ebla tablet describe {}` shows all of them",
+                "tablet {} lacks its leader or an in-sync copy: wait until `ebla tablet describe {}` shows \
+                 all of them",
                 tablet.id.0, tablet.id.0
             ),
             Self::HasData(tablet) => {
@@ -395,8 +404,8 @@ impl fmt::Display for Rejection {
             ),
             Self::NoSecret(name) => write!(
                 f,
-                "access token {name} has no secret: its holder shows a certificate, which `ebla cert client \
-                 {name}` renews"
+                "access token {name} has no secret: its holder authenticates with a certificate, which \
+                 `ebla cert client {name}` renews"
             ),
             Self::BadAccessTokenName => write!(
                 f,
@@ -424,8 +433,8 @@ impl fmt::Display for Rejection {
             Self::NotGathered(job) => write!(f, "the copies of job {} are not on the same servers", job.id),
             Self::NeedsVersion(version) => write!(
                 f,
-                "this needs cluster version {version}, and the cluster still works with an older one, so \
-                 that servers of the release before can return: run `ebla upgrade finalize` first"
+                "this needs cluster version {version}, and the cluster still runs at an older one to allow \
+                 a downgrade: run `ebla upgrade finalize` first"
             ),
         }
     }

@@ -219,7 +219,7 @@ impl fmt::Display for BadTable {
                 write!(f, "a table name may not begin with '.' or '{RESERVED_PREFIX}': choose another")
             }
             Self::LimitOfDurable => f.write_str(
-                "--max-memory and --eviction need a table in memory: give --kind memory, or leave them out",
+                "--max-memory and --eviction need an in-memory table: give --kind memory, or leave them out",
             ),
             Self::EvictionWithoutLimit => {
                 f.write_str("--eviction needs a memory limit: give --max-memory, such as 1GiB")

@@ -125,7 +125,8 @@ impl fmt::Display for Reason {
             Self::TooBusy { requests, limit } => {
                 write!(
                     f,
-                    "it has {requests} requests a second, and the limit of its table is {limit} in a tablet"
+                    "it has {requests} requests per second, and the limit of its table is {limit} in a \
+                     tablet"
                 )
             }
             Self::Idle { bytes, limit } => write!(

@@ -63,10 +63,10 @@ impl Planner {
     fn why_load(&self, now: Tick, id: TabletId, tablet: &TabletView) -> String {
         let (recent, limit) = (tablet.recent, tablet.split_load);
         if limit == 0 {
-            return format!("it has {recent} requests a second, and its table splits by size only");
+            return format!("it has {recent} requests per second, and its table splits by size only");
         }
         let Some(ms) = self.busy.lasting_ms(now, id) else {
-            return format!("it has {recent} requests a second and is split above {limit}");
+            return format!("it has {recent} requests per second and is split above {limit}");
         };
         let what = match self.refusal(id) {
             None => {
@@ -77,12 +77,12 @@ impl Planner {
                 "one key has most of them, so a split would not help: spread them over more keys".to_owned()
             }
             Some(Refusal::Wandering) => {
-                "they go along its keys, like rows added at an end, so no split would halve them".to_owned()
+                "they are sequential, like appends, so no split would halve them".to_owned()
             }
             Some(Refusal::TooEarly) => "too few of them were sampled so far".to_owned(),
             Some(Refusal::Failed) => "it could not be split: the balancer retries later".to_owned(),
         };
-        format!("it has {recent} requests a second, above {limit} for {} s now: {what}", ms / 1_000)
+        format!("it has {recent} requests per second, above {limit} for {} s now: {what}", ms / 1_000)
     }
 
     /// Why a tablet is not one with its neighbour `other`.
@@ -111,7 +111,8 @@ impl Planner {
             let (bytes, load) = merge::idle_limits(tablet);
             let requests = tablet.recent.max(tablet.requests);
             Some(format!(
-                "{not}: {id} has {} bytes and {requests} requests a second, and each half may have {bytes} and {load}",
+                "{not}: {id} has {} bytes and {requests} requests per second, and each half may have \
+                 {bytes} and {load}",
                 tablet.bytes
             ))
         });
@@ -129,7 +130,7 @@ impl Planner {
             let (calm, patience) = (calm_ms / 1_000, patience_ms / 1_000);
             return format!("{not} yet: both have been small and idle for {calm} s of {patience} s");
         }
-        format!("{not} yet: both have been small and idle for long, and the merge is queued")
+        format!("{not} yet: both have been small and idle for long enough, and the merge is queued")
     }
 
     fn why_leader(&self, now: Tick, picture: &Picture, leader: ServerId) -> String {
@@ -152,12 +153,12 @@ fn compared(weight: Option<u64>, mean: u64, side: Option<(Side, u64)>) -> String
     };
     let (weight, mean) = (share(weight), share(mean));
     match side {
-        None => format!("{weight:.1}, of a mean of {mean:.1}: about its share"),
+        None => format!("{weight:.1}, against a mean of {mean:.1}: about its share"),
         Some((Side::Heavy, ms)) => {
-            format!("{weight:.1}, of a mean of {mean:.1}: too much for {} s now", ms / 1_000)
+            format!("{weight:.1}, against a mean of {mean:.1}: too much for {} s now", ms / 1_000)
         }
         Some((Side::Light, ms)) => {
-            format!("{weight:.1}, of a mean of {mean:.1}: too little for {} s now", ms / 1_000)
+            format!("{weight:.1}, against a mean of {mean:.1}: too little for {} s now", ms / 1_000)
         }
     }
 }

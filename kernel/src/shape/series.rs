@@ -67,13 +67,13 @@ impl fmt::Display for BadPoint {
             ),
             Self::Ahead(ms) => write!(
                 f,
-                "a point lies {} s in the future, and {} s are allowed: set the clock that gave its time",
+                "a point is {} s in the future, and {} s are allowed: correct the sender's clock",
                 ms.div_ceil(1_000),
                 POINT_AHEAD_MS / 1_000
             ),
             Self::Expired => f.write_str(
-                "a point is older than the table keeps points, or lies at the very start of 1970: check its time, \
-                 or keep more with `ebla table set --keep`",
+                "a point is older than the table's retention period, or is at the very start of 1970: check \
+                 its time, or keep more with `ebla table set --keep`",
             ),
         }
     }

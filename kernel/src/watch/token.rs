@@ -205,7 +205,7 @@ pub struct MalformedToken;
 
 impl fmt::Display for MalformedToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not a token of a watch: give the whole `token` of an event")
+        f.write_str("not a watch token: give the whole `token` of an event")
     }
 }
 

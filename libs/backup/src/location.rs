@@ -141,7 +141,7 @@ impl Bucket {
 
 fn timeout(value: &str) -> Result<Duration, BadLocation> {
     let parsed = humantime::parse_duration(value).ok().filter(|timeout| !timeout.is_zero());
-    parsed.ok_or_else(|| bad("timeout is how long a bucket may be silent: give a time such as timeout=60s"))
+    parsed.ok_or_else(|| bad("timeout is the idle timeout of S3 requests: give a time such as timeout=60s"))
 }
 
 /// An endpoint without a slash at its end.

@@ -73,7 +73,8 @@ impl Repository {
         let own: Vec<String> = self.keys.iter().map(Key::id).collect();
         let own = if own.is_empty() { "no key".to_owned() } else { format!("only {}", own.join(", ")) };
         Err(BackupError::Key(format!(
-            "the backup is encrypted with the key {key_id}, but this process has {own}: add that key as a line to the file of {KEY_FILE_VARIABLE}, or to {KEY_VARIABLE}, for every process of Ebla"
+            "the backup is encrypted with the key {key_id}, but this process has {own}: add that key as a \
+             line to the file of {KEY_FILE_VARIABLE}, or to {KEY_VARIABLE}, for every Ebla process"
         )))
     }
 

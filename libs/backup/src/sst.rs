@@ -86,7 +86,7 @@ impl FileWriter {
     /// When it cannot be made.
     pub fn create(path: &Path) -> Result<Self, BackupError> {
         let writer = SstFileWriter::create(options());
-        writer.open(path).map_err(|error| BackupError::local("create a file of versions", error))?;
+        writer.open(path).map_err(|error| BackupError::local("create an SST file", error))?;
         Ok(Self { writer, bytes: 0, versions: 0, first: Vec::new(), last: Vec::new(), ts: None })
     }
 
@@ -95,7 +95,7 @@ impl FileWriter {
     /// # Errors
     /// When the disk does not take it, or keys do not rise.
     pub fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), BackupError> {
-        let write = |error: &dyn std::fmt::Display| BackupError::local("write a file of versions", error);
+        let write = |error: &dyn std::fmt::Display| BackupError::local("write an SST file", error);
         self.writer.put(key, value).map_err(|error| write(&error))?;
         let (_, ts) = key::split_ts(key).map_err(|_| write(&"the store holds a malformed key"))?;
         let (min, max) = self.ts.unwrap_or((ts, ts));
@@ -127,7 +127,7 @@ impl FileWriter {
     /// # Errors
     /// As `add`, and when it holds nothing.
     pub fn finish(mut self) -> Result<Written, BackupError> {
-        let end = |error: &dyn std::fmt::Display| BackupError::local("finish a file of versions", error);
+        let end = |error: &dyn std::fmt::Display| BackupError::local("finish an SST file", error);
         self.writer.finish().map_err(|error| end(&error))?;
         let key_of = |stored: &[u8]| {
             let split = split_key(stored).map_err(|_| end(&"the store holds a malformed key"));
@@ -172,7 +172,7 @@ impl FileReader {
     /// # Errors
     /// When the file is none, or damaged.
     pub fn open(path: &Path, scratch: &Path) -> Result<Self, BackupError> {
-        let local = |error: &dyn std::fmt::Display| BackupError::local("open a file of versions", error);
+        let local = |error: &dyn std::fmt::Display| BackupError::local("open an SST file", error);
         // A second name for the file: the engine takes it away.
         let link = scratch.join("taken-in.sst");
         if std::fs::hard_link(path, &link).is_err() {
@@ -184,7 +184,7 @@ impl FileReader {
         let mut taking = IngestExternalFileOptions::default();
         taking.set_move_files(true);
         db.ingest_external_file_opts(&taking, vec![link]).map_err(|error| {
-            BackupError::damaged(&path.display().to_string(), format!("is not a file of versions ({error})"))
+            BackupError::damaged(&path.display().to_string(), format!("is not an SST file ({error})"))
         })?;
         let mut reader = Self { db, page: Page::default(), at: 0, failed: None };
         reader.seek(&[]);
@@ -223,9 +223,7 @@ impl FileReader {
             return Ok(Some((&self.page.bytes[key.clone()], &self.page.bytes[value.clone()])));
         }
         match &self.failed {
-            Some(error) => {
-                Err(BackupError::damaged("a file of versions", format!("has a damaged block ({error})")))
-            }
+            Some(error) => Err(BackupError::damaged("an SST file", format!("has a damaged block ({error})"))),
             None => Ok(None),
         }
     }

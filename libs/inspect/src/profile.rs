@@ -35,7 +35,7 @@ pub enum ProfileError {
     #[error("a profile takes 1 to {} seconds: give for example 30", PROFILE_MAX.as_secs())]
     Time,
     /// The system does not allow it.
-    #[error("this process cannot take a profile of itself")]
+    #[error("this process cannot take a CPU profile")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 

@@ -13,9 +13,9 @@ pub enum KeyError {
     #[error("the master key {0} is missing here: add it to --key-file, or let --key-command print it")]
     NoMaster(String),
     /// What was wrapped or sealed has changed, or belongs to another row or table.
-    #[error("sealed bytes do not open: they were changed, or belong elsewhere")]
+    #[error("decryption failed: the data was changed, or belongs elsewhere")]
     Damaged,
     /// A value is sealed with a key that its table does not have.
-    #[error("a value is sealed with key {0} of its table, which is not known here")]
+    #[error("a value is encrypted with key {0} of its table, which is not known here")]
     NoKey(u16),
 }

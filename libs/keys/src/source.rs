@@ -61,10 +61,10 @@ impl KeySource {
         })?;
         MasterKeys::read(&content).ok_or_else(|| {
             let what = match MasterKeys::wrong_line(&content) {
-                Some(line) => format!("line {line} of {self} is no key"),
+                Some(line) => format!("line {line} of {self} is not a key"),
                 None => format!("{self} holds no keys"),
             };
-            KeyError::Source(format!("{what}: give {KEY_FORM}, one key a line"))
+            KeyError::Source(format!("{what}: give {KEY_FORM}, one key per line"))
         })
     }
 }

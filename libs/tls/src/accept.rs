@@ -135,7 +135,7 @@ impl Live {
         let shaken = tokio::select! {
             shaken = timeout(HANDSHAKE_TIMEOUT, self.shake_hands(stream)) => shaken,
             _ = &mut newcomer => {
-                debug!(%address, "closed a new connection during its hand-shake: others needed its place");
+                debug!(%address, "closed a new connection during its handshake: others needed its place");
                 return None;
             }
         };
@@ -146,9 +146,9 @@ impl Live {
                 debug!(%address, "a new connection was closed");
             }
             Ok(Err(error)) if self.said.is_due(&format!("{address} {error}")) => {
-                info!(%address, %error, "a TLS hand-shake failed");
+                info!(%address, %error, "a TLS handshake failed");
             }
-            Ok(Err(error)) => debug!(%address, %error, "a TLS hand-shake failed"),
+            Ok(Err(error)) => debug!(%address, %error, "a TLS handshake failed"),
             Err(_) => {
                 newcomer.time_out();
                 debug!(%address, "a new connection sent nothing");

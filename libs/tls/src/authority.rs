@@ -225,7 +225,7 @@ fn check_signer(der: &[u8], path: &Path) -> Result<(), Error> {
         Ok((_, ca)) if ca.key_usage().ok().flatten().is_some_and(|usage| !usage.value.key_cert_sign()) => {
             "lacks the key usage keyCertSign"
         }
-        Ok((_, ca)) if !ca.validity().is_valid() => "has ended, or does not hold yet",
+        Ok((_, ca)) if !ca.validity().is_valid() => "has expired, or is not yet valid",
         Ok(_) | Err(_) => return Ok(()),
     };
     Err(Error::Certificate { path: path.to_owned(), why: format!("{why}: make a CA with `ebla cert init`") })

@@ -149,7 +149,7 @@ impl Connector {
             }
             Mode::Optional => {
                 if !is_plain(&error) && live.said.is_due(&address) {
-                    warn!(%address, %why, "TLS failed and is optional: this connection is plain");
+                    warn!(%address, %why, "TLS failed and is optional: this connection is not encrypted");
                 }
                 Ok(Connection::plain(self.dial(uri).await?))
             }

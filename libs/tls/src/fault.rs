@@ -45,7 +45,7 @@ impl Fault {
             CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id, .. } => {
                 let name = algorithms::name(signature_algorithm_id).unwrap_or("an algorithm");
                 Self::Unsupported(format!(
-                    "is signed by {name}, which is not supported: let its CAs sign by {SIGNATURES}"
+                    "is signed by {name}, which is not supported: have its CAs sign with {SIGNATURES}"
                 ))
             }
             CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
@@ -94,10 +94,10 @@ impl Fault {
     /// The message for the process that has the certificate; the name of the file stands before it.
     pub fn of_own(&self) -> String {
         match self {
-            Self::Ended(when) => format!("has ended{when}: make a new one with `ebla cert`"),
-            Self::Early(when) => format!("does not hold yet{when}: set the clock of this machine"),
+            Self::Ended(when) => format!("has expired{when}: make a new one with `ebla cert`"),
+            Self::Early(when) => format!("is not yet valid{when}: set the clock of this machine"),
             Self::Foreign => "is from none of the CAs in --tls-ca: give the CA that signed it, and put \
-                              intermediate certificates behind this one in its file"
+                              intermediate certificates after this one in its file"
                 .to_owned(),
             Self::OtherHost(hosts) => format!("is for {hosts}: make one for this host with `ebla cert node`"),
             Self::OtherUse => {
@@ -114,11 +114,11 @@ impl Fault {
     fn of_server(&self, address: &str) -> String {
         match self {
             Self::Ended(when) => format!(
-                "the certificate of {address} has ended{when}: renew it there with `ebla cert node`, or set \
-                 the clock of this machine"
+                "the certificate of {address} has expired{when}: renew it there with `ebla cert node`, or \
+                 set the clock of this machine"
             ),
             Self::Early(when) => {
-                format!("the certificate of {address} does not hold yet{when}: set the clock of this machine")
+                format!("the certificate of {address} is not yet valid{when}: set the clock of this machine")
             }
             Self::Foreign => format!(
                 "the certificate of {address} is from a CA that is not trusted here: give the CA of the \
@@ -142,10 +142,10 @@ impl Fault {
     pub fn of_caller(&self) -> String {
         match self {
             Self::Ended(when) => {
-                format!("the certificate of this client has ended{when}: make a new one with `ebla cert`")
+                format!("the certificate of this client has expired{when}: make a new one with `ebla cert`")
             }
             Self::Early(when) => format!(
-                "the certificate of this client does not hold yet{when}: set the clocks of both machines"
+                "the certificate of this client is not yet valid{when}: set the clocks of both machines"
             ),
             Self::Foreign => {
                 "the certificate of this client is from a CA that the server does not trust: use one \
@@ -171,7 +171,7 @@ fn hosts(presented: &[String]) -> String {
     let host = |name: &String| {
         let host = name.split(['(', ')']).nth(1).unwrap_or(name).trim_matches('"');
         if name.starts_with("DnsName") && host.parse::<IpAddr>().is_ok() {
-            return format!("{host} as a DNS name (an IP address must stand as IP:{host})");
+            return format!("{host} as a DNS name (an IP address must be written as IP:{host})");
         }
         host.to_owned()
     };
@@ -199,19 +199,18 @@ pub(crate) fn is_plain(error: &io::Error) -> bool {
 pub(crate) fn of_handshake(error: &io::Error, address: &str) -> String {
     match library_error(error) {
         Some(Error::InvalidMessage(_)) => format!(
-            "{address} takes no encrypted connections: start that server with --tls-cert, --tls-key and \
+            "{address} does not accept TLS connections: start that server with --tls-cert, --tls-key and \
              --tls-ca, or connect without --tls-ca (EBLA_TLS_CA)"
         ),
         Some(library) => match Fault::of(library) {
             Some(fault) => fault.of_server(address),
             None => format!(
-                "the TLS hand-shake with {address} failed: {library}; check that a server of Ebla listens \
-                 there"
+                "the TLS handshake with {address} failed: {library}; check that an Ebla server listens there"
             ),
         },
         None => format!(
-            "{address} ended the connection during the TLS hand-shake ({error}): check that it is a server \
-             of Ebla with --tls-cert"
+            "{address} ended the connection during the TLS handshake ({error}): check that it is an Ebla \
+             server with --tls-cert"
         ),
     }
 }
@@ -232,7 +231,7 @@ mod tests {
             (Error::InvalidCertificate(ended), ["1970-01-01T00:00:10", "renew"]),
             (Error::InvalidCertificate(CertificateError::UnknownIssuer), ["CA", "--tls-ca"]),
             (Error::InvalidCertificate(CertificateError::NotValidForName), ["h:1", "ebla cert node"]),
-            (Error::InvalidMessage(InvalidMessage::InvalidContentType), ["no encrypted", "--tls-cert"]),
+            (Error::InvalidMessage(InvalidMessage::InvalidContentType), ["not accept TLS", "--tls-cert"]),
         ] {
             let text = said(error);
             assert!(words.iter().all(|word| text.contains(word)), "{words:?} in {text}");

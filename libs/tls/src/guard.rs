@@ -94,7 +94,7 @@ fn refusal(peer: Option<&Peer>, path: &str) -> Option<ApiError> {
     let is_between_servers = Call::find(path).is_some_and(|call| call.is_between_servers);
     let why: &str = match peer.map(|peer| &peer.standing) {
         Some(Standing::Plain) | None => {
-            "this server takes only encrypted connections: give the CA of the cluster with --tls-ca \
+            "this server accepts only encrypted connections: give the CA of the cluster with --tls-ca \
              (EBLA_TLS_CA), or with `tls` in a program"
         }
         Some(Standing::Refused(why)) => why,

@@ -131,8 +131,8 @@ fn check_role(leaf: &CertificateDer<'static>, mode: Mode, path: &Path) -> Result
     if identity(leaf).is_none_or(|holder| holder.role == Role::Node) {
         return Ok(());
     }
-    let why = "has no extended key usage, so other servers take its holder for a client: make one with `ebla \
-               cert node`, or one with serverAuth and clientAuth";
+    let why = "has no extended key usage, so other servers treat its holder as a client: make one with \
+               `ebla cert node`, or one with serverAuth and clientAuth";
     let error = Error::Certificate { path: path.to_owned(), why: why.to_owned() };
     match mode {
         Mode::Required => return Err(error),

@@ -137,7 +137,7 @@ async fn a_client_that_cannot_connect_hears_why() {
     let foreign = place.trusting().certificate(&other.client.certificate, &other.client.key);
     for (transport, server, code, words) in [
         (plain, &encrypted, Code::InvalidArgument, "--tls-ca"),
-        (client(&place.trusting()), &open, Code::Unavailable, "takes no encrypted connections"),
+        (client(&place.trusting()), &open, Code::Unavailable, "does not accept TLS connections"),
         (client(&other.trusting()), &encrypted, Code::Unavailable, "CA that is not trusted here"),
         (client(&foreign), &encrypted, Code::InvalidArgument, "CA that the server does not trust"),
     ] {
@@ -268,7 +268,7 @@ async fn files_that_cannot_serve_are_named_at_the_start() {
         (pair(&text, &place.node.key), "no certificate in PEM form"),
         (pair(&place.node.certificate, &text), "no private key in PEM form"),
         (pair(&place.node.certificate, &place.client.key), "does not belong to the certificate"),
-        (place.showing(&old), "has ended"),
+        (place.showing(&old), "has expired"),
         (place.showing(&place.client), "not for servers"),
         (place.showing(&other.node), "none of the CAs"),
         (place.showing(&elsewhere), "is for m2.example.net"),
@@ -279,7 +279,7 @@ async fn files_that_cannot_serve_are_named_at_the_start() {
     let ended = place.authority.client("old", ended).unwrap();
     for (settings, is_told) in [(place.showing(&ended), true), (place.showing(&other.client), false)] {
         let told = Transport::of_client(Some(&settings)).err().map(|error| error.to_string());
-        assert_eq!(told.is_some_and(|told| told.contains("has ended")), is_told, "{settings:?}");
+        assert_eq!(told.is_some_and(|told| told.contains("has expired")), is_told, "{settings:?}");
     }
     let nowhere = Transport::of_server(Some(&place.showing(&place.node)), "0.0.0.0:1").err().unwrap();
     assert!(nowhere.to_string().contains("--listen"), "{nowhere}");

@@ -152,7 +152,8 @@ impl Live {
         if let Some(own) = self.settings.own.as_ref().filter(|own| is_open(&own.key)) {
             tracing::warn!(
                 key = %own.key.display(),
-                "every user of this machine can read the private key: let only the user of this process do so"
+                "every user of this machine can read the private key: restrict it to the user of this \
+                 process"
             );
         }
     }

@@ -98,7 +98,7 @@ pub(crate) async fn remove_from_targets(shared: &Shared, table: TableId) -> Vec<
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "it does not answer".to_owned(),
             };
-            warn!(%table, url, why, "a target of backups still has the destroyed keys of a table");
+            warn!(%table, url, why, "a backup target still has the destroyed keys of a table");
             Some(url)
         });
     }

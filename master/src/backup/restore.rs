@@ -229,7 +229,7 @@ fn new_table(
     })?;
     if let Some(zones) = too_few_zones(&spec, &candidates) {
         return Err(format!(
-            "table {name} needs servers in {} zones, one for each copy, and those that are up lie in \
+            "table {name} needs servers in {} zones, one for each copy, and those that are up are in \
              {zones}: give servers their --zone, or restore with --replicas {zones}",
             spec.replicas
         ));

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum NoAnswer {
     /// This master does not lead; nothing was proposed.
-    #[error("this master does not lead")]
+    #[error("this master is not the leader")]
     NotLeader,
     /// Too much waits already; nothing was proposed.
     #[error("too many requests are waiting for the metadata log")]

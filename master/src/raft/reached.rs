@@ -40,7 +40,7 @@ impl Reached {
         };
         let parsed = parse(&String::from_utf8_lossy(&text));
         if parsed.is_none() {
-            tracing::warn!(path = %path.display(), "cannot read how far the metadata log had come");
+            tracing::warn!(path = %path.display(), "cannot read the last known position of the metadata log");
         }
         Ok(parsed.unwrap_or_default())
     }

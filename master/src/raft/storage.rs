@@ -210,7 +210,7 @@ impl Storage {
         }
         match reached.store(&self.dir) {
             Ok(()) => self.reached = reached,
-            Err(error) => tracing::warn!(%error, "cannot note how far the metadata log has come"),
+            Err(error) => tracing::warn!(%error, "cannot record the position of the metadata log"),
         }
     }
 

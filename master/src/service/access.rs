@@ -122,7 +122,7 @@ impl Tokens {
 }
 
 fn new_secret() -> Result<([u8; 32], SecretHash), ApiError> {
-    let hint = "the leading master gets no random numbers from its system: try again";
+    let hint = "the leading master's random number generator failed: try again";
     random_secret().ok_or_else(|| ApiError::new(Reason::Internal, hint))
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 pub(super) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
     let wall = shared.liveness.clocks_astray().into_iter().map(|clock| {
         WarningId::ClockWrong.says(format!(
-            "the clock of {}: set it with NTP; rows and their times to live use the time of the cluster",
+            "the clock of {}: set it with NTP; row timestamps and TTLs use the cluster's time",
             off(shared, state, &clock)
         ))
     });

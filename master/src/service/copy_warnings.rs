@@ -37,7 +37,7 @@ fn lost(server: &Server, writes: u64) -> String {
     let (id, address) = (server.id.0, &server.address);
     format!(
         "failovers dropped {writes} writes that tablet server {id} at {address} has kept: `ebla lost list` \
-         shows them; write them again with `ebla lost replay`, or remove them with `ebla lost discard`"
+         shows them; replay them with `ebla lost replay`, or remove them with `ebla lost discard`"
     )
 }
 
@@ -48,8 +48,8 @@ fn unfolded(shared: &Shared, state: &State) -> Option<Warning> {
     tablets.extend(shared.liveness.long_silent(state, Duration::from_millis(UNFOLDED_PATIENCE_MS)));
     let first = tablets.first()?;
     Some(WarningId::WritesNotFolded.says(format!(
-        "{} tablets may have writes that no leader has folded for {} minutes: `ebla tablet describe {}` shows \
-         which copies; bring their servers together with the leader",
+        "{} tablets may have writes that no leader has folded for {} minutes: `ebla tablet describe {}` \
+         shows which copies; reconnect their servers to the leader",
         tablets.len(),
         UNFOLDED_PATIENCE_MS / 60_000,
         first.0

@@ -120,8 +120,8 @@ fn check_gone(shared: &Shared, state: &State, server: &Server) -> Result<(), Api
         return Ok(());
     }
     let hint = format!(
-        "server {} at {} may only be restarting, the masters have missed it for {} s: if it is gone for good, run \
-         this again in {} s",
+        "server {} at {} may only be restarting, it has been offline for {} s: if it is permanently lost, \
+         run this again in {} s",
         server.id.0,
         server.address,
         silent_ms / 1_000,
@@ -161,5 +161,5 @@ fn kind(cost: Cost) -> v1::CostKind {
 
 /// The end of a message about a server that may never return.
 pub(super) fn way_out(server: ServerId) -> String {
-    format!("if its data is gone for good, see `ebla server declare-dead {} --dry-run`", server.0)
+    format!("if its data is permanently lost, see `ebla server declare-dead {} --dry-run`", server.0)
 }

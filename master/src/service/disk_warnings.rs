@@ -29,8 +29,8 @@ pub(super) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
         let (bytes, free) = (health.disk_bytes, health.disk_bytes_free);
         (health.connected && is_almost_full(bytes, free)).then(|| {
             WarningId::DiskFull.says(format!(
-                "{} has only {} MiB of its disk free: it takes no more copies, and refuses writes soon or \
-                 already",
+                "{} has only {} MiB of its disk free: it accepts no more copies, and rejects writes now or \
+                 soon",
                 name(server.id),
                 free / MIB
             ))
@@ -44,8 +44,8 @@ pub(super) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
 pub(super) fn hung(shared: &Shared, server: &Server) -> Option<String> {
     shared.liveness.health(server.id).disk_hangs.then(|| {
         format!(
-            "tablet server {} at {} has a disk that hangs, and leads no tablet meanwhile: look at `dmesg` \
-             there, and replace the disk if it does not answer again",
+            "tablet server {} at {} has a disk that hangs, and leads no tablet meanwhile: check `dmesg` \
+             there, and replace the disk if it does not recover",
             server.id.0, server.address
         )
     })

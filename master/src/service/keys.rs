@@ -86,7 +86,7 @@ pub(super) async fn change(
             targets_left = remove_from_targets(shared, table).await;
         }
         (KeyAction::Unspecified, _) => {
-            let hint = "the request does not say what becomes of the keys: rotate or destroy";
+            let hint = "the request names no action for the keys: give rotate or destroy";
             return Err(ApiError::new(Reason::BadRequest, hint));
         }
     }
@@ -125,7 +125,7 @@ pub(crate) async fn keep_wrapped(shared: Shared) {
         };
         let error = error.unwrap_or_default();
         if !error.is_empty() && error != last_error {
-            warn!(error, "cannot wrap the keys of encrypted tables with the present master key yet");
+            warn!(error, "cannot wrap the keys of encrypted tables with the current master key yet");
         }
         last_error = error;
     }
@@ -152,7 +152,7 @@ async fn wrap_anew(shared: &Shared) -> Result<(), ApiError> {
         match wrap_all(&masters, keys) {
             Ok(keys) => {
                 propose(shared, table, KeyChange::Wrap(keys)).await?;
-                info!(%table, master_key, "wrapped the keys of a table with the present master key");
+                info!(%table, master_key, "wrapped the keys of a table with the current master key");
             }
             // The master key of one table may be lost for good: the loop still wraps the keys of all others.
             Err(why) => error = Some(why),

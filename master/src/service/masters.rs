@@ -60,8 +60,8 @@ pub(super) async fn add(shared: &Shared, request: AddMasterRequest) -> Result<Ad
     match known {
         Some((id, true)) => {
             let hint = format!(
-                "master {id} at {address} is a member already, and nothing was changed: if master {old} is to \
-                 go, run `ebla masters remove {old}`"
+                "master {id} at {address} is already a member, and nothing was changed: to remove master \
+                 {old}, run `ebla masters remove {old}`"
             );
             return Err(ApiError::new(Reason::BadRequest, hint));
         }
@@ -135,13 +135,13 @@ fn unreachable(id: u64, known: &Known) -> String {
     if known.votes {
         return format!(
             "master {id} at {address} cannot be reached: start it again; if its disk is lost, `ebla masters \
-             replace {id}` lets another one take its place"
+             replace {id}` replaces it"
         );
     }
     // Nothing else may change before it has a vote, or is given up.
     format!(
         "master {id} at {address} cannot be reached, and has no vote yet: start it again; if its disk is \
-         lost, give it up with `ebla masters remove {id}`"
+         lost, remove it with `ebla masters remove {id}`"
     )
 }
 

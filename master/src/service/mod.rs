@@ -138,7 +138,7 @@ impl Shared {
             return Ok(());
         }
         let hint = format!(
-            "this cluster works with version {needed}, and the release of {process} knows only version \
+            "this cluster runs at version {needed}, and the release of {process} supports only version \
              {known}: start it with the release of the masters"
         );
         tracing::warn!("refused a process: {hint}");

@@ -36,13 +36,14 @@ fn end_warning(name: &str, ends_ms: u64, now_ms: u64) -> Option<String> {
         return None;
     }
     let when = match ends_ms.saturating_sub(now_ms) {
-        0 => "has ended".to_owned(),
-        left_ms if left_ms < 2 * DAY_MS => format!("ends in {} hours", left_ms / (DAY_MS / 24)),
-        left_ms => format!("ends in {} days", left_ms / DAY_MS),
+        0 => "has expired".to_owned(),
+        left_ms if left_ms < 2 * DAY_MS => format!("expires in {} hours", left_ms / (DAY_MS / 24)),
+        left_ms => format!("expires in {} days", left_ms / DAY_MS),
     };
     let at = time_text(ends_ms);
     Some(format!(
-        "the certificate of {name} or its CA {when}, at {at}: renew it before, or connections to it fail"
+        "the certificate of {name} or its CA {when}, at {at}: renew it, because connections fail with an \
+         expired certificate"
     ))
 }
 
@@ -55,12 +56,12 @@ fn gaps(known: &[(String, Protection)]) -> Vec<Warning> {
     };
     let plain = open(|protection| protection.requires_tls).map(|names| {
         WarningId::PlainConnections.says(format!(
-            "some servers refuse plain connections, and others do not: start {names} with --tls required"
+            "some servers refuse plaintext connections, and others do not: start {names} with --tls required"
         ))
     });
     let free = open(|protection| protection.requires_tokens).map(|names| {
         WarningId::TokensNotAsked.says(format!(
-            "some servers ask for access tokens, and others do not: start {names} with --auth required"
+            "some servers require access tokens, and others do not: start {names} with --auth required"
         ))
     });
     plain.into_iter().chain(free).collect()
@@ -78,7 +79,7 @@ mod tests {
         assert_eq!(told(15 * 24), None);
         assert!(told(13 * 24).is_some_and(|text| text.contains("in 13 days")));
         assert!(told(30).is_some_and(|text| text.contains("in 30 hours")));
-        assert!(told(0).is_some_and(|text| text.contains("has ended")));
+        assert!(told(0).is_some_and(|text| text.contains("has expired")));
         assert_eq!(end_warning("s", 0, 1_000 * hour_ms), None, "without TLS nothing ends");
     }
 

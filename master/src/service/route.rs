@@ -124,8 +124,10 @@ impl RouteService for Route {
 
 /// The answer about a table that this master does not know, although another one may.
 fn cannot_say(name: &str) -> ApiError {
-    let hint =
-        format!("no master leads, and this one does not know a table {name}: try again, or ask another");
+    let hint = format!(
+        "the masters have no leader, and this one does not know a table {name}: try again, or ask \
+            another"
+    );
     ApiError::new(Reason::Unavailable, hint)
 }
 

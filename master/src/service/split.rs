@@ -28,7 +28,7 @@ pub(super) async fn split_tablet(
             return Ok(response);
         }
         if !shared.role().leading {
-            let hint = format!("the master no longer leads: follow `ebla job show {}`", job.0);
+            let hint = format!("the master is no longer the leader: follow `ebla job show {}`", job.0);
             return Err(ApiError::new(Reason::Unavailable, hint).with("job", job.0));
         }
         if begun.elapsed() > SPLIT_TIMEOUT {

@@ -202,7 +202,9 @@ pub(super) fn warnings(shared: &Shared, state: &State, faults: &TabletFaults) ->
     warnings.extend(servers.filter_map(|server| server_warning(shared, state, server)));
     if faults.not_serving > 0 {
         warnings.push(WarningId::TabletsNotServing.says(format!(
-            "{} tablets do not serve: no leader, or too few copies for one; bring back the servers that `ebla server list` shows as down; if one is gone for good, see `ebla server declare-dead SERVER --dry-run`",
+            "{} tablets do not serve: no leader, or too few copies to elect one; bring back the servers \
+             that `ebla server list` shows as down; if one is permanently lost, see `ebla server \
+             declare-dead SERVER --dry-run`",
             faults.not_serving
         )));
     }
@@ -247,7 +249,8 @@ fn replica_warnings(shared: &Shared, faults: &TabletFaults) -> Vec<Warning> {
     }
     if faults.degraded > 0 {
         warnings.push(WarningId::LeadersDegraded.says(format!(
-            "{} tablets have a leader that was appointed with too few answers: writes acknowledged at copies(n) before may be lost, see `ebla lost list`",
+            "{} tablets have a leader that was elected without a quorum: earlier writes acknowledged at \
+             copies=N may be lost, see `ebla lost list`",
             faults.degraded
         )));
     }

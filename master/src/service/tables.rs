@@ -125,8 +125,8 @@ fn place_copies(
     })?;
     let Some(zones) = too_few_zones(spec, &candidates) else { return Ok(placed) };
     let hint = format!(
-        "nothing was created: servers of {zones} zones are up, and each of the {} copies needs another \
-         one: give servers their --zone, or leave --spread out",
+        "nothing was created: servers are up in {zones} zones, and each of the {} copies needs another one: \
+         give servers their --zone, or leave --spread out",
         spec.replicas
     );
     Err(ApiError::new(Reason::TooFewServers, hint))

@@ -35,7 +35,8 @@ pub(super) async fn transfer_leader(
         }
         if !shared.role().leading {
             let hint = format!(
-                "the master no longer leads: `ebla tablet describe {}` shows whether the handover succeeded",
+                "the master is no longer the leader: `ebla tablet describe {}` shows whether the handover \
+                 succeeded",
                 tablet.0
             );
             return Err(ApiError::new(Reason::Unavailable, hint));

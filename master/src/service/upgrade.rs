@@ -54,8 +54,7 @@ pub(super) fn warning(shared: &Shared, state: &State) -> Option<Warning> {
 fn next_step(members: &[Member], present: ClusterVersion, newest: ClusterVersion) -> Warning {
     if let Some(older) = names(members.iter().filter(|member| is_older(member, newest))) {
         return WarningId::UpgradeUnderWay.says(format!(
-            "an upgrade is under way, and an older release runs on {older}: replace it there, one process \
-             after the other"
+            "an upgrade is under way, and an older release runs on {older}: upgrade them one at a time"
         ));
     }
     let next = match names(members.iter().filter(|member| !member.connected)) {
@@ -66,7 +65,8 @@ fn next_step(members: &[Member], present: ClusterVersion, newest: ClusterVersion
         None => format!("run `ebla upgrade finalize` to use version {newest}"),
     };
     WarningId::UpgradeNotFinalized.says(format!(
-        "the cluster works with version {present}, so that the release before can return: {next}"
+        "the cluster runs at version {present}, so a downgrade to the previous release is still possible: \
+         {next}"
     ))
 }
 
@@ -89,16 +89,17 @@ fn names<'a>(members: impl Iterator<Item = &'a Member>) -> Option<String> {
 fn check(members: &[Member], version: ClusterVersion, ignores_offline: bool) -> Result<(), ApiError> {
     if let Some(older) = names(members.iter().filter(|member| is_older(member, version))) {
         let hint = format!(
-            "nothing was changed: an older release, which does not know version {version} of the cluster, \
-             runs on {older}: start this release there first"
+            "nothing was changed: an older release, which does not support cluster version {version}, runs \
+             on {older}: start this release there first"
         );
         return Err(ApiError::new(Reason::NotFinalized, hint));
     }
     match names(members.iter().filter(|member| !member.connected)) {
         Some(offline) if !ignores_offline => {
             let hint = format!(
-                "nothing was changed: the masters cannot reach {offline}, where an older release may be: \
-                 start this release there first, or give --ignore-offline; an older one cannot return then"
+                "nothing was changed: the masters cannot reach {offline}, which may run an older release: \
+                 start this release there first, or give --ignore-offline; an older release then cannot \
+                 rejoin"
             );
             Err(ApiError::new(Reason::NotFinalized, hint))
         }
@@ -193,7 +194,9 @@ mod tests {
             (warning.id, warning.text)
         };
         let (id, text) = told(&[member(1, true, 2), member(2, true, 2)]);
-        assert!(id == WarningId::UpgradeNotFinalized && text.contains("return: run `ebla upgrade finalize`"));
+        assert!(
+            id == WarningId::UpgradeNotFinalized && text.contains("possible: run `ebla upgrade finalize`")
+        );
         let (id, text) = told(&[member(1, true, 2), member(2, false, 2)]);
         assert!(
             id == WarningId::UpgradeNotFinalized && text.contains("start this release on tablet server 2")

@@ -32,7 +32,7 @@ impl AdminSecrets {
             if !is_sound {
                 return Err(format!(
                     "has a bad secret (number {number}): give {ADMIN_SECRET_CHARS_MIN} to {TOKEN_BYTES_MAX} \
-                     letters and digits without blanks, such as the output of `openssl rand -hex 32`"
+                     letters and digits without spaces, such as the output of `openssl rand -hex 32`"
                 ));
             }
         }
@@ -71,7 +71,7 @@ mod tests {
         let secrets = AdminSecrets::parse(&format!("\n{one}\n {other}\r\n{token}\n")).unwrap();
         assert_eq!(secrets.first(), Some(&*one));
         assert_eq!(secrets.hashes(), [hash(one.as_bytes()), hash(other.as_bytes())]);
-        for (text, hint) in [("", "openssl"), ("short", "32"), (&format!("{one} {other}")[..], "blanks")] {
+        for (text, hint) in [("", "openssl"), ("short", "32"), (&format!("{one} {other}")[..], "spaces")] {
             assert!(AdminSecrets::parse(text).unwrap_err().contains(hint), "{text}");
         }
     }

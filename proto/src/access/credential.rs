@@ -28,10 +28,10 @@ impl Credential {
             return Err(bad("is empty"));
         }
         if token.contains(char::is_whitespace) {
-            return Err(bad("has a blank or a line end in it"));
+            return Err(bad("contains a space or a line break"));
         }
         if token.len() > TOKEN_BYTES_MAX || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(bad("is too long, or has letters that no token has"));
+            return Err(bad("is too long, or contains invalid characters"));
         }
         let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| bad("is malformed"))?;
         // Neither logs nor tables of compressed headers keep it.
@@ -82,9 +82,13 @@ mod tests {
 
     #[test]
     fn a_text_that_is_no_token_is_told_with_the_cause() {
-        for (text, cause) in
-            [("", "empty"), (" \n", "empty"), ("a b", "blank"), ("a\nb", "blank"), ("ä", "letters")]
-        {
+        for (text, cause) in [
+            ("", "empty"),
+            (" \n", "empty"),
+            ("a b", "a space"),
+            ("a\nb", "line break"),
+            ("ä", "invalid characters"),
+        ] {
             let error = Credential::new(text).unwrap_err();
             assert_eq!(error.reason, Reason::BadRequest);
             assert!(error.message.contains(cause) && error.message.contains("token create"), "{error}");

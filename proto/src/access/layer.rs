@@ -174,7 +174,7 @@ fn checked(call: &Call, caller: &Caller, response: Response<Body>) -> Response<B
     if !must_ask || caller.was_asked() || result_of(&response) != "ok" {
         return response;
     }
-    tracing::error!(call = call.path, "a service answered without a look at the rights of its caller");
+    tracing::error!(call = call.path, "a service answered without checking its caller's rights");
     let hint = "the server did not check the rights for this call: report this as a bug";
     Status::from(ApiError::new(Reason::Internal, hint)).into_http()
 }

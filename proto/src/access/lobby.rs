@@ -203,7 +203,9 @@ pub struct Closed;
 
 impl fmt::Display for Closed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("no call on this connection was allowed yet, and others needed its place")
+        f.write_str(
+            "this connection was not authenticated, and the limit of unauthenticated connections was reached",
+        )
     }
 }
 

@@ -41,9 +41,9 @@ impl fmt::Display for Stranger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const WHOLE: &str = "give the whole text that `ebla token create` printed";
         match self {
-            Self::Several => f.write_str("the call has several headers `authorization`: send one"),
+            Self::Several => f.write_str("the call has several `authorization` headers: send one"),
             Self::OtherScheme => f.write_str("the header `authorization` must be `Bearer TOKEN`"),
-            Self::Blank => write!(f, "the token has a blank in it: {WHOLE}"),
+            Self::Blank => write!(f, "the token contains a space: {WHOLE}"),
             Self::NoToken => write!(
                 f,
                 "the token does not begin with `ebla_`, and the masters' --admin-token-file does not have \

@@ -202,7 +202,7 @@ async fn a_bad_token_is_told_with_its_cause() {
     let other_cluster = Secret::new(ClusterId(8 << 96), AccessTokenId(1), [1; 32]).to_string();
     let misspelled = text.replace("0101", "0110");
     for (token, cause) in [
-        (&*text.replace("_1_", " _1_"), "blank"),
+        (&*text.replace("_1_", " _1_"), "contains a space"),
         (&text[..40], "cut off"),
         (&*misspelled, "misspelled"),
         (&*other_cluster, "another cluster"),
@@ -224,7 +224,7 @@ async fn of_two_tokens_none_counts() {
     place.take(&[first]);
     let status = place.call_with(GET, &[&text, ADMIN], Proof::Nothing).await.unwrap_err();
     assert_eq!(status.code(), Code::Unauthenticated);
-    assert!(status.message().contains("several headers"), "{status}");
+    assert!(status.message().contains("several `authorization` headers"), "{status}");
 }
 
 #[tokio::test]

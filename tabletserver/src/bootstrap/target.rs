@@ -395,7 +395,7 @@ impl Part {
         let mut sum = digest::Context::new(&digest::SHA256);
         self.chunks.iter().for_each(|chunk| sum.update(chunk));
         if sum.finish().as_ref() != &end.sha256[..] {
-            return Err(Broken::Anew("a part was changed on the way"));
+            return Err(Broken::Anew("a part was corrupted in transit"));
         }
         let mut versions = Vec::new();
         for chunk in self.chunks {

@@ -86,13 +86,13 @@ impl BootstrapTokens {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
             Err(error) => {
-                warn!(%tablet, %error, "cannot read the tokens of a copy: they count as too old");
+                warn!(%tablet, %error, "cannot read the tokens of a copy: they are treated as expired");
                 return None;
             }
         };
         let tokens = durable_file::content(FORMAT, &bytes).and_then(TokenTable::decode);
         if tokens.is_none() {
-            warn!(%tablet, path = %path.display(), "the tokens of a copy are damaged: they count as too old");
+            warn!(%tablet, path = %path.display(), "the tokens of a copy are damaged: treated as expired");
         }
         tokens
     }

@@ -42,7 +42,7 @@ pub async fn discard(
         response = ask_leader(transport, &mut known, &request).await;
     }
     let Ok(response) = response else {
-        return Ok(refusal("no master answers that leads: try again"));
+        return Ok(refusal("no leading master answers: try again"));
     };
     if response.answer() == BeginAnewAnswer::Yes && !dry_run {
         dir.lock().expect("no holder of this lock panics").judge(Verdict::Discarded)?;

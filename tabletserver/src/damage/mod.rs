@@ -87,7 +87,7 @@ pub async fn open_or_replace(config: &Config, transport: &Transport) -> Result<O
         (Some(Verdict::Incomplete) | None, Some(request)) => {
             error!(
                 error = &damage as &dyn std::error::Error,
-                "asks the masters whether other copies have all rows"
+                "asking the masters whether other copies have all rows"
             );
             let request = MayBeginAnewRequest { damage: damage.damage().unwrap_or_default(), ..request };
             let masters = Masters::new(config.masters.clone(), &config.data_dir);
@@ -99,7 +99,7 @@ pub async fn open_or_replace(config: &Config, transport: &Transport) -> Result<O
     };
     if let Err(reason) = allowed {
         if config.accepts_loss && opened.is_none() {
-            warn!(%reason, "tries to serve what is left, without the writes that log or registry have lost");
+            warn!(%reason, "trying to serve what is left, without the writes that the log or registry lost");
             let accepting = config.clone();
             return blocking(move || recovery::open(&accepting)).await;
         }

@@ -120,7 +120,7 @@ impl CopyJournal {
             Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),
         };
-        warn!(tablet = %self.tablet, failure, "cannot record writes that are lost: tries again");
+        warn!(tablet = %self.tablet, failure, "cannot record lost writes: retrying");
         self.with(|open| open.not_named_on = Some(Instant::now()));
         Some(limits::NAME_AGAIN_AFTER)
     }

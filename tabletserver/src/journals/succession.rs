@@ -360,7 +360,7 @@ impl LeftJournals {
         let rest = found.operations.iter().skip(settled).map(|(_, operation)| operation.clone());
         let rest: Vec<Operation> = rest.collect();
         enter(&self.ledger, owner_of(way.0, left), &rest).ok()?;
-        warn!(tablet = %way.0, writes = rest.len(), "writes that rest on damaged ones are lost");
+        warn!(tablet = %way.0, writes = rest.len(), "writes that depend on damaged ones are lost");
         Some(rest.len())
     }
 
@@ -394,7 +394,7 @@ impl LeftJournals {
                 warn!(%tablet, writes, why = first.why, "writes are lost: see `ebla lost list`");
             }
             Err(error) if !self.is_told => {
-                warn!(%tablet, %error, "cannot record writes that are lost: tries again");
+                warn!(%tablet, %error, "cannot record lost writes: retrying");
             }
             Err(_) => {}
         }

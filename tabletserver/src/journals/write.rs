@@ -131,7 +131,7 @@ impl Node {
             }
             if self.clock.tick() >= write.deadline {
                 let hint =
-                    "this copy of the tablet takes no writes yet; nothing was written: try another copy";
+                    "this copy of the tablet accepts no writes yet; nothing was written: try another copy";
                 return Err(ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.id.0));
             }
         }
@@ -282,7 +282,8 @@ fn response(
 fn random() -> Result<u64, ApiError> {
     let mut bytes = [0; 8];
     let filled = SystemRandom::new().fill(&mut bytes);
-    let hint = "the system gives no random numbers, and copies could not be told apart: check the machine";
+    let hint =
+        "the system's random number generator failed, and copies could not be told apart: check the machine";
     filled.map_err(|_| ApiError::new(Reason::Internal, hint))?;
     Ok(u64::from_be_bytes(bytes))
 }

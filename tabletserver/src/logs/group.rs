@@ -432,7 +432,7 @@ impl Task {
                     return Ok(());
                 }
                 v1::WriteOutcome::Unknown | v1::WriteOutcome::Unspecified => {
-                    let hint = "it is not known yet how far the consumer group is: join it again";
+                    let hint = "the consumer group's position is not known yet: join it again";
                     return Err(ApiError::new(Reason::Unavailable, hint));
                 }
             },

@@ -95,7 +95,7 @@ impl Line {
     /// Waits for that of the other side.
     async fn hear(&mut self) -> io::Result<()> {
         let first = self.incoming.next().await?;
-        first.map(|_| ()).ok_or_else(|| io::Error::other("the other server has closed the line"))
+        first.map(|_| ()).ok_or_else(|| io::Error::other("the other server closed the connection"))
     }
 
     fn halves(self) -> (Sending, Frames) {

@@ -139,6 +139,6 @@ impl Replication {
         if connection.is_plain() || connection.peer().is_node() {
             return Ok(());
         }
-        Err(Status::unavailable("only tablet servers open lines to others"))
+        Err(Status::unavailable("only tablet servers may open replication connections"))
     }
 }

@@ -87,8 +87,8 @@ fn runs(wire: v1::PointsOp, blocks: Blocks, now: Hlc) -> Result<Vec<Op>, ApiErro
         return Err(ApiError::new(Reason::SeriesSpread, hint));
     }
     if slot.is_some_and(|slot| !can_lie(&series, &points, slot)) {
-        let hint = "the points do not lie in this slot: cut them as SeriesService.GetSpreads tells, or leave \
-                    the slot out if the series is not spread";
+        let hint = "the points do not belong to this slot: split them as SeriesService.GetSpreads says, or \
+                    leave the slot out if the series is not spread";
         return Err(bad(hint));
     }
     let run = |part: Part| {
@@ -108,7 +108,9 @@ fn read(wire: v1::SeriesPoints) -> Result<(bytes::Bytes, Points), ApiError> {
     check_name(&series).map_err(refused)?;
     if times_us.len() > RUN_POINTS_MAX {
         let points = times_us.len();
-        return Err(bad(format!("a run of {points} points is above the limit of {RUN_POINTS_MAX}: cut it")));
+        return Err(bad(format!(
+            "a run of {points} points is above the limit of {RUN_POINTS_MAX}: split it"
+        )));
     }
     let width = values.len() / times_us.len().max(1);
     let is_whole = width * times_us.len() == values.len();

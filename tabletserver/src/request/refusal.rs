@@ -39,8 +39,9 @@ impl Node {
     /// The refusal of a server that has restarted, and that only a master can make the leader of `tablet`.
     fn awaits_masters(&self, tablet: TabletId) -> ApiError {
         let closed = self.directory.load().tablet(tablet).and_then(|copy| copy.closed());
-        let past = closed
-            .map(|end| format!(", or read the past: this copy has the rows up to timestamp {}", end.ts.0));
+        let past = closed.map(|end| {
+            format!(", or read at an earlier timestamp: this copy has the rows up to timestamp {}", end.ts.0)
+        });
         let hint = format!(
             "tablet {} has no leader, and its server has reached no master since it started: start the masters{}",
             tablet.0,
@@ -102,7 +103,7 @@ impl Node {
             .with("now_ms", self.time_alone().ms()),
             Refusal::TokenFenced => ApiError::new(
                 Reason::TokenFenced,
-                "a request for this token's outcome was told that the write never ran, so it never will: \
+                "an outcome lookup for this token reported that the write never ran, so it never will: \
                  write again with a new token",
             ),
             Refusal::Rejected(reject) => rejected(reject),
@@ -150,7 +151,7 @@ pub(super) fn wrong_shape(table: &TableInfo) -> ApiError {
     };
     let shape = table.shape.name();
     let hint =
-        format!("table {name:?} has the shape {shape}, for which this request does not exist: {instead}");
+        format!("table {name:?} has the shape {shape}, which does not support this request: {instead}");
     ApiError::new(Reason::WrongShape, hint).with("shape", shape)
 }
 
@@ -166,8 +167,8 @@ pub(super) fn needs_order(table: &TableInfo) -> ApiError {
 
 /// Copies know different writes only in tables that let each of them take some.
 pub fn not_merged() -> ApiError {
-    let hint = "only newest rows of tables with the shape crdt are merged out of several copies: leave \
-                merged_copies (--merged) out";
+    let hint = "only reads of current rows in crdt tables can merge several copies: leave merged_copies \
+                (--merged) out";
     ApiError::new(Reason::BadRequest, hint)
 }
 
@@ -205,8 +206,7 @@ fn rejected(reject: Reject) -> ApiError {
             }
         }
         Reject::OutsideOfTablet => {
-            let hint =
-                "the end of the lane lies in another tablet; nothing was written: fetch the route again";
+            let hint = "the end of the lane is in another tablet; nothing was written: fetch the route again";
             ApiError::new(Reason::StaleRoute, hint)
         }
         Reject::NotACounter { op } => {

@@ -138,6 +138,7 @@ fn future_timestamp(at: Hlc, error: ClockError) -> ApiError {
         ClockError::TooFarAhead { ahead_ms } => ahead_ms,
         ClockError::BoundReached => 0,
     };
-    let hint = format!("timestamp {} is {ahead_ms} ms in the future: read at the present or before", at.0);
+    let hint =
+        format!("timestamp {} is {ahead_ms} ms in the future: read at the current time or earlier", at.0);
     ApiError::new(Reason::TimestampOutOfRange, hint)
 }

@@ -310,7 +310,7 @@ impl Node {
     /// # Errors
     /// As the API says of `GetOutcome`.
     pub async fn outcome(&self, request: &v1::GetOutcomeRequest) -> Result<v1::GetOutcomeResponse, ApiError> {
-        let hint = "give the token that the write answered with";
+        let hint = "give the token that the write returned";
         let token =
             convert::token(request.token.as_ref())?.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?;
         op::check_key(&request.key)?;

@@ -60,7 +60,7 @@ impl KvService for Kv {
     ) -> Result<Response<OpenLineResponse>, Status> {
         let ticket = self.tickets.give(Caller::of(&request)?, Instant::now());
         let ticket = ticket.ok_or_else(|| {
-            let hint = "the system gives no random numbers: use `Pipe`, and look at the machine";
+            let hint = "the system's random number generator failed: use `Pipe`, and check the machine";
             ApiError::new(Reason::Internal, hint)
         })?;
         Ok(Response::new(OpenLineResponse { ticket: ticket.to_vec().into() }))

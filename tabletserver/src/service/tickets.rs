@@ -58,9 +58,9 @@ impl<T> Tickets<T> {
     pub async fn take_from(&self, connection: &mut Connection) -> Result<T, Status> {
         let mut ticket = [0; TICKET_BYTES];
         let shown = timeout(FIRST_BYTES_TIMEOUT, connection.read_exact(&mut ticket)).await;
-        let _ = shown.map_err(|_| Status::unavailable("it shows no ticket"))??;
+        let _ = shown.map_err(|_| Status::unavailable("it presents no ticket"))??;
         let holder = self.take(&ticket, Instant::now());
-        holder.ok_or_else(|| Status::unavailable("its ticket does not count"))
+        holder.ok_or_else(|| Status::unavailable("its ticket is not valid"))
     }
 
     /// Takes a ticket back; gives its holder if it still counts.

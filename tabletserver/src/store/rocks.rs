@@ -591,7 +591,7 @@ fn with_removals(db: &DB) -> Result<Vec<Span>, StoreError> {
 }
 
 fn file_failed(source: rocksdb::Error) -> StoreError {
-    engine("write a file of versions", source)
+    engine("write an SST file", source)
 }
 
 fn engine(tried: &'static str, source: rocksdb::Error) -> StoreError {

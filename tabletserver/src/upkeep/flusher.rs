@@ -129,7 +129,7 @@ impl Flusher {
     /// Notes how far the log reaches. Nothing waits for it.
     fn mark(&self) {
         if let Err(error) = self.oplog.mark() {
-            warn!(%error, "cannot note yet how far the log reaches");
+            warn!(%error, "cannot record the end position of the log yet");
         }
     }
 

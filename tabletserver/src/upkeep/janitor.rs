@@ -118,7 +118,7 @@ impl Janitor {
         {
             error!(
                 error = &error as &dyn std::error::Error,
-                "cannot record a retention; garbage stays meanwhile"
+                "cannot record a retention; garbage collection is delayed"
             );
             return;
         }

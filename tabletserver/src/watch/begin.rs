@@ -176,7 +176,7 @@ fn pieces_of(token: Option<&Token>, table: &TableInfo, range: &KeyRange) -> Resu
     let token = token.ok_or_else(|| no_token("it is empty"))?;
     if token.table != table.id {
         let name = &table.table.name;
-        return Err(no_token(&format!("it is from another table than the present {name:?}")));
+        return Err(no_token(&format!("it is from a different table than the current {name:?}")));
     }
     if !token.covers(range) {
         return Err(no_token("it is from a watch of other keys"));
@@ -248,7 +248,8 @@ impl Planning<'_> {
             }
             Start::Wait => {
                 let hint = format!(
-                    "the leader of tablet {} does not know yet whether everything up to {} is safe: try again",
+                    "the leader of tablet {} does not know yet whether everything up to {} is on enough \
+                     copies: try again",
                     self.tablet.id.0, seen_upto.0
                 );
                 return Err(ApiError::new(Reason::Unavailable, hint).with("tablet", self.tablet.id.0));

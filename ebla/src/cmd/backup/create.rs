@@ -28,8 +28,8 @@ pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
     if !backup.missing_server_ids.is_empty() {
         let servers: Vec<String> = backup.missing_server_ids.iter().map(u64::to_string).collect();
         note(&format!(
-            "warning: the backup lacks writes that only tablet servers {} have, which are cut off: bring them \
-             together with the others, then make another backup",
+            "warning: the backup lacks writes that only tablet servers {} have, which are cut off: \
+             reconnect them, then take another backup",
             servers.join(", ")
         ));
     }

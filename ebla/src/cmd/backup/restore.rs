@@ -17,8 +17,8 @@ pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
     }
     if !left_out.is_empty() {
         note(&format!(
-            "warning: not restored are {}: the target has no keys of these encrypted tables, so their \
-             values cannot be read",
+            "warning: skipped {}: the target has no keys of these encrypted tables, so their values cannot \
+             be read",
             left_out.join(", ")
         ));
     }

@@ -125,7 +125,7 @@ async fn compare_table(client: &Client, at: Hlc, wanted: &Wanted<'_>) -> anyhow:
 /// Why the rows of a table cannot be compared, if they cannot.
 async fn why_not(client: &Client, table: &TableEntry) -> anyhow::Result<Option<String>> {
     if table.settings.kind == "memory" {
-        return Ok(Some("it is a table in memory and may have lost rows since".to_owned()));
+        return Ok(Some("it is an in-memory table and may have lost rows since".to_owned()));
     }
     match client.admin().describe_table(&table.name).await {
         Ok(described) => {

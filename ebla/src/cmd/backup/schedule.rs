@@ -30,7 +30,7 @@ pub async fn run(global: &Global, command: Schedule) -> anyhow::Result<()> {
         }
         Schedule::Remove(args) => {
             connect(global, args.wait).await?.admin().remove_backup_schedule(&args.to).await?;
-            out.one(&removed_json(&args.to), || format!("no more backups to {}", args.to))
+            out.one(&removed_json(&args.to), || format!("removed the backup schedule to {}", args.to))
         }
     }
 }

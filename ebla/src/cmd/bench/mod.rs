@@ -121,7 +121,8 @@ async fn measure(
     let missed = work.pace.missed();
     if missed > 0 && worked.is_ok() {
         note(&format!(
-            "{missed} calls were due and not made, because no caller was free: give more --callers, or a lower --rate if the cluster is busy"
+            "{missed} scheduled calls were skipped because no caller was free: give more --callers, or a \
+             lower --rate if the cluster is busy"
         ));
     }
     worked.and_then(|()| work.tally.result())

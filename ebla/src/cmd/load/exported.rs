@@ -39,13 +39,13 @@ impl Cells<'_> {
         let value = match self.kind.trim().to_ascii_lowercase().as_str() {
             "" | BYTES => Value::Bytes(bytes(self.value)?),
             COUNTER => Value::Counter(unmarked(self.value).parse().map_err(|_| {
-                "the value of a counter is no signed 64-bit number: write all of its digits".to_owned()
+                "the value of a counter is not a signed 64-bit number: write all of its digits".to_owned()
             })?),
             _ => return Err(format!("{TYPE_COLUMN} is neither {BYTES} nor {COUNTER}: give one of them")),
         };
         let expires_ms = Some(unmarked(self.expires_ms)).filter(|text| !text.is_empty());
         let expires_ms = expires_ms.map(str::parse).transpose().map_err(|_| {
-            format!("{EXPIRY_COLUMN} is no number of milliseconds since 1970: write all of its digits")
+            format!("{EXPIRY_COLUMN} is not a number of milliseconds since 1970: write all of its digits")
         })?;
         Ok(LoadedRow { key: bytes(self.key)?, value, expires_ms })
     }

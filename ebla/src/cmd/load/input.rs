@@ -25,16 +25,21 @@ const NO_TEXT: [(&[u8], &str); 8] = [
     (b"\xd0\xcf\x11\xe0", "an Excel workbook: save it as CSV UTF-8"),
     (
         b"\x28\xb5\x2f\xfd",
-        "packed with zstd: unpack it, as with `zstd -dc FILE | ebla load TABLE - --format ...`",
+        "compressed with zstd: decompress it, for example with `zstd -dc FILE | ebla load TABLE - --format \
+         ...`",
     ),
     (
         b"BZh91AY&SY",
-        "packed with bzip2: unpack it, as with `bzip2 -dc FILE | ebla load TABLE - --format ...`",
+        "compressed with bzip2: decompress it, for example with `bzip2 -dc FILE | ebla load TABLE - \
+         --format ...`",
     ),
-    (GZIP, "packed with gzip more than twice: unpack it, as with `gzip -dc FILE`"),
-    (b"\xfd7zXZ\0", "packed with xz: unpack it, as with `xz -dc FILE | ebla load TABLE - --format ...`"),
-    (b"\xff\xfe\0\0", "UTF-32: convert it, as with `iconv -f UTF-32 -t UTF-8`"),
-    (b"\0\0\xfe\xff", "UTF-32: convert it, as with `iconv -f UTF-32 -t UTF-8`"),
+    (GZIP, "compressed with gzip more than twice: decompress it, for example with `gzip -dc FILE`"),
+    (
+        b"\xfd7zXZ\0",
+        "compressed with xz: decompress it, for example with `xz -dc FILE | ebla load TABLE - --format ...`",
+    ),
+    (b"\xff\xfe\0\0", "UTF-32: convert it, for example with `iconv -f UTF-32 -t UTF-8`"),
+    (b"\0\0\xfe\xff", "UTF-32: convert it, for example with `iconv -f UTF-32 -t UTF-8`"),
 ];
 
 /// What stands at this place of a tar archive, as POSIX and GNU write it. Text may have the letters there.
@@ -128,7 +133,7 @@ pub fn misleads(line: &[u8]) -> bool {
 fn no_text(head: &[u8]) -> Option<&'static str> {
     let (at, marks) = TAR;
     if head.get(at..).is_some_and(|rest| marks.iter().any(|mark| rest.starts_with(mark))) {
-        return Some("a tar archive: unpack it, as with `tar -xf FILE`, and load the files in it");
+        return Some("a tar archive: unpack it, for example with `tar -xf FILE`, and load the files in it");
     }
     NO_TEXT.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, what)| *what)
 }
@@ -161,7 +166,8 @@ impl Read for Unpacked {
                 }
             };
             if next.is_some_and(|byte| byte != GZIP[0]) {
-                let message = "something else follows the packed text: the file may be damaged; `gzip -dc FILE` shows what can be read";
+                let message = "other data follows the compressed stream: the file may be damaged; `gzip -dc \
+                    FILE` shows what can be read";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             }
             let ended = self.part.take().map(GzDecoder::into_inner);
@@ -293,7 +299,7 @@ mod tests {
             (&tar[..], "a tar archive"),
             (&gzip(&tar), "a tar archive"),
             (&gzip(&gzip(&gzip(b"id,v\n"))), "more than twice"),
-            (&[gzip(b"id,v\n"), b"id,v\n".to_vec()].concat(), "something else follows"),
+            (&[gzip(b"id,v\n"), b"id,v\n".to_vec()].concat(), "other data follows"),
             (b"PK\x03\x04.....", "save it as CSV"),
             (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
             (b"\x28\xb5\x2f\xfd....", "zstd -dc"),

@@ -82,7 +82,7 @@ impl Fields {
         string("ts")?.parse::<u64>().ok()?;
         let key = string("key")?;
         if object.get("value").is_none() && DELETED.iter().any(|name| object.get(name).is_some()) {
-            return Some(Err("a lost delete, which is no row: `ebla delete` repeats it".to_owned()));
+            return Some(Err("a lost delete, which is not a row: `ebla delete` repeats it".to_owned()));
         }
         let value = match string("value") {
             Some(text) => marked_bytes(object, "value", &text).map(|value| Value::Bytes(value.into())),

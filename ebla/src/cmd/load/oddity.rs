@@ -80,9 +80,10 @@ impl fmt::Display for Oddity {
             }
             Self::Columns => "the value has a TAB, which is loaded too: --format csv reads columns",
             Self::Header => "looks like a header but is loaded as a row: --format csv reads its field names",
-            Self::HeaderAgain => "stands below a line that repeats the header: such lines are skipped",
+            Self::HeaderAgain => "follows a line that repeats the header: such lines are skipped",
             Self::OtherHeader => {
-                "the key is the name of a column: if another header stands here, load the rows below it on their own"
+                "the key is the name of a column: if this is another header, load the rows below it on \
+                 their own"
             }
             Self::Title => "has no value, like a title, and is loaded as a row",
             Self::Rule => "the key has only dashes, like a line below a header, and is loaded as a row",

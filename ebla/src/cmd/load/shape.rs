@@ -57,7 +57,7 @@ impl Shape {
         let format = format.ok_or_else(|| {
             let hint = "give --format tsv, csv, jsonl or json";
             if args.file.as_os_str() == "-" {
-                return Failure::usage(format!("standard input has no name that says what it holds: {hint}"));
+                return Failure::usage(format!("cannot detect the format of standard input: {hint}"));
             }
             let name = args.file.display();
             Failure::usage(format!("the name {name} does not end in .tsv, .csv, .jsonl or .json: {hint}"))

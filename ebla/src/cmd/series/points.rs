@@ -84,13 +84,13 @@ pub fn point_text(notation: &Notation, series: &[u8], time_us: u64, values: &[f6
 pub fn read_line(line: &str) -> Result<SeriesPoints, String> {
     // Numbers stay text here: `serde_json` rounds some of them wrongly.
     let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(line)
-        .map_err(|error| format!("no JSON object ({error}): each line holds one"))?;
+        .map_err(|error| format!("not a JSON object ({error}): give one per line"))?;
     let (time, value) = (fields.remove("time"), fields.remove("value"));
     let others =
         fields.into_iter().map(|(name, raw)| (name, serde_json::from_str(raw.get()).unwrap_or(Json::Null)));
     let others = Json::Object(others.collect());
-    let series =
-        read_bytes(&others, "series").ok_or("the field \"series\" is no text as `ebla export` prints it")?;
+    let series = read_bytes(&others, "series")
+        .ok_or("the field \"series\" is not a string as `ebla export` prints it")?;
     let time = time.ok_or("there is no field \"time\"")?.get();
     let time_us = parse::time_us(serde_json::from_str::<String>(time).as_deref().unwrap_or(time))
         .map_err(|why| format!("the field \"time\": {why}"))?;
@@ -197,7 +197,7 @@ mod tests {
             (r#"{"series":"cpu","time":1796119200,"value":1e999}"#, "too large"),
             (r#"{"series":"cpu","time":1796119200,"value":[1,[2]]}"#, "not a number"),
             (r#"{"series":"cpu","time":1796119200,"value":null,"nan_bits":"3ff0000000000000"}"#, "nan_bits"),
-            (r#"[{"series":"cpu","time":"2026-12-01T10:00:00Z","value":1}]"#, "each line"),
+            (r#"[{"series":"cpu","time":"2026-12-01T10:00:00Z","value":1}]"#, "one per line"),
         ] {
             assert!(read_line(line).unwrap_err().contains(hint), "{line}");
         }

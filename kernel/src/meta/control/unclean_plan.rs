@@ -56,7 +56,9 @@ impl fmt::Display for UncleanRefusal {
             ),
             Self::BrieflyAway { tablet, server, address, away_ms } => write!(
                 f,
-                "server {} at {address} has the writes that tablet {} needs and has been offline for only {} s: to lose nothing, bring it back with its data; if it is gone for good, run this again {} s after it went offline",
+                "server {} at {address} has the writes that tablet {} needs and has been offline for only \
+                 {} s: to lose nothing, bring it back with its data; if it is permanently lost, run this \
+                 again {} s after it went offline",
                 server.0,
                 tablet.0,
                 away_ms / 1_000,
@@ -64,7 +66,9 @@ impl fmt::Display for UncleanRefusal {
             ),
             Self::NothingLeft(tablet) => write!(
                 f,
-                "no connected server has a copy of tablet {}: start one that `ebla tablet describe {}` names; if they are gone for good, see `ebla server declare-dead SERVER --dry-run`, or drop the table and restore it from a backup",
+                "no connected server has a copy of tablet {}: start one that `ebla tablet describe {}` \
+                 names; if they are permanently lost, see `ebla server declare-dead SERVER --dry-run`, or \
+                 drop the table and restore it from a backup",
                 tablet.0, tablet.0
             ),
         }

@@ -79,6 +79,6 @@ async fn send(answers: &Answers, lines: Vec<String>) -> bool {
 }
 
 fn unreadable(error: io::Error) -> Status {
-    let hint = format!("the audit log of this server cannot be read: {error}: look at its disk");
+    let hint = format!("the audit log of this server cannot be read: {error}: check its disk");
     ApiError::new(Reason::Internal, hint).into()
 }

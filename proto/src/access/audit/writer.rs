@@ -51,7 +51,7 @@ impl Writer {
             }
         };
         if let Err(error) = std::thread::Builder::new().name("ebla-audit".to_owned()).spawn(run) {
-            tracing::error!(%error, "the audit log has no thread: administrative calls are not written down");
+            tracing::error!(%error, "the audit log has no thread: administrative calls are not recorded");
         }
     }
 

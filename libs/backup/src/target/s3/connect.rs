@@ -151,7 +151,8 @@ async fn authorities(
 async fn certificates(path: &Path) -> Result<RootCertStore, TargetError> {
     let refused = |what: String| {
         TargetError::Refused(format!(
-            "the file of certificates {} {what}: give `ca=` or AWS_CA_BUNDLE a PEM file with the authority of the endpoint",
+            "the file of certificates {} {what}: give `ca=` or AWS_CA_BUNDLE a PEM file with the endpoint's \
+             CA certificate",
             path.display()
         ))
     };

@@ -40,12 +40,13 @@ where
         (_, SdkError::ConstructionFailure(_)) => TargetError::Refused(format!("{what}; check the URL")),
         _ if certificate::is_refused_by_proxy(error) => TargetError::Refused(what),
         _ if certificate::is_refused(error) => TargetError::Refused(format!(
-            "{what}; the certificate of the server is not trusted here: give `ca=` or AWS_CA_BUNDLE the file with its authority, for every process of Ebla"
+            "{what}; the certificate of the server is not trusted here: give `ca=` or AWS_CA_BUNDLE the \
+             file with its CA certificate, for every Ebla process"
         )),
         _ if has_no_credentials(error) => TargetError::Refused(format!(
-            "{what}; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, for every process of Ebla"
+            "{what}; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, for every Ebla process"
         )),
-        _ => TargetError::Unavailable(format!("{what}; check the server of the bucket and the network")),
+        _ => TargetError::Unavailable(format!("{what}; check the S3 server and the network")),
     }
 }
 

@@ -115,7 +115,8 @@ impl S3 {
                 Err(error) if tries >= S3_TRIES => {
                     let place = self.shown(name);
                     return Err(TargetError::Unavailable(format!(
-                        "cannot get {place}: the answer was cut off {tries} times ({error}); check the server of the bucket and the network"
+                        "cannot get {place}: the answer was cut off {tries} times ({error}); check the S3 \
+                         server and the network"
                     )));
                 }
                 Err(error) => debug!(name, %error, "an answer was cut off"),
@@ -209,7 +210,7 @@ impl Target for S3 {
         self.clock.now_ms().ok_or_else(|| {
             let what = format!("{} does not send its time", self.shown(""));
             TargetError::Refused(format!(
-                "{what}: its answers, or those of a proxy before it, have no Date header"
+                "{what}: its answers, or those of a proxy in front of it, have no Date header"
             ))
         })
     }

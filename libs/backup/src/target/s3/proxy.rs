@@ -54,7 +54,8 @@ impl Proxy {
     /// The error for the status 407.
     pub(super) fn wants_credentials(&self) -> ProxyRefusal {
         ProxyRefusal(format!(
-            "the proxy {} needs other credentials: give them in {} as http://USER:PASSWORD@HOST:PORT, for every process of Ebla",
+            "the proxy {} needs other credentials: give them in {} as http://USER:PASSWORD@HOST:PORT, for \
+             every Ebla process",
             self.uri, self.variable
         ))
     }
