@@ -14,10 +14,10 @@ use std::path::PathBuf;
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
 pub struct Content {
-    /// The bytes
+    /// The value or message
     #[arg(allow_hyphen_values = true, value_name = "VALUE")]
     pub value: Option<OsString>,
-    /// Take the bytes of this file instead, unchanged; - for standard input
+    /// Read the value from this file instead, byte for byte; - for stdin
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
 }
@@ -42,7 +42,8 @@ impl Content {
         match read {
             Ok(_) if bytes.len() <= VALUE_BYTES_MAX => Ok(bytes.into()),
             Ok(_) => Err(Failure::usage(format!(
-                "{shown} has more than {VALUE_BYTES_MAX} bytes, the limit of one value: cut it into several"
+                "{shown} has more than {VALUE_BYTES_MAX} bytes, the limit of one value: split it into \
+                 several"
             ))
             .into()),
             Err(error) => {
