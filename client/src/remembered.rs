@@ -25,13 +25,7 @@ pub(crate) async fn keep(path: PathBuf, mut addresses: watch::Receiver<Vec<Strin
 }
 
 fn write(path: &Path, text: &str) -> io::Result<()> {
-    let beside = beside(path);
-    let written = fs::write(&beside, text).and_then(|()| fs::rename(&beside, path));
-    if written.is_err() {
-        // It may not even be there.
-        let _ = fs::remove_file(&beside);
-    }
-    written
+    ebla_durable::replace_through(&beside(path), path, text.as_bytes())
 }
 
 /// Where a new content waits until it is whole: several clients may share a file.

@@ -17,7 +17,7 @@ use ebla_proto::shell;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
-use std::io::{BufReader, Read as _, Write as _};
+use std::io::{BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -240,19 +240,7 @@ pub fn group_of(data_dir: &Path) -> Option<BTreeMap<u64, String>> {
 /// Replaces a file so that after a crash either the old or the new content is there.
 pub(crate) fn write_durably(dir: &Path, name: &str, content: &[u8]) -> Result<(), Error> {
     let path = dir.join(name);
-    let temporary = dir.join(format!("{name}.tmp"));
-    let write = || -> std::io::Result<()> {
-        let mut file = File::create(&temporary)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        File::open(dir)?.sync_all()
-    };
-    write().map_err(|error| {
-        // A part of a file is of no use, and the disk may be full. The next try replaces what stays.
-        let _ = fs::remove_file(&temporary);
-        Error::io(format!("writing {}", path.display()))(error)
-    })
+    ebla_durable::replace(&path, content).map_err(Error::io(format!("writing {}", path.display())))
 }
 
 fn print_peers(peers: &BTreeMap<u64, String>) -> String {

@@ -196,9 +196,7 @@ impl Plan {
 
     fn write(&self, path: &Path) -> anyhow::Result<()> {
         let text = serde_json::to_string_pretty(self)?;
-        let next = path.with_extension("json.next");
-        fs::write(&next, text + "\n")
-            .and_then(|()| fs::rename(&next, path))
+        ebla_durable::replace(path, (text + "\n").as_bytes())
             .with_context(|| format!("cannot write {}", path.display()))
     }
 }

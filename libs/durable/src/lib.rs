@@ -1,1 +1,112 @@
-//! Files that are replaced whole or not at all.
+//! Replaces files so that they are there whole or not at all, also after a power cut.
+//!
+//! The new content goes into a temporary file in the same directory, `NAME.new`. That file is synced and renamed,
+//! and then the directory is synced. A failed write removes the temporary file, because the disk may be full. The
+//! next write replaces one that a crash has left.
+//!
+//! This crate knows nothing of what the files hold.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+/// Replaces the content of the file `path`, or creates it. Durable on return.
+///
+/// # Errors
+/// When a step fails. The file then has its old content or the new one.
+pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_through(&temporary(path), path, bytes)
+}
+
+/// As [`replace`], with a temporary file of the caller's choice: several writers may share `path`.
+///
+/// # Errors
+/// As [`replace`].
+pub fn replace_through(temporary: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut options = File::options();
+    put(options.create(true).truncate(true), (temporary, path), |file| file.write_all(bytes))
+}
+
+/// As [`replace`], for a file that only its owner may read.
+///
+/// # Errors
+/// As [`replace`].
+pub fn replace_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_private_with(path, |file| file.write_all(bytes))
+}
+
+/// As [`replace_private`], with the content that `write` puts into the new file.
+///
+/// # Errors
+/// As [`replace`], and that of `write`.
+pub fn replace_private_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    let temporary = temporary(path);
+    // A leftover may have another mode.
+    match fs::remove_file(&temporary) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => put(File::options().create_new(true).mode(0o600), (&temporary, path), write),
+    }
+}
+
+/// Renames the synced file or directory `new` to `path`, within one directory. Durable on return: a power cut
+/// undoes a rename whose directory is not synced.
+///
+/// # Errors
+/// When the rename or the sync fails.
+pub fn take_place(new: &Path, path: &Path) -> io::Result<()> {
+    fs::rename(new, path)?;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+fn temporary(path: &Path) -> PathBuf {
+    path.with_added_extension("new")
+}
+
+fn put(
+    options: &mut OpenOptions,
+    (temporary, path): (&Path, &Path),
+    write: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
+    let written = options.write(true).open(temporary).and_then(|mut file| {
+        write(&mut file)?;
+        file.sync_all()
+    });
+    written.and_then(|()| take_place(temporary, path)).inspect_err(|_| {
+        // It may not be there.
+        let _ = fs::remove_file(temporary);
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    fn names(dir: &Path) -> Vec<String> {
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    }
+
+    #[test]
+    fn a_leftover_neither_stays_nor_lends_its_content_or_mode() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.key");
+        for write in [replace, replace_private] {
+            fs::write(dir.path().join("a.key.new"), "a long leftover").unwrap();
+            write(&path, b"new").unwrap();
+            assert_eq!((fs::read(&path).unwrap(), names(dir.path())), (b"new".into(), vec!["a.key".into()]));
+        }
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_failed_write_leaves_the_old_content_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("A");
+        replace(&path, b"old").unwrap();
+        let full = |file: &mut File| file.write_all(b"ne").and(Err(ErrorKind::StorageFull.into()));
+        assert_eq!(replace_private_with(&path, full).unwrap_err().kind(), ErrorKind::StorageFull);
+        assert_eq!((fs::read(&path).unwrap(), names(dir.path())), (b"old".into(), vec!["A".into()]));
+    }
+}

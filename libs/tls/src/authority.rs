@@ -23,9 +23,7 @@ use rcgen::{
     KeyUsagePurpose, date_time_ymd,
 };
 use rustls::pki_types::{CertificateDer, ServerName};
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -50,8 +48,11 @@ impl Made {
     }
 
     fn write(&self, certificate: &str, key: &str) -> Result<(), Error> {
-        write(&self.key, key, 0o600)?;
-        write(&self.certificate, certificate, 0o644)
+        let failed = |path: &Path, source| Error::Write { path: path.to_owned(), source };
+        ebla_durable::replace_private(&self.key, key.as_bytes())
+            .map_err(|source| failed(&self.key, source))?;
+        ebla_durable::replace(&self.certificate, certificate.as_bytes())
+            .map_err(|source| failed(&self.certificate, source))
     }
 }
 
@@ -250,20 +251,4 @@ fn params(hosts: Vec<String>, name: &str, until: SystemTime) -> Result<Certifica
     let name: String = name.chars().take(COMMON_NAME_CHARS_MAX).collect();
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)
-}
-
-/// Puts a file in the place of another one as a whole.
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
-    let next = path.with_extension("next");
-    let written = || -> io::Result<()> {
-        // A leftover may have another mode.
-        if next.exists() {
-            fs::remove_file(&next)?;
-        }
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&next)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&next, path)
-    };
-    written().map_err(|source| Error::Write { path: path.to_owned(), source })
 }

@@ -675,7 +675,7 @@ mod tests {
         let mut bench = Bench::new(100);
         bench.lead();
         bench.turn();
-        let name = format!("{:020}-{:020}.snapshot.tmp", 3, bench.node.raw.raft.term);
+        let name = format!("{:020}-{:020}.snapshot.new", 3, bench.node.raw.raft.term);
         std::os::unix::fs::symlink("/dev/full", bench.dir.path().join("snapshots").join(name)).unwrap();
         bench.hear(3, MessageType::MsgAppendResponse, 3);
         assert_eq!((bench.node.applied, bench.node.raw.store().snapshot_index()), (3, 2));

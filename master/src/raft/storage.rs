@@ -185,12 +185,10 @@ impl Storage {
     fn take_incoming(&self) -> Result<(), Error> {
         let path = self.snapshot_path(self.snapshot);
         let doing = || format!("writing {}", path.display());
-        match fs::rename(self.snapshot_dir.join(incoming_name(self.snapshot)), &path) {
-            Ok(()) => {}
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(Error::io(doing())(error)),
+        match ebla_durable::take_place(&self.snapshot_dir.join(incoming_name(self.snapshot)), &path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            renamed => renamed.map_err(Error::io(doing())),
         }
-        fs::File::open(&self.snapshot_dir).and_then(|dir| dir.sync_all()).map_err(Error::io(doing()))
     }
 
     /// Makes an empty log one that has begun. It comes before this master joins its group: from then on

@@ -8,8 +8,8 @@
 //! A file with any other content, or one that cannot be read, counts as `required`.
 
 use super::gate::Mode;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write as _};
+use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 const FILE: &str = "AUTH";
@@ -47,15 +47,7 @@ pub fn record_mode(data_dir: &Path, mode: Mode) {
     if fs::read(&path).is_ok_and(|recorded| recorded == text.as_bytes()) {
         return;
     }
-    let write = || -> io::Result<()> {
-        let next = path.with_extension("new");
-        let mut file = File::create(&next)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&next, &path)?;
-        File::open(data_dir)?.sync_all()
-    };
-    if let Err(error) = write() {
+    if let Err(error) = ebla_durable::replace(&path, text.as_bytes()) {
         let path = path.display();
         tracing::error!(%path, %error, "cannot record whether tokens are required: give --auth at the next start");
     }

@@ -12,7 +12,7 @@ use ebla_proto::clock::whole_ms;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
@@ -104,12 +104,10 @@ impl Record {
 
     /// Replaces the file; durable on return.
     pub(super) fn write(&self, data_dir: &Path) -> io::Result<()> {
-        let path = data_dir.join(FILE);
-        let beside = path.with_extension("new");
-        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
-        file.write_all(&durable_file::frame(FORMAT, &borsh::to_vec(&(file_id(&file)?, self))?))?;
-        file.sync_all()?;
-        durable_file::take_place(&beside, &path)
+        durable_file::replace_private_with(&data_dir.join(FILE), |file| {
+            let content = borsh::to_vec(&(file_id(file)?, self))?;
+            file.write_all(&durable_file::frame(FORMAT, &content))
+        })
     }
 
     /// Removes the file; durable on return. That works on a full disk, too.

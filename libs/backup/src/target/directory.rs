@@ -273,10 +273,9 @@ impl Beside {
     fn finish(mut self) -> Result<(), TargetError> {
         let named = |error| failed("write", &self.path, &error);
         self.file.sync_all().map_err(named)?;
-        fs::rename(&self.beside, &self.path).map_err(named)?;
+        ebla_durable::take_place(&self.beside, &self.path).map_err(named)?;
         self.is_finished = true;
-        let folder = self.path.parent().ok_or(ErrorKind::InvalidInput.into());
-        folder.and_then(sync_folder).map_err(|error| failed("sync", &self.path, &error))
+        Ok(())
     }
 }
 
