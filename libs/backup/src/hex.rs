@@ -1,17 +1,7 @@
 //! Bytes as hexadecimal digits in JSON.
 
-use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
-
+pub(crate) use ::hex::{deserialize, serialize};
 pub(crate) use ebla_proto::hex::{from_hex, to_hex};
-
-pub(crate) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&to_hex(bytes))
-}
-
-pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    from_hex(&text).ok_or_else(|| D::Error::custom("not hexadecimal digits"))
-}
 
 /// The same of bytes that may be none.
 pub(crate) mod option {
