@@ -26,7 +26,7 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::shape::shape;
 use ebla_proto::v1;
 use ebla_proto::v1::kv_service_client::KvServiceClient;
-use ebla_tls::{TlsSettings, Transport};
+use ebla_tls::{Network, TlsSettings, Transport};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -47,6 +47,7 @@ pub struct Builder {
     credential: Result<Credential, ApiError>,
     remember: Option<PathBuf>,
     zone: Option<String>,
+    network: Option<Network>,
 }
 
 impl Builder {
@@ -102,6 +103,14 @@ impl Builder {
         self
     }
 
+    /// Connects through the network of an embedded database. Programs get such a builder from `ebla-embedded`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(mut self, network: Network) -> Self {
+        self.network = Some(network);
+        self
+    }
+
     /// Connects to the first endpoint that answers.
     ///
     /// # Errors
@@ -113,7 +122,7 @@ impl Builder {
         }
         let credential = self.credential.map_err(Error::from_api)?;
         let transport = Transport::of_client(self.tls.as_ref()).map_err(|error| unusable(&error))?;
-        let transport = transport.showing(credential);
+        let transport = transport.showing(credential).within(self.network);
         let mut shared = Shared::new(self.endpoints.clone(), transport.clone(), self.zone.clone());
         let mut failed = Vec::new();
         if let Err(error) = shared.reach_one(&self.endpoints, &mut failed, self.timeout).await {
@@ -438,6 +447,7 @@ impl Client {
             credential: Ok(Credential::default()),
             remember: None,
             zone: None,
+            network: None,
         }
     }
 

@@ -51,8 +51,9 @@ pub fn start_again(error: &anyhow::Error, times_max: u32) {
 
 /// Whether a server had started, and its next start replaces damaged files. A start that fails has tried that.
 fn may_mend(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<Died>().is_some()
-        && error.downcast_ref::<Error>().is_some_and(Error::is_mended_by_a_start)
+    let has_died =
+        error.is::<Died>() || matches!(error.downcast_ref(), Some(ebla_embedded::Error::Died { .. }));
+    has_died && error.chain().filter_map(|cause| cause.downcast_ref()).any(Error::is_mended_by_a_start)
 }
 
 /// The same arguments, without the one that people give for a single start.

@@ -4,21 +4,21 @@
 use crate::cli::{AuthMode, Global, MasterKeys};
 use crate::exit::Failure;
 use anyhow::Context as _;
+use ebla_embedded::roles::{ADMIN_TOKEN, Directory};
 use ebla_keys::KeySource;
-use ebla_proto::access::{AdminSecrets, Credential, Mode, random_secret};
-use ebla_proto::hex::to_hex;
+use ebla_proto::access::{AdminSecrets, Credential, Mode};
 use encoding_rs::UTF_8;
 use std::env::VarError;
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 
 /// Name of the variable that may hold a token.
 const VARIABLE: &str = "EBLA_TOKEN";
 
 /// File below the directory of `ebla dev` with the secret of its servers.
-pub const DEV_FILE: &str = "admin.token";
+pub const DEV_FILE: &str = ADMIN_TOKEN;
 
 impl From<AuthMode> for Mode {
     fn from(mode: AuthMode) -> Self {
@@ -85,7 +85,9 @@ impl Secrets {
     pub fn of_dev(dir: &Path, auth: AuthMode) -> anyhow::Result<Self> {
         match auth {
             AuthMode::Off => Ok(Self::default()),
-            AuthMode::Optional | AuthMode::Required => Self::read("--data-dir", &dev_file(dir)?),
+            AuthMode::Optional | AuthMode::Required => {
+                Self::read("--data-dir", &Directory(dir).admin_token()?)
+            }
         }
     }
 
@@ -98,21 +100,9 @@ impl Secrets {
     }
 }
 
-/// The file with the secret of a cluster in one process, which is made when it is missing.
-fn dev_file(dir: &Path) -> anyhow::Result<PathBuf> {
-    let path = dir.join(DEV_FILE);
-    if fs::exists(&path).unwrap_or(false) {
-        return Ok(path);
-    }
-    let (secret, _) = random_secret().context("the system's random number generator failed")?;
-    write_secret(&path, &to_hex(&secret))?;
-    Ok(path)
-}
-
 /// Makes a file with a secret that only this user can read.
 pub fn write_secret(path: &Path, secret: &str) -> anyhow::Result<()> {
-    let made = File::options().write(true).create_new(true).mode(0o600).open(path);
-    let written = made.and_then(|mut file| writeln!(file, "{secret}").and_then(|()| file.sync_all()));
+    let written = ebla_durable::create_private(path, format!("{secret}\n").as_bytes());
     written.with_context(|| format!("cannot write {}", path.display()))
 }
 
@@ -166,8 +156,8 @@ mod tests {
     #[test]
     fn a_secret_comes_out_of_a_file() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dev_file(dir.path()).unwrap();
-        assert_eq!(dev_file(dir.path()).unwrap(), path);
+        let path = Directory(dir.path()).admin_token().unwrap();
+        assert_eq!(Directory(dir.path()).admin_token().unwrap(), path);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let flags = ["--token-file", path.to_str().unwrap()];
         assert_eq!(token(&global(&flags)).unwrap().unwrap().trim().len(), 64);

@@ -24,7 +24,7 @@ use crate::service::peer_reports::PeerProtection;
 use crate::service::warning_counts;
 use ebla_kernel::meta::State;
 use ebla_proto::access::Gate;
-use ebla_tls::Transport;
+use ebla_tls::{Listener, Network, Transport};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -32,7 +32,6 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -77,7 +76,7 @@ struct Opened {
     storage: Storage,
     state: State,
     forming: Forming,
-    listener: TcpListener,
+    listener: Listener,
 }
 
 impl Master {
@@ -88,9 +87,17 @@ impl Master {
     /// # Errors
     /// [`Error`] when the configuration, the data directory or a peer speaks against it.
     pub async fn start(config: Config) -> Result<Self, Error> {
+        Self::start_within(config, None).await
+    }
+
+    /// As [`Master::start`], inside the network of an embedded database if there is one.
+    ///
+    /// # Errors
+    /// As [`Master::start`].
+    pub async fn start_within(config: Config, network: Option<Network>) -> Result<Self, Error> {
         config.check()?;
         let transport = Transport::of_server(config.tls.as_ref(), config.address())?;
-        let transport = transport.showing(config.credential.clone());
+        let transport = transport.showing(config.credential.clone()).within(network);
         let dir = DataDir::open(&config.data_dir)?;
         let Opened { identity, storage, state, forming, listener } =
             open(&config, &dir, &transport).await.inspect_err(|_| dir.discard_if_unused())?;
@@ -107,7 +114,7 @@ impl Master {
         outbox.follow(config.id, &roster.all());
         config.peers.iter().for_each(|(id, address)| outbox.suggest(*id, address));
         let mut tasks = JoinSet::new();
-        let address = listener.local_addr().map_err(Error::io("reading its own address"))?;
+        let address = listener.address().map_err(Error::io("reading its own address"))?;
         let (stopping, stop) = watch::channel(false);
         let known = (Arc::clone(&roster), Arc::clone(&keys));
         let (controller, sender, events) =
@@ -220,11 +227,13 @@ impl Master {
     }
 
     /// Resolves when the master has failed and the process must end.
-    pub async fn failed(&self) -> Error {
+    pub fn failed(&self) -> impl Future<Output = Error> + use<> {
         let mut failure = self.failure.subscribe();
-        match failure.wait_for(Option::is_some).await {
-            Ok(error) => error.clone().map_or(Error::ThreadEnded, Error::Failed),
-            Err(_) => Error::ThreadEnded,
+        async move {
+            match failure.wait_for(Option::is_some).await {
+                Ok(error) => error.clone().map_or(Error::ThreadEnded, Error::Failed),
+                Err(_) => Error::ThreadEnded,
+            }
         }
     }
 
@@ -257,7 +266,7 @@ async fn open(config: &Config, dir: &DataDir, transport: &Transport) -> Result<O
     }
     // A master that has waited to join may hold its port for another moment.
     let patience = if is_new { STOP_TIMEOUT } else { Duration::ZERO };
-    let listener = listen(config.bound_address(), patience).await?;
+    let listener = listen(transport, config.bound_address(), patience).await?;
     Ok(Opened { identity, storage, state, forming, listener })
 }
 

@@ -25,20 +25,22 @@ use ebla_proto::v1::meta_raft_service_server::MetaRaftServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::server_control_service_server::ServerControlServiceServer;
 use ebla_proto::v1::upgrade_service_server::UpgradeServiceServer;
-use ebla_tls::{Transport, enter};
+use ebla_tls::{Listener, Transport, enter};
 use std::io::ErrorKind;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
 
 /// Takes a port. Its former holder may need up to `patience` to release it.
-pub(crate) async fn listen(address: &str, patience: Duration) -> Result<TcpListener, Error> {
+pub(crate) async fn listen(
+    transport: &Transport,
+    address: &str,
+    patience: Duration,
+) -> Result<Listener, Error> {
     let begun = Instant::now();
     loop {
-        match TcpListener::bind(address).await {
+        match transport.listen(address).await {
             Err(error) if error.kind() == ErrorKind::AddrInUse && begun.elapsed() < patience => {
                 tokio::time::sleep(PORT_RETRY).await;
             }
@@ -55,9 +57,9 @@ pub(crate) async fn serve_waiting(
     access: &Access,
     transport: &Transport,
     stop: watch::Receiver<bool>,
-    listener: TcpListener,
+    listener: Listener,
 ) -> Result<(), Error> {
-    let streams = TcpIncoming::from(listener).with_nodelay(Some(true));
+    let streams = listener.incoming().map_err(Error::io("watching its port"))?;
     let incoming = transport.welcome(enter(access.gate.lobby().clone(), streams));
     let (_, health_service) = tonic_health::server::health_reporter();
     Server::builder()
@@ -76,11 +78,11 @@ pub(crate) async fn serve(
     events: Events,
     directory_id: u64,
     joined: bool,
-    listener: TcpListener,
+    listener: Listener,
 ) -> Result<(), Error> {
     let (stop, transport) = (stopped(shared.stopping.clone()), shared.transport.clone());
     let gate = shared.access.gate.clone();
-    let streams = TcpIncoming::from(listener).with_nodelay(Some(true));
+    let streams = listener.incoming().map_err(Error::io("watching its port"))?;
     let incoming = transport.welcome(enter(gate.lobby().clone(), streams));
     let (health, health_service) = tonic_health::server::health_reporter();
     let admin = AdminServiceServer::new(Admin { shared: shared.clone(), events: events.clone() })

@@ -12,6 +12,19 @@ pub fn is_wildcard(address: &str) -> bool {
     host.split('.').all(is_zero) || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_unspecified())
 }
 
+/// The address of a role inside an embedded database. `number` counts from 1.
+#[must_use]
+pub fn memory(number: usize) -> String {
+    format!("memory:{number}")
+}
+
+/// Whether an address is that of a role inside an embedded database. A host may be called `memory`, too, but its
+/// ports are higher.
+#[must_use]
+pub fn is_memory(address: &str) -> bool {
+    address.strip_prefix("memory:").is_some_and(|number| matches!(number.parse(), Ok(1..1024_u16)))
+}
+
 /// The cause of a failed bind, and the next step. `flag` sets the address, and `advertise` the one for others.
 #[must_use]
 pub fn bind_advice(error: &io::Error, flag: &str, advertise: &str) -> String {

@@ -18,12 +18,10 @@
 use crate::limits;
 use ebla_proto::access::{Line, Lobby, Newcomer};
 use ebla_proto::line;
-use ebla_tls::{Arrival, Connection, Transport};
+use ebla_tls::{Arrival, Connection, Detached, Listener, Socket, Transport};
 use std::io;
-use std::net::TcpStream as Detached;
 use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
@@ -46,7 +44,7 @@ type ToPromises = mpsc::Sender<Arrival>;
 /// The door, and where those go who come in by it.
 pub struct FrontDoor {
     /// Where to accept.
-    pub listener: std::net::TcpListener,
+    pub listener: Listener,
     lobby: Lobby,
     ways: Ways,
 }
@@ -78,15 +76,16 @@ pub struct PromiseConnections(mpsc::Receiver<Arrival>);
 
 /// A door on `listener` that leads into a lobby.
 #[must_use]
-pub fn open(
-    listener: std::net::TcpListener,
-    lobby: Lobby,
-) -> (FrontDoor, MainConnections, PromiseConnections) {
+pub fn open(listener: impl Into<Listener>, lobby: Lobby) -> (FrontDoor, MainConnections, PromiseConnections) {
     let (to_grpc, grpc) = mpsc::channel(limits::CONNECTIONS_AT_THE_DOOR_MAX);
     let (to_lines, lines) = mpsc::channel(limits::CONNECTIONS_AT_THE_DOOR_MAX);
     let (to_peer_lines, peer_lines) = mpsc::channel(limits::CONNECTIONS_AT_THE_DOOR_MAX);
     let (to_promises, promises) = mpsc::channel(limits::CONNECTIONS_AT_THE_DOOR_MAX);
-    let door = FrontDoor { listener, lobby, ways: Ways { to_grpc, to_lines, to_peer_lines, to_promises } };
+    let door = FrontDoor {
+        listener: listener.into(),
+        lobby,
+        ways: Ways { to_grpc, to_lines, to_peer_lines, to_promises },
+    };
     let main =
         MainConnections { grpc: Unclaimed(grpc), lines: Unclaimed(lines), peer_lines: Unclaimed(peer_lines) };
     (door, main, PromiseConnections(promises))
@@ -96,7 +95,7 @@ impl Unclaimed {
     /// Connections as [`Transport::welcome`] takes them; belongs to the runtime that polls it.
     pub fn into_stream(self) -> impl Stream<Item = io::Result<Arrival>> {
         let known = |(stream, newcomer): (Detached, Newcomer)| -> io::Result<Arrival> {
-            Ok((TcpStream::from_std(stream)?, newcomer))
+            Ok((stream.attach()?, newcomer))
         };
         ReceiverStream::new(self.0).map(known)
     }
@@ -138,10 +137,10 @@ impl FrontDoor {
     /// # Errors
     /// When the listener cannot be used.
     pub async fn run(self) -> io::Result<()> {
-        let listener = TcpListener::from_std(self.listener)?;
-        loop {
-            let stream = match listener.accept().await {
-                Ok((stream, _)) => stream,
+        let mut incoming = self.listener.incoming()?;
+        while let Some(accepted) = incoming.next().await {
+            let stream = match accepted {
+                Ok(stream) => stream,
                 Err(error) => {
                     warn!(%error, "cannot accept a connection");
                     self.lobby.make_room();
@@ -157,11 +156,11 @@ impl FrontDoor {
                 }
             });
         }
+        Ok(())
     }
 }
 
 async fn let_in((mut stream, mut newcomer): Arrival, ways: &Ways) -> io::Result<()> {
-    stream.set_nodelay(true)?;
     let way = tokio::select! {
         way = way_of(&mut stream, ways) => way?,
         _ = &mut newcomer => return Err(io::Error::other("closed to admit a newer connection")),
@@ -170,7 +169,7 @@ async fn let_in((mut stream, mut newcomer): Arrival, ways: &Ways) -> io::Result<
         }
     };
     match way {
-        Some(Way::Main(place)) => place.send((stream.into_std()?, newcomer)),
+        Some(Way::Main(place)) => place.send((stream.detach()?, newcomer)),
         Some(Way::Promises(place)) => place.send((stream, newcomer)),
         None => {}
     }
@@ -184,12 +183,9 @@ enum Way<'a> {
 }
 
 /// Where the first bytes of a connection lead. None: nowhere, or the server ends.
-async fn way_of<'a>(stream: &mut TcpStream, ways: &'a Ways) -> io::Result<Option<Way<'a>>> {
-    let mut first = [0];
-    if stream.peek(&mut first).await? == 0 {
-        return Ok(None);
-    }
-    if first[0] != PROMISES[0] {
+async fn way_of<'a>(stream: &mut Socket, ways: &'a Ways) -> io::Result<Option<Way<'a>>> {
+    let Some(first) = stream.peek().await? else { return Ok(None) };
+    if first != PROMISES[0] {
         return Ok(ways.to_grpc.reserve().await.ok().map(Way::Main));
     }
     let mut preface = [0; PROMISES.len()];
@@ -215,6 +211,7 @@ pub async fn connect_for_promises(transport: &Transport, endpoint: &Endpoint) ->
 mod tests {
     use super::*;
     use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpStream;
 
     /// What came in by a new door: the first bytes of each connection, by where it went.
     async fn door(places: usize) -> (std::net::SocketAddr, MainConnections, PromiseConnections) {

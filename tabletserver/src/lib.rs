@@ -33,6 +33,7 @@
 //! | `disk.rs`, `full_disk/` | how full the disk is, and whether it answers; writes that wait for space |
 //! | `access.rs`, `sealed/` | the access tokens: known to the gate, kept on disk; encrypted tables |
 //! | `front_door.rs` | the one port: connections go to their thread |
+//! | `open_files.rs` | closing the files of a server that has ended, in a process that goes on |
 //! | `identity.rs`, `durable_file.rs` | the identity of a data directory, and its lock; files replaced as a whole |
 //! | `marks.rs`, `witness.rs` | how far log and registry must reach at the next start, by own notes and as others know |
 //! | `instruction_tests.rs` | pieces of work whose instructions `make instructions` counts |
@@ -67,6 +68,7 @@ pub mod limits;
 mod logs;
 mod marks;
 mod master_link;
+mod open_files;
 pub mod oplog;
 mod owed;
 mod pipeline;
@@ -102,4 +104,6 @@ pub use backup::{BackupRow, BackupTable};
 pub use budget::MemoryShares;
 pub use config::{Config, ScrubRate};
 pub use error::Error;
+pub use limits::{MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN};
+pub use open_files::OpenFiles;
 pub use server::TabletServer;

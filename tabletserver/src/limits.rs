@@ -361,6 +361,9 @@ pub const MASTERS_HEARD_WITHIN: Duration = Duration::from_secs(5);
 /// Longest wait for what is in flight when the server stops.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How often an embedded server that has ended checks whether its tasks still use its files.
+pub const CLOSE_LOOK_EVERY: Duration = Duration::from_millis(1);
+
 /// Epochs that a copy's record lists: as many as copies tell each other. Older ones are of
 /// no use once their entries are purged.
 pub const EPOCHS_KEPT: usize = ebla_kernel::limits::HELLO_EPOCHS_MAX;

@@ -21,6 +21,7 @@ use crate::master_link::{
     self, Introduction, Journal, Link, Masters, Registration, Session, forward_outward, keep_journal,
     open_session,
 };
+use crate::open_files::OpenFiles;
 use crate::owed::Owed;
 use crate::pipeline::{
     Apply, Control, Cutter, Log, LogDisk, Outward, Requests, Sequencer, SequencerHandle, SequencerParts,
@@ -51,7 +52,7 @@ use ebla_inspect::stay_out_of_profiles;
 use ebla_kernel::ids::{Incarnation, ServerId, ServerRun, TabletId};
 use ebla_proto::access::Gate;
 use ebla_proto::v1;
-use ebla_tls::Transport;
+use ebla_tls::{Listener, Network, Transport};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -59,7 +60,6 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tracing::{error, info, warn};
 
@@ -68,6 +68,7 @@ pub struct TabletServer {
     address: SocketAddr,
     dir: Arc<Mutex<DataDir>>,
     node: Arc<Node>,
+    files: OpenFiles,
     resumption: Arc<Resumption>,
     registered: Arc<AtomicBool>,
     stop: Arc<AtomicBool>,
@@ -104,14 +105,20 @@ impl TabletServer {
     /// # Errors
     /// When the directory cannot be used or the address cannot be listened on.
     pub async fn start(config: Config) -> Result<Self, Error> {
+        Self::start_within(config, None).await
+    }
+
+    /// As [`TabletServer::start`], inside the network of an embedded database if there is one.
+    ///
+    /// # Errors
+    /// As [`TabletServer::start`].
+    pub async fn start_within(config: Config, network: Option<Network>) -> Result<Self, Error> {
         let advertised = config.advertise.as_ref().unwrap_or(&config.listen);
         let transport = Transport::of_server(config.tls.as_ref(), advertised)?;
-        let transport = transport.showing(config.credential.clone());
+        let transport = transport.showing(config.credential.clone()).within(network);
         let listen_error = |source| Error::Listen { listen: config.listen.clone(), source };
-        let listener = TcpListener::bind(&config.listen).await.map_err(listen_error)?;
-        let address = listener.local_addr().map_err(listen_error)?;
-        // It goes to the runtime of another thread.
-        let listener = listener.into_std().map_err(listen_error)?;
+        let listener = transport.listen(&config.listen).await.map_err(listen_error)?;
+        let address = listener.address().map_err(listen_error)?;
         master_link::check_not_removed(&config.data_dir)?;
         reserve::give(&config.data_dir);
         let opened = damage::open_or_replace(&config, &transport).await.map_err(Error::of_start)?;
@@ -125,7 +132,7 @@ impl TabletServer {
     fn run(
         config: Config,
         opened: Opened,
-        (listener, address): (std::net::TcpListener, SocketAddr),
+        (listener, address): (Listener, SocketAddr),
         transport: Transport,
     ) -> Self {
         let failed = Arc::new(Failure::default());
@@ -153,6 +160,7 @@ impl TabletServer {
         let mut server = Self {
             address,
             dir: Arc::clone(&opened.dir),
+            files: OpenFiles::of(&node, &opened),
             node,
             resumption: Arc::new(resumption),
             registered: Arc::default(),
@@ -314,13 +322,22 @@ impl TabletServer {
     }
 
     /// Resolves when the server must end, with the reason.
-    pub async fn failed(&self) -> Error {
-        loop {
-            self.failed.told.notified().await;
-            if let Some(error) = self.failed.first.lock().expect("no holder of this lock panics").take() {
-                return error;
+    pub fn failed(&self) -> impl Future<Output = Error> + use<> {
+        let failed = Arc::clone(&self.failed);
+        async move {
+            loop {
+                failed.told.notified().await;
+                if let Some(error) = failed.first.lock().expect("no holder of this lock panics").take() {
+                    return error;
+                }
             }
         }
+    }
+
+    /// Its files, for a process that goes on after the server has ended and must know when they are closed.
+    #[must_use]
+    pub fn open_files(&self) -> OpenFiles {
+        self.files.clone()
     }
 
     /// Ends a server that has failed with `error`. One that the masters refused at its first start leaves its
@@ -338,7 +355,7 @@ impl TabletServer {
     ///
     /// # Errors
     /// When what is in flight cannot be finished in time; nothing acknowledged is lost.
-    pub async fn stop(self) -> Result<(), Error> {
+    pub async fn stop(mut self) -> Result<(), Error> {
         hand_over(&self.node).await;
         self.node.stopping.store(true, Ordering::Relaxed);
         let (done, finished) = oneshot::channel();
@@ -346,34 +363,47 @@ impl TabletServer {
         if tokio::time::timeout(limits::STOP_TIMEOUT, finished).await.is_err() {
             warn!("in-flight writes did not finish in time; the next start replays them");
         }
-        let _ = self.ending.send(true);
-        self.stop.store(true, Ordering::Relaxed);
-        self.threads.iter().chain([&self.compaction]).for_each(|thread| thread.thread().unpark());
-        for task in self.tasks {
+        self.tell_to_end();
+        for task in self.tasks.drain(..) {
             let _ = tokio::time::timeout(limits::STOP_TIMEOUT, task).await;
         }
-        let _ = self.node.sequencer.control.send(Control::Stop);
-        self.node.stop_waiting();
-        self.node.journals.end(&self.node);
-        let (threads, (flusher, stops_flusher), compaction) = (self.threads, self.flusher, self.compaction);
-        let (store, resumption) = (Arc::clone(&self.node.reader.store), self.resumption);
-        let joined = tokio::task::spawn_blocking(move || {
-            let are_well = threads.into_iter().map(JoinHandle::join).all(|joined| joined.is_ok());
-            stops_flusher.store(true, Ordering::Relaxed);
-            flusher.thread().unpark();
-            let are_well = flusher.join().is_ok() && are_well;
-            resumption.finish();
-            // Everything is flushed; a compaction may take long and is not waited for.
-            store.end();
-            are_well && compaction.join().is_ok()
-        });
-        match joined.await {
+        match tokio::task::spawn_blocking(move || self.join_threads(Resumption::finish)).await {
             Ok(true) => {
                 info!("stopped cleanly");
                 Ok(())
             }
             Ok(false) | Err(_) => Err(Error::Fatal { what: "shutdown".to_owned() }),
         }
+    }
+
+    /// Ends at once, and blocks until its threads have ended. The next start recovers as after a crash.
+    pub fn crash(self) {
+        self.node.stopping.store(true, Ordering::Relaxed);
+        self.tell_to_end();
+        self.join_threads(|_| {});
+    }
+
+    /// Tells the tasks to end, and the threads that look after the stores.
+    fn tell_to_end(&self) {
+        let _ = self.ending.send(true);
+        self.stop.store(true, Ordering::Relaxed);
+        self.threads.iter().chain([&self.compaction]).for_each(|thread| thread.thread().unpark());
+    }
+
+    /// Ends the pipeline and waits for all threads. Calls `flushed` after the last flush. False if one panicked.
+    fn join_threads(self, flushed: impl FnOnce(&Resumption)) -> bool {
+        let _ = self.node.sequencer.control.send(Control::Stop);
+        self.node.stop_waiting();
+        self.node.journals.end(&self.node);
+        let are_well = self.threads.into_iter().map(JoinHandle::join).all(|joined| joined.is_ok());
+        let (flusher, stops_flusher) = self.flusher;
+        stops_flusher.store(true, Ordering::Relaxed);
+        flusher.thread().unpark();
+        let are_well = flusher.join().is_ok() && are_well;
+        flushed(&self.resumption);
+        // Everything is flushed; a compaction may take long and is not waited for.
+        self.node.reader.store.end();
+        are_well && self.compaction.join().is_ok()
     }
 }
 

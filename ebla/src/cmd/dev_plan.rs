@@ -6,9 +6,9 @@
 use crate::cli::{Dev, port_of};
 use crate::exit::Failure;
 use anyhow::{Context as _, bail};
-use ebla_proto::address::{bind_advice, is_wildcard};
+use ebla_embedded::roles::{Addresses, Directory};
+use ebla_proto::address::{bind_advice, is_memory, is_wildcard};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -40,8 +40,10 @@ impl Plan {
         let path = args.data_dir.join(FILE);
         let kept = read(&path)?;
         let mut plan = kept.clone().unwrap_or(Self { masters: Vec::new(), servers: Vec::new() });
-        // The group of masters is what its members say, whatever happened to the file.
-        if let Some(group) = group(&args.data_dir) {
+        // The group of masters is what its members say, whatever happened to the file. One that was embedded
+        // has no address yet.
+        let group = Directory(&args.data_dir).group().filter(|group| !group.values().any(|at| is_memory(at)));
+        if let Some(group) = group {
             plan.masters = group.into_values().collect();
         }
         // First, so that a second start is told that the first one runs.
@@ -84,16 +86,10 @@ impl Plan {
 
     /// Removes the plan of a first start that has failed before it founded a cluster: it would fix the flags.
     pub fn forget_unused(data_dir: &Path) {
-        if group(data_dir).is_none() {
+        if Directory(data_dir).group().is_none() {
             // There may be none.
             let _ = fs::remove_file(data_dir.join(FILE));
         }
-    }
-
-    /// Addresses of the masters by id, in the order of their folders. A master that `ebla masters rebuild` has
-    /// made has a new id.
-    pub fn peers(&self, data_dir: &Path) -> BTreeMap<u64, String> {
-        group(data_dir).unwrap_or_else(|| (1..).zip(self.masters.iter().cloned()).collect())
     }
 
     /// Address of the first master.
@@ -104,14 +100,17 @@ impl Plan {
     /// The group of masters is fixed when it is formed, and servers hold rows.
     fn check(&self, args: &Dev, is_kept: bool) -> anyhow::Result<()> {
         let (masters, servers) = (self.masters.len() as u64, self.servers.len() as u64);
-        if !is_kept {
-            return Ok(());
-        }
-        if args.masters.is_some_and(|wanted| wanted != masters) {
+        let formed = Directory(&args.data_dir).group().map(|group| group.len() as u64);
+        let masters = formed.or(is_kept.then_some(masters));
+        if let Some(masters) = masters.filter(|masters| args.masters.is_some_and(|wanted| wanted != *masters))
+        {
             let hint = format!(
                 "the data directory has {masters} masters, and that number is fixed: leave --masters out or use another --data-dir"
             );
             return Err(Failure::usage(hint).into());
+        }
+        if !is_kept {
+            return Ok(());
         }
         if args.servers.is_some_and(|wanted| wanted < servers) {
             let hint = format!(
@@ -140,8 +139,7 @@ impl Plan {
     fn fill(&mut self, args: &Dev) -> anyhow::Result<()> {
         let masters = args.masters.unwrap_or((self.masters.len() as u64).max(MASTERS_DEFAULT));
         // Servers that have run hold rows, whatever happened to the file.
-        let has_run = |number: &u64| args.data_dir.join(format!("server-{number}")).is_dir();
-        let ran = (1..).take_while(has_run).count() as u64;
+        let ran = Directory(&args.data_dir).servers() as u64;
         let known = ran.max(self.servers.len() as u64);
         let servers = args.servers.unwrap_or(if known == 0 { SERVERS_DEFAULT } else { known }).max(ran);
         // Held until all are found, so that no port is found twice.
@@ -201,9 +199,10 @@ impl Plan {
     }
 }
 
-/// The masters as the first of them knows them, if it has run before.
-fn group(data_dir: &Path) -> Option<BTreeMap<u64, String>> {
-    ebla_master::group_of(&data_dir.join("master-1")).filter(|group| !group.is_empty())
+impl From<Plan> for Addresses {
+    fn from(Plan { masters, servers }: Plan) -> Self {
+        Self { masters, servers }
+    }
 }
 
 /// The host in HOST:PORT, with the brackets of IPv6.
@@ -291,14 +290,14 @@ mod tests {
     fn a_master_that_was_rebuilt_has_its_new_id() {
         let dir = tempfile::tempdir().unwrap();
         let made = Plan::load_or_make(&args(dir.path())).unwrap();
-        assert_eq!(made.peers(dir.path()), BTreeMap::from([(1, made.endpoint().to_owned())]));
+        assert_eq!(Directory(dir.path()).group(), None);
         let master = dir.path().join("master-1");
         fs::create_dir(&master).unwrap();
         let identity = format!("format 1\nid 2\npeers 2={}\ndirectory 0a\ngroup 2=0a\n", made.endpoint());
         fs::write(master.join("IDENTITY"), identity).unwrap();
         let again = Plan::load_or_make(&args(dir.path())).unwrap();
         assert_eq!(again, made);
-        assert_eq!(again.peers(dir.path()), BTreeMap::from([(2, made.endpoint().to_owned())]));
+        assert_eq!(Directory(dir.path()).group(), Some([(2, made.endpoint().to_owned())].into()));
     }
 
     #[test]

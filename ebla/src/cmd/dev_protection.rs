@@ -6,8 +6,8 @@ use crate::cli::{Auth, AuthMode, Dev, Global};
 use crate::credential::{DEV_FILE, Secrets};
 use crate::exit::Failure;
 use anyhow::Context as _;
-use ebla_client::Builder;
-use ebla_proto::access::{Mode, STAYS_CLOSED, recorded_mode};
+use ebla_embedded::roles::{self, Directory};
+use ebla_proto::access::STAYS_CLOSED;
 use ebla_proto::shell;
 use ebla_tls::{Authority, TlsSettings, host_of};
 use std::collections::BTreeSet;
@@ -38,7 +38,7 @@ impl Protection {
         let auth = match args.auth.auth {
             Some(given) => given,
             None if args.secure => AuthMode::Required,
-            None if required_tokens(&dir) => {
+            None if Directory(&dir).required_tokens() => {
                 tracing::warn!("{STAYS_CLOSED}");
                 AuthMode::Required
             }
@@ -66,42 +66,16 @@ impl Protection {
         had_any && self.tls.is_none() && self.auth == AuthMode::Off
     }
 
-    /// The same master with this protection.
-    pub fn of_master(&self, config: ebla_master::Config) -> ebla_master::Config {
-        ebla_master::Config {
+    /// This protection as the roles take it.
+    pub fn of_roles(&self) -> roles::Protection {
+        roles::Protection {
             tls: self.tls.clone(),
             auth: self.auth.into(),
-            is_auth_given: true,
-            admin_secrets: self.secrets.accepted.clone(),
-            credential: self.secrets.shown.clone(),
+            accepted: self.secrets.accepted.clone(),
+            shown: self.secrets.shown.clone(),
             audit_keys: self.flags.audit_keys,
             unauthenticated_connections: self.flags.unauthenticated_connections,
-            ..config
         }
-    }
-
-    /// The same tablet server with this protection.
-    pub fn of_server(&self, config: ebla_tabletserver::Config) -> ebla_tabletserver::Config {
-        ebla_tabletserver::Config {
-            tls: self.tls.clone(),
-            auth: self.auth.into(),
-            is_auth_given: true,
-            credential: self.secrets.shown.clone(),
-            audit_keys: self.flags.audit_keys,
-            unauthenticated_connections: self.flags.unauthenticated_connections,
-            ..config
-        }
-    }
-
-    /// A client that the cluster lets in.
-    pub fn of_client(&self, mut builder: Builder) -> Builder {
-        if let Some(tls) = &self.tls {
-            builder = builder.tls(tls.clone());
-        }
-        if let Some(secret) = self.secrets.accepted.first() {
-            builder = builder.token(secret);
-        }
-        builder
     }
 
     /// The flags with which a command reaches the cluster.
@@ -131,14 +105,6 @@ impl Protection {
         }
         lines.concat()
     }
-}
-
-/// Whether the last start required tokens. Release 0.2.0 recorded no mode, but its roles had a secret only if
-/// they asked for tokens.
-fn required_tokens(dir: &Path) -> bool {
-    let modes = ["master-1", "master-2", "master-3", "server-1"].map(|role| recorded_mode(&dir.join(role)));
-    modes.contains(&Some(Mode::Required))
-        || (modes.iter().all(Option::is_none) && ebla_tabletserver::had_admin_secrets(&dir.join("server-1")))
 }
 
 /// The certificates that the flags name.

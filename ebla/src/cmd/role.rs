@@ -22,7 +22,7 @@ use tokio::time::Instant;
 const READINESS_EVERY: Duration = Duration::from_millis(100);
 
 /// A role as the binary drives it.
-pub trait Role: Sized {
+trait Role: Sized {
     /// What people call it.
     const NAME: &'static str;
     /// Where it serves.

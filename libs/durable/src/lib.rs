@@ -49,6 +49,18 @@ pub fn replace_private_with(path: &Path, write: impl FnOnce(&mut File) -> io::Re
     }
 }
 
+/// Creates a file that only its owner may read, and syncs it.
+///
+/// # Errors
+/// `AlreadyExists` when there is one, which stays as it is; or when a step fails.
+pub fn create_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(|_| {
+        // A part of the content would pass for all of it.
+        let _ = fs::remove_file(path);
+    })
+}
+
 /// Renames the synced file or directory `new` to `path`, within one directory. Durable on return: a power cut
 /// undoes a rename whose directory is not synced.
 ///

@@ -10,6 +10,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Stands in the place of what may be a secret.
 const HIDDEN: &str = "(hidden)";
@@ -45,10 +46,19 @@ struct Start {
     number: u64,
 }
 
-/// Notes the version and the time. Call it when the process begins.
+/// Whether the process is a server of Ebla, and not a program that embeds one.
+static IS_OURS: AtomicBool = AtomicBool::new(false);
+
+/// Notes the version and the time. Call it when the process begins. Without it the process belongs to a program
+/// that embeds Ebla: its arguments stay hidden, and nobody may take a profile, which needs a signal handler.
 pub fn begin(version: &'static str) {
+    IS_OURS.store(true, Ordering::Relaxed);
     // A second beginning changes nothing.
     let _ = START.set(Start::now(version));
+}
+
+pub(crate) fn is_ours() -> bool {
+    IS_OURS.load(Ordering::Relaxed)
 }
 
 impl Start {
@@ -58,7 +68,7 @@ impl Start {
     }
 
     fn of_this_process() -> &'static Self {
-        START.get_or_init(|| Self::now("unknown"))
+        START.get_or_init(|| Self::now(env!("CARGO_PKG_VERSION")))
     }
 }
 
@@ -76,12 +86,13 @@ pub fn facts() -> Json {
     let bytes = |name| number_behind(&status, name).map(|kib| kib * 1024);
     let line_of = |path| fs::read_to_string(path).ok().map(|text| text.trim().to_owned());
     let disk = statvfs(data_dir(std::env::args_os()).as_path()).ok();
+    let arguments = std::env::args_os().take(if is_ours() { usize::MAX } else { 1 });
     json!({
         "version": start.version,
         "process": std::process::id(),
         "started": time_text(start.at_ms),
         "now": time_text(wall_ms()),
-        "arguments": without_secrets(std::env::args_os().map(|text| text.to_string_lossy().into_owned())),
+        "arguments": without_secrets(arguments.map(|text| text.to_string_lossy().into_owned())),
         "variables": variables(std::env::vars_os().map(|(name, value)| {
             (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())
         })),

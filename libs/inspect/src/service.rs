@@ -3,7 +3,7 @@
 use crate::limits::PIECE_BYTES;
 use crate::log::LastLines;
 use crate::metrics;
-use crate::process::{facts, number};
+use crate::process::{facts, is_ours, number};
 use crate::profile::{ProfileError, profile};
 use bytes::Bytes;
 use ebla_kernel::text::hide_keys;
@@ -46,6 +46,11 @@ impl DebugService for Inspection {
 
 async fn answer(request: &InspectRequest, answers: &Answers) -> Result<(), ApiError> {
     if request.profile_ms > 0 {
+        if !is_ours() {
+            let hint =
+                "this server is embedded in another program: profile that program, for example with perf";
+            return Err(ApiError::new(Reason::BadRequest, hint));
+        }
         let taken = profile(Duration::from_millis(request.profile_ms)).await.map_err(refusal)?;
         send(answers, "profile.folded", taken).await;
         return Ok(());

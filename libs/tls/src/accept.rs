@@ -1,4 +1,4 @@
-//! The accepting side: from TCP streams to connections that carry requests.
+//! The accepting side: from sockets to connections that carry requests.
 //!
 //! One port takes plain and encrypted connections. A TLS record begins with 0x16, and nothing else that Ebla
 //! speaks does. Where TLS is required, the server still accepts a plain connection, so that
@@ -11,12 +11,14 @@ use crate::connection::Connection;
 use crate::judge::Standing;
 use crate::limits::{CONNECTIONS_READY_MAX, HANDSHAKE_TIMEOUT, REFUSED_PAUSE};
 use crate::settings::Mode;
+use crate::socket::{Listener, Socket, Source};
 use crate::transport::{Live, Transport};
 use ebla_proto::access::{Lobby, Newcomer};
+use ebla_proto::address::is_memory;
 use futures::stream::{BoxStream, StreamExt as _};
 use std::io;
 use std::sync::Arc;
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -31,16 +33,16 @@ const TLS_RECORD: u8 = 0x16;
 pub type Connections = BoxStream<'static, io::Result<Connection>>;
 
 /// An accepted stream, and its place in the lobby of the server.
-pub type Arrival = (TcpStream, Newcomer);
+pub type Arrival = (Socket, Newcomer);
 
 /// Gives each accepted stream a place in the lobby. When the system accepts no more, because too many files
 /// are open, the lobby closes its oldest connection.
 pub fn enter(
     lobby: Lobby,
-    streams: impl Stream<Item = io::Result<TcpStream>> + Send + 'static,
+    streams: impl Stream<Item = io::Result<impl Into<Socket>>> + Send + 'static,
 ) -> impl Stream<Item = io::Result<Arrival>> + Send + 'static {
     streams.map(move |stream| match stream {
-        Ok(stream) => Ok((stream, lobby.enter())),
+        Ok(stream) => Ok((stream.into(), lobby.enter())),
         Err(error) => {
             lobby.make_room();
             Err(error)
@@ -49,6 +51,18 @@ pub fn enter(
 }
 
 impl Transport {
+    /// Takes `address`: HOST:PORT, or `memory:N` in the network of an embedded database.
+    ///
+    /// # Errors
+    /// When the address cannot be bound.
+    pub async fn listen(&self, address: &str) -> io::Result<Listener> {
+        if let Some(network) = self.network.as_ref().filter(|_| is_memory(address)) {
+            return network.listen(address);
+        }
+        let source = Source::Tcp(TcpListener::bind(address).await?.into_std()?);
+        Ok(Listener { source, network: self.network.clone() })
+    }
+
     /// Makes connections of accepted streams, for as long as the result is polled. Call it in the runtime
     /// that serves them.
     #[must_use]
@@ -66,7 +80,7 @@ impl Transport {
     /// When the hand-shake fails or takes too long.
     pub async fn welcome_web(&self, stream: TcpStream) -> io::Result<Connection> {
         let Some(live) = &self.live else { return Ok(Connection::plain(stream)) };
-        match timeout(HANDSHAKE_TIMEOUT, live.shake_web(stream)).await {
+        match timeout(HANDSHAKE_TIMEOUT, live.shake_web(stream.into())).await {
             Ok(shaken) => shaken,
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         }
@@ -120,18 +134,14 @@ async fn welcome_all(
 }
 
 /// Whether the first byte of a connection is one of TLS.
-async fn begins_with_tls(stream: &TcpStream) -> io::Result<bool> {
-    let mut first = [0];
-    if stream.peek(&mut first).await? == 0 {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok(first[0] == TLS_RECORD)
+async fn begins_with_tls(stream: &mut Socket) -> io::Result<bool> {
+    Ok(stream.peek().await?.ok_or(io::ErrorKind::UnexpectedEof)? == TLS_RECORD)
 }
 
 impl Live {
     /// Brings a new connection to where it carries requests; none when it does not get there.
-    async fn greet(&self, stream: TcpStream, mut newcomer: Newcomer) -> Option<Connection> {
-        let address = stream.peer_addr().ok()?.ip();
+    async fn greet(&self, stream: Socket, mut newcomer: Newcomer) -> Option<Connection> {
+        let address = stream.peer_address()?.ip();
         let shaken = tokio::select! {
             shaken = timeout(HANDSHAKE_TIMEOUT, self.shake_hands(stream)) => shaken,
             _ = &mut newcomer => {
@@ -157,18 +167,18 @@ impl Live {
         None
     }
 
-    async fn shake_web(&self, stream: TcpStream) -> io::Result<Connection> {
+    async fn shake_web(&self, mut stream: Socket) -> io::Result<Connection> {
         let material = self.material.load_full();
         let Some(server) = &material.server else { return Ok(Connection::plain(stream)) };
-        if !begins_with_tls(&stream).await? {
+        if !begins_with_tls(&mut stream).await? {
             return Ok(Connection::plain(stream));
         }
         let stream = TlsAcceptor::from(Arc::clone(&server.web)).accept(stream).await?;
         Ok(Connection::encrypted(stream.into(), Standing::Anonymous))
     }
 
-    async fn shake_hands(&self, stream: TcpStream) -> io::Result<Connection> {
-        if !begins_with_tls(&stream).await? {
+    async fn shake_hands(&self, mut stream: Socket) -> io::Result<Connection> {
+        if !begins_with_tls(&mut stream).await? {
             let connection = Connection::plain(stream).counted();
             self.note_plain(&connection);
             return Ok(connection);

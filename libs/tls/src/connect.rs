@@ -3,9 +3,12 @@
 use crate::connection::Connection;
 use crate::fault::{is_plain, of_handshake};
 use crate::judge::Standing;
+use crate::network::Network;
 use crate::settings::Mode;
+use crate::socket::Socket;
 use crate::transport::{Live, Transport};
 use ebla_proto::access::Line;
+use ebla_proto::address::is_memory;
 use futures::future::{BoxFuture, FutureExt as _};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
@@ -15,7 +18,6 @@ use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Endpoint, Uri};
 use tower::{Service, ServiceExt as _};
@@ -46,7 +48,7 @@ impl Transport {
         endpoint: &Endpoint,
         preface: &'static [u8],
     ) -> Result<Line, ConnectError> {
-        let connected = if self.live.is_none() && preface.is_empty() {
+        let connected = if self.is_ordinary(endpoint) && preface.is_empty() {
             endpoint.connect().await
         } else {
             endpoint.connect_with_connector(self.connector(preface)).await
@@ -86,16 +88,26 @@ impl Transport {
     /// A connection that is made when it is first used, and again after a loss.
     #[must_use]
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Line {
-        let channel = match &self.live {
-            None => endpoint.connect_lazy(),
-            Some(_) => endpoint.connect_with_connector_lazy(self.connector(&[])),
+        let channel = if self.is_ordinary(endpoint) {
+            endpoint.connect_lazy()
+        } else {
+            endpoint.connect_with_connector_lazy(self.connector(&[]))
         };
         self.credential.on(channel)
     }
 
-    fn connector(&self, preface: &'static [u8]) -> Connector {
-        Connector { live: self.live.clone(), preface }
+    /// Whether plain TCP is the way to a server, which tonic connects by itself.
+    fn is_ordinary(&self, endpoint: &Endpoint) -> bool {
+        self.live.is_none() && self.network.is_none() && !is_memory(authority(endpoint.uri()))
     }
+
+    fn connector(&self, preface: &'static [u8]) -> Connector {
+        Connector { live: self.live.clone(), network: self.network.clone(), preface }
+    }
+}
+
+fn authority(uri: &Uri) -> &str {
+    uri.authority().map_or("", |authority| authority.as_str())
 }
 
 /// The deepest cause, such as "Connection refused", which the outer layers hide.
@@ -112,6 +124,7 @@ pub fn innermost(error: &dyn Error) -> String {
 #[derive(Clone)]
 struct Connector {
     live: Option<Arc<Live>>,
+    network: Option<Network>,
     preface: &'static [u8],
 }
 
@@ -134,21 +147,21 @@ impl Connector {
     async fn open(&self, uri: &Uri) -> Result<Connection, BoxError> {
         let stream = self.dial(uri).await?;
         let Some(live) = &self.live else { return Ok(Connection::plain(stream)) };
-        let address = uri.authority().map(ToString::to_string).unwrap_or_default();
+        let address = authority(uri);
         let error = match live.encrypt(stream, uri.host().unwrap_or_default()).await {
             Ok(connection) => return Ok(connection),
             Err(error) => error,
         };
-        let why = of_handshake(&error, &address);
+        let why = of_handshake(&error, address);
         match live.settings.mode {
             Mode::Required => {
-                if live.said.is_due(&address) {
+                if live.said.is_due(address) {
                     info!(%address, %why, "no encrypted connection to a server");
                 }
                 Err(why.into())
             }
             Mode::Optional => {
-                if !is_plain(&error) && live.said.is_due(&address) {
+                if !is_plain(&error) && live.said.is_due(address) {
                     warn!(%address, %why, "TLS failed and is optional: this connection is not encrypted");
                 }
                 Ok(Connection::plain(self.dial(uri).await?))
@@ -157,17 +170,33 @@ impl Connector {
     }
 
     /// A stream that has said its preface.
-    async fn dial(&self, uri: &Uri) -> Result<TcpStream, BoxError> {
-        let mut http = HttpConnector::new();
-        http.set_nodelay(true);
-        let mut stream = http.oneshot(uri.clone()).await?.into_inner();
-        stream.write_all(self.preface).await?;
-        Ok(stream)
+    async fn dial(&self, uri: &Uri) -> Result<Socket, BoxError> {
+        let mut socket = match &self.network {
+            Some(network) => match network.connect(authority(uri)).await? {
+                Some(pipe) => pipe,
+                None => network.adopt(dial_tcp(uri).await?),
+            },
+            // A directory that was embedded may still name such an address. No resolver is asked for it.
+            None if is_memory(authority(uri)) => {
+                return Err(
+                    "only the program that embeds this database can reach it: open it with `listen`".into()
+                );
+            }
+            None => dial_tcp(uri).await?,
+        };
+        socket.write_all(self.preface).await?;
+        Ok(socket)
     }
 }
 
+async fn dial_tcp(uri: &Uri) -> Result<Socket, BoxError> {
+    let mut http = HttpConnector::new();
+    http.set_nodelay(true);
+    Ok(http.oneshot(uri.clone()).await?.into_inner().into())
+}
+
 impl Live {
-    async fn encrypt(&self, stream: TcpStream, host: &str) -> io::Result<Connection> {
+    async fn encrypt(&self, stream: Socket, host: &str) -> io::Result<Connection> {
         let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']').to_owned())
             .map_err(io::Error::other)?;
         let config = Arc::clone(&self.material.load().client);

@@ -2,6 +2,7 @@
 
 use crate::certificate::{Identity, Role};
 use crate::judge::Standing;
+use crate::socket::Socket;
 use crate::trial::Trial;
 use ebla_proto::access::{self, Newcomer, Proof, Visitor};
 use std::io;
@@ -10,7 +11,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tonic::Extensions;
 use tonic::transport::server::Connected;
@@ -78,21 +78,22 @@ pub struct Connection {
 }
 
 enum Line {
-    Plain(TcpStream),
-    Encrypted(Box<TlsStream<TcpStream>>),
+    Plain(Socket),
+    Encrypted(Box<TlsStream<Socket>>),
 }
 
 impl Connection {
     /// A connection in plain text.
     #[must_use]
-    pub fn plain(stream: TcpStream) -> Self {
-        let address = stream.peer_addr().ok();
+    pub fn plain(stream: impl Into<Socket>) -> Self {
+        let stream = stream.into();
+        let address = stream.peer_address();
         Self::new(Line::Plain(stream), address, Standing::Plain)
     }
 
     /// An encrypted connection after its hand-shake.
-    pub(crate) fn encrypted(stream: TlsStream<TcpStream>, standing: Standing) -> Self {
-        let address = stream.get_ref().0.peer_addr().ok();
+    pub(crate) fn encrypted(stream: TlsStream<Socket>, standing: Standing) -> Self {
+        let address = stream.get_ref().0.peer_address();
         Self::new(Line::Encrypted(Box::new(stream)), address, standing)
     }
 

@@ -11,6 +11,7 @@
 //! | `settings.rs`, `limits.rs`, `error.rs` | paths and mode; every bound with its reason; errors |
 //! | `transport.rs`, `material.rs` | certificates that follow their files; from files to hand-shakes |
 //! | `accept.rs`, `connect.rs`, `connection.rs` | both ends of a connection, and the connection itself |
+//! | `socket.rs`, `network.rs` | TCP or pipes below a connection; the connections of an embedded database |
 //! | `trial.rs` | a connection until its first allowed call |
 //! | `one_task.rs` | the futures of a connection in one task |
 //! | `judge.rs`, `certificate.rs`, `reading.rs` | judge the certificate of a client; its holder; read it |
@@ -40,11 +41,13 @@ mod guard;
 mod judge;
 pub mod limits;
 mod material;
+mod network;
 mod one_task;
 #[cfg(any(test, feature = "server"))]
 mod reading;
 mod said;
 mod settings;
+mod socket;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -84,6 +87,8 @@ pub use connection::{Connection, Peer, address_of, peer_at_gate};
 pub use error::Error;
 pub use guard::{Guard, Guarded, REFUSED};
 pub use judge::Standing;
+pub use network::Network;
 pub use one_task::OneTask;
 pub use settings::{Mode, OwnFiles, TlsSettings};
+pub use socket::{Detached, Listener, Socket};
 pub use transport::{Transport, host_of};

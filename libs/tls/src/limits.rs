@@ -43,3 +43,6 @@ pub const BEGINS_BEFORE: Duration = Duration::from_secs(24 * 3600);
 /// Turns in which the task of a connection polls what its own futures have woken, before other tasks run.
 /// A message needs two or three.
 pub const CONNECTION_TURNS_MAX: usize = 32;
+
+/// Bytes that each direction of a pipe buffers, about as much as a TCP socket on loopback.
+pub const PIPE_BYTES: usize = 256 * 1024;

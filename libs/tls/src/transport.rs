@@ -8,6 +8,7 @@
 use crate::error::Error;
 use crate::limits::LOOK_EVERY;
 use crate::material::{Files, Material, Side};
+use crate::network::Network;
 use crate::said::{Complaint, Said};
 use crate::settings::{Mode, TlsSettings};
 use arc_swap::ArcSwap;
@@ -25,6 +26,8 @@ pub struct Transport {
     pub(crate) live: Option<Arc<Live>>,
     /// The access token that goes with each call of this process.
     pub(crate) credential: Credential,
+    /// That of an embedded database; none: TCP alone.
+    pub(crate) network: Option<Network>,
 }
 
 /// Certificates in use.
@@ -65,13 +68,19 @@ impl Transport {
         let Some(settings) = settings else { return Ok(Self::default()) };
         let live = Arc::new(Live::load(settings.clone(), side)?);
         tokio::spawn(keep_fresh(Arc::downgrade(&live)));
-        Ok(Self { live: Some(live), credential: Credential::default() })
+        Ok(Self { live: Some(live), ..Self::default() })
     }
 
     /// The same with an access token for the calls of this process.
     #[must_use]
     pub fn showing(self, credential: Credential) -> Self {
         Self { credential, ..self }
+    }
+
+    /// The same inside the network of an embedded database, if there is one.
+    #[must_use]
+    pub fn within(self, network: Option<Network>) -> Self {
+        Self { network, ..self }
     }
 
     /// What a server with this transport asks of its callers, for the masters.

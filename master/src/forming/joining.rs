@@ -41,7 +41,7 @@ pub(crate) async fn join(
     waiting: &Identity,
     transport: &Transport,
 ) -> Result<Identity, Error> {
-    let listener = listen(config.bound_address(), Duration::ZERO).await?;
+    let listener = listen(transport, config.bound_address(), Duration::ZERO).await?;
     let view = View::new(State::default());
     let access = Access::new(config, &Arc::new(Liveness::new()), &view);
     let (stopping, stop) = watch::channel(false);

@@ -1,0 +1,172 @@
+//! The options of a database, and the settings of its roles that follow from them.
+
+use crate::closing::Closing;
+use crate::database::Database;
+use crate::directory::Directory;
+use crate::error::Error;
+use crate::settings::{Addresses, Protection, Settings};
+use ebla_keys::KeySource;
+use ebla_proto::access::{AdminSecrets, Credential, Mode};
+use ebla_proto::address::{is_wildcard, memory};
+use ebla_tabletserver::{MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN};
+use ebla_tls::{Network, TlsSettings};
+use std::fs;
+use std::path::PathBuf;
+
+/// The options of a [`Database`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Builder {
+    dir: PathBuf,
+    memory: u64,
+    listen: Option<String>,
+    advertise: Option<String>,
+    tls: Option<TlsSettings>,
+    auth: Option<Mode>,
+    key_file: Option<PathBuf>,
+    accepts_loss: bool,
+}
+
+impl Builder {
+    pub(crate) fn new(dir: PathBuf) -> Self {
+        let (listen, advertise, tls, auth, key_file) = (None, None, None, None, None);
+        Self {
+            dir,
+            memory: MEMORY_BYTES_DEFAULT,
+            listen,
+            advertise,
+            tls,
+            auth,
+            key_file,
+            accepts_loss: false,
+        }
+    }
+
+    /// Bytes for caches and buffers: 512 MiB by default, and at least 32 MiB.
+    pub fn memory(self, bytes: u64) -> Self {
+        Self { memory: bytes, ..self }
+    }
+
+    /// Also serves other processes: the master at this HOST:PORT, and the tablet server at the next port.
+    pub fn listen(self, address: impl Into<String>) -> Self {
+        Self { listen: Some(address.into()), ..self }
+    }
+
+    /// The host name or IP address at which clients reach the ports of [`listen`](Self::listen), if it is another
+    /// one. It is required with `0.0.0.0`.
+    pub fn advertise(self, host: impl Into<String>) -> Self {
+        Self { advertise: Some(host.into()), ..self }
+    }
+
+    /// Encrypts the ports of [`listen`](Self::listen), as `--tls-ca`, `--tls-cert` and `--tls-key` do. Without ports
+    /// it has no effect.
+    pub fn tls(self, settings: TlsSettings) -> Self {
+        Self { tls: Some(settings), ..self }
+    }
+
+    /// Whether callers need access tokens, as with `--auth`. The file `admin.token` in the directory has a secret
+    /// that allows everything. By default a directory requires tokens if it did at its last start.
+    pub fn auth(self, mode: Mode) -> Self {
+        Self { auth: Some(mode), ..self }
+    }
+
+    /// The file with the master keys of encrypted tables, as with `--key-file`.
+    pub fn key_file(self, path: impl Into<PathBuf>) -> Self {
+        Self { key_file: Some(path.into()), ..self }
+    }
+
+    /// Serves what is left when the disk has lost the end of the log, as with `--accept-loss`. Use it for one start,
+    /// and only after an error has asked for it.
+    pub fn accept_loss(self) -> Self {
+        Self { accepts_loss: true, ..self }
+    }
+
+    /// Starts the database on the caller's tokio runtime, and waits until every table serves.
+    ///
+    /// # Errors
+    /// [`Error::InUse`] at once if the directory is open already. Otherwise when an option, the directory or a port
+    /// cannot be used.
+    pub async fn open(self) -> Result<Database, Error> {
+        let settings = self.settings()?;
+        Closing::wait(&settings.data_dir).await;
+        // In a task: a start that is cancelled halfway could leave threads behind.
+        match tokio::spawn(Database::start(settings)).await {
+            Ok(started) => started,
+            Err(error) => Err(Error::Stop(error.into())),
+        }
+    }
+
+    fn settings(self) -> Result<Settings, Error> {
+        if self.memory < MEMORY_BYTES_MIN {
+            let (bytes, least) = (self.memory, MEMORY_BYTES_MIN >> 20);
+            return Err(Error::Option(format!(
+                "memory({bytes}) is too little: give at least {least} << 20 bytes"
+            )));
+        }
+        // A directory of `ebla dev` may have more roles.
+        let directory = Directory(&self.dir);
+        let masters = directory.group().map_or(1, |group| group.len());
+        let (bound, advertised) = self.addresses(masters, directory.servers().max(1))?;
+        let made = fs::create_dir_all(&self.dir).and_then(|()| self.dir.canonicalize());
+        let data_dir = made.map_err(Error::file(&self.dir))?;
+        let protection = self.protection(Directory(&data_dir))?;
+        Ok(Settings {
+            data_dir,
+            peers: advertised.masters.clone(),
+            bound,
+            advertised,
+            memory: self.memory,
+            protection,
+            keys: self.key_file.map(KeySource::File),
+            accepts_loss: self.accepts_loss,
+            network: Some(if self.listen.is_some() { Network::with_tcp() } else { Network::isolated() }),
+        })
+    }
+
+    /// Where the roles listen, and what they advertise.
+    fn addresses(&self, masters: usize, servers: usize) -> Result<(Addresses, Addresses), Error> {
+        let all = |address: &dyn Fn(usize) -> String| Addresses {
+            masters: (0..masters).map(address).collect(),
+            servers: (masters..masters + servers).map(address).collect(),
+        };
+        let Some(listen) = &self.listen else {
+            let pipes = all(&|index| memory(index + 1));
+            return Ok((pipes.clone(), pipes));
+        };
+        let ports = 1..=usize::from(u16::MAX) + 1 - masters - servers;
+        let parts = listen.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let Some((host, port)) = parts.filter(|(host, port)| !host.is_empty() && ports.contains(port)) else {
+            let last = ports.end();
+            return Err(Error::Option(format!(
+                "listen({listen:?}) is not HOST:PORT: give a port from 1 to {last}"
+            )));
+        };
+        let told = self.advertise.as_deref().unwrap_or(host);
+        if told.rsplit(']').next().is_some_and(|rest| rest.contains(':')) {
+            let hint = "give a host without a port, and an IPv6 address in brackets";
+            return Err(Error::Option(format!("clients cannot connect to {told:?}: {hint}")));
+        }
+        let at = |host| all(&|index| format!("{host}:{}", port + index));
+        if is_wildcard(&format!("{told}:{port}")) {
+            let hint = "call advertise() with a host at which they reach this machine";
+            return Err(Error::Option(format!("clients cannot connect to {told:?}: {hint}")));
+        }
+        Ok((at(host), at(told)))
+    }
+
+    fn protection(&self, directory: Directory<'_>) -> Result<Protection, Error> {
+        let tls = self.tls.clone().filter(|_| self.listen.is_some());
+        let auth =
+            self.auth.unwrap_or_else(|| if directory.required_tokens() { Mode::Required } else { Mode::Off });
+        if auth == Mode::Off {
+            return Ok(Protection { tls, ..Protection::default() });
+        }
+        let path = directory.admin_token()?;
+        let unusable = |why: String| Error::Option(format!("the file {} {why}", path.display()));
+        let text = fs::read_to_string(&path).map_err(Error::file(&path))?;
+        let accepted = AdminSecrets::parse(&text).map_err(unusable)?;
+        let shown =
+            Credential::new(accepted.first().unwrap_or_default()).map_err(|error| unusable(error.message))?;
+        Ok(Protection { tls, auth, accepted, shown, ..Protection::default() })
+    }
+}

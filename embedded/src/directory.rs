@@ -1,0 +1,68 @@
+//! The layout of a data directory with several roles.
+//!
+//! ```text
+//! DIR/master-1 ..    one directory per master
+//! DIR/server-1 ..    one directory per tablet server
+//! DIR/admin.token    where tokens are checked: the secret of the roles, which allows everything
+//! ```
+
+use crate::error::Error;
+use ebla_proto::access::{Mode, random_secret, recorded_mode};
+use ebla_proto::hex::to_hex;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// The name of the file with the secret of the roles.
+pub const ADMIN_TOKEN: &str = "admin.token";
+
+/// A data directory with several roles. Their numbers count from 1.
+#[derive(Clone, Copy, Debug)]
+pub struct Directory<'a>(pub &'a Path);
+
+impl Directory<'_> {
+    pub(crate) fn master(self, number: usize) -> PathBuf {
+        self.0.join(format!("master-{number}"))
+    }
+
+    pub(crate) fn server(self, number: usize) -> PathBuf {
+        self.0.join(format!("server-{number}"))
+    }
+
+    /// The addresses by id with which the masters formed their group; none before the first start. A master that
+    /// `ebla masters rebuild` has made has a new id.
+    #[must_use]
+    pub fn group(self) -> Option<BTreeMap<u64, String>> {
+        ebla_master::group_of(&self.master(1)).filter(|group| !group.is_empty())
+    }
+
+    /// How many tablet servers have run here.
+    #[must_use]
+    pub fn servers(self) -> usize {
+        (1..).take_while(|number| self.server(*number).is_dir()).count()
+    }
+
+    /// Whether the last start required tokens. Release 0.2.0 recorded no mode, but its roles had a secret only if
+    /// they asked for tokens.
+    #[must_use]
+    pub fn required_tokens(self) -> bool {
+        let roles = [self.master(1), self.master(2), self.master(3), self.server(1)];
+        let modes = roles.map(|role| recorded_mode(&role));
+        modes.contains(&Some(Mode::Required))
+            || (modes.iter().all(Option::is_none) && ebla_tabletserver::had_admin_secrets(&self.server(1)))
+    }
+
+    /// The file with the secret of the roles, which is created if it is missing.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub fn admin_token(self) -> Result<PathBuf, Error> {
+        let path = self.0.join(ADMIN_TOKEN);
+        let secret = random_secret().ok_or_else(|| io::Error::other("the system gives no random numbers"));
+        let line = secret.map(|(secret, _)| to_hex(&secret) + "\n");
+        match line.and_then(|line| ebla_durable::create_private(&path, line.as_bytes())) {
+            Err(source) if source.kind() != ErrorKind::AlreadyExists => Err(Error::File { path, source }),
+            Ok(()) | Err(_) => Ok(path),
+        }
+    }
+}

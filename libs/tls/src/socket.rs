@@ -1,0 +1,213 @@
+//! Byte streams below TLS: TCP, or pipes within the process.
+
+use crate::network::Fuse;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, DuplexStream, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+
+/// One end of a TCP connection or of a pipe.
+pub struct Socket<T = TcpStream> {
+    kind: Kind<T>,
+    /// Breaks the socket when its network closes; none outside of a network.
+    fuse: Option<Arc<Fuse>>,
+}
+
+/// A socket that belongs to no runtime, on its way to another one.
+pub type Detached = Socket<std::net::TcpStream>;
+
+enum Kind<T> {
+    Tcp(T),
+    Pipe {
+        stream: DuplexStream,
+        /// The byte that [`Socket::peek`] has taken out of the stream.
+        peeked: Option<u8>,
+    },
+}
+
+impl From<TcpStream> for Socket {
+    fn from(stream: TcpStream) -> Self {
+        Self { kind: Kind::Tcp(stream), fuse: None }
+    }
+}
+
+impl<T> Socket<T> {
+    fn convert<U>(self, convert: impl FnOnce(T) -> io::Result<U>) -> io::Result<Socket<U>> {
+        let kind = match self.kind {
+            Kind::Tcp(stream) => Kind::Tcp(convert(stream)?),
+            Kind::Pipe { stream, peeked } => Kind::Pipe { stream, peeked },
+        };
+        Ok(Socket { kind, fuse: self.fuse })
+    }
+}
+
+impl Detached {
+    /// Hands the socket to the runtime of the caller.
+    ///
+    /// # Errors
+    /// When the system cannot watch another socket.
+    pub fn attach(self) -> io::Result<Socket> {
+        self.convert(TcpStream::from_std)
+    }
+}
+
+impl Socket {
+    pub(crate) fn of_pipe(stream: DuplexStream) -> Self {
+        Self { kind: Kind::Pipe { stream, peeked: None }, fuse: None }
+    }
+
+    pub(crate) fn fused(self, fuse: Arc<Fuse>) -> Self {
+        Self { fuse: Some(fuse), ..self }
+    }
+
+    /// Takes the socket from its runtime.
+    ///
+    /// # Errors
+    /// When the runtime cannot release it.
+    pub fn detach(self) -> io::Result<Detached> {
+        self.convert(TcpStream::into_std)
+    }
+
+    /// The address of the other end; none for a pipe.
+    #[must_use]
+    pub fn peer_address(&self) -> Option<SocketAddr> {
+        match &self.kind {
+            Kind::Tcp(stream) => stream.peer_addr().ok(),
+            Kind::Pipe { .. } => None,
+        }
+    }
+
+    /// Waits for the next byte, and leaves it for the next read. None at the end of the stream.
+    ///
+    /// # Errors
+    /// When the connection is lost.
+    pub async fn peek(&mut self) -> io::Result<Option<u8>> {
+        let mut first = [0];
+        match &mut self.kind {
+            Kind::Tcp(stream) => Ok((stream.peek(&mut first).await? > 0).then_some(first[0])),
+            Kind::Pipe { stream, peeked } => {
+                if peeked.is_none() && stream.read(&mut first).await? > 0 {
+                    *peeked = Some(first[0]);
+                }
+                Ok(*peeked)
+            }
+        }
+    }
+
+    fn writer(&mut self, context: &Context<'_>) -> io::Result<Pin<&mut (dyn AsyncWrite + Unpin)>> {
+        if let Some(fuse) = &self.fuse {
+            fuse.check(&fuse.writer, context)?;
+        }
+        Ok(Pin::new(match &mut self.kind {
+            Kind::Tcp(stream) => stream,
+            Kind::Pipe { stream, .. } => stream,
+        }))
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if let Some(fuse) = &self.fuse {
+            fuse.check(&fuse.reader, context)?;
+        }
+        match &mut self.kind {
+            Kind::Tcp(stream) => Pin::new(stream).poll_read(context, buffer),
+            Kind::Pipe { stream, peeked } => match peeked.take_if(|_| buffer.remaining() > 0) {
+                Some(byte) => {
+                    buffer.put_slice(&[byte]);
+                    Poll::Ready(Ok(()))
+                }
+                None => Pin::new(stream).poll_read(context, buffer),
+            },
+        }
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.get_mut().writer(context)?.poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.get_mut().writer(context)?.poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().writer(context)?.poll_flush(context)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().writer(context)?.poll_shutdown(context)
+    }
+}
+
+/// A bound TCP port, or an address of pipes. It belongs to no runtime until it accepts.
+pub struct Listener {
+    pub(crate) source: Source,
+    pub(crate) network: Option<crate::Network>,
+}
+
+pub(crate) enum Source {
+    Tcp(std::net::TcpListener),
+    Pipes(mpsc::Receiver<DuplexStream>),
+}
+
+impl From<std::net::TcpListener> for Listener {
+    /// The listener must be in non-blocking mode.
+    fn from(listener: std::net::TcpListener) -> Self {
+        Self { source: Source::Tcp(listener), network: None }
+    }
+}
+
+impl Listener {
+    /// The bound address; `0.0.0.0:0` for pipes.
+    ///
+    /// # Errors
+    /// When the system does not tell it.
+    pub fn address(&self) -> io::Result<SocketAddr> {
+        match &self.source {
+            Source::Tcp(listener) => listener.local_addr(),
+            Source::Pipes(_) => Ok((Ipv4Addr::UNSPECIFIED, 0).into()),
+        }
+    }
+
+    /// The sockets that arrive, without Nagle's algorithm. Call it in the runtime that accepts them.
+    ///
+    /// # Errors
+    /// When the system cannot watch the port.
+    pub fn incoming(self) -> io::Result<BoxStream<'static, io::Result<Socket>>> {
+        let sockets = match self.source {
+            Source::Tcp(listener) => {
+                let streams = TcpListenerStream::new(TcpListener::from_std(listener)?);
+                // Only a connection that is lost already refuses the option.
+                let prompt = |stream: &TcpStream| drop(stream.set_nodelay(true));
+                streams.map(move |stream| stream.inspect(prompt).map(Socket::from)).boxed()
+            }
+            // A network that has closed is no failure of the listener.
+            Source::Pipes(pipes) => ReceiverStream::new(pipes)
+                .map(|pipe| Ok(Socket::of_pipe(pipe)))
+                .chain(stream::pending())
+                .boxed(),
+        };
+        let Some(network) = self.network else { return Ok(sockets) };
+        Ok(sockets.map(move |socket| Ok(network.adopt(socket?))).boxed())
+    }
+}
