@@ -1,6 +1,6 @@
-# Alerts for Prometheus: monitoring.md says how to use them. The label `id` of an alert is the id of a warning of
-# `ebla status`, and runbook.md#warnings says what to do about it. A warning may disappear for seconds while
-# another master begins to lead.
+# Prometheus alerting rules; monitoring.md describes the setup. An alert's label `id` is the id of a warning of
+# `ebla status`, and runbook.md#warnings says what to do about it. A warning may disappear for a few seconds during
+# a master failover.
 groups:
   - name: ebla
     rules:
@@ -8,17 +8,17 @@ groups:
         expr: up{job="ebla-master"} == 0 or max by (id) (ebla_status_warnings_count{id="master-unreachable"}) > 0
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "A master is down. If a second one goes, no tablet gets a new leader."}
+        annotations: {summary: "A master is down. If a second one fails, no tablet can get a new leader."}
       - alert: EblaTwoMasters
         expr: max by (id) (ebla_status_warnings_count{id="two-masters"}) > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "The cluster has two masters and needs both: add a third one."}
+        annotations: {summary: "The cluster has two masters and needs both: add a third."}
       - alert: EblaMastersLostMajority
         expr: sum(up{job="ebla-master"}) <= count(up{job="ebla-master"}) / 2
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Too few masters run: rows are served, but failover and changes of tables wait."}
+        annotations: {summary: "The masters have lost their quorum: rows are served, but failover and table changes are blocked."}
       - alert: EblaServerDown
         expr: up{job="ebla-server"} == 0 or max by (id) (ebla_status_warnings_count{id="server-down"}) > 0
         for: 2m
@@ -33,29 +33,29 @@ groups:
         expr: sum(ebla_tablet_copies_missing_count) > 0 or max by (id) (ebla_status_warnings_count{id="copies-missing"}) > 0
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "Tablets lack a copy, and the cluster has not replaced it."}
+        annotations: {summary: "Tablets are missing a copy, and the cluster has not replaced it."}
       - alert: EblaWrongCopy
         expr: increase(ebla_scrub_wrong_copies_total[1d]) > 0 or (ebla_scrub_wrong_copies_total unless ebla_scrub_wrong_copies_total offset 1d) > 0
         labels: {severity: warning}
-        annotations: {summary: "A copy had wrong rows and is replaced: look at the disk and the memory of its server."}
+        annotations: {summary: "A copy had wrong rows and is being replaced: check its server's disk and memory."}
       - alert: EblaCopiesDoubtful
         expr: max by (id) (ebla_status_warnings_count{id="copies-doubtful"}) > 0
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "Copies differ or cannot be read, and an operator has to decide: see `ebla tablet verify`."}
+        annotations: {summary: "Copies differ or are unreadable, and an operator must decide: see `ebla tablet verify`."}
       - alert: EblaFilesDamaged
         expr: max by (id) (ebla_status_warnings_count{id="files-damaged"}) > 0
         labels: {severity: warning}
-        annotations: {summary: "Data files of a tablet server are damaged: look at its disk."}
+        annotations: {summary: "A tablet server has damaged data files: check its disk."}
       - alert: EblaDiskHangs
         expr: max by (id) (ebla_status_warnings_count{id="disk-hangs"}) > 0
         for: 30s
         labels: {severity: warning}
-        annotations: {summary: "The disk of a tablet server does not answer: look at `dmesg` there."}
+        annotations: {summary: "A tablet server's disk is not responding: check `dmesg` on that machine."}
       - alert: EblaDiskSlow
         expr: max by (id) (ebla_status_warnings_count{id="disk-slow"}) > 0
         labels: {severity: warning}
-        annotations: {summary: "The disk of a tablet server is ten times slower than others, and other servers lead in its place."}
+        annotations: {summary: "A tablet server's disk is ten times slower than the others, so its leaders have moved to other servers."}
       - alert: EblaDiskFilling
         expr: ebla_disk_free_bytes < 0.15 * ebla_disk_size_bytes
         for: 10m
@@ -65,7 +65,7 @@ groups:
         expr: ebla_disk_free_bytes < clamp_max(ebla_disk_size_bytes / 7, 1073741824) or max by (id) (ebla_status_warnings_count{id="disk-full"}) > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "A tablet server takes no more copies, and soon refuses writes with DISK_FULL."}
+        annotations: {summary: "A tablet server's disk is almost full: it accepts no new copies, and will soon refuse writes with DISK_FULL."}
       - alert: EblaWritesLost
         expr: increase(ebla_lost_writes_total[1h]) > 0 or (ebla_lost_writes_total unless ebla_lost_writes_total offset 1h) > 0 or max by (id) (ebla_status_warnings_count{id="writes-lost"}) > 0 unless max by (id) (ebla_status_warnings_count{id="writes-lost"} offset 1d) > 0
         labels: {severity: warning}
@@ -73,43 +73,43 @@ groups:
       - alert: EblaCopyDiverged
         expr: increase(ebla_replica_diverged_total[1h]) > 0 or (ebla_replica_diverged_total unless ebla_replica_diverged_total offset 1h) > 0 or max by (id) (ebla_status_warnings_count{id="copies-diverged"}) > 0
         labels: {severity: warning}
-        annotations: {summary: "A copy holds another history than its leader: see `ebla status`."}
+        annotations: {summary: "A copy has diverged from its leader: see `ebla status`."}
       - alert: EblaWritesNotFolded
         expr: max by (id) (ebla_status_warnings_count{id="writes-not-folded"}) > 0
         labels: {severity: warning}
-        annotations: {summary: "A copy of a crdt table has been cut off from its leader for ten minutes."}
+        annotations: {summary: "A copy of a crdt table has been partitioned from its leader for ten minutes."}
       - alert: EblaWritesSlow
         expr: ebla_kv_write_seconds{quantile="0.99"} > 0.5
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "One write in a hundred takes more than half a second: look at the disk."}
+        annotations: {summary: "The p99 write latency is above 500 ms: check the disk."}
       - alert: EblaCompactionBehind
         expr: ebla_store_compaction_pending_bytes > 32 * 1024 * 1024 * 1024
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "Compaction is behind: writes are slowed down when 64 GiB are pending."}
+        annotations: {summary: "Compaction is falling behind: writes are throttled at a backlog of 64 GiB."}
       - alert: EblaCertificateEnds
         expr: ebla_tls_certificate_end_seconds > 0 and ebla_tls_certificate_end_seconds - time() < 14 * 24 * 3600 or max by (id) (ebla_status_warnings_count{id="certificate-ends"}) > 0
         labels: {severity: warning}
-        annotations: {summary: "A certificate ends within two weeks: renew it with `ebla cert node`."}
+        annotations: {summary: "A certificate expires within two weeks: renew it with `ebla cert node`."}
       - alert: EblaAuditIncomplete
         expr: increase(ebla_audit_lost_lines_total[1h]) > 0 or (ebla_audit_lost_lines_total unless ebla_audit_lost_lines_total offset 1h) > 0
         labels: {severity: warning}
-        annotations: {summary: "The audit log of a server lacks lines: look at its disk."}
+        annotations: {summary: "A server dropped audit log lines: check its disk."}
       - alert: EblaMemoryTableFull
         expr: rate(ebla_memory_refused_writes_total[5m]) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "A table in memory is full: raise --max-memory, or let it evict rows."}
+        annotations: {summary: "An in-memory table is full: raise --max-memory, or turn on eviction."}
       - alert: EblaMetadataOld
         expr: max by (id) (ebla_status_warnings_count{id="old-metadata"}) > 0
         labels: {severity: critical}
-        annotations: {summary: "The masters run on old metadata and refuse a tablet server with its rows."}
+        annotations: {summary: "The masters are running on stale metadata, and refuse a tablet server that holds rows."}
       - alert: EblaOtherCluster
         expr: max by (id) (ebla_status_warnings_count{id="other-cluster"}) > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "A tablet server belongs to another cluster: its --masters are wrong, or the masters founded a new cluster."}
+        annotations: {summary: "A tablet server belongs to another cluster: its --masters flag is wrong, or the masters formed a new cluster."}
       - alert: EblaNoServers
         expr: max by (id) (ebla_status_warnings_count{id="no-servers"}) > 0
         for: 5m
@@ -118,7 +118,7 @@ groups:
       - alert: EblaServerSilent
         expr: max by (id) (sum_over_time(ebla_status_warnings_count{id="server-silent"}[15m])) > 3
         labels: {severity: warning}
-        annotations: {summary: "A tablet server was silent several times in a quarter of an hour: look at its disk and network."}
+        annotations: {summary: "A tablet server missed heartbeats several times in 15 minutes: check its disk and network."}
       - alert: EblaServerUnused
         expr: max by (id) (max_over_time(ebla_status_warnings_count{id="server-down-empty"}[5m])) > 0
         for: 1d
@@ -128,26 +128,26 @@ groups:
         expr: max by (id) (ebla_status_warnings_count{id="server-stopping"}) > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "A tablet server has been stopping for ten minutes."}
+        annotations: {summary: "A tablet server has been shutting down for ten minutes."}
       - alert: EblaLeadersDegraded
         expr: max by (id) (ebla_status_warnings_count{id="leaders-degraded"}) > 0
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "Tablets continued with too few copies: acknowledged writes may be lost."}
+        annotations: {summary: "Tablets failed over with too few copies: acknowledged writes may be lost."}
       - alert: EblaCopiesLeftOut
         expr: max by (id) (ebla_status_warnings_count{id="copies-left-out"}) > 0 unless max by (id) (ebla_status_warnings_count{id="copies-left-out"} offset 1d) > 0
         labels: {severity: info}
-        annotations: {summary: "An operator let tablets continue without copies that were gone. This alert ends after a day."}
+        annotations: {summary: "An operator recovered tablets without their missing copies. This alert clears after a day."}
       - alert: EblaWritesAwaited
         expr: max by (id) (ebla_status_warnings_count{id="writes-awaited"}) > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "A server that is offline may have writes that no other copy has: start it."}
+        annotations: {summary: "An offline server may have writes that no other copy has: start it."}
       - alert: EblaClockWrong
         expr: max by (id) (ebla_status_warnings_count{id="clock-wrong"}) > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "The clock of a machine is wrong: set it with NTP."}
+        annotations: {summary: "A machine's clock is wrong: synchronise it with NTP."}
       - alert: EblaTimestampsAhead
         expr: max by (id) (ebla_status_warnings_count{id="timestamps-ahead"}) > 0
         for: 1m
@@ -157,12 +157,12 @@ groups:
         expr: max by (id) (max_over_time(ebla_status_warnings_count{id="plain-connections"}[5m])) > 0
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "Some servers take plain connections, and others refuse them."}
+        annotations: {summary: "Some servers accept plaintext connections, and others refuse them."}
       - alert: EblaTokensNotAsked
         expr: max by (id) (max_over_time(ebla_status_warnings_count{id="tokens-not-asked"}[5m])) > 0
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "Some servers ask for no access tokens, and others do."}
+        annotations: {summary: "Some servers require access tokens, and others do not."}
       - alert: EblaWildcardAddress
         expr: max by (id) (max_over_time(ebla_status_warnings_count{id="wildcard-address"}[5m])) > 0
         for: 10m
@@ -177,27 +177,27 @@ groups:
         expr: max by (id) (ebla_status_warnings_count{id="master-key-at-risk"}) > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "A tablet server could not read encrypted tables after a restart: correct its master keys first."}
+        annotations: {summary: "A tablet server would be unable to read encrypted tables after a restart: fix its master keys first."}
       - alert: EblaUpgradeUnderWay
         expr: max by (id) (max_over_time(ebla_status_warnings_count{id="upgrade-under-way"}[5m])) > 0
         for: 1d
         labels: {severity: info}
-        annotations: {summary: "An older release has run on some servers for a day: continue the upgrade, or return."}
+        annotations: {summary: "Some servers have been running an older release for a day: finish the upgrade, or roll it back."}
       - alert: EblaUpgradeNotFinalized
         expr: max by (id) (max_over_time(ebla_status_warnings_count{id="upgrade-not-finalized"}[5m])) > 0
         for: 7d
         labels: {severity: info}
-        annotations: {summary: "All servers have had the new release for a week: run `ebla upgrade finalize`."}
+        annotations: {summary: "All servers have been running the new release for a week: run `ebla upgrade finalize`."}
       - alert: EblaBalancerPaused
         expr: max by (id) (max_over_time(ebla_status_warnings_count{id="balancer-paused"}[5m])) > 0
         for: 4h
         labels: {severity: info}
-        annotations: {summary: "The balancer has been paused for hours: was it forgotten?"}
+        annotations: {summary: "The balancer has been paused for four hours: resume it with `ebla balancer resume`."}
       - alert: EblaBackupsFail
         expr: max by (id) (ebla_status_warnings_count{id="backups-fail"}) > 0
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "Scheduled backups fail."}
+        annotations: {summary: "Scheduled backups are failing."}
       - alert: EblaTabletsLost
         expr: max by (id) (ebla_status_warnings_count{id="tablets-lost"}) > 0
         labels: {severity: critical}

@@ -1,4 +1,4 @@
-# Completes the commands and flags of ebla in bash. It asks `ebla ... -h` for them.
+# Bash completion for ebla. It reads the commands and flags from `ebla ... -h`.
 
 _ebla() {
     local current=${COMP_WORDS[COMP_CWORD]} program=${COMP_WORDS[0]} word help

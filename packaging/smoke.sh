@@ -33,5 +33,5 @@ completed=$(bash -c '. /usr/share/bash-completion/completions/ebla
 [ "$completed" = create ]
 
 dpkg --no-triggers --purge ebla >/dev/null 2>&1
-# The rows stay.
+# Purging keeps the data.
 [ -s /var/lib/ebla-server/IDENTITY ]

@@ -1,8 +1,8 @@
-# What `docs/alerts.yml` says of some histories: for `promtool test rules`.
+# Unit tests of `docs/alerts.yml`, for `promtool test rules`.
 rule_files: [../docs/alerts.yml]
 evaluation_interval: 30s
 tests:
-  # Only the leading master knows of warnings, and another one leads from the third minute on.
+  # Only the leading master reports warnings, and the leader changes in the third minute.
   - interval: 1m
     input_series:
       - {series: 'ebla_status_warnings_count{id="server-down", instance="m1"}', values: '0 1 1 0x10'}
@@ -15,7 +15,7 @@ tests:
           - exp_labels: {severity: warning, id: server-down}
             exp_annotations: {summary: "A tablet server is down. Its copies are replaced after --replace-after (10 minutes)."}
       - {eval_time: 9m, alertname: EblaServerDown, exp_alerts: []}
-  # A warning is away while another master begins to lead.
+  # A warning disappears briefly during a master failover.
   - interval: 1m
     input_series:
       - {series: 'ebla_status_warnings_count{id="balancer-paused", instance="m1"}', values: '1x100 0 1x160'}
@@ -25,8 +25,8 @@ tests:
         alertname: EblaBalancerPaused
         exp_alerts:
           - exp_labels: {severity: info, id: balancer-paused}
-            exp_annotations: {summary: "The balancer has been paused for hours: was it forgotten?"}
-  # An alert ends after a day if its warning stays for ever.
+            exp_annotations: {summary: "The balancer has been paused for four hours: resume it with `ebla balancer resume`."}
+  # The alert for a permanent warning clears after a day.
   - interval: 10m
     input_series:
       - {series: 'ebla_status_warnings_count{id="copies-left-out", instance="m1"}', values: '0 0 1x300'}
@@ -36,9 +36,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, id: copies-left-out}
             exp_annotations:
-              summary: "An operator let tablets continue without copies that were gone. This alert ends after a day."
+              summary: "An operator recovered tablets without their missing copies. This alert clears after a day."
       - {eval_time: 25h, alertname: EblaCopiesLeftOut, exp_alerts: []}
-  # A counter appears with its first event, which no `increase` shows.
+  # A counter appears with its first event, which `increase` does not detect.
   - interval: 5m
     input_series:
       - {series: 'ebla_scrub_wrong_copies_total{instance="s1"}', values: '_ _ 1x300'}
@@ -48,5 +48,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: s1}
             exp_annotations:
-              summary: "A copy had wrong rows and is replaced: look at the disk and the memory of its server."
+              summary: "A copy had wrong rows and is being replaced: check its server's disk and memory."
       - {eval_time: 25h, alertname: EblaWrongCopy, exp_alerts: []}
