@@ -515,12 +515,10 @@ mod tests {
     #[test]
     fn every_rule_has_a_seeded_bug() {
         let rules = (1..=39).map(|n| format!("m{n}"));
-        let order = ["bootstrap", "flush", "move-out", "purge", "retired", "truncate"];
-        let order = order.map(|step| format!("2.1 {step}"));
-        let sections = ["2.2", "2.3", "2.4", "2.5", "2.6"].map(str::to_string);
+        let order = (1..=11).map(|n| format!("d{n}"));
         let seeded: BTreeSet<&str> =
             Mutation::ALL.into_iter().flat_map(Mutation::stands_for).copied().collect();
-        let wanted: Vec<String> = rules.chain(order).chain(sections).collect();
+        let wanted: Vec<String> = rules.chain(order).collect();
         let missing: Vec<&String> = wanted.iter().filter(|id| !seeded.contains(id.as_str())).collect();
         assert!(missing.is_empty(), "rules without a seeded bug: {missing:?}");
         let elsewhere = seeded.len() - wanted.len();

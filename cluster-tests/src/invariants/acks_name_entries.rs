@@ -1,4 +1,4 @@
-//! m35, 2.1: whatever a copy acknowledges is truly there: durable in its log, and, where it was
+//! m35, d4: whatever a copy acknowledges is truly there: durable in its log, and, where it was
 //! built out of another's rows, only after the record that says it is whole.
 
 use super::{Invariant, Observation};
