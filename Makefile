@@ -8,6 +8,8 @@ ifeq ($(CI),true)
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/ebla/target
 # Nothing is built twice from one checkout there.
 export CARGO_INCREMENTAL ?= 0
+# A panic still names its line, and a backtrace its functions.
+export CARGO_PROFILE_DEV_DEBUG ?= 0
 endif
 TARGET_DIR = $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 
@@ -22,10 +24,10 @@ KILLS ?= 6
 CASES ?= 60
 MINUTES ?= 10
 
-.PHONY: help deps run test build check fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-rooms bench-series bench-watch bench-web bench-zones instructions sim sim-mutants backups chaos chaos-bin matrix storm partitions released deb doc
+.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-rooms bench-series bench-watch bench-web bench-zones instructions sim sim-mutants backups chaos chaos-bin matrix storm partitions released deb doc
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 deps: ## install the Debian packages that the build needs
 	@sh scripts/deps.sh
@@ -36,7 +38,7 @@ run: deps ## start a cluster on ./ebla-data, load real data, run a demo; DEMO=on
 	cargo build --locked --bin ebla
 	@EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/demo.sh $(if $(filter once,$(DEMO)),--once)
 
-build: deps
+build: deps ## build all programs for development
 	cargo build --locked --workspace --bins
 
 # One test more at a time than there are cores, as many tests wait most of the time.
@@ -48,22 +50,47 @@ test: build ## run all tests, including those with real processes
 	fi
 	cargo test --locked --workspace --doc
 
-check: test ## run the checks of CI; changes no file of the tree
-	@sh scripts/deps.sh check
+quick: ## check format, house rules and manual in seconds; compiles no dependency
 	cargo fmt --all --check
+	cargo test --locked --quiet -p ebla-tidy --test quick
+
+# Cheapest first. Each part also runs alone.
+PARTS = quick check-files check-lint check-doc build check-sim check-package check-embedding check-clients test
+
+check: ## run all checks of CI, part by part, and print their times; changes no file of the tree
+	@MAKE="$(MAKE)" sh scripts/check.sh $(PARTS)
+
+check-deps:
+	@sh scripts/deps.sh check
+
+check-files: check-deps ## part of check: protos, alerts and shell scripts
+	sh scripts/lint-protos.sh
+	sh scripts/check-alerts.sh
+	shellcheck scripts/check.sh scripts/compile-rocksdb.sh scripts/compile-tests.sh scripts/embedding-check.sh
+
+check-lint: deps ## part of check: clippy, also on seeded bugs and failpoints
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	cargo clippy --locked -p ebla-kernel --all-targets --features mutations -- -D warnings
 	cargo clippy --locked --workspace --bin ebla --bin ebla-chaos --features ebla/failpoints -- -D warnings
+
+check-doc: deps ## part of check: the API documentation
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --document-private-items
-	sh scripts/lint-protos.sh
-	sh scripts/check-alerts.sh
+
+check-sim: build ## part of check: 500 seeds of the simulator
 	"$(TARGET_DIR)/debug/sim" --seeds $(SEEDS_IN_CHECK)
+
+check-package: check-deps build ## part of check: the demo of `make run`, and the Debian package
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/demo-check.sh
+	sh scripts/deb-check.sh "$(TARGET_DIR)/debug/ebla"
+
+check-embedding: build ## part of check: a program outside the checkout embeds Ebla; ARGS=--alone shares no build
+	sh scripts/embedding-check.sh "$(TARGET_DIR)" $(ARGS)
+
+check-clients: check-deps build ## part of check: Python, the OpenAPI document, Prometheus, the console in a browser
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/python-client.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/openapi-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/prometheus-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/console-check.sh
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/demo-check.sh
-	sh scripts/deb-check.sh "$(TARGET_DIR)/debug/ebla"
 
 fix: ## format and apply the lints' suggestions
 	cargo fmt --all

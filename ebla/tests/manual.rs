@@ -1,16 +1,16 @@
-//! The manual beside the program: each reason, command, flag, metric and limit stands on its page,
+//! The manual beside the program: each command, flag, warning, right and limit stands on its page,
 //! and no page shows a command or a flag that does not exist.
 //!
-//! What the program has is read from its `--help`, its sources and its constants. Pages are
-//! compared by their tables and by what stands in backticks.
+//! What the program has is read from its `--help` and its constants. Pages are compared by their tables and by
+//! what stands in backticks. `cluster-tests/tidy` has the comparisons that need no build.
 
 use ebla_kernel::limits;
 use ebla_kernel::meta::ClusterVersion;
 use ebla_master::WarningId;
 use ebla_proto::access::{CALLS, Needs};
+use ebla_tidy::{cells, check, read, root};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 /// Flags that need no explanation.
@@ -18,23 +18,6 @@ const OBVIOUS: [&str; 2] = ["--help", "--version"];
 
 /// The flag of nearly every command, explained once.
 const TIMEOUT: &str = "--timeout";
-
-/// What `{what}` stands for in names of metrics: see `tabletserver/src/backup/mod.rs`.
-const WHAT: [&str; 2] = ["export", "import"];
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace")
-}
-
-fn read(path: &str) -> String {
-    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
-}
-
-/// Fails with all complaints at once.
-#[track_caller]
-fn check(complaints: &[String]) {
-    assert!(complaints.is_empty(), "manual and program differ:\n  {}\n", complaints.join("\n  "));
-}
 
 /// A page, in which lines that end in a backslash are joined with the next.
 struct Page {
@@ -84,67 +67,6 @@ fn spans(text: &str) -> Vec<String> {
     let spans = paragraphs.flat_map(|paragraph| paragraph.split('`').skip(1).step_by(2));
     // In a table, a bar is escaped.
     spans.map(|span| span.replace('\n', " ").replace("\\|", "|")).collect()
-}
-
-/// The cells of a line of a table, none of any other line.
-fn cells(line: &str) -> Vec<&str> {
-    let inside = line.trim().strip_prefix('|').and_then(|line| line.strip_suffix('|'));
-    inside.map(|inside| inside.split('|').map(str::trim).collect()).unwrap_or_default()
-}
-
-/// `FailedPrecondition` as gRPC writes it: `FAILED_PRECONDITION`.
-fn canonical(code: &str) -> String {
-    let mut name = String::new();
-    for (at, letter) in code.char_indices() {
-        if at > 0 && letter.is_ascii_uppercase() {
-            name.push('_');
-        }
-        name.push(letter.to_ascii_uppercase());
-    }
-    name
-}
-
-/// Every reason with its gRPC code; `-` for those that only the command line has.
-fn reasons() -> BTreeMap<String, String> {
-    let own = read("ebla/src/exit.rs");
-    let own = own.split("reason: \"").skip(1).filter_map(|rest| rest.split('"').next());
-    let mut reasons: BTreeMap<_, _> = own.map(|reason| (reason.to_owned(), "-".to_owned())).collect();
-    // Lines such as `BadRequest = "BAD_REQUEST", InvalidArgument;`
-    let api = read("proto/src/error.rs");
-    let api = api.lines().filter_map(|line| {
-        let (_, line) = line.strip_suffix(';')?.split_once(" = \"")?;
-        let (reason, code) = line.split_once("\", ")?;
-        Some((reason.to_owned(), canonical(code)))
-    });
-    reasons.extend(api);
-    reasons
-}
-
-#[test]
-fn every_reason_is_explained() {
-    const PAGE: &str = "docs/errors.md";
-    let is_reason = |text: &str| text.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
-    let page = read(PAGE);
-    let rows = page.lines().filter_map(|line| match cells(line)[..] {
-        [reason, code, ..] => Some((reason.strip_prefix('`')?.strip_suffix('`')?, code)),
-        _ => None,
-    });
-    let explained: BTreeMap<_, _> = rows.filter(|(reason, _)| is_reason(reason)).collect();
-    let reasons = reasons();
-    assert!(reasons.len() > 40, "the reasons were not found in the sources: {reasons:?}");
-    let mut complaints = Vec::new();
-    for (reason, code) in &reasons {
-        match explained.get(reason.as_str()) {
-            None => complaints.push(format!("{PAGE}: lacks a row for `{reason}` with {code}")),
-            Some(told) if *told != code.as_str() => {
-                complaints.push(format!("{PAGE}: the gRPC code of `{reason}` is {code}, not {told}"));
-            }
-            Some(_) => {}
-        }
-    }
-    let unknown = explained.keys().filter(|reason| !reasons.contains_key(**reason));
-    complaints.extend(unknown.map(|reason| format!("{PAGE}: there is no reason `{reason}`")));
-    check(&complaints);
 }
 
 /// A command as its `--help` describes it.
@@ -310,7 +232,7 @@ fn no_page_shows_a_command_that_does_not_exist() {
             complaints.extend(wrong.map(|wrong| format!("{}: {wrong}: {line}", page.name)));
         }
     }
-    check(&complaints);
+    check(complaints);
 }
 
 /// What a page says of each command: the row of a table, or the section, that begins with it.
@@ -359,44 +281,7 @@ fn every_command_and_flag_is_explained() {
         let unknown = told.iter().filter(|flag| !help.has(flag));
         complaints.extend(unknown.map(|flag| format!("{PAGE}: `ebla {path}` has no flag {flag}")));
     }
-    check(&complaints);
-}
-
-/// The sources below a directory.
-fn sources(dir: &Path) -> Vec<String> {
-    let mut texts = Vec::new();
-    for entry in fs::read_dir(dir).expect("a directory of the workspace can be listed") {
-        let path = entry.expect("an entry can be read").path();
-        if path.is_dir() {
-            texts.extend(sources(&path));
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            texts.push(fs::read_to_string(&path).expect("a source file can be read"));
-        }
-    }
-    texts
-}
-
-/// The names of the metrics that a source registers.
-fn metrics_in(text: &str) -> Vec<String> {
-    let calls = ["counter!(", "gauge!(", "histogram!("];
-    let calls = calls.iter().flat_map(|call| text.split(*call).skip(1));
-    let names = calls.filter_map(|call| call.split('"').nth(1));
-    let names = names.filter(|name| name.starts_with("ebla_"));
-    names.flat_map(|name| WHAT.iter().map(move |what| name.replace("{what}", what))).collect()
-}
-
-#[test]
-fn every_metric_is_explained() {
-    const PAGE: &str = "docs/monitoring.md";
-    let dirs = ["client/src", "ebla/src", "master/src", "proto", "tabletserver/src"];
-    let texts = dirs.iter().flat_map(|dir| sources(&root().join(dir)));
-    let metrics: BTreeSet<String> = texts.flat_map(|text| metrics_in(&text)).collect();
-    assert!(metrics.len() > 30, "the metrics were not found in the sources: {metrics:?}");
-    let page = read(PAGE);
-    let explained: BTreeSet<&str> = page.lines().filter_map(|line| cells(line).first().copied()).collect();
-    let missing = metrics.iter().filter(|name| !explained.contains(format!("`{name}`").as_str()));
-    let complaints: Vec<_> = missing.map(|name| format!("{PAGE}: lacks a row for `{name}`")).collect();
-    check(&complaints);
+    check(complaints);
 }
 
 #[test]
@@ -421,7 +306,7 @@ fn every_warning_is_in_the_runbook_and_has_an_alert() {
     let metrics: BTreeSet<&str> = words.filter(|word| word.starts_with("ebla_")).collect();
     let unknown = metrics.iter().filter(|name| !monitoring.contains(&format!("| `{name}` |")));
     complaints.extend(unknown.map(|name| format!("{ALERTS}: there is no metric {name}")));
-    check(&complaints);
+    check(complaints);
 }
 
 #[test]
@@ -440,7 +325,7 @@ fn the_right_of_every_call_is_told() {
             complaints.push(format!("{PAGE}: lacks the row | {name} | {right} | {} |", call.place));
         }
     }
-    check(&complaints);
+    check(complaints);
 }
 
 /// A number as the manual writes it: `10,000`.
@@ -517,94 +402,6 @@ fn limits_of_users() -> Vec<(&'static str, String)> {
     ]
 }
 
-/// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 49] = [
-    ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
-    ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
-    ("BACKUP_KEEP_MAX", "a schedule"),
-    ("BACKUP_TEXT_BYTES_MAX", "URL and name of a backup"),
-    ("BATCH_BYTES_MAX", "keys and values of a batch"),
-    ("BATCH_OPS_MAX", "operations in a batch"),
-    ("CHAIN_MAX", "backups in a chain: a full one and those that add to it"),
-    ("CLOCK_OFFSET_MS_MAX", "timestamp of a read"),
-    ("DELETE_RANGE_EXPANDED_ROWS_MAX", "rows that one write to a `crdt` table deletes as a range"),
-    ("GRANTS_BYTES_MAX", "rights of an access token"),
-    ("GRANTS_PER_TOKEN_MAX", "rights of an access token"),
-    ("HEADER_END_MAX", "header of a file for `ebla load`"),
-    ("KEYS_REMEMBERED_MAX", "keys that `ebla load` checks for repeats"),
-    ("KEY_BYTES_MAX", "key"),
-    ("LINE_BYTES_MAX", "a row in a file for `ebla load`"),
-    ("LOBBY_CALLS_MAX", "calls at once on a connection on which no call was allowed yet"),
-    ("LOG_GROUP_BYTES_MAX", "name of a consumer group"),
-    ("LOG_LANES_MAX", "lanes of a topic"),
-    ("LOG_ROUTING_KEY_BYTES_MAX", "routing key of a message"),
-    ("LOG_TOPIC_BYTES_MAX", "name of a topic"),
-    ("LOG_TRIES_MAX", "tries of a message by a consumer group"),
-    ("LOG_UNACKED_MAX", "messages that a consumer has and did not acknowledge"),
-    ("MASTERS_MAX", "masters"),
-    ("MEMORY_LIMIT_BYTES_MIN", "`--max-memory`"),
-    ("MESSAGE_BYTES_MIN", "`message_bytes_max` of a gRPC request"),
-    ("POINTS_BYTES_MAX", "body with points in an HTTP request"),
-    ("POINTS_SHOWN_MAX", "points, steps or series in an HTTP answer"),
-    ("POINT_VALUES_MAX", "values of a point"),
-    ("OPERATION_BYTES_MAX", "keys and values of a write to a `crdt` table"),
-    ("PRE_SPLIT_TABLETS_MAX", "tablets of a new table"),
-    ("RANGE_TOMBSTONES_PER_TABLET_MAX", "range deletes of more than 1,000 rows each"),
-    ("READ_POINTS_MAX", "samples in an answer to Prometheus"),
-    ("REPLICAS_MAX", "copies of a tablet"),
-    ("REQUEST_BYTES_MAX", "a request, values of conditions included"),
-    ("ROOM_MESSAGE_BYTES_MAX", "message to a room"),
-    ("ROOM_NAME_BYTES_MAX", "room name"),
-    ("RUN_POINTS_MAX", "points of a series in one operation"),
-    ("SERIES_BLOCK_MS_MIN", "`block_ms` of a series table"),
-    ("SERIES_NAME_BYTES_BEFORE_THIRD_MAX", "name of a series"),
-    ("SERIES_NAME_BYTES_MAX", "name of a series"),
-    ("SERVER_TEXT_BYTES_MAX", "address and zone of a server"),
-    ("SOCKET_ROOMS_MAX", "rooms of a [WebSocket](http.md#rooms)"),
-    ("SPLIT_CHILDREN_MAX", "tablets that one split makes"),
-    ("TABLE_KEYS_MAX", "keys of an encrypted table"),
-    ("TABLE_NAME_BYTES_MAX", "table name"),
-    ("TOKEN_BYTES_MAX", "secret in `--admin-token-file`"),
-    ("VALUE_BYTES_MAX", "value"),
-    // Users cannot exceed these.
-    ("EPOCHS_PER_REPLICA_MAX", ""),
-    ("OPLOG_GROUP_BYTES_MAX", ""),
-];
-
-/// The limits that the texts of a source name, such as `KEY_BYTES_MAX` in "above {KEY_BYTES_MAX}".
-fn limits_in(text: &str) -> impl Iterator<Item = &str> {
-    let is_name = |letter: char| letter.is_ascii_uppercase() || letter.is_ascii_digit() || letter == '_';
-    let braces = text.split('{').skip(1);
-    let names = braces.filter_map(move |inside| {
-        let end = inside.find(|letter: char| !is_name(letter))?;
-        inside[end..].starts_with(['}', ':']).then(|| &inside[..end])
-    });
-    names.filter(|name| name.ends_with("_MAX") || name.ends_with("_MIN"))
-}
-
-#[test]
-fn every_limit_that_an_error_names_is_told() {
-    const PAGE: &str = "docs/data-model.md";
-    let page = read(PAGE);
-    let told: BTreeSet<&str> = page.lines().filter_map(|line| cells(line).first().copied()).collect();
-    let rows = BTreeMap::from(LIMITS_IN_ERRORS);
-    let dirs = ["client/src", "ebla/src", "kernel/src", "master/src", "proto", "tabletserver"];
-    let texts: Vec<String> = dirs.iter().flat_map(|dir| sources(&root().join(dir))).collect();
-    let named: BTreeSet<&str> = texts.iter().flat_map(|text| limits_in(text)).collect();
-    assert!(named.len() > 20, "the limits were not found in the sources: {named:?}");
-    let mut complaints = Vec::new();
-    for name in named {
-        match rows.get(name) {
-            None => complaints.push(format!("{PAGE}: give {name} a row, and name the row in this test")),
-            Some(row) if !row.is_empty() && !told.contains(row) => {
-                complaints.push(format!("{PAGE}: lacks the row | {row} | for {name}"));
-            }
-            Some(_) => {}
-        }
-    }
-    check(&complaints);
-}
-
 /// Whether a text has a number that is not part of a longer one.
 fn has_number(text: &str, number: &str) -> bool {
     let is_digit = |letter: char| letter.is_ascii_digit();
@@ -625,7 +422,7 @@ fn every_limit_of_users_is_told() {
     let missing = limits_of_users().into_iter().filter(|(what, limit)| !is_told(what, limit));
     let complaints: Vec<_> =
         missing.map(|(what, limit)| format!("{PAGE}: lacks the row | {what} | {limit} |")).collect();
-    check(&complaints);
+    check(complaints);
 }
 
 /// The numbers of a release, such as 0.2.0.

@@ -1,7 +1,7 @@
 //! The tests of this crate: one program, because each further one takes seconds to link.
 //!
 //! Most of them start real processes and see them only from outside. `scenarios` and `sim` run the simulator
-//! instead, and `tidy` reads the sources.
+//! instead.
 //!
 //! Each test begins with the name of its file: `cargo test --test processes -- splits::`.
 //! `.config/nextest.toml` names the files whose tests need a small machine for themselves.
@@ -61,7 +61,6 @@ mod sim;
 mod splits;
 mod stays_closed;
 mod three_zones;
-mod tidy;
 mod tls;
 mod upgrade;
 mod watch;

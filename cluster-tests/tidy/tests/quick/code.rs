@@ -1,0 +1,292 @@
+//! Rules for files, names and libraries: what reviewers would otherwise have to look for each time.
+
+use ebla_tidy::{Source, check, read, root, sources};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+/// Hard limit of the house: a longer file holds more than one idea.
+const FILE_LINES_MAX: usize = 800;
+
+/// Libraries that may be named only in some places: in stores and logs, in services, at the
+/// ends of connections, and in the error that carries theirs as its source. Tests may.
+const PLACES: &[(&str, &[&str])] = &[
+    (
+        "rocksdb",
+        &["tabletserver/src/store/", "tabletserver/src/registry", "libs/backup/src/sst.rs", "bench/src/"],
+    ),
+    ("aws_config", &["libs/backup/src/target/s3/"]),
+    ("aws_credential_types", &["libs/backup/src/target/s3/"]),
+    ("aws_sdk_s3", &["libs/backup/src/target/s3/"]),
+    ("aws_smithy_runtime_api", &["libs/backup/src/target/s3/"]),
+    ("pprof", &["libs/inspect/src/profile.rs"]),
+    ("raft", &["master/src/raft/", "master/src/error.rs"]),
+    ("rustls", &["libs/tls/", "libs/backup/src/target/s3/"]),
+    (
+        "tonic",
+        &[
+            "proto/",
+            "libs/inspect/",
+            "libs/tls/",
+            "client/",
+            "master/src/backup/servers.rs",
+            "master/src/service",
+            "master/src/server",
+            "master/src/controller",
+            "master/src/forming",
+            "master/src/error",
+            "master/src/raft/transport",
+            "tabletserver/src/service",
+            "tabletserver/src/server",
+            "tabletserver/src/error",
+            "tabletserver/src/backup/mod.rs",
+            "tabletserver/src/bootstrap/",
+            "tabletserver/src/master_link",
+            "tabletserver/src/rooms/link",
+            "tabletserver/src/rooms/mailbox",
+            "tabletserver/src/watch/messages",
+            "tabletserver/src/promises/",
+            "tabletserver/src/front_door.rs",
+            "tabletserver/src/replication/",
+            "ebla/src/",
+            "cluster-tests/",
+            "bench/src/",
+        ],
+    ),
+];
+
+/// Names that say nothing about what is inside.
+const EMPTY_NAMES: &[&str] = &["utils", "util", "common", "helpers", "helper", "manager", "misc"];
+
+/// What the kernel may not even name, over and above its own `clippy.toml`.
+const KERNEL_BANS: &[&str] = &[
+    "HashMap",
+    "HashSet",
+    "std::fs",
+    "std::net",
+    "std::thread",
+    "SystemTime",
+    "Instant",
+    "tokio",
+    "tracing",
+];
+
+/// Whether `line` names the crate `name` as a path.
+fn names_crate(line: &str, name: &str) -> bool {
+    let path = format!("{name}::");
+    line.match_indices(&path).any(|(at, _)| {
+        let before = line[..at].chars().next_back();
+        !before.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':')
+    })
+}
+
+#[test]
+fn files_hold_one_idea() {
+    let long = |source: &Source| {
+        let lines = source.text.lines().count();
+        (lines > FILE_LINES_MAX).then(|| format!("{}: {lines} lines, at most {FILE_LINES_MAX}", source.path))
+    };
+    check(sources().iter().filter_map(long).collect());
+}
+
+#[test]
+fn modules_say_what_they_are_for() {
+    let silent = |source: &&Source| !source.path.ends_with("build.rs") && !source.text.starts_with("//!");
+    let complain = |source: &Source| format!("{}: does not begin with `//!`", source.path);
+    check(sources().iter().filter(silent).map(complain).collect());
+}
+
+/// Files whose names say enough.
+const PLAIN_NAMES: &[&str] = &["error", "lib", "limits", "main", "mod"];
+
+/// Folders with one file for each command.
+const COMMANDS: &[&str] = &["ebla/src/cli", "ebla/src/cmd"];
+
+/// People who look for a behaviour read the heads of folders first.
+#[test]
+fn folders_say_what_their_files_hold() {
+    let sources = sources();
+    let texts: BTreeMap<&str, &str> = sources.iter().map(|s| (s.path.as_str(), s.text.as_str())).collect();
+    let mut complaints = BTreeSet::new();
+    for path in texts.keys().filter(|path| path.contains("/src/") && !path.contains("/tests/")) {
+        let (folder, file) = path.rsplit_once('/').expect("a source lies in a folder");
+        let name = file.trim_end_matches(".rs");
+        if PLAIN_NAMES.contains(&name) || name.ends_with("tests") || COMMANDS.contains(&folder) {
+            continue;
+        }
+        let heads = ["/lib.rs", "/mod.rs", "/main.rs", ".rs"].map(|end| format!("{folder}{end}"));
+        let Some(head) = heads.iter().find(|head| texts.contains_key(head.as_str())) else { continue };
+        let module = format!("`{name}`");
+        let mut comments = texts[head.as_str()].lines().filter(|line| line.starts_with("//"));
+        if !comments.any(|line| line.contains(file) || line.contains(&module)) {
+            complaints.insert(format!("{head}: its head does not say what {file} holds"));
+        }
+    }
+    check(complaints.into_iter().collect());
+}
+
+#[test]
+fn names_say_something() {
+    let empty = |source: &&Source| {
+        let stem = Path::new(&source.path).file_stem().map(|stem| stem.to_string_lossy().into_owned());
+        let folders = source.path.split('/').map(str::to_owned);
+        folders.chain(stem).any(|name| EMPTY_NAMES.contains(&name.as_str()))
+    };
+    check(sources().iter().filter(empty).map(|source| source.path.clone()).collect());
+}
+
+#[test]
+fn libraries_stay_in_their_places() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| !source.is_test()) {
+        for (library, places) in PLACES {
+            if places.iter().any(|place| source.path.starts_with(place)) {
+                continue;
+            }
+            let named = source.code().find(|(_, line)| names_crate(line, library));
+            complaints.extend(named.map(|(line, _)| format!("{}:{line}: names {library}", source.path)));
+        }
+    }
+    check(complaints);
+}
+
+/// Where files are renamed: the durable replacement, and two places that set damaged files aside.
+const RENAMES: &[&str] =
+    &["libs/durable/src/lib.rs", "libs/logfiles/src/batches.rs", "tabletserver/src/damage/mod.rs"];
+
+/// A power cut undoes a rename whose directory is not synced. `ebla-durable` does both.
+#[test]
+fn a_renamed_file_keeps_its_name() {
+    let mut complaints = Vec::new();
+    for source in
+        sources().iter().filter(|source| !source.is_test() && !RENAMES.contains(&source.path.as_str()))
+    {
+        let renames = source.code().filter(|(_, line)| line.contains("fs::rename("));
+        complaints.extend(
+            renames.map(|(line, _)| format!("{}:{line}: renames a file: use ebla-durable", source.path)),
+        );
+    }
+    check(complaints);
+}
+
+#[test]
+fn the_kernel_is_pure() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| source.path.starts_with("kernel/src/")) {
+        for (line, text) in source.code() {
+            let banned = KERNEL_BANS.iter().find(|ban| text.contains(**ban));
+            complaints.extend(banned.map(|ban| format!("{}:{line}: names {ban}", source.path)));
+        }
+    }
+    check(complaints);
+}
+
+/// The leading master acts on what all masters agree on, and never the other way round: a guard that
+/// asked the control core would give another answer on every master.
+#[test]
+fn metadata_knows_nothing_of_its_control_core() {
+    const AGREED: &str = "kernel/src/meta/";
+    let names_control = |line: &str| {
+        let is_path = ["super::control", "meta::control", "super::Control", "meta::Control"];
+        is_path.iter().any(|path| line.contains(path)) || line.contains("impl Control")
+    };
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| source.path.starts_with(AGREED)) {
+        let inside = &source.path[AGREED.len()..];
+        if inside == "mod.rs" || inside.starts_with("control/") {
+            continue;
+        }
+        let named = source.code().find(|(_, line)| names_control(line));
+        complaints.extend(named.map(|(line, _)| format!("{}:{line}: names the control core", source.path)));
+    }
+    check(complaints);
+}
+
+#[test]
+fn nothing_unwraps_or_is_left_undone() {
+    let marks = [".unwrap()", "todo!(", "unimplemented!(", "dbg!("];
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| !source.is_test()) {
+        for (line, text) in source.code() {
+            let mark = marks.iter().find(|mark| text.contains(**mark));
+            complaints.extend(mark.map(|mark| format!("{}:{line}: {mark}", source.path)));
+        }
+    }
+    check(complaints);
+}
+
+/// What `Cargo.toml` files give no test program: `test = false`.
+const UNTESTED: &[&str] = &[
+    "bench/",
+    "cluster-tests/bucket/",
+    "cluster-tests/models/",
+    "cluster-tests/src/bin/",
+    "cluster-tests/tidy/src/",
+    "ebla/src/main.rs",
+    "libs/features/",
+];
+
+#[test]
+fn no_test_lies_where_it_would_never_run() {
+    let is_test = |line: &str| ["#[test]", "#[tokio::test"].iter().any(|mark| line.trim().starts_with(*mark));
+    let mut complaints = Vec::new();
+    for source in sources() {
+        if UNTESTED.iter().any(|place| source.path.starts_with(place)) && source.text.lines().any(is_test) {
+            complaints.push(format!("{}: has a test, and no program runs it", source.path));
+        }
+    }
+    check(complaints);
+}
+
+/// Names of the failpoints that a source has.
+fn failpoints(source: &Source) -> impl Iterator<Item = &str> {
+    let marks = source.code().flat_map(|(_, line)| line.split("failpoint!(\"").skip(1));
+    marks.filter_map(|rest| rest.split('"').next())
+}
+
+#[test]
+fn every_failpoint_is_listed_and_stands_in_the_code() {
+    let sources = sources();
+    let servers = sources
+        .iter()
+        .filter(|s| !s.path.starts_with("libs/failpoints/") && !s.path.starts_with("cluster-tests/"));
+    let list = read("libs/failpoints/src/lib.rs");
+    let lines =
+        list.lines().skip_while(|line| !line.starts_with("pub const ALL")).take_while(|line| *line != "];");
+    let all: Vec<&str> =
+        lines.filter_map(|line| line.trim().strip_prefix('"')?.strip_suffix("\",")).collect();
+    assert!(all.len() > 20, "ebla_failpoints::ALL was not found: {all:?}");
+    let mut found = BTreeSet::new();
+    let mut complaints = Vec::new();
+    for (path, name) in servers.flat_map(|source| failpoints(source).map(|name| (&source.path, name))) {
+        if !found.insert(name) {
+            complaints.push(format!("{path}: a second failpoint {name}"));
+        }
+        if !all.contains(&name) {
+            complaints.push(format!("{path}: {name} is not in ebla_failpoints::ALL"));
+        }
+    }
+    let lost = all.iter().filter(|name| !found.contains(*name));
+    complaints.extend(lost.map(|name| format!("{name} is listed and stands nowhere")));
+    check(complaints);
+}
+
+#[test]
+fn every_decision_is_numbered_and_dated() {
+    let mut numbers = BTreeSet::new();
+    let mut complaints = Vec::new();
+    for entry in fs::read_dir(root().join("docs/decisions")).expect("there are decisions") {
+        let path = entry.expect("a directory entry can be read").path();
+        let name = path.file_name().expect("a file has a name").to_string_lossy().into_owned();
+        let text = fs::read_to_string(&path).expect("a decision can be read");
+        if !numbers.insert(name[..4].to_owned()) {
+            complaints.push(format!("{name}: its number is taken"));
+        }
+        for part in ["**Problem.**", "**Decision.**", "**Rejected.**", "**Consequences.**", "\n20"] {
+            if !text.contains(part) {
+                complaints.push(format!("{name}: lacks {part:?}"));
+            }
+        }
+    }
+    check(complaints);
+}

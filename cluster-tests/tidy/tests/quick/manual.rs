@@ -1,0 +1,230 @@
+//! The manual beside the sources: each reason, metric and limit stands on its page, and every link leads somewhere.
+//! `ebla/tests/manual.rs` has the comparisons that need the program.
+
+use ebla_tidy::{cells, check, files, read, root, sources};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// The texts of all sources of the product.
+fn product() -> Vec<String> {
+    let is_product = |path: &str| !path.starts_with("cluster-tests/") && !path.starts_with("bench/");
+    sources().into_iter().filter(|source| is_product(&source.path)).map(|source| source.text).collect()
+}
+
+/// What `{what}` stands for in names of metrics: see `tabletserver/src/backup/mod.rs`.
+const WHAT: [&str; 2] = ["export", "import"];
+
+/// `FailedPrecondition` as gRPC writes it: `FAILED_PRECONDITION`.
+fn canonical(code: &str) -> String {
+    let mut name = String::new();
+    for (at, letter) in code.char_indices() {
+        if at > 0 && letter.is_ascii_uppercase() {
+            name.push('_');
+        }
+        name.push(letter.to_ascii_uppercase());
+    }
+    name
+}
+
+/// Every reason with its gRPC code; `-` for those that only the command line has.
+fn reasons() -> BTreeMap<String, String> {
+    let own = read("ebla/src/exit.rs");
+    let own = own.split("reason: \"").skip(1).filter_map(|rest| rest.split('"').next());
+    let mut reasons: BTreeMap<_, _> = own.map(|reason| (reason.to_owned(), "-".to_owned())).collect();
+    // Lines such as `BadRequest = "BAD_REQUEST", InvalidArgument;`
+    let api = read("proto/src/error.rs");
+    let api = api.lines().filter_map(|line| {
+        let (_, line) = line.strip_suffix(';')?.split_once(" = \"")?;
+        let (reason, code) = line.split_once("\", ")?;
+        Some((reason.to_owned(), canonical(code)))
+    });
+    reasons.extend(api);
+    reasons
+}
+
+#[test]
+fn every_reason_is_explained() {
+    const PAGE: &str = "docs/errors.md";
+    let is_reason = |text: &str| text.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
+    let page = read(PAGE);
+    let rows = page.lines().filter_map(|line| match cells(line)[..] {
+        [reason, code, ..] => Some((reason.strip_prefix('`')?.strip_suffix('`')?, code)),
+        _ => None,
+    });
+    let explained: BTreeMap<_, _> = rows.filter(|(reason, _)| is_reason(reason)).collect();
+    let reasons = reasons();
+    assert!(reasons.len() > 40, "the reasons were not found in the sources: {reasons:?}");
+    let mut complaints = Vec::new();
+    for (reason, code) in &reasons {
+        match explained.get(reason.as_str()) {
+            None => complaints.push(format!("{PAGE}: lacks a row for `{reason}` with {code}")),
+            Some(told) if *told != code.as_str() => {
+                complaints.push(format!("{PAGE}: the gRPC code of `{reason}` is {code}, not {told}"));
+            }
+            Some(_) => {}
+        }
+    }
+    let unknown = explained.keys().filter(|reason| !reasons.contains_key(**reason));
+    complaints.extend(unknown.map(|reason| format!("{PAGE}: there is no reason `{reason}`")));
+    check(complaints);
+}
+
+/// The names of the metrics that a source registers.
+fn metrics_in(text: &str) -> Vec<String> {
+    let calls = ["counter!(", "gauge!(", "histogram!("];
+    let calls = calls.iter().flat_map(|call| text.split(*call).skip(1));
+    let names = calls.filter_map(|call| call.split('"').nth(1));
+    let names = names.filter(|name| name.starts_with("ebla_"));
+    names.flat_map(|name| WHAT.iter().map(move |what| name.replace("{what}", what))).collect()
+}
+
+#[test]
+fn every_metric_is_explained() {
+    const PAGE: &str = "docs/monitoring.md";
+    let texts = product().into_iter();
+    let metrics: BTreeSet<String> = texts.flat_map(|text| metrics_in(&text)).collect();
+    assert!(metrics.len() > 30, "the metrics were not found in the sources: {metrics:?}");
+    let page = read(PAGE);
+    let explained: BTreeSet<&str> = page.lines().filter_map(|line| cells(line).first().copied()).collect();
+    let missing = metrics.iter().filter(|name| !explained.contains(format!("`{name}`").as_str()));
+    let complaints: Vec<_> = missing.map(|name| format!("{PAGE}: lacks a row for `{name}`")).collect();
+    check(complaints);
+}
+
+/// The row of each limit that an error names by its constant.
+const LIMITS_IN_ERRORS: [(&str, &str); 49] = [
+    ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
+    ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
+    ("BACKUP_KEEP_MAX", "a schedule"),
+    ("BACKUP_TEXT_BYTES_MAX", "URL and name of a backup"),
+    ("BATCH_BYTES_MAX", "keys and values of a batch"),
+    ("BATCH_OPS_MAX", "operations in a batch"),
+    ("CHAIN_MAX", "backups in a chain: a full one and those that add to it"),
+    ("CLOCK_OFFSET_MS_MAX", "timestamp of a read"),
+    ("DELETE_RANGE_EXPANDED_ROWS_MAX", "rows that one write to a `crdt` table deletes as a range"),
+    ("GRANTS_BYTES_MAX", "rights of an access token"),
+    ("GRANTS_PER_TOKEN_MAX", "rights of an access token"),
+    ("HEADER_END_MAX", "header of a file for `ebla load`"),
+    ("KEYS_REMEMBERED_MAX", "keys that `ebla load` checks for repeats"),
+    ("KEY_BYTES_MAX", "key"),
+    ("LINE_BYTES_MAX", "a row in a file for `ebla load`"),
+    ("LOBBY_CALLS_MAX", "calls at once on a connection on which no call was allowed yet"),
+    ("LOG_GROUP_BYTES_MAX", "name of a consumer group"),
+    ("LOG_LANES_MAX", "lanes of a topic"),
+    ("LOG_ROUTING_KEY_BYTES_MAX", "routing key of a message"),
+    ("LOG_TOPIC_BYTES_MAX", "name of a topic"),
+    ("LOG_TRIES_MAX", "tries of a message by a consumer group"),
+    ("LOG_UNACKED_MAX", "messages that a consumer has and did not acknowledge"),
+    ("MASTERS_MAX", "masters"),
+    ("MEMORY_LIMIT_BYTES_MIN", "`--max-memory`"),
+    ("MESSAGE_BYTES_MIN", "`message_bytes_max` of a gRPC request"),
+    ("POINTS_BYTES_MAX", "body with points in an HTTP request"),
+    ("POINTS_SHOWN_MAX", "points, steps or series in an HTTP answer"),
+    ("POINT_VALUES_MAX", "values of a point"),
+    ("OPERATION_BYTES_MAX", "keys and values of a write to a `crdt` table"),
+    ("PRE_SPLIT_TABLETS_MAX", "tablets of a new table"),
+    ("RANGE_TOMBSTONES_PER_TABLET_MAX", "range deletes of more than 1,000 rows each"),
+    ("READ_POINTS_MAX", "samples in an answer to Prometheus"),
+    ("REPLICAS_MAX", "copies of a tablet"),
+    ("REQUEST_BYTES_MAX", "a request, values of conditions included"),
+    ("ROOM_MESSAGE_BYTES_MAX", "message to a room"),
+    ("ROOM_NAME_BYTES_MAX", "room name"),
+    ("RUN_POINTS_MAX", "points of a series in one operation"),
+    ("SERIES_BLOCK_MS_MIN", "`block_ms` of a series table"),
+    ("SERIES_NAME_BYTES_BEFORE_THIRD_MAX", "name of a series"),
+    ("SERIES_NAME_BYTES_MAX", "name of a series"),
+    ("SERVER_TEXT_BYTES_MAX", "address and zone of a server"),
+    ("SOCKET_ROOMS_MAX", "rooms of a [WebSocket](http.md#rooms)"),
+    ("SPLIT_CHILDREN_MAX", "tablets that one split makes"),
+    ("TABLE_KEYS_MAX", "keys of an encrypted table"),
+    ("TABLE_NAME_BYTES_MAX", "table name"),
+    ("TOKEN_BYTES_MAX", "secret in `--admin-token-file`"),
+    ("VALUE_BYTES_MAX", "value"),
+    // Users cannot exceed these.
+    ("EPOCHS_PER_REPLICA_MAX", ""),
+    ("OPLOG_GROUP_BYTES_MAX", ""),
+];
+
+/// The limits that the texts of a source name, such as `KEY_BYTES_MAX` in "above {KEY_BYTES_MAX}".
+fn limits_in(text: &str) -> impl Iterator<Item = &str> {
+    let is_name = |letter: char| letter.is_ascii_uppercase() || letter.is_ascii_digit() || letter == '_';
+    let braces = text.split('{').skip(1);
+    let names = braces.filter_map(move |inside| {
+        let end = inside.find(|letter: char| !is_name(letter))?;
+        inside[end..].starts_with(['}', ':']).then(|| &inside[..end])
+    });
+    names.filter(|name| name.ends_with("_MAX") || name.ends_with("_MIN"))
+}
+
+#[test]
+fn every_limit_that_an_error_names_is_told() {
+    const PAGE: &str = "docs/data-model.md";
+    let page = read(PAGE);
+    let told: BTreeSet<&str> = page.lines().filter_map(|line| cells(line).first().copied()).collect();
+    let rows = BTreeMap::from(LIMITS_IN_ERRORS);
+    let texts = product();
+    let named: BTreeSet<&str> = texts.iter().flat_map(|text| limits_in(text)).collect();
+    assert!(named.len() > 20, "the limits were not found in the sources: {named:?}");
+    let mut complaints = Vec::new();
+    for name in named {
+        match rows.get(name) {
+            None => complaints.push(format!("{PAGE}: give {name} a row, and name the row in this test")),
+            Some(row) if !row.is_empty() && !told.contains(row) => {
+                complaints.push(format!("{PAGE}: lacks the row | {row} | for {name}"));
+            }
+            Some(_) => {}
+        }
+    }
+    check(complaints);
+}
+
+/// The lines of a page outside of its code blocks.
+fn prose(page: &str) -> impl Iterator<Item = &str> {
+    let mut in_code = false;
+    page.lines().filter(move |line| {
+        in_code ^= line.trim_start().starts_with("```");
+        !in_code
+    })
+}
+
+/// The anchors of the headings of a page, as GitHub makes them.
+fn anchors(page: &str) -> BTreeSet<String> {
+    let anchor = |heading: &str| {
+        let kept =
+            heading.trim().chars().filter(|letter| letter.is_alphanumeric() || " -_".contains(*letter));
+        kept.collect::<String>().to_lowercase().replace(' ', "-")
+    };
+    prose(page)
+        .filter(|line| line.starts_with('#'))
+        .map(|line| anchor(line.trim_start_matches('#')))
+        .collect()
+}
+
+#[test]
+fn every_link_leads_to_a_file_and_a_heading() {
+    let mut complaints = Vec::new();
+    for name in files(".md") {
+        let page = read(&name);
+        let links =
+            prose(&page).flat_map(|line| line.split("](").skip(1)).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let path =
+                if file.is_empty() { name.clone().into() } else { Path::new(&name).with_file_name(file) };
+            let has_anchor = || anchor.is_empty() || anchors(&read(&path.to_string_lossy())).contains(anchor);
+            if !root().join(&path).exists() || !has_anchor() {
+                complaints.push(format!("{name}: {link} leads nowhere"));
+            }
+        }
+    }
+    check(complaints);
+}
+
+#[test]
+fn the_readme_lists_every_page() {
+    let readme = read("README.md");
+    let is_page = |name: &String| name.strip_prefix("docs/").is_some_and(|name| !name.contains('/'));
+    let missing =
+        files(".md").into_iter().filter(is_page).filter(|name| !readme.contains(&format!("]({name})")));
+    check(missing.map(|name| format!("README.md: lacks a link to {name}")).collect());
+}
