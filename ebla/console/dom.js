@@ -97,13 +97,18 @@ export function note(text, kind = '') {
   setTimeout(() => told.remove(), kind === 'bad' ? 12_000 : 6_000)
 }
 
-/** Calls `look` now and then every so many seconds, while the page can be seen. Gives a function that ends it. */
+/**
+ * Calls `look` now and then periodically, while the page is visible.
+ * @param {number | (() => number)} seconds The period, or a function that gives the next one.
+ * @param {() => unknown} look
+ * @returns {() => void} Stops the calls.
+ */
 export function repeat(seconds, look) {
   let timer, ended = false
   const turn = async () => {
     clearTimeout(timer)
     if (!document.hidden) await look()
-    if (!ended) timer = setTimeout(turn, seconds * 1_000)
+    if (!ended) timer = setTimeout(turn, (typeof seconds === 'function' ? seconds() : seconds) * 1_000)
   }
   const back = () => document.hidden || turn()
   document.addEventListener('visibilitychange', back)

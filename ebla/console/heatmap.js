@@ -1,8 +1,10 @@
 // The heat map: times across, ranges of keys down, bright where requests are.
 
+import { get, query } from '/console/api.js'
+import { timeAxis } from '/console/chart.js'
 import { make, show } from '/console/dom.js'
 import { told } from '/console/bytes.js'
-import { bytes, clock, count } from '/console/words.js'
+import { bytes, clock, count, duration } from '/console/words.js'
 
 /** What the colour may show, with the rate of a range at a time. */
 export const MEASURES = {
@@ -10,6 +12,23 @@ export const MEASURES = {
   reads: { name: 'reads', rate: (range, at) => range.reads_per_s[at] },
   writes: { name: 'writes', rate: (range, at) => range.writes_per_s[at] },
   bytes: { name: 'bytes', rate: (range, at) => range.bytes_per_s[at] },
+}
+
+/** The colour follows this power of the rate, so that quiet ranges are visible next to busy ones. */
+const GAMMA = 0.4
+
+/**
+ * Fetches the load history without the slots before the first measurement, so that the data fills the time axis.
+ * @param {{ by_minute: boolean, table?: string }} fields
+ * @returns {Promise<object>} The answer of `GET /v1/heat/history`.
+ */
+export async function loadHistory(fields) {
+  const history = await get(`heat/history${query(fields)}`)
+  const unused = Math.max(0, history.reads_per_s.findIndex(sum => sum !== null))
+  const rates = [history, ...history.ranges].flatMap(each => [each.reads_per_s, each.writes_per_s, each.bytes_per_s])
+  const latencies = [history.read_us, history.write_us].flatMap(Object.values)
+  for (const slots of [history.times, ...rates, ...latencies, ...history.servers.map(server => server.requests_per_s)]) slots.splice(0, unused)
+  return history
 }
 
 /** The keys of a range, for people. */
@@ -32,8 +51,7 @@ export function paint(canvas, cells) {
   const edge = (at, of, length) => Math.round(at / of * length)
   cells.forEach((row, y) => row.forEach((rate, x) => {
     const [left, top] = [edge(x, row.length, width), edge(y, cells.length, height)]
-    // The root lets quiet ranges be seen beside busy ones.
-    context.fillStyle = rate === null ? style.getPropertyValue('--unseen') : mix(colours, (rate / most) ** 0.4)
+    context.fillStyle = rate === null ? style.getPropertyValue('--unseen') : mix(colours, (rate / most) ** GAMMA)
     context.fillRect(left, top, edge(x + 1, row.length, width) - left, edge(y + 1, cells.length, height) - top)
   }))
 }
@@ -46,26 +64,42 @@ function mix(colours, part) {
   return `rgb(${one.map((value, at) => Math.round(value + (other[at] - value) * (place % 1))).join(' ')})`
 }
 
+/**
+ * The legend of the colours, with the rates at its start, middle and end.
+ * @param {number} most The highest rate on the map.
+ * @param {keyof typeof MEASURES} measure
+ * @returns {HTMLElement}
+ */
+function colourScale(most, measure) {
+  const format = measure === 'bytes' ? bytes : count
+  return make('small', { class: 'colours' }, `${MEASURES[measure].name}/s`,
+    make('span', { class: 'ramp' }, [0, 0.5, 1].map(part => make('span', {}, format(most * part ** (1 / GAMMA))))))
+}
+
 /** A map that can be pointed at and walked through by keys. `onpick` gets the range and the place of the time. */
 export function heatMap(onpick) {
   const canvas = make('canvas', { tabindex: 0, role: 'application', 'aria-label': 'Heat map. Arrow keys move, Enter opens.', 'aria-describedby': 'heat-spot' })
   const names = make('div', { class: 'heat-names', 'aria-hidden': 'true' })
-  const times = make('div', { class: 'heat-times', 'aria-hidden': 'true' })
+  const [times, key] = [make('div', { class: 'heat-times' }), make('div', { class: 'heat-key' })]
   const cursor = make('div', { class: 'heat-cursor', hidden: true })
   const spot = make('output', { class: 'heat-spot', id: 'heat-spot' })
-  const element = make('div', { class: 'heat' }, names, make('div', { class: 'heat-field' }, canvas, cursor), times, spot)
+  const element = make('div', { class: 'heat' }, names, make('div', { class: 'heat-field' }, canvas, cursor), times, key, spot)
   let [history, measure, place] = [null, 'requests', null]
 
   const redraw = () => {
     if (!history?.ranges.length) return
     const { rate } = MEASURES[measure]
     const isSeen = history.reads_per_s.map(sum => sum !== null)
-    paint(canvas, history.ranges.map(range => isSeen.map((seen, at) => seen ? rate(range, at) : null)))
+    const cells = history.ranges.map(range => isSeen.map((seen, at) => seen ? rate(range, at) : null))
+    paint(canvas, cells)
+    show(names, nameRows(history.ranges, canvas.clientHeight || 420))
+    show(times, timeAxis(history))
+    show(key, make('small', {}, `Local time, in steps of ${duration(history.slot_ms)}`), colourScale(Math.max(...cells.flat()), measure))
     point()
   }
 
   const point = () => {
-    cursor.hidden = !place || !history?.ranges[place.row]
+    cursor.hidden = !place || !history?.ranges[place.row] || place.column >= history.times.length
     if (cursor.hidden) return show(spot, 'Point at a hot spot, and click to see what it is.')
     const [columns, rows, range] = [history.times.length, history.ranges.length, history.ranges[place.row]]
     for (const [side, value] of Object.entries({ left: place.column / columns, top: place.row / rows, width: 1 / columns, height: 1 / rows })) {
@@ -82,7 +116,7 @@ export function heatMap(onpick) {
     const at = (offset, length, of) => Math.max(0, Math.min(of - 1, Math.floor(offset / length * of)))
     return { column: at(event.clientX - left, width, history.times.length), row: at(event.clientY - top, height, history.ranges.length) }
   }
-  const pick = () => place && history?.ranges[place.row] && onpick(history.ranges[place.row], place.column)
+  const pick = () => place && !cursor.hidden && onpick(history.ranges[place.row], place.column)
   const moves = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] }
   canvas.addEventListener('pointermove', event => history?.ranges.length && (place = under(event), point()))
   canvas.addEventListener('click', event => history?.ranges.length && (place = under(event), point(), pick()))
@@ -107,9 +141,6 @@ export function heatMap(onpick) {
     element,
     set(next, what) {
       [history, measure] = [next, what]
-      show(names, nameRows(next.ranges, canvas.clientHeight || 420))
-      const every = next.times.length / 6
-      show(times, next.times.filter((_, at) => at % every === 0).map(time => make('span', {}, clock(time))))
       element.classList.toggle('is-empty', !next.ranges.length)
       redraw()
       if (!next.ranges.length) show(spot, 'No requests yet.')

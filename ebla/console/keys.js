@@ -1,9 +1,9 @@
 // Which keys are busy, now and in the last day, and what to do about it.
 
-import { get, query } from '/console/api.js'
+import { get } from '/console/api.js'
 import { told } from '/console/bytes.js'
 import { choice, field, make, panel, quiet, repeat, reveal, show, table } from '/console/dom.js'
-import { MEASURES, busiest, heatMap, keysOf, newest } from '/console/heatmap.js'
+import { MEASURES, busiest, heatMap, keysOf, loadHistory, newest } from '/console/heatmap.js'
 import { SHAPES, examples, shapeOf } from '/console/shapes.js'
 import { tabletCard } from '/console/tablet.js'
 import { clock, count, percent } from '/console/words.js'
@@ -66,9 +66,9 @@ export function open(place, _, fields) {
   }
 
   const begin = () => ({
-    end: repeat(10, async () => {
+    end: repeat(() => history?.ranges.length ? 10 : 2, async () => {
       try {
-        history = await get(`heat/history${query({ by_minute: span.value === 'hour', table: encodeURIComponent(only.value) })}`)
+        history = await loadHistory({ by_minute: span.value === 'hour', table: encodeURIComponent(only.value) })
         redraw()
       } catch (error) {
         show(list, make('p', { class: 'failed' }, error.message))

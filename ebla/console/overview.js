@@ -4,7 +4,7 @@ import { get } from '/console/api.js'
 import { chart } from '/console/chart.js'
 import { follow, verdict } from '/console/cluster.js'
 import { make, panel, quiet, repeat, show, table } from '/console/dom.js'
-import { busiest, heatMap, keysOf, newest } from '/console/heatmap.js'
+import { busiest, heatMap, keysOf, loadHistory, newest } from '/console/heatmap.js'
 import { jobsTable } from '/console/jobs.js'
 import { lastBackups } from '/console/backups.js'
 import { adviceOf } from '/console/runbook.js'
@@ -21,7 +21,7 @@ export function open(place) {
   })
   show(place,
     make('section', { class: 'verdict', 'aria-label': 'State' }, sentence, facts, alarms),
-    make('div', { class: 'two' }, panel('Load of the last hour', load, map.element), charts),
+    make('div', { class: 'two' }, panel('Load by key range', load, map.element), charts),
     make('div', { class: 'two' }, panel('Servers', servers), make('div', { class: 'stack' }, panel('Jobs under way', jobs), panel('Last backups', saved))))
 
   let [known, history, processes] = [null, null, []]
@@ -37,8 +37,9 @@ export function open(place) {
       show(facts, factsOf(state.status))
       show(alarms, await alarmsOf(state.status))
     }),
-    repeat(15, async () => {
-      history = await get('heat/history?by_minute=true').catch(() => history)
+    // A new cluster has little history, and each refresh adds much to it.
+    repeat(() => history?.times.length < 3 ? 3 : 15, async () => {
+      history = await loadHistory({ by_minute: true }).catch(() => history)
       if (!history) return
       map.set(history, 'requests')
       show(load, whereIsIt(history))
@@ -84,15 +85,14 @@ function whereIsIt(history) {
 }
 
 function chartsOf(history) {
-  const rate = value => value === null ? '–' : count(value)
   return [
-    panel('Requests a second', chart('Requests a second', history.times, [
+    panel('Throughput', chart('Throughput', history, [
       { name: 'reads', values: history.reads_per_s, kind: 'first' },
       { name: 'writes', values: history.writes_per_s, kind: 'second' },
-    ], rate)),
-    panel('Latency', chart('Latency', history.times, [
-      { name: 'slowest of 100 writes', values: history.write_us.p99, kind: 'second' },
-      { name: 'slowest of 100 reads that go to disk', values: history.read_us.p99, kind: 'first' },
+    ], rate => `${count(rate)}/s`)),
+    panel('Latency, p99', chart('Latency, p99', history, [
+      { name: 'uncached reads', values: history.read_us.p99, kind: 'first' },
+      { name: 'writes', values: history.write_us.p99, kind: 'second' },
     ], latency)),
   ]
 }

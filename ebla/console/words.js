@@ -21,19 +21,33 @@ export function exactly(number) {
   return unit ? `${number / unit[1]}${unit[0]}` : number > 0 ? String(number) : ''
 }
 
-export const latency = us => us === null || us === undefined ? '–'
-  : us < 1_000 ? `${us} µs` : us < 10_000 ? `${(us / 1_000).toFixed(1)} ms` : us < 1_000_000 ? `${Math.round(us / 1_000)} ms` : `${(us / 1_000_000).toFixed(1)} s`
+const precise = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 })
+
+export const latency = us => us < 1_000 ? `${precise.format(us)} µs` : us < 1_000_000 ? `${precise.format(us / 1_000)} ms` : `${precise.format(us / 1_000_000)} s`
 
 export function duration(ms) {
   const seconds = Math.max(0, Math.round(ms / 1_000))
-  if (seconds < 100) return `${seconds} s`
-  if (seconds < 6_000) return `${Math.round(seconds / 60)} min`
+  if (seconds < 100 && seconds !== 60) return `${seconds} s`
+  if (seconds < 6_000 && seconds !== 3_600) return `${Math.round(seconds / 60)} min`
   return seconds < 172_800 ? `${Math.round(seconds / 3_600)} h` : `${Math.round(seconds / 86_400)} days`
 }
 
 export const ago = ms => `${duration(Date.now() - ms)} ago`
 
-export const clock = ms => new Date(ms).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' })
+/**
+ * The local time of day, with seconds if `step_ms` is below a minute.
+ * @param {number} ms
+ * @param {number} [step_ms]
+ * @returns {string}
+ */
+export const clock = (ms, step_ms = 60_000) => new Date(ms).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit', second: step_ms < 60_000 ? '2-digit' : undefined })
+
+/**
+ * The local date without the year: `26 Dec`.
+ * @param {number} ms
+ * @returns {string}
+ */
+export const day = ms => new Date(ms).toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })
 
 export const moment = ms => new Date(ms).toLocaleString('sv-SE')
 
