@@ -67,7 +67,10 @@ export function hexLines(bytes) {
   return lines.join('\n')
 }
 
-/** JSON with line ends and blanks; none for bytes that are no JSON. */
+/** Deeper JSON is shown as text: its indentation would grow with the square of its length. */
+const JSON_DEPTH = 32
+
+/** JSON indented by two spaces; null for bytes that are not JSON. */
 export function prettyJson(bytes) {
   const text = plainText(bytes)
   if (text === null || !/^\s*[[{"]/.test(text)) return null
@@ -79,14 +82,16 @@ export function prettyJson(bytes) {
   return spread(text)
 }
 
-// Numbers stay as they are written: JSON.parse would change long ones.
+// Only the white space between tokens changes. JSON.parse would round long numbers, reorder keys and drop duplicates.
 function spread(text) {
   let [out, depth] = ['', 0]
   const line = () => `\n${'  '.repeat(depth)}`
-  for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|[^\s"{}[\],:]+|[{}[\],:]/g)) {
+  for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|[^\s"{}[\],:]+|[{[]\s*[}\]]|[{}[\],:]/g)) {
     if (token === '{' || token === '[') out += token + (++depth, line())
-    else if (token === '}' || token === ']') out = (--depth, out.trimEnd()) + (/[{[]$/.test(out.trimEnd()) ? '' : line()) + token
+    else if (token === '}' || token === ']') out += (--depth, line()) + token
+    else if (/^[{[]/.test(token)) out += token[0] + token.at(-1)
     else out += token === ',' ? token + line() : token === ':' ? ': ' : token
+    if (depth > JSON_DEPTH) return null
   }
   return out
 }

@@ -22,13 +22,13 @@ export function openLog(place, name, fields, chooser) {
   const encoded = input => percent(bytesOf(input.value))
   const asked = more => `${tablePath(name)}/messages${query({ topic: encoded(topic), reverse: true, ...more })}`
   const changes = follower(() => `${tablePath(name)}/watch${query({ key: encoded(topic) })}`, message => 'offset' in message && [
-    make('span', { class: 'key' }, told(message, 'key')), ' ', make('span', { class: 'value' }, preview(message))])
+    make('span', { class: 'key' }, told(message, 'key')), ' ', preview(message)])
   const begin = () => {
     changes.rest()
     return attempt(messages, () => page(messages, asked, found => table('Messages, newest first', [
       ['Appended', written],
       ['Key', each => make('span', { class: 'key' }, told(each, 'key'))],
-      ['Message', each => make('span', { class: 'value' }, preview(each))],
+      ['Message', each => preview(each), 'main'],
       ['Lane', each => each.lane, 'number wide'],
     ], found), { none: 'This topic has no message.', behind: last => ({ before: last.offset }) }))
   }

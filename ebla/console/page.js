@@ -1,7 +1,7 @@
 // A page of a long list, which the cluster sends as lines of JSON.
 
 import { lines } from '/console/api.js'
-import { told } from '/console/bytes.js'
+import { bytesOf, prettyJson, told } from '/console/bytes.js'
 import { attempt, make, note, quiet, show } from '/console/dom.js'
 
 const ROWS = 50
@@ -11,6 +11,12 @@ const PAGE_BYTES = 2_000_000
 
 /** Letters of a value in a list. */
 const PREVIEW = 160
+
+/** Lines of indented JSON that a list shows before the value is expanded. */
+const PREVIEW_LINES = 6
+
+/** Longest value that a list indents, in characters. */
+const PREVIEW_JSON = 20_000
 
 /**
  * Shows a page, and a button for the next one. `asked` gives the address with more fields, and `behind` the fields of
@@ -28,8 +34,39 @@ export async function page(place, asked, table, { none, behind }, path = asked({
     next && make('button', { id: 'more', onclick: () => attempt(place, () => page(place, asked, table, { none, behind }, next)) }, 'Continue'))
 }
 
+/**
+ * A field of a row or message for a list, if it holds a JSON object or array: indented, with a button that expands it.
+ * @param {Record<string, unknown>} object
+ * @param {string} name
+ * @returns {HTMLElement | null}
+ */
+export function jsonPreview(object, name) {
+  const text = String(object[name] ?? '')
+  if (text.length > PREVIEW_JSON || !/^\s*[[{]/.test(text)) return null
+  const json = prettyJson(object.escaped ? bytesOf(text) : new TextEncoder().encode(text))
+  if (json === null) return null
+  const head = json.split('\n', PREVIEW_LINES).join('\n').match(new RegExp(`^.{0,${PREVIEW}}`, 'su'))[0]
+  // A button takes more room than a short rest.
+  if (json.length - head.length < 20) return make('div', { class: 'value json' }, json)
+  const rest = make('span', { hidden: true }, json.slice(head.length))
+  const button = make('button', {
+    class: 'link', onclick: () => {
+      rest.hidden = !rest.hidden
+      button.textContent = rest.hidden ? 'Show all' : 'Show less'
+    },
+  }, 'Show all')
+  return make('div', { class: 'folded' }, make('div', { class: 'value json' }, head, rest), button)
+}
+
+/**
+ * The value of a row, change or message for a list.
+ * @param {Record<string, unknown>} row
+ * @returns {HTMLElement}
+ */
+export const preview = row => (!row.counter && jsonPreview(row, 'value')) || make('span', { class: 'value' }, textPreview(row))
+
 /** The beginning of a value. The rest is not even decoded: it may be some megabytes. */
-export function preview(row) {
+function textPreview(row) {
   if (row.counter) return row.counter
   const whole = String(row.value ?? '')
   // A byte takes up to four letters. The last one may be cut off.

@@ -2,6 +2,7 @@
 
 import { told } from '/console/bytes.js'
 import { field, make, note, show, submit } from '/console/dom.js'
+import { jsonPreview } from '/console/page.js'
 import { some } from '/console/words.js'
 
 export const title = 'Rooms'
@@ -17,7 +18,7 @@ export function open(place, _, fields) {
 
   const send = object => socket.send(JSON.stringify(object))
   const say = (kind, ...words) => {
-    heard.prepend(make('p', { class: kind }, words))
+    heard.prepend(make('div', { class: kind }, words))
     while (heard.childElementCount > MESSAGES) heard.lastElementChild.remove()
   }
   const hear = {
@@ -27,7 +28,7 @@ export function open(place, _, fields) {
       // Numbers of a room rise by one.
       if (last && message.seq > last + 1) say('soft', 'Messages are missing here.')
       last = message.seq
-      say('', told(message, 'message'))
+      say('', jsonPreview(message, 'message') ?? told(message, 'message'))
     },
     published: ({ delivered }) => say('soft', `Heard by ${delivered}.`),
     error: ({ message }) => note(message, 'bad'),

@@ -58,11 +58,15 @@ function value(version, at) {
   const ways = { Text: () => shown(part), ...json && { JSON: () => json }, Hex: () => hexLines(part) }
   const text = make('pre', { class: 'value', tabindex: 0, 'aria-label': 'Value' })
   const first = json ? 'JSON' : whole.length <= SHOWN_BYTES && shown(whole) !== plainText(whole)?.replaceAll('\\', '\\x5c') ? 'Hex' : 'Text'
-  const choose = name => (text.textContent = ways[name](), buttons.forEach(button => button.setAttribute('aria-pressed', button.textContent === name)))
+  const choose = name => {
+    text.textContent = ways[name]()
+    text.classList.toggle('json', name === 'JSON')
+    buttons.forEach(button => button.setAttribute('aria-pressed', button.textContent === name))
+  }
   const buttons = Object.keys(ways).map(name => make('button', { id: `way-${at}-${name}`, onclick: () => choose(name) }, name))
   choose(first)
   return make('div', {}, make('p', { class: 'ways' }, buttons, make('small', {}, version.isCounter ? 'a counter' : bytes(whole.length))), text,
-    whole.length > part.length && quiet(`These are the first ${bytes(part.length)}.`))
+    whole.length > part.length && quiet(`Text and Hex show the first ${bytes(part.length)}.`))
 }
 
 /** Writes the row only if it still has the version that was read. */
@@ -80,13 +84,21 @@ function edit(place, path, version, done) {
       if (error.status !== 412) return show(failed, make('p', { class: 'failed' }, error.message))
       const theirs = await read(path).catch(() => null)
       show(failed, make('p', { class: 'failed' }, 'Another client was faster, and nothing was written. The row is now:'),
-        theirs ? make('pre', { class: 'value', tabindex: 0 }, shown(theirs.bytes.subarray(0, SHOWN_BYTES))) : make('p', {}, 'deleted'),
+        theirs ? value(theirs, 'current') : make('p', {}, 'deleted'),
         make('p', { class: 'buttons' }, make('button', { onclick: done }, 'Take theirs'),
           make('button', { onclick: () => edit(place, path, theirs, done) }, 'Edit theirs')))
     }
   }
+  // The editor starts with the stored bytes. Only this button changes their white space.
+  const indent = () => {
+    const json = prettyJson(bytesOf(text.value))
+    if (json === null) return show(failed, make('p', { class: 'failed' }, 'The value is not valid JSON, or is nested too deeply.'))
+    show(failed)
+    text.value = shown(new TextEncoder().encode(json))
+  }
   show(place, make('label', { for: 'new-value' }, 'New value'), text, make('small', {}, 'A byte that is no text is \\xNN, and a backslash \\x5c.'), failed,
     make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => send('PUT', known) }, 'Save'),
+      version && prettyJson(version.bytes) !== null && make('button', { onclick: indent }, 'Indent JSON'),
       version && make('button', { onclick: () => send('DELETE', known) }, 'Delete the row'),
       make('button', { onclick: () => show(place) }, 'Close')))
   text.focus()

@@ -22,13 +22,13 @@ export function openRows(place, name, fields, chooser) {
   const changes = follower(() => address('watch'), change => change.type !== 'resolved' && [
     make('b', {}, change.type.replace('_', ' ')), ' ',
     make('button', { class: 'link key', onclick: () => look(told(change, 'key')) }, told(change, 'key' in change ? 'key' : 'from')), ' ',
-    make('span', { class: 'value' }, 'value' in change ? preview(change) : '')])
+    'value' in change && preview(change)])
   const begin = () => {
     changes.rest()
     show(row, quiet('Choose a row, or write its key. A byte that is no text is \\xNN.'))
     return attempt(rows, () => page(rows, asked, found => table('Rows', [
       ['Key', each => make('button', { class: 'link key', onclick: () => look(told(each, 'key')) }, told(each, 'key') || '(empty)')],
-      ['Value', each => make('span', { class: 'value' }, preview(each))],
+      ['Value', each => preview(each), 'main'],
       ['Written', each => moment(timeOf(each.ts)), 'wide'],
     ], found), { none: 'There is no row here.', behind: last => ({ from: `${percent(bytesOf(told(last, 'key')))}%00` }) }))
   }
