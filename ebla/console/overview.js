@@ -12,6 +12,9 @@ import { bytes, count, duration, latency, percent, sentence, some } from '/conso
 
 export const title = 'Overview'
 
+/** A load average above this many tasks per CPU is high. */
+const HIGH_LOAD = 2
+
 export function open(place) {
   const [sentence, facts, alarms] = [make('h1', {}), make('p', { class: 'facts' }), make('div', { class: 'alarms' })]
   const [load, charts] = [make('p', {}), make('div', { class: 'stack' })]
@@ -46,8 +49,8 @@ export function open(place) {
       show(charts, chartsOf(history))
       showServers()
     }),
-    repeat(60, async () => {
-      // Only some may know them.
+    repeat(() => processes.some(process => hostLoad(process)?.isHigh) ? 15 : 60, async () => {
+      // Not every token may list them.
       processes = await get('processes').catch(() => [])
       showServers()
     }),
@@ -105,13 +108,10 @@ function serversOf({ servers, masters, members = [] }, history, processes) {
   const processOf = ({ address }) => processes.find(({ servers }) => servers.includes(address)) ?? {}
   const version = one => processOf(one).version ?? '–'
   const used = server => server.disk_bytes ? 1 - server.disk_bytes_free / server.disk_bytes : null
-  const disk = server => bar(used(server), used(server) === null ? '–' : [percent(used(server)), make('span', { class: 'wide' }, ` of ${bytes(server.disk_bytes)}`)], used(server) > 0.9 ? 'bad' : '')
-  // The first number is the load of the last minute: how many tasks run or wait for a processor.
-  const tasks = ({ load, processors }) => load ? parseFloat(load) / processors : null
-  const machine = master => {
-    const each = tasks(processOf(master))
-    if (each === null) return bar(null, '–')
-    return each > 2 ? bar(1, 'overloaded', 'bad') : bar(Math.min(1, each), `${percent(Math.min(1, each))} busy`)
+  const disk = server => bar(used(server), used(server) === null ? '–' : [percent(used(server)), make('span', { class: 'wide' }, ` of ${bytes(server.disk_bytes)}`)], used(server) > 0.9 ? 'warn' : '')
+  const load = one => {
+    const host = hostLoad(processOf(one))
+    return host ? make('span', { class: host.isHigh && 'state warn' }, host.text) : '–'
   }
   const state = (word, mood) => make('span', { class: `state ${mood}` }, word)
   return [
@@ -121,16 +121,40 @@ function serversOf({ servers, masters, members = [] }, history, processes) {
       ['Requests/s', server => bar(loadOf(server.id) === null ? null : loadOf(server.id) / most, loadOf(server.id) === null ? '–' : count(loadOf(server.id)))],
       ['Disk', disk],
       ['Leads', server => `${count(server.leaders)} of ${count(server.tablets)}`, 'number'],
+      ['Load average', load, 'wide'],
       ['Version', version, 'number wide'],
     ], servers),
     table('Masters', [
       ['Master', master => [make('b', {}, `m${master.id}`), ' ', make('span', { class: 'soft' }, master.address)]],
       ['Role', master => master.leader ? state('leads', 'good') : member('master', master.id)?.connected === false ? state('silent', 'bad') : 'follows'],
-      ['Machine', machine],
+      ['Load average', load],
       ['Disk', master => disk(processOf(master))],
       ['Version', version, 'number wide'],
     ], masters),
+    loadAdvice([['m', masters], ['s', servers]].flatMap(([kind, all]) => all.filter(one => hostLoad(processOf(one))?.isHigh).map(one => `${kind}${one.id}`))),
   ]
+}
+
+/**
+ * The one-minute load average of the host of a process; null if the process does not report it.
+ * @param {{ load?: string | null, processors?: number | null }} process An item of `GET /v1/processes`.
+ * @returns {{ text: string, isHigh: boolean } | null}
+ */
+function hostLoad({ load, processors }) {
+  const average = parseFloat(load)
+  if (Number.isNaN(average) || !processors) return null
+  return { text: `${average.toFixed(1)} on ${some(processors, 'CPU')}`, isHigh: average > HIGH_LOAD * processors }
+}
+
+/**
+ * What a high load average means, and what to do. It is not a warning of the cluster, so the headline ignores it.
+ * @param {string[]} names The masters and servers on busy hosts.
+ * @returns {HTMLElement | false}
+ */
+function loadAdvice(names) {
+  return names.length > 0 && make('p', { class: 'hint warn' }, make('b', {}, `High load average on the host of ${names.join(', ')}. `),
+    'Requests may be slower. The figure counts every program on the host, so a build can raise it for a few minutes. If it stays high, run ',
+    make('code', {}, 'top'), ' there: stop other programs, or add CPUs or servers if Ebla is the cause.')
 }
 
 /** A number with a bar behind it. */
