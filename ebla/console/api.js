@@ -5,7 +5,7 @@ import { sentence } from '/console/words.js'
 /** The answer to a request that was refused or did not arrive. */
 export class Refused extends Error {
   constructor(status, told) {
-    super(sentence(told.message ?? `the server answered with status ${status}`))
+    super(sentence(told.message ?? `the server returned HTTP status ${status}`))
     this.status = status
     this.reason = told.reason ?? ''
   }
@@ -18,7 +18,7 @@ export async function ask(path, { method = 'GET', body, headers, signal } = {}) 
     response = await fetch(`/v1/${path}`, { method, body, headers, signal, credentials: 'same-origin' })
   } catch (error) {
     if (signal?.aborted && signal.reason.name !== 'TimeoutError') throw error
-    throw new Refused(0, { message: 'This server does not answer.', reason: 'UNAVAILABLE' })
+    throw new Refused(0, { message: 'The server is not responding.', reason: 'UNAVAILABLE' })
   }
   if (response.ok) return response
   const told = await response.json().catch(() => ({}))

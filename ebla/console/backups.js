@@ -38,13 +38,13 @@ export async function openBackups(place) {
       make('button', { onclick: () => schedule(found, again) }, 'New schedule')),
     schedules.length > 0 && panel('Schedules', table('Schedules', [
       ['Target', each => make('span', { class: 'key' }, each.url)],
-      ['Every', each => duration(each.every_s * 1_000)],
-      ['Next', each => each.next_ms ? moment(each.next_ms) : '–', 'wide'],
-      ['Keeps', each => count(each.keep), 'number wide'],
+      ['Interval', each => duration(each.every_s * 1_000)],
+      ['Next run', each => each.next_ms ? moment(each.next_ms) : '–', 'wide'],
+      ['Retained', each => count(each.keep), 'number wide'],
       ['Failures', each => count(each.failures), 'number'],
-      ['', each => make('button', { onclick: () => unschedule(each.url, again) }, 'Remove', make('span', { class: 'unseen' }, ` the schedule of ${each.url}`))],
+      ['', each => make('button', { onclick: () => unschedule(each.url, again) }, 'Remove', make('span', { class: 'unseen' }, ` the schedule for ${each.url}`))],
     ], schedules)),
-    found.map(({ url, backups, error }) => panel(url, error ? make('p', { class: 'failed' }, error) : backups.length === 0 ? quiet('No finished backup lies here.')
+    found.map(({ url, backups, error }) => panel(url, error ? make('p', { class: 'failed' }, error) : backups.length === 0 ? quiet('No completed backups at this target.')
       : table(`Backups at ${url}`, [
         ['Backup', each => [make('b', {}, each.id), each.cluster_id && each.cluster_id !== cluster ? ` of another cluster (${each.cluster_id.slice(0, 8)})` : '']],
         ['As of', each => each.time ? moment(Date.parse(each.time)) : '–'],
@@ -52,11 +52,11 @@ export async function openBackups(place) {
         ['Size', each => each.state !== 'complete' ? each.state : `${count(each.rows)} rows, ${bytes(each.bytes)}`, 'wide'],
         ['', each => each.state === 'complete' && make('button', { onclick: () => restore(url, each) }, 'Restore', make('span', { class: 'unseen' }, ` ${each.id}`))],
       ], backups.toReversed()))),
-    panel('Attempts', log.length === 0 ? quiet('The cluster has made no backup yet.') : table('Attempts', [
-      ['Begun', each => moment(each.started_ms)],
-      ['What', each => `${each.kind} ${each.id}`],
+    panel('History', log.length === 0 ? quiet('No backups yet.') : table('Backup history', [
+      ['Started', each => moment(each.started_ms)],
+      ['Operation', each => `${each.kind} ${each.id}`],
       ['State', each => make('span', { class: `state ${each.state === 'done' ? 'good' : each.state === 'running' ? 'warn' : 'bad'}` }, each.state)],
-      ['By', each => each.by, 'wide'],
+      ['Started by', each => each.by, 'wide'],
       ['Error', each => each.error ?? '', 'wide'],
     ], log.toReversed())))
 }
@@ -64,31 +64,31 @@ export async function openBackups(place) {
 /** Where backups go. */
 const target = found => input('backup-to', { value: found[0]?.url ?? '', required: true })
 
-const TARGETS = 's3://BUCKET/PREFIX or file:///DIRECTORY, which every server must see.'
+const TARGETS = 's3://BUCKET/PREFIX or file:///DIRECTORY. Every server needs access to it.'
 
 function checkTarget(url) {
-  if (!/^(s3|file):\/\/./.test(url)) throw new Error('Give a target that begins with s3:// or file://.')
+  if (!/^(s3|file):\/\/./.test(url)) throw new Error('The target must start with s3:// or file://.')
 }
 
 function schedule(found, done) {
   const to = target(found)
-  const every = choice('backup-every', [['1h', 'hour'], ['6h', 'six hours'], ['24h', 'day'], ['168h', 'week']], '24h')
+  const every = choice('backup-every', [['1h', '1 hour'], ['6h', '6 hours'], ['24h', '1 day'], ['168h', '1 week']], '24h')
   const keep = make('input', { id: 'backup-keep', type: 'number', min: 1, value: 7, required: true })
   const sealed = tick('backup-sealed')
   giveOrder({
     title: 'New schedule',
-    intro: 'The cluster makes these backups automatically. A target has one schedule.',
-    fields: [['Target', to, TARGETS], ['Every', every], ['Backups to keep', keep], ['Encrypt the files with the key of the servers', sealed]],
+    intro: 'The cluster runs these backups automatically. Each target can have one schedule.',
+    fields: [['Target', to, TARGETS], ['Interval', every], ['Backups to keep', keep], ['Encrypt the files with the backup key', sealed]],
     verb: 'Schedule',
     check: async () => {
       checkTarget(to.value)
       const known = (await get('backups/schedules')).some(({ url }) => url === to.value)
-      return known ? 'This would replace the schedule of this target.' : 'The first backup would begin at once.'
+      return known ? 'This will replace the existing schedule for this target.' : 'The first backup will start immediately.'
     },
     run: async () => {
       await order('backups/schedules', { to: to.value, every: every.value, keep: Number(keep.value), encrypt: sealed.checked })
       done()
-      return 'The schedule is set.'
+      return 'Schedule saved.'
     },
   })
 }
@@ -97,35 +97,35 @@ function unschedule(url, done) {
   giveOrder({
     title: 'Remove a schedule',
     verb: 'Remove',
-    check: () => `No more backups would go to ${url}. Those that are there stay.`,
+    check: () => `Scheduled backups to ${url} will stop. Existing backups are kept.`,
     run: async () => {
       await get(`backups/schedules${query({ to: encodeURIComponent(url) })}`, { method: 'DELETE' })
       done()
-      return 'The schedule is removed.'
+      return 'Schedule removed.'
     },
   })
 }
 
 function create(found, done) {
   const to = target(found)
-  const what = choice('backup-table', [['', 'all tables']])
+  const what = choice('backup-table', [['', 'All tables']])
   const fields = () => ({ to: to.value, ...what.value && { table: [what.value] } })
   let tables = []
   get('tables').then(all => (tables = all, what.append(...all.map(({ name }) => make('option', { value: name }, name)))), () => {})
   giveOrder({
     title: 'Back up now',
-    intro: 'Requests continue. The backup has every write that was acknowledged before it.',
+    intro: 'The cluster stays online. The backup includes every write acknowledged before it starts.',
     fields: [['Target', to, TARGETS], ['Tables', what]],
     verb: 'Back up',
     check: () => {
       checkTarget(to.value)
       const wanted = tables.filter(({ name }) => !what.value || name === what.value)
-      return `${wanted.map(({ name }) => name).join(', ') || 'No table'}: about ${bytes(wanted.reduce((sum, each) => sum + each.bytes, 0))}.`
+      return `${wanted.map(({ name }) => name).join(', ') || 'No tables'}: about ${bytes(wanted.reduce((sum, each) => sum + each.bytes, 0))}.`
     },
     run: async () => {
       const { id } = await order('backups', fields())
       setTimeout(done, 2_000)
-      return `Backup ${id} is under way.`
+      return `Backup ${id} started.`
     },
   })
 }
@@ -136,18 +136,18 @@ function restore(url, backup) {
   what.addEventListener('change', () => (name.value = `${what.value}-restored`))
   giveOrder({
     title: `Restore from ${backup.id}`,
-    intro: 'The rows go into a new table. No table that exists is changed.',
+    intro: 'The backup is restored into a new table. Existing tables are not changed.',
     fields: [['Table', what], ['New name', name]],
     verb: 'Restore',
     check: async () => {
       const tables = await get('tables?system=true')
-      if (tables.some(each => each.name === name.value)) throw new Error(`There is a table ${name.value} already: give another name.`)
-      return `${what.value} as of ${moment(Date.parse(backup.time))} would become the table ${name.value}.`
+      if (tables.some(each => each.name === name.value)) throw new Error(`Table ${name.value} already exists. Choose another name.`)
+      return `${what.value} as of ${moment(Date.parse(backup.time))} will be restored as ${name.value}.`
     },
     run: async () => {
       const as = name.value === what.value ? {} : { as: name.value }
       const { job, warnings } = await order('backups:restore', { from: url, id: backup.id, table: what.value, ...as })
-      return [`Job ${job} restores ${name.value}.`, ...warnings.map(warning => `Warning: ${warning}.`)].join(' ')
+      return [`Job ${job} is restoring ${name.value}.`, ...warnings.map(warning => `Warning: ${warning}.`)].join(' ')
     },
   })
 }

@@ -42,7 +42,7 @@ export function told(object, name) {
 export function bytesOf(text) {
   const parts = text.split(/((?:\\x[0-9a-f]{2})+)/i).map((part, at) => {
     if (at % 2) return Uint8Array.from(part.split('\\x').slice(1), digits => parseInt(digits, 16))
-    if (part.includes('\\')) throw new Error('Write a backslash as \\x5c, and a byte that is no letter as \\xNN.')
+    if (part.includes('\\')) throw new Error('Write a backslash as \\x5c, and a non-printable byte as \\xNN.')
     return utf8.encode(part)
   })
   const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0))

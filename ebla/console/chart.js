@@ -52,13 +52,13 @@ export function timeAxis({ times, slot_ms: slot }) {
 }
 
 /**
- * Three to five round values, lowest first, that enclose zero and all of `values`.
+ * A few round values, lowest first, that enclose zero and all of `values`.
  * @param {number[]} values
  * @returns {number[]}
  */
 function scaleOf(values) {
   const [least, most] = [Math.min(...values, 0), Math.max(...values, 0)]
-  const rough = most / 3 - least / 3 || 0.5
+  const rough = most / 4 - least / 4 || 0.5
   const power = 10 ** Math.floor(Math.log10(rough))
   const step = power * ([1, 2, 5].find(factor => factor * power >= rough) ?? 10)
   const first = Math.floor(least / step)

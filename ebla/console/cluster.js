@@ -35,11 +35,11 @@ document.addEventListener('visibilitychange', () => document.hidden || look())
 /** How the cluster is, in one sentence, and how bad that is. */
 export function verdict({ status, error }) {
   if (!status) return { mood: 'bad', text: error.message }
-  if (error) return { mood: 'bad', text: error.status ? error.message : 'This server does not answer. Below is what it said last.' }
+  if (error) return { mood: 'bad', text: error.status ? error.message : 'The server is not responding. This page shows the last known state.' }
   const { tablets, tablets_serving: serving, servers, warnings } = status
   const silent = servers.filter(server => ['down', 'suspect'].includes(server.state)).length
-  if (serving < tablets) return { mood: 'bad', text: `${tablets - serving} of ${some(tablets, 'tablet')} ${tablets - serving === 1 ? 'does' : 'do'} not serve.` }
-  const all = tablets === 0 ? 'The cluster is ready for its first table.' : tablets === 1 ? 'The only tablet serves.' : `All ${some(tablets, 'tablet')} serve.`
-  if (silent) return { mood: 'warn', text: `${all} ${some(silent, 'server does', 'servers do')} not answer.` }
-  return warnings.length ? { mood: 'warn', text: `${all} ${some(warnings.length, 'alarm')}.` } : { mood: 'good', text: all }
+  if (serving < tablets) return { mood: 'bad', text: `${tablets - serving} of ${some(tablets, 'tablet')} ${tablets - serving === 1 ? 'is' : 'are'} unavailable.` }
+  const all = tablets === 0 ? 'The cluster is ready for its first table.' : tablets === 1 ? 'The only tablet is available.' : `All ${some(tablets, 'tablet')} are available.`
+  if (silent) return { mood: 'warn', text: `${all} ${some(silent, 'server is', 'servers are')} not responding.` }
+  return warnings.length ? { mood: 'warn', text: `${all} ${some(warnings.length, 'warning')}.` } : { mood: 'good', text: all }
 }

@@ -52,11 +52,11 @@ export function tellSecret(title, secret) {
   const copy = async () => {
     text.select()
     await navigator.clipboard?.writeText(secret)
-    note(navigator.clipboard ? 'The secret is copied.' : 'Copy it with the keyboard: this page is not encrypted.')
+    note(navigator.clipboard ? 'Secret copied.' : 'Copy it with the keyboard: clipboard access needs HTTPS.')
   }
   const dialog = make('dialog', { 'aria-labelledby': 'secret-title' }, make('form', { method: 'dialog' },
-    make('h2', { id: 'secret-title' }, title), field('Secret', text, 'Keep it like a password. It is not shown again.'),
-    make('p', { class: 'buttons' }, make('button', { type: 'button', onclick: copy }, 'Copy'), make('button', { class: 'strong' }, 'I have it'))))
+    make('h2', { id: 'secret-title' }, title), field('Secret', text, 'Store it like a password. It will not be shown again.'),
+    make('p', { class: 'buttons' }, make('button', { type: 'button', onclick: copy }, 'Copy'), make('button', { class: 'strong' }, 'Done'))))
   dialog.addEventListener('close', () => dialog.remove())
   document.body.append(dialog)
   dialog.showModal()

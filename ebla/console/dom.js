@@ -34,7 +34,7 @@ export function show(place, ...children) {
 
 /** A table: `columns` are [title, cell of a row, class]. Columns of the class `wide` need a wide panel. */
 export function table(caption, columns, rows) {
-  const head = columns.map(([title, , kind]) => make('th', { scope: 'col', class: kind }, title || make('span', { class: 'unseen' }, 'Orders')))
+  const head = columns.map(([title, , kind]) => make('th', { scope: 'col', class: kind }, title || make('span', { class: 'unseen' }, 'Actions')))
   const cells = row => columns.map(([, cell, kind]) => make('td', { class: kind }, cell(row)))
   return make('div', { class: 'scroll', tabindex: 0, role: 'group', 'aria-label': caption },
     make('table', {}, make('caption', { class: 'unseen' }, caption),

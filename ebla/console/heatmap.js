@@ -35,7 +35,7 @@ export async function loadHistory(fields) {
 export function keysOf(range) {
   const [from, to] = [told(range, 'from'), told(range, 'to')]
   if (from === '' && range.to === null) return 'all keys'
-  return range.to === null ? `${from} and up` : `${from || 'the first key'} up to ${to}`
+  return range.to === null ? `${from} to (end)` : `${from || '(start)'} to ${to}`
 }
 
 /** Draws cells: rows of rates, null where nothing was watched. */
@@ -78,7 +78,7 @@ function colourScale(most, measure) {
 
 /** A map that can be pointed at and walked through by keys. `onpick` gets the range and the place of the time. */
 export function heatMap(onpick) {
-  const canvas = make('canvas', { tabindex: 0, role: 'application', 'aria-label': 'Heat map. Arrow keys move, Enter opens.', 'aria-describedby': 'heat-spot' })
+  const canvas = make('canvas', { tabindex: 0, role: 'application', 'aria-label': 'Heat map. Use the arrow keys to select a cell, and Enter to open it.', 'aria-describedby': 'heat-spot' })
   const names = make('div', { class: 'heat-names', 'aria-hidden': 'true' })
   const [times, key] = [make('div', { class: 'heat-times' }), make('div', { class: 'heat-key' })]
   const cursor = make('div', { class: 'heat-cursor', hidden: true })
@@ -100,14 +100,14 @@ export function heatMap(onpick) {
 
   const point = () => {
     cursor.hidden = !place || !history?.ranges[place.row] || place.column >= history.times.length
-    if (cursor.hidden) return show(spot, 'Point at a hot spot, and click to see what it is.')
+    if (cursor.hidden) return show(spot, 'Select a cell for details.')
     const [columns, rows, range] = [history.times.length, history.ranges.length, history.ranges[place.row]]
     for (const [side, value] of Object.entries({ left: place.column / columns, top: place.row / rows, width: 1 / columns, height: 1 / rows })) {
       cursor.style.setProperty(side, `${value * 100}%`)
     }
     const at = place.column
     show(spot, make('b', {}, range.table), ' ', make('span', { class: 'key' }, keysOf(range)), ` at ${clock(history.times[at])}: `,
-      history.reads_per_s[at] === null ? 'no server was watched'
+      history.reads_per_s[at] === null ? 'no data'
         : `${count(range.reads_per_s[at])} reads/s, ${count(range.writes_per_s[at])} writes/s, ${bytes(range.bytes_per_s[at])}/s`)
   }
 

@@ -13,18 +13,18 @@ export function wordsOf(job) {
     split: `Split tablet ${tablet}${into}`,
     merge: `Merge tablets ${tablet} and ${other}${into}`,
     move: `Move a copy of tablet ${tablet} from s${from} to s${to}`,
-    transfer: `Let s${to} lead tablet ${tablet}`,
-    backup: `Back up as ${backup}`,
+    transfer: `Transfer leadership of tablet ${tablet} to s${to}`,
+    backup: `Create backup ${backup}`,
     restore: `Restore backup ${backup}`,
   }[kind] ?? kind
 }
 
 export function jobsTable(jobs) {
   return table('Jobs', [
-    ['Job', job => [make('b', {}, wordsOf(job)), make('small', {}, ` job ${job.id}, by the ${job.by}`)]],
+    ['Job', job => [make('b', {}, wordsOf(job)), make('small', {}, ` job ${job.id}, started by the ${job.by}`)]],
     ['State', job => job.state === 'running' ? progressOf(job) : make('span', { class: `state ${job.state === 'done' ? 'good' : 'bad'}` }, job.state)],
-    ['Begun', job => job.started_ms ? ago(job.started_ms) : '–', 'wide'],
-    ['Why', job => job.error ?? job.waits_for ?? '', 'wide'],
+    ['Started', job => job.started_ms ? ago(job.started_ms) : '–', 'wide'],
+    ['Details', job => job.error ?? job.waits_for ?? '', 'wide'],
     ['', job => job.state === 'running' && make('button', { id: `cancel-${job.id}`, onclick: () => cancel(job) }, 'Cancel', make('span', { class: 'unseen' }, ` job ${job.id}`))],
   ], jobs)
 }
@@ -38,12 +38,12 @@ function progressOf(job) {
 function cancel(job) {
   giveOrder({
     title: `Cancel job ${job.id}`,
-    intro: `${wordsOf(job)}. The cluster puts things back as they were, or refuses when the job is past that.`,
+    intro: `${wordsOf(job)}. The cluster rolls the job back, or refuses if it is too late for that.`,
     verb: 'Cancel the job',
     check: async () => {
       const now = await get(`jobs/${job.id}`)
-      if (now.state !== 'running') throw new Error(`The job is ${now.state} already.`)
-      return `It is at ${percent(now.progress)}.`
+      if (now.state !== 'running') throw new Error(`The job has already ended (${now.state}).`)
+      return `The job is ${percent(now.progress)} complete.`
     },
     run: async () => `Job ${job.id} is ${(await order(`jobs/${job.id}:cancel`)).state}.`,
   })

@@ -6,7 +6,7 @@ import { choice, field, make, panel, quiet, repeat, reveal, show, table } from '
 import { MEASURES, busiest, heatMap, keysOf, loadHistory, newest } from '/console/heatmap.js'
 import { SHAPES, examples, shapeOf } from '/console/shapes.js'
 import { tabletCard } from '/console/tablet.js'
-import { clock, count, percent } from '/console/words.js'
+import { clock, count, percent, sentence } from '/console/words.js'
 
 export const title = 'Keys'
 
@@ -18,26 +18,26 @@ export function open(place, _, fields) {
   const [spot, list] = [make('div', { role: 'status' }), make('div', { class: 'waits' })]
   const map = heatMap((range, at) => tell(range, at))
   const pick = () => (turn.end(), turn = begin())
-  const span = choice('span', [['hour', 'the last hour'], ['day', 'the last 24 hours']], 'hour', pick)
-  const only = choice('only', [['', 'all tables']], '', pick)
-  const measure = choice('measure', Object.entries(MEASURES).map(([value, { name }]) => [value, name]), 'requests', () => redraw())
-  show(place, make('h1', {}, 'Busy keys'),
-    make('form', { class: 'row' }, field('Time', span), field('Table', only), field('Colour shows', measure)),
+  const span = choice('span', [['hour', 'Last hour'], ['day', 'Last 24 hours']], 'hour', pick)
+  const only = choice('only', [['', 'All tables']], '', pick)
+  const measure = choice('measure', Object.entries(MEASURES).map(([value, { name }]) => [value, sentence(name)]), 'requests', () => redraw())
+  show(place, make('h1', {}, 'Hot keys'),
+    make('form', { class: 'row' }, field('Time range', span), field('Table', only), field('Metric', measure)),
     make('div', { class: 'two' },
-      make('div', { class: 'stack' }, make('section', { class: 'panel', 'aria-label': 'Heat map' }, map.element), panel('Busiest ranges now', list)),
-      make('div', { class: 'stack' }, panel('What is it?', spot), panel('Three shapes to know', examples()))))
-  show(spot, quiet('Choose a hot spot of the map, or a range of the list.'))
+      make('div', { class: 'stack' }, make('section', { class: 'panel', 'aria-label': 'Heat map' }, map.element), panel('Hottest ranges now', list)),
+      make('div', { class: 'stack' }, panel('Selected range', spot), panel('Common patterns', examples()))))
+  show(spot, quiet('Select a cell in the heat map or a range in the list.'))
 
   const redraw = () => {
     if (!history) return
     map.set(history, measure.value)
     const found = busiest(history, newest(history), measure.value).slice(0, 8)
-    show(list, found.length ? table('Busiest ranges', [
-      ['Keys', ({ range }) => make('button', { class: 'link', id: `range-${history.ranges.indexOf(range)}`, onclick: () => map.open(range) }, make('b', {}, range.table), ' ', make('span', { class: 'key' }, keysOf(range)))],
-      [`${MEASURES[measure.value].name}/s`, ({ rate }) => count(rate), 'number'],
-      ['Part', ({ part }) => percent(part), 'number'],
+    show(list, found.length ? table('Hottest ranges', [
+      ['Key range', ({ range }) => make('button', { class: 'link', id: `range-${history.ranges.indexOf(range)}`, onclick: () => map.open(range) }, make('b', {}, range.table), ' ', make('span', { class: 'key' }, keysOf(range)))],
+      [`${sentence(MEASURES[measure.value].name)}/s`, ({ rate }) => count(rate), 'number'],
+      ['Share', ({ part }) => percent(part), 'number'],
       ['Tablet', ({ range }) => range.tablet ?? '–', 'number wide'],
-    ], found) : quiet('No requests now.'))
+    ], found) : quiet('No current requests.'))
   }
 
   const tell = async (range, at) => {
@@ -50,9 +50,9 @@ export function open(place, _, fields) {
     const number = ++spots
     const shape = SHAPES[shapeOf(history, range, at)]
     const rates = make('p', {}, make('b', {}, range.table), ' ', make('span', { class: 'key' }, keysOf(range)),
-      ` had ${count(range.reads_per_s[at])} reads and ${count(range.writes_per_s[at])} writes a second at ${clock(history.times[at])}.`)
+      ` had ${count(range.reads_per_s[at])} reads/s and ${count(range.writes_per_s[at])} writes/s at ${clock(history.times[at])}.`)
     const looks = shape && make('p', { class: 'hint' }, make('b', {}, `${shape.name}. `), shape.advice)
-    show(spot, rates, looks, quiet('Looking at the tablet…'))
+    show(spot, rates, looks, quiet('Loading the tablet…'))
     if (range.tablet === null) return show(spot, rates, looks)
     try {
       const [tablet, heat] = await Promise.all([get(`tablets/${range.tablet}`), get(`heat?interval=1s&limit=${KEYS}`)])
@@ -87,11 +87,11 @@ export function open(place, _, fields) {
 }
 
 function hottest(keys) {
-  if (!keys.length) return quiet('No requests for it in the last second.')
-  return [make('h3', {}, 'Its hottest keys in the last second'), table('Hottest keys', [
+  if (!keys.length) return quiet('No requests for this tablet in the last second.')
+  return [make('h3', {}, 'Hottest keys in the last second'), table('Hottest keys', [
     ['Key', key => make('span', { class: 'key' }, told(key, 'key'))],
     ['Reads/s', key => count(key.reads_per_s), 'number'],
     ['Writes/s', key => count(key.writes_per_s), 'number'],
-    ['Of its tablet', key => key.tablet_percent === null ? '–' : `${key.tablet_percent} %`, 'number'],
+    ['Share of tablet', key => key.tablet_percent === null ? '–' : `${key.tablet_percent}%`, 'number'],
   ], keys.slice(0, 10))]
 }

@@ -30,22 +30,22 @@ export function openLog(place, name, fields, chooser) {
       ['Key', each => make('span', { class: 'key' }, told(each, 'key'))],
       ['Message', each => preview(each), 'main'],
       ['Lane', each => each.lane, 'number wide'],
-    ], found), { none: 'This topic has no message.', behind: last => ({ before: last.offset }) }))
+    ], found), { none: 'This topic has no messages.', behind: last => ({ before: last.offset }) }))
   }
   const append = () => attempt(messages, async () => {
     await ask(`${tablePath(name)}:append${query({ topic: encoded(topic), key: encoded(key) })}`, { method: 'POST', body: bytesOf(value.value) })
     value.value = ''
-    note('The message is appended.', 'good')
+    note('Message appended.', 'good')
     await begin()
   })
   const look = async () => {
     const all = await get(`${tablePath(name)}/groups`)
-    show(groups, all.length === 0 ? quiet('Nothing consumes this log yet.') : table('Consumer groups', [
+    show(groups, all.length === 0 ? quiet('No consumer groups yet.') : table('Consumer groups', [
       ['Topic', each => make('button', { class: 'link key', onclick: () => (topic.value = told(each, 'topic'), begin()) }, told(each, 'topic') || '(no name)')],
       ['Group', each => make('b', {}, told(each, 'group'))],
-      ['Behind', each => [count(each.behind), each.behind > 0 && each.oldest_unread_s !== null && ` for ${duration(each.oldest_unread_s * 1_000)}`], 'number'],
+      ['Lag', each => [count(each.behind), each.behind > 0 && each.oldest_unread_s !== null && ` (${duration(each.oldest_unread_s * 1_000)})`], 'number'],
       ['Consumers', each => count(each.consumers), 'number wide'],
-      ['Given up', each => each.dead_letters ? make('span', { class: 'state warn' }, count(each.dead_letters)) : '0', 'number'],
+      ['Dead letters', each => each.dead_letters ? make('span', { class: 'state warn' }, count(each.dead_letters)) : '0', 'number'],
     ], all))
   }
   show(place,

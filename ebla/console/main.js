@@ -59,8 +59,8 @@ function askForToken() {
         show(failed, error.message)
       }
     },
-  }, make('h2', { id: 'token-title' }, 'Who are you?'), make('p', {}, 'This cluster asks for an access token.'), field('Access token', token, 'ebla token create prints one.'), failed,
-  make('p', { class: 'buttons' }, make('button', { class: 'strong' }, 'Enter'))))
+  }, make('h2', { id: 'token-title' }, 'Sign in'), make('p', {}, 'This cluster requires an access token.'), field('Access token', token, 'Create one with ebla token create.'), failed,
+  make('p', { class: 'buttons' }, make('button', { class: 'strong' }, 'Sign in'))))
   dialog.addEventListener('close', () => dialog.remove())
   document.body.append(dialog)
   dialog.showModal()

@@ -42,7 +42,7 @@ function jobs(place) {
     const all = await get('jobs').catch(error => (note(error.message, 'bad'), []))
     const [running, ended] = [all.filter(job => job.state === 'running'), all.filter(job => job.state !== 'running')]
     const listed = (jobs, none) => jobs.length ? jobsTable(jobs) : quiet(none)
-    show(place, panel('Under way', listed(running, 'None.')), panel('Ended', listed(ended.toReversed().slice(0, 100), 'None yet.')))
+    show(place, panel('Running', listed(running, 'No running jobs.')), panel('Finished', listed(ended.toReversed().slice(0, 100), 'No finished jobs.')))
   })
 }
 
@@ -54,13 +54,13 @@ async function tablets(place) {
     const all = await get(`tablets${query({ table: encodeURIComponent(only.value) })}`)
     show(list, table('Tablets', [
       ['Tablet', each => make('button', { class: 'link', id: `tablet-${each.id}`, onclick: async () => (show(card, tabletCard(await get(`tablets/${each.id}`))), reveal(card)) }, String(each.id))],
-      ['Keys', each => make('span', { class: 'key' }, rangeOf(each))],
+      ['Key range', each => make('span', { class: 'key' }, rangeOf(each))],
       ['Leader', each => each.leader ? `s${each.leader}` : make('span', { class: 'state bad' }, 'none')],
       ['Size', each => bytes(each.bytes), 'number'],
-    ], all.slice(0, TABLETS)), all.length > TABLETS && quiet(`These are the first ${TABLETS} of ${count(all.length)}.`))
+    ], all.slice(0, TABLETS)), all.length > TABLETS && quiet(`Showing the first ${TABLETS} of ${count(all.length)}.`))
   }
-  show(place, make('form', { class: 'row' }, field('Table', only)), make('div', { class: 'two' }, panel('Tablets', list), make('div', { class: 'beside' }, panel('One tablet', card))))
-  show(card, quiet('Choose a tablet.'))
+  show(place, make('form', { class: 'row' }, field('Table', only)), make('div', { class: 'two' }, panel('Tablets', list), make('div', { class: 'beside' }, panel('Tablet details', card))))
+  show(card, quiet('Select a tablet.'))
   await look()
   return repeat(10, () => look().catch(() => {}))
 }

@@ -8,6 +8,7 @@ import { busiest, heatMap, keysOf, loadHistory, newest } from '/console/heatmap.
 import { jobsTable } from '/console/jobs.js'
 import { lastBackups } from '/console/backups.js'
 import { adviceOf } from '/console/runbook.js'
+import { DUTIES } from '/console/servers.js'
 import { bytes, count, duration, latency, percent, sentence, some } from '/console/words.js'
 
 export const title = 'Overview'
@@ -25,7 +26,7 @@ export function open(place) {
   show(place,
     make('section', { class: 'verdict', 'aria-label': 'State' }, sentence, facts, alarms),
     make('div', { class: 'two' }, panel('Load by key range', load, map.element), charts),
-    make('div', { class: 'two' }, panel('Servers', servers), make('div', { class: 'stack' }, panel('Jobs under way', jobs), panel('Last backups', saved))))
+    make('div', { class: 'two' }, panel('Servers', servers), make('div', { class: 'stack' }, panel('Running jobs', jobs), panel('Last backups', saved))))
 
   let [known, history, processes] = [null, null, []]
   const showServers = () => known?.status && show(servers, serversOf(known.status, history, processes))
@@ -56,7 +57,7 @@ export function open(place) {
     }),
     repeat(5, async () => {
       const running = await get('jobs?running=true').catch(() => [])
-      show(jobs, running.length ? jobsTable(running) : quiet('None.'))
+      show(jobs, running.length ? jobsTable(running) : quiet('No running jobs.'))
     }),
     repeat(300, async () => show(saved, await lastBackups().catch(error => quiet(error.message)))),
   ]
@@ -81,10 +82,10 @@ function whereIsIt(history) {
   const at = newest(history)
   const all = (history.reads_per_s[at] ?? 0) + (history.writes_per_s[at] ?? 0)
   const [first] = busiest(history, at)
-  if (!first || all < 0.5) return 'There are next to no requests now.'
-  const now = `${count(all)} requests a second now`
+  if (!first || all < 0.5) return 'The cluster is idle.'
+  const now = `${count(all)} requests/s`
   if (first.part < 0.2) return `${now}, spread over many keys.`
-  return [`${now}. `, make('b', {}, percent(first.part)), ' of them are for ', make('b', {}, first.range.table), ' ', make('span', { class: 'key' }, keysOf(first.range)), '.']
+  return [`${now}. `, make('b', {}, percent(first.part)), ' go to ', make('b', {}, first.range.table), ' ', make('span', { class: 'key' }, keysOf(first.range)), '.']
 }
 
 function chartsOf(history) {
@@ -117,18 +118,18 @@ function serversOf({ servers, masters, members = [] }, history, processes) {
   return [
     table('Tablet servers', [
       ['Server', server => [make('b', {}, `s${server.id}`), ' ', make('span', { class: 'soft' }, server.address)]],
-      ['State', server => [state(server.state, server.state === 'up' ? 'good' : server.state === 'draining' ? 'warn' : 'bad'), server.duty !== 'serves' && ` ${server.duty}`, server.state !== 'up' && server.silent_ms > 2_000 && ` for ${duration(server.silent_ms)}`]],
+      ['State', server => [state(server.state, server.state === 'up' ? 'good' : server.state === 'draining' ? 'warn' : 'bad'), server.duty !== 'serves' && `, ${DUTIES[server.duty]}`, server.state !== 'up' && server.silent_ms > 2_000 && ` for ${duration(server.silent_ms)}`]],
       ['Requests/s', server => bar(loadOf(server.id) === null ? null : loadOf(server.id) / most, loadOf(server.id) === null ? '–' : count(loadOf(server.id)))],
-      ['Disk', disk],
-      ['Leads', server => `${count(server.leaders)} of ${count(server.tablets)}`, 'number'],
-      ['Load average', load, 'wide'],
+      ['Disk used', disk],
+      ['Leaders', server => `${count(server.leaders)} of ${count(server.tablets)}`, 'number'],
+      ['Load average', load, 'number wide'],
       ['Version', version, 'number wide'],
     ], servers),
     table('Masters', [
       ['Master', master => [make('b', {}, `m${master.id}`), ' ', make('span', { class: 'soft' }, master.address)]],
-      ['Role', master => master.leader ? state('leads', 'good') : member('master', master.id)?.connected === false ? state('silent', 'bad') : 'follows'],
-      ['Load average', load],
-      ['Disk', master => disk(processOf(master))],
+      ['Role', master => master.leader ? state('leader', 'good') : member('master', master.id)?.connected === false ? state('unreachable', 'bad') : 'follower'],
+      ['Disk used', master => disk(processOf(master))],
+      ['Load average', load, 'number'],
       ['Version', version, 'number wide'],
     ], masters),
     loadAdvice([['m', masters], ['s', servers]].flatMap(([kind, all]) => all.filter(one => hostLoad(processOf(one))?.isHigh).map(one => `${kind}${one.id}`))),

@@ -31,7 +31,7 @@ export async function page(place, asked, table, { none, behind }, path = asked({
   // A page that was cut continues behind its last thing.
   const next = isWhole ? end.next?.replace('/v1/', '') : found.length > 0 && asked({ ...behind(found.at(-1)), limit: ROWS })
   show(place, found.length ? table(found) : quiet(none),
-    next && make('button', { id: 'more', onclick: () => attempt(place, () => page(place, asked, table, { none, behind }, next)) }, 'Continue'))
+    next && make('button', { id: 'more', onclick: () => attempt(place, () => page(place, asked, table, { none, behind }, next)) }, 'Next page'))
 }
 
 /**

@@ -13,7 +13,7 @@ const MESSAGES = 200
 export function open(place, _, fields) {
   const [room, text] = [['room', fields.get('room') ?? 'lobby'], ['message', '']].map(([id, value]) => make('input', { id, value, required: true, autocomplete: 'off' }))
   const heard = make('div', { class: 'feed', role: 'log', 'aria-label': 'Messages', tabindex: 0 })
-  const present = make('p', { role: 'status' }, 'You are in no room.')
+  const present = make('p', { role: 'status' }, 'Join a room to see its messages.')
   let [socket, joined, last] = [null, '', 0]
 
   const send = object => socket.send(JSON.stringify(object))
@@ -22,15 +22,15 @@ export function open(place, _, fields) {
     while (heard.childElementCount > MESSAGES) heard.lastElementChild.remove()
   }
   const hear = {
-    joined: () => (show(present, 'You are in ', make('b', {}, joined), '.'), send({ type: 'who', room: joined, escaped: true })),
-    who: ({ subscribers }) => show(present, 'You are in ', make('b', {}, joined), subscribers > 1 ? `, with ${some(subscribers - 1, 'other')}.` : ', alone.'),
+    joined: () => (show(present, 'Joined ', make('b', {}, joined), '.'), send({ type: 'who', room: joined, escaped: true })),
+    who: ({ subscribers }) => show(present, 'Joined ', make('b', {}, joined), subscribers > 1 ? `, with ${some(subscribers - 1, 'other subscriber')}.` : ', with no other subscribers.'),
     message: message => {
       // Numbers of a room rise by one.
-      if (last && message.seq > last + 1) say('soft', 'Messages are missing here.')
+      if (last && message.seq > last + 1) say('soft', 'Some messages were missed.')
       last = message.seq
       say('', jsonPreview(message, 'message') ?? told(message, 'message'))
     },
-    published: ({ delivered }) => say('soft', `Heard by ${delivered}.`),
+    published: ({ delivered }) => say('soft', `Delivered to ${some(delivered, 'subscriber')}.`),
     error: ({ message }) => note(message, 'bad'),
   }
   const leave = () => {
@@ -47,7 +47,7 @@ export function open(place, _, fields) {
       const object = JSON.parse(event.data)
       if (opened === socket) hear[object.type]?.(object)
     })
-    opened.addEventListener('close', () => opened === socket && (socket = null, show(present, 'The connection is closed. Join again.')))
+    opened.addEventListener('close', () => opened === socket && (socket = null, show(present, 'Disconnected. Join the room again.')))
   }
   show(place, make('h1', {}, 'Rooms'), make('section', { class: 'panel', 'aria-label': 'Room' },
     make('form', { class: 'row', onsubmit: submit(join) }, field('Room', room), make('button', {}, 'Join')), present,
@@ -57,6 +57,6 @@ export function open(place, _, fields) {
         send({ type: 'publish', room: joined, message: text.value, escaped: true })
         text.value = ''
       }),
-    }, field('Message', text), make('button', {}, 'Say')), heard))
+    }, field('Message', text), make('button', {}, 'Publish')), heard))
   return leave
 }

@@ -18,24 +18,24 @@ export async function openRow(place, table, key) {
   const version = await read(path)
   const [old, editor] = [make('div', {}), make('div', {})]
   const versions = [version].filter(Boolean)
-  const showOld = () => show(old, versions.map((each, at) => make('details', { open: at === 0 }, make('summary', {}, at === 0 ? 'Now: written ' : 'Before: written ', moment(timeOf(each.ts))), value(each, at))))
+  const showOld = () => show(old, versions.map((each, at) => make('details', { open: at === 0 }, make('summary', {}, at === 0 ? 'Current version, ' : 'Older version, ', moment(timeOf(each.ts))), value(each, at))))
   showOld()
   const older = make('button', {
     onclick: async () => {
       const before = BigInt(versions.at(-1).ts) - 1n
       const found = await read(`${path}&at=${before}`).catch(error => {
-        note(error.status === 410 ? 'Older versions are not kept any more.' : error.message)
+        note(error.status === 410 ? 'Older versions are past the retention period.' : error.message)
         return undefined
       })
-      if (found === null) note('Before that, the row did not exist.')
+      if (found === null) note('The row did not exist before this version.')
       if (found) versions.push(found), showOld()
       if (!found) older.disabled = true
     },
-  }, 'Older version')
-  show(place, make('h3', { class: 'key' }, key || '(the empty key)'),
-    version ? old : quiet('There is no such row. You can write it.'),
+  }, 'Load older version')
+  show(place, make('h3', { class: 'key' }, key || '(empty key)'),
+    version ? old : quiet('Row not found.'),
     make('p', { class: 'buttons' }, version && older,
-      make('button', { onclick: () => edit(editor, path, version, () => openRow(place, table, key)) }, version ? 'Edit' : 'Write')), editor)
+      make('button', { onclick: () => edit(editor, path, version, () => openRow(place, table, key)) }, version ? 'Edit' : 'Create')), editor)
 }
 
 /** A version of a row; null when there was none. */
@@ -65,28 +65,28 @@ function value(version, at) {
   }
   const buttons = Object.keys(ways).map(name => make('button', { id: `way-${at}-${name}`, onclick: () => choose(name) }, name))
   choose(first)
-  return make('div', {}, make('p', { class: 'ways' }, buttons, make('small', {}, version.isCounter ? 'a counter' : bytes(whole.length))), text,
+  return make('div', {}, make('p', { class: 'ways' }, buttons, make('small', {}, version.isCounter ? 'counter' : bytes(whole.length))), text,
     whole.length > part.length && quiet(`Text and Hex show the first ${bytes(part.length)}.`))
 }
 
 /** Writes the row only if it still has the version that was read. */
 function edit(place, path, version, done) {
-  if (version && version.bytes.length > EDITED_BYTES) return note('This value is too long for the editor: use `ebla set`.')
-  if (version?.isCounter) return note('This is a counter: change it with `ebla add`.')
+  if (version && version.bytes.length > EDITED_BYTES) return note('This value is too large for the editor. Use `ebla set`.')
+  if (version?.isCounter) return note('This row is a counter. Change it with `ebla add`.')
   const [text, failed] = [make('textarea', { id: 'new-value', rows: 8, spellcheck: 'false', value: version ? shown(version.bytes) : '' }), make('div', { role: 'alert' })]
   const known = version ? { 'if-match': `"${version.ts}"` } : { 'if-none-match': '*' }
   const send = async (method, headers) => {
     try {
       await ask(path, { method, headers, body: method === 'PUT' ? bytesOf(text.value) : undefined })
-      note(method === 'PUT' ? 'The row is written.' : 'The row is deleted.', 'good')
+      note(method === 'PUT' ? 'Row saved.' : 'Row deleted.', 'good')
       done()
     } catch (error) {
       if (error.status !== 412) return show(failed, make('p', { class: 'failed' }, error.message))
       const theirs = await read(path).catch(() => null)
-      show(failed, make('p', { class: 'failed' }, 'Another client was faster, and nothing was written. The row is now:'),
-        theirs ? value(theirs, 'current') : make('p', {}, 'deleted'),
-        make('p', { class: 'buttons' }, make('button', { onclick: done }, 'Take theirs'),
-          make('button', { onclick: () => edit(place, path, theirs, done) }, 'Edit theirs')))
+      show(failed, make('p', { class: 'failed' }, 'Write conflict: another client changed the row, so your change was not applied. Current value:'),
+        theirs ? value(theirs, 'current') : make('p', {}, '(deleted)'),
+        make('p', { class: 'buttons' }, make('button', { onclick: done }, 'Discard my change'),
+          make('button', { onclick: () => edit(place, path, theirs, done) }, 'Edit current value')))
     }
   }
   // The editor starts with the stored bytes. Only this button changes their white space.
@@ -96,10 +96,10 @@ function edit(place, path, version, done) {
     show(failed)
     text.value = shown(new TextEncoder().encode(json))
   }
-  show(place, make('label', { for: 'new-value' }, 'New value'), text, make('small', {}, 'A byte that is no text is \\xNN, and a backslash \\x5c.'), failed,
+  show(place, make('label', { for: 'new-value' }, 'New value'), text, make('small', {}, 'Saved exactly as written. Write a non-printable byte as \\xNN, and a backslash as \\x5c.'), failed,
     make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => send('PUT', known) }, 'Save'),
       version && prettyJson(version.bytes) !== null && make('button', { onclick: indent }, 'Indent JSON'),
-      version && make('button', { onclick: () => send('DELETE', known) }, 'Delete the row'),
+      version && make('button', { onclick: () => send('DELETE', known) }, 'Delete row'),
       make('button', { onclick: () => show(place) }, 'Close')))
   text.focus()
 }

@@ -25,17 +25,17 @@ export function openRows(place, name, fields, chooser) {
     'value' in change && preview(change)])
   const begin = () => {
     changes.rest()
-    show(row, quiet('Choose a row, or write its key. A byte that is no text is \\xNN.'))
+    show(row, quiet('Select a row, or enter its key. Write a non-printable byte as \\xNN.'))
     return attempt(rows, () => page(rows, asked, found => table('Rows', [
       ['Key', each => make('button', { class: 'link key', onclick: () => look(told(each, 'key')) }, told(each, 'key') || '(empty)')],
       ['Value', each => preview(each), 'main'],
       ['Written', each => moment(timeOf(each.ts)), 'wide'],
-    ], found), { none: 'There is no row here.', behind: last => ({ from: `${percent(bytesOf(told(last, 'key')))}%00` }) }))
+    ], found), { none: 'No rows found.', behind: last => ({ from: `${percent(bytesOf(told(last, 'key')))}%00` }) }))
   }
   show(place,
-    make('form', { class: 'row', onsubmit: submit(begin) }, chooser, field('Keys that begin with', prefix), make('button', {}, 'Show'), changes.button),
+    make('form', { class: 'row', onsubmit: submit(begin) }, chooser, field('Key prefix', prefix), make('button', {}, 'Show'), changes.button),
     make('div', { class: 'two' }, make('div', { class: 'stack' }, changes.place, panel('Rows', rows)),
-      make('div', { class: 'stack beside' }, panel('One row', make('form', { class: 'row', onsubmit: submit(() => look(key.value)) }, field('Key', key), make('button', {}, 'Read')), row))))
+      make('div', { class: 'stack beside' }, panel('Row details', make('form', { class: 'row', onsubmit: submit(() => look(key.value)) }, field('Key', key), make('button', {}, 'Read')), row))))
   begin()
   return changes.rest
 }

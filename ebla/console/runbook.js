@@ -31,7 +31,7 @@ export function open(place, [anchor]) {
 export async function adviceOf(id) {
   const row = (await read()).split('\n').find(line => line.startsWith(`| \`${id}\` |`))
   const [, , , meaning, remedy] = row ? cellsOf(row) : []
-  return row ? make('span', {}, inline(sentence(meaning)), '. ', remedy && [make('b', {}, 'Do: '), inline(remedy), '.']) : ''
+  return row ? make('span', {}, inline(sentence(meaning)), '. ', remedy && [make('b', {}, 'Next step: '), inline(remedy), '.']) : ''
 }
 
 // A bar in a cell has a backslash before it.

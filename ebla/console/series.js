@@ -57,7 +57,7 @@ export function openSeries(place, name, fields, chooser) {
   let chosen = null
 
   const draw = () => attempt(drawing, async () => {
-    if (chosen === null) return show(drawing, quiet('Choose a series.'))
+    if (chosen === null) return show(drawing, quiet('Select a series.'))
     const { since, step_ms } = SPANS[span.value]
     const [wanted, wantedSpan] = [chosen, span.value]
     const found = await aggregates(`${tablePath(name)}/points${query({ series: percent(bytesOf(wanted)), since })}`, step_ms)
@@ -69,14 +69,14 @@ export function openSeries(place, name, fields, chooser) {
   })
   const begin = () => attempt(names, async () => {
     const all = await get(`${tablePath(name)}/series${query({ prefix: percent(bytesOf(prefix.value)), limit: NAMES })}`)
-    show(names, all.length === 0 ? quiet('There is no series here.') : table('Series', [
+    show(names, all.length === 0 ? quiet('No series found.') : table('Series', [
       ['Series', each => make('button', { class: 'link key', onclick: async () => (chosen = told(each, 'series'), await draw(), reveal(drawing)) }, told(each, 'series'))],
-    ], all), all.length === NAMES && quiet(`These are the first ${NAMES}.`))
+    ], all), all.length === NAMES && quiet(`Showing the first ${NAMES}.`))
     if (chosen === null && all.length) chosen = told(all[0], 'series'), await draw()
   })
   show(place,
-    make('form', { class: 'row', onsubmit: submit(begin) }, chooser, field('Series that begin with', prefix), make('button', {}, 'Show'), field('Time', span)),
-    make('div', { class: 'two' }, make('div', { class: 'beside tall' }, panel('One series', drawing)), panel('Series', names)))
+    make('form', { class: 'row', onsubmit: submit(begin) }, chooser, field('Series prefix', prefix), make('button', {}, 'Show'), field('Time range', span)),
+    make('div', { class: 'two' }, make('div', { class: 'beside tall' }, panel('Chart', drawing)), panel('Series', names)))
   begin()
   return repeat(15, draw)
 }

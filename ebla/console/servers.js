@@ -5,7 +5,8 @@ import { giveOrder } from '/console/dialog.js'
 import { factList, make, note, panel, quiet, repeat, reveal, show, table } from '/console/dom.js'
 import { bytes, count, duration, some } from '/console/words.js'
 
-const DUTIES = { serves: 'serves', drained: 'leads nothing', leaves: 'moves its copies to others' }
+/** The names of the values of a server's field `duty`. */
+export const DUTIES = { serves: 'active', drained: 'drained', leaves: 'decommissioning' }
 
 /** The part of the operations page about servers. */
 export function openServers(place) {
@@ -16,14 +17,14 @@ export function openServers(place) {
     show(list, table('Tablet servers', [
       ['Server', each => [make('button', { class: 'link', id: `server-${each.id}`, onclick: async () => (chosen = each.id, await look(), reveal(card)) }, `s${each.id}`), ' ', make('span', { class: 'soft' }, each.address)]],
       ['State', each => stateOf(each)],
-      ['Leads', each => count(each.leaders), 'number'],
+      ['Leaders', each => count(each.leaders), 'number'],
       ['Copies', each => count(each.tablets), 'number'],
-      ['Free', each => each.disk_bytes ? bytes(each.disk_bytes_free) : '–', 'number wide'],
+      ['Disk free', each => each.disk_bytes ? bytes(each.disk_bytes_free) : '–', 'number wide'],
     ], all))
     const server = all.find(({ id }) => id === chosen)
-    show(card, server ? serverCard(server, look) : quiet('Choose a server.'))
+    show(card, server ? serverCard(server, look) : quiet('Select a server.'))
   }
-  show(place, make('div', { class: 'two' }, panel('Tablet servers', list), make('div', { class: 'beside' }, panel('One server', card))))
+  show(place, make('div', { class: 'two' }, panel('Tablet servers', list), make('div', { class: 'beside' }, panel('Server details', card))))
   return repeat(3, () => look().catch(error => show(list, make('p', { class: 'failed' }, error.message))))
 }
 
@@ -32,12 +33,12 @@ const stateOf = ({ state, silent_ms: silent }) => [make('span', { class: `state 
 function serverCard(server, done) {
   const isGone = server.state === 'down' && server.tablets === 0 && !server.undelivered_tables && !server.dead
   const button = (name, act) => make('button', { id: name, onclick: () => act(server, done) }, name)
-  const facts = [['State', stateOf(server)], ['Duty', DUTIES[server.duty]], ['Address', server.address], ['Zone', server.zone],
-    ['Disk', server.disk_bytes ? `${bytes(server.disk_bytes_free)} of ${bytes(server.disk_bytes)} are free` : 'not known yet']]
+  const facts = [['State', stateOf(server)], ['Mode', DUTIES[server.duty]], ['Address', server.address], ['Zone', server.zone],
+    ['Disk', server.disk_bytes ? `${bytes(server.disk_bytes_free)} of ${bytes(server.disk_bytes)} free` : 'unknown']]
   return make('div', { class: 'card' }, make('h3', {}, `Server s${server.id}`),
     server.alarm && make('p', { class: 'failed' }, server.alarm),
     factList(facts),
-    make('p', { class: 'buttons' }, server.duty === 'serves' && button('Drain', drain), server.duty !== 'leaves' && button('Empty', empty),
+    make('p', { class: 'buttons' }, server.duty === 'serves' && button('Drain', drain), server.duty !== 'leaves' && button('Decommission', empty),
       server.duty !== 'serves' && button('Activate', activate), isGone && button('Forget', forget),
       server.state === 'down' && !server.dead && button('Declare dead', declareDead)))
 }
@@ -45,44 +46,44 @@ function serverCard(server, done) {
 function drain(server, done) {
   giveOrder({
     title: `Drain s${server.id}`,
-    intro: 'Others lead what it leads now. It keeps its copies, so it can stop and come back soon.',
+    intro: 'Transfers its leaderships to other servers. It keeps its copies, so it can be stopped for a short time.',
     verb: 'Drain',
     check: async () => {
       const { leaders } = (await get('servers')).find(({ id }) => id === server.id)
-      return `${some(leaders, 'tablet')} would get another leader. Writes to each wait for some milliseconds.`
+      return `${some(leaders, 'tablet')} will get a new leader. Writes to each pause for a few milliseconds.`
     },
     run: async () => {
       await order(`servers/${server.id}:drain`)
       done()
-      return `s${server.id} hands its tablets over.`
+      return `Draining s${server.id}.`
     },
   })
 }
 
 function empty(server, done) {
   giveOrder({
-    title: `Empty s${server.id}`,
-    intro: 'All its copies move to other servers. Then it can go for good.',
-    verb: 'Empty',
+    title: `Decommission s${server.id}`,
+    intro: 'Moves all its copies to other servers. It can then be removed permanently.',
+    verb: 'Decommission',
     check: async () => {
       const [tablets, servers] = await Promise.all([get('tablets'), get('servers')])
       const own = tablets.filter(tablet => tablet.replicas.includes(server.id))
       const others = servers.filter(({ id, state, duty }) => id !== server.id && state === 'up' && duty === 'serves')
       const stuck = own.filter(tablet => others.every(({ id }) => tablet.replicas.includes(id)))
-      if (stuck.length) throw new Error(`${some(stuck.length, 'copy has', 'copies have')} no other server to go to: add a server first.`)
-      return `${some(own.length, 'copy', 'copies')} with ${bytes(own.reduce((sum, tablet) => sum + tablet.bytes, 0))} would move.`
+      if (stuck.length) throw new Error(`No other server can take ${some(stuck.length, 'copy', 'copies')}. Add a server first.`)
+      return `${some(own.length, 'copy', 'copies')} (${bytes(own.reduce((sum, tablet) => sum + tablet.bytes, 0))}) will be moved.`
     },
     run: async () => {
       await order(`servers/${server.id}:decommission`)
       done()
-      return `s${server.id} moves its copies to others.`
+      return `Decommissioning s${server.id}.`
     },
   })
 }
 
 async function activate(server, done) {
   await order(`servers/${server.id}:activate`)
-  note(`s${server.id} may lead and hold copies again.`, 'good')
+  note(`s${server.id} is active again.`, 'good')
   done()
 }
 
@@ -90,17 +91,17 @@ function declareDead(server, done) {
   const path = `servers/${server.id}:declare-dead`
   giveOrder({
     title: `Declare s${server.id} dead`,
-    intro: 'The cluster gives up all data that only this server holds, and never accepts it again.',
+    intro: 'All data that only this server holds is lost, and the server can never rejoin the cluster.',
     verb: 'Declare dead',
     check: async () => {
       const { costs } = await order(path, { dry_run: true })
       const line = ({ table: name, tablets, meaning }) => make('li', {}, `${name ?? 'The server'}${tablets.length ? `, ${some(tablets.length, 'tablet')}` : ''}: ${meaning}`)
-      return costs.length ? make('ul', {}, costs.map(line)) : 'No data would be lost.'
+      return costs.length ? make('ul', {}, costs.map(line)) : 'No data will be lost.'
     },
     run: async () => {
       await order(path)
       done()
-      return `s${server.id} is declared dead.`
+      return `s${server.id} was declared dead.`
     },
   })
 }
@@ -108,13 +109,13 @@ function declareDead(server, done) {
 function forget(server, done) {
   giveOrder({
     title: `Forget s${server.id}`,
-    intro: 'The cluster waits no longer for it, nor for writes that only it may have.',
+    intro: 'The cluster stops waiting for this server, and for writes that only it may hold.',
     verb: 'Forget',
-    check: () => `s${server.id} is down for ${duration(server.silent_ms)}, and holds no copy.`,
+    check: () => `s${server.id} has been down for ${duration(server.silent_ms)} and holds no copies.`,
     run: async () => {
       await get(`servers/${server.id}`, { method: 'DELETE' })
       done()
-      return `s${server.id} is forgotten.`
+      return `s${server.id} was removed from the cluster.`
     },
   })
 }

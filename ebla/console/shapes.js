@@ -5,18 +5,18 @@ import { paint } from '/console/heatmap.js'
 
 export const SHAPES = {
   key: {
-    name: 'A busy key: a line',
-    advice: 'One key has most requests, and no split can divide it. Spread the requests over more keys, or let clients read from other copies.',
+    name: 'Hot key or range (a line)',
+    advice: 'One range gets most requests. A split helps unless they are for a single key. In that case, spread them over more keys or read from followers.',
     cell: (x, y) => (y === 5 ? 60 : 0) + ((x * 7 + y * 3) % 5 === 0 ? 2 : 0),
   },
   steps: {
-    name: 'Rows added in order: steps',
-    advice: 'New rows all go to the end, as with keys that begin with a date. One tablet does all the work. Begin the keys with a hash.',
+    name: 'Sequential writes (steps)',
+    advice: 'Increasing keys, such as timestamps, send all writes to one tablet. Prefix the keys with a hash.',
     cell: (x, y) => (Math.floor(x / 2) === y ? 50 : 0) + ((x * 5 + y) % 7 === 0 ? 1.5 : 0),
   },
   scan: {
-    name: 'A scan: a column',
-    advice: 'All keys are read one after the other, as by an export. It ends automatically.',
+    name: 'Scan (a column)',
+    advice: 'A client reads all keys in order, as an export does. No action is needed.',
     cell: (x, y) => (x === 9 || x === 10 ? 30 : 0) + ((x * 3 + y * 5) % 6 === 0 ? 2 : 0),
   },
 }

@@ -7,17 +7,17 @@ import { bytes, count, duration, exactly, some } from '/console/words.js'
 
 /** What the rows of a table mean, by the name of its shape. */
 const SHAPES = {
-  rows: 'rows by key',
-  log: 'messages in topics: a queue',
-  series: 'points of measurements over time',
-  crdt: 'rows that every copy takes, also when it is cut off',
+  rows: 'rows: key-value',
+  log: 'log: messages in topics',
+  series: 'series: time series',
+  crdt: 'crdt: every copy accepts writes, even when partitioned',
 }
 
 /** Who must have a write before its answer. */
-const WAITS = { leader: 'the leader', 'in-sync': 'every copy in sync', local: 'one copy' }
+const WAITS = { leader: 'the leader', 'in-sync': 'all in-sync copies', local: 'one copy' }
 
 /** What stands where a table is missing. */
-export const noTable = () => quiet('There is no table yet. ', make('a', { href: '#/operations/tables' }, 'Make one.'))
+export const noTable = () => quiet('No tables yet. ', make('a', { href: '#/operations/tables' }, 'Create a table.'))
 
 /** The part of the operations page about tables. */
 export function openTables(place) {
@@ -27,7 +27,7 @@ export function openTables(place) {
     const all = await get('tables')
     show(list, all.length === 0 ? noTable() : table('Tables', [
       ['Table', each => make('button', { class: 'link', id: `table-${each.id}`, onclick: () => choose(each.name) }, each.name)],
-      ['Holds', each => each.shape, 'wide'],
+      ['Shape', each => each.shape, 'wide'],
       ['Tablets', each => each.tablets_serving < each.tablets ? make('span', { class: 'state bad' }, `${each.tablets_serving} of ${each.tablets}`) : count(each.tablets), 'number'],
       ['Rows', each => each.rows_estimate === null ? '–' : `about ${count(each.rows_estimate)}`, 'number wide'],
       ['Size', each => each.bytes === null ? '–' : bytes(each.bytes), 'number'],
@@ -41,21 +41,21 @@ export function openTables(place) {
     reveal(card)
   }
   show(place, make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => create(look) }, 'New table')),
-    make('div', { class: 'two' }, panel('Tables', list), make('div', { class: 'beside' }, panel('One table', card))))
+    make('div', { class: 'two' }, panel('Tables', list), make('div', { class: 'beside' }, panel('Table details', card))))
   show(card, NONE())
   return repeat(10, () => look().catch(error => show(list, make('p', { class: 'failed' }, error.message))))
 }
 
-const NONE = () => quiet('Choose a table.')
+const NONE = () => quiet('Select a table.')
 
 function tableCard(told, done) {
   const facts = [
-    ['Holds', SHAPES[told.shape] ?? told.shape],
-    ['Copies', `${told.replicas} of each tablet; a write waits for ${WAITS[told.ack] ?? told.ack.replace(/^copies=(\d+)$/, '$1 copies')}`],
-    ['Fails', told.failures_tolerated === 0 ? 'no server may fail' : `${some(told.failures_tolerated, 'server')} may fail`],
-    ['Kept', told.kind === 'memory' ? 'in memory only' : told.encrypted ? 'on disk, with sealed values' : 'on disk'],
-    told.keep_ms > 0 && ['Ends', `after ${duration(told.keep_ms)}`],
-    ['Split', `above ${bytes(told.split_bytes)}${told.split_load > 0 ? ` or ${count(told.split_load)} requests a second` : ''}`],
+    ['Shape', SHAPES[told.shape] ?? told.shape],
+    ['Copies', `${told.replicas} per tablet; writes wait for ${WAITS[told.ack] ?? told.ack.replace(/^copies=(\d+)$/, '$1 copies')}`],
+    ['Tolerates', told.failures_tolerated === 0 ? 'no server failure' : some(told.failures_tolerated, 'server failure')],
+    ['Storage', told.kind === 'memory' ? 'in memory only' : told.encrypted ? 'on disk, values encrypted' : 'on disk'],
+    told.keep_ms > 0 && ['Data expires', `after ${duration(told.keep_ms)}`],
+    ['Auto-split', `above ${bytes(told.split_bytes)}${told.split_load > 0 ? ` or ${count(told.split_load)} requests/s` : ''}`],
   ].filter(Boolean)
   return make('div', { class: 'card' }, make('h3', {}, told.name),
     factList(facts),
@@ -68,27 +68,27 @@ function tableCard(told, done) {
 function create(done) {
   const name = input('table-name', { required: true })
   const shape = choice('table-shape', Object.entries(SHAPES), 'rows')
-  const copies = choice('table-copies', [['', 'three, or fewer with fewer servers'], 1, 2, 3, 5, 7], '')
+  const copies = choice('table-copies', [['', 'Default (up to 3)'], 1, 2, 3, 5, 7], '')
   const keep = make('input', { id: 'table-keep', autocomplete: 'off' })
   const [memory, sealed] = [tick('table-memory'), tick('table-sealed')]
   giveOrder({
     title: 'New table',
-    fields: [['Name', name], ['It holds', shape], ['Copies of each tablet', copies],
-      ['Messages or points end after', keep, 'Such as 90d. Empty: never.'],
-      ['Keep it in memory only', memory], ['Seal its values with a key', sealed]],
+    fields: [['Name', name], ['Shape', shape], ['Copies per tablet', copies],
+      ['Keep messages or points for', keep, 'For example 90d. Leave empty to keep them forever.'],
+      ['In-memory table', memory], ['Encrypt values', sealed]],
     verb: 'Create',
     check: async () => {
-      if ((await get('tables?system=true')).some(each => each.name === name.value)) throw new Error(`There is a table ${name.value} already.`)
+      if ((await get('tables?system=true')).some(each => each.name === name.value)) throw new Error(`Table ${name.value} already exists.`)
       const up = (await get('servers')).filter(server => server.state === 'up').length
       const wanted = Number(copies.value) || Math.min(3, up)
-      if (wanted > up) throw new Error(`${some(up, 'server is', 'servers are')} up: a table cannot have ${wanted} copies now.`)
-      return `${name.value} would have ${some(wanted, 'copy', 'copies')} of each tablet.`
+      if (wanted > up) throw new Error(`${wanted} copies need ${wanted} servers, but ${some(up, 'is', 'are')} up.`)
+      return `${name.value} will have ${some(wanted, 'copy', 'copies')} of each tablet.`
     },
     run: async () => {
       const wanted = { name: name.value, shape: shape.value, encrypt: sealed.checked, ...copies.value && { replicas: Number(copies.value) }, ...keep.value && { keep: keep.value }, ...memory.checked && { kind: 'memory' } }
       await order('tables', wanted)
       done()
-      return `The table ${name.value} is there.`
+      return `Table ${name.value} created.`
     },
   })
 }
@@ -96,18 +96,18 @@ function create(done) {
 function change(told, done) {
   const size = make('input', { id: 'split-size', value: exactly(told.split_bytes), autocomplete: 'off' })
   const load = make('input', { id: 'split-load', value: told.split_load ?? '', type: 'number', min: 0 })
-  const merges = choice('auto-merge', [['own', 'those that it split itself'], ['all', 'all'], ['off', 'none']], told.auto_merge)
-  const publish = choice('publish', [['off', 'no'], ['on', 'yes']], told.publish_changes ? 'on' : 'off')
+  const merges = choice('auto-merge', [['own', 'Only after automatic splits'], ['all', 'All'], ['off', 'None']], told.auto_merge)
+  const publish = choice('publish', [['off', 'No'], ['on', 'Yes']], told.publish_changes ? 'on' : 'off')
   giveOrder({
     title: `Settings of ${told.name}`,
-    fields: [['Split a tablet above this size', size], ['Split it above so many requests a second', load, '0: never.'],
-      ['Merge small idle neighbours', merges], ['Publish each change in a room', publish, `The changes of the row K go to the room ${told.name}/K.`]],
-    verb: 'Change',
-    check: () => 'Requests continue meanwhile.',
+    fields: [['Split threshold, size', size], ['Split threshold, requests/s', load, '0 turns off splitting by load.'],
+      ['Merge small idle tablets', merges], ['Publish changes to rooms', publish, `Changes to row K are published to room ${told.name}/K.`]],
+    verb: 'Save',
+    check: () => 'The table stays online during the change.',
     run: async () => {
       await order(`${tablePath(told.name)}:set`, { ...size.value && { split_size: size.value }, ...load.value && { split_load: Number(load.value) }, auto_merge: merges.value, publish_changes: publish.value })
       done()
-      return `The settings of ${told.name} are changed.`
+      return `Settings of ${told.name} saved.`
     },
   })
 }
@@ -116,17 +116,17 @@ function drop(told, done) {
   const name = input('drop-name', { required: true })
   giveOrder({
     title: `Drop ${told.name}`,
-    intro: 'Its rows are gone for ever. Only a backup has them then.',
-    fields: [['Write the name of the table', name]],
-    verb: 'Drop the table',
+    intro: 'All its rows are deleted permanently. Only a backup can restore them.',
+    fields: [['Type the table name to confirm', name]],
+    verb: 'Drop table',
     check: () => {
-      if (name.value !== told.name) throw new Error(`This is not the name: write ${told.name}.`)
-      return `About ${some(told.rows_estimate, 'row')}, ${bytes(told.bytes)}, would be deleted.`
+      if (name.value !== told.name) throw new Error(`The name does not match. Type ${told.name}.`)
+      return `About ${some(told.rows_estimate, 'row')} (${bytes(told.bytes)}) will be deleted.`
     },
     run: async () => {
       await get(tablePath(told.name), { method: 'DELETE' })
       done()
-      return `The table ${told.name} is dropped.`
+      return `Table ${told.name} dropped.`
     },
   })
 }

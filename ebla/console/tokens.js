@@ -11,12 +11,12 @@ export async function openTokens(place) {
   const again = () => openTokens(place)
   const all = await get('tokens')
   show(place, make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => create(again) }, 'New token')),
-    panel('Access tokens', all.length === 0 ? quiet('There is none.') : table('Access tokens', [
+    panel('Access tokens', all.length === 0 ? quiet('No access tokens yet.') : table('Access tokens', [
       ['Name', each => make('b', {}, each.name)],
-      ['May', each => make('ul', { class: 'plain' }, each.rights.map(right => make('li', {}, make('code', {}, right))))],
-      ['At most', each => limitsOf(each), 'wide'],
-      ['Ends', each => each.expires ?? 'never', 'wide'],
-      ['', each => make('span', { class: 'buttons' }, !each.certificate && button('New secret', each, () => rotate(each, again)), button('Revoke', each, () => revoke(each, again)))],
+      ['Rights', each => make('ul', { class: 'plain' }, each.rights.map(right => make('li', {}, make('code', {}, right))))],
+      ['Limits', each => limitsOf(each), 'wide'],
+      ['Expires', each => each.expires ?? 'never', 'wide'],
+      ['', each => make('span', { class: 'buttons' }, !each.certificate && button('Rotate', each, () => rotate(each, again)), button('Revoke', each, () => revoke(each, again)))],
     ], all)))
 }
 
@@ -32,47 +32,47 @@ const ACTIONS = { read: 'read', write: 'write', room: 'use rooms', operate: 'ope
 function wordsOf(right) {
   const [, actions, place] = right.match(/^(\S+)(?: (.*))?$/) ?? []
   const unknown = actions?.split(',').find(action => !ACTIONS[action])
-  if (!actions || unknown !== undefined) throw new Error(`Begin a right with ${Object.keys(ACTIONS).join(', ')}: ${right}`)
+  if (!actions || unknown !== undefined) throw new Error(`A right must start with one of ${Object.keys(ACTIONS).join(', ')}: ${right}`)
   return `${actions.split(',').map(action => ACTIONS[action]).join(' and ')}${place ? ` in ${place}` : actions === 'admin' ? '' : ' everywhere'}`
 }
 
 function create(done) {
   const who = input('token-name', { required: true })
   const rights = make('textarea', { id: 'token-rights', rows: 3, required: true, spellcheck: 'false', placeholder: 'read,write orders' })
-  const ends = choice('token-ends', [['', 'never'], ['1d', 'after a day'], ['30d', 'after 30 days'], ['90d', 'after 90 days'], ['365d', 'after a year']], '90d')
+  const ends = choice('token-ends', [['', 'Never'], ['1d', 'In 1 day'], ['30d', 'In 30 days'], ['90d', 'In 90 days'], ['365d', 'In 1 year']], '90d')
   const allow = () => rights.value.split('\n').map(line => line.trim()).filter(Boolean)
   giveOrder({
     title: 'New access token',
-    fields: [['Who or what uses it', who], ['Rights, one a line', rights, 'read, write, room, operate or admin, and a place: a table, or a table, a slash and the beginning of its keys.'], ['It ends', ends]],
+    fields: [['Name', who], ['Rights, one per line', rights, 'Actions (read, write, room, operate, admin), then an optional scope: TABLE or TABLE/KEY-PREFIX.'], ['Expires', ends]],
     verb: 'Create',
     check: async () => {
       const words = allow().map(wordsOf)
       const tables = (await get('tables')).map(table => table.name)
       const missing = allow().map(right => right.split(' ').slice(1).join(' ').split('/')[0]).filter(table => table && !tables.includes(table))
-      return [`${who.value} may ${words.join('; ')}.`, missing.length > 0 && make('p', { class: 'state warn' }, `There is no table ${missing.join(', ')} yet.`)]
+      return [`${who.value} may ${words.join('; ')}.`, missing.length > 0 && make('p', { class: 'state warn' }, `No such table yet: ${missing.join(', ')}.`)]
     },
     run: async () => {
       // Rights have escapes of their own.
       const made = await order('tokens', { name: who.value, allow: allow(), escaped: false, ...ends.value && { expires: ends.value } })
       done()
       tellSecret(`Secret of ${made.name}`, made.secret)
-      return `The token ${made.name} is there.`
+      return `Token ${made.name} created.`
     },
   })
 }
 
 function rotate(token, done) {
-  const keep = choice('token-keep', [['0s', 'no longer'], ['1h', 'for an hour'], ['1d', 'for a day']], '1h')
+  const keep = choice('token-keep', [['0s', 'None'], ['1h', '1 hour'], ['1d', '1 day']], '1h')
   giveOrder({
-    title: `New secret for ${token.name}`,
-    fields: [['The present secret is accepted', keep]],
-    verb: 'Make a new secret',
-    check: () => 'Give the new secret to each program that uses this token.',
+    title: `Rotate the secret of ${token.name}`,
+    fields: [['Grace period for the old secret', keep]],
+    verb: 'Rotate',
+    check: () => 'Every client that uses this token will need the new secret.',
     run: async () => {
       const made = await order(`tokens/-:rotate?name=${name(token)}`, { keep: keep.value })
       done()
       tellSecret(`New secret of ${made.name}`, made.secret)
-      return `${made.name} has a new secret.`
+      return `Secret of ${made.name} rotated.`
     },
   })
 }
@@ -81,11 +81,11 @@ function revoke(token, done) {
   giveOrder({
     title: `Revoke ${token.name}`,
     verb: 'Revoke',
-    check: () => 'Servers would refuse it within two seconds, and end its streams.',
+    check: () => 'Within two seconds, servers will reject the token and close its streams.',
     run: async () => {
       await get(`tokens/-?name=${name(token)}`, { method: 'DELETE' })
       done()
-      return `${token.name} is revoked.`
+      return `Token ${token.name} revoked.`
     },
   })
 }

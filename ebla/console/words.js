@@ -23,7 +23,7 @@ export function exactly(number) {
 
 const precise = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 })
 
-export const latency = us => us < 1_000 ? `${precise.format(us)} µs` : us < 1_000_000 ? `${precise.format(us / 1_000)} ms` : `${precise.format(us / 1_000_000)} s`
+export const latency = us => us === 0 ? '0' : us < 1_000 ? `${precise.format(us)} µs` : us < 1_000_000 ? `${precise.format(us / 1_000)} ms` : `${precise.format(us / 1_000_000)} s`
 
 export function duration(ms) {
   const seconds = Math.max(0, Math.round(ms / 1_000))
@@ -57,4 +57,4 @@ export const timeOf = ts => Number(BigInt(ts) >> 16n)
 /** What a server says, as a sentence begins. */
 export const sentence = text => text.charAt(0).toUpperCase() + text.slice(1)
 
-export const percent = part => `${Math.round(part * 100)} %`
+export const percent = part => `${Math.round(part * 100)}%`
