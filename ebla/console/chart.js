@@ -13,8 +13,12 @@ export const STEPS_MS = [
   ...[1, 2, 3, 6, 12, 24, 48].map(hours => hours * HOUR_MS),
 ]
 
-/** A time axis has at most this many intervals, so that its labels fit on a phone. */
-const TIME_INTERVALS = 4
+/**
+ * The most intervals of a time axis whose labels fit on a phone. Labels with seconds are wider.
+ * @param {number} step_ms
+ * @returns {number}
+ */
+const intervalsMax = step_ms => step_ms < MINUTE_MS ? 3 : 4
 
 /**
  * Consecutive intervals of time.
@@ -38,7 +42,7 @@ const TIME_INTERVALS = 4
  */
 export function timeAxis({ times, slot_ms: slot }) {
   const [begin, length] = [times[0], times.length * slot]
-  const step = STEPS_MS.find(step => step >= slot && length <= step * TIME_INTERVALS) ?? length
+  const step = STEPS_MS.find(step => step >= slot && length <= step * intervalsMax(step)) ?? length
   const zone = new Date(begin).getTimezoneOffset() * MINUTE_MS
   const ticks = []
   for (let time = Math.ceil((begin - zone) / step) * step + zone; time <= begin + length; time += step) ticks.push(time)

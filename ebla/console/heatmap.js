@@ -143,7 +143,7 @@ export function heatMap(onpick) {
       [history, measure] = [next, what]
       element.classList.toggle('is-empty', !next.ranges.length)
       redraw()
-      if (!next.ranges.length) show(spot, 'No requests yet.')
+      if (!next.ranges.length) show(spot, 'No requests yet. The heat map appears with the first reads or writes.')
     },
     /** Puts the cursor on a range, as a click would. */
     open(range) {

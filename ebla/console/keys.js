@@ -88,10 +88,12 @@ export function open(place, _, fields) {
 
 function hottest(keys) {
   if (!keys.length) return quiet('No requests for this tablet in the last second.')
+  // The server sends whole numbers, so a key with one request may have no rate at all.
+  const rate = (key, value) => key.reads_per_s + key.writes_per_s === 0 ? '<1' : count(value)
   return [make('h3', {}, 'Hottest keys in the last second'), table('Hottest keys', [
     ['Key', key => make('span', { class: 'key' }, told(key, 'key'))],
-    ['Reads/s', key => count(key.reads_per_s), 'number'],
-    ['Writes/s', key => count(key.writes_per_s), 'number'],
+    ['Reads/s', key => rate(key, key.reads_per_s), 'number'],
+    ['Writes/s', key => rate(key, key.writes_per_s), 'number'],
     ['Share of tablet', key => key.tablet_percent === null ? '–' : `${key.tablet_percent}%`, 'number'],
   ], keys.slice(0, 10))]
 }

@@ -82,6 +82,7 @@ function whereIsIt(history) {
   const at = newest(history)
   const all = (history.reads_per_s[at] ?? 0) + (history.writes_per_s[at] ?? 0)
   const [first] = busiest(history, at)
+  if (!history.ranges.length) return ''
   if (!first || all < 0.5) return 'The cluster is idle.'
   const now = `${count(all)} requests/s`
   if (first.part < 0.2) return `${now}, spread over many keys.`
@@ -117,7 +118,7 @@ function serversOf({ servers, masters, members = [] }, history, processes) {
   const state = (word, mood) => make('span', { class: `state ${mood}` }, word)
   return [
     table('Tablet servers', [
-      ['Server', server => [make('b', {}, `s${server.id}`), ' ', make('span', { class: 'soft' }, server.address)]],
+      ['Server', server => [make('b', {}, `s${server.id}`), ' ', make('span', { class: 'soft wide' }, server.address)]],
       ['State', server => [state(server.state, server.state === 'up' ? 'good' : server.state === 'draining' ? 'warn' : 'bad'), server.duty !== 'serves' && `, ${DUTIES[server.duty]}`, server.state !== 'up' && server.silent_ms > 2_000 && ` for ${duration(server.silent_ms)}`]],
       ['Requests/s', server => bar(loadOf(server.id) === null ? null : loadOf(server.id) / most, loadOf(server.id) === null ? '–' : count(loadOf(server.id)))],
       ['Disk used', disk],
@@ -126,7 +127,7 @@ function serversOf({ servers, masters, members = [] }, history, processes) {
       ['Version', version, 'number wide'],
     ], servers),
     table('Masters', [
-      ['Master', master => [make('b', {}, `m${master.id}`), ' ', make('span', { class: 'soft' }, master.address)]],
+      ['Master', master => [make('b', {}, `m${master.id}`), ' ', make('span', { class: 'soft wide' }, master.address)]],
       ['Role', master => master.leader ? state('leader', 'good') : member('master', master.id)?.connected === false ? state('unreachable', 'bad') : 'follower'],
       ['Disk used', master => disk(processOf(master))],
       ['Load average', load, 'number'],
