@@ -1,11 +1,11 @@
-// Drives the console in a browser against `ebla dev`: finds keys that are busy, splits their tablet there, sees a row
-// change, keeps the change of another client, and restores a table. axe looks at every page. The page of docs/http.md
-// runs, too.
+// Drives the console in a browser against `ebla dev`: reads its charts, finds hot keys and splits their tablet, edits
+// rows, restores a table, and runs the actions of operators. axe checks every page. The page of docs/http.md runs, too.
 //
 //     console_test.mjs EBLA CHROMIUM      with its libraries in $NODE_PROJECT
 //
 // With CONSOLE_PICTURES=DIRECTORY it leaves pictures of the pages there.
 
+import { deepStrictEqual } from 'node:assert'
 import { spawn } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -52,7 +52,7 @@ async function servePage(text) {
 
 /** Starts a cluster, and gives the address of its console. */
 async function startCluster(origin) {
-  const flags = ['--servers', '1', '--data-dir', join(place, 'data'), '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0', '--http-origins', origin]
+  const flags = ['--servers', '2', '--data-dir', join(place, 'data'), '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0', '--http-origins', origin]
   const server = spawn(ebla, ['dev', ...flags], { stdio: ['ignore', 'pipe', 'pipe'] })
   let [told, log] = ['', '']
   server.stdout.on('data', text => (told += text))
@@ -99,23 +99,171 @@ async function look(page, name) {
   insist(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than the screen`)
 }
 
+/**
+ * @param {import('playwright-core').Page | import('playwright-core').Locator} place
+ * @param {string | RegExp} name The whole name of a button there.
+ * @returns {Promise<void>}
+ */
+const press = (place, name) => place.getByRole('button', { name, exact: true }).click()
+
+/**
+ * Runs an action through both steps of its dialog.
+ * @param {import('playwright-core').Page} page
+ * @param {string | RegExp} button Opens the dialog.
+ * @param {Record<string, string>} fields Values by label.
+ * @param {string} verb The second button of the dialog.
+ * @param {string} done A part of the note that reports success.
+ * @returns {Promise<void>}
+ */
+async function act(page, button, fields, verb, done) {
+  await press(page, button)
+  const dialog = page.getByRole('dialog')
+  for (const [name, value] of Object.entries(fields)) await dialog.getByLabel(name).fill(value)
+  await press(dialog, 'Check')
+  await press(dialog, verb)
+  await page.locator('.note', { hasText: done }).waitFor()
+}
+
+/**
+ * The labels of a chart, and the part of its width that its lines cover.
+ * @param {import('playwright-core').Page} page
+ * @param {string} title
+ * @returns {Promise<{ scale: string[], times: string[], filled: number }>}
+ */
+function readChart(page, title) {
+  return page.locator('.chart', { has: page.getByRole('img', { name: title }) }).evaluate(chart => {
+    const texts = selector => [...chart.querySelectorAll(selector)].map(label => label.textContent)
+    const widths = [...chart.querySelectorAll('path')].map(path => path.getBBox().width)
+    return { scale: texts('.scale span'), times: texts('.time-axis span'), filled: Math.max(...widths) / chart.querySelector('svg').viewBox.baseVal.width }
+  })
+}
+
+/**
+ * Lets the page get a changed answer of the cluster.
+ * @param {import('playwright-core').Page} page
+ * @param {string} path Below /v1, as a glob.
+ * @param {(answer: any) => unknown} change
+ * @returns {Promise<unknown>}
+ */
+const alter = (page, path, change) => page.route(`**/v1/${path}`, async route =>
+  route.fulfill({ json: change(await (await fetch(route.request().url())).json()) }))
+
+/** JSON that JSON.parse and JSON.stringify would change: by its numbers, the order of its keys, a duplicate and an escape. */
+const DOCUMENT = '{"z":12345678901234567890, "2":1.10,"1":[ ],"z":"<b>\\u00e9\\"{,</b>",\r\n"deep":{"list":[1e3,{}],"note":"the end of the document"}}'
+const INDENTED = `{
+  "z": 12345678901234567890,
+  "2": 1.10,
+  "1": [],
+  "z": "<b>\\u00e9\\"{,</b>",
+  "deep": {
+    "list": [
+      1e3,
+      {}
+    ],
+    "note": "the end of the document"
+  }
+}`
+
 const steps = {
   async 'the overview says how the cluster is and where its load is'(page) {
     await page.goto(web)
-    await page.getByRole('heading', { name: /tablet.* serve/ }).waitFor()
-    await page.getByText('requests a second now').waitFor()
+    await page.getByRole('heading', { name: /tablet.* available/ }).waitFor()
+    await page.getByText(/\d requests\/s/).waitFor()
+    await page.locator('.alarm', { hasText: /Next step:.*balancer resume/ }).waitFor()
     await look(page, 'overview')
+  },
+  async 'the data of a new cluster fills its charts'(page) {
+    await page.goto(web)
+    const { scale, times, filled } = await readChart(page, 'Throughput')
+    insist(filled > 0.99, `the lines fill ${filled} of the chart`)
+    insist(scale.length >= 3 && scale.at(-1) === '0/s' && scale.every(label => label.endsWith('/s')), `the scale is ${scale}`)
+    insist(times.length >= 2 && times.every(label => /^\d\d:\d\d$/.test(label)), `the times are ${times}`)
+    const latency = await readChart(page, 'Latency, p99')
+    insist(/^[\d.]+ (µs|ms|s)$/.test(latency.scale[0]), `the scale is ${latency.scale}`)
+    const isFirstColumnEmpty = await page.locator('.heat canvas').evaluate(canvas => {
+      const colour = [...canvas.getContext('2d').getImageData(0, 0, 1, 1).data.slice(0, 3)].map(part => part.toString(16).padStart(2, '0'))
+      return `#${colour.join('')}` === getComputedStyle(canvas).getPropertyValue('--unseen').trim()
+    })
+    insist(!isFirstColumnEmpty, 'the heat map starts before the data')
+    await page.locator('.colours', { hasText: 'requests/s' }).waitFor()
+  },
+  async 'a full hour is drawn whole, with its gaps'(page) {
+    const hour = value => Array.from({ length: 60 }, (_, at) => at >= 20 && at < 30 ? null : value)
+    const times = Array.from({ length: 60 }, (_, at) => new Date(2026, 0, 1, 10, at).getTime())
+    await alter(page, 'heat/history*', history => ({ ...history, times, reads_per_s: hour(1_900), writes_per_s: hour(3), write_us: { p99: hour(2_500) } }))
+    await page.goto(web)
+    deepStrictEqual(await readChart(page, 'Throughput'),
+      { scale: ['2,000/s', '1,500/s', '1,000/s', '500/s', '0/s'], times: ['10:00', '10:15', '10:30', '10:45', '11:00'], filled: 1 })
+    deepStrictEqual((await page.locator('.chart path').first().getAttribute('d')).match(/M[\d.]+/g), ['M0.0', 'M300.0'])
+  },
+  async 'a few seconds of a series fill its chart'(page) {
+    await call('POST', 'tables', { name: 'metrics', shape: 'series' })
+    const begin = (Math.floor(Date.now() / 60_000) - 1) * 60
+    const lines = Array.from({ length: 20 }, (_, at) => `room celsius=${at - 5} ${begin + at}`)
+    await call('POST', 'tables/metrics:write-lines?precision=s', lines.join('\n'))
+    await page.goto(`${web}/#/data?table=metrics`)
+    const { scale, times, filled } = await readChart(page, 'room_celsius')
+    deepStrictEqual({ scale, filled }, { scale: ['15', '10', '5', '0', '-5'], filled: 1 })
+    deepStrictEqual(times.map(label => label.replace(/^\d\d:\d\d/, '')), [':00', ':10', ':20'])
+    await page.getByText('in steps of 1 s').waitFor()
+    await look(page, 'series')
+  },
+  async 'a high load average is explained, and is not shown as a failure'(page) {
+    let load = '9.00 1.00 0.50 9/200 1'
+    await alter(page, 'processes', processes => processes.map(each => ({ ...each, load, processors: 2 })))
+    await page.goto(web)
+    await page.getByText('High load average on the host of m1, s1, s2').waitFor()
+    await page.getByRole('group', { name: 'Masters' }).locator('.state.warn', { hasText: '9.0 on 2 CPUs' }).waitFor()
+    deepStrictEqual(await page.getByRole('group', { name: 'Masters' }).locator('.bad').count(), 0)
+    await look(page, 'load')
+    load = '3.90 1.00 0.50 4/200 1'
+    await page.reload()
+    await page.getByRole('group', { name: 'Masters' }).getByText('3.9 on 2 CPUs').waitFor()
+    deepStrictEqual(await page.getByText('High load average').count(), 0)
+  },
+  async 'JSON is indented token by token, and the editor keeps its bytes'(page) {
+    const path = 'tables/demo/rows/json-1'
+    const deep = `${'['.repeat(5_000)}${']'.repeat(5_000)}`
+    await call('POST', 'tables/demo:write', [['json-1', DOCUMENT], ['json-2', '{"cut":'], ['json-3', deep]].map(([key, value]) => ({ type: 'set', key, value })))
+    await page.goto(`${web}/#/data?table=demo&prefix=json`)
+    await page.getByRole('cell', { name: '{"cut":', exact: true }).waitFor()
+    const listed = page.locator('td .json')
+    insist(!(await listed.innerText()).includes('the end'), 'a long value is not folded')
+    await press(page, 'Show all')
+    deepStrictEqual(await listed.innerText(), INDENTED)
+    await press(page, 'json-1')
+    deepStrictEqual(await page.locator('pre.json').textContent(), INDENTED)
+    await look(page, 'json')
+
+    const save = async () => {
+      await press(page, 'Save')
+      await page.getByLabel('New value').waitFor({ state: 'detached' })
+      return call('GET', path)
+    }
+    await press(page, 'Edit')
+    deepStrictEqual(await save(), DOCUMENT)
+    await press(page, 'Edit')
+    await press(page, 'Indent JSON')
+    deepStrictEqual(await save(), INDENTED)
+    await press(page, 'Load older version')
+    await page.getByText('Older version,').waitFor()
+    await press(page, 'Edit')
+    await press(page, 'Delete row')
+    await page.getByText('Row not found').waitFor()
+    await press(page, 'Create')
+    await page.getByLabel('New value').fill('new')
+    deepStrictEqual(await save(), 'new')
   },
   async 'a busy range is found and split there'(page) {
     await page.goto(`${web}/#/keys?table=demo`)
-    const busiest = page.locator('section', { hasText: 'Busiest ranges now' }).getByRole('button', { name: /demo k20\d/ })
+    const busiest = page.locator('section', { hasText: 'Hottest ranges now' }).getByRole('button', { name: /demo k20\d/ })
     await busiest.first().click()
     await page.getByRole('button', { name: 'Split here' }).click()
     await page.getByRole('button', { name: 'Check' }).click()
-    await page.getByText('It would be cut at k20').waitFor()
+    await page.getByText('will be split at k20').waitFor()
     await look(page, 'split')
     await page.getByRole('button', { name: 'Split', exact: true }).click()
-    await page.getByText(/Tablets \d+ and \d+ serve now/).waitFor()
+    await page.getByText(/Split into tablets \d+ and \d+/).waitFor()
     const starts = (await get('tablets?table=demo')).map(tablet => tablet.start)
     insist(starts.length === 2 && /^k20\d$/.test(starts[1]), `the tablets begin at ${starts}`)
   },
@@ -131,13 +279,13 @@ const steps = {
     })
     await page.getByLabel('New value').fill('carol')
     await page.getByRole('button', { name: 'Save' }).click()
-    await page.getByText('Another client was faster').waitFor()
+    await page.getByText('Write conflict').waitFor()
     await look(page, 'data')
     insist(await call('GET', 'tables/demo/rows/seat/%3Cb%3E1%3C%2Fb%3E') === '<i>bob</i>', 'the old edit was written')
-    await page.getByRole('button', { name: 'Edit theirs' }).click()
+    await page.getByRole('button', { name: 'Edit current value' }).click()
     await page.getByLabel('New value').fill('carol')
     await page.getByRole('button', { name: 'Save' }).click()
-    await page.getByText('The row is written').waitFor()
+    await page.getByText('Row saved').waitFor()
   },
   async 'a table is restored'(page) {
     mkdirSync(join(place, 'backups'))
@@ -147,34 +295,95 @@ const steps = {
     await page.goto(`${web}/#/operations/backups`)
     await page.getByRole('button', { name: /^Restore/ }).click()
     await page.getByRole('button', { name: 'Check' }).click()
-    await page.getByText('would become the table demo-restored').waitFor()
+    await page.getByText('will be restored as demo-restored').waitFor()
     await look(page, 'restore')
     await page.getByRole('dialog').getByRole('button', { name: 'Restore' }).click()
-    await page.getByText('restores demo-restored').waitFor()
+    await page.getByText('is restoring demo-restored').waitFor()
     await until('the rows are back', async () => {
       const answer = await fetch(`${web}/v1/tables/demo-restored/rows/k200`)
       return answer.ok && await answer.text() === 'value'
     })
   },
   async 'an operator makes a table and a token, and pauses the balancer'(page) {
-    const order = async (part, button, fields, verb, done) => {
+    const order = async (part, ...how) => {
       await page.goto(`${web}/#/operations/${part}`)
-      await page.getByRole('button', { name: button }).click()
-      const dialog = page.getByRole('dialog')
-      for (const [name, value] of Object.entries(fields)) await dialog.getByLabel(name).fill(value)
-      await dialog.getByRole('button', { name: 'Check' }).click()
-      await dialog.getByRole('button', { name: verb, exact: true }).click()
-      await page.locator('.note', { hasText: done }).waitFor()
+      await act(page, ...how)
     }
-    await order('tables', 'New table', { Name: 'visits' }, 'Create', 'The table visits is there')
+    await order('tables', 'New table', { Name: 'visits' }, 'Create', 'Table visits created')
     insist(JSON.parse(await call('GET', 'tables/visits')).shape === 'rows', 'the table is another one')
-    await order('access', 'New token', { 'Who or what': 'shop', Rights: 'read,write visits' }, 'Create', 'The token shop is there')
+    await order('access', 'New token', { Name: 'shop', Rights: 'read,write visits' }, 'Create', 'Token shop created')
     insist((await page.getByLabel('Secret', { exact: true }).inputValue()).length > 20, 'there is no secret')
     await look(page, 'secret')
-    await page.getByRole('button', { name: 'I have it' }).click()
-    await order('balancer', 'Pause', {}, 'Pause', 'The balancer is paused')
+    await page.getByRole('button', { name: 'Done' }).click()
+    await act(page, 'Rotate shop', {}, 'Rotate', 'Secret of shop rotated')
+    await press(page, 'Done')
+    await act(page, 'Revoke shop', {}, 'Revoke', 'Token shop revoked')
+    deepStrictEqual(await get('tokens'), [])
+    await page.goto(`${web}/#/operations/balancer`)
+    await press(page, 'Resume')
+    await page.getByText('Balancer resumed').waitFor()
+    insist(!(await get('balancer')).paused, 'the balancer is paused')
+    await act(page, 'Pause', {}, 'Pause', 'Balancer paused')
     insist((await get('balancer')).paused, 'the balancer runs')
-    await call('POST', 'balancer:resume')
+  },
+  async 'an operator changes and drops a table, and schedules backups'(page) {
+    await page.goto(`${web}/#/operations/tables`)
+    await press(page, 'visits')
+    await act(page, 'Settings', { 'Split threshold, size': '64MiB' }, 'Save', 'Settings of visits saved')
+    deepStrictEqual((await get('tables/visits')).split_bytes, 64 * 2 ** 20)
+    await page.getByText('Select a table').waitFor()
+    await press(page, 'visits')
+    await act(page, 'Drop', { 'Type the table name': 'visits' }, 'Drop table', 'Table visits dropped')
+    insist((await get('tables')).every(({ name }) => name !== 'visits'), 'the table still exists')
+
+    await page.goto(`${web}/#/operations/backups`)
+    await act(page, 'Back up now', {}, 'Back up', 'started')
+    await until('the backup is done', async () => (await get('jobs?running=true')).length === 0)
+    await act(page, 'New schedule', { 'Backups to keep': '3' }, 'Schedule', 'Schedule saved')
+    deepStrictEqual((await get('backups/schedules')).map(({ keep }) => keep), [3])
+    await act(page, /^Remove the schedule/, {}, 'Remove', 'Schedule removed')
+    deepStrictEqual(await get('backups/schedules'), [])
+    await until('no backup runs', async () => (await get('jobs?running=true')).length === 0)
+  },
+  async 'an operator moves and merges tablets, and drains a server'(page) {
+    const isIdle = async () => (await get('jobs?running=true')).length === 0
+    const open = async table => {
+      await until('no job runs', isIdle)
+      const [tablet] = await get(`tablets?table=${table}`)
+      await page.goto(`${web}/#/operations/tablets`)
+      await page.getByRole('combobox').selectOption(table)
+      await press(page, String(tablet.id))
+      await page.getByRole('heading', { name: `Tablet ${tablet.id} of ${table}` }).waitFor()
+      return tablet
+    }
+    await call('POST', 'tables', { name: 'single', replicas: 1 })
+    const single = await open('single')
+    await act(page, 'Move', {}, 'Move', 'is moving the copy')
+    await until('the copy has moved', async () => !(await get(`tablets/${single.id}`)).replicas.includes(single.leader))
+    const demo = await open('demo')
+    await act(page, 'Transfer leader', {}, 'Transfer', 'is now the leader')
+    insist((await get(`tablets/${demo.id}`)).leader !== demo.leader, 'the leader is the same')
+    await until('no job runs', isIdle)
+    await act(page, 'Merge', {}, 'Merge', 'is merging the tablets')
+    await until('the tablets are merged', async () => (await get('tablets?table=demo')).length === 1)
+    await call('DELETE', 'tables/single')
+
+    const duty = async () => (await get('servers')).find(({ id }) => id === 1).duty
+    await page.goto(`${web}/#/operations/servers`)
+    await press(page, 's1')
+    await act(page, 'Drain', {}, 'Drain', 'Draining s1')
+    deepStrictEqual(await duty(), 'drained')
+    await press(page, 'Activate')
+    await page.getByText('s1 is active again').waitFor()
+    deepStrictEqual(await duty(), 'serves')
+  },
+  async 'a room delivers a message'(page) {
+    await page.goto(`${web}/#/rooms`)
+    await press(page, 'Join')
+    await page.getByText('no other subscribers').waitFor()
+    await page.getByLabel('Message', { exact: true }).fill('{"seat":4}')
+    await press(page, 'Publish')
+    deepStrictEqual(await page.locator('.json').textContent(), '{\n  "seat": 4\n}')
   },
   async 'a log shows its messages, and takes one'(page) {
     await page.goto(`${web}/#/data?table=shop`)
@@ -194,7 +403,7 @@ const steps = {
   },
   async 'the keyboard leads past the links, and stays on the page'(page) {
     await page.goto(`${web}/#/rooms`)
-    await page.getByText('Skip to the page').focus()
+    await page.getByText('Skip to content').focus()
     await page.keyboard.press('Enter')
     insist(await page.evaluate(() => document.activeElement.id === 'page' && location.hash === '#/rooms'), 'another page is open')
   },
@@ -208,6 +417,8 @@ const steps = {
     await until('the row is in sight', () => isSeen(page.getByRole('heading', { name: 'k040' })))
     await page.getByRole('button', { name: 'Follow changes' }).click()
     await until('its changes are in sight', () => isSeen(page.getByRole('heading', { name: 'Changes' })))
+    await press(page, 'Next page')
+    await page.getByRole('button', { name: 'k090' }).waitFor()
   },
 }
 
@@ -231,13 +442,15 @@ async function run() {
   const browser = await chromium.launch({ executablePath, args: QUIET })
   ends.push(() => browser.close())
 
+  // Its jobs would compete with those of the test.
+  await call('POST', 'balancer:pause')
   await call('POST', 'tables', { name: 'demo' })
   const rows = Array.from({ length: 300 }, (_, number) => ({ type: 'set', key: `k${String(number).padStart(3, '0')}`, value: 'value' }))
   await call('POST', 'tables/demo:write', [...rows, { type: 'set', key: 'seat/4', value: 'ann' }, { type: 'set', key: 'seat/<b>1</b>', value: 'ann' }])
   await call('POST', 'tables', { name: 'shop', shape: 'log' })
   await call('POST', 'tables/shop:append?topic=paid', 'order 12')
   makeHeat()
-  // The overview asks for it only every 15 seconds.
+  // The overview would show the load only after its next refresh.
   await until('the cluster has seen its load', async () => (await get('heat/history?by_minute=true')).reads_per_s.findLast(rate => rate !== null) >= 10)
 
   const screens = [{ colorScheme: 'light', viewport: { width: 1280, height: 800 } }, { colorScheme: 'dark', viewport: { width: 380, height: 780 } }]
