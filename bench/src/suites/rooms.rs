@@ -130,7 +130,7 @@ async fn compare(title: &str, brokers: &[Broker], plan: &Plan) -> Result<()> {
     println!("|---|---|---|---|---|");
     let mut own = None;
     for broker in brokers {
-        let measured = run(broker, plan).await.with_context(|| broker.name())?;
+        let measured = measure(broker, plan).await.with_context(|| broker.name())?;
         let own = *own.get_or_insert(measured.per_s());
         println!(
             "| {} | {:.0} | {:.2} | {:.2} | {:.2} times |",
@@ -145,7 +145,7 @@ async fn compare(title: &str, brokers: &[Broker], plan: &Plan) -> Result<()> {
 }
 
 /// Carries a plan out with one broker.
-async fn run(broker: &Broker, plan: &Plan) -> Result<Measured> {
+async fn measure(broker: &Broker, plan: &Plan) -> Result<Measured> {
     let (begun, heard) = (Instant::now(), Arc::new(AtomicU64::new(0)));
     let done = Arc::new(AtomicBool::new(false));
     let mut stalled = Vec::new();
@@ -221,8 +221,8 @@ async fn listen(
 /// One room with very many subscribers, a hundred streams to a connection.
 async fn many_subscribers(address: &str, subscribers: usize) -> Result<()> {
     let broker = Broker::ebla(address, subscribers.div_ceil(100)).await?;
-    let measured = run(&broker, &one_to_many(subscribers, 0)).await?;
-    let noticed = run(&broker, &one_to_many(subscribers, subscribers / 100)).await?;
+    let measured = measure(&broker, &one_to_many(subscribers, 0)).await?;
+    let noticed = measure(&broker, &one_to_many(subscribers, subscribers / 100)).await?;
     println!("\nOne room with {subscribers} subscribers\n");
     println!("| | deliveries/s | p99 ms |");
     println!("|---|---|---|");

@@ -30,6 +30,7 @@ mod copy_reads;
 mod dead_servers;
 mod debug;
 mod directories;
+mod embedded;
 mod encryption;
 mod export;
 mod fair_use;
