@@ -10,7 +10,8 @@ mod removing;
 
 use crate::bootstrap::{Arrivals, Received, Target};
 use crate::error::Error;
-use crate::journals::{CopyJournal, Heir, Journals};
+use crate::journal_state::{CopyJournal, Journals};
+use crate::journals::Heir;
 use crate::limits;
 use crate::oplog::Oplog;
 use crate::owed::Owed;

@@ -6,15 +6,10 @@ use crate::ledger::LedgerError;
 use crate::oplog::OplogError;
 use crate::registry::RegistryError;
 use crate::store::StoreError;
+use crate::way_back::WAY_BACK;
 use ebla_failpoints::Failed;
 use ebla_proto::address::bind_advice;
 use std::path::PathBuf;
-
-/// What is left to do with a damaged data directory. An older copy of it lacks what was written since,
-/// and is refused by the masters.
-pub(crate) const WAY_BACK: &str = "restore a copy of the directory that was made after its last run; or, if \
-                                   other copies have all of its rows, start with an empty --data-dir; else \
-                                   see `A process does not start` in docs/runbook.md";
 
 /// An error that ends the server.
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,6 @@
 use crate::access::AUDIT_DIR;
 use crate::durable_file;
 use crate::limits::IDENTITY_BYTES_MAX;
-use crate::marks::Reached;
 use crate::registry_copy::COPY;
 use ebla_kernel::ids::{DiskGeneration, ServerId};
 use ebla_kernel::meta::Runs;
@@ -30,6 +29,23 @@ const LOCK: &str = "LOCK";
 /// What release 0.1.0 does not know. It is out of date when that release ran last, and a start without it
 /// looks for itself.
 const NEW_SINCE_0_1: [&str; 3] = ["data/LEFTOVERS", "data/DAMAGED", COPY];
+
+/// How far log and registry were durable. Older versions noted nothing, which is the default.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Reached {
+    /// The end of a synced batch of the log.
+    pub log: Reach,
+    /// How many changes the registry had.
+    pub registry: u64,
+}
+
+impl Reached {
+    /// The further place of each.
+    #[must_use]
+    pub fn furthest(self, other: Self) -> Self {
+        Self { log: self.log.max(other.log), registry: self.registry.max(other.registry) }
+    }
+}
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -3,28 +3,34 @@
 //! Three stores per server, not per tablet: the data ([`store`]), one log shared by all
 //! tablets ([`oplog`]) and a small synced [`registry`]. Decisions are the kernel's.
 //!
+//! The modules below do not import each other in a circle. Features import `request/`, which imports
+//! `pipeline/`, which imports `tablets.rs`.
+//!
 //! | File | What it holds |
 //! |---|---|
 //! | `server.rs`, `config.rs` | start and stop of all parts |
 //! | `budget.rs` | one budget of memory, divided among caches and buffers |
 //! | `recovery.rs`, `damage/` | from a data directory to running copies; how damaged files are replaced |
-//! | `resume/` | a start while no master answers |
+//! | `resume/`, `copy_record.rs` | a start while no master answers; what it knows of each copy |
 //! | `request/` | the way of reads and writes, and refusals |
 //! | `service/` | the gRPC services |
 //! | `pipeline/` | the stages of a write: sequencer, log, apply |
-//! | `replication/`, `promises/` | streams to other servers; leases |
+//! | `replication/`, `peers.rs` | streams to other servers; who those are, and the queue to each |
+//! | `promises/`, `leases.rs` | promises between servers; the leases that are made of them |
 //! | `store/`, `oplog.rs` | the rows; the log of all tablets |
 //! | `registry.rs`, `registry_copy.rs`, `replica_records.rs` | the synced records; their duplicate; those of copies behind one owner |
 //! | `master_link.rs`, `assignments.rs` | the session to the masters; creates and removes copies as they say |
 //! | `bootstrap/`, `removal.rs` | builds copies from the rows of others; clears those that were let go |
+//! | `bootstrap_tokens.rs` | the tokens of writes that came with a copy |
 //! | `succession.rs` | splits and merges: other tablets take a tablet's place |
 //! | `ledger.rs`, `owed.rs` | the loss ledger; which writes only a deposed leader here has |
 //! | `upkeep/` | work in the background: flushes, garbage, eviction, expiry |
 //! | `retention.rs` | the retentions that the server has collected garbage by |
 //! | `scrub/` | compares copies, and finds damage |
-//! | `journals/` | tables whose every copy takes writes: journals, what folds them, and their requests |
+//! | `journals/`, `journal_state/` | tables whose every copy takes writes: requests and folds; the data of journals |
 //! | `series/` | queries of series where the points lie, and packing |
 //! | `tablets.rs`, `routes.rs` | the tablets here as readers see them; the cached map of the cluster |
+//! | `extensions.rs` | state that a feature keeps for a tablet or for the server |
 //! | `watch/`, `rooms/`, `logs/`, `backup/` | watches; pub/sub; topics and consumer groups; exports and imports |
 //! | `heat/` | busy tablets and keys |
 //! | `id_map.rs` | maps by ids that cost little |
@@ -32,7 +38,7 @@
 //! | `slow_log/` | requests that took too long, with the time of their stages |
 //! | `disk.rs`, `full_disk/` | how full the disk is, and whether it answers; writes that wait for space |
 //! | `access.rs`, `sealed/` | the access tokens: known to the gate, kept on disk; encrypted tables |
-//! | `front_door.rs` | the one port: connections go to their thread |
+//! | `front_door.rs`, `tickets.rs` | the one port: connections go to their thread; who may open a line |
 //! | `open_files.rs` | closing the files of a server that has ended, in a process that goes on |
 //! | `identity.rs`, `durable_file.rs` | the identity of a data directory, and its lock; files replaced as a whole |
 //! | `marks.rs`, `witness.rs` | how far log and registry must reach at the next start, by own notes and as others know |
@@ -40,14 +46,17 @@
 //! | `documented.rs` | compares the bytes in `docs/formats.md` with the code |
 //! | `shared_by_tests.rs` | what tests share: a server without threads |
 //! | `limits.rs`, `error.rs` | every bound with its reason; why a server must end |
+//! | `way_back.rs` | the advice in errors about damaged files |
 
 mod access;
 mod assignments;
 mod backup;
 mod bootstrap;
+mod bootstrap_tokens;
 mod budget;
 mod clock;
 mod config;
+mod copy_record;
 mod damage;
 mod disk;
 #[cfg(test)]
@@ -55,6 +64,7 @@ mod documented;
 mod durable_file;
 mod elapsed;
 mod error;
+mod extensions;
 mod front_door;
 mod full_disk;
 mod heat;
@@ -62,7 +72,9 @@ mod id_map;
 pub mod identity;
 #[cfg(test)]
 mod instruction_tests;
+mod journal_state;
 mod journals;
+mod leases;
 mod ledger;
 pub mod limits;
 mod logs;
@@ -71,6 +83,7 @@ mod master_link;
 mod open_files;
 pub mod oplog;
 mod owed;
+mod peers;
 mod pipeline;
 mod promises;
 mod recovery;
@@ -95,8 +108,10 @@ pub mod slow_log;
 pub mod store;
 mod succession;
 mod tablets;
+mod tickets;
 mod upkeep;
 mod watch;
+mod way_back;
 mod witness;
 
 pub use access::had_admin_secrets;

@@ -388,6 +388,13 @@ pub const LOAD_SAMPLERS_MAX: usize = 256;
 /// about thirty seconds before it is split.
 pub const LOAD_WINDOW: Duration = Duration::from_secs(10);
 
+/// Of how many requests a watcher of a busy server, or the sampler of a busy tablet, looks at one.
+pub(crate) const HEAT_SAMPLE_EVERY: u64 = 16;
+
+/// Looks of the janitor over which a tablet's rate is averaged, at most one a second: a pause of a second
+/// does not end its sample.
+pub(crate) const LOAD_RATE_LOOKS: u64 = 8;
+
 /// Bytes of a key that a sample keeps: all of them, because only a whole key names a busy series. Only busy
 /// tablets have a sample.
 pub const LOAD_SAMPLE_KEY_BYTES_MAX: usize = ebla_kernel::limits::KEY_BYTES_MAX;
@@ -397,6 +404,13 @@ pub const CONNECTIONS_AT_THE_DOOR_MAX: usize = 1_024;
 
 /// How long a new connection may say nothing: a client speaks first.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a ticket for a line counts. Its client connects at once.
+pub(crate) const LINE_TICKET_TIME: Duration = Duration::from_secs(10);
+
+/// Tickets for lines that count at once: as many clients may come back after a restart. A client whose ticket
+/// no longer counts keeps its stream.
+pub(crate) const LINE_TICKETS_MAX: usize = 1_024;
 
 /// How often an idle connection is asked whether it still lives.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);

@@ -11,27 +11,10 @@
 //!
 //! The first file of the log is noted, too. It is forgotten before a purge and noted again after it.
 
-use crate::identity::{DataDir, IdentityError};
+use crate::identity::{DataDir, IdentityError, Reached};
 use crate::registry::Registry;
 use ebla_logfiles::Reach;
 use std::sync::{Arc, Mutex};
-
-/// How far log and registry were durable. Older versions noted nothing, which is the default.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Reached {
-    /// The end of a synced batch of the log.
-    pub log: Reach,
-    /// How many changes the registry had.
-    pub registry: u64,
-}
-
-impl Reached {
-    /// The further place of each.
-    #[must_use]
-    pub fn furthest(self, other: Self) -> Self {
-        Self { log: self.log.max(other.log), registry: self.registry.max(other.registry) }
-    }
-}
 
 /// Notes how far log and registry are durable.
 pub struct Marks {

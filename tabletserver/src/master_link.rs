@@ -38,7 +38,7 @@ use crate::registry::{ReplicaRecord, ReplicaState};
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
 use crate::resume::Resumption;
-use crate::scrub::doubtful;
+use crate::scrub::{doubtful, first_damage};
 use crate::store::Store;
 use crate::succession::stage;
 use crate::tablets::TabletHandle;
@@ -545,7 +545,7 @@ impl Link {
             access_version: self.node.access.version_stored(),
             master_keys: self.node.keys.master_keys(),
             keys_missing: self.node.keys.missing(),
-            damage: self.node.damage().unwrap_or_default(),
+            damage: first_damage(&self.node).unwrap_or_default(),
             sync_us: self.node.disk.sync_us(),
             keys_at_risk: self.node.keys.at_risk(),
             disk_hangs_ms: self.node.disk.hangs_ms(),

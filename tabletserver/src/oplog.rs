@@ -68,7 +68,7 @@ impl Default for OplogConfig {
 pub enum OplogError {
     /// Records are broken that were synced. The server refuses to start and removes nothing
     /// (`docs/decisions/0008-damage-refuses-to-start.md`).
-    #[error("the log is damaged: {what}; the server does not use it: {}", crate::error::WAY_BACK)]
+    #[error("the log is damaged: {what}; the server does not use it: {}", crate::way_back::WAY_BACK)]
     Damaged {
         /// What was found.
         what: String,

@@ -12,13 +12,13 @@
 
 mod revived;
 
-use crate::bootstrap::{BootstrapTokens, Past};
+use crate::bootstrap_tokens::{BootstrapTokens, Past};
 use crate::config::Config;
 use crate::error::Error;
-use crate::identity::{DataDir, Verdict};
+use crate::identity::{DataDir, Reached, Verdict};
 use crate::ledger::Ledger;
 use crate::limits;
-use crate::marks::{Marks, Reached};
+use crate::marks::Marks;
 use crate::oplog::{Oplog, OplogConfig, OplogError};
 use crate::pipeline::{CutStores, finish_cuts};
 use crate::registry::{EpochSpan, Registry, ReplicaRecord, ReplicaState, StagedRecord};

@@ -43,7 +43,7 @@ const RETENTION: u8 = b'g';
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
     /// Records that no version has written, or a broken file. The server refuses to start.
-    #[error("the registry is damaged: {what}; the server does not use it: {}", crate::error::WAY_BACK)]
+    #[error("the registry is damaged: {what}; the server does not use it: {}", crate::way_back::WAY_BACK)]
     Damaged {
         /// What was found.
         what: String,

@@ -9,12 +9,15 @@ use crate::config::Config;
 use crate::damage;
 use crate::disk::{DiskGauge, SyncWatch};
 use crate::error::Error;
+use crate::extensions::Extensions;
 use crate::front_door::{self, MainConnections};
 use crate::full_disk::reserve;
 use crate::heat::Heat;
 use crate::id_map::IdMap;
 use crate::identity::DataDir;
-use crate::journals::{Journals, LeftJournals, begin_alone};
+use crate::journal_state::Journals;
+use crate::journals::{LeftJournals, begin_alone};
+use crate::leases::Leases;
 use crate::limits;
 use crate::logs::{Groups, Trimmer};
 use crate::master_link::{
@@ -23,26 +26,28 @@ use crate::master_link::{
 };
 use crate::open_files::OpenFiles;
 use crate::owed::Owed;
+use crate::peers::Identity;
 use crate::pipeline::{
     Apply, Control, Cutter, Log, LogDisk, Outward, Requests, Sequencer, SequencerHandle, SequencerParts,
 };
+use crate::promises::PromiseThread;
 use crate::promises::answering::Answering;
 use crate::promises::asking::Asking;
-use crate::promises::{Leases, PromiseThread};
 use crate::recovery::Opened;
-use crate::replication::{Identity, Links, Replication, keep_connected};
+use crate::replication::{Links, Replication, keep_connected};
 use crate::request::{Meters, Node, Reader, TokenMaker};
 use crate::resume::{MASTERS_AWAITED, Resumption};
 use crate::rooms::{RoomLimits, Rooms};
 use crate::routes::RouteCache;
-use crate::scrub::{LogCheck, Rounds, Scrub};
+use crate::scrub::{Rounds, Scrub};
 use crate::sealed::OpenKeys;
 use crate::series::Packer;
-use crate::service::{Lines, Metadata, Services, Tickets};
+use crate::service::{Lines, Metadata, Services};
 use crate::slow_log::SlowLog;
 use crate::store::Store;
 use crate::store::cache::RowCache;
 use crate::store::gc::ReadPins;
+use crate::tickets::Tickets;
 use crate::upkeep::{Flusher, Janitor, MemoryKeeper, Sweeper, rest};
 use crate::watch::Watches;
 use arc_swap::ArcSwap;
@@ -202,7 +207,7 @@ impl TabletServer {
         let node = Arc::clone(&self.node);
         let masters = Arc::new(Masters::new(config.masters.clone(), &config.data_dir));
         let journal = Arc::new(Journal::new(&config.data_dir));
-        let scrub = Arc::new(Scrub::new(Arc::clone(&node)));
+        let scrub = Arc::new(Scrub::new(Arc::clone(&node), Arc::clone(&opened.oplog)));
         let permits_max = config.memory.replicated_bytes();
         let permits = Arc::new(Semaphore::new(permits_max));
         let links = Links { node: Arc::clone(&node), oplog: Arc::clone(&opened.oplog), permits, permits_max };
@@ -497,12 +502,10 @@ pub(crate) fn make_node(
         floors: Arc::clone(&opened.floors),
         retentions: Arc::clone(&opened.retentions),
         pins: ReadPins::new(),
-        log_pins: Arc::default(),
         sequencer,
         transport,
         peers: Arc::default(),
         witness: Arc::clone(&opened.witness),
-        log_check: Arc::new(LogCheck::new(Arc::clone(&opened.oplog))),
         disk: Arc::new(DiskGauge::new(&config.data_dir)),
         stopping: AtomicBool::new(false),
         has_replicas: AtomicBool::new(false),
@@ -512,9 +515,9 @@ pub(crate) fn make_node(
         meters: Meters::default(),
         slow: Arc::new(SlowLog::new(config.slow_after)),
         heat: Arc::new(Heat::open(&config.data_dir)),
-        imports: Arc::default(),
         keys: Arc::new(OpenKeys::new(config.keys.clone())),
         journals: Arc::new(Journals::new(Arc::clone(&opened.oplog), Arc::clone(&opened.ledger))),
+        extensions: Extensions::default(),
     }
 }
 

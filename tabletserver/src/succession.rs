@@ -10,7 +10,7 @@
 //!
 //! No row is copied or moved: the children read the rows where their parents have put them.
 
-use crate::bootstrap::Past;
+use crate::bootstrap_tokens::Past;
 use crate::error::Error;
 use crate::limits;
 use crate::oplog::Oplog;
@@ -344,7 +344,7 @@ fn damaged(retired: &RetiredRecord, what: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bootstrap::BootstrapTokens;
+    use crate::bootstrap_tokens::BootstrapTokens;
     use crate::oplog::{Append, Fsync, Logged, OplogConfig, Tail};
     use crate::store::memory::MemoryStore;
     use bytes::Bytes;

@@ -4,16 +4,42 @@
 //! whether it serves, how far it is applied, its range tombstones, its counts. The core's
 //! shell writes it, readers only look. The [`Directory`] finds the handle of a key; it is
 //! replaced as a whole when the set of copies changes.
+//!
+//! This module imports no feature. A handle has fields only for what the pipeline or a request needs. A feature
+//! keeps its other state in [`TabletHandle::extensions`].
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `size.rs` | rows and bytes of a tablet |
+//! | `load.rs`, `sampler.rs` | counts of its requests; a sample of their keys |
+//! | `tail.rs`, `entries.rs` | its latest entries in memory; reads entries from there, or from the log |
+//! | `progress.rs` | wakes its watches and its journal |
+//! | `successor_wait.rs` | how long requests wait during a split or a merge |
+//! | `news.rs` | whether the next heartbeat must report it |
 
-use crate::heat::TabletLoad;
+mod entries;
+mod load;
+mod news;
+mod progress;
+mod sampler;
+mod size;
+mod successor_wait;
+mod tail;
+
+pub use entries::entries;
+pub use size::Written;
+
+use self::load::TabletLoad;
+use self::news::News;
+use self::progress::Progress;
+use self::size::Size;
+use self::successor_wait::SuccessorWait;
+use self::tail::Tail;
+use crate::extensions::Extensions;
 use crate::id_map::IdMap;
-use crate::journals::CopyJournal;
-use crate::promises::Leases;
-use crate::replication::Tail;
-use crate::request::SuccessorWait;
+use crate::journal_state::CopyJournal;
+use crate::leases::Leases;
 use crate::store::cache::Owner;
-use crate::upkeep::Size;
-use crate::watch::Progress;
 use arc_swap::ArcSwap;
 use ebla_kernel::ancestry::Ancestry;
 use ebla_kernel::entry::LogEnd;
@@ -31,29 +57,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 /// In place of a position while another copy leads.
 const NOT_LEADING: u64 = u64::MAX;
-
-/// Whether something changed of which the masters are to hear. Every change notes itself, so that a heartbeat
-/// of a server with many tablets looks into few of them.
-pub struct News(AtomicBool);
-
-impl Default for News {
-    /// At first everything is news.
-    fn default() -> Self {
-        Self(AtomicBool::new(true))
-    }
-}
-
-impl News {
-    /// Notes a change, after it was made.
-    pub fn note(&self) {
-        self.0.store(true, Ordering::Release);
-    }
-
-    /// Whether there was a change since the last call. The caller reads what has changed afterwards.
-    fn take(&self) -> bool {
-        self.0.load(Ordering::Relaxed) && self.0.swap(false, Ordering::AcqRel)
-    }
-}
 
 /// One copy as readers see it.
 pub struct TabletHandle {
@@ -91,6 +94,8 @@ pub struct TabletHandle {
     pub recovered: LogEnd,
     /// Which epoch began where in its log, oldest first.
     pub epochs: ArcSwap<Vec<(Epoch, Seq)>>,
+    /// What features keep for this copy.
+    pub extensions: Extensions,
     lease: ArcSwap<LeaseConditions>,
     leading: AtomicU64,
     has_led: AtomicBool,
@@ -111,7 +116,6 @@ pub struct TabletHandle {
     /// The seal that its log ends with, 0 for none.
     sealed: AtomicU64,
     behind: ArcSwap<Vec<ReplicaId>>,
-    doubtful: ArcSwap<Vec<ReplicaId>>,
     /// The copy has a different history than its leader, and must not be read.
     diverged: AtomicBool,
     /// The last entry that it shares with its leader then.
@@ -197,6 +201,7 @@ impl TabletHandle {
             base: spec.base,
             recovered: spec.end,
             epochs: ArcSwap::from_pointee(spec.epochs),
+            extensions: Extensions::default(),
             lease: ArcSwap::default(),
             leading: AtomicU64::new(0),
             has_led: AtomicBool::new(false),
@@ -215,7 +220,6 @@ impl TabletHandle {
             has_in_flight: AtomicBool::new(true),
             sealed: AtomicU64::new(0),
             behind: ArcSwap::default(),
-            doubtful: ArcSwap::default(),
             diverged: AtomicBool::new(false),
             diverged_behind: AtomicU64::new(0),
             is_entered: AtomicBool::new(false),
@@ -492,18 +496,6 @@ impl TabletHandle {
         self.behind.load_full()
     }
 
-    /// Publishes which copies are wrong or damaged, as far as this leader can tell, until a person decides.
-    pub fn set_doubtful(&self, copies: Vec<ReplicaId>) {
-        self.doubtful.store(Arc::new(copies));
-        self.note_news();
-    }
-
-    /// Copies for which a person has to decide.
-    #[must_use]
-    pub fn doubtful(&self) -> Arc<Vec<ReplicaId>> {
-        self.doubtful.load_full()
-    }
-
     /// The last entry whose rows are here and stay, all before it included: at its timestamp
     /// a copy may be read, whatever is applied above it. None before there is one, and none of a
     /// copy that has diverged.
@@ -645,6 +637,7 @@ mod tests {
     use super::*;
     use crate::heat::{Counts, Heat};
     use crate::instruction_tests::handle;
+    use crate::scrub::set_doubtful;
 
     /// A copy of this generation, perhaps in the place of others.
     fn copy(generation: u64, parents: &[Arc<TabletHandle>]) -> Arc<TabletHandle> {
@@ -684,12 +677,12 @@ mod tests {
         changes("the epoch that it leads", &|| tablet.set_leading(Some(Epoch(1))));
         changes("the epoch that it serves", &|| tablet.set_serving(Some(Epoch(1))));
         changes("a request", &|| heat.note(&tablet, b"k", Counts::read(1)));
-        let mut row = crate::upkeep::Written::default();
+        let mut row = Written::default();
         row.put(5);
         changes("a row", &|| tablet.size.note(&row, false));
         changes("a count", &|| tablet.size.set(7, 70));
         changes("copies behind the log", &|| tablet.set_behind([ReplicaId(2)].into_iter()));
-        changes("doubtful copies", &|| tablet.set_doubtful(vec![ReplicaId(2)]));
+        changes("doubtful copies", &|| set_doubtful(&tablet, vec![ReplicaId(2)]));
         changes("a copy that may be replaced", &|| tablet.set_entered());
         changes("the end of an epoch", &|| tablet.give_up(Epoch(1), None));
         // As in each round of the sequencer.

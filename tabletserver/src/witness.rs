@@ -17,8 +17,8 @@
 use crate::error::Error;
 use crate::identity::{DataDir, Verdict};
 use crate::oplog::Oplog;
+use crate::peers::Identity;
 use crate::registry::Registry;
-use crate::replication::Identity;
 use ebla_kernel::ids::{DiskGeneration, Incarnation, ServerId};
 use ebla_logfiles::{Extent, Reach};
 use ebla_proto::v1;

@@ -5,6 +5,7 @@
 //! leaves beside everything else. If nothing of it is to be kept, its files go first.
 
 use super::AssignedReplicas;
+use crate::backup::Imports;
 use crate::error::Error;
 use crate::limits;
 use crate::pipeline::Control;
@@ -86,7 +87,7 @@ impl AssignedReplicas {
                     // The server may end first.
                     let _ = removed.await;
                 }
-                self.node.imports.settled(&tablets).await;
+                self.node.extensions.get::<Imports>().settled(&tablets).await;
                 self.node.journals.leave(&copies).await;
             });
             if timeout(limits::REMOVAL_PATIENCE, &mut settled).await.is_err() {

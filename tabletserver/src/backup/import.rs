@@ -6,7 +6,7 @@
 //! that entry or a later one. The same bytes are imported on every copy, and again after a crash, until
 //! the ledger of the restore lists the copy.
 
-use super::imports::{AtWork, Begun, Imported};
+use super::imports::{AtWork, Begun, Imported, Imports};
 use super::merge::{Merge, fetch};
 use super::pace::Transfers;
 use super::selection::{Selection, Source, select};
@@ -65,7 +65,8 @@ impl Import {
         })?;
         check_restored(&node, table)?;
         node.disk.check(true)?;
-        let begun = node.imports.begin(table, replica, |table| super::restoring(&node, table) != 0);
+        let imports = node.extensions.get::<Imports>();
+        let begun = imports.begin(table, replica, |table| super::restoring(&node, table) != 0);
         if matches!(begun, Begun::Busy) {
             return Err(ApiError::new(Reason::Overloaded, "the copy is being filled already: try again"));
         }
@@ -208,7 +209,7 @@ impl Filling {
         (rows, bytes): (u64, u64),
     ) -> Result<(), Stop> {
         failpoint!("import.install");
-        let _installing = self.node.imports.install(self.handle.id);
+        let _installing = self.node.extensions.get::<Imports>().install(self.handle.id);
         self.node.check_replica(&self.handle)?;
         check_restored(&self.node, self.handle.table)?;
         if self.answers.is_closed() {

@@ -25,7 +25,6 @@
 //! | `source.rs` | `BootstrapService`: the leader sends its rows |
 //! | `target.rs` | builds a copy here: into the store, the log and the registry |
 //! | `arrivals.rs` | the copies that are being built here |
-//! | `tokens.rs` | the tokens of writes that came with a copy |
 //! | `log_pins.rs` | keeps log entries that copies need next |
 //! | `chunk.rs` | versions in a message |
 //! | `delivery.rs` | writes of a copy that has left its server, for the leader that folds them |
@@ -38,11 +37,8 @@ mod source;
 mod target;
 #[cfg(test)]
 mod tests;
-mod tokens;
 
 pub use arrivals::{Arrivals, Received, clear_leftovers, is_of_a_try};
-pub use delivery::deliver;
 pub use log_pins::LogPins;
 pub use source::Source;
 pub use target::Target;
-pub use tokens::{BootstrapTokens, Past};

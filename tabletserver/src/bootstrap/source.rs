@@ -1,6 +1,6 @@
 //! `BootstrapService`: a leader's versions for a copy that is built elsewhere.
 
-use super::log_pins::LogPin;
+use super::log_pins::{LogPin, LogPins};
 use super::{chunk, delivery};
 use crate::limits;
 use crate::oplog::Oplog;
@@ -77,7 +77,7 @@ impl BootstrapService for Source {
         let permit = permit.map_err(|_| {
             ApiError::new(Reason::Overloaded, "this server already sends its maximum of copies: try again")
         })?;
-        let log_pin = self.node.log_pins.pin(handle.id, ReplicaId(request.replica_id));
+        let log_pin = self.node.extensions.get::<LogPins>().pin(handle.id, ReplicaId(request.replica_id));
         let resumed = self.resumed(&handle, request.resume.as_ref()).await;
         let (base, tokens, after) = match (resumed, request.resume) {
             (Some(base), Some(resume)) => (base, None, resume.after.to_vec()),

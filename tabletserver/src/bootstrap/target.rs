@@ -3,8 +3,9 @@
 //! The last steps stand in [`Target::install`], in the order that a crash between any two of
 //! them needs.
 
+use super::Received;
 use super::chunk;
-use super::{BootstrapTokens, Received};
+use crate::bootstrap_tokens::BootstrapTokens;
 use crate::error::Error;
 use crate::limits;
 use crate::oplog::{Append, Fsync, Logged, Oplog, Tail};

@@ -38,7 +38,7 @@ use crate::identity::{DataDir, Identity, IdentityError, Verdict};
 use crate::master_link::Masters;
 use crate::recovery::{self, Opened};
 use crate::registry_copy::{COPY, REGISTRY};
-use crate::scrub::Scrub;
+use crate::scrub::{Scrub, first_damage};
 use crate::store::Store as _;
 use asking::ask_masters;
 use ebla_proto::v1::MayBeginAnewRequest;
@@ -139,7 +139,7 @@ pub async fn until_replaceable(scrub: &Scrub, dir: &Mutex<DataDir>, masters: &Ma
         if verdict == Some(Verdict::Discarded) {
             return Error::Discarded;
         }
-        let Some(what) = scrub.node.damage() else { continue };
+        let Some(what) = first_damage(&scrub.node) else { continue };
         let request = request(dir.lock().expect("no holder of this lock panics").identity());
         let Some(request) = request else { continue };
         let request = MayBeginAnewRequest { is_running: true, ..request };

@@ -10,13 +10,6 @@ pub const HEAT_KEYS_MAX: usize = 512;
 /// Requests that a watcher looks at one by one before it begins to take samples.
 pub const HEAT_EXACT_REQUESTS: u64 = 4_096;
 
-/// Of how many requests a watcher of a busy server looks at one.
-pub const HEAT_SAMPLE_EVERY: u64 = 16;
-
-/// Looks of the janitor over which a tablet's rate is averaged, at most one a second: a pause of a second
-/// does not end its sample.
-pub const LOAD_RATE_LOOKS: u64 = 8;
-
 /// Requests of a minute that are noted before every second one is forgotten: a key with a hundredth of all
 /// requests is among them ten times at least.
 pub const HEAT_SAMPLES_MAX: usize = 2_048;

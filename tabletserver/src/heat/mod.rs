@@ -1,9 +1,8 @@
 //! Which tablets and keys are busy.
 //!
-//! Each tablet counts its requests with relaxed atomics. Keys are counted only while `ebla top` or
+//! Each tablet counts its requests (`tablets/load.rs`). Keys are counted only while `ebla top` or
 //! another client watches: each watcher has a sketch of bounded size that keeps the frequent keys and
-//! forgets rare ones (Misra and Gries). Without a watcher a request costs one load more. When a tablet
-//! is nearly busy enough to be split, its sampler takes one request in sixteen (`sampler.rs`).
+//! forgets rare ones (Misra and Gries). Without a watcher a request costs one load more.
 //!
 //! A server remembers which keys were busy in the last day, and how long requests took: `history.rs`. The
 //! minute under way is in `samples.rs`, older ones are in `slots.rs`, and `kept.rs` has their form for disk
@@ -12,7 +11,6 @@
 mod history;
 mod kept;
 pub mod limits;
-mod sampler;
 mod samples;
 mod slots;
 
@@ -21,90 +19,15 @@ pub use history::History;
 pub use kept::{counts_to_wire, slot_to_wire};
 pub use slots::Grain;
 
-use self::sampler::Sampler;
-use crate::tablets::{News, TabletHandle};
-use arc_swap::{ArcSwap, ArcSwapOption};
+use crate::limits::HEAT_SAMPLE_EVERY;
+use crate::tablets::TabletHandle;
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use ebla_kernel::ids::{TableId, TabletId};
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-
-/// The requests of a tablet since its copy was opened here.
-#[derive(Default)]
-pub struct TabletLoad {
-    reads: AtomicU64,
-    writes: AtomicU64,
-    read_bytes: AtomicU64,
-    written_bytes: AtomicU64,
-    /// Looks at keys while the tablet is busy.
-    sampler: ArcSwapOption<Sampler>,
-    /// What the janitor saw: requests by its last look, and their rate in thousandths a second.
-    seen: AtomicU64,
-    rate: AtomicU64,
-    /// Changes of the counts.
-    pub news: News,
-}
-
-impl TabletLoad {
-    /// Adds to the counts. Gives the number of the request among those of its kind.
-    fn add(&self, more: Counts) -> u64 {
-        let pairs = [
-            (&self.read_bytes, more.read_bytes),
-            (&self.written_bytes, more.written_bytes),
-            (&self.reads, more.reads),
-            (&self.writes, more.writes),
-        ];
-        let counted = pairs.into_iter().filter(|(_, count)| *count > 0);
-        let number = counted.fold(0, |_, (counter, count)| counter.fetch_add(count, Ordering::Relaxed));
-        self.news.note();
-        number
-    }
-
-    /// Lets the sampler, if there is one, look at some of the requests.
-    fn sample(&self, drawn: u64, key: &[u8]) {
-        if (drawn >> 32).is_multiple_of(limits::HEAT_SAMPLE_EVERY)
-            && let Some(sampler) = &*self.sampler.load()
-        {
-            sampler.note(key);
-        }
-    }
-
-    /// The sampler, while the tablet is busy.
-    #[must_use]
-    pub fn sampler(&self) -> Option<Arc<Sampler>> {
-        self.sampler.load_full()
-    }
-
-    /// Notes how many requests came within so many milliseconds. Only one thread calls this.
-    /// Gives the requests per second of the last seconds.
-    pub fn look(&self, passed_ms: u64) -> u64 {
-        let requests = self.get().requests();
-        let came = requests.saturating_sub(self.seen.swap(requests, Ordering::Relaxed));
-        let now = came.saturating_mul(1_000_000) / passed_ms.max(1);
-        let before = self.rate.load(Ordering::Relaxed);
-        let after = before - before / limits::LOAD_RATE_LOOKS + now / limits::LOAD_RATE_LOOKS;
-        self.rate.store(after, Ordering::Relaxed);
-        after / 1_000
-    }
-
-    /// Begins to look at keys, or ends it.
-    pub fn set_sampled(&self, is_sampled: bool) {
-        self.sampler.store(is_sampled.then(Arc::default));
-    }
-
-    /// All of them.
-    #[must_use]
-    pub fn get(&self) -> Counts {
-        Counts {
-            reads: self.reads.load(Ordering::Relaxed),
-            writes: self.writes.load(Ordering::Relaxed),
-            read_bytes: self.read_bytes.load(Ordering::Relaxed),
-            written_bytes: self.written_bytes.load(Ordering::Relaxed),
-        }
-    }
-}
 
 /// Makes the number of a request random, so that samples are in no pattern that clients could have, too.
 fn draw(number: u64) -> u64 {
@@ -218,8 +141,8 @@ impl Watch {
         // A quiet server is counted exactly, a busy one by samples.
         let weight = if number < limits::HEAT_EXACT_REQUESTS {
             1
-        } else if number.is_multiple_of(limits::HEAT_SAMPLE_EVERY) {
-            limits::HEAT_SAMPLE_EVERY
+        } else if number.is_multiple_of(HEAT_SAMPLE_EVERY) {
+            HEAT_SAMPLE_EVERY
         } else {
             return;
         };

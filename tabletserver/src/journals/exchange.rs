@@ -14,11 +14,11 @@
 //! Copies show news after one way through the network. By the log it takes four: to the leader, to the copies,
 //! back, and out again with Q.
 
-use super::copy::{Coming, CopyJournal, Open, Stage};
-use super::limits;
-use super::record::Folded;
-use super::ways::Purpose;
-use crate::replication::Outgoing;
+use crate::journal_state::copy::{Coming, CopyJournal, Open, Stage};
+use crate::journal_state::limits;
+use crate::journal_state::record::Folded;
+use crate::journal_state::ways::Purpose;
+use crate::peers::Outgoing;
 use crate::request::Node;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
@@ -316,8 +316,8 @@ pub(super) fn copies_of(handle: &TabletHandle) -> BTreeSet<ReplicaId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journals::leading::Leading;
-    use crate::journals::tokens::Tokens;
+    use crate::journal_state::leading::Leading;
+    use crate::journal_state::tokens::Tokens;
     use crate::shared_by_tests::open_server;
     use crate::tablets::HandleSpec;
     use ebla_kernel::entry::LogEnd;

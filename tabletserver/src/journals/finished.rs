@@ -3,11 +3,11 @@
 //!
 //! A server tells it out of memory. If it ends before, the tablets wait as they do for a copy that is cut off.
 
-use super::all::Finished;
-use super::copy::CopyJournal;
-use super::limits;
 use super::succession::leaders_of;
-use crate::bootstrap::deliver;
+use crate::journal_state::all::Finished;
+use crate::journal_state::copy::CopyJournal;
+use crate::journal_state::limits;
+use crate::replication::deliver;
 use crate::request::Node;
 use ebla_kernel::ids::{ReplicaId, ServerId, TabletId};
 use ebla_proto::error::{ApiError, Reason};

@@ -7,10 +7,10 @@
 //! One fold is on its way at a time. An epoch is begun once: its leader knows what earlier ones have folded,
 //! because its journal has followed the log up to there.
 
-use super::copy::{CopyJournal, Open};
 use super::exchange::copies_of;
-use super::leading::Leading;
-use super::limits;
+use crate::journal_state::copy::{CopyJournal, Open};
+use crate::journal_state::leading::Leading;
+use crate::journal_state::limits;
 use crate::pipeline::Ask;
 use crate::request::{Node, store_error};
 use crate::tablets::TabletHandle;
@@ -328,9 +328,9 @@ fn as_many_as_fit(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journals::disk::Disk;
-    use crate::journals::record::Folded;
-    use crate::journals::tokens::Tokens;
+    use crate::journal_state::disk::Disk;
+    use crate::journal_state::record::Folded;
+    use crate::journal_state::tokens::Tokens;
     use crate::oplog::{Oplog, OplogConfig};
     use ebla_kernel::hlc::Hlc;
     use ebla_kernel::ids::{Lineage, OpSeq, Seq, TableId, TabletId, Writer};

@@ -1,7 +1,7 @@
 //! Waits until leaders have folded what copies here have, so that a backup has it, or that it outlives the
 //! files of this server.
 
-use super::{Journals, limits};
+use crate::journal_state::{Journals, limits};
 use crate::request::Node;
 use ebla_kernel::ids::{TableId, TabletId};
 use ebla_kernel::journal::operation::Known;

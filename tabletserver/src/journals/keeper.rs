@@ -4,19 +4,18 @@
 //! copy leads, it folds; otherwise it sends the leader the operations that the leader lacks. While no leader
 //! answers, the copies exchange their operations.
 
-use super::copy::{Bare, Coming, CopyJournal, Stage};
-use super::limits;
 use super::lost::enter_damaged;
-use super::record::{self, Folded};
-use super::tokens::{Tokens, folded_before};
-use super::ways::Purpose;
 use crate::clock::wall_ms;
 use crate::error::Error;
+use crate::journal_state::copy::{Bare, Coming, CopyJournal, Stage};
+use crate::journal_state::limits;
+use crate::journal_state::record::{self, Folded};
+use crate::journal_state::tokens::{Tokens, folded_before};
+use crate::journal_state::ways::Purpose;
 use crate::oplog::{Oplog, OplogError};
-use crate::replication::entries;
 use crate::request::Node;
 use crate::store::Applied;
-use crate::tablets::TabletHandle;
+use crate::tablets::{TabletHandle, entries};
 use ebla_kernel::ids::{Epoch, Pos, Seq};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

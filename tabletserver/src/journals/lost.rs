@@ -1,8 +1,8 @@
 //! Writes that are never folded come into the loss ledger by name, before their journal forgets them.
 
-use super::copy::CopyJournal;
-use super::limits;
 use crate::clock::wall_ms;
+use crate::journal_state::copy::CopyJournal;
+use crate::journal_state::limits;
 use crate::ledger::{Ledger, LedgerError, LossSummary};
 use ebla_kernel::entry::{Entry, LogEnd, Payload, WriteRecord};
 use ebla_kernel::ids::{Epoch, Pos, ReplicaId, Seq, TableId, TabletId};
@@ -129,9 +129,9 @@ impl CopyJournal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journals::disk::Disk;
-    use crate::journals::record::Folded;
-    use crate::journals::tokens::Tokens;
+    use crate::journal_state::disk::Disk;
+    use crate::journal_state::record::Folded;
+    use crate::journal_state::tokens::Tokens;
     use crate::oplog::{Oplog, OplogConfig};
     use bytes::Bytes;
     use ebla_kernel::hlc::Hlc;

@@ -9,11 +9,9 @@
 //! The pause only makes it likely that nothing is left. It ends automatically, also on a copy that is cut
 //! off.
 
-use super::Journals;
-use super::copy::{CopyJournal, Open};
 use super::exchange::copies_of;
-use super::leading::MergeSeal;
-use super::limits;
+use crate::journal_state::copy::{CopyJournal, Open};
+use crate::journal_state::{Journals, limits};
 use crate::pipeline::Control;
 use crate::request::Node;
 use crate::tablets::TabletHandle;
@@ -95,24 +93,6 @@ impl CopyJournal {
         std::mem::replace(&mut self.merging().rested_for, attempt) != attempt
     }
 
-    /// The tablet is sealed for a merge: from now on the keeper finds out whether all copies are past that.
-    pub(super) fn begin_merge(&self, seal: MergeSeal) {
-        self.merging().wanted = Some(seal);
-    }
-
-    /// Whether all copies are past the seal, so that the masters may be asked for the commit of the merge.
-    #[must_use]
-    pub fn may_merge(&self, epoch: Epoch, seal: Seq) -> bool {
-        let seal = (epoch, seal);
-        let is_past = self.merging().past == Some(seal);
-        if !is_past {
-            // A leader that has found the seal in its log learns of it here.
-            self.begin_merge(seal);
-            self.news.notify_one();
-        }
-        is_past
-    }
-
     /// Asks all copies of a tablet that is to be merged whether they are past its seal. Gives how soon there
     /// is more to do.
     pub(super) fn ask_for_merge(&self, node: &Node, handle: &TabletHandle, epoch: Epoch) -> Option<Duration> {
@@ -161,7 +141,7 @@ impl CopyJournal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journals::disk::Disk;
+    use crate::journal_state::disk::Disk;
     use crate::oplog::{Oplog, OplogConfig};
     use ebla_kernel::ids::{Lineage, ReplicaId, TableId};
     use ebla_kernel::range::KeyRange;

@@ -7,55 +7,41 @@
 //! ```
 //!
 //! The rules are in `ebla_kernel::journal`. A copy needs neither leader nor master for reads and writes, also
-//! after a restart.
+//! after a restart. [`crate::journal_state`] has the data and its limits; the work on it is here.
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `all.rs` | what the journals of a server share |
-//! | `copy.rs` | the journal of one copy, in memory and on disk |
-//! | `record.rs`, `disk.rs` | the records on disk, and the thread that syncs them |
 //! | `keeper.rs` | the task that looks after one journal |
-//! | `fold.rs`, `leading.rs` | what a leader folds, and what it knows |
-//! | `exchange.rs`, `ways.rs` | messages between copies, and what is on its way |
+//! | `fold.rs` | what a leader folds |
+//! | `exchange.rs` | messages between copies |
 //! | `write.rs`, `read.rs` | writes and reads of single rows; scans are in `service/scan_alone.rs` |
 //! | `merging.rs` | when a sealed tablet may become one with its neighbour |
-//! | `tokens.rs` | names of writes, for retries |
 //! | `folded.rs` | waits until everything is folded, for a backup or before files are replaced |
 //! | `succession.rs` | splits and merges; copies that leave, and what becomes of their journals |
 //! | `finished.rs` | copies that have left with nothing open, and need not be awaited |
 //! | `lost.rs` | writes that are never folded, and their way into the loss ledger |
 //! | `salvage.rs` | opens a journal when no copy knows what is folded |
 //! | `offline.rs` | copies that serve before their server has registered |
-//! | `limits.rs` | bounds |
 
-mod all;
-mod copy;
-mod disk;
 mod exchange;
 mod finished;
 mod fold;
 mod folded;
 mod keeper;
-mod leading;
-mod limits;
 mod lost;
 mod merging;
 mod offline;
 mod read;
-mod record;
 mod salvage;
 mod succession;
-mod tokens;
-mod ways;
 mod write;
 
-pub use all::Journals;
-pub use copy::CopyJournal;
 pub use finished::hear_finished;
 pub use offline::begin_alone;
 pub use read::not_open;
 pub use succession::{Heir, LeftJournals};
 
+use crate::journal_state::{CopyJournal, Journals};
 use crate::request::Node;
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::{ServerId, TableId, TabletId};

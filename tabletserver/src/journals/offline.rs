@@ -75,7 +75,7 @@ fn handle(replica: &RecoveredReplica) -> TabletHandle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journals::record::{Folded, folded};
+    use crate::journal_state::record::{Folded, folded};
     use crate::oplog::JournalChange;
     use crate::recovery;
     use crate::shared_by_tests::{open_server, settings};

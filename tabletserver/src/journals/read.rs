@@ -1,8 +1,8 @@
 //! Reads of a table whose every copy takes writes: the rows of the copy here, and what its journal has that
 //! is not folded there.
 
-use super::copy::CopyJournal;
-use super::limits;
+use crate::journal_state::copy::CopyJournal;
+use crate::journal_state::limits;
 use crate::limits::REPLICA_READ_PATIENCE;
 use crate::request::{Node, body_to_wire};
 use crate::routes::TableInfo;

@@ -5,10 +5,10 @@
 //! rows. `kernel::journal::salvage` decides what becomes of each operation. The other copies ask the leader,
 //! as new copies do.
 
-use super::copy::{CopyJournal, Stage};
-use super::record::Folded;
-use super::tokens::folded_before;
 use crate::error::Error;
+use crate::journal_state::copy::{CopyJournal, Stage};
+use crate::journal_state::record::Folded;
+use crate::journal_state::tokens::folded_before;
 use crate::oplog::{Oplog, OplogError};
 use crate::request::Node;
 use crate::tablets::TabletHandle;
@@ -153,7 +153,7 @@ fn records(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journals::record::Found;
+    use crate::journal_state::record::Found;
     use crate::shared_by_tests::open_server;
     use crate::store::Applied;
     use crate::tablets::HandleSpec;

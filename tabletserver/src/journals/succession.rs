@@ -5,23 +5,21 @@
 //! their seals (k16). The journal of a copy that leaves stays on disk. It is offered to the leaders of its
 //! keys until everything is folded. The loss ledger names the operations that they refuse.
 
-use super::Journals;
-use super::all::Finished;
-use super::copy::{CopyJournal, Stage};
 use super::exchange::first_of;
 use super::finished::tell_leaders;
-use super::limits;
 use super::lost::{Owner, enter, enter_damaged};
-use super::record::{self, Folded, Found, Left};
-use super::tokens::Tokens;
-use crate::bootstrap::deliver;
 use crate::error::Error;
+use crate::journal_state::all::Finished;
+use crate::journal_state::copy::{CopyJournal, Stage};
+use crate::journal_state::record::{self, Folded, Found, Left};
+use crate::journal_state::tokens::Tokens;
+use crate::journal_state::{Journals, limits};
 use crate::ledger::Ledger;
 use crate::oplog::{JournalChange, OplogError};
 use crate::registry::ReplicaRecord;
-use crate::replication::entries;
+use crate::replication::deliver;
 use crate::request::Node;
-use crate::tablets::TabletHandle;
+use crate::tablets::{TabletHandle, entries};
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::ids::{ReplicaId, Seq, ServerId, TableId, TabletId};
 use ebla_kernel::journal::marks::{Closed, Marks, Standing};
@@ -459,8 +457,8 @@ fn settled(standings: &[Option<Standing>]) -> v1::HandOverResponse {
 
 #[cfg(test)]
 mod tests {
-    use super::super::copy::Open;
     use super::*;
+    use crate::journal_state::copy::Open;
     use crate::shared_by_tests::open_server;
     use crate::tablets::HandleSpec;
     use bytes::Bytes;

@@ -1,9 +1,9 @@
 //! The way of a write to a table whose every copy takes writes: into the journal of the copy here, and to
 //! others if its level asks for them.
 
-use super::copy::{CopyJournal, Open, Taken, Untaken};
-use super::limits;
-use super::ways::Purpose;
+use crate::journal_state::copy::{CopyJournal, Open, Taken, Untaken};
+use crate::journal_state::limits;
+use crate::journal_state::ways::Purpose;
 use crate::request::{CheckedWrite, Node, store_error, undecided};
 use crate::routes::TableInfo;
 use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};

@@ -185,7 +185,7 @@ async fn ask(node: &Node, address: &str, newer_than: u64) -> Result<v1::RouteMap
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replication::Identity;
+    use crate::peers::Identity;
     use crate::shared_by_tests::open_server;
     use ebla_kernel::ids::{DiskGeneration, Incarnation, ServerId, ServerRun};
 

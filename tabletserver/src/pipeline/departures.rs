@@ -5,7 +5,7 @@
 //! The other server would sync and acknowledge these entries alone. So one group would become several.
 
 use super::limits::DEPARTURES_KEPT_MAX;
-use crate::replication::{Outgoing, Peers};
+use crate::peers::{Outgoing, Peers};
 use ebla_kernel::ids::{ReplicaId, ServerId, TabletId};
 
 /// Messages that gather until [`Self::leave`].
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
     use crate::elapsed::Elapsed;
     use crate::instruction_tests::{TABLET, handle};
-    use crate::promises::Leases;
+    use crate::leases::Leases;
     use ebla_kernel::ids::{Epoch, Pos, Seq};
     use ebla_kernel::tablet::Stream;
     use ebla_proto::v1;

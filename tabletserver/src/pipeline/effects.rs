@@ -14,7 +14,7 @@ use super::cut::{Job, Work};
 use super::messages::Staging;
 use super::sequencer::Sequencer;
 use crate::oplog::Logged;
-use crate::replication::Outgoing;
+use crate::peers::Outgoing;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::ids::{Epoch, Pos, ReplicaId, Seq, TabletId};
 use ebla_kernel::tablet::{ApplyWhen, Effect, PeerMessage, Stream};

@@ -1,7 +1,7 @@
 //! Messages to the sequencer and its answers.
 
+use crate::copy_record::CopyRecord;
 use crate::limits;
-use crate::resume::CopyRecord;
 use ebla_kernel::entry::{LogEnd, SealRecord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{

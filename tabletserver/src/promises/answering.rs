@@ -14,7 +14,6 @@ use ebla_proto::v1;
 use ebla_proto::v1::promise_request::Message;
 use ebla_proto::v1::promise_service_server::PromiseService;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -89,14 +88,14 @@ impl Answering {
 
     /// Puts the length of a promise on disk before the first is given (m21).
     async fn store_length(&self) -> Result<(), Status> {
-        if self.node.leases.is_length_stored.load(Ordering::Acquire) {
+        if self.node.leases.is_length_stored() {
             return Ok(());
         }
         let replicas = Arc::clone(&self.replicas);
         let stored = tokio::task::spawn_blocking(move || replicas.promise_lease(LEASE_MS)).await;
         match stored {
             Ok(Ok(())) => {
-                self.node.leases.is_length_stored.store(true, Ordering::Release);
+                self.node.leases.set_length_stored();
                 Ok(())
             }
             Ok(Err(error)) => Err(Status::internal(error.to_string())),

@@ -5,8 +5,9 @@
 use crate::disk::SyncWatch;
 use crate::front_door;
 use crate::limits;
+use crate::peers::{Identity, Peer};
 use crate::pipeline::Control;
-use crate::replication::{Identity, Peer, endpoint};
+use crate::replication::endpoint;
 use crate::request::Node;
 use ebla_kernel::ids::{Epoch, Incarnation, ServerId, ServerRun, TabletId, Tick};
 use ebla_kernel::limits::{IN_SYNC_LAG_MS, LEADER_SILENCE_MS, LEASE_HEARTBEAT_MS};

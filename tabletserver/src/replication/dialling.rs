@@ -3,11 +3,10 @@
 //! Both servers greet each other on a stream of gRPC. If the other one gives a ticket for a line, frames travel
 //! there, and else on the stream.
 
-use super::identity::Identity;
 use super::line::{self, Frames};
 use super::link::{Links, Outlet, check_files, connect_peer, endpoint, not_a_frame, run_link};
-use super::peers::Peer;
 use crate::limits;
+use crate::peers::{Identity, Peer};
 use bytes::Bytes;
 use ebla_kernel::ids::{ServerId, ServerRun};
 use ebla_proto::access::Line;

@@ -1,14 +1,12 @@
 //! One connection between two servers: frames out, frames in.
 
-use super::entries::entries;
-use super::identity::Identity;
 use super::line::{Frames, Sending};
-use super::peers::{Opened, Outgoing, Peer};
 use crate::limits;
 use crate::oplog::{Logged, Oplog, OplogError};
+use crate::peers::{Identity, Opened, Outgoing, Peer};
 use crate::pipeline::{Control, PeerMessages};
 use crate::request::Node;
-use crate::tablets::TabletHandle;
+use crate::tablets::{TabletHandle, entries};
 use ebla_kernel::ids::{Incarnation, ReplicaId, Seq, ServerId, ServerRun};
 use ebla_kernel::tablet::{PeerMessage, Stream};
 use ebla_proto::access::Line;

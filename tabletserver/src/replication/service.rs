@@ -5,10 +5,10 @@
 
 use super::line;
 use super::link::{Links, Outlet, check_files, not_a_frame, run_link};
-use super::peers::Peer;
 use crate::front_door::Unclaimed;
 use crate::limits;
-use crate::service::Tickets;
+use crate::peers::Peer;
+use crate::tickets::Tickets;
 use ebla_kernel::ids::ServerRun;
 use ebla_proto::access::Caller;
 use ebla_proto::v1;

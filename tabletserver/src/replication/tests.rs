@@ -1,8 +1,9 @@
 //! Two servers that connect to each other. The test hears what their sequencers would hear.
 
-use super::{Identity, Links, Outgoing, Replication, keep_connected, line};
+use super::{Links, Replication, keep_connected, line};
 use crate::config::Config;
 use crate::front_door::{self, PEER_LINES, Unclaimed};
+use crate::peers::{Identity, Outgoing};
 use crate::pipeline::{Control, SequencerHandle};
 use crate::recovery::Opened;
 use crate::shared_by_tests::{open_server_with, settings};

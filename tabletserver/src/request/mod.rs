@@ -38,5 +38,4 @@ pub use node::{LogTable, Node, TokenMaker};
 pub use read::{body_to_wire, folded, row_to_wire, shown_event};
 pub use reader::{FRAME_PAGE, Reader, SCAN_PAGE};
 pub use refusal::{not_merged, store_error};
-pub use successor::SuccessorWait;
 pub use write::{CheckedWrite, Place, PlacedWrite, SubmittedWrite, calls_in, undecided};

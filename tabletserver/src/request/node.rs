@@ -5,19 +5,17 @@ use super::meters::Meters;
 use super::reader::Reader;
 use super::refusal::wrong_shape;
 use crate::access::Access;
-use crate::backup::Imports;
-use crate::bootstrap::LogPins;
 use crate::clock::Clock;
 use crate::disk::DiskGauge;
+use crate::extensions::Extensions;
 use crate::heat::Heat;
-use crate::journals::Journals;
+use crate::journal_state::Journals;
+use crate::leases::Leases;
 use crate::limits;
+use crate::peers::Peers;
 use crate::pipeline::{Ask, Reply, Request, SequencerHandle};
-use crate::promises::Leases;
-use crate::replication::Peers;
 use crate::retention::Retentions;
 use crate::routes::{RouteCache, TableInfo};
-use crate::scrub::LogCheck;
 use crate::sealed::OpenKeys;
 use crate::slow_log::SlowLog;
 use crate::store::gc::{Floors, ReadPins};
@@ -59,8 +57,6 @@ pub struct Node {
     pub retentions: Arc<Retentions>,
     /// What reads look at now.
     pub pins: Arc<ReadPins>,
-    /// The log entries that new copies need next.
-    pub log_pins: Arc<LogPins>,
     /// The way to the cores.
     pub sequencer: SequencerHandle,
     /// Promises between servers.
@@ -71,8 +67,6 @@ pub struct Node {
     pub peers: Arc<Peers>,
     /// How far the files of servers were durable.
     pub witness: Arc<Witness>,
-    /// Damage in the log.
-    pub log_check: Arc<LogCheck>,
     /// How full the disk is.
     pub disk: Arc<DiskGauge>,
     /// Set when the server stops: it refuses new requests.
@@ -91,12 +85,12 @@ pub struct Node {
     pub slow: Arc<SlowLog>,
     /// Tells which tablets and keys are busy.
     pub heat: Arc<Heat>,
-    /// The copies that restores fill.
-    pub imports: Arc<Imports>,
     /// The keys of encrypted tables.
     pub keys: Arc<OpenKeys>,
     /// What copies here take locally.
     pub journals: Arc<Journals>,
+    /// What features keep for the whole server, unless writes or point reads need it.
+    pub extensions: Extensions,
 }
 
 /// A table of topics.
@@ -138,12 +132,6 @@ impl TokenMaker {
 }
 
 impl Node {
-    /// The first damage found in data files or in the log, if any.
-    #[must_use]
-    pub fn damage(&self) -> Option<String> {
-        self.reader.store.damage().or_else(|| self.log_check.damage())
-    }
-
     /// The id of this server while it serves without having reached a master.
     #[must_use]
     pub fn resumed_server(&self) -> Option<u64> {

@@ -17,10 +17,10 @@ pub mod map;
 mod record;
 
 pub use limits::MASTERS_AWAITED;
-pub use record::CopyRecord;
 
 use crate::clock::wall_ms;
 use crate::config::Config;
+use crate::copy_record::CopyRecord;
 use crate::error::Error;
 use crate::identity::DataDir;
 use crate::pipeline::Control;

@@ -3,10 +3,10 @@
 //! The file names its own inode and birth time. A copy of the directory has others, so it is known as a copy.
 
 use super::limits::CLOCK_TRUSTED_MS;
+use crate::copy_record::CopyRecord;
 use crate::durable_file;
 use borsh::{BorshDeserialize, BorshSerialize};
-use ebla_kernel::entry::LogEnd;
-use ebla_kernel::ids::{Epoch, Pos, ReplicaId, TabletId};
+use ebla_kernel::ids::TabletId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_proto::clock::whole_ms;
 use std::collections::BTreeMap;
@@ -36,26 +36,6 @@ pub(super) struct Record {
     pub keys: Vec<u8>,
     /// The copies on disk.
     pub copies: BTreeMap<TabletId, CopyRecord>,
-}
-
-/// What is known of one copy.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
-pub struct CopyRecord {
-    /// The copy.
-    pub replica: ReplicaId,
-    /// A safe position, up to which rows may be applied.
-    pub safe: Pos,
-    /// An entry at or below `safe`. Rows may be read at its timestamp.
-    pub closed: LogEnd,
-    /// The epoch that it leads as the sole copy of its tablet.
-    pub sole: Option<Epoch>,
-}
-
-impl CopyRecord {
-    /// A copy of which nothing is known yet.
-    pub(super) fn blank(replica: ReplicaId) -> Self {
-        Self { replica, safe: Pos::ZERO, closed: LogEnd::default(), sole: None }
-    }
 }
 
 /// How far a wall clock tells the cluster's time.
@@ -131,6 +111,7 @@ fn file_id(file: &File) -> io::Result<FileId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ebla_kernel::ids::{Epoch, ReplicaId};
     use proptest::prelude::*;
 
     fn sole() -> Record {

@@ -3,9 +3,9 @@
 //! Each piece has a timestamp of its own. Where copies differ, all of them look again at a later one, and
 //! only what both looks find counts.
 
-use super::Scrub;
 use super::limits;
 use super::others::{Answer, Other};
+use super::{Scrub, set_doubtful};
 use crate::pipeline::Control;
 use crate::store::digest::Sight;
 use crate::tablets::TabletHandle;
@@ -128,7 +128,7 @@ impl Comparison {
                 return Ok(Some(limits::PIECE_BYTES));
             }
         };
-        if let Some(what) = self.scrub.node.log_check.damage() {
+        if let Some(what) = self.scrub.log_check.damage() {
             self.note(self.tablet.replica, Finding::Equal, None, &what);
         }
         let piece = match &seen.next {
@@ -244,7 +244,7 @@ impl Comparison {
                     self.scrub.asked.put(self.tablet.id, limits::AGAIN_WITH_ALL_AFTER);
                 }
             }
-            self.tablet.set_doubtful(doubtful.into_iter().collect());
+            set_doubtful(&self.tablet, doubtful.into_iter().collect());
         }
         wrong
     }
@@ -305,7 +305,7 @@ mod tests {
     #[tokio::test]
     async fn every_copy_that_is_not_lost_has_a_vote() {
         let dir = tempfile::tempdir().unwrap();
-        let (_opened, node) = open_server(dir.path());
+        let (opened, node) = open_server(dir.path());
         let tablet = handle();
         tablet.set_leading(Some(Epoch(1)));
         let replica = |replica_id, in_sync, lost| v1::Replica {
@@ -325,7 +325,7 @@ mod tests {
         let routes = v1::RouteMap { version: 1, tablets: vec![known], ..v1::RouteMap::default() };
         let change = v1::WatchRoutesResponse { full: true, routes: Some(routes), ..Default::default() };
         assert!(node.routes.take(change));
-        let scrub = Arc::new(Scrub::new(Arc::new(node)));
+        let scrub = Arc::new(Scrub::new(Arc::new(node), opened.oplog));
         let mut comparison = Comparison::begin(&scrub, Arc::clone(&tablet)).unwrap();
         let own = Said::Saw(Digest { rows: 1, hash: 7 });
         let said = comparison.ask_others(&KeyRange::all(), Hlc(9), own).await;

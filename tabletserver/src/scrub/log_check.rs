@@ -8,24 +8,18 @@ use super::limits;
 use crate::limits::REPLAY_BATCH_BYTES;
 use crate::oplog::{Oplog, OplogError};
 use ebla_kernel::ids::TabletId;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::thread::sleep;
 use std::time::Instant;
 use tracing::error;
 
 /// What is known of damage in the log of this server.
+#[derive(Default)]
 pub struct LogCheck {
-    oplog: Arc<Oplog>,
     damage: OnceLock<String>,
 }
 
 impl LogCheck {
-    /// Knows of no damage yet.
-    #[must_use]
-    pub fn new(oplog: Arc<Oplog>) -> Self {
-        Self { oplog, damage: OnceLock::new() }
-    }
-
     /// What was met first; none while nothing was.
     #[must_use]
     pub fn damage(&self) -> Option<String> {
@@ -33,24 +27,24 @@ impl LogCheck {
     }
 
     /// Reads the log of a tablet, for some seconds at most. The caller must be a thread that may block.
-    pub fn run(&self, tablet: TabletId) {
-        if self.damage.get().is_some() || self.read(tablet).is_none() {
+    pub fn run(&self, oplog: &Oplog, tablet: TabletId) {
+        if self.damage.get().is_some() || Self::read(oplog, tablet).is_none() {
             return;
         }
         // The engine may have moved the entries just then.
         sleep(limits::LOG_AGAIN_AFTER);
-        let Some(what) = self.read(tablet) else { return };
+        let Some(what) = Self::read(oplog, tablet) else { return };
         let what = format!("the log of tablet {}: {what}", tablet.0);
         error!(%what, "the log is damaged: the server serves all rows, and its next start refuses the log");
         self.damage.get_or_init(|| what);
     }
 
     /// What cannot be read.
-    fn read(&self, tablet: TabletId) -> Option<String> {
+    fn read(oplog: &Oplog, tablet: TabletId) -> Option<String> {
         let began = Instant::now();
-        let mut next = self.oplog.bounds(tablet).map(|(first, _)| first);
+        let mut next = oplog.bounds(tablet).map(|(first, _)| first);
         while let Some(from) = next.filter(|_| began.elapsed() < limits::LOG_WITHIN) {
-            next = match self.oplog.read(tablet, from, REPLAY_BATCH_BYTES) {
+            next = match oplog.read(tablet, from, REPLAY_BATCH_BYTES) {
                 Ok(entries) => entries.last().map(|last| last.seq().next()),
                 Err(OplogError::Damaged { what }) => return Some(what),
                 // Others purge or write meanwhile, and tell of their own failures.
@@ -72,6 +66,7 @@ impl LogCheck {
 #[cfg(test)]
 mod tests {
     use crate::oplog::{Append, Fsync, Logged, Tail};
+    use crate::scrub::{LogCheck, first_damage};
     use crate::shared_by_tests::open_server;
     use ebla_kernel::entry::{LogEnd, Payload};
     use ebla_kernel::hlc::Hlc;
@@ -90,9 +85,10 @@ mod tests {
         let entry = Arc::new(Logged::from(LogEnd::default().follow(Epoch(1), Hlc(1), payload)));
         let append = Append { tablet: T, tail: Tail::Continue, entries: vec![&entry] };
         opened.oplog.append_group(&[append], Fsync::Now).unwrap();
+        let check = node.extensions.get::<LogCheck>();
         // The engine remembers in each thread what it has read last.
-        thread::scope(|scope| scope.spawn(|| node.log_check.run(T)).join().unwrap());
-        assert_eq!(node.damage(), None);
+        thread::scope(|scope| scope.spawn(|| check.run(&opened.oplog, T)).join().unwrap());
+        assert_eq!(first_damage(&node), None);
 
         for file in fs::read_dir(place.path().join("oplog")).unwrap() {
             let path = file.unwrap().path();
@@ -101,7 +97,7 @@ mod tests {
                 fs::write(&path, bytes.iter().map(|byte| byte ^ 0x10).collect::<Vec<u8>>()).unwrap();
             }
         }
-        node.log_check.run(T);
-        assert!(node.damage().is_some_and(|what| what.contains("the log of tablet 5")));
+        check.run(&opened.oplog, T);
+        assert!(first_damage(&node).is_some_and(|what| what.contains("the log of tablet 5")));
     }
 }

@@ -34,9 +34,11 @@ pub use comparison::{Compared, Comparison};
 pub use log_check::LogCheck;
 pub use rounds::Rounds;
 
+use crate::oplog::Oplog;
 use crate::request::{Node, store_error};
 use crate::store::digest::{LookSpec, Sight, look};
 use crate::tablets::TabletHandle;
+use arc_swap::ArcSwap;
 use ebla_backup::background;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::ReplicaId;
@@ -52,14 +54,18 @@ pub struct Scrub {
     pub node: Arc<Node>,
     /// What is compared before its turn.
     pub asked: Asked,
+    /// Damage in the log.
+    pub log_check: Arc<LogCheck>,
+    oplog: Arc<Oplog>,
     reads: Semaphore,
 }
 
 impl Scrub {
     /// The scrubs of a server.
     #[must_use]
-    pub fn new(node: Arc<Node>) -> Self {
-        Self { node, asked: Asked::default(), reads: Semaphore::new(limits::READS_MAX) }
+    pub fn new(node: Arc<Node>, oplog: Arc<Oplog>) -> Self {
+        let log_check = node.extensions.get();
+        Self { node, asked: Asked::default(), log_check, oplog, reads: Semaphore::new(limits::READS_MAX) }
     }
 
     /// The digest of a range at a timestamp on the copy here, up to about `bytes_max` bytes of versions.
@@ -81,12 +87,13 @@ impl Scrub {
         self.check_kept(tablet, at)?;
         self.node.wait_closed(tablet, at, limits::CLOSED_WITHIN).await?;
         let _turn = self.reads.acquire().await.map_err(|error| failed(&error))?;
-        let (store, log_check) = (Arc::clone(&self.node.reader.store), Arc::clone(&self.node.log_check));
+        let (store, log_check) = (Arc::clone(&self.node.reader.store), Arc::clone(&self.log_check));
+        let oplog = Arc::clone(&self.oplog);
         let checked = Some(tablet.id).filter(|_| range.start() == tablet.range.start());
         let spec = LookSpec { table: tablet.table, range: range.clone(), at, bytes_max };
         let work = move || {
             if let Some(tablet) = checked {
-                log_check.run(tablet);
+                log_check.run(&oplog, tablet);
             }
             look(&*store, &spec)
         };
@@ -106,11 +113,16 @@ impl Scrub {
     }
 }
 
+/// Kept for each tablet: the copies for which a person has to decide.
+#[derive(Default)]
+struct Doubtful(ArcSwap<Vec<ReplicaId>>);
+
 /// Copies of a tablet that this server leads for which an operator has to decide. Copies that left the
 /// in-sync set since the comparison are rebuilt.
 #[must_use]
 pub fn doubtful(node: &Node, tablet: &TabletHandle) -> Arc<Vec<ReplicaId>> {
-    let doubtful = tablet.doubtful();
+    let state = tablet.extensions.get::<Doubtful>();
+    let doubtful = state.0.load_full();
     if doubtful.is_empty() {
         return doubtful;
     }
@@ -122,9 +134,21 @@ pub fn doubtful(node: &Node, tablet: &TabletHandle) -> Arc<Vec<ReplicaId>> {
     };
     let left: Vec<ReplicaId> = doubtful.iter().filter(is_in_sync).copied().collect();
     if left.len() < doubtful.len() {
-        tablet.set_doubtful(left);
+        set_doubtful(tablet, left);
     }
-    tablet.doubtful()
+    state.0.load_full()
+}
+
+/// Publishes which copies are wrong or damaged, as far as this leader can tell, until a person decides.
+pub fn set_doubtful(tablet: &TabletHandle, copies: Vec<ReplicaId>) {
+    tablet.extensions.get::<Doubtful>().0.store(Arc::new(copies));
+    tablet.note_news();
+}
+
+/// The first damage found in the data files or in the log of this server, if any.
+#[must_use]
+pub fn first_damage(node: &Node) -> Option<String> {
+    node.reader.store.damage().or_else(|| node.extensions.get::<LogCheck>().damage())
 }
 
 fn failed(error: &dyn std::error::Error) -> ApiError {

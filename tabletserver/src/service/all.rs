@@ -1,8 +1,7 @@
 //! The gRPC server of a tablet server: all services behind one gate.
 
 use super::{
-    Digest, HeatReport, Kv, Lost, Metadata, Room, RoomPeer, Route, Series, Split, Tickets, Topics, Verify,
-    Watch,
+    Digest, HeatReport, Kv, Lost, Metadata, Room, RoomPeer, Route, Series, Split, Topics, Verify, Watch,
 };
 use crate::backup::Backups;
 use crate::bootstrap::Source;
@@ -15,6 +14,7 @@ use crate::replication::Replication;
 use crate::request::Node;
 use crate::rooms::Rooms;
 use crate::scrub::Scrub;
+use crate::tickets::Tickets;
 use crate::watch::Watches;
 use ebla_inspect::Inspection;
 use ebla_proto::access::{AuditLog, Caller, OPEN_REQUEST_BYTES_MAX};

@@ -2,8 +2,8 @@
 
 use super::pipe::Pipe;
 use super::scan;
-use super::tickets::Tickets;
 use crate::request::Node;
+use crate::tickets::Tickets;
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::kv_service_server::KvService;

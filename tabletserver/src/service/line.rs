@@ -9,10 +9,10 @@
 
 use super::limits::LINE_SILENCE_MAX;
 use super::pipe::Pipe;
-use super::tickets::Tickets;
 use crate::front_door::Unclaimed;
 use crate::limits;
 use crate::request::Node;
+use crate::tickets::Tickets;
 use ebla_proto::access::Caller;
 use ebla_proto::line::{self, Incoming, Outgoing};
 use ebla_proto::page;

@@ -6,7 +6,7 @@
 //! | `all.rs` | the gRPC server with all of them |
 //! | `kv.rs` | `KvService`: reads, writes, outcomes; the work is in `request/` |
 //! | `pipe.rs`, `pipe_frames.rs` | its fast path: many calls in a frame, and frames that their client takes |
-//! | `line.rs`, `tickets.rs` | the same without gRPC; who may open a connection for that |
+//! | `line.rs` | the same without gRPC |
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
 //! | `scan_alone.rs` | scans of what the copy here shows alone |
 //! | `route.rs` | `RouteService` from the cached map |
@@ -41,7 +41,6 @@ mod scan_call;
 mod scan_messages;
 mod series;
 mod split;
-mod tickets;
 mod verify;
 mod watch;
 
@@ -57,6 +56,5 @@ pub use room_peer::RoomPeer;
 pub use route::Route;
 pub use series::Series;
 pub use split::Split;
-pub use tickets::Tickets;
 pub use verify::{Digest, Verify};
 pub use watch::Watch;

@@ -165,7 +165,7 @@ impl DigestService for Digest {
             Sight::Rows(seen) => v1::DigestRangeResponse {
                 rows: seen.digest.rows,
                 hash: seen.digest.hash.to_be_bytes().to_vec().into(),
-                damage: node.log_check.damage().unwrap_or_default(),
+                damage: self.scrub.log_check.damage().unwrap_or_default(),
                 ..v1::DigestRangeResponse::default()
             },
             Sight::Damaged { keys, what } => v1::DigestRangeResponse {

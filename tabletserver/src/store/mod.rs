@@ -67,7 +67,7 @@ use std::path::{Path, PathBuf};
 pub enum StoreError {
     /// Bytes that no version of Ebla has written. Never answered from; the copies of the
     /// file are lost here and rebuilt from good copies.
-    #[error("corrupt data in the store: {what}; the server does not use it: {}", crate::error::WAY_BACK)]
+    #[error("corrupt data in the store: {what}; the server does not use it: {}", crate::way_back::WAY_BACK)]
     Corrupt {
         /// What was found.
         what: String,

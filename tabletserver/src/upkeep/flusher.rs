@@ -7,7 +7,8 @@
 //! The log of a retired tablet is removed when a flush that began after the switch has returned and its
 //! tokens are out of their window, or when no tablet here continues from it.
 
-use crate::bootstrap::BootstrapTokens;
+use crate::bootstrap::LogPins;
+use crate::bootstrap_tokens::BootstrapTokens;
 use crate::error::Error;
 use crate::limits;
 use crate::oplog::{Oplog, OplogError};
@@ -331,7 +332,7 @@ impl Flusher {
 
     /// Entries above this are for copies that are being built.
     fn pinned(&self, tablet: &TabletHandle) -> Seq {
-        self.node.log_pins.lowest(tablet.id).unwrap_or(Seq(u64::MAX))
+        self.node.extensions.get::<LogPins>().lowest(tablet.id).unwrap_or(Seq(u64::MAX))
     }
 
     fn disk_log(&self) -> DiskLog {

@@ -17,7 +17,6 @@ mod janitor;
 mod memory_keeper;
 mod sweeper;
 
-pub use counting::{Size, Written};
 pub use flusher::Flusher;
 pub use janitor::Janitor;
 pub use memory_keeper::MemoryKeeper;

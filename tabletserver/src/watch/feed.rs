@@ -2,8 +2,7 @@
 
 use crate::limits;
 use crate::oplog::{Logged, Oplog, OplogError};
-use crate::replication::entries;
-use crate::tablets::TabletHandle;
+use crate::tablets::{TabletHandle, entries};
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::ids::Seq;
 use ebla_kernel::watch::{Shown, Window};

@@ -9,7 +9,7 @@
 //! - `kernel::watch` decides which entries a watch shows and from where it continues.
 //! - A watch holds a position in the log and no queue, so that a slow one costs a few messages, and
 //!   nothing to others. The server disconnects a consumer that reads nothing for long.
-//! - A tablet without watches pays one look at a number per commit.
+//! - A tablet without watches pays one look at a number per commit (`tablets/progress.rs`).
 //! - A watch ends with its tablet. The client continues with the token, at the server of the successor.
 //!
 //! | File | What it holds |
@@ -19,15 +19,12 @@
 //! | `past.rs` | rows and old versions, shown before the log |
 //! | `feed.rs` | entries of a tablet as they become definite |
 //! | `messages.rs` | events that wait for their consumer |
-//! | `progress.rs` | wakes the watches of a tablet |
 
 mod begin;
 pub mod feed;
 mod messages;
 mod past;
-mod progress;
 mod session;
 
 pub use begin::Watches;
-pub use progress::Progress;
 pub use session::watch;

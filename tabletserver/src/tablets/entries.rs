@@ -1,8 +1,8 @@
 //! Entries of a tablet's log for watches and published changes: out of memory while they are there, else
 //! from the log.
 
+use super::TabletHandle;
 use crate::oplog::{Logged, Oplog, OplogError};
-use crate::tablets::TabletHandle;
 use ebla_kernel::ids::Seq;
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 /// What a message is for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Purpose {
+pub(crate) enum Purpose {
     /// The receiver leads, and is to fold operations.
     Fold,
     /// The receiver is to keep operations on its disk.
@@ -23,7 +23,7 @@ pub(super) enum Purpose {
 
 /// What is known of other copies, and what is on its way to them.
 #[derive(Default)]
-pub(super) struct Ways {
+pub(crate) struct Ways {
     last: u64,
     ways: BTreeMap<(ReplicaId, Purpose), Way>,
     /// Messages whose answer has not come.
@@ -57,7 +57,7 @@ struct Asked {
 
 impl Ways {
     /// Names the next message, which has the operations up to `arrival`.
-    pub(super) fn number(&mut self, of: (ReplicaId, Purpose), arrival: u64) -> u64 {
+    pub(crate) fn number(&mut self, of: (ReplicaId, Purpose), arrival: u64) -> u64 {
         self.last += 1;
         self.asked.retain(|_, asked| asked.at.elapsed() < 4 * limits::ANSWER_PATIENCE);
         self.asked.insert(self.last, Asked { of, arrival, at: Instant::now() });
@@ -65,39 +65,39 @@ impl Ways {
     }
 
     /// The number of the last message that wants an answer.
-    pub(super) fn last(&self) -> u64 {
+    pub(crate) fn last(&self) -> u64 {
         self.last
     }
 
     /// Whether the message of this number was answered, or counts as lost.
-    pub(super) fn is_answered(&self, number: u64) -> bool {
+    pub(crate) fn is_answered(&self, number: u64) -> bool {
         !self.asked.contains_key(&number)
     }
 
     /// Whether this journal has everything that a copy had when it was last asked.
-    pub(super) fn has_all_of(&self, copy: ReplicaId, journal: &Journal) -> bool {
+    pub(crate) fn has_all_of(&self, copy: ReplicaId, journal: &Journal) -> bool {
         let has = |(writer, seq): (&Writer, &OpSeq)| journal.knows(OpId { writer: *writer, seq: *seq });
         self.ways.get(&(copy, Purpose::Ask)).is_some_and(|way| way.known.iter().all(has))
     }
 
     /// How many other copies keep an operation, as far as they have said.
-    pub(super) fn keepers(&self, id: OpId) -> usize {
+    pub(crate) fn keepers(&self, id: OpId) -> usize {
         let keeps = |(key, way): &(&(ReplicaId, Purpose), &Way)| key.1 == Purpose::Keep && way.knows(id);
         self.ways.iter().filter(keeps).count()
     }
 
     /// Forgets what was sent to copies that lead no more.
-    pub(super) fn forget_leaders(&mut self, but: ReplicaId) {
+    pub(crate) fn forget_leaders(&mut self, but: ReplicaId) {
         self.ways.retain(|(copy, purpose), _| *purpose != Purpose::Fold || *copy == but);
     }
 
     /// A message could not be sent.
-    pub(super) fn forget(&mut self, number: u64) {
+    pub(crate) fn forget(&mut self, number: u64) {
         self.asked.remove(&number);
     }
 
     /// The next operations for a copy, with the arrival of the last one, and whether more is to come.
-    pub(super) fn next(&mut self, of: (ReplicaId, Purpose), journal: &Journal) -> (Vec<Bytes>, u64, bool) {
+    pub(crate) fn next(&mut self, of: (ReplicaId, Purpose), journal: &Journal) -> (Vec<Bytes>, u64, bool) {
         let way = self.ways.entry(of).or_default();
         // An epoch that begins knows nothing of what its leader heard before.
         let is_old = way.told.is_some_and(|told| told.elapsed() >= limits::SAID_AGAIN_AFTER);
@@ -110,7 +110,7 @@ impl Ways {
 
     /// What all copies are to be told at once: what clients wrote here since the last time. Nothing while much
     /// is not folded.
-    pub(super) fn news(&mut self, journal: &Journal) -> Vec<Bytes> {
+    pub(crate) fn news(&mut self, journal: &Journal) -> Vec<Bytes> {
         if journal.len() > limits::TOLD_MAX {
             return Vec::new();
         }
@@ -124,7 +124,7 @@ impl Ways {
     }
 
     /// Notes what a copy knows, as its answer to a message says.
-    pub(super) fn take_answer(&mut self, number: u64, known: Known, journal: &Journal) {
+    pub(crate) fn take_answer(&mut self, number: u64, known: Known, journal: &Journal) {
         let Some(Asked { of, arrival, .. }) = self.asked.remove(&number) else { return };
         let way = self.ways.entry(of).or_default();
         // It may have been forgotten what was sent.

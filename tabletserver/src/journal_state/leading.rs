@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 /// A seal for a merge, by the epoch of the leader that asks for the commit.
-pub(super) type MergeSeal = (Epoch, Seq);
+pub(crate) type MergeSeal = (Epoch, Seq);
 
 /// What the leader of a tablet that is sealed for a merge wants to know.
 #[derive(Default)]
-pub(super) struct Merging {
+pub(crate) struct Merging {
     /// Whether all copies are past this.
     pub wanted: Option<MergeSeal>,
     /// They are past this.
@@ -26,7 +26,7 @@ pub(super) struct Merging {
 }
 
 /// What the leader of a tablet knows of journals.
-pub(super) struct Leading {
+pub(crate) struct Leading {
     pub epoch: Epoch,
     pub folder: Folder,
     /// Arrival of the last operation of the own journal that was heard.
@@ -47,7 +47,7 @@ pub(super) struct Leading {
 
 impl Leading {
     /// That of an epoch which begins.
-    pub(super) fn new(epoch: Epoch, folder: Folder) -> Self {
+    pub(crate) fn new(epoch: Epoch, folder: Folder) -> Self {
         Self {
             epoch,
             folder,
@@ -64,7 +64,7 @@ impl Leading {
     }
 
     /// Hears that a copy has left with nothing open. Whether no log entry is needed any more to say so.
-    pub(super) fn hear_finished(&mut self, copy: ReplicaId) -> bool {
+    pub(crate) fn hear_finished(&mut self, copy: ReplicaId) -> bool {
         let marks = self.folder.marks();
         if marks.awaits(copy) {
             self.finished.insert(copy);
@@ -75,19 +75,19 @@ impl Leading {
     }
 
     /// Finished copies that the log still counts among those that may return.
-    pub(super) fn newly_finished(&self) -> BTreeSet<ReplicaId> {
+    pub(crate) fn newly_finished(&self) -> BTreeSet<ReplicaId> {
         let marks = self.folder.marks();
         self.finished.iter().copied().filter(|copy| marks.awaits(*copy)).collect()
     }
 
     /// Whether the log may take another entry: none is on its way, and none was refused just now.
-    pub(super) fn may_speak(&self) -> bool {
+    pub(crate) fn may_speak(&self) -> bool {
         !self.is_folding && self.refused_on.is_none_or(|refused| refused.elapsed() >= limits::RETRY_PAUSE)
     }
 
     /// Hears of an operation. None while too many wait: the sender must repeat it. The next one of each
     /// writer is always heard, since the others may wait for it.
-    pub(super) fn hear(&mut self, operation: Operation) -> Option<Standing> {
+    pub(crate) fn hear(&mut self, operation: Operation) -> Option<Standing> {
         let has_room = self.folder.len() < limits::HEARD_MAX && self.folder.bytes() < limits::HEARD_BYTES_MAX;
         let is_heard = has_room || self.folder.marks().judge(&operation) != Standing::Waits;
         is_heard.then(|| self.folder.hear(operation))
@@ -96,7 +96,7 @@ impl Leading {
     /// Whether the log may say what follows from the answers of copies. `copies` are those that the tablet
     /// has now. While one may return that has left after `since_ms`, nothing is forgotten. What an election
     /// has lost is given up late, because copies that it left out may have it.
-    pub(super) fn may_say(
+    pub(crate) fn may_say(
         &self,
         record: &Record,
         copies: &BTreeSet<ReplicaId>,
@@ -115,7 +115,7 @@ impl Leading {
     }
 
     /// Notes what a copy holds, if it answers the last question.
-    pub(super) fn answer(&mut self, message: u64, copy: ReplicaId, holding: Holding) {
+    pub(crate) fn answer(&mut self, message: u64, copy: ReplicaId, holding: Holding) {
         if message >= self.question.1 {
             self.folder.answer(self.question.0, copy, holding);
         }

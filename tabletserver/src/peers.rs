@@ -1,12 +1,11 @@
 //! The other servers that share tablets with this one: who they are, whether they are heard
 //! from, and the way to each.
 
-use super::identity::Identity;
+use crate::leases::Leases;
 use crate::limits;
-use crate::promises::Leases;
 use crate::tablets::TabletHandle;
 use arc_swap::ArcSwap;
-use ebla_kernel::ids::{Incarnation, ReplicaId, Seq, ServerId, ServerRun, TabletId};
+use ebla_kernel::ids::{DiskGeneration, Incarnation, ReplicaId, Seq, ServerId, ServerRun, TabletId};
 use ebla_kernel::tablet::Stream;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
@@ -14,6 +13,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use tokio::sync::{Notify, mpsc};
+
+/// Who this process is to other servers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Identity {
+    /// The cluster.
+    pub cluster_id: String,
+    /// The process.
+    pub run: ServerRun,
+    /// Its data directory.
+    pub generation: DiskGeneration,
+}
+
+impl Identity {
+    /// The first message to another server.
+    #[must_use]
+    pub fn greeting(&self, to: ServerId) -> v1::Greeting {
+        v1::Greeting {
+            cluster_id: self.cluster_id.clone(),
+            server_id: self.run.server.0,
+            incarnation: self.run.incarnation.0,
+            to_server_id: to.0,
+            receiver_files: None,
+        }
+    }
+}
 
 /// Something for another server.
 pub enum Outgoing {

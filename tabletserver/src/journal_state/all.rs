@@ -10,17 +10,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 /// A copy that has left this server with nothing open.
-pub(super) struct Finished {
-    pub(super) table: TableId,
-    pub(super) copy: ReplicaId,
+pub(crate) struct Finished {
+    pub(crate) table: TableId,
+    pub(crate) copy: ReplicaId,
     /// The keys of its tablet.
-    pub(super) range: KeyRange,
-    pub(super) since: Instant,
+    pub(crate) range: KeyRange,
+    pub(crate) since: Instant,
 }
 
 impl Finished {
     /// It is finished now.
-    pub(super) fn new(table: TableId, copy: ReplicaId, range: KeyRange) -> Self {
+    pub(crate) fn new(table: TableId, copy: ReplicaId, range: KeyRange) -> Self {
         Self { table, copy, range, since: Instant::now() }
     }
 }
@@ -47,25 +47,25 @@ impl Journals {
     }
 
     /// What is never folded comes here.
-    pub(super) fn ledger(&self) -> &Arc<Ledger> {
+    pub(crate) fn ledger(&self) -> &Arc<Ledger> {
         &self.ledger
     }
 
     /// Tablets whose copies have left this server, and whose journals are not folded, with their tables.
-    pub(super) fn left(&self) -> MutexGuard<'_, BTreeMap<TabletId, TableId>> {
+    pub(crate) fn left(&self) -> MutexGuard<'_, BTreeMap<TabletId, TableId>> {
         // The map is whole after every statement.
         self.left.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Copies that have left with nothing open, until leaders know it.
-    pub(super) fn finished(&self) -> MutexGuard<'_, Vec<Finished>> {
+    pub(crate) fn finished(&self) -> MutexGuard<'_, Vec<Finished>> {
         // The list is whole after every statement.
         self.finished.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether copies of a table have left this server, and have something that is not folded. Until it is,
     /// no copy here can tell a leader what it may forget (k11).
-    pub(super) fn has_left_some_of(&self, table: TableId) -> bool {
+    pub(crate) fn has_left_some_of(&self, table: TableId) -> bool {
         self.left().values().any(|left| *left == table)
     }
 
@@ -76,7 +76,7 @@ impl Journals {
     }
 
     /// Tables whose copies here have journals, or are to have them.
-    pub(super) fn tables(&self) -> MutexGuard<'_, BTreeSet<TableId>> {
+    pub(crate) fn tables(&self) -> MutexGuard<'_, BTreeSet<TableId>> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -11,7 +11,7 @@
 //!   which operations rest on each other.
 
 use super::disk::{Disk, Done};
-use super::leading::{Leading, Merging};
+use super::leading::{Leading, MergeSeal, Merging};
 use super::limits;
 use super::record::{self, Folded, Found, Left};
 use super::tokens::Tokens;
@@ -50,13 +50,13 @@ pub struct CopyJournal {
     stage: Mutex<Stage>,
     merging: Mutex<Merging>,
     /// Told when the keeper has something to do.
-    pub(super) news: Notify,
+    pub(crate) news: Notify,
     /// Told when other copies, or the log, have moved on.
-    pub(super) heard: Notify,
+    pub(crate) heard: Notify,
 }
 
 /// Where a journal is in its life.
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// Its records are not read yet.
     Unread,
     /// It is not known what is folded.
@@ -69,7 +69,7 @@ pub(super) enum Stage {
 
 /// A journal of which only a leader can say what is folded.
 #[derive(Default)]
-pub(super) struct Bare {
+pub(crate) struct Bare {
     pub found: Found,
     /// What one has said.
     pub coming: Option<Coming>,
@@ -82,7 +82,7 @@ pub(super) struct Bare {
 }
 
 /// A journal that takes writes.
-pub(super) struct Open {
+pub(crate) struct Open {
     pub journal: Journal,
     /// The last entry of the log that it knows: rows are read at its timestamp.
     pub at: LogEnd,
@@ -106,7 +106,7 @@ pub(super) struct Open {
 
 /// What the leader tells a copy that was just built.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
-pub(super) struct Coming {
+pub(crate) struct Coming {
     pub folded: Folded,
     pub tokens: Vec<(Token, OpId)>,
     /// The leader may have forgotten tokens that were issued before this, milliseconds since 1970.
@@ -162,13 +162,13 @@ pub struct Standing {
 impl Open {
     /// What the copy holds, for a leader that wants to forget something. The next start goes back to what is
     /// noted on disk, and operations that it takes then have their place there.
-    pub(super) fn holding(&self) -> Holding {
+    pub(crate) fn holding(&self) -> Holding {
         let holding = self.journal.holding();
         Holding { past: holding.past.min(self.records.kept()), ..holding }
     }
 
     /// Takes no writes for so long: the tablet is about to be sealed for a merge.
-    pub(super) fn rest(&mut self, rest_ms: u32) {
+    pub(crate) fn rest(&mut self, rest_ms: u32) {
         if rest_ms > 0 {
             let rest = Duration::from_millis(rest_ms.min(limits::REST_MS).into());
             self.rests_until = Some(Instant::now() + rest);
@@ -190,22 +190,40 @@ impl CopyJournal {
         Self { tablet, table, replica, range, lineage, disk, stage, merging, news, heard }
     }
 
-    pub(super) fn disk(&self) -> &Arc<Disk> {
+    pub(crate) fn disk(&self) -> &Arc<Disk> {
         &self.disk
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Stage> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Stage> {
         // What a panic left half done is only in memory: the records are whole.
         self.stage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn merging(&self) -> MutexGuard<'_, Merging> {
+    pub(crate) fn merging(&self) -> MutexGuard<'_, Merging> {
         // It is whole after every statement.
         self.merging.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The tablet is sealed for a merge: from now on the keeper finds out whether all copies are past that.
+    pub(crate) fn begin_merge(&self, seal: MergeSeal) {
+        self.merging().wanted = Some(seal);
+    }
+
+    /// Whether all copies are past the seal, so that the masters may be asked for the commit of the merge.
+    #[must_use]
+    pub fn may_merge(&self, epoch: Epoch, seal: Seq) -> bool {
+        let seal = (epoch, seal);
+        let is_past = self.merging().past == Some(seal);
+        if !is_past {
+            // A leader that has found the seal in its log learns of it here.
+            self.begin_merge(seal);
+            self.news.notify_one();
+        }
+        is_past
+    }
+
     /// Looks at the journal, or changes it, if it takes writes.
-    pub(super) fn with<T>(&self, run: impl FnOnce(&mut Open) -> T) -> Option<T> {
+    pub(crate) fn with<T>(&self, run: impl FnOnce(&mut Open) -> T) -> Option<T> {
         match &mut *self.lock() {
             Stage::Open(open) => Some(run(open)),
             Stage::Unread | Stage::Bare(_) | Stage::Closed => None,
@@ -213,7 +231,7 @@ impl CopyJournal {
     }
 
     /// Only a leader can say what is folded of this.
-    pub(super) fn set_bare(&self, found: Found) {
+    pub(crate) fn set_bare(&self, found: Found) {
         let mut stage = self.lock();
         if !matches!(*stage, Stage::Closed) {
             *stage = Stage::Bare(Box::new(Bare { found, ..Bare::default() }));
@@ -221,7 +239,7 @@ impl CopyJournal {
     }
 
     /// Waits until its records are read, but not for ever: the disk may hang.
-    pub(super) async fn until_read(&self) {
+    pub(crate) async fn until_read(&self) {
         let began = Instant::now();
         while matches!(*self.lock(), Stage::Unread) && began.elapsed() < limits::READ_PATIENCE {
             tokio::time::sleep(limits::KEEPER_PACE).await;
@@ -235,7 +253,7 @@ impl CopyJournal {
     }
 
     /// Opens it with what is folded, unless nothing follows. `operations` have the numbers of their records.
-    pub(super) fn open(&self, folded: Folded, operations: Vec<(u64, Operation)>, tokens: Tokens, last: u64) {
+    pub(crate) fn open(&self, folded: Folded, operations: Vec<(u64, Operation)>, tokens: Tokens, last: u64) {
         let (at, marks) = (folded.at, folded.marks);
         let (mut records, mut unfolded, mut refused) = (Records::after(last), Vec::new(), Vec::new());
         for (number, operation) in operations {
@@ -372,7 +390,7 @@ impl CopyJournal {
 
     /// Writes operations behind the record `last`. Gives them with the numbers of their records, and that of
     /// the last record.
-    pub(super) fn write_again(&self, last: u64, operations: Vec<Operation>) -> (Vec<(u64, Operation)>, u64) {
+    pub(crate) fn write_again(&self, last: u64, operations: Vec<Operation>) -> (Vec<(u64, Operation)>, u64) {
         let operations: Vec<(u64, Operation)> = (last + 1..).zip(operations).collect();
         let append = |(number, operation): &(u64, Operation)| JournalChange::Append {
             number: *number,
@@ -385,7 +403,7 @@ impl CopyJournal {
     }
 
     /// Puts an operation that the journal has taken on disk.
-    pub(super) fn keep(&self, open: &mut Open, operation: &Operation, done: Option<Done>) {
+    pub(crate) fn keep(&self, open: &mut Open, operation: &Operation, done: Option<Done>) {
         let (number, bytes) = (open.records.number(), weight(operation));
         open.records.of.insert(operation.id, (number, bytes));
         self.disk.add_bytes(bytes);
@@ -394,7 +412,7 @@ impl CopyJournal {
     }
 
     /// Follows the log: these entries are at or below a Q, and their rows are in the store.
-    pub(super) fn follow(&self, entries: &[Arc<Logged>]) {
+    pub(crate) fn follow(&self, entries: &[Arc<Logged>]) {
         self.with(|open| {
             let known = open.at.pos.seq;
             for logged in entries.iter().filter(|logged| logged.entry.seq() > known) {
@@ -449,7 +467,7 @@ impl CopyJournal {
 
     /// Notes on disk what is folded, if that was not done lately, and forgets old names of writes. Gives how
     /// soon there is more of that to do.
-    pub(super) fn tidy(&self) -> Option<Duration> {
+    pub(crate) fn tidy(&self) -> Option<Duration> {
         let time = self.with(|open| {
             let names = open.tokens.forget_old();
             if open.records.noted_at == open.at.pos.seq {
@@ -466,7 +484,7 @@ impl CopyJournal {
     }
 
     /// Forgets the first operations that are never folded: the loss ledger has so many.
-    pub(super) fn forget_refused(&self, count: usize) {
+    pub(crate) fn forget_refused(&self, count: usize) {
         self.with(|open| {
             let count = count.min(open.refused.len());
             for (operation, _) in open.refused.drain(..count) {
@@ -496,7 +514,7 @@ impl CopyJournal {
     }
 
     /// The log no longer says what was folded next: a leader must.
-    pub(super) fn lose_place(&self) {
+    pub(crate) fn lose_place(&self) {
         let mut stage = self.lock();
         let Stage::Open(open) = &*stage else { return };
         let numbered = |operation: &Operation| {
@@ -542,7 +560,7 @@ impl CopyJournal {
     }
 
     /// Closes it, and gives what others continue with.
-    pub(super) fn close(&self) -> Stage {
+    pub(crate) fn close(&self) -> Stage {
         let stage = std::mem::replace(&mut *self.lock(), Stage::Closed);
         if let Stage::Open(open) = &stage {
             open.records.of.values().for_each(|(_, bytes)| self.disk.take_bytes(*bytes));
@@ -554,12 +572,12 @@ impl CopyJournal {
 
     /// The copy leaves this server: its journal stays until all of it is folded. Whether there is something.
     /// If the copy's log counts for others up to an entry only, that is `counts_upto` (k15).
-    pub(super) fn leave(&self, counts_upto: Option<Seq>) -> bool {
+    pub(crate) fn leave(&self, counts_upto: Option<Seq>) -> bool {
         self.leave_as(self.close(), counts_upto)
     }
 
     /// The same of a journal that was closed as `stage`.
-    pub(super) fn leave_as(&self, stage: Stage, counts_upto: Option<Seq>) -> bool {
+    pub(crate) fn leave_as(&self, stage: Stage, counts_upto: Option<Seq>) -> bool {
         let (operations, next) = match stage {
             Stage::Open(open) if open.journal.is_empty() && open.refused.is_empty() => (None, 0),
             Stage::Open(open) => {

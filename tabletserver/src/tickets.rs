@@ -2,8 +2,7 @@
 //!
 //! A ticket counts once, and for a few seconds. Knows nothing of what it is for.
 
-use super::limits;
-use crate::limits::FIRST_BYTES_TIMEOUT;
+use crate::limits::{self, FIRST_BYTES_TIMEOUT};
 use ebla_proto::line::TICKET_BYTES;
 use ebla_tls::Connection;
 use ring::rand::{SecureRandom as _, SystemRandom};
