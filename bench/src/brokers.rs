@@ -24,6 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PUBLISHED_MAX: usize = 10_000;
 
 /// What is compared.
+#[expect(dead_code, reason = "a server runs until it is dropped")]
 pub enum Broker {
     /// Rooms, by these connections in turn.
     Ebla(Vec<Client>, AtomicUsize),
@@ -160,6 +161,7 @@ pub(crate) type Reading = BufReader<OwnedReadHalf>;
 pub(crate) type Writing = BufWriter<OwnedWriteHalf>;
 
 /// One connection that hears.
+#[expect(dead_code, reason = "the writing half keeps a connection open")]
 pub enum Subscriber {
     /// Of rooms.
     Ebla(Box<RoomSubscriber>),

@@ -36,6 +36,7 @@ const GROUP: &str = concat!(
 );
 
 /// What is compared.
+#[expect(dead_code, reason = "a server runs until it is dropped")]
 pub enum Queue {
     /// A log of a cluster.
     Ebla(Client),

@@ -436,7 +436,7 @@ impl AssignedReplicas {
         info!(tablet = %record.tablet, replica = %record.replica, "bootstrap of a copy begins");
         let (set, learner) = (Arc::clone(self), record.clone());
         self.arrivals.begin(record, |cancelled, received| {
-            tokio::spawn(async move {
+            self.node.spawn(async move {
                 if let Err(error) = set.build(&learner, cancelled, &received).await {
                     let _ = set.failed.send(error);
                 }
@@ -538,7 +538,7 @@ impl AssignedReplicas {
     pub async fn finish_removals(self: &Arc<Self>) -> Result<(), Error> {
         self.removals.clear().await?;
         let set = Arc::clone(self);
-        tokio::spawn(async move {
+        self.node.spawn(async move {
             loop {
                 set.removals.until_due_again().await;
                 let _changing = set.changing.lock().await;

@@ -116,7 +116,8 @@ async fn other_processes_reach_a_database_that_listens() -> Result<()> {
     let _ = Cli::new("127.0.0.1:1").run(&init).expect(exit::OK);
     fs::write(&key, "1f".repeat(32))?;
     let file = |name| certificates.join(name);
-    let tls = TlsSettings::new(file("ca.crt")).certificate(file("node-127.0.0.1.crt"), file("node-127.0.0.1.key"));
+    let tls =
+        TlsSettings::new(file("ca.crt")).certificate(file("node-127.0.0.1.crt"), file("node-127.0.0.1.key"));
     let builder = Database::builder(&dir).tls(tls).auth(Auth::Required).key_file(&key);
     let db = listening(builder.clone()).await?;
 

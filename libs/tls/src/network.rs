@@ -3,8 +3,8 @@
 //! In a network, the addresses `memory:N` are pipes within the process. They mean nothing in any other network, so
 //! two databases never reach each other, whatever addresses their directories have stored.
 //!
-//! A network can also break all of its connections at once, those over TCP included. The end of a process does that
-//! for a server that runs alone. An embedded server needs it to release its files while clients are still connected.
+//! A network can also end all of its connections and tasks at once. The end of a process does that for a server
+//! that runs alone. An embedded server needs it to release its files while clients are still connected.
 
 use crate::limits::{CONNECTIONS_READY_MAX, PIPE_BYTES};
 use crate::socket::{Listener, Socket, Source};
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Context;
 use tokio::io::{DuplexStream, duplex};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// The connections of one embedded database. Clones share everything.
 #[derive(Clone)]
@@ -26,7 +26,7 @@ pub struct Network(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     has_tcp: bool,
-    is_closed: bool,
+    is_closed: watch::Sender<bool>,
     listeners: HashMap<String, mpsc::Sender<DuplexStream>>,
     fuses: Vec<Weak<Fuse>>,
 }
@@ -44,15 +44,22 @@ impl Network {
         Self(Arc::new(Mutex::new(State { has_tcp: true, ..State::default() })))
     }
 
-    /// Breaks all connections, and refuses new ones.
+    /// Breaks all connections, refuses new ones, and ends the tasks of [`Transport::spawn`](crate::Transport::spawn).
     pub fn close(&self) {
         let fuses = {
             let mut state = self.state();
-            state.is_closed = true;
+            state.is_closed.send_replace(true);
             state.listeners.clear();
             std::mem::take(&mut state.fuses)
         };
         fuses.iter().filter_map(Weak::upgrade).for_each(|fuse| fuse.blow());
+    }
+
+    /// Resolves when the network has closed.
+    pub(crate) async fn closed(&self) {
+        let mut is_closed = self.state().is_closed.subscribe();
+        // The sender lives here, so waiting does not fail.
+        let _ = is_closed.wait_for(|is_closed| *is_closed).await;
     }
 
     /// Takes the pipes to `address`.
@@ -71,7 +78,7 @@ impl Network {
         let refused = |why| io::Error::new(ErrorKind::ConnectionRefused, why);
         let listener = {
             let state = self.state();
-            if state.is_closed {
+            if *state.is_closed.borrow() {
                 return Err(refused(CLOSED));
             }
             if state.has_tcp && !is_memory(address) {
@@ -88,7 +95,7 @@ impl Network {
     /// Makes a socket break when the network closes.
     pub(crate) fn adopt(&self, socket: Socket) -> Socket {
         let mut state = self.state();
-        let fuse = Arc::new(Fuse { is_blown: AtomicBool::new(state.is_closed), ..Fuse::default() });
+        let fuse = Arc::new(Fuse { is_blown: AtomicBool::new(*state.is_closed.borrow()), ..Fuse::default() });
         if state.fuses.len() == state.fuses.capacity() {
             state.fuses.retain(|fuse| fuse.strong_count() > 0);
         }

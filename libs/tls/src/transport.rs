@@ -14,11 +14,13 @@ use crate::settings::{Mode, TlsSettings};
 use arc_swap::ArcSwap;
 use ebla_proto::access::{self, Credential};
 use ebla_proto::v1::Protection;
+use futures::future::BoxFuture;
 use std::error::Error as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::{fmt, fs};
+use tokio::task::JoinHandle;
 
 /// How a process speaks to others. Clones share everything; the default is plain text.
 #[derive(Clone, Default)]
@@ -81,6 +83,19 @@ impl Transport {
     #[must_use]
     pub fn within(self, network: Option<Network>) -> Self {
         Self { network, ..self }
+    }
+
+    /// Runs a task of a server until it ends or the server's network closes. Without a network, it may run until
+    /// the process ends.
+    pub fn spawn(&self, task: BoxFuture<'static, ()>) -> JoinHandle<()> {
+        let Some(network) = self.network.clone() else { return tokio::spawn(task) };
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = task => {}
+                () = network.closed() => {}
+            }
+        })
     }
 
     /// What a server with this transport asks of its callers, for the masters.

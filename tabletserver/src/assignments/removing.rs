@@ -42,7 +42,7 @@ impl AssignedReplicas {
         }
         info!(?tablets, "removed copies still have rows on their way to the disk: they go later");
         let set = Arc::clone(self);
-        tokio::spawn(async move {
+        self.node.spawn(async move {
             let left = leaving.await;
             let _changing = set.changing.lock().await;
             if let Err(error) = set.clear(&tablets, left).await {

@@ -168,7 +168,7 @@ impl BackupService for Backups {
         let export = Export::check(Arc::clone(&self.node), request, pace)?;
         let (answers, out) = mpsc::channel(limits::BACKUP_ANSWERS_WAITING);
         let dir = self.scratch("export");
-        tokio::spawn(async move {
+        self.node.spawn(async move {
             export.run(dir, answers).await;
             drop(permits);
         });
@@ -186,7 +186,7 @@ impl BackupService for Backups {
         let import = Import::check(Arc::clone(&self.node), Arc::clone(&self.replicas), request, pace)?;
         let (answers, out) = mpsc::channel(limits::BACKUP_ANSWERS_WAITING);
         let dir = self.scratch("import");
-        tokio::spawn(async move {
+        self.node.spawn(async move {
             import.run(dir, answers).await;
             drop(permits);
         });

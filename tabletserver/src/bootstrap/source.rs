@@ -218,7 +218,7 @@ impl Sending {
         debug!(%tablet, "sending a copy ended early");
         // The target may ask for it again, so its versions stay for a while.
         let pin = self.pin;
-        tokio::spawn(async move {
+        self.node.spawn(async move {
             tokio::time::sleep(limits::BOOTSTRAP_PIN_TTL).await;
             drop(pin);
         });

@@ -181,10 +181,10 @@ impl CopyJournal {
                 (leading.is_folding, leading.folded_on) = (true, Some(Instant::now()));
             }
         });
-        let (copy, node) = (Arc::clone(self), Arc::clone(node));
-        tokio::spawn(async move {
+        let (copy, asked) = (Arc::clone(self), Arc::clone(node));
+        node.spawn(async move {
             let ask = Ask::Fold { epoch, record: record.clone() };
-            let answer = node.ask(copy.tablet, ask, Tick(u64::MAX)).await;
+            let answer = asked.ask(copy.tablet, ask, Tick(u64::MAX)).await;
             copy.said(epoch, &record, answer);
         });
     }

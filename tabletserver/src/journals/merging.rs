@@ -35,7 +35,7 @@ impl Journals {
         };
         let (later, at_once): (Vec<SealOrder>, Vec<SealOrder>) = orders.into_iter().partition(rests);
         for order in later {
-            tokio::spawn(seal_at_rest(Arc::clone(node), order));
+            node.spawn(seal_at_rest(Arc::clone(node), order));
         }
         at_once
     }

@@ -81,7 +81,7 @@ impl Journals {
     /// Lets a copy continue with a journal that is there.
     pub fn begin(&self, node: &Arc<Node>, handle: &TabletHandle, journal: Arc<CopyJournal>) {
         if handle.set_journal(Arc::clone(&journal)) {
-            tokio::spawn(keeper::keep(Arc::clone(node), journal));
+            node.spawn(keeper::keep(Arc::clone(node), journal));
         }
     }
 

@@ -42,7 +42,7 @@ struct Running {
 
 /// The groups that run here.
 pub struct Groups {
-    pub(super) node: Arc<Node>,
+    pub node: Arc<Node>,
     pub(super) oplog: Arc<Oplog>,
     running: Mutex<HashMap<GroupId, Running>>,
     consumers: AtomicU64,
@@ -131,7 +131,7 @@ impl Groups {
         let _ = calls.try_send(call);
         let consumers = Arc::<AtomicUsize>::default();
         let task = Task::new(Arc::clone(self), id.clone(), (table, tablet), waiting, Arc::clone(&consumers));
-        tokio::spawn(task.run());
+        self.node.spawn(task.run());
         running.insert(id, Running { calls: calls.clone(), consumers });
         Ok(calls)
     }

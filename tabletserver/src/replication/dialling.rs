@@ -40,7 +40,7 @@ pub async fn keep_connected(links: Links) {
             for (server, peer) in wanted.iter().filter(|(server, _)| **server > own.run.server) {
                 dialling.entry(*server).or_insert_with(|| {
                     let dialler = Dialler { links: links.clone(), own: own.clone(), peer: Arc::clone(peer) };
-                    tokio::spawn(dialler.run())
+                    links.node.spawn(dialler.run())
                 });
             }
         }

@@ -103,7 +103,7 @@ impl Replication {
             Some(request::Message::Greeting(_)) | None => Err(not_a_frame()),
         });
         let links = self.links.clone();
-        tokio::spawn(async move {
+        self.links.node.spawn(async move {
             if let Err(status) = run_link(&links, &peer, run, Outlet::Stream(frames), inbound.boxed()).await {
                 debug!(server = %run.server, %status, "a connection was lost");
             }

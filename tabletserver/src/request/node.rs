@@ -132,6 +132,11 @@ impl TokenMaker {
 }
 
 impl Node {
+    /// Runs a task that may outlive its request. Those of an embedded server end with it, and let go of its files.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> tokio::task::JoinHandle<()> {
+        self.transport.spawn(Box::pin(task))
+    }
+
     /// The id of this server while it serves without having reached a master.
     #[must_use]
     pub fn resumed_server(&self) -> Option<u64> {

@@ -35,7 +35,7 @@ impl Rooms {
         loop {
             let (orders, next) = self.registry.look(self.node.clock.tick());
             for (leader, orders) in self.by_leader(orders) {
-                tokio::spawn(Arc::clone(&self).say(leader, orders));
+                self.node.spawn(Arc::clone(&self).say(leader, orders));
             }
             let (subscriptions, rooms) = self.registry.totals();
             metrics::gauge!("ebla_room_subscriptions").set(subscriptions as f64);

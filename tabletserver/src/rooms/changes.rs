@@ -95,7 +95,7 @@ impl Rooms {
             let (rooms, tablet) = (Arc::clone(self), Arc::clone(tablet));
             let table = Arc::clone(table);
             let id = tablet.id;
-            let task = tokio::spawn(async move { rooms.follow(&tablet, epoch, &table, feed).await });
+            let task = self.node.spawn(async move { rooms.follow(&tablet, epoch, &table, feed).await });
             if let Some((_, former)) = followed.insert(id, (epoch, task)) {
                 former.abort();
             }

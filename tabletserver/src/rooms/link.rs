@@ -120,7 +120,7 @@ impl Links {
         }
         let link = Arc::new(Link::new(server, self.failed.clone()));
         links.insert(server, Arc::clone(&link));
-        tokio::spawn(keep(Arc::clone(&self.node), Arc::clone(&link)));
+        self.node.spawn(keep(Arc::clone(&self.node), Arc::clone(&link)));
         link
     }
 }

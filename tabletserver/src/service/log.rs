@@ -148,7 +148,7 @@ impl Log {
         }
         let (consumer, mut responses) = self.groups.join(&join)?;
         let (probe, mut probes) = mpsc::channel(1);
-        tokio::spawn(listen(caller, consumer, requests, probe));
+        self.groups.node.spawn(listen(caller, consumer, requests, probe));
         let responses = stream::poll_fn(move |context| {
             if let Poll::Ready(Some(reply)) = probes.poll_recv(context) {
                 let _ = reply.send(());

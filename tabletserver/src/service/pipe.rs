@@ -456,7 +456,7 @@ impl Pipe {
     fn spawn(&mut self, call: impl Future<Output = Done> + Send + 'static) {
         self.waiting += 1;
         let done = self.done.to.clone();
-        tokio::spawn(async move {
+        self.node.spawn(async move {
             // A client that is gone hears nothing.
             let _ = done.send(call.await);
         });

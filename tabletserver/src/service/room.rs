@@ -43,7 +43,7 @@ impl RoomService for Room {
         let (caller, rooms) = (Caller::of(&request)?, Arc::clone(&self.rooms));
         let subscriber = rooms.registry().subscriber();
         let mailbox = Arc::clone(&subscriber.mailbox);
-        tokio::spawn(serve(Arc::clone(&rooms), caller.clone(), subscriber, request.into_inner()));
+        self.rooms.node.spawn(serve(Arc::clone(&rooms), caller.clone(), subscriber, request.into_inner()));
         let frames =
             Frames::new(mailbox, FRAME, move |parcels| subscribe_frame(&rooms.node, &caller, parcels));
         Ok(Response::new(Box::pin(frames)))
@@ -65,7 +65,7 @@ impl RoomService for Room {
         let frames =
             Frames::new(Arc::clone(&mailbox), FRAME, |answers| v1::PublishStreamResponse { answers });
         let (rooms, mailbox) = (Arc::clone(&self.rooms), Held::new(mailbox));
-        tokio::spawn(take_messages(rooms, caller, mailbox, request.into_inner()));
+        self.rooms.node.spawn(take_messages(rooms, caller, mailbox, request.into_inner()));
         Ok(Response::new(Box::pin(frames)))
     }
 

@@ -46,7 +46,7 @@ impl RoomPeerService for RoomPeer {
         let mailbox = Mailbox::new(limits::ROOM_CALLS_BYTES_MAX);
         let frames =
             Frames::new(Arc::clone(&mailbox), FRAME, |replies| v1::TalkResponse { greeting: None, replies });
-        tokio::spawn(take_calls(Arc::clone(&self.rooms), mailbox, calls));
+        self.rooms.node.spawn(take_calls(Arc::clone(&self.rooms), mailbox, calls));
         Ok(Response::new(Box::pin(tokio_stream::once(Ok(greeting)).chain(frames))))
     }
 }
@@ -104,8 +104,8 @@ fn take_call(rooms: &Arc<Rooms>, replies: &Replies, id: u64, call: Option<Call>)
             answer(replies, id, reply);
         }
         Some(Call::Bits(bits)) => {
-            let (rooms, replies) = (Arc::clone(rooms), Arc::clone(replies));
-            tokio::spawn(async move { answer(&replies, id, Reply::Bits(rooms.change_bits(bits).await)) });
+            let (node, rooms, replies) = (&rooms.node, Arc::clone(rooms), Arc::clone(replies));
+            node.spawn(async move { answer(&replies, id, Reply::Bits(rooms.change_bits(bits).await)) });
         }
         None => {
             let error = ApiError::new(Reason::BadRequest, "the call needs a newer server version");

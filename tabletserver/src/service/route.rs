@@ -102,7 +102,7 @@ impl RouteService for Route {
         request.tables.iter().try_for_each(|name| caller.check_knows(name))?;
         let (to, out) = mpsc::channel(CHANGES_WAITING);
         let watcher = Watcher { node: Arc::clone(&self.node), caller, request, to };
-        tokio::spawn(watcher.push_changes());
+        self.node.spawn(watcher.push_changes());
         Ok(Response::new(ReceiverStream::new(out)))
     }
 }

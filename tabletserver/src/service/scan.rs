@@ -101,7 +101,7 @@ pub async fn scan(
     if let Some(scan) = scan {
         let tablet = scan.locate(&scan.range)?;
         scan.node.reach(&tablet, scan.at).await?;
-        tokio::spawn(run(scan, tablet, pages));
+        Arc::clone(&scan.node).spawn(run(scan, tablet, pages));
     }
     Ok(out)
 }

@@ -53,7 +53,7 @@ pub(super) async fn scan(
     let (pages, out) = mpsc::channel(limits::SCAN_PAGES_WAITING);
     if let Some(asked) = Asked::new(&node, &request)? {
         asked.wait(&node, request.merged_copies).await?;
-        tokio::spawn(run(node, request, pages));
+        Arc::clone(&node).spawn(run(node, request, pages));
     }
     Ok(out)
 }

@@ -83,7 +83,7 @@ impl VerifyService for Verify {
             return Err(ApiError::new(Reason::BadRequest, hint).into());
         }
         let (answers, out) = mpsc::channel(1);
-        tokio::spawn(async move {
+        self.scrub.node.spawn(async move {
             let ended = run(comparison, &request, &answers).await;
             // The client may have gone.
             let _ = answers.send(ended.map_err(Status::from)).await;

@@ -30,7 +30,7 @@ pub async fn watch(watches: &Arc<Watches>, request: &WatchRequest) -> Result<Res
     let reader = ReaderLimit::new(request.message_bytes_max)?;
     let plan = plan(watches, request).await?;
     let (messages, responses) = messages::channel(reader);
-    tokio::spawn(Session::run(plan, messages));
+    watches.node.spawn(Session::run(plan, messages));
     Ok(responses)
 }
 

@@ -169,6 +169,25 @@ fn a_renamed_file_keeps_its_name() {
     check(complaints);
 }
 
+/// Where a tablet server starts tasks that end in another way: with the server, with their connection, with the
+/// runtime of promises, or with a result that somebody awaits.
+const SPAWNS: &[&str] =
+    &["assignments/removing.rs", "front_door.rs", "promises/", "server.rs", "service/log.rs"];
+
+/// A task that outlives an embedded server would keep its files open.
+#[test]
+fn tasks_end_with_their_tablet_server() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| !source.is_test()) {
+        let inside = source.path.strip_prefix("tabletserver/src/");
+        if inside.is_some_and(|path| !SPAWNS.iter().any(|place| path.starts_with(place))) {
+            let spawns = source.code().filter(|(_, line)| line.contains("tokio::spawn("));
+            complaints.extend(spawns.map(|(line, _)| format!("{}:{line}: use Node::spawn", source.path)));
+        }
+    }
+    check(complaints);
+}
+
 #[test]
 fn the_kernel_is_pure() {
     let mut complaints = Vec::new();
