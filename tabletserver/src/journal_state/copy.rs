@@ -222,6 +222,12 @@ impl CopyJournal {
         is_past
     }
 
+    /// The log was opened again, and the tablet is not merged.
+    pub(crate) fn end_merge(&self) {
+        let mut merging = self.merging();
+        (merging.wanted, merging.past) = (None, None);
+    }
+
     /// Looks at the journal, or changes it, if it takes writes.
     pub(crate) fn with<T>(&self, run: impl FnOnce(&mut Open) -> T) -> Option<T> {
         match &mut *self.lock() {

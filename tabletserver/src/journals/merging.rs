@@ -16,7 +16,7 @@ use crate::pipeline::Control;
 use crate::request::Node;
 use crate::tablets::TabletHandle;
 use ebla_kernel::entry::SealRecord;
-use ebla_kernel::ids::{Attempt, Epoch, Seq, TabletId};
+use ebla_kernel::ids::{Attempt, Epoch, TabletId};
 use ebla_kernel::journal::fold::{Awaited, Folder};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -129,12 +129,6 @@ impl CopyJournal {
         let left_ms = self.with(|open| open.journal.marks().copy_left_ms(&copies, now_ms)).unwrap_or(0);
         let until_ms = left_ms.saturating_add(self.rejoin_ms(node));
         if left_ms > 0 && until_ms > now_ms { until_ms } else { 0 }
-    }
-
-    /// The log was opened again, and the tablet is not merged.
-    pub(super) fn end_merge(&self) {
-        let mut merging = self.merging();
-        (merging.wanted, merging.past) = (None, None);
     }
 }
 
