@@ -1,0 +1,134 @@
+//! Clients of the cluster on behalf of callers. Each presents the token of its caller, so each server decides
+//! what that token allows. None presents a token or a certificate of this process.
+
+use crate::limits::{ACCOUNT_IDLE, ACCOUNTS_MAX, CALL_TIMEOUT};
+use ebla_client::{Client, Error, TlsSettings};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+use tokio::sync::OnceCell;
+
+/// A bounded cache with one account for each access token, and one for all callers without a token.
+///
+/// The account `A` is what a gateway keeps for a token: a [`LazyClient`], or a type that contains one. Tokens
+/// are not checked here.
+pub struct Accounts<A = LazyClient> {
+    cluster: Arc<Cluster>,
+    cached: Mutex<HashMap<Option<String>, Cached<A>>>,
+}
+
+/// The client of one token. It connects at its first use.
+pub struct LazyClient {
+    cluster: Arc<Cluster>,
+    token: Option<String>,
+    client: OnceCell<Client>,
+}
+
+struct Cluster {
+    endpoints: Vec<String>,
+    tls: Option<TlsSettings>,
+    zone: Option<String>,
+}
+
+struct Cached<A> {
+    account: Arc<A>,
+    used: Instant,
+}
+
+impl<A: From<LazyClient>> Accounts<A> {
+    /// An empty cache for the cluster at `endpoints`. Clients use only the CAs of `tls`. `zone` is that of
+    /// this process.
+    #[must_use]
+    pub fn new(endpoints: Vec<String>, tls: Option<TlsSettings>, zone: Option<String>) -> Self {
+        // The certificate of this process would allow everything.
+        let tls = tls.map(|tls| TlsSettings { own: None, ..tls });
+        Self { cluster: Arc::new(Cluster { endpoints, tls, zone }), cached: Mutex::default() }
+    }
+
+    /// The account of a token. An evicted account keeps working for those who hold it.
+    pub fn of(&self, token: Option<String>) -> Arc<A> {
+        self.at(Instant::now(), token)
+    }
+
+    fn at(&self, now: Instant, token: Option<String>) -> Arc<A> {
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = cached.get_mut(&token) {
+            known.used = now;
+            return Arc::clone(&known.account);
+        }
+        cached.retain(|_, known| {
+            Arc::strong_count(&known.account) > 1 || now.duration_since(known.used) < ACCOUNT_IDLE
+        });
+        if cached.len() >= ACCOUNTS_MAX {
+            let oldest = cached.iter().min_by_key(|(_, known)| known.used).map(|(token, _)| token.clone());
+            if let Some(oldest) = oldest {
+                cached.remove(&oldest);
+            }
+        }
+        let (cluster, client) = (Arc::clone(&self.cluster), OnceCell::new());
+        let account = Arc::new(A::from(LazyClient { cluster, token: token.clone(), client }));
+        cached.insert(token, Cached { account: Arc::clone(&account), used: now });
+        account
+    }
+}
+
+impl LazyClient {
+    /// The connected client.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` when no server answers. The next call tries again.
+    pub async fn get(&self) -> Result<Client, Error> {
+        self.client.get_or_try_init(|| self.connect()).await.cloned()
+    }
+
+    async fn connect(&self) -> Result<Client, Error> {
+        let mut builder = Client::builder().endpoints(&self.cluster.endpoints).timeout(CALL_TIMEOUT);
+        if let Some(tls) = &self.cluster.tls {
+            builder = builder.tls(tls.clone());
+        }
+        if let Some(token) = &self.token {
+            builder = builder.token(token);
+        }
+        if let Some(zone) = &self.cluster.zone {
+            builder = builder.zone(zone);
+        }
+        builder.connect().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_token_has_one_account_and_there_are_not_too_many() {
+        let accounts: Accounts = Accounts::new(Vec::new(), None, None);
+        let of = |token: &str| accounts.of(Some(token.to_owned()));
+        let (first, anonymous) = (of("0"), accounts.of(None));
+        assert!(Arc::ptr_eq(&first, &of("0")) && Arc::ptr_eq(&anonymous, &accounts.of(None)));
+        for token in 1..2 * ACCOUNTS_MAX {
+            let _ = of(&token.to_string());
+        }
+        assert_eq!(accounts.cached.lock().unwrap().len(), ACCOUNTS_MAX);
+    }
+
+    #[test]
+    fn an_idle_account_is_dropped_unless_it_is_held() {
+        let (accounts, start): (Accounts, _) = (Accounts::new(Vec::new(), None, None), Instant::now());
+        let held = accounts.at(start, Some("held".to_owned()));
+        let idle = Arc::downgrade(&accounts.at(start, Some("idle".to_owned())));
+        assert!(idle.upgrade().is_some());
+        let _ = accounts.at(start + ACCOUNT_IDLE, None);
+        assert!(idle.upgrade().is_none());
+        assert!(Arc::ptr_eq(&held, &accounts.at(start + ACCOUNT_IDLE, Some("held".to_owned()))));
+    }
+
+    #[test]
+    fn a_client_has_the_token_of_its_caller_and_no_certificate() {
+        let tls = TlsSettings::new("ca.pem").certificate("node.pem", "node.key");
+        let accounts: Accounts = Accounts::new(Vec::new(), Some(tls), None);
+        let client = accounts.of(Some("ebla_1".to_owned()));
+        assert_eq!(client.token.as_deref(), Some("ebla_1"));
+        assert_eq!(client.cluster.tls, Some(TlsSettings::new("ca.pem")));
+    }
+}

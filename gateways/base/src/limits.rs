@@ -1,0 +1,25 @@
+//! The bounds that all gateways share, each with its reason.
+
+use std::time::Duration;
+
+/// Open connections, if the process may open twice as many files. This is twice the number of WebSockets that
+/// a machine with two cores is meant for.
+pub const CONNECTIONS_MAX: usize = 100_000;
+
+/// Pause after `accept` fails, usually because too many files are open.
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a write may block. The data that waits for the peer stays in memory meanwhile.
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A budget counts memory in units of this size, so that most chunks of a body need no new reservation.
+pub const BUDGET_UNIT_BYTES: usize = 4 * 1024;
+
+/// Access tokens that have a cached client. The least recently used one is evicted.
+pub const ACCOUNTS_MAX: usize = 1_000;
+
+/// How long an unused client stays in the cache.
+pub const ACCOUNT_IDLE: Duration = Duration::from_secs(5 * 60);
+
+/// Timeout of a call to the cluster.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
