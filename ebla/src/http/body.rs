@@ -1,27 +1,26 @@
 //! Bodies of requests in memory: each is bounded, and so are all of them together. A compressed body is
 //! decompressed while it is read, so the same bounds apply to it.
 
-use super::limits::{BODY_TIMEOUT, BODY_UNIT_BYTES, BODY_UNITS_MAX, GZIP_OVERHEAD_BYTES_MAX};
+use super::limits::{BODIES_BYTES_MAX, BODY_TIMEOUT, GZIP_OVERHEAD_BYTES_MAX};
 use super::trouble::Trouble;
 use axum::body::{Body, BodyDataStream, HttpBody as _};
 use axum::http::StatusCode;
 use bytes::{Buf as _, Bytes, BytesMut};
 use ebla_client::Reason;
+use ebla_gateway::{Budget, BudgetError, Reservation};
 use flate2::write::MultiGzDecoder;
 use futures::StreamExt as _;
 use std::error::Error;
 use std::io::{self, ErrorKind, Write as _};
-use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 /// The memory for bodies, or that for long answers.
 #[derive(Clone)]
-pub struct Capacity(Arc<Semaphore>);
+pub struct Capacity(Budget);
 
 impl Default for Capacity {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(BODY_UNITS_MAX)))
+        Self(Budget::new(BODIES_BYTES_MAX))
     }
 }
 
@@ -29,7 +28,7 @@ impl Default for Capacity {
 #[derive(Debug)]
 pub struct Taken {
     pub bytes: Bytes,
-    part: Option<OwnedSemaphorePermit>,
+    part: Reservation,
 }
 
 impl Taken {
@@ -80,27 +79,14 @@ impl Capacity {
     ///
     /// # Errors
     /// When there is no space now, or there never is so much.
-    pub fn reserve(&self, part: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> Result<(), Trouble> {
-        if bytes > BODY_UNITS_MAX * BODY_UNIT_BYTES {
-            let hint =
-                "the request takes more memory than the server has for all: send or ask for less at once";
-            return Err(Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::BadRequest, hint));
-        }
-        let held = part.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        let more = bytes.div_ceil(BODY_UNIT_BYTES).saturating_sub(held);
-        let more = u32::try_from(more).unwrap_or(u32::MAX);
-        if more == 0 {
-            return Ok(());
-        }
-        let more = Arc::clone(&self.0).try_acquire_many_owned(more).map_err(|_| {
-            let hint = "too many long requests are under way: wait, and send or ask for less at once";
-            Trouble::new(StatusCode::SERVICE_UNAVAILABLE, Reason::Overloaded, hint)
-        })?;
-        match part {
-            Some(part) => part.merge(more),
-            None => *part = Some(more),
-        }
-        Ok(())
+    pub fn reserve(&self, part: &mut Reservation, bytes: usize) -> Result<(), Trouble> {
+        self.0.reserve(part, bytes).map_err(|error| {
+            if error == BudgetError::TooLarge {
+                Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::BadRequest, error.to_string())
+            } else {
+                Trouble::new(StatusCode::SERVICE_UNAVAILABLE, Reason::Overloaded, error.to_string())
+            }
+        })
     }
 }
 
@@ -195,7 +181,7 @@ mod tests {
             let trouble = capacity.take(body, 30).await.unwrap_err();
             assert_eq!(trouble.status(), StatusCode::PAYLOAD_TOO_LARGE);
         }
-        assert_eq!(capacity.0.available_permits(), BODY_UNITS_MAX);
+        assert!(capacity.reserve(&mut None, BODIES_BYTES_MAX).is_ok(), "all memory is free again");
     }
 
     fn gzip(data: &[u8]) -> Vec<u8> {
@@ -231,17 +217,15 @@ mod tests {
 
     #[tokio::test]
     async fn all_bodies_share_the_memory() {
-        let capacity = Capacity(Arc::new(Semaphore::new(3)));
-        let first = capacity.take(in_chunks(2, BODY_UNIT_BYTES), usize::MAX).await.unwrap();
-        assert_eq!(capacity.0.available_permits(), 1);
-        let refused = capacity.take(in_chunks(2, BODY_UNIT_BYTES), usize::MAX).await.unwrap_err();
+        let page = 4_096;
+        let capacity = Capacity(Budget::new(3 * page));
+        let first = capacity.take(in_chunks(2, page), usize::MAX).await.unwrap();
+        assert!(capacity.reserve(&mut None, page).is_ok());
+        let refused = capacity.take(in_chunks(2, page), usize::MAX).await.unwrap_err();
         assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
-        let never = capacity.reserve(&mut None, BODY_UNITS_MAX * BODY_UNIT_BYTES + 1).unwrap_err();
+        let never = capacity.reserve(&mut None, 3 * page + 1).unwrap_err();
         assert_eq!(never.status(), StatusCode::PAYLOAD_TOO_LARGE, "the sender must not try again");
         drop(first);
-        assert_eq!(
-            capacity.take(in_chunks(3, BODY_UNIT_BYTES), usize::MAX).await.unwrap().bytes.len(),
-            3 * BODY_UNIT_BYTES
-        );
+        assert_eq!(capacity.take(in_chunks(3, page), usize::MAX).await.unwrap().bytes.len(), 3 * page);
     }
 }

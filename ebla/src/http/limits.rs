@@ -1,14 +1,7 @@
-//! Every bound of the HTTP server, each with its reason.
+//! Every bound of the HTTP server, each with its reason. Those of all gateways are in `ebla_gateway`.
 
 use ebla_kernel::limits::{BATCH_BYTES_MAX, ROOM_MESSAGE_BYTES_MAX, VALUE_BYTES_MAX};
 use std::time::Duration;
-
-/// Connections at once, where the process may open twice as many files: twice the sockets for which a machine
-/// of two cores is meant. Further ones are closed.
-pub const CONNECTIONS_MAX: usize = 100_000;
-
-/// Pause after the system refused to accept: too many files are open.
-pub const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
 /// Bytes of the address and the headers of a request. The token of a watch is among them when a browser
 /// resumes its events, and it may name sixteen long keys.
@@ -46,12 +39,8 @@ pub const GZIP_OVERHEAD_BYTES_MAX: u64 = 1024 * 1024;
 /// Longest body with an order to the cluster: a new table may name some hundred keys.
 pub const ORDER_BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bodies of all requests that are in memory at once, in units of [`BODY_UNIT_BYTES`]: 256 MiB. Long answers
-/// have as much.
-pub const BODY_UNITS_MAX: usize = 64 * 1024;
-
-/// See [`BODY_UNITS_MAX`].
-pub const BODY_UNIT_BYTES: usize = 4 * 1024;
+/// Bodies of all requests that are in memory at once. Long answers have as much.
+pub const BODIES_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// How long a client may send nothing of the body that it has begun.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,9 +54,6 @@ pub const LOADS_MAX: usize = 8;
 /// Least bytes of a file that a sender brings in so long a time, if another file needs its place: 35 KB per
 /// second. So those that keep all places load something.
 pub const LOAD_BYTES_MIN: usize = 1024 * 1024;
-
-/// How long a client may take nothing of what is sent to it.
-pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Streamed answers at once, such as scans and events: as many watches as one tablet server accepts.
 pub const STREAMS_MAX: usize = 10_000;
@@ -117,12 +103,6 @@ pub const ROOM_SOCKETS_AT_ONCE: usize = 1_024;
 /// Pause before the server looks again for a way to the rooms of the cluster.
 pub const RELAY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Access tokens for which the server keeps connections to the cluster. The one used longest ago makes space.
-pub const ACCOUNTS_MAX: usize = 1_000;
-
-/// How long the server keeps the connections of a token that no request uses.
-pub const ACCOUNT_IDLE: Duration = Duration::from_secs(5 * 60);
-
 /// Longest body with points, as it is sent and when it is unpacked: Prometheus and Telegraf send a hundredth
 /// of it.
 pub const POINTS_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -154,9 +134,6 @@ pub const READ_NAME_FACTOR: usize = 4;
 
 /// Series that are read at once for it.
 pub const READS_AT_ONCE: usize = 16;
-
-/// How long the cluster may take over a request.
-pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Rows of the busiest tablets and keys when a request does not say it.
 pub const HEAT_ROWS_DEFAULT: u32 = 20;

@@ -175,7 +175,7 @@ pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow:
     }));
     let routes = pages::routes().merge(console::routes()).route_layer(from_fn(conditions::guard_page));
     let routes = routes.fallback(api::answer).with_state(site);
-    tokio::spawn(listen::serve(listener, transport, routes));
+    listen::serve(listener, transport, routes);
     Ok(())
 }
 
