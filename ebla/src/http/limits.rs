@@ -14,6 +14,12 @@ pub const QUERY_FIELDS_MAX: usize = 64;
 /// How long a connection may take to send the head of its next request. Those that are idle are closed then.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long a stop waits for requests in flight. Most take milliseconds, and the role still has to stop.
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The longest that a stop waits for a streamed response. A short scan finishes, and events never would.
+pub const STOP_STREAM_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// Longest body with one value.
 pub const VALUE_BODY_BYTES_MAX: usize = VALUE_BYTES_MAX;
 

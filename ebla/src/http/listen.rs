@@ -1,25 +1,28 @@
 //! The port of the HTTP server: HTTP/1.1 on the connections that [`ebla_gateway::Port`] accepts.
 
-use super::limits::{HEAD_BYTES_MAX, HEAD_TIMEOUT};
+use super::limits::{HEAD_BYTES_MAX, HEAD_TIMEOUT, STOP_STREAM_TIMEOUT, STOP_TIMEOUT};
 use super::trouble::Trouble;
 use axum::Router;
+use axum::body::HttpBody as _;
 use axum::extract::ConnectInfo;
 use axum::http::StatusCode;
 use bytes::{Buf as _, Bytes};
 use ebla_client::Reason;
 use ebla_gateway::{Connection, ConnectionLimit, Incoming, Port};
 use ebla_tls::Transport;
+use futures::TryFutureExt as _;
 use hyper::Request;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
+use tokio::time::timeout;
 use tower::Service as _;
 
 /// Each request has that of its connection among its extensions.
@@ -29,30 +32,59 @@ pub use ebla_gateway::Stalls;
 #[derive(Clone, Copy, Debug)]
 pub struct IsPlain(pub bool);
 
-/// Serves requests until the process ends.
-pub fn serve(listener: TcpListener, transport: Transport, routes: Router) {
-    Port::start(listener, "http", ConnectionLimit::default(), move |incoming| {
+/// A running HTTP server. Dropping the value leaves it running.
+#[derive(Debug)]
+pub struct Server(Port);
+
+impl Server {
+    /// Closes the port, and waits at most [`STOP_TIMEOUT`] for requests in flight. Idle connections, streamed
+    /// responses and WebSockets are closed: their clients reconnect, as after any lost connection.
+    pub async fn stop(self) {
+        self.0.stop(STOP_TIMEOUT).await;
+    }
+}
+
+/// Serves `routes` at a port.
+pub fn serve(listener: TcpListener, transport: Transport, routes: Router) -> Server {
+    Server(Port::start(listener, "http", ConnectionLimit::default(), move |incoming| {
         attend(incoming, transport.clone(), routes.clone())
-    });
+    }))
 }
 
 /// Serves a connection until it closes or becomes a WebSocket.
 async fn attend(incoming: Incoming, transport: Transport, routes: Router) -> anyhow::Result<()> {
-    let address = incoming.address;
+    let (address, mut stop) = (incoming.address, incoming.stop_signal());
     let connection = incoming.handshake(&transport).await?;
     let (is_plain, stalls) = (IsPlain(connection.is_plain()), connection.stalls());
     let progress = Arc::new(Progress::default());
     let socket = Socket { connection, progress: Arc::clone(&progress), refusal: None };
     let service = service_fn(|mut request: Request<hyper::body::Incoming>| {
         progress.has_request.store(true, Ordering::Relaxed);
+        progress.is_streaming.store(false, Ordering::Relaxed);
         request.extensions_mut().insert(ConnectInfo(address));
         request.extensions_mut().insert(is_plain);
         request.extensions_mut().insert(stalls.clone());
-        routes.clone().call(request)
+        routes.clone().call(request).inspect_ok(|response| {
+            progress.is_streaming.store(response.body().size_hint().exact().is_none(), Ordering::Relaxed);
+        })
     });
     let mut http = Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
-    Ok(http.serve_connection(TokioIo::new(socket), service).with_upgrades().await?)
+    let mut serving = pin!(http.serve_connection(TokioIo::new(socket), service).with_upgrades());
+    tokio::select! {
+        biased;
+        served = &mut serving => return Ok(served?),
+        () = stop.requested() => serving.as_mut().graceful_shutdown(),
+    }
+    // A request in flight may still turn into a stream. The port bounds this loop.
+    loop {
+        match timeout(STOP_STREAM_TIMEOUT, &mut serving).await {
+            Ok(served) => return Ok(served?),
+            // The last chunk is never sent, so the client sees that the response is incomplete.
+            Err(_) if progress.is_streaming.load(Ordering::Relaxed) => return Ok(()),
+            Err(_) => {}
+        }
+    }
 }
 
 /// How far a connection is.
@@ -60,6 +92,8 @@ async fn attend(incoming: Incoming, transport: Transport, routes: Router) -> any
 struct Progress {
     /// Whether a request could be parsed.
     has_request: AtomicBool,
+    /// Whether the current response has no known length.
+    is_streaming: AtomicBool,
 }
 
 /// A connection as `hyper` gets it. If the first request cannot be parsed, `hyper` answers without a body. This
@@ -151,15 +185,91 @@ fn refusal(bare: &[u8]) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use axum::body::Body;
+    use axum::routing::{get, put};
+    use futures::{StreamExt as _, stream};
+    use std::net::SocketAddr;
+    use std::time::Instant;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
 
-    #[tokio::test]
-    async fn a_request_that_cannot_be_read_is_answered_with_the_reason() {
+    /// A server with an upload, two endless streams and a socket.
+    async fn start() -> (Server, SocketAddr) {
+        let chunks = || stream::repeat_with(|| Ok::<_, io::Error>(vec![b'x'; 1 << 16]));
+        let upgrade = |request: axum::extract::Request| async {
+            tokio::spawn(async {
+                let mut socket = TokioIo::new(hyper::upgrade::on(request).await.unwrap());
+                let _ = socket.read_u8().await;
+            });
+            StatusCode::SWITCHING_PROTOCOLS
+        };
+        let routes = Router::new()
+            .route("/echo", put(|body: String| async { body }))
+            .route(
+                "/quiet",
+                get(move || async move { Body::from_stream(chunks().take(1).chain(stream::pending())) }),
+            )
+            .route("/flood", get(move || async move { Body::from_stream(chunks()) }))
+            .route("/socket", get(upgrade));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let transport = Transport::of_server(None, "").unwrap();
-        serve(listener, transport, Router::new());
+        (serve(listener, Transport::default(), routes), address)
+    }
+
+    /// Sends the head of a request, and reads that of a response with this status.
+    async fn open(address: SocketAddr, head: &str, status: u16) -> TcpStream {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(format!("{head}\r\n\r\n").as_bytes()).await.unwrap();
+        let mut response = String::new();
+        while !response.ends_with("\r\n\r\n") {
+            response.push(stream.read_u8().await.unwrap().into());
+        }
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
+        stream
+    }
+
+    /// What a client reads until the server closes the connection.
+    async fn rest(mut stream: TcpStream) -> String {
+        let mut text = String::new();
+        timeout(STOP_TIMEOUT, stream.read_to_string(&mut text)).await.unwrap().unwrap();
+        text
+    }
+
+    #[tokio::test]
+    async fn a_stop_lets_a_request_in_flight_finish() {
+        let (server, address) = start().await;
+        let mut upload =
+            open(address, "PUT /echo HTTP/1.1\r\ncontent-length: 2\r\nexpect: 100-continue", 100).await;
+        let mut stopping = pin!(server.stop());
+        assert!(timeout(3 * STOP_STREAM_TIMEOUT, &mut stopping).await.is_err());
+        assert!(TcpStream::connect(address).await.is_err());
+        upload.write_all(b"hi").await.unwrap();
+        let response = rest(upload).await;
+        assert!(response.starts_with("HTTP/1.1 200 ") && response.ends_with("\r\n\r\nhi"), "{response}");
+        stopping.await;
+    }
+
+    #[tokio::test]
+    async fn streams_sockets_and_idle_connections_do_not_delay_a_stop() {
+        let (server, address) = start().await;
+        let clients = [
+            TcpStream::connect(address).await.unwrap(),
+            open(address, "PUT /echo HTTP/1.1", 200).await,
+            open(address, "GET /quiet HTTP/1.1", 200).await,
+            open(address, "GET /flood HTTP/1.1", 200).await,
+            open(address, "GET /socket HTTP/1.1\r\nconnection: upgrade\r\nupgrade: websocket", 101).await,
+        ];
+        let began = Instant::now();
+        server.stop().await;
+        assert!(began.elapsed() < STOP_TIMEOUT / 2, "{:?}", began.elapsed());
+        for client in clients {
+            assert!(!rest(client).await.ends_with("0\r\n\r\n"), "a stream must not look complete");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_cannot_be_read_is_answered_with_the_reason() {
+        let (_server, address) = start().await;
         let long = [&b"GET /"[..], &b"x".repeat(70_000)[..], &b" HTTP/1.1\r\n\r\n"[..]].concat();
         let many = [&b"GET / HTTP/1.1\r\n"[..], &b"a: b\r\n".repeat(200)[..], &b"\r\n"[..]].concat();
         for (request, status, hint) in [

@@ -82,6 +82,7 @@ mod trouble;
 mod websocket;
 mod writes;
 
+pub use listen::Server;
 pub use pages::Pages;
 
 use accounts::{Account, Accounts, Cluster};
@@ -155,11 +156,11 @@ pub async fn bind(address: &str) -> anyhow::Result<TcpListener> {
     })
 }
 
-/// Serves HTTP until the process ends.
+/// Serves HTTP until [`Server::stop`]. Dropping the result leaves the server running.
 ///
 /// # Errors
 /// When the certificates cannot be used.
-pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow::Result<()> {
+pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow::Result<Server> {
     let Settings { endpoints, tls, origins, zone } = settings;
     let own = endpoints.first().map(String::as_str).unwrap_or_default();
     let transport = Transport::of_server(tls.as_ref(), own)?;
@@ -175,8 +176,7 @@ pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow:
     }));
     let routes = pages::routes().merge(console::routes()).route_layer(from_fn(conditions::guard_page));
     let routes = routes.fallback(api::answer).with_state(site);
-    listen::serve(listener, transport, routes);
-    Ok(())
+    Ok(listen::serve(listener, transport, routes))
 }
 
 impl Site {
