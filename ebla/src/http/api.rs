@@ -67,15 +67,7 @@ pub async fn answer(
     let mut response = match site.origins().judge(request.headers()) {
         Err(trouble) => trouble.into_response(),
         Ok(None) => respond(site, address, request).await,
-        Ok(Some(page)) => {
-            let mut response = if request.method() == Method::OPTIONS {
-                (StatusCode::NO_CONTENT, origin::preflight()).into_response()
-            } else {
-                respond(site, address, request).await
-            };
-            origin::let_read(response.headers_mut(), page);
-            response
-        }
+        Ok(Some(_)) => origin::with_cors(request, |request| respond(site.clone(), address, request)).await,
     };
     guard(response.headers_mut());
     let status = response.status().as_str().to_owned();

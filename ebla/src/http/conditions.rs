@@ -4,6 +4,9 @@
 //! other condition is judged by the version that the row has now. The write then insists on that version.
 //!
 //! A read is judged by the `ETag` of its response, so its handler needs to know nothing of conditions.
+//!
+//! Lists of tags are parsed here. The types of the crate `headers` hide their tags, which a write must pass to
+//! the server, and they skip a tag without quotes, which would let an excluded write happen.
 
 use super::answers::Answer;
 use super::trouble::Trouble;
@@ -13,7 +16,8 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use ebla_client::{Condition, Hlc, Reason};
-use std::time::UNIX_EPOCH;
+use headers::{Header as _, IfUnmodifiedSince};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Versions that a header names.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,9 +69,10 @@ fn seconds(date: &HeaderValue) -> Option<u64> {
     if text.ends_with(" GMT") && text.get(12..16).is_some_and(is_early) {
         return Some(0);
     }
-    let on = |day| httpdate::parse_http_date(&format!("{day}{}", text.get(3..)?)).ok();
+    let parse = |date: &HeaderValue| IfUnmodifiedSince::decode(&mut std::iter::once(date)).ok();
+    let on = |day| parse(&format!("{day}{}", text.get(3..)?).parse().ok()?);
     let on_any_day = || ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"].into_iter().find_map(on);
-    let time = httpdate::parse_http_date(text).ok().or_else(on_any_day)?;
+    let time = SystemTime::from(parse(date).or_else(on_any_day)?);
     Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }
 
@@ -195,6 +200,8 @@ mod tests {
             (vec![(IF_MATCH, "\"1\", \"2\"")], [false, true, false]),
             (vec![(IF_MATCH, "\"nothing\"")], [false, false, false]),
             (vec![(IF_NONE_MATCH, "\"1\"")], [true, false, true]),
+            (vec![(IF_NONE_MATCH, "1")], [true, false, true]),
+            (vec![(IF_NONE_MATCH, "*"), (IF_NONE_MATCH, "*")], [true, false, false]),
             (vec![(IF_MATCH, "*"), (IF_NONE_MATCH, "\"3\"")], [false, true, false]),
             (vec![(IF_MATCH, "*"), (IF_NONE_MATCH, "*")], [false, false, false]),
         ] {

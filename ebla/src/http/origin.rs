@@ -9,22 +9,47 @@
 //!   a known one there: every page knows their address, 127.0.0.1.
 
 use super::trouble::Trouble;
-use axum::http::header::{
-    ACCEPT_LANGUAGE, ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS,
-    ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS,
-    ACCESS_CONTROL_MAX_AGE, HOST, ORIGIN, VARY,
-};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::extract::Request;
+use axum::http::header::{ACCEPT_LANGUAGE, ETAG, HOST, ORIGIN, RETRY_AFTER};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use axum::response::Response;
 use ebla_client::Reason;
 use ebla_tls::host_of;
+use futures::FutureExt as _;
+use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::LazyLock;
+use std::time::Duration;
+use tower::{Layer as _, ServiceExt as _, service_fn};
+use tower_http::cors::{AllowOrigin, CorsLayer};
 
 /// Headers that pages of other origins may send.
-const SENT: &str = "authorization, content-digest, content-encoding, content-md5, content-type, digest, \
-    idempotency-key, if-match, if-none-match, if-unmodified-since, last-event-id, repr-digest";
+const SENT: [&str; 12] = [
+    "authorization",
+    "content-digest",
+    "content-encoding",
+    "content-md5",
+    "content-type",
+    "digest",
+    "idempotency-key",
+    "if-match",
+    "if-none-match",
+    "if-unmodified-since",
+    "last-event-id",
+    "repr-digest",
+];
 
-/// Headers of answers that they may read.
-const READ: &str = "etag, retry-after";
+/// Allows the origin of any request, so [`Origins::judge`] must come first. CORS alone would not do: it hides
+/// the response from a page, but the write happens.
+static CORS: LazyLock<CorsLayer> = LazyLock::new(|| {
+    CorsLayer::new()
+        .allow_origin(AllowOrigin::mirror_request())
+        .allow_credentials(true)
+        .allow_methods([Method::GET, Method::PUT, Method::POST, Method::DELETE])
+        .allow_headers(SENT.map(HeaderName::from_static))
+        .expose_headers([ETAG, RETRY_AFTER])
+        .max_age(Duration::from_secs(600))
+});
 
 /// The origins whose pages may call, and the names of this server.
 #[derive(Clone, Default, Debug)]
@@ -102,27 +127,26 @@ impl Origins {
     }
 }
 
-/// Lets the page of another origin read an answer.
-pub fn let_read(headers: &mut HeaderMap, origin: HeaderValue) {
-    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
-    headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(READ));
-    headers.append(VARY, HeaderValue::from_static("origin"));
-}
-
-/// What a browser asks before a page of another origin sends more than a simple request.
-pub fn preflight() -> HeaderMap {
-    let told = [
-        (ACCESS_CONTROL_ALLOW_METHODS, "GET, PUT, POST, DELETE"),
-        (ACCESS_CONTROL_ALLOW_HEADERS, SENT),
-        (ACCESS_CONTROL_MAX_AGE, "600"),
-    ];
-    told.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))).collect()
+/// Answers a request from another origin that [`Origins::judge`] has allowed. A preflight request does not reach
+/// `respond`.
+pub async fn with_cors<F>(request: Request, mut respond: impl FnMut(Request) -> F) -> Response
+where
+    F: Future<Output = Response>,
+{
+    let is_preflight = request.method() == Method::OPTIONS;
+    let service = service_fn(move |request| respond(request).map(Ok::<_, Infallible>));
+    let Ok(mut response) = CORS.layer(service).oneshot(request).await;
+    if is_preflight {
+        // The layer answers 200.
+        *response.status_mut() = StatusCode::NO_CONTENT;
+    }
+    response
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use axum::response::IntoResponse as _;
 
     fn headers(host: &'static str, origin: Option<&'static str>) -> HeaderMap {
         let host = Some((HOST, HeaderValue::from_static(host)));
@@ -139,6 +163,26 @@ mod tests {
         for other in ["https://app.example.net.evil.example", "http://app.example.net", "null", ""] {
             assert_eq!(judge(Some(other)), None, "{other}");
         }
+    }
+
+    #[tokio::test]
+    async fn an_allowed_page_passes_its_preflight_and_reads_the_response() {
+        let page = "https://app.example.net";
+        let send = |method| {
+            let request = Request::builder().method(method).header(ORIGIN, page).body("".into()).unwrap();
+            with_cors(request, |_| async { StatusCode::NOT_FOUND.into_response() })
+        };
+        let (preflight, put) = (send(Method::OPTIONS).await, send(Method::PUT).await);
+        assert_eq!((preflight.status(), put.status()), (StatusCode::NO_CONTENT, StatusCode::NOT_FOUND));
+        for headers in [preflight.headers(), put.headers()] {
+            assert_eq!(headers["access-control-allow-origin"], page);
+            assert_eq!(headers["access-control-allow-credentials"], "true");
+            assert_eq!(headers["vary"], "origin");
+        }
+        assert_eq!(preflight.headers()["access-control-allow-methods"], "GET,PUT,POST,DELETE");
+        assert_eq!(preflight.headers()["access-control-allow-headers"], SENT.join(","));
+        assert_eq!(preflight.headers()["access-control-max-age"], "600");
+        assert_eq!(put.headers()["access-control-expose-headers"], "etag,retry-after");
     }
 
     #[test]

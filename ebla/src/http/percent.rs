@@ -3,24 +3,16 @@
 //! Keys are any bytes, so nothing here is guessed: a `%` that begins no byte is an error, and what is decoded
 //! need not be UTF-8.
 
-use std::fmt::Write as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+
+/// All but the unreserved characters of RFC 3986.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// The bytes of a part of a path; none when a `%` begins no byte.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, after)) = rest.split_first() {
-        rest = after;
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let [high, low, ..] = after else { return None };
-        let digit = |byte: &u8| char::from(*byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-        bytes.push((digit(high)? << 4) | digit(low)?);
-        rest = &after[2..];
-    }
-    Some(bytes)
+    // The crate would keep a stray `%` as it is.
+    let is_byte = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    text.split('%').skip(1).all(is_byte).then(|| percent_decode_str(text).collect())
 }
 
 /// The same for a part of a query, where browsers write a blank as `+`.
@@ -30,15 +22,7 @@ pub fn decode_query(text: &str) -> Option<Vec<u8>> {
 
 /// Bytes as a part of a path or a query.
 pub fn encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for byte in bytes {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(byte) {
-            text.push(char::from(*byte));
-        } else {
-            write!(text, "%{byte:02X}").expect("a string takes everything");
-        }
-    }
-    text
+    percent_encode(bytes, ENCODED).to_string()
 }
 
 #[cfg(test)]
@@ -60,7 +44,8 @@ mod tests {
     fn a_blank_is_a_plus_in_queries_only() {
         assert_eq!(decode_query("a+b%2B").as_deref(), Some(&b"a b+"[..]));
         assert_eq!(decode("a+b%2b").as_deref(), Some(&b"a+b+"[..]));
-        for wrong in ["%", "%4", "%4g", "100%", "%+1"] {
+        assert_eq!(encode(b"a-._~ /\xff"), "a-._~%20%2F%FF");
+        for wrong in ["%", "%4", "%4g", "100%", "%+1", "%%41", "%4%41", "%é"] {
             assert_eq!(decode(wrong), None, "{wrong}");
         }
     }

@@ -1,4 +1,6 @@
 //! The query of an address, behind the `?`: fields with names, each at most once, and no unknown ones.
+//!
+//! Values are keys, so they are bytes. `form_urlencoded` would replace those that are not UTF-8.
 
 use super::limits::QUERY_FIELDS_MAX;
 use super::percent::decode_query;

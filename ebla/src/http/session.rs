@@ -4,10 +4,11 @@
 use super::answers::Answer;
 use super::api::Call;
 use super::trouble::Trouble;
-use axum::http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
+use axum::http::header::{AUTHORIZATION, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::IntoResponse as _;
 use ebla_client::Reason;
+use headers::{Authorization, Cookie, HeaderMapExt as _};
 
 /// Name of the cookie.
 const NAME: &str = "ebla_token";
@@ -31,12 +32,10 @@ pub fn show_cookie(headers: &mut HeaderMap) {
     if headers.contains_key(AUTHORIZATION) {
         return;
     }
-    let cookies = headers.get_all(COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
-    let mut cookies = cookies.flat_map(|cookies| cookies.split(';'));
-    let token = cookies.find_map(|cookie| cookie.trim().strip_prefix(NAME)?.strip_prefix('='));
-    let shown = token.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
-    if let Some(shown) = shown {
-        headers.insert(AUTHORIZATION, shown);
+    let bearer =
+        headers.typed_get::<Cookie>().and_then(|cookies| Authorization::bearer(cookies.get(NAME)?).ok());
+    if let Some(bearer) = bearer {
+        headers.typed_insert(bearer);
     }
 }
 
@@ -81,6 +80,7 @@ fn keep(token: &str, more: &str) -> Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use axum::http::header::COOKIE;
 
     #[test]
     fn a_browser_shows_the_token_that_it_keeps() {
@@ -88,7 +88,7 @@ mod tests {
         headers.insert(AUTHORIZATION, HeaderValue::from_static("Bearer ebla_1"));
         let kept = remember(&headers, false).unwrap().headers()[SET_COOKIE].to_str().unwrap().to_owned();
         assert!(kept.contains("HttpOnly") && kept.contains("SameSite=Strict") && kept.contains("Secure"));
-        let cookie = format!("theme=dark; {}", kept.split(';').next().unwrap());
+        let cookie = format!("theme=dark; {NAME}_old=0; {}", kept.split(';').next().unwrap());
         let mut headers = HeaderMap::new();
         headers.insert(COOKIE, HeaderValue::try_from(cookie).unwrap());
         show_cookie(&mut headers);
