@@ -48,7 +48,7 @@ impl Capacity {
     /// When it is longer, is cut off, or there is no space now.
     pub async fn take(&self, body: Body, bytes_max: usize) -> Result<Taken, Trouble> {
         let too_long = || {
-            let hint = format!("the body is above the limit of {bytes_max} bytes: send less at once");
+            let hint = format!("the request body exceeds the limit of {bytes_max} bytes: send less at once");
             Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::BadRequest, hint)
         };
         if body.size_hint().lower() > bytes_max as u64 {
@@ -58,12 +58,12 @@ impl Capacity {
         let (mut all, mut part) = (BytesMut::new(), None);
         loop {
             let next = timeout(BODY_TIMEOUT, chunks.next()).await.map_err(|_| {
-                let hint = "the rest of the body did not come: send the request again";
+                let hint = "timed out reading the request body: send the request again";
                 Trouble::new(StatusCode::REQUEST_TIMEOUT, Reason::TimedOut, hint)
             })?;
             let Some(chunk) = next else { break };
             let chunk = chunk.map_err(|error| {
-                let hint = format!("cannot read the body: {error}");
+                let hint = format!("cannot read the request body: {error}");
                 Trouble::new(status_of(kind_of(&error)), Reason::BadRequest, hint)
             })?;
             if all.len() + chunk.len() > bytes_max {
@@ -129,7 +129,8 @@ struct Gunzip {
 impl Gunzip {
     async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         let damaged = |error: io::Error| {
-            let hint = format!("invalid gzip data ({error}): send it whole, or leave out Content-Encoding");
+            let hint =
+                format!("invalid gzip data ({error}): send the complete stream, or omit Content-Encoding");
             io::Error::new(ErrorKind::InvalidData, hint)
         };
         while self.decoder.get_ref().is_empty() {
@@ -137,7 +138,7 @@ impl Gunzip {
                 return Ok(None);
             }
             if self.read > 2 * self.written + GZIP_OVERHEAD_BYTES_MAX {
-                let hint = "its gzip stream is far longer than the data in it: compress it again";
+                let hint = "the gzip stream is much larger than its decompressed data: compress it again";
                 return Err(io::Error::new(ErrorKind::FileTooLarge, hint));
             }
             if !self.rest.is_empty() {

@@ -147,8 +147,8 @@ impl Conditions {
         let etag = response.headers().get(ETAG);
         let tag = etag.and_then(|tag| tag.to_str().ok()).map(opaque);
         if !self.is_expected(tag) {
-            let hint = "this is not the version that If-Match or If-Unmodified-Since asks for: read it \
-                without the header";
+            let hint = "the current version does not satisfy If-Match or If-Unmodified-Since: read it without \
+                the header";
             return Err(Trouble::new(StatusCode::PRECONDITION_FAILED, Reason::ConditionFailed, hint));
         }
         if self.is_known(tag) {

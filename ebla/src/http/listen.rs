@@ -167,12 +167,11 @@ fn refusal(bare: &[u8]) -> Bytes {
     let status = bare.get(9..12).and_then(|digits| StatusCode::from_bytes(digits).ok());
     let status = status.unwrap_or(StatusCode::BAD_REQUEST);
     let hint = match status {
-        StatusCode::URI_TOO_LONG => "the address is too long: send less in it",
-        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => "the headers are too many or too long: send fewer",
-        _ => {
-            "the request cannot be read: write a byte of the address that is not UTF-8 as % and two \
-             hexadecimal digits, such as %FF"
+        StatusCode::URI_TOO_LONG => "the URL is too long: shorten it",
+        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
+            "the request headers are too large: send fewer or shorter ones"
         }
+        _ => "malformed HTTP request: percent-encode bytes of the URL that are not UTF-8, for example as %FF",
     };
     let body = Trouble::new(status, Reason::BadRequest, hint).object().to_string();
     let head = format!(
@@ -274,7 +273,7 @@ mod tests {
         let many = [&b"GET / HTTP/1.1\r\n"[..], &b"a: b\r\n".repeat(200)[..], &b"\r\n"[..]].concat();
         for (request, status, hint) in [
             (&b"GET /v1/tables/t/rows/\xff HTTP/1.1\r\n\r\n"[..], 400, "not UTF-8"),
-            (&long[..], 414, "address"),
+            (&long[..], 414, "URL"),
             (&many[..], 431, "headers"),
         ] {
             let mut stream = TcpStream::connect(address).await.unwrap();

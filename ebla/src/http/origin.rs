@@ -87,8 +87,7 @@ impl Origins {
         if self.allowed.iter().any(|allowed| allowed == text) {
             return Ok(Some(origin.clone()));
         }
-        let hint =
-            format!("web pages of {text} may not call this server: start it with --http-origins {text}");
+        let hint = format!("the origin {text} is not allowed: start the server with --http-origins {text}");
         Err(Trouble::new(StatusCode::FORBIDDEN, Reason::PermissionDenied, hint))
     }
 
@@ -106,8 +105,8 @@ impl Origins {
             return Ok(());
         }
         let hint = format!(
-            "{name:?} may be a name that a web page gave this server: use its IP address, or start it with \
-             --http-origins http://{host}"
+            "the host name {name:?} is refused to prevent DNS rebinding: use the IP address, or start the \
+             server with --http-origins http://{host}"
         );
         Err(Trouble::new(StatusCode::MISDIRECTED_REQUEST, Reason::PermissionDenied, hint))
     }

@@ -20,18 +20,19 @@ impl Query {
         let mut fields: Vec<(String, Bytes)> = Vec::new();
         for field in text.split('&').filter(|field| !field.is_empty()) {
             if fields.len() == QUERY_FIELDS_MAX {
-                let hint = "there are too many fields behind the `?`: see /v1/openapi.json, or docs/http.md";
+                let hint = "too many query parameters: see /v1/openapi.json, or docs/http.md";
                 return Err(Trouble::bad_request(hint));
             }
             let (name, value) = field.split_once('=').unwrap_or((field, ""));
             let name = decode_query(name).and_then(|name| String::from_utf8(name).ok());
             let (Some(name), Some(value)) = (name, decode_query(value)) else {
-                let hint =
-                    "a field behind the `?` is malformed: write a byte as % and two digits, and % as %25";
+                let hint = "invalid percent-encoding in the query string: write a byte as %XX, and % as %25";
                 return Err(Trouble::bad_request(hint));
             };
             if fields.iter().any(|(known, _)| *known == name) {
-                return Err(Trouble::bad_request(format!("the field {name:?} appears twice: give it once")));
+                return Err(Trouble::bad_request(format!(
+                    "the query parameter {name:?} appears twice: give it once"
+                )));
             }
             fields.push((name, value.into()));
         }
@@ -52,7 +53,7 @@ impl Query {
         let Some(bytes) = self.take_bytes(name) else { return Ok(None) };
         let text = String::from_utf8(bytes.into());
         text.map(Some)
-            .map_err(|_| Trouble::bad_request(format!("the field {name:?} is not UTF-8: give a text")))
+            .map_err(|_| Trouble::bad_request(format!("the query parameter {name:?} is not valid UTF-8")))
     }
 
     /// A field as the command line reads the flag of its name.
@@ -65,7 +66,9 @@ impl Query {
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Result<Option<T>, Trouble> {
         let Some(text) = self.take_text(name)? else { return Ok(None) };
-        parse(&text).map(Some).map_err(|why| Trouble::bad_request(format!("the field {name:?}: {why}")))
+        parse(&text)
+            .map(Some)
+            .map_err(|why| Trouble::bad_request(format!("invalid query parameter {name:?}: {why}")))
     }
 
     /// A field that is on or off; off when it is missing.
@@ -89,7 +92,7 @@ impl Query {
         match self.0.first() {
             None => Ok(()),
             Some((name, _)) => {
-                let hint = format!("there is no field {name:?} here: see /v1/openapi.json, or docs/http.md");
+                let hint = format!("unknown query parameter {name:?}: see /v1/openapi.json, or docs/http.md");
                 Err(Trouble::bad_request(hint))
             }
         }

@@ -58,7 +58,7 @@ pub fn close(call: Call) -> Answer {
 }
 
 fn remember(headers: &HeaderMap, is_plain: bool) -> Answer {
-    let hint = "there is no token to keep: send the header `authorization: Bearer TOKEN`";
+    let hint = "the request has no access token: send the header `authorization: Bearer TOKEN`";
     let missing = || Trouble::new(StatusCode::UNAUTHORIZED, Reason::Unauthenticated, hint);
     let token = token_of(headers).ok_or_else(missing)?;
     keep(token, if is_plain { "" } else { "; Secure" })
@@ -66,8 +66,7 @@ fn remember(headers: &HeaderMap, is_plain: bool) -> Answer {
 
 fn keep(token: &str, more: &str) -> Answer {
     let cookie = format!("{NAME}={token}; Path=/; HttpOnly; SameSite=Strict{more}");
-    let hint =
-        "the token has letters that no token has: give the whole line that `ebla token create` printed";
+    let hint = "the token has invalid characters: give the whole line that `ebla token create` printed";
     let refused = || Trouble::new(StatusCode::UNAUTHORIZED, Reason::Unauthenticated, hint);
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\",;\\".contains(&byte);
     if !token.bytes().all(is_plain) {
