@@ -19,19 +19,13 @@ pub(crate) async fn keep(path: PathBuf, mut addresses: watch::Receiver<Vec<Strin
         let to = path.clone();
         let written = tokio::task::spawn_blocking(move || write(&to, &text)).await;
         if let Ok(Err(error)) = written {
-            tracing::warn!(path = %path.display(), %error, "cannot write down the addresses of the cluster");
+            tracing::warn!(path = %path.display(), %error, "cannot save the addresses of the cluster");
         }
     }
 }
 
 fn write(path: &Path, text: &str) -> io::Result<()> {
-    let beside = beside(path);
-    let written = fs::write(&beside, text).and_then(|()| fs::rename(&beside, path));
-    if written.is_err() {
-        // It may not even be there.
-        let _ = fs::remove_file(&beside);
-    }
-    written
+    ebla_durable::replace_through(&beside(path), path, text.as_bytes())
 }
 
 /// Where a new content waits until it is whole: several clients may share a file.

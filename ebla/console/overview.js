@@ -4,13 +4,17 @@ import { get } from '/console/api.js'
 import { chart } from '/console/chart.js'
 import { follow, verdict } from '/console/cluster.js'
 import { make, panel, quiet, repeat, show, table } from '/console/dom.js'
-import { busiest, heatMap, keysOf, newest } from '/console/heatmap.js'
+import { busiest, heatMap, keysOf, loadHistory, newest } from '/console/heatmap.js'
 import { jobsTable } from '/console/jobs.js'
 import { lastBackups } from '/console/backups.js'
 import { adviceOf } from '/console/runbook.js'
+import { DUTIES } from '/console/servers.js'
 import { bytes, count, duration, latency, percent, sentence, some } from '/console/words.js'
 
 export const title = 'Overview'
+
+/** A load average above this many tasks per CPU is high. */
+const HIGH_LOAD = 2
 
 export function open(place) {
   const [sentence, facts, alarms] = [make('h1', {}), make('p', { class: 'facts' }), make('div', { class: 'alarms' })]
@@ -21,8 +25,8 @@ export function open(place) {
   })
   show(place,
     make('section', { class: 'verdict', 'aria-label': 'State' }, sentence, facts, alarms),
-    make('div', { class: 'two' }, panel('Load of the last hour', load, map.element), charts),
-    make('div', { class: 'two' }, panel('Servers', servers), make('div', { class: 'stack' }, panel('Jobs under way', jobs), panel('Last backups', saved))))
+    make('div', { class: 'two' }, panel('Load by key range', load, map.element), charts),
+    make('div', { class: 'two' }, panel('Servers', servers), make('div', { class: 'stack' }, panel('Running jobs', jobs), panel('Last backups', saved))))
 
   let [known, history, processes] = [null, null, []]
   const showServers = () => known?.status && show(servers, serversOf(known.status, history, processes))
@@ -37,22 +41,23 @@ export function open(place) {
       show(facts, factsOf(state.status))
       show(alarms, await alarmsOf(state.status))
     }),
-    repeat(15, async () => {
-      history = await get('heat/history?by_minute=true').catch(() => history)
+    // A new cluster has little history, and each refresh adds much to it.
+    repeat(() => history?.times.length < 3 ? 3 : 15, async () => {
+      history = await loadHistory({ by_minute: true }).catch(() => history)
       if (!history) return
       map.set(history, 'requests')
       show(load, whereIsIt(history))
       show(charts, chartsOf(history))
       showServers()
     }),
-    repeat(60, async () => {
-      // Only some may know them.
+    repeat(() => processes.some(process => hostLoad(process)?.isHigh) ? 15 : 60, async () => {
+      // Not every token may list them.
       processes = await get('processes').catch(() => [])
       showServers()
     }),
     repeat(5, async () => {
       const running = await get('jobs?running=true').catch(() => [])
-      show(jobs, running.length ? jobsTable(running) : quiet('None.'))
+      show(jobs, running.length ? jobsTable(running) : quiet('No running jobs.'))
     }),
     repeat(300, async () => show(saved, await lastBackups().catch(error => quiet(error.message)))),
   ]
@@ -77,22 +82,22 @@ function whereIsIt(history) {
   const at = newest(history)
   const all = (history.reads_per_s[at] ?? 0) + (history.writes_per_s[at] ?? 0)
   const [first] = busiest(history, at)
-  if (!first || all < 0.5) return 'There are next to no requests now.'
-  const now = `${count(all)} requests a second now`
+  if (!history.ranges.length) return ''
+  if (!first || all < 0.5) return 'The cluster is idle.'
+  const now = `${count(all)} requests/s`
   if (first.part < 0.2) return `${now}, spread over many keys.`
-  return [`${now}. `, make('b', {}, percent(first.part)), ' of them are for ', make('b', {}, first.range.table), ' ', make('span', { class: 'key' }, keysOf(first.range)), '.']
+  return [`${now}. `, make('b', {}, percent(first.part)), ' go to ', make('b', {}, first.range.table), ' ', make('span', { class: 'key' }, keysOf(first.range)), '.']
 }
 
 function chartsOf(history) {
-  const rate = value => value === null ? '–' : count(value)
   return [
-    panel('Requests a second', chart('Requests a second', history.times, [
+    panel('Throughput', chart('Throughput', history, [
       { name: 'reads', values: history.reads_per_s, kind: 'first' },
       { name: 'writes', values: history.writes_per_s, kind: 'second' },
-    ], rate)),
-    panel('Latency', chart('Latency', history.times, [
-      { name: 'slowest of 100 writes', values: history.write_us.p99, kind: 'second' },
-      { name: 'slowest of 100 reads that go to disk', values: history.read_us.p99, kind: 'first' },
+    ], rate => `${count(rate)}/s`)),
+    panel('Latency, p99', chart('Latency, p99', history, [
+      { name: 'uncached reads', values: history.read_us.p99, kind: 'first' },
+      { name: 'writes', values: history.write_us.p99, kind: 'second' },
     ], latency)),
   ]
 }
@@ -105,32 +110,53 @@ function serversOf({ servers, masters, members = [] }, history, processes) {
   const processOf = ({ address }) => processes.find(({ servers }) => servers.includes(address)) ?? {}
   const version = one => processOf(one).version ?? '–'
   const used = server => server.disk_bytes ? 1 - server.disk_bytes_free / server.disk_bytes : null
-  const disk = server => bar(used(server), used(server) === null ? '–' : [percent(used(server)), make('span', { class: 'wide' }, ` of ${bytes(server.disk_bytes)}`)], used(server) > 0.9 ? 'bad' : '')
-  // The first number is the load of the last minute: how many tasks run or wait for a processor.
-  const tasks = ({ load, processors }) => load ? parseFloat(load) / processors : null
-  const machine = master => {
-    const each = tasks(processOf(master))
-    if (each === null) return bar(null, '–')
-    return each > 2 ? bar(1, 'overloaded', 'bad') : bar(Math.min(1, each), `${percent(Math.min(1, each))} busy`)
+  const disk = server => bar(used(server), used(server) === null ? '–' : [percent(used(server)), make('span', { class: 'wide' }, ` of ${bytes(server.disk_bytes)}`)], used(server) > 0.9 ? 'warn' : '')
+  const load = one => {
+    const host = hostLoad(processOf(one))
+    return host ? make('span', { class: host.isHigh && 'state warn' }, host.text) : '–'
   }
   const state = (word, mood) => make('span', { class: `state ${mood}` }, word)
   return [
     table('Tablet servers', [
-      ['Server', server => [make('b', {}, `s${server.id}`), ' ', make('span', { class: 'soft' }, server.address)]],
-      ['State', server => [state(server.state, server.state === 'up' ? 'good' : server.state === 'draining' ? 'warn' : 'bad'), server.duty !== 'serves' && ` ${server.duty}`, server.state !== 'up' && server.silent_ms > 2_000 && ` for ${duration(server.silent_ms)}`]],
+      ['Server', server => [make('b', {}, `s${server.id}`), ' ', make('span', { class: 'soft wide' }, server.address)]],
+      ['State', server => [state(server.state, server.state === 'up' ? 'good' : server.state === 'draining' ? 'warn' : 'bad'), server.duty !== 'serves' && `, ${DUTIES[server.duty]}`, server.state !== 'up' && server.silent_ms > 2_000 && ` for ${duration(server.silent_ms)}`]],
       ['Requests/s', server => bar(loadOf(server.id) === null ? null : loadOf(server.id) / most, loadOf(server.id) === null ? '–' : count(loadOf(server.id)))],
-      ['Disk', disk],
-      ['Leads', server => `${count(server.leaders)} of ${count(server.tablets)}`, 'number'],
+      ['Disk used', disk],
+      ['Leaders', server => `${count(server.leaders)} of ${count(server.tablets)}`, 'number'],
+      ['Load average', load, 'number wide'],
       ['Version', version, 'number wide'],
     ], servers),
     table('Masters', [
-      ['Master', master => [make('b', {}, `m${master.id}`), ' ', make('span', { class: 'soft' }, master.address)]],
-      ['Role', master => master.leader ? state('leads', 'good') : member('master', master.id)?.connected === false ? state('silent', 'bad') : 'follows'],
-      ['Machine', machine],
-      ['Disk', master => disk(processOf(master))],
+      ['Master', master => [make('b', {}, `m${master.id}`), ' ', make('span', { class: 'soft wide' }, master.address)]],
+      ['Role', master => master.leader ? state('leader', 'good') : member('master', master.id)?.connected === false ? state('unreachable', 'bad') : 'follower'],
+      ['Disk used', master => disk(processOf(master))],
+      ['Load average', load, 'number'],
       ['Version', version, 'number wide'],
     ], masters),
+    loadAdvice([['m', masters], ['s', servers]].flatMap(([kind, all]) => all.filter(one => hostLoad(processOf(one))?.isHigh).map(one => `${kind}${one.id}`))),
   ]
+}
+
+/**
+ * The one-minute load average of the host of a process; null if the process does not report it.
+ * @param {{ load?: string | null, processors?: number | null }} process An item of `GET /v1/processes`.
+ * @returns {{ text: string, isHigh: boolean } | null}
+ */
+function hostLoad({ load, processors }) {
+  const average = parseFloat(load)
+  if (Number.isNaN(average) || !processors) return null
+  return { text: `${average.toFixed(1)} on ${some(processors, 'CPU')}`, isHigh: average > HIGH_LOAD * processors }
+}
+
+/**
+ * What a high load average means, and what to do. It is not a warning of the cluster, so the headline ignores it.
+ * @param {string[]} names The masters and servers on busy hosts.
+ * @returns {HTMLElement | false}
+ */
+function loadAdvice(names) {
+  return names.length > 0 && make('p', { class: 'hint warn' }, make('b', {}, `High load average on the host of ${names.join(', ')}. `),
+    'Requests may be slower. The figure counts every program on the host, so a build can raise it for a few minutes. If it stays high, run ',
+    make('code', {}, 'top'), ' there: stop other programs, or add CPUs or servers if Ebla is the cause.')
 }
 
 /** A number with a bar behind it. */
