@@ -16,7 +16,7 @@ use super::{
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
 use ebla_client::v1::ServerDuty;
 use ebla_client::{Admin, Client};
@@ -200,6 +200,7 @@ mod tests {
     use crate::http::load::Places;
     use crate::http::origin::Origins;
     use crate::http::{Pages, Shared};
+    use axum::http::StatusCode;
     use tokio::sync::Semaphore;
 
     /// How a process answers whose role has not started yet.
