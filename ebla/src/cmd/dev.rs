@@ -64,7 +64,7 @@ async fn run_plan(
         warn_if_open(cluster.master().address());
     }
     pages.set_gate(cluster.master().gate());
-    let url = door.serve(args, &plan.advertised(args)?, &protection, &pages)?;
+    let (web, url) = door.serve(args, &plan.advertised(args)?, &protection, &pages)?.unzip();
     let ended = {
         let running = async {
             if !cluster.until_ready().await {
@@ -81,8 +81,15 @@ async fn run_plan(
             () = signals.next() => Ok(()),
         }
     };
+    // Requests in flight need the cluster.
+    let stopping = async {
+        if let Some(web) = web {
+            web.stop().await;
+        }
+        cluster.stop().await
+    };
     tokio::select! {
-        stopped = cluster.stop() => ended.and(stopped)?,
+        stopped = stopping => ended.and(stopped)?,
         () = signals.next() => anyhow::bail!("a second signal ended the process at once"),
     }
     Ok(ExitCode::SUCCESS)

@@ -36,14 +36,14 @@ impl Door {
         Ok(Self { listener: None })
     }
 
-    /// Serves the cluster by HTTP, and gives the URL; none without a port. `plan` has the advertised addresses.
+    /// Serves the cluster by HTTP, and gives the server with its URL; none without a port. `plan` has the advertised addresses.
     pub fn serve(
         self,
         args: &Dev,
         plan: &Plan,
         protection: &Protection,
         pages: &Pages,
-    ) -> anyhow::Result<Option<String>> {
+    ) -> anyhow::Result<Option<(http::Server, String)>> {
         let Some(listener) = self.listener else { return Ok(None) };
         let address = listener.local_addr()?;
         let endpoints = plan.masters.iter().chain(&plan.servers).cloned().collect();
@@ -53,7 +53,7 @@ impl Door {
         if tls.is_none() {
             warn_if_open(address);
         }
-        http::start(listener, pages.clone(), Settings { endpoints, tls, origins, zone: None })?;
+        let server = http::start(listener, pages.clone(), Settings { endpoints, tls, origins, zone: None })?;
         let bound = address.to_string();
         let address = match (&args.web.http_advertise, &args.advertise) {
             (Some(advertised), _) => advertised.of(&bound),
@@ -62,7 +62,7 @@ impl Door {
             }
             (None, _) => bound,
         };
-        Ok(Some(format!("{}://{address}", if is_encrypted { "https" } else { "http" })))
+        Ok(Some((server, format!("{}://{address}", if is_encrypted { "https" } else { "http" }))))
     }
 }
 

@@ -272,9 +272,10 @@ async fn run<R: Role>(
     if let Some(own) = http.endpoints.first() {
         warn_if_wildcard(own);
     }
-    if let Some(address) = address {
-        http::start(http::bind(address).await?, pages.clone(), http)?;
-    }
+    let web = match address {
+        Some(address) => Some(http::start(http::bind(address).await?, pages.clone(), http)?),
+        None => None,
+    };
     let role = tokio::select! {
         started = start => started.with_context(|| format!("the {} cannot start", R::NAME))?,
         () = signals.next() => return Ok(ExitCode::SUCCESS),
@@ -303,8 +304,16 @@ async fn run<R: Role>(
         return Err(error.context(Died(format!("the {}", R::NAME))));
     }
     tracing::info!("{} is stopping; a second signal ends it at once", R::NAME);
+    // Probes get answers while the role hands its work over. Requests in flight then end at other servers.
+    let stopping = async {
+        let stopped = role.stop().await;
+        if let Some(web) = web {
+            web.stop().await;
+        }
+        stopped
+    };
     tokio::select! {
-        stopped = role.stop() => stopped.with_context(|| format!("the {} did not stop cleanly", R::NAME))?,
+        stopped = stopping => stopped.with_context(|| format!("the {} did not stop cleanly", R::NAME))?,
         () = signals.next() => anyhow::bail!("a second signal ended the process at once"),
     }
     Ok(ExitCode::SUCCESS)
