@@ -209,3 +209,57 @@ async fn options_that_cannot_work_are_named_and_create_nothing() {
     }
     assert_eq!(fs::read_dir(place.path()).unwrap().count(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_feature_works_and_leaves_no_task_behind() {
+    let (dir, backups) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let db = open(dir.path()).await;
+    let (client, admin) = (db.client(), db.client().admin());
+    create(&client).await;
+    set(&client, "k", "v").await;
+    for (name, shape) in [("log", v1::TableShape::Log), ("crdt", v1::TableShape::Crdt)] {
+        let spec = Some(v1::TableSpec { shape: shape as i32, ..Default::default() });
+        admin
+            .create_table(v1::CreateTableRequest { name: name.to_owned(), spec, ..Default::default() })
+            .await
+            .unwrap();
+    }
+    client.add("crdt", "n", 1).await.unwrap().committed().unwrap();
+    let messages = vec![("key".into(), "message".into())];
+    client.append_all("log", "topic", messages, Default::default()).await.unwrap();
+    let mut consumer = client.consume("log", "topic", "group", Default::default()).unwrap();
+    let delivery = consumer.next().await.unwrap().unwrap();
+    let mut subscriber = client.subscriber().await.unwrap();
+    subscriber.join(["room"]).await.unwrap();
+    client.publish("room", "hello").await.unwrap();
+    assert!(matches!(subscriber.next().await.unwrap(), ebla_client::RoomEvent::Message(_)));
+    let url = format!("file://{}", backups.path().display());
+    let job = admin.create_backup(v1::CreateBackupRequest { url, ..Default::default() }).await.unwrap();
+    let job = admin.wait_for_job(job.id, Duration::from_secs(60)).await.unwrap();
+    assert_eq!(job.state(), v1::JobState::Done, "{job:?}");
+
+    db.close().await.unwrap();
+    assert_eq!(open_files(dir.path()), BTreeSet::new());
+    drop((delivery, consumer, subscriber, client, admin));
+    let (runtime, began) = (tokio::runtime::Handle::current().metrics(), Instant::now());
+    while runtime.num_alive_tasks() > 0 {
+        assert!(began.elapsed() < Duration::from_secs(30), "{} tasks are left", runtime.num_alive_tasks());
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Both have the same cluster id and the same stored addresses.
+#[tokio::test]
+async fn a_copy_of_a_directory_opens_beside_the_original() {
+    let place = tempfile::tempdir().unwrap();
+    let (a, b) = (place.path().join("a"), place.path().join("b"));
+    let db = open(&a).await;
+    create(&db.client()).await;
+    set(&db.client(), "k", "both").await;
+    db.close().await.unwrap();
+    assert!(std::process::Command::new("cp").arg("-r").args([&a, &b]).status().unwrap().success());
+    let (original, copy) = tokio::join!(open(&a), open(&b));
+    assert!(has(&copy.client(), "k", "both").await);
+    set(&copy.client(), "k", "copy").await;
+    assert!(has(&original.client(), "k", "both").await);
+}
