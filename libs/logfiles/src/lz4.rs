@@ -1,53 +1,29 @@
-//! Whether bytes are a block of LZ4 as the engine writes it: the decoded length (4 LE), then sequences of
-//! literals and copies. Nothing is decoded. A flipped bit in a batch's header can call plain entries
-//! compressed, and no checksum covers it.
+//! Whether bytes are an LZ4 block as the engine writes it: the decoded length (4 LE), then the block. A flipped
+//! bit in a batch's header can call plain entries compressed, and no checksum covers it.
 
-const LENGTH_BYTES: usize = 4;
-/// Shortest copy.
-const COPY_MIN: usize = 4;
-/// A length of this in a token continues in the bytes behind it.
-const LONGER: usize = 15;
+use lz4_flex::block::{DecompressError, decompress_into};
+
+/// The first buffer is this many times the size of the block. Most blocks fit into it.
+const RATIO_USUAL: usize = 8;
 
 /// Whether `bytes` decode to the length that they name.
 pub fn is_block(bytes: &[u8]) -> bool {
-    let Some((length, mut rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else { return false };
-    decoded_length(&mut rest) == Some(u32::from_le_bytes(*length) as usize)
+    decodes(bytes, &mut Vec::new())
 }
 
-fn decoded_length(rest: &mut &[u8]) -> Option<usize> {
-    let mut decoded = 0_usize;
+/// The length may be damaged, so it does not size the buffer. The buffer grows as the decoder fills it.
+fn decodes(bytes: &[u8], buffer: &mut Vec<u8>) -> bool {
+    let Some((length, block)) = bytes.split_first_chunk() else { return false };
+    let length = u32::from_le_bytes(*length) as usize;
+    let mut size = block.len().saturating_mul(RATIO_USUAL);
     loop {
-        let token = usize::from(take_byte(rest)?);
-        let literals = length(token >> 4, rest)?;
-        *rest = rest.get(literals..)?;
-        decoded = decoded.checked_add(literals)?;
-        // The last sequence has no copy.
-        if rest.is_empty() {
-            return Some(decoded);
+        buffer.resize(size.min(length), 0);
+        match decompress_into(block, buffer) {
+            Ok(decoded) => return decoded == length,
+            Err(DecompressError::OutputTooSmall { .. }) if size < length => size = size.saturating_mul(2),
+            Err(_) => return false,
         }
-        let back = usize::from(u16::from_le_bytes([take_byte(rest)?, take_byte(rest)?]));
-        if !(1..=decoded).contains(&back) {
-            return None;
-        }
-        decoded = decoded.checked_add(COPY_MIN + length(token & 0xF, rest)?)?;
     }
-}
-
-fn length(begun: usize, rest: &mut &[u8]) -> Option<usize> {
-    let mut length = begun;
-    let mut more = begun == LONGER;
-    while more {
-        let byte = take_byte(rest)?;
-        length = length.checked_add(usize::from(byte))?;
-        more = byte == u8::MAX;
-    }
-    Some(length)
-}
-
-fn take_byte(rest: &mut &[u8]) -> Option<u8> {
-    let (first, behind) = rest.split_first()?;
-    *rest = behind;
-    Some(*first)
 }
 
 #[cfg(test)]
@@ -62,6 +38,19 @@ mod tests {
         assert!(!is_block(&block(18)));
         for other in [&b""[..], &[0; 3], &[1; 1_000], &[0xFF; 100], &block(19)[..9]] {
             assert!(!is_block(other), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn the_buffer_follows_the_block_and_not_its_length() {
+        let mut block = lz4_flex::block::compress_prepend_size(&vec![7; 1 << 20]);
+        assert!(block.len() * RATIO_USUAL < 1 << 20 && is_block(&block));
+        for bit in 0..32 {
+            block[bit / 8] ^= 1 << (bit % 8);
+            let mut buffer = Vec::new();
+            assert!(!decodes(&block, &mut buffer), "bit {bit}");
+            assert!(buffer.len() <= 2 << 20, "bit {bit}: {} bytes", buffer.len());
+            block[bit / 8] ^= 1 << (bit % 8);
         }
     }
 }
