@@ -1,7 +1,8 @@
 //! Where backups lie.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use std::ffi::{OsStr, OsString};
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
@@ -47,6 +48,19 @@ const HINT: &str =
 
 /// How credentials are given instead.
 const NO_CREDENTIALS: &str = "the URL of a backup must not hold credentials, as it is stored and shown: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE";
+
+/// The bytes that are written as `%XX`.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b':')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b'=')
+    .remove(b'@');
 
 impl Location {
     /// Reads a URL.
@@ -161,36 +175,18 @@ fn text(encoded: &str) -> Result<String, BadLocation> {
         .map_err(|_| bad("an S3 URL must be UTF-8, including its parts escaped with %"))
 }
 
-/// Undoes `%XX`.
+/// Undoes `%XX`. Any other `%` is refused, because it is probably a typing error.
 fn decode(encoded: &str) -> Result<Vec<u8>, BadLocation> {
-    let mut out = Vec::with_capacity(encoded.len());
-    let mut rest = encoded.as_bytes();
-    while let Some((&byte, after)) = rest.split_first() {
-        rest = after;
-        if byte != b'%' {
-            out.push(byte);
-            continue;
-        }
-        let digits = after.split_at_checked(2).and_then(|(digits, _)| std::str::from_utf8(digits).ok());
-        let decoded = digits.and_then(crate::hex::from_hex);
-        let decoded =
-            decoded.ok_or_else(|| bad("a URL has a % without two hexadecimal digits: write %25"))?;
-        out.extend(decoded);
-        rest = &after[2..];
+    let is_escape = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !encoded.split('%').skip(1).all(is_escape) {
+        return Err(bad("a URL has a % without two hexadecimal digits: write %25"));
     }
-    Ok(out)
+    Ok(percent_decode_str(encoded).collect())
 }
 
 /// Writes bytes so that [`decode`] gives them back and no mark of a URL stands among them.
 fn encode(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    for byte in bytes {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => f.write_char(char::from(*byte))?,
-            _ if b"/-._~:+,=@".contains(byte) => f.write_char(char::from(*byte))?,
-            _ => write!(f, "%{byte:02X}")?,
-        }
-    }
-    Ok(())
+    write!(f, "{}", percent_encode(bytes, ESCAPED))
 }
 
 impl fmt::Display for Location {
@@ -242,6 +238,7 @@ mod tests {
         assert_eq!(parse("file:///a//b/"), Location::Directory("/a/b".into()));
         assert_eq!(parse("file:///a%20b"), Location::Directory("/a b".into()));
         assert_eq!(parse("file:///a%3Fb"), Location::Directory("/a?b".into()));
+        assert_eq!(parse("file:///-._~:+,=@%ff%25ä*").to_string(), "file:///-._~:+,=@%FF%25%C3%A4%2A");
         assert!(Location::parse("file:///a?endpoint=b").is_err());
         let bucket = |name: &str, prefix: &str| Bucket {
             name: name.to_owned(),
@@ -279,6 +276,9 @@ mod tests {
             "s3://b?what=1",
             "https://b/x",
             "file:///a%2",
+            "file:///a%%20",
+            "file:///a%+1",
+            "s3://b/%ff",
             "s3://b?path-style=maybe",
         ] {
             assert!(Location::parse(url).is_err(), "{url}");
