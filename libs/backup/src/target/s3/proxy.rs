@@ -2,13 +2,16 @@
 //!
 //! The rules are those of curl: the lower case wins, and loopback addresses are no exception. No message
 //! shows the value of a variable, because it may hold a password.
+//!
+//! The matcher of hyper-util compares hosts with `no_proxy`. It does not read the proxy's URL, because it
+//! ignores a wrong one and connects directly.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Uri;
 use hyper::header::HeaderValue;
+use hyper_util::client::proxy::matcher::Matcher;
 use percent_encoding::percent_decode_str;
-use std::net::IpAddr;
 
 /// A proxy is set wrongly or refuses a request. Another try would not help.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -77,7 +80,7 @@ fn basic(credentials: &str) -> Result<HeaderValue, hyper::header::InvalidHeaderV
 pub(super) struct Proxies {
     http: Option<Result<Proxy, ProxyRefusal>>,
     https: Option<Result<Proxy, ProxyRefusal>>,
-    /// The list of `no_proxy`, in lower case.
+    /// The list of `no_proxy`.
     exceptions: String,
 }
 
@@ -91,7 +94,7 @@ impl Proxies {
         Self {
             http: proxy(["http_proxy", "HTTP_PROXY"]),
             https: proxy(["https_proxy", "HTTPS_PROXY"]),
-            exceptions: first(["no_proxy", "NO_PROXY"]).unwrap_or_default().1.to_ascii_lowercase(),
+            exceptions: first(["no_proxy", "NO_PROXY"]).unwrap_or_default().1,
         }
     }
 
@@ -109,12 +112,19 @@ impl Proxies {
     /// The proxy for a request; none for a direct connection.
     pub(super) fn of(&self, to: &Uri) -> Result<Option<&Proxy>, ProxyRefusal> {
         let Some(proxy) = (if is_tls(to) { &self.https } else { &self.http }) else { return Ok(None) };
-        let host = to.host().unwrap_or_default().to_ascii_lowercase();
-        let mut entries = self.exceptions.split(',').flat_map(str::split_whitespace);
-        if entries.any(|entry| covers(entry, bare(&host), port_of(to))) {
+        if self.is_exception(to) {
             return Ok(None);
         }
         proxy.as_ref().map(Some).map_err(Clone::clone)
+    }
+
+    /// Whether `no_proxy` covers the host and the port of a request.
+    fn is_exception(&self, to: &Uri) -> bool {
+        let entries = self.exceptions.split(',').flat_map(str::split_whitespace);
+        let hosts: Vec<String> = entries.filter_map(|entry| hosts_of(entry, port_of(to))).collect();
+        let matcher = Matcher::builder().all("http://proxy").no(hosts.join(",")).build();
+        let host = format!("http://{}", to.host().unwrap_or_default().trim_matches('.'));
+        host.parse().is_ok_and(|host| matcher.intercept(&host).is_none())
     }
 }
 
@@ -126,47 +136,20 @@ pub(super) fn port_of(uri: &Uri) -> u16 {
     uri.port_u16().unwrap_or(if is_tls(uri) { 443 } else { 80 })
 }
 
-/// A host without the brackets of IPv6 and without outer dots.
-fn bare(host: &str) -> &str {
-    host.trim_matches(['[', ']', '.'])
-}
-
-/// Whether an entry of `no_proxy` covers a host: `*`, a network, or an address or domain with an optional
-/// port.
-fn covers(entry: &str, host: &str, port: u16) -> bool {
-    let address = host.parse::<IpAddr>().ok();
-    if let Some((network, bits)) = entry.split_once('/') {
-        let (Some(address), Ok(network), Ok(bits)) = (address, bare(network).parse(), bits.parse()) else {
-            return false;
-        };
-        return is_in_network(address, network, bits);
-    }
+/// An entry of `no_proxy` in the syntax of the matcher; none if it names another port. The matcher knows no
+/// ports, brackets or `*.`, and its `*` covers no addresses.
+fn hosts_of(entry: &str, port: u16) -> Option<String> {
     let name = match entry.rsplit_once(':') {
         // Without brackets, the last colon of an IPv6 address does not begin a port.
         Some((name, wanted)) if name.ends_with(']') || !name.contains(':') => {
-            if wanted.parse() != Ok(port) {
-                return false;
-            }
-            name
+            (wanted.parse() == Ok(port)).then_some(name)?
         }
         Some(_) | None => entry,
     };
     if name == "*" {
-        return true;
+        return Some("*,0.0.0.0/0,::/0".to_owned());
     }
-    let name = bare(name.strip_prefix("*.").unwrap_or(name));
-    match address {
-        Some(address) => name.parse() == Ok(address),
-        None => host.strip_suffix(name).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')),
-    }
-}
-
-fn is_in_network(address: IpAddr, network: IpAddr, bits: u32) -> bool {
-    match (address, network) {
-        (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros() >= bits,
-        (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros() >= bits,
-        (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
-    }
+    Some(name.strip_prefix("*.").unwrap_or(name).trim_matches('.').replace(['[', ']'], ""))
 }
 
 #[cfg(test)]
@@ -201,6 +184,8 @@ mod tests {
     fn no_proxy_names_domains_addresses_networks_and_ports() {
         let cases = [
             ("*", "10.1.2.3", true),
+            ("*", "[::1]", true),
+            ("*:9000", "minio", false),
             ("other, Corp.Test", "bucket.s3.corp.test", true),
             (".corp.test", "corp.test", true),
             ("*.corp.test", "S3.corp.test.", true),
