@@ -93,6 +93,51 @@ pub struct Node {
     pub extensions: Extensions,
 }
 
+// The compiler would derive both traits, but it repeats that proof over all types within `Node` for each method
+// of a gRPC service. That was much of the time to check this crate.
+// SAFETY: every field is `Send`, as the function below proves.
+unsafe impl Send for Node {}
+// SAFETY: every field is `Sync`, as the function below proves.
+unsafe impl Sync for Node {}
+
+/// Compiles only if every field of [`Node`] is `Send` and `Sync`. The pattern must name all fields: no `..`, no `_`.
+#[deny(unused_variables)]
+const _: fn(Node) = |node| {
+    fn is_send_and_sync(_: impl Send + Sync) {}
+    let Node {
+        access,
+        clock,
+        directory,
+        routes,
+        reader,
+        memory,
+        floors,
+        retentions,
+        pins,
+        sequencer,
+        leases,
+        transport,
+        peers,
+        witness,
+        disk,
+        stopping,
+        has_replicas,
+        resumed_as,
+        cluster_version,
+        tokens,
+        meters,
+        slow,
+        heat,
+        keys,
+        journals,
+        extensions,
+    } = node;
+    is_send_and_sync((access, clock, directory, routes, reader, memory, floors));
+    is_send_and_sync((retentions, pins, sequencer, leases, transport, peers, witness));
+    is_send_and_sync((disk, stopping, has_replicas, resumed_as, cluster_version, tokens, meters));
+    is_send_and_sync((slow, heat, keys, journals, extensions));
+};
+
 /// A table of topics.
 #[derive(Clone)]
 pub struct LogTable {
