@@ -251,10 +251,12 @@ impl Node {
     }
 }
 
-/// `ebla dev` with its directory, for tests of what users see.
+/// `ebla dev` with its directory: the embedded cluster, for every test that needs no separate processes.
 pub struct Dev {
-    /// Its process.
+    /// Its process, with the address of the first master.
     pub node: Node,
+    /// Addresses of the tablet servers at the first start.
+    pub servers: Vec<String>,
     /// Holds the data directory; removed when dropped.
     pub place: TempDir,
 }
@@ -273,19 +275,56 @@ impl Dev {
     /// # Errors
     /// When it does not come up.
     pub fn start_in(environment: &[(&'static str, String)], more: &[&str]) -> Result<Self> {
+        Self::start_as(more, |mut node| {
+            node.environment = environment.to_vec();
+            node
+        })
+    }
+
+    /// One master and so many tablet servers. [`Node::metric`] gives the metrics of the whole process.
+    ///
+    /// # Errors
+    /// When it does not come up.
+    pub fn with_servers(count: usize) -> Result<Self> {
+        Self::start_as(&["--servers", &count.to_string()], |node| node.with_pages(&free_addresses(1)[0]))
+    }
+
+    /// One master and one tablet server that require tokens. [`Self::cli`] has the admin token.
+    ///
+    /// # Errors
+    /// When it does not come up.
+    pub fn start_asking() -> Result<Self> {
+        let mut dev = Self::start(&["--servers", "1", "--auth", "required"])?;
+        let secret = std::fs::read_to_string(dev.node.data_dir.join("admin.token"))?;
+        dev.node.environment.push(("EBLA_TOKEN", secret.trim().to_owned()));
+        Ok(dev)
+    }
+
+    /// The CLI, talking to the first master.
+    #[must_use]
+    pub fn cli(&self) -> Cli {
+        self.node.cli()
+    }
+
+    fn start_as(more: &[&str], prepare: impl Fn(Node) -> Node) -> Result<Self> {
         let place = tempfile::tempdir()?;
         for _ in 0..ATTEMPTS {
-            let mut node = Node::dev(place.path(), &free_addresses(1)[0], more);
-            node.environment = environment.to_vec();
+            let mut node = prepare(Node::dev(place.path(), &free_addresses(1)[0], more));
             node.start()?;
             match node.wait_for_ready_line() {
-                Ok(()) => return Ok(Self { node, place }),
+                Ok(()) => return Ok(Self { servers: planned_servers(&node.data_dir)?, node, place }),
                 Err(_) if port_was_taken(node.process()) => {}
                 Err(error) => return Err(error),
             }
         }
         bail!("somebody took the port {ATTEMPTS} times in a row")
     }
+}
+
+/// The addresses that `ebla dev` has chosen for its tablet servers.
+fn planned_servers(data_dir: &Path) -> Result<Vec<String>> {
+    let mut plan: serde_json::Value = serde_json::from_slice(&std::fs::read(data_dir.join("dev.json"))?)?;
+    serde_json::from_value(plan["servers"].take()).context("dev.json lists the tablet servers")
 }
 
 /// Whether a process ended because its port was not free any more.

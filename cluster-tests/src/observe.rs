@@ -1,9 +1,10 @@
 //! What a cluster of real processes says of itself, and waiting until it says what it should.
 //!
-//! Everything is asked through the CLI and its JSON, as an operator's script would.
+//! Everything is asked through the CLI and its JSON, as an operator's script would. What needs only a [`Cli`]
+//! serves [`Cluster`] and [`Dev`] alike.
 
-use crate::cli::exit;
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cli::{Cli, exit};
+use crate::cluster::{Cluster, Dev, Node, eventually};
 use anyhow::{Context as _, Result};
 use ebla_client::Client;
 use serde_json::Value as Json;
@@ -27,21 +28,11 @@ pub fn id_in(record: &Json) -> Result<u64> {
     record["id"].as_u64().with_context(|| format!("there is no id in {record}"))
 }
 
-impl Cluster {
-    /// A client of all processes.
-    ///
-    /// # Errors
-    /// When no server answers.
-    pub async fn connect(&self, timeout: Duration) -> Result<Client> {
-        let nodes = self.servers.iter().chain(&self.masters);
-        let endpoints: Vec<String> = nodes.map(|node| node.address.clone()).collect();
-        Ok(Client::builder().endpoints(endpoints).timeout(timeout).connect().await?)
-    }
-
+impl Cli {
     /// Every tablet; none when no master answers.
     #[must_use]
     pub fn tablets(&self) -> Vec<Json> {
-        self.cli().list(&["tablet", "list"]).unwrap_or_default()
+        self.list(&["tablet", "list"]).unwrap_or_default()
     }
 
     /// Ids of every tablet, in the order of their keys.
@@ -56,6 +47,83 @@ impl Cluster {
     /// When there is none, or no master answers.
     pub fn first_tablet(&self) -> Result<Json> {
         self.tablets().into_iter().next().context("there is a tablet")
+    }
+
+    /// Ids of all servers that the masters know.
+    ///
+    /// # Errors
+    /// When no master answers.
+    pub fn server_ids(&self) -> Result<Vec<u64>> {
+        self.list(&["server", "list"]).context("the servers are listed")?.iter().map(id_in).collect()
+    }
+
+    /// Whether every tablet serves with exactly `copies` copies, all in sync, none of them on the
+    /// servers of `without`.
+    #[must_use]
+    pub fn is_whole(&self, copies: usize, without: &[u64]) -> bool {
+        let is_whole = |tablet: &Json| {
+            let (replicas, in_sync) = (servers_in(tablet, "replicas"), servers_in(tablet, "in_sync"));
+            tablet["leader"].as_u64() > Some(0)
+                && tablet["state"] == "serving"
+                && (replicas.len(), in_sync.len()) == (copies, copies)
+                && without.iter().all(|server| !replicas.contains(server))
+        };
+        let tablets = self.tablets();
+        !tablets.is_empty() && tablets.iter().all(is_whole)
+    }
+
+    /// Waits until every tablet serves with exactly `copies` copies, all in sync, none of them
+    /// on the servers of `without`.
+    ///
+    /// # Errors
+    /// When that takes too long; the tablets are in the message.
+    pub fn wait_until_whole(&self, copies: usize, without: &[u64]) -> Result<Duration> {
+        let whole = || self.is_whole(copies, without);
+        eventually("every tablet serves with all its copies in sync", WHOLE_MAX, whole)
+            .with_context(|| format!("{:#?}", self.tablets()))
+    }
+}
+
+impl Dev {
+    /// A client of all roles.
+    ///
+    /// # Errors
+    /// When no server answers.
+    pub async fn connect(&self, timeout: Duration) -> Result<Client> {
+        let endpoints = self.servers.iter().chain([&self.node.address]);
+        Ok(Client::builder().endpoints(endpoints).timeout(timeout).connect().await?)
+    }
+}
+
+impl Cluster {
+    /// A client of all processes.
+    ///
+    /// # Errors
+    /// When no server answers.
+    pub async fn connect(&self, timeout: Duration) -> Result<Client> {
+        let nodes = self.servers.iter().chain(&self.masters);
+        let endpoints: Vec<String> = nodes.map(|node| node.address.clone()).collect();
+        Ok(Client::builder().endpoints(endpoints).timeout(timeout).connect().await?)
+    }
+
+    /// See [`Cli::tablets`].
+    #[must_use]
+    pub fn tablets(&self) -> Vec<Json> {
+        self.cli().tablets()
+    }
+
+    /// See [`Cli::tablet_ids`].
+    #[must_use]
+    pub fn tablet_ids(&self) -> Vec<u64> {
+        self.cli().tablet_ids()
+    }
+
+    /// See [`Cli::first_tablet`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn first_tablet(&self) -> Result<Json> {
+        self.cli().first_tablet()
     }
 
     /// The id of the server that is up at the address of the `at`th one.
@@ -120,30 +188,18 @@ impl Cluster {
         !tablets.is_empty() && tablets.iter().all(has)
     }
 
-    /// Whether every tablet serves with exactly `copies` copies, all in sync, none of them on the
-    /// servers of `without`.
+    /// See [`Cli::is_whole`].
     #[must_use]
     pub fn is_whole(&self, copies: usize, without: &[u64]) -> bool {
-        let is_whole = |tablet: &Json| {
-            let (replicas, in_sync) = (servers_in(tablet, "replicas"), servers_in(tablet, "in_sync"));
-            tablet["leader"].as_u64() > Some(0)
-                && tablet["state"] == "serving"
-                && (replicas.len(), in_sync.len()) == (copies, copies)
-                && without.iter().all(|server| !replicas.contains(server))
-        };
-        let tablets = self.tablets();
-        !tablets.is_empty() && tablets.iter().all(is_whole)
+        self.cli().is_whole(copies, without)
     }
 
-    /// Waits until every tablet serves with exactly `copies` copies, all in sync, none of them
-    /// on the servers of `without`.
+    /// See [`Cli::wait_until_whole`].
     ///
     /// # Errors
-    /// When that takes too long; the tablets are in the message.
+    /// As there.
     pub fn wait_until_whole(&self, copies: usize, without: &[u64]) -> Result<Duration> {
-        let whole = || self.is_whole(copies, without);
-        eventually("every tablet serves with all its copies in sync", WHOLE_MAX, whole)
-            .with_context(|| format!("{:#?}", self.tablets()))
+        self.cli().wait_until_whole(copies, without)
     }
 
     /// Lets the copies on `server` lead every tablet.

@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::{Buf as _, BufMut as _, Bytes};
 use ebla_client::{Client, Reason, Watch, WatchChange};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_proto::access::{CALLS, Call, Credential, Line, Needs};
 use ebla_proto::v1;
 use futures::StreamExt as _;
@@ -245,8 +245,8 @@ fn state(admin: &Cli) -> Json {
 
 #[test]
 fn a_token_for_one_table_gets_nothing_of_another() -> Result<()> {
-    let (cluster, runtime) = (Cluster::start_asking(SECRET, &[])?, Runtime::new()?);
-    let admin = cluster.cli();
+    let (dev, runtime) = (Dev::start_asking()?, Runtime::new()?);
+    let admin = dev.cli();
     let _ = admin.run(&["table", "create", TABLE, "--split-at", "secret-2"]).expect(exit::OK);
     let _ = admin.run(&["table", "create", "allowed"]).expect(exit::OK);
     for key in ["secret-1", "secret-3"] {
@@ -260,7 +260,7 @@ fn a_token_for_one_table_gets_nothing_of_another() -> Result<()> {
 
     let credential = Credential::new(&secret)?;
     let mut lines = Vec::new();
-    for address in [&cluster.masters[0].address, &cluster.servers[0].address] {
+    for address in [&dev.node.address, &dev.servers[0]] {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
         lines.push(credential.on(runtime.block_on(endpoint.connect())?));
     }
@@ -294,7 +294,7 @@ fn a_token_for_one_table_gets_nothing_of_another() -> Result<()> {
     assert_eq!(reasons(&answer)?, ["PERMISSION_DENIED"; 3], "each call of a frame is refused by itself");
 
     // The same token is good for its own table.
-    let own = cluster.cli().with_environment(&[("EBLA_TOKEN", secret)]);
+    let own = dev.cli().with_environment(&[("EBLA_TOKEN", secret)]);
     let _ = own.run(&["set", "allowed", "k", "v"]).expect(exit::OK);
     assert_eq!(own.run(&["get", "allowed", "k"]).expect(exit::OK).text(), "v\n");
     assert_eq!(own.json(&["range", "allowed"]).as_array().map(Vec::len), Some(1));

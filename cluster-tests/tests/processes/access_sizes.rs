@@ -4,18 +4,16 @@ use anyhow::{Context as _, Result, ensure};
 use ebla_client::Client;
 use ebla_cluster_tests::backups::fill;
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Dev, eventually};
 use ebla_proto::v1::GetSpreadsRequest;
 use ebla_proto::v1::series_service_client::SeriesServiceClient;
 use std::time::Duration;
 use tonic::{Code, Request};
 
-const SECRET: &str = "0123456789abcdef0123456789abcdef";
-
 #[test]
 fn sizes_need_a_right_to_all_keys() -> Result<()> {
-    let cluster = Cluster::start_asking(SECRET, &[])?;
-    let (admin, server) = (cluster.cli(), &cluster.servers[0].address);
+    let dev = Dev::start_asking()?;
+    let (admin, server) = (dev.cli(), &dev.servers[0]);
     let _ =
         admin.run(&["table", "create", "t", "--split-at", "00100", "--split-at", "00200"]).expect(exit::OK);
     let _ = admin.run(&["table", "create", "s", "--shape", "series"]).expect(exit::OK);
@@ -27,9 +25,8 @@ fn sizes_need_a_right_to_all_keys() -> Result<()> {
     // The prefix covers the first tablet in part.
     let (part, whole) =
         (token("part", "read,write,operate t/0000", "read s/a")?, token("whole", "read t", "write s")?);
-    let cli = |secret: &str| {
-        Cli::new(&cluster.master_endpoints()).with_environment(&[("EBLA_TOKEN", secret.to_owned())])
-    };
+    let cli =
+        |secret: &str| Cli::new(&dev.node.address).with_environment(&[("EBLA_TOKEN", secret.to_owned())]);
     let is_counted = || cli(&whole).json(&["table", "describe", "t"])["rows_estimate"].as_u64() > Some(250);
     eventually("a token for the table learns its size", Duration::from_secs(60), is_counted)?;
 

@@ -1,9 +1,9 @@
 //! A table whose every copy takes writes: one server is cut off from all others and from the masters, both
 //! sides write, and when they meet again all copies are equal.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -27,17 +27,21 @@ fn near(cluster: &Cluster, server: usize) -> Cli {
     cluster.servers[server].cli().with_environment(&[zone])
 }
 
-/// Keys and values as a client in the zone of a server sees them; none while there is no answer.
-fn rows(cluster: &Cluster, server: usize) -> Option<Value> {
-    let shown = near(cluster, server).run(&["range", "carts", "-o", "jsonl"]);
+/// Keys and values as a client sees them; none while there is no answer.
+fn rows(cli: &Cli) -> Option<Value> {
+    let shown = cli.run(&["range", "carts", "-o", "jsonl"]);
     let rows = (shown.code == exit::OK).then(|| shown.json_lines())?;
     Some(rows.iter().map(|row| json!([row["key"], row["value"]])).collect())
 }
 
+fn wait_for_rows(cli: &Cli, wanted: &Value) -> Result<()> {
+    let what = format!("it shows {wanted}, not {:?}", rows(cli));
+    eventually(&what, SOON, || rows(cli).as_ref() == Some(wanted)).map(drop)
+}
+
 fn wait_until_all_have(cluster: &Cluster, wanted: &Value) -> Result<()> {
     for server in 0..cluster.servers.len() {
-        let what = format!("server {} shows {wanted}, not {:?}", server + 1, rows(cluster, server));
-        eventually(&what, SOON, || rows(cluster, server).as_ref() == Some(wanted))?;
+        wait_for_rows(&near(cluster, server), wanted).with_context(|| format!("server {}", server + 1))?;
     }
     Ok(())
 }
@@ -100,7 +104,7 @@ fn both_sides_of_a_cut_write_and_agree_afterwards() -> Result<()> {
         away.run(&["set", "carts", "apple", "2", "--timeout", "2s"]).code == exit::OK
     })?;
     assert_eq!(away.json(&["add", "carts", "visits", "100"])["value"], 105);
-    assert_eq!(rows(&cluster, 2), Some(json!([["apple", "2"], ["pear", "1"], ["visits", 105]])));
+    assert_eq!(rows(&away), Some(json!([["apple", "2"], ["pear", "1"], ["visits", 105]])));
     let described = away.json(&["tablet", "describe", &tablet, "--timeout", "1s"]);
     assert!(described["unfolded"][0]["writes"].as_u64() >= Some(2), "no master is needed: {described}");
     let _ = away.run(&["set", "carts", "soon", "gone", "--ttl", "1s"]).expect(exit::OK);
@@ -174,12 +178,12 @@ fn tablets_become_one_while_every_copy_counts() -> Result<()> {
 
 #[test]
 fn tablets_are_merged_soon_after_a_copy_was_moved() -> Result<()> {
-    let mut cluster = start()?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(3)?;
+    let cli = dev.cli();
     let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     let create = ["table", "create", "carts", "--shape", "crdt", "--replicas", "1", "--split-at", "m"];
     let _ = cli.run(&create).expect(exit::OK);
-    cluster.wait_until_serving()?;
+    cli.wait_until_whole(1, &[])?;
     let tablets = cli.list(&["tablet", "list"]).unwrap_or_default();
     let servers = cli.list(&["server", "list"]).unwrap_or_default();
     let is_free = |id: &&Value| tablets.iter().all(|tablet| tablet["replicas"][0] != **id);
@@ -193,7 +197,8 @@ fn tablets_are_merged_soon_after_a_copy_was_moved() -> Result<()> {
     eventually("the copies have handed over what they had", SOON, || {
         cli.run(&["tablet", "merge", &left, &right]).code == exit::OK
     })?;
-    wait_until_all_have(&cluster, &json!([["apples", 1], ["pears", 1]]))
+    let wanted = json!([["apples", 1], ["pears", 1]]);
+    dev.servers.iter().try_for_each(|server| wait_for_rows(&Cli::new(server), &wanted))
 }
 
 #[test]

@@ -11,7 +11,7 @@ use ebla_bucket::Bucket;
 use ebla_client::{AckLevel, Batch, Client, Hlc, Outcome, Row, Scan, Value, WriteOptions};
 use ebla_cluster_tests::backups::{json, rows, ts_of};
 use ebla_cluster_tests::cli::exit;
-use ebla_cluster_tests::cluster::Cluster;
+use ebla_cluster_tests::cluster::Dev;
 use ebla_cluster_tests::history::{History, Version};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
@@ -183,8 +183,8 @@ fn id_of(record: &Json) -> Result<&str> {
     record["id"].as_str().with_context(|| format!("there is no id in {record}"))
 }
 
-async fn split_somewhere(client: &Client, cluster: &Cluster) -> Result<()> {
-    for tablet in block_in_place(|| cluster.tablet_ids()) {
+async fn split_somewhere(client: &Client, dev: &Dev) -> Result<()> {
+    for tablet in block_in_place(|| dev.cli().tablet_ids()) {
         let Ok(keys) = client.admin().suggest_split(tablet, 2).await else { continue };
         if client.admin().split_tablet(tablet, keys).await.is_ok() {
             return Ok(());
@@ -194,8 +194,8 @@ async fn split_somewhere(client: &Client, cluster: &Cluster) -> Result<()> {
 }
 
 /// Makes the chain, each backup while tablets split.
-async fn back_up(cluster: &Cluster, client: &Client, to: &str, history: &mut History) -> Result<Vec<Json>> {
-    let cli = cluster.cli().with_patience(patience());
+async fn back_up(dev: &Dev, client: &Client, to: &str, history: &mut History) -> Result<Vec<Json>> {
+    let cli = dev.cli().with_patience(patience());
     let mut backups: Vec<Json> = Vec::new();
     for number in 0..BACKUPS {
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -208,7 +208,7 @@ async fn back_up(cluster: &Cluster, client: &Client, to: &str, history: &mut His
         let making = tokio::task::spawn_blocking(move || {
             cli.json(&args.iter().map(String::as_str).collect::<Vec<_>>())
         });
-        split_somewhere(client, cluster).await?;
+        split_somewhere(client, dev).await?;
         let made = making.await?;
         ensure!(made["state"] == "done" && made["bytes"].as_u64() > Some(0), "{made}");
         backups.push(made);
@@ -249,8 +249,8 @@ impl Made {
 
     /// Into another cluster, where everything continues.
     async fn check_elsewhere(&self, source: &Client, servers: usize, replicas: &str) -> Result<()> {
-        let cluster = Cluster::start_in(&self.environment, 1, servers)?;
-        let (cli, client) = (cluster.cli().with_patience(patience()), cluster.connect(TIMEOUT).await?);
+        let dev = Dev::start_in(&self.environment, &["--servers", &servers.to_string()])?;
+        let (cli, client) = (dev.cli().with_patience(patience()), dev.connect(TIMEOUT).await?);
         let restored = json(&cli, &["backup", "restore", "--from", &self.to, "--replicas", replicas]);
         ensure!(restored["state"] == "done", "{restored}");
         self.check(&client, "t", BACKUPS - 1, None).await?;
@@ -268,15 +268,15 @@ impl Made {
         };
         let added = client.add("t", "0000001-counter", 1).await?.committed()?;
         ensure!(added.counters == [Some(before + 1)], "{added:?} after {before}");
-        split_somewhere(&client, &cluster).await?;
+        split_somewhere(&client, &dev).await?;
         self.check(&client, "t", BACKUPS - 1, None).await
     }
 }
 
 async fn a_chain_comes_back(to: String, environment: &[(&'static str, String)]) -> Result<()> {
     let since = Instant::now();
-    let cluster = Cluster::start_in(environment, 1, 3)?;
-    let (cli, client) = (cluster.cli().with_patience(patience()), cluster.connect(TIMEOUT).await?);
+    let dev = Dev::start_in(environment, &["--servers", "3"])?;
+    let (cli, client) = (dev.cli().with_patience(patience()), dev.connect(TIMEOUT).await?);
     let _ = block_in_place(|| cli.run(&["table", "create", "t", "--replicas", "3", "--retention", "6h"]))
         .expect(exit::OK);
     let memory = ["table", "create", "m", "--kind", "memory", "--replicas", "2"];
@@ -285,7 +285,7 @@ async fn a_chain_comes_back(to: String, environment: &[(&'static str, String)]) 
     fill(&client, "m", 300).await?;
     say(since, "the rows are there");
     let writers: Vec<Writer> = (0..WRITERS).map(|number| Writer::start(&client, number)).collect();
-    let backups = back_up(&cluster, &client, &to, &mut history).await?;
+    let backups = back_up(&dev, &client, &to, &mut history).await?;
     for writer in writers {
         history.append(writer.end().await?);
     }

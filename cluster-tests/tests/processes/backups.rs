@@ -6,7 +6,7 @@ use ebla_bucket::Bucket;
 use ebla_client::{Batch, Client, Hlc, Row, Scan, WriteOptions};
 use ebla_cluster_tests::backups::{json, rows, ts_of, url};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::Value as Json;
 use std::path::Path;
@@ -68,8 +68,8 @@ fn wait_for_job(cli: &Cli, job: &Json) -> Result<Json> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_refused_says_why_and_leaves_nothing() -> Result<()> {
-    let cluster = Cluster::start(1, 2)?;
-    let (cli, client) = (cluster.cli(), cluster.connect(TIMEOUT).await?);
+    let dev = Dev::with_servers(2)?;
+    let (cli, client) = (dev.cli(), dev.connect(TIMEOUT).await?);
     let _ = block_in_place(|| cli.run(&["table", "create", "t", "--replicas", "2"])).expect(exit::OK);
     fill(&client, "t", 2_000).await?;
     let place = tempfile::tempdir()?;
@@ -218,8 +218,8 @@ async fn encrypted_backups_lie_in_a_bucket_that_fails_now_and_then() -> Result<(
     let bucket = Bucket::start(place.path())?;
     let mut environment = bucket.environment().to_vec();
     environment.push(("EBLA_BACKUP_KEY", KEYS[0].to_owned()));
-    let cluster = block_in_place(|| Cluster::start_in(&environment, 1, 2))?;
-    let (cli, client) = (cluster.cli(), cluster.connect(TIMEOUT).await?);
+    let dev = block_in_place(|| Dev::start_in(&environment, &["--servers", "2"]))?;
+    let (cli, client) = (dev.cli(), dev.connect(TIMEOUT).await?);
     let _ = block_in_place(|| cli.run(&["table", "create", "t", "--replicas", "2"])).expect(exit::OK);
     fill(&client, "t", 2_000).await?;
     bucket.fail_every(3);
@@ -239,7 +239,7 @@ async fn encrypted_backups_lie_in_a_bucket_that_fails_now_and_then() -> Result<(
     );
 
     environment.last_mut().context("the key")?.1 = KEYS[1].to_owned();
-    let other = block_in_place(|| Cluster::start_in(&environment, 1, 2))?;
+    let other = block_in_place(|| Dev::start_in(&environment, &["--servers", "2"]))?;
     let refused = block_in_place(|| other.cli().run(&restore)).expect(exit::FAILED);
     ensure!(refused.stderr.contains("key"), "{}", refused.stderr);
     bucket.set_full(true);

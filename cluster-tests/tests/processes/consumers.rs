@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use ebla_client::{Client, ConsumeOptions, Consumed, Consumer, Delivery, GroupPosition, Results};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, Dev, eventually, free_addresses};
+use ebla_cluster_tests::cluster::{Dev, eventually, free_addresses};
 use ebla_kernel::limits::VALUE_BYTES_MAX;
 use ebla_kernel::shape::log::route;
 use ebla_proto::v1;
@@ -292,11 +292,11 @@ async fn a_consumer_of_batches_that_dies_blames_no_other_message() -> Result<()>
 /// The connection stays, as that of a proxy does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancelled_call_has_used_a_try() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     let _ = cli.run(&["table", "create", "q", "--shape", "log", "--replicas", "1"]).expect(exit::OK);
     append(&cli, "t", &["deadly"]);
-    let mut service = LogServiceClient::connect(format!("http://{}", cluster.servers[0].address)).await?;
+    let mut service = LogServiceClient::connect(format!("http://{}", dev.servers[0])).await?;
     let join =
         v1::JoinGroup { table: "q".to_owned(), topic: "t".into(), group: "g".into(), ..Default::default() };
     let join = v1::ConsumeRequest { request: Some(Request::Join(join)) };

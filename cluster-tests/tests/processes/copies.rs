@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use ebla_client::{AckLevel, Batch, Client, Outcome, Scan, WriteOptions};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, Node, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Dev, Node, eventually};
 use ebla_cluster_tests::observe::{id_in, servers_in};
 use ebla_cluster_tests::process::Signal;
 use futures::TryStreamExt as _;
@@ -336,8 +336,8 @@ fn a_new_leading_master_waits_for_its_servers() -> Result<()> {
 
 #[test]
 fn bad_input_is_refused_with_a_next_step() -> Result<()> {
-    let cluster = Cluster::start(1, 2)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(2)?;
+    let cli = dev.cli();
     let refused = |args: &[&str]| {
         let output = cli.run(args);
         assert_ne!(output.code, exit::OK, "{output}");

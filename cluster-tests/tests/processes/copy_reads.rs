@@ -1,8 +1,8 @@
 //! Copies that do not lead: which reads they answer, and how their leader hands over when it stops.
 
 use anyhow::{Context as _, Result};
-use ebla_cluster_tests::cli::exit;
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cli::{Cli, exit};
+use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -10,11 +10,8 @@ use std::time::{Duration, Instant};
 /// election after a silence takes longer than the second of a lease.
 const HAND_OVER_MAX: Duration = Duration::from_millis(900);
 
-fn start() -> Result<Cluster> {
-    let cluster = Cluster::start(1, 3)?;
-    let create = ["table", "create", "t", "--replicas", "3", "--min-in-sync", "2"];
-    let _ = cluster.cli().run(&create).expect(exit::OK);
-    Ok(cluster)
+fn create_table(cli: &Cli) {
+    let _ = cli.run(&["table", "create", "t", "--replicas", "3", "--min-in-sync", "2"]).expect(exit::OK);
 }
 
 /// Which of the cluster's servers leads the table's tablet.
@@ -29,16 +26,17 @@ fn leader(cluster: &Cluster) -> Option<usize> {
 
 #[test]
 fn copies_are_read_within_a_bound_and_by_session() -> Result<()> {
-    let cluster = start()?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(3)?;
+    let cli = dev.cli();
+    create_table(&cli);
     for round in 0..5 {
         let value = round.to_string();
         let session = cli.json(&["set", "t", "k", &value, "--ack", "leader"])["session"].clone();
         let session = session.as_str().context("a write names its session")?;
-        for server in &cluster.servers {
+        for server in &dev.servers {
             for how in [["--session", session], ["--bounded", "1ms"]] {
-                let read = server.cli().json(&[&["get", "t", "k"], &how[..]].concat());
-                assert_eq!(read["value"], value.as_str(), "{how:?} at {}", server.address);
+                let read = Cli::new(server).json(&[&["get", "t", "k"], &how[..]].concat());
+                assert_eq!(read["value"], value.as_str(), "{how:?} at {server}");
             }
         }
     }
@@ -49,8 +47,9 @@ fn copies_are_read_within_a_bound_and_by_session() -> Result<()> {
 
 #[test]
 fn a_server_that_stops_hands_over_first() -> Result<()> {
-    let mut cluster = start()?;
+    let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
+    create_table(&cli);
     let _ = cli.run(&["set", "t", "k", "before", "--ack", "in-sync"]).expect(exit::OK);
     let leading = leader(&cluster).context("a server leads")?;
     let since = Instant::now();

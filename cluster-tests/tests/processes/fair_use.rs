@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Client, Reason};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_proto::access::{Credential, Line};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1;
@@ -26,14 +26,14 @@ fn create(admin: &Cli, name: &str, limits: &[&str]) -> Result<String> {
     Ok(created["secret"].as_str().context("the secret is printed")?.to_owned())
 }
 
-async fn connect(cluster: &Cluster, secret: &str) -> Result<Client> {
-    let endpoints = [cluster.master_endpoints(), cluster.server_endpoints()];
+async fn connect(dev: &Dev, secret: &str) -> Result<Client> {
+    let endpoints = [&dev.node.address, &dev.servers[0]];
     Ok(Client::builder().endpoints(endpoints).timeout(PATIENCE).token(secret).connect().await?)
 }
 
 /// A client that does not wait when it is told to.
-async fn hasty(cluster: &Cluster, secret: &str) -> Result<KvServiceClient<Line>> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", cluster.servers[0].address))?;
+async fn hasty(dev: &Dev, secret: &str) -> Result<KvServiceClient<Line>> {
+    let endpoint = Endpoint::from_shared(format!("http://{}", dev.servers[0]))?;
     Ok(KvServiceClient::new(Credential::new(secret)?.on(endpoint.connect().await?)))
 }
 
@@ -57,8 +57,8 @@ async fn ask_for(client: &mut KvServiceClient<Line>, time: Duration) -> (u32, Op
 async fn a_token_above_its_limit_is_told_the_time_and_another_does_not_notice() -> Result<()> {
     const PER_SECOND: u32 = 20;
     const TIME: Duration = Duration::from_secs(2);
-    let cluster = Cluster::start_asking(SECRET, &[])?;
-    let admin = cluster.cli();
+    let dev = Dev::start_asking()?;
+    let admin = dev.cli();
     let _ = admin.run(&["table", "create", "t"]).expect(exit::OK);
     let _ = admin.run(&["set", "t", "k", "v"]).expect(exit::OK);
     let busy = create(&admin, "busy", &["--requests-per-second", "20", "--connections", "5"])?;
@@ -66,7 +66,7 @@ async fn a_token_above_its_limit_is_told_the_time_and_another_does_not_notice() 
     let described = admin.json(&["token", "describe", "busy"]);
     ensure!(described["requests_per_second"] == 20 && described["bytes_per_second"].is_null(), "{described}");
 
-    let (mut hasty, client) = (hasty(&cluster, &busy).await?, connect(&cluster, &calm).await?);
+    let (mut hasty, client) = (hasty(&dev, &busy).await?, connect(&dev, &calm).await?);
     let asking = tokio::spawn(async move { (ask_for(&mut hasty, TIME).await, hasty) });
     let begin = Instant::now();
     while begin.elapsed() < TIME / 2 {
@@ -80,7 +80,7 @@ async fn a_token_above_its_limit_is_told_the_time_and_another_does_not_notice() 
     ensure!((PER_SECOND..=5 * PER_SECOND).contains(&answered), "{answered} gets in {TIME:?}");
 
     // The client of the library waits as it is told, and loses no call.
-    let patient = connect(&cluster, &busy).await?;
+    let patient = connect(&dev, &busy).await?;
     let begin = Instant::now();
     for _ in 0..2 * PER_SECOND {
         ensure!(patient.get("t", "k").await?.is_some());

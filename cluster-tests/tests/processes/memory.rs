@@ -195,11 +195,11 @@ fn a_cluster_in_one_process_comes_back_empty_and_at_once() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tablets_split_merge_and_move_under_load() -> Result<()> {
-    let cluster = Cluster::start(1, 4)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(4)?;
+    let cli = dev.cli();
     let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     let _ = cli.run(&["table", "create", "t", "--kind", "memory"]).expect(exit::OK);
-    let client = cluster.connect(Duration::from_secs(10)).await?;
+    let client = dev.connect(Duration::from_secs(10)).await?;
     let writers = Writers::start(&client, (0..8).map(mixed_level)).and_scan(&client);
     let ids = || -> Vec<String> {
         let tablets = cli.list(&["tablet", "list", "t"]).unwrap_or_default();
@@ -223,11 +223,11 @@ async fn tablets_split_merge_and_move_under_load() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_table_refuses_what_adds_and_takes_deletes() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     let made = ["table", "create", "m", "--kind", "memory", "--max-memory", "4MiB"];
     let _ = cli.run(&made).expect(exit::OK);
-    let client = cluster.connect(Duration::from_secs(20)).await?;
+    let client = dev.connect(Duration::from_secs(20)).await?;
     let value = Bytes::from(vec![b'v'; 1_000]);
     let mut written = 0;
     let refused = loop {
@@ -253,12 +253,12 @@ async fn eviction_keeps_what_is_read_and_the_limit() -> Result<()> {
 }
 
 async fn keeps_what_is_read(eviction: &str) -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     let limit = 4 << 20;
     let made = ["table", "create", "m", "--kind", "memory", "--max-memory", "4MiB", "--eviction", eviction];
     let _ = cli.run(&made).expect(exit::OK);
-    let client = cluster.connect(Duration::from_secs(20)).await?;
+    let client = dev.connect(Duration::from_secs(20)).await?;
     let value = Bytes::from(vec![b'v'; 1_000]);
     let hot = |number: u64| Bytes::from(format!("hot-{:03}", number % 100));
     for number in 0..100 {
@@ -272,7 +272,7 @@ async fn keeps_what_is_read(eviction: &str) -> Result<()> {
         let _ =
             tokio::try_join!(set, client.get("m", hot(2 * number)), client.get("m", hot(2 * number + 1)))?;
         if number.is_multiple_of(200) {
-            used_max = used_max.max(cluster.servers[0].metric("ebla_memory_used_bytes")?);
+            used_max = used_max.max(dev.node.metric("ebla_memory_used_bytes")?);
         }
     }
     let mut kept = 0;
@@ -326,10 +326,10 @@ fn rows_expire_and_conditions_hold() -> Result<()> {
 
 #[test]
 fn a_limit_is_changed_while_the_table_is_used() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     let set = |more: &[&str]| cli.run(&[&["table", "set"], more].concat());
-    let used = || cluster.servers[0].metric("ebla_memory_used_bytes").unwrap_or(f64::MAX);
+    let used = || dev.node.metric("ebla_memory_used_bytes").unwrap_or(f64::MAX);
     let _ = cli.run(&["table", "create", "d"]).expect(exit::OK);
     let _ = set(&["d", "--max-memory", "1GiB"]).expect(exit::USAGE).saying(&["kind memory"]);
     let _ = cli.run(&["table", "create", "m", "--kind", "memory"]).expect(exit::OK);

@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use ebla_client::{AckLevel, Batch, Client, Scan, WriteOptions, v1};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::process::kills;
 use ebla_cluster_tests::writers::{Writers, Written, check, longest, mixed_level};
 use futures::TryStreamExt as _;
@@ -37,30 +37,30 @@ async fn merge(client: &Client, one: u64, other: u64) -> Result<u64> {
 }
 
 /// Waits until every tablet is led, at rest, and has `copies` copies, all in sync.
-async fn settle(cluster: &Cluster, copies: usize) -> Result<()> {
-    tokio::task::block_in_place(|| cluster.wait_until_whole(copies, &[])).map(drop)
+async fn settle(cli: &Cli, copies: usize) -> Result<()> {
+    tokio::task::block_in_place(|| cli.wait_until_whole(copies, &[])).map(drop)
 }
 
 /// The tablets in key order.
-async fn tablets(cluster: &Cluster) -> Vec<u64> {
-    tokio::task::block_in_place(|| cluster.tablet_ids())
+async fn tablets(cli: &Cli) -> Vec<u64> {
+    tokio::task::block_in_place(|| cli.tablet_ids())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn merges_under_load_are_hardly_noticed() -> Result<()> {
-    let cluster = Cluster::start(1, 3)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(3)?;
+    let cli = dev.cli();
     let mut create = vec!["table", "create", "t", "--replicas", "3"];
     for key in ["020", "040", "060", "080"] {
         create.extend(["--split-at", key]);
     }
     let _ = cli.run(&create).expect(exit::OK);
-    settle(&cluster, 3).await?;
-    let client = cluster.connect(TIMEOUT).await?;
+    settle(&cli, 3).await?;
+    let client = dev.connect(TIMEOUT).await?;
     let writers = Writers::start(&client, (0..WRITERS).map(mixed_level)).and_scan(&client);
     tokio::time::sleep(Duration::from_millis(500)).await;
     let mut sealed = Vec::new();
-    let mut left = tablets(&cluster).await;
+    let mut left = tablets(&cli).await;
     while left.len() > 1 {
         // Whichever is named first.
         let (one, other) = if left.len().is_multiple_of(2) { (left[0], left[1]) } else { (left[1], left[0]) };
@@ -68,7 +68,7 @@ async fn merges_under_load_are_hardly_noticed() -> Result<()> {
         let child = merge(&client, one, other).await.context("a merge")?;
         sealed.push((began, Instant::now()));
         left.splice(0..2, [child]);
-        ensure!(tablets(&cluster).await == left, "{left:?}");
+        ensure!(tablets(&cli).await == left, "{left:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     // And apart again, and together.
@@ -89,25 +89,25 @@ async fn merges_under_load_are_hardly_noticed() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copies_on_different_servers_are_brought_together() -> Result<()> {
-    let cluster = Cluster::start(1, 4)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(4)?;
+    let cli = dev.cli();
     let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     let _ = cli.run(&["table", "create", "t", "--replicas", "2", "--split-at", "050"]).expect(exit::OK);
-    settle(&cluster, 2).await?;
+    settle(&cli, 2).await?;
     // One tablet on the servers 1 and 2, the other on 3 and 4.
     for (at, wanted) in [(0, ["1", "2"]), (1, ["3", "4"])] {
         place(&cli, at, wanted)?;
     }
     // The leader must know of the other copy before a write waits for both.
-    settle(&cluster, 2).await?;
-    let client = cluster.connect(TIMEOUT).await?;
+    settle(&cli, 2).await?;
+    let client = dev.connect(TIMEOUT).await?;
     let writers = Writers::start(&client, (0..WRITERS).map(mixed_level));
     tokio::time::sleep(Duration::from_millis(500)).await;
-    let ids = tablets(&cluster).await;
+    let ids = tablets(&cli).await;
     let child = merge(&client, ids[0], ids[1]).await?;
     let models = writers.end().await?.models;
     check(&client, &models).await?;
-    settle(&cluster, 2).await?;
+    settle(&cli, 2).await?;
     let tablet = cli.json(&["tablet", "describe", &child.to_string()]);
     ensure!(tablet["start"] == "" && tablet["end"] == "", "{tablet}");
     // What left its server is gone there: the job is over, and so are its moves.
@@ -143,7 +143,7 @@ async fn whoever_dies_around_a_merge_nothing_is_lost_or_doubled() -> Result<()> 
     let mut random = StdRng::seed_from_u64(seed);
     let mut done = 0;
     for _ in 0..kills() {
-        let ids = tablets(&cluster).await;
+        let ids = tablets(&cli).await;
         let ids = match ids[..] {
             [only] => {
                 let split = client.admin().split_tablet(only, vec![Bytes::from_static(b"050")]).await;
@@ -164,14 +164,14 @@ async fn whoever_dies_around_a_merge_nothing_is_lost_or_doubled() -> Result<()> 
         cluster.nodes().nth(node).context("there are six")?.start()?;
         done += usize::from(merged.await?.is_ok());
         cluster.wait_until_serving()?;
-        settle(&cluster, 3).await?;
+        settle(&cli, 3).await?;
     }
     let models = writers.end().await?.models;
     println!("{done} merges ended");
     check(&client, &models).await?;
     cluster.kill_all()?;
     cluster.start_all()?;
-    settle(&cluster, 3).await?;
+    settle(&cli, 3).await?;
     check(&cluster.connect(TIMEOUT).await?, &models).await
 }
 
@@ -205,7 +205,7 @@ async fn a_power_cut_right_after_a_merge_loses_nothing() -> Result<()> {
         let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
         let client = cluster.connect(TIMEOUT).await?;
         fill(&client).await?;
-        let first = tablets(&cluster).await[0];
+        let first = tablets(&cli).await[0];
         // Split over the range deletion, written on either side, merged at once: the rows of the
         // grandparent come back by way of both parents.
         let split = client.admin().split_tablet(first, vec![Bytes::from_static(b"0600")]).await?;
@@ -220,18 +220,18 @@ async fn a_power_cut_right_after_a_merge_loses_nothing() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         cluster.kill_all()?;
         cluster.start_all()?;
-        settle(&cluster, 3).await?;
+        settle(&cli, 3).await?;
         let client = cluster.connect(TIMEOUT).await?;
         ensure!(count(&client).await? == 154, "{} rows after a power cut", count(&client).await?);
         // Apart again where the border was, and a power cut before any flush.
         let again = client.admin().split_tablet(merged, vec![Bytes::from_static(b"0600")]).await?;
         cluster.kill_all()?;
         cluster.start_all()?;
-        settle(&cluster, 3).await?;
+        settle(&cli, 3).await?;
         let client = cluster.connect(TIMEOUT).await?;
         ensure!(count(&client).await? == 154, "{} rows after another", count(&client).await?);
         let last = merge(&client, again.child_tablet_ids[0], again.child_tablet_ids[1]).await?;
-        ensure!(tablets(&cluster).await == [last], "one tablet");
+        ensure!(tablets(&cli).await == [last], "one tablet");
         let added = client.add("t", "n", 5).await?.committed()?;
         ensure!(added.counters == [Some(12)], "{added:?}");
     }
@@ -240,17 +240,17 @@ async fn a_power_cut_right_after_a_merge_loses_nothing() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_from_before_a_merge_go_on() -> Result<()> {
-    let cluster = Cluster::start(1, 3)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(3)?;
+    let cli = dev.cli();
     let _ = cli.run(&["table", "create", "t", "--replicas", "3", "--split-at", "m"]).expect(exit::OK);
-    settle(&cluster, 3).await?;
-    let client = cluster.connect(TIMEOUT).await?;
+    settle(&cli, 3).await?;
+    let client = dev.connect(TIMEOUT).await?;
     let mut seen = Vec::new();
     for (key, value) in [("a", "1"), ("x", "2"), ("x", "3")] {
         let written = client.set("t", key, value).await?.committed()?;
         seen.push((key, value, written.session.context("a session")?));
     }
-    let ids = tablets(&cluster).await;
+    let ids = tablets(&cli).await;
     let _ = merge(&client, ids[0], ids[1]).await?;
     for (key, value, session) in [&seen[0], &seen[2]] {
         let read = cli.json(&["get", "t", key, "--session", &session.to_string()]);
@@ -270,8 +270,8 @@ fn ids_of(cli: &Cli, table: &str) -> Vec<u64> {
 
 #[test]
 fn what_makes_no_sense_is_refused_with_the_reason() -> Result<()> {
-    let cluster = Cluster::start(1, 2)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(2)?;
+    let cli = dev.cli();
     let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     let create = ["table", "create", "t", "--replicas", "1", "--split-at", "g", "--split-at", "p"];
     let _ = cli.run(&create).expect(exit::OK);

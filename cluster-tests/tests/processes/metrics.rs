@@ -3,16 +3,16 @@
 use anyhow::{Context as _, Result};
 use ebla_client::{Batch, Hlc, Reason, Scan, WriteOptions};
 use ebla_cluster_tests::cli::exit;
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Dev, eventually};
 use std::time::Duration;
 
 /// The client writes in frames, where a write without a condition has no task of its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_of_a_stream_are_counted() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let _ = cluster.cli().run(&["table", "create", "t", "--split-at", "m"]).expect(exit::OK);
-    let client = cluster.connect(Duration::from_secs(10)).await?;
-    let metric = |name: &str| cluster.servers[0].metric(name);
+    let dev = Dev::with_servers(1)?;
+    let _ = dev.cli().run(&["table", "create", "t", "--split-at", "m"]).expect(exit::OK);
+    let client = dev.connect(Duration::from_secs(10)).await?;
+    let metric = |name: &str| dev.node.metric(name);
     let (count, sum) = ("ebla_kv_write_seconds_count", "ebla_kv_write_seconds_sum");
     let before = (metric(count).unwrap_or(0.0), metric(sum).unwrap_or(0.0));
     for value in ["1", "2", "3"] {
@@ -35,7 +35,7 @@ async fn calls_of_a_stream_are_counted() -> Result<()> {
     // A full table refuses a write before it reaches the sequencer. A new table has its limit after some
     // milliseconds.
     let small = ["table", "create", "m", "--kind", "memory", "--max-memory", "1MiB"];
-    let _ = cluster.cli().run(&small).expect(exit::OK);
+    let _ = dev.cli().run(&small).expect(exit::OK);
     let mut refused = None;
     for _ in 0..100 {
         let large = Batch::new().set("a", vec![0_u8; 2 << 20]);
@@ -54,11 +54,11 @@ async fn calls_of_a_stream_are_counted() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_change_to_a_line_which_ends_with_its_client() -> Result<()> {
     const PATIENCE: Duration = Duration::from_secs(10);
-    let cluster = Cluster::start(1, 1)?;
-    let _ = cluster.cli().run(&["table", "create", "t"]).expect(exit::OK);
-    let client = cluster.connect(PATIENCE).await?;
+    let dev = Dev::with_servers(1)?;
+    let _ = dev.cli().run(&["table", "create", "t"]).expect(exit::OK);
+    let client = dev.connect(PATIENCE).await?;
     let _ = client.set("t", "k", "1").await?.committed()?;
-    let is_open = || cluster.servers[0].metric("ebla_kv_lines").is_ok_and(|lines| lines >= 1.0);
+    let is_open = || dev.node.metric("ebla_kv_lines").is_ok_and(|lines| lines >= 1.0);
     eventually("the client has a line", PATIENCE, is_open)?;
     let _ = client.set("t", "k", "2").await?.committed()?;
     let cell = client.get("t", "k").await?.context("the row is there")?;

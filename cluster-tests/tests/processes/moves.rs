@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Client, Outcome};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, Node, eventually, free_addresses};
+use ebla_cluster_tests::cluster::{Cluster, Dev, Node, eventually, free_addresses};
 use ebla_cluster_tests::observe::servers_in;
 use ebla_cluster_tests::process::Signal;
 use serde_json::Value as Json;
@@ -44,16 +44,16 @@ fn wanted(count: usize, round: usize) -> Vec<(String, String)> {
     (0..count).map(|number| (format!("{number:05}"), value(number, round))).collect()
 }
 
-fn create_table(cluster: &Cluster, replicas: &str) {
+fn create_table(cli: &Cli, replicas: &str) {
     let splits = ["--split-at", "00300", "--split-at", "00600"];
     let create = [&["table", "create", "t", "--replicas", replicas], &splits[..]].concat();
-    let _ = cluster.cli().run(&create).expect(exit::OK);
+    let _ = cli.run(&create).expect(exit::OK);
 }
 
 #[test]
 fn a_wiped_server_gets_its_copies_back() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
-    create_table(&cluster, "3");
+    create_table(&cluster.cli(), "3");
     load(&cluster, 1_000, 0)?;
     load(&cluster, 1_000, 1)?;
     let _ = cluster.cli().run(&["delete-range", "t", "00100", "00200", "--yes"]).expect(exit::OK);
@@ -104,7 +104,7 @@ async fn a_copy_that_has_just_come_serves_after_a_restart() -> Result<()> {
 fn a_copy_moves_and_its_rows_go_with_it() -> Result<()> {
     let mut cluster = Cluster::start(1, 4)?;
     let cli = cluster.cli();
-    create_table(&cluster, "3");
+    create_table(&cli, "3");
     load(&cluster, 1_000, 0)?;
     cluster.wait_until_whole(3, &[])?;
     let tablet = cluster.first_tablet()?;
@@ -159,14 +159,14 @@ fn a_copy_moves_and_its_rows_go_with_it() -> Result<()> {
 
 #[test]
 fn moves_that_make_no_sense_are_refused_with_the_reason() -> Result<()> {
-    let cluster = Cluster::start(1, 4)?;
-    let cli = cluster.cli();
-    create_table(&cluster, "3");
-    cluster.wait_until_whole(3, &[])?;
-    let tablet = cluster.first_tablet()?;
+    let dev = Dev::with_servers(4)?;
+    let cli = dev.cli();
+    create_table(&cli, "3");
+    cli.wait_until_whole(3, &[])?;
+    let tablet = cli.first_tablet()?;
     let id = tablet["id"].to_string();
     let holds = servers_in(&tablet, "replicas");
-    let free = cluster.ids()?.into_iter().find(|server| !holds.contains(server)).context("one is free")?;
+    let free = cli.server_ids()?.into_iter().find(|server| !holds.contains(server)).context("one is free")?;
     let (free, one, other) = (free.to_string(), holds[0].to_string(), holds[1].to_string());
     let refused = |args: &[&str], code: i32, says: &str| {
         let output = cli.run(args);
@@ -215,7 +215,7 @@ fn moves_that_make_no_sense_are_refused_with_the_reason() -> Result<()> {
 fn a_server_is_drained_emptied_and_forgotten() -> Result<()> {
     let mut cluster = Cluster::start(1, 4)?;
     let cli = cluster.cli();
-    create_table(&cluster, "3");
+    create_table(&cli, "3");
     load(&cluster, 1_000, 0)?;
     cluster.wait_until_whole(3, &[])?;
     let leader = cluster.first_tablet()?["leader"].as_u64().context("it is led")?;
@@ -269,16 +269,16 @@ fn the_only_server_of_a_zone_says_which_table_holds_it() -> Result<()> {
 
 #[test]
 fn a_server_that_leads_hundreds_is_drained() -> Result<()> {
-    let cluster = Cluster::start(1, 3)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(3)?;
+    let cli = dev.cli();
     // More than the masters tell a server at once.
     let keys: Vec<String> = (1..1_200).map(|number| format!("{number:05}")).collect();
     let splits = keys.iter().flat_map(|key| ["--split-at", key]);
     let create: Vec<&str> = ["table", "create", "t", "--replicas", "3"].into_iter().chain(splits).collect();
     let _ = cli.run(&create).expect(exit::OK);
-    cluster.wait_until_whole(3, &[])?;
+    cli.wait_until_whole(3, &[])?;
     // The second one has taken leaderships over from the first.
-    for server in &cluster.ids()?[..2] {
+    for server in &cli.server_ids()?[..2] {
         let name = server.to_string();
         let drained = cli.json(&["server", "drain", &name, "--timeout", "60s"]);
         ensure!(drained["leaders"] == 0 && drained["tablets"] == 1_200, "{drained}");
@@ -294,7 +294,7 @@ fn a_server_that_leads_hundreds_is_drained() -> Result<()> {
 fn one_of_three_servers_may_leave() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
-    create_table(&cluster, "2");
+    create_table(&cli, "2");
     load(&cluster, 1_000, 0)?;
     // The cluster's own table has a copy on each of them, and is to have fewer.
     let rooms = || cli.list(&["table", "list", "--system"]);
@@ -313,7 +313,7 @@ fn one_of_three_servers_may_leave() -> Result<()> {
 #[test]
 fn a_server_that_stays_away_is_replaced() -> Result<()> {
     let mut cluster = Cluster::start_all_with(1, 4, &["--replace-after", "3s"], &[])?;
-    create_table(&cluster, "3");
+    create_table(&cluster.cli(), "3");
     load(&cluster, 1_000, 0)?;
     cluster.wait_until_whole(3, &[])?;
     let away = cluster.id_of(0)?;
@@ -363,7 +363,7 @@ fn load_noise(cluster: &Cluster, count: u64) -> Result<Vec<(String, String)>> {
 #[test]
 fn a_copy_whose_log_was_purged_is_built_anew() -> Result<()> {
     let mut cluster = Cluster::start_with(1, 3, &SHORT_LOG)?;
-    create_table(&cluster, "3");
+    create_table(&cluster.cli(), "3");
     load(&cluster, 1_000, 0)?;
     cluster.wait_until_whole(3, &[])?;
     // The third copy, too, must have what the others purge at once, with a log as short as this.
@@ -492,18 +492,18 @@ async fn write_on(client: Client, writer: usize, stop: Arc<AtomicBool>) -> (u64,
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_client_notices_a_move() -> Result<()> {
-    let cluster = Cluster::start(1, 4)?;
-    create_table(&cluster, "3");
-    cluster.wait_until_whole(3, &[])?;
-    let client = cluster.connect(Duration::from_secs(10)).await?;
+    let dev = Dev::with_servers(4)?;
+    let cli = dev.cli();
+    create_table(&cli, "3");
+    cli.wait_until_whole(3, &[])?;
+    let client = dev.connect(Duration::from_secs(10)).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> =
         (0..16).map(|writer| tokio::spawn(write_on(client.clone(), writer, Arc::clone(&stop)))).collect();
     tokio::task::block_in_place(|| -> Result<()> {
-        let cli = cluster.cli();
-        let all = cluster.ids()?;
+        let all = cli.server_ids()?;
         for turn in 0..9 {
-            let listed = cluster.tablets();
+            let listed = cli.tablets();
             let tablet = &listed[turn % listed.len()];
             let holds = servers_in(tablet, "replicas");
             let free = all.iter().find(|id| !holds.contains(id)).context("one is free")?.to_string();
@@ -524,7 +524,7 @@ async fn no_client_notices_a_move() -> Result<()> {
         ensure!(failed.is_empty(), "clients noticed: {failed:?}");
         total += done;
     }
-    let listed = cluster.cli().list(&["range", "t"]).context("the table can be read")?;
+    let listed = cli.list(&["range", "t"]).context("the table can be read")?;
     let counted: i64 = listed.iter().filter_map(|row| row["value"].as_i64()).sum();
     ensure!(u64::try_from(counted)? == total, "{counted} counted, {total} acknowledged");
     println!("{total} adds over nine moves");

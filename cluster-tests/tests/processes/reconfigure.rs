@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use ebla_client::AckLevel;
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::writers::{Writers, check};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
@@ -58,8 +58,8 @@ async fn a_table_grows_and_shrinks_under_load() -> Result<()> {
 
 #[test]
 fn tables_of_every_kind_and_shape_keep_their_data() -> Result<()> {
-    let cluster = Cluster::start(1, 3)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(3)?;
+    let cli = dev.cli();
     let kinds: [(&str, [&str; 2], &[&str]); 4] = [
         ("memory", ["--kind", "memory"], &["set", "memory", "k", "4711"]),
         ("crdt", ["--shape", "crdt"], &["set", "crdt", "k", "4711"]),

@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Batch, Client, Reason, RoomEvent, RoomMessage, RoomSubscriber, WriteOptions};
 use ebla_cluster_tests::binary;
-use ebla_cluster_tests::cli::{Running, exit};
+use ebla_cluster_tests::cli::{Cli, Running, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -15,8 +15,16 @@ use tokio::time::timeout;
 const SOON: Duration = Duration::from_secs(5);
 
 /// A client of one server of a cluster, which it prefers.
-fn at(runtime: &Runtime, cluster: &Cluster, server: usize) -> Result<Client> {
-    let endpoints = [cluster.servers[server].address.clone(), cluster.master_endpoints()];
+fn at(runtime: &Runtime, dev: &Dev, server: usize) -> Result<Client> {
+    connect(runtime, [&dev.servers[server], &dev.node.address])
+}
+
+/// The same for a cluster of separate processes.
+fn at_process(runtime: &Runtime, cluster: &Cluster, server: usize) -> Result<Client> {
+    connect(runtime, [&cluster.servers[server].address, &cluster.master_endpoints()])
+}
+
+fn connect(runtime: &Runtime, endpoints: [&str; 2]) -> Result<Client> {
     Ok(runtime.block_on(Client::builder().endpoints(endpoints).connect())?)
 }
 
@@ -30,32 +38,32 @@ async fn hear(subscriber: &mut RoomSubscriber) -> Result<RoomMessage> {
     }
 }
 
-fn who(cluster: &Cluster, server: usize, room: &str) -> serde_json::Value {
-    cluster.servers[server].cli().json(&["room", "who", room])
+fn who(server: &str, room: &str) -> serde_json::Value {
+    Cli::new(server).json(&["room", "who", room])
 }
 
 #[test]
 fn subscribers_hear_what_is_published_at_any_server() -> Result<()> {
-    let (cluster, runtime) = (Cluster::start(1, 3)?, Runtime::new()?);
-    let mut first = runtime.block_on(at(&runtime, &cluster, 0)?.subscriber())?;
-    let mut second = runtime.block_on(at(&runtime, &cluster, 1)?.subscriber())?;
+    let (dev, runtime) = (Dev::with_servers(3)?, Runtime::new()?);
+    let mut first = runtime.block_on(at(&runtime, &dev, 0)?.subscriber())?;
+    let mut second = runtime.block_on(at(&runtime, &dev, 1)?.subscriber())?;
     runtime.block_on(first.join(["a", "b"]))?;
     runtime.block_on(second.join(["b"]))?;
-    assert_eq!(first.address(), Some(&*cluster.servers[0].address), "the given server is preferred");
+    assert_eq!(first.address(), Some(&*dev.servers[0]), "the given server is preferred");
     for server in 0..3 {
         let published =
-            cluster.servers[server].cli().json(&["room", "publish", "b", &format!("from {server}")]);
+            Cli::new(&dev.servers[server]).json(&["room", "publish", "b", &format!("from {server}")]);
         assert_eq!(published["delivered"], 2);
         for subscriber in [&mut first, &mut second] {
             let heard = runtime.block_on(hear(subscriber))?;
             assert_eq!((&heard.room[..], heard.message), (&b"b"[..], format!("from {server}").into()));
         }
     }
-    let seen = who(&cluster, 2, "b");
+    let seen = who(&dev.servers[2], "b");
     assert_eq!((&seen["subscribers"], seen["servers"].as_array().map(Vec::len)), (&2.into(), Some(2)));
     assert_eq!(seen.get("partial"), None);
     runtime.block_on(second.leave(["b"]))?;
-    assert_eq!(cluster.cli().json(&["room", "publish", "b", "later"])["delivered"], 1);
+    assert_eq!(dev.cli().json(&["room", "publish", "b", "later"])["delivered"], 1);
     let heard = runtime.block_on(hear(&mut first))?;
     assert_eq!(heard.seq & 0xff_ffff_ffff, 4, "numbers have no gap: {heard:?}");
     Ok(())
@@ -108,7 +116,7 @@ fn what_cannot_be_is_refused_clearly() -> Result<()> {
     let _ = cli.run(&["set", "ebla.rooms", "k", "v"]).expect(exit::USAGE).saying(&["belongs to the system"]);
     let _ = cli.run(&["table", "drop", "ebla.rooms", "--yes"]).expect(exit::USAGE).saying(&["system"]);
     let _ = cli.run(&["table", "create", "ebla.mine"]).expect(exit::USAGE).saying(&["ebla."]);
-    let client = at(&runtime, &cluster, 0)?;
+    let client = at_process(&runtime, &cluster, 0)?;
     let too_large = runtime.block_on(client.publish("r", vec![0; 1024 * 1024 + 1])).unwrap_err();
     assert_eq!(too_large.reason(), Reason::BadRequest);
     let mut subscriber = runtime.block_on(client.subscriber())?;
@@ -124,11 +132,11 @@ fn a_server_that_dies_takes_only_its_own_subscribers_away() -> Result<()> {
     let (mut cluster, runtime) = (Cluster::start(1, 3)?, Runtime::new()?);
     let mut subscribers = Vec::new();
     for server in 0..3 {
-        let mut subscriber = runtime.block_on(at(&runtime, &cluster, server)?.subscriber())?;
+        let mut subscriber = runtime.block_on(at_process(&runtime, &cluster, server)?.subscriber())?;
         runtime.block_on(subscriber.join(["r"]))?;
         subscribers.push(subscriber);
     }
-    assert_eq!(who(&cluster, 1, "r")["subscribers"], 3);
+    assert_eq!(who(&cluster.servers[1].address, "r")["subscribers"], 3);
     for round in 0..2 {
         let dead = round;
         // Its client must not go elsewhere and be counted there.
@@ -136,10 +144,10 @@ fn a_server_that_dies_takes_only_its_own_subscribers_away() -> Result<()> {
         cluster.servers[dead].process().kill()?;
         let others = subscribers.len();
         eventually("who is right", SOON, || {
-            let seen = who(&cluster, 2, "r");
+            let seen = who(&cluster.servers[2].address, "r");
             seen["subscribers"] == others && seen.get("partial").is_none()
         })?;
-        let client = at(&runtime, &cluster, 2)?;
+        let client = at_process(&runtime, &cluster, 2)?;
         let published = runtime.block_on(client.publish("r", format!("round {round}")))?;
         assert_eq!(published.delivered, others as u64);
         for subscriber in &mut subscribers {
@@ -148,8 +156,8 @@ fn a_server_that_dies_takes_only_its_own_subscribers_away() -> Result<()> {
         // The same directory, the same ordinal, another run: the old bit must not count.
         cluster.servers[dead].start()?;
         cluster.wait_until_serving()?;
-        assert_eq!(who(&cluster, dead, "r")["subscribers"], others);
-        let mut again = runtime.block_on(at(&runtime, &cluster, dead)?.subscriber())?;
+        assert_eq!(who(&cluster.servers[dead].address, "r")["subscribers"], others);
+        let mut again = runtime.block_on(at_process(&runtime, &cluster, dead)?.subscriber())?;
         runtime.block_on(again.join(["r"]))?;
         assert_eq!(runtime.block_on(client.publish("r", "all"))?.delivered, others as u64 + 1);
         subscribers.push(again);
@@ -162,11 +170,11 @@ fn a_server_that_dies_takes_only_its_own_subscribers_away() -> Result<()> {
 
 #[test]
 fn rooms_split_with_their_range_while_they_are_used() -> Result<()> {
-    let (cluster, runtime) = (Cluster::start(1, 3)?, Runtime::new()?);
+    let (dev, runtime) = (Dev::with_servers(3)?, Runtime::new()?);
     let rooms: Vec<String> = (0..600).map(|n| format!("room-{n:04}")).collect();
-    let mut subscriber = runtime.block_on(at(&runtime, &cluster, 0)?.subscriber())?;
+    let mut subscriber = runtime.block_on(at(&runtime, &dev, 0)?.subscriber())?;
     runtime.block_on(subscriber.join(rooms.clone()))?;
-    let client = at(&runtime, &cluster, 1)?;
+    let client = at(&runtime, &dev, 1)?;
     let published = rooms.clone();
     let publishing = runtime.spawn(async move {
         for _ in 0..3 {
@@ -177,9 +185,8 @@ fn rooms_split_with_their_range_while_they_are_used() -> Result<()> {
         }
         Ok(())
     });
-    let cli = cluster.cli();
-    let tablets =
-        |cli: &ebla_cluster_tests::cli::Cli| cli.list(&["tablet", "list", "ebla.rooms"]).unwrap_or_default();
+    let cli = dev.cli();
+    let tablets = |cli: &Cli| cli.list(&["tablet", "list", "ebla.rooms"]).unwrap_or_default();
     for key in ["room-0200", "room-0400"] {
         let ids: Vec<String> = tablets(&cli).iter().map(|tablet| tablet["id"].to_string()).collect();
         let last = ids.last().context("there is a tablet")?;
@@ -201,12 +208,12 @@ fn rooms_split_with_their_range_while_they_are_used() -> Result<()> {
 
 #[test]
 fn changes_of_a_table_are_messages() -> Result<()> {
-    let (cluster, runtime) = (Cluster::start(1, 3)?, Runtime::new()?);
-    let cli = cluster.cli();
+    let (dev, runtime) = (Dev::with_servers(3)?, Runtime::new()?);
+    let cli = dev.cli();
     let created = cli.json(&["table", "create", "towns", "--publish-changes"]);
     assert_eq!(created["publish_changes"], true);
     let _ = cli.run(&["table", "create", "silent"]).expect(exit::OK);
-    let mut subscriber = runtime.block_on(at(&runtime, &cluster, 0)?.subscriber())?;
+    let mut subscriber = runtime.block_on(at(&runtime, &dev, 0)?.subscriber())?;
     runtime.block_on(subscriber.join(["towns/ebla", "silent/ebla"]))?;
     let mut next = || -> Result<serde_json::Value> {
         Ok(serde_json::from_slice(&runtime.block_on(hear(&mut subscriber))?.message)?)
@@ -221,13 +228,12 @@ fn changes_of_a_table_are_messages() -> Result<()> {
     );
     assert_eq!(heard["ts"], written["ts"]);
     let long = Batch::new().set("ebla", vec![b'x'; 1 << 20]);
-    let client = at(&runtime, &cluster, 1)?;
+    let client = at(&runtime, &dev, 1)?;
     let _ = runtime.block_on(client.write("towns", long, WriteOptions::default()))?.committed()?;
     let heard = next()?;
     assert_eq!((&heard["key"], &heard["omitted"][0]), (&"ebla".into(), &"value".into()));
     assert_eq!(heard.get("value"), None);
-    let omitted = cluster.servers.iter().filter_map(|one| one.metric("ebla_room_omitted_values_total").ok());
-    assert!(omitted.sum::<f64>() >= 1.0);
+    assert!(dev.node.metric("ebla_room_omitted_values_total")? >= 1.0);
     let _ = cli.run(&["delete", "towns", "ebla"]).expect(exit::OK);
     assert_eq!(next()?["type"], "delete");
     let turned = cli.json(&["table", "set", "towns", "--publish-changes", "off"]);
@@ -244,10 +250,10 @@ fn changes_of_a_table_are_messages() -> Result<()> {
 
 #[test]
 fn a_subscriber_that_does_not_read_is_cut_off_alone() -> Result<()> {
-    let (cluster, runtime) = (Cluster::start(1, 1)?, Runtime::new()?);
-    let client = at(&runtime, &cluster, 0)?;
-    let mut stalled = runtime.block_on(at(&runtime, &cluster, 0)?.subscriber())?;
-    let mut reader = runtime.block_on(at(&runtime, &cluster, 0)?.subscriber())?;
+    let (dev, runtime) = (Dev::with_servers(1)?, Runtime::new()?);
+    let client = at(&runtime, &dev, 0)?;
+    let mut stalled = runtime.block_on(at(&runtime, &dev, 0)?.subscriber())?;
+    let mut reader = runtime.block_on(at(&runtime, &dev, 0)?.subscriber())?;
     runtime.block_on(async {
         stalled.join(["r"]).await?;
         reader.join(["r"]).await?;
@@ -273,12 +279,12 @@ fn a_subscriber_that_does_not_read_is_cut_off_alone() -> Result<()> {
 
 #[test]
 fn three_processes_chat() -> Result<()> {
-    let (cluster, names) = (Cluster::start(1, 3)?, ["ann", "bob", "eve"]);
+    let (dev, names) = (Dev::with_servers(3)?, ["ann", "bob", "eve"]);
     let chat = binary::example("chat");
     let mut chatters = Vec::new();
     // Each at a server of its own, as far as it goes: the first endpoint is preferred.
     for (at, name) in names.into_iter().enumerate() {
-        let chatter = cluster.servers[at].cli().spawn_program(&chat, &[name])?;
+        let chatter = Cli::new(&dev.servers[at]).spawn_program(&chat, &[name])?;
         chatter.wait_until(|lines| says(lines, &format!("{name} is in, with {at} others")) == 1)?;
         chatters.push(chatter);
     }

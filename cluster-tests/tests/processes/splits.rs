@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use ebla_client::{AckLevel, Action, Batch, Client, Reason, Scan, WriteOptions};
 use ebla_cluster_tests::cli::exit;
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::process::kills;
 use ebla_cluster_tests::writers::{Writers, Written, check, longest, mixed_level};
 use futures::TryStreamExt as _;
@@ -26,15 +26,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn splits_under_load_are_hardly_noticed() -> Result<()> {
-    let cluster = Cluster::start(1, 3)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(3)?;
+    let cli = dev.cli();
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
-    let client = cluster.connect(TIMEOUT).await?;
+    let client = dev.connect(TIMEOUT).await?;
     let writers = Writers::start(&client, (0..WRITERS).map(mixed_level)).and_scan(&client);
     tokio::time::sleep(Duration::from_millis(500)).await;
     let (mut pauses, mut quiet) = (Vec::new(), Vec::new());
     while pauses.len() < 15 {
-        for tablet in tokio::task::block_in_place(|| cluster.tablet_ids()) {
+        for tablet in tokio::task::block_in_place(|| cli.tablet_ids()) {
             let keys = client.admin().suggest_split(tablet, 2).await?;
             let began = Instant::now();
             let split = client.admin().split_tablet(tablet, keys).await?;
@@ -160,9 +160,9 @@ async fn a_power_cut_right_after_a_split_loses_nothing() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_children_of_a_split_find_the_cached_rows_of_their_parent() -> Result<()> {
     const ROWS: usize = 500;
-    let cluster = Cluster::start(1, 1)?;
-    let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "1"]).expect(exit::OK);
-    let client = cluster.connect(TIMEOUT).await?;
+    let dev = Dev::with_servers(1)?;
+    let _ = dev.cli().run(&["table", "create", "t", "--replicas", "1"]).expect(exit::OK);
+    let client = dev.connect(TIMEOUT).await?;
     let value = |letter: u8| Bytes::from(vec![letter; 1_000]);
     let keys = || (0..ROWS).map(|row| format!("{row:03}"));
     let set_all = async |letter| -> Result<()> {
@@ -180,14 +180,14 @@ async fn the_children_of_a_split_find_the_cached_rows_of_their_parent() -> Resul
         Ok(())
     };
     set_all(b'a').await?;
-    let parent = tokio::task::block_in_place(|| cluster.tablet_ids())[0];
+    let parent = tokio::task::block_in_place(|| dev.cli().tablet_ids())[0];
     client.admin().split_tablet(parent, vec![Bytes::from_static(b"250")]).await?;
     check_all(b'a').await?;
     set_all(b'b').await?;
     check_all(b'b').await?;
     // The gauge follows within a second. This row shows when it has.
     client.set("t", "long", vec![0; 800_000]).await?.committed()?;
-    let cached_kb = || cluster.servers[0].metric("ebla_cache_row_bytes").unwrap_or(0.0) / 1_000.0;
+    let cached_kb = || dev.node.metric("ebla_cache_row_bytes").unwrap_or(0.0) / 1_000.0;
     tokio::task::block_in_place(|| eventually("the long row is cached", TIMEOUT, || cached_kb() > 1_300.0))?;
     ensure!(cached_kb() < 1_500.0, "the rows are cached twice: {} KB", cached_kb());
     Ok(())
@@ -195,13 +195,13 @@ async fn the_children_of_a_split_find_the_cached_rows_of_their_parent() -> Resul
 
 #[test]
 fn what_makes_no_sense_is_refused_with_the_reason() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     let _ = cli.run(&["table", "create", "t", "--split-at", "m"]).expect(exit::OK);
     for (row, value) in [("a", "1"), ("c", "2"), ("f", "3"), ("x", "4")] {
         let _ = cli.run(&["set", "t", row, value]).expect(exit::OK);
     }
-    let low = cluster.tablet_ids()[0].to_string();
+    let low = cli.tablet_ids()[0].to_string();
     let low = low.as_str();
     for at in ["m", "z", ""] {
         let _ =
@@ -211,12 +211,12 @@ fn what_makes_no_sense_is_refused_with_the_reason() -> Result<()> {
     let _ = cli.run(&["tablet", "split", "999", "--at", "b"]).expect(exit::NOT_FOUND);
     let planned = cli.json(&["tablet", "split", low, "--parts", "3", "--dry-run"]);
     ensure!(planned["job"].is_null() && planned["children"] == serde_json::json!([]), "{planned}");
-    ensure!(cluster.tablet_ids().len() == 2, "a dry run changes nothing");
+    ensure!(cli.tablet_ids().len() == 2, "a dry run changes nothing");
     let split = cli.json(&["tablet", "split", low, "--parts", "3"]);
     let job = split["job"].as_u64().context("there is a job")?.to_string();
     let children: Vec<u64> =
         split["children"].as_array().context("children")?.iter().filter_map(|id| id.as_u64()).collect();
-    ensure!(children.len() == 3 && cluster.tablet_ids().len() == 4, "{split}");
+    ensure!(children.len() == 3 && cli.tablet_ids().len() == 4, "{split}");
     let named: Vec<String> = children.iter().map(u64::to_string).collect();
     let named: Vec<&str> = named.iter().map(String::as_str).collect();
     for command in [&["tablet", "split", low, "--at", "b"][..], &["tablet", "describe", low]] {
@@ -235,16 +235,16 @@ fn what_makes_no_sense_is_refused_with_the_reason() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_are_cut_again_when_their_tablet_is_split() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     let _ = cli.run(&["table", "create", "t"]).expect(exit::OK);
-    let client = cluster.connect(TIMEOUT).await?;
+    let client = dev.connect(TIMEOUT).await?;
     let rows = |value: &str| {
         (0..100).fold(Batch::new(), |batch, row| batch.set(format!("{row:02}"), value.to_owned()))
     };
     // The client knows one tablet, and then there are four.
     let _ = client.write("t", rows("one"), WriteOptions::default()).await?.committed()?;
-    let id = cluster.tablet_ids()[0].to_string();
+    let id = cli.tablet_ids()[0].to_string();
     let _ = cli.run(&["tablet", "split", &id, "--at", "25", "--at", "50", "--at", "75"]).expect(exit::OK);
     let parts = client.write_split("t", rows("four"), WriteOptions::default()).await?;
     ensure!(parts.len() == 4, "{parts:?}");
@@ -273,8 +273,8 @@ async fn batches_are_cut_again_when_their_tablet_is_split() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scan_by_an_old_map_reads_every_child() -> Result<()> {
     const ROWS: usize = 400;
-    let cluster = Cluster::start(1, 3)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(3)?;
+    let cli = dev.cli();
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     let text: String = (0..ROWS).map(|row| format!("k{row:05}\tv\n")).collect();
     let _ = cli.run_with_input(&["load", "t", "-", "--format", "tsv"], text.as_bytes()).expect(exit::OK);
@@ -291,11 +291,11 @@ async fn a_scan_by_an_old_map_reads_every_child() -> Result<()> {
     ];
     let mut clients = Vec::new();
     for _ in 0..=kinds.len() {
-        let client = cluster.connect(TIMEOUT).await?;
+        let client = dev.connect(TIMEOUT).await?;
         ensure!(client.get("t", Bytes::from_static(b"k00000")).await?.is_some(), "its map is loaded");
         clients.push(client);
     }
-    let tablet = tokio::task::block_in_place(|| cluster.tablet_ids())[0].to_string();
+    let tablet = tokio::task::block_in_place(|| cli.tablet_ids())[0].to_string();
     let _ = cli.run(&["tablet", "split", &tablet, "--parts", "4"]).expect(exit::OK);
     for (kind, client) in kinds.into_iter().zip(&clients) {
         let wanted = kind.limit.map_or(ROWS, |limit| limit as usize);

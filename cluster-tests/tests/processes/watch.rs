@@ -9,7 +9,7 @@ use ebla_client::{
     WatchToken, WriteOptions, v1,
 };
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::observe::servers_in;
 use ebla_kernel::op::Action;
 use futures::StreamExt as _;
@@ -243,13 +243,13 @@ async fn a_watch_goes_on_after_everything_was_killed() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_consumer_is_cut_off_with_its_token_and_others_do_not_notice() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    create(&cluster.cli(), &["--replicas", "1"]);
-    let client = cluster.connect(TIMEOUT).await?;
+    let dev = Dev::with_servers(1)?;
+    create(&dev.cli(), &["--replicas", "1"]);
+    let client = dev.connect(TIMEOUT).await?;
     let mut slow = client.watch("t", Watch::all())?;
     let mut seen = Seen::default();
     seen.until(&mut slow, Hlc(1)).await?;
-    let other = cluster.connect(TIMEOUT).await?;
+    let other = dev.connect(TIMEOUT).await?;
     let mut quick = other.watch("t", Watch::key("last"))?;
     let mut quick_seen = Seen::default();
     quick_seen.until(&mut quick, Hlc(1)).await?;
@@ -266,7 +266,7 @@ async fn a_slow_consumer_is_cut_off_with_its_token_and_others_do_not_notice() ->
     quick_seen.until(&mut quick, last.ts).await?;
     ensure!(quick_seen.sets().len() == 1, "{:?}", quick_seen.events);
     ensure!(began.elapsed() < Duration::from_secs(5), "others noticed: {:?}", began.elapsed());
-    let is_cut_off = || cluster.servers[0].metric("ebla_watch_cut_off_total").is_ok_and(|count| count > 0.0);
+    let is_cut_off = || dev.node.metric("ebla_watch_cut_off_total").is_ok_and(|count| count > 0.0);
     tokio::task::block_in_place(|| eventually("the slow one is cut off", PATIENCE, is_cut_off))?;
     let mut shown = BTreeSet::new();
     let mut take = |event: WatchEvent| match event.change {
@@ -308,10 +308,10 @@ fn printed(lines: &[Json]) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_come_first_then_changes_deletions_and_expiries() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     create(&cli, &["--replicas", "1", "--split-at", "m"]);
-    let client = cluster.connect(TIMEOUT).await?;
+    let client = dev.connect(TIMEOUT).await?;
     for key in ["a", "b", "z"] {
         client.set("t", key, "old").await?.committed()?;
     }
@@ -366,8 +366,8 @@ async fn rows_come_first_then_changes_deletions_and_expiries() -> Result<()> {
 
 #[test]
 fn what_makes_no_sense_or_is_gone_is_said() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     create(&cli, &["--replicas", "1", "--retention", "1s"]);
     let _ = cli.run(&["watch", "nosuch"]).expect(exit::NOT_FOUND).saying(&["nosuch"]);
     let _ = cli.run(&["watch", "t", "--since", "w00"]).expect(exit::USAGE).saying(&["token"]);
@@ -386,8 +386,8 @@ fn what_makes_no_sense_or_is_gone_is_said() -> Result<()> {
 
 #[test]
 fn the_command_prints_what_programs_can_read() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     create(&cli, &["--replicas", "1"]);
     let _ = cli.run(&["set", "t", "k1", "v1"]).expect(exit::OK);
     let watching = cli.spawn(&["watch", "t", "--snapshot", "-o", "jsonl"])?;
@@ -486,18 +486,18 @@ async fn a_token_ends_with_the_log_and_the_versions() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_follows_its_tablet_from_server_to_server() -> Result<()> {
-    let cluster = Cluster::start(1, 4)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(4)?;
+    let cli = dev.cli();
     let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     create(&cli, &["--replicas", "3"]);
-    let client = cluster.connect(TIMEOUT).await?;
+    let client = dev.connect(TIMEOUT).await?;
     let mut events = client.watch("t", Watch::all())?;
     let mut seen = Seen::default();
     seen.until(&mut events, Hlc(1)).await?;
     let writers = Writers::start(&client, 4);
     let (mut moves, mut handed) = (0, 0);
     for _ in 0..3 {
-        let tablet = tokio::task::block_in_place(|| cluster.first_tablet())?;
+        let tablet = tokio::task::block_in_place(|| cli.first_tablet())?;
         let (id, held) = (tablet["id"].to_string(), servers_in(&tablet, "replicas"));
         let leader = tablet["leader"].as_u64().context("it is led")?;
         let free = (1..=4).find(|server| !held.contains(server)).context("a server has no copy")?;
@@ -505,8 +505,8 @@ async fn a_watch_follows_its_tablet_from_server_to_server() -> Result<()> {
         let (from, to) = (leader.to_string(), free.to_string());
         let _ = cli.run(&["tablet", "move", &id, "--from", &from, "--to", &to]).expect(exit::OK);
         moves += 1;
-        tokio::task::block_in_place(|| cluster.wait_until_whole(3, &[leader]))?;
-        let leads = tokio::task::block_in_place(|| cluster.first_tablet())?["leader"].as_u64();
+        tokio::task::block_in_place(|| cli.wait_until_whole(3, &[leader]))?;
+        let leads = tokio::task::block_in_place(|| cli.first_tablet())?["leader"].as_u64();
         let heir = held.iter().find(|server| **server != leader && Some(**server) != leads);
         let heir = heir.context("a copy stayed that does not lead")?.to_string();
         let _ = cli.run(&["tablet", "transfer-leader", &id, "--to", &heir]).expect(exit::OK);
