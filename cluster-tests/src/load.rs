@@ -8,6 +8,7 @@
 //!
 //! All writes ask for the level `copies(2)`, so that a failover loses none of them.
 
+use crate::writers::Progress;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use ebla_client::{AckLevel, Batch, Client, Hlc, Outcome, Scan, Ticket, Value, WriteOptions};
@@ -88,6 +89,7 @@ pub struct Known {
     popularity: Vec<f64>,
     told: Mutex<Told>,
     stop: AtomicBool,
+    calls: Progress,
 }
 
 struct Told {
@@ -142,6 +144,14 @@ impl Load {
         &self.known
     }
 
+    /// Blocks until it has made `more` calls.
+    ///
+    /// # Errors
+    /// When that takes too long.
+    pub fn wait_for_calls(&self, more: u64) -> Result<()> {
+        self.known.calls.wait_for(more, || self.tasks.iter().any(JoinHandle::is_finished))
+    }
+
     /// Lets every call end that is under way.
     ///
     /// # Errors
@@ -180,7 +190,13 @@ impl Known {
             errors: 0,
             in_words: Vec::new(),
         };
-        Self { shape, popularity, told: Mutex::new(told), stop: AtomicBool::new(false) }
+        Self {
+            shape,
+            popularity,
+            told: Mutex::new(told),
+            stop: AtomicBool::new(false),
+            calls: Progress::default(),
+        }
     }
 
     async fn work(self: Arc<Self>, client: Client, writer: u64) {
@@ -199,6 +215,7 @@ impl Known {
                     self.set(&client, key, self.shape.value(writer, turn)).await;
                 }
             }
+            self.calls.note();
             tokio::time::sleep(self.shape.pause).await;
         }
     }

@@ -1,6 +1,7 @@
 //! Writers that no error is allowed, each with rows and counters of its own in table `t`, and what
 //! the table must hold in the end; for tests that change tablets under them.
 
+use crate::cluster::eventually;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use ebla_client::{AckLevel, Batch, Client, Outcome, Scan, WriteOptions};
@@ -8,12 +9,43 @@ use futures::TryStreamExt as _;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 /// Rows of each writer.
 const ROWS: u64 = 100;
+
+/// How long a test waits for its writers, a slow machine included.
+const PROGRESS_MAX: Duration = Duration::from_secs(60);
+
+/// Counts what background tasks have done, so that a test can wait for their work instead of sleeping.
+#[derive(Clone, Default)]
+pub struct Progress(Arc<AtomicU64>);
+
+impl Progress {
+    /// Counts one operation.
+    pub fn note(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The operations so far.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Blocks until `more` further operations are counted, or until `has_ended` says that a task has ended.
+    /// The test gets the error of that task when it joins it.
+    ///
+    /// # Errors
+    /// When neither happens in time.
+    pub fn wait_for(&self, more: u64, has_ended: impl Fn() -> bool) -> Result<()> {
+        let wanted = self.count() + more;
+        let what = format!("{more} more operations are done");
+        eventually(&what, PROGRESS_MAX, || self.count() >= wanted || has_ended()).map(drop)
+    }
+}
 
 /// What a writer knows: for each of its rows the last value, and what it added in all.
 #[derive(Default)]
@@ -31,6 +63,7 @@ type Writer = JoinHandle<Result<(Model, Vec<Took>)>>;
 /// Tasks that write, and perhaps one that scans.
 pub struct Writers {
     stop: Arc<AtomicBool>,
+    progress: Progress,
     writers: Vec<Writer>,
     scans: Option<JoinHandle<Result<u64>>>,
 }
@@ -50,9 +83,18 @@ impl Writers {
     #[must_use]
     pub fn start(client: &Client, writers: impl IntoIterator<Item = (u64, AckLevel)>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let start = |(writer, level)| tokio::spawn(write(client.clone(), writer, level, Arc::clone(&stop)));
+        let progress = Progress::default();
+        let start = |writer| tokio::spawn(write(client.clone(), writer, Arc::clone(&stop), progress.clone()));
         let writers = writers.into_iter().map(start).collect();
-        Self { stop, writers, scans: None }
+        Self { stop, progress, writers, scans: None }
+    }
+
+    /// Blocks until they have written `more` times, or one has failed.
+    ///
+    /// # Errors
+    /// When that takes too long.
+    pub fn wait_for_writes(&self, more: u64) -> Result<()> {
+        self.progress.wait_for(more, || self.writers.iter().any(JoinHandle::is_finished))
     }
 
     /// Lets one task scan the table beside them.
@@ -91,9 +133,9 @@ pub fn mixed_level(writer: u64) -> (u64, AckLevel) {
 /// Sets rows and adds to counters until told to stop. Any error ends it.
 async fn write(
     client: Client,
-    writer: u64,
-    level: AckLevel,
+    (writer, level): (u64, AckLevel),
     stop: Arc<AtomicBool>,
+    progress: Progress,
 ) -> Result<(Model, Vec<Took>)> {
     let options = WriteOptions { ack: Some(level) };
     let mut random = StdRng::seed_from_u64(writer);
@@ -116,6 +158,7 @@ async fn write(
             Outcome::Unknown(ticket) => anyhow::bail!("the outcome of {ticket} is unknown"),
         }
         took.push((began, began.elapsed()));
+        progress.note();
     }
     Ok((model, took))
 }

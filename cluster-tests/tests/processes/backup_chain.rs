@@ -13,6 +13,7 @@ use ebla_cluster_tests::backups::{json, rows, ts_of};
 use ebla_cluster_tests::cli::exit;
 use ebla_cluster_tests::cluster::Dev;
 use ebla_cluster_tests::history::{History, Version};
+use ebla_cluster_tests::writers::Progress;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use serde_json::Value as Json;
@@ -50,14 +51,21 @@ fn say(since: Instant, what: &str) {
 /// A task that sets and deletes rows, adds to counters and sets rows that expire.
 struct Writer {
     stop: Arc<AtomicBool>,
+    progress: Progress,
     task: JoinHandle<Result<History>>,
 }
 
 impl Writer {
     fn start(client: &Client, number: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let task = tokio::spawn(write(client.clone(), number, Arc::clone(&stop)));
-        Self { stop, task }
+        let progress = Progress::default();
+        let task = tokio::spawn(write(client.clone(), number, Arc::clone(&stop), progress.clone()));
+        Self { stop, progress, task }
+    }
+
+    /// Blocks until it has taken every kind of turn twice more.
+    fn wait_for_turns(&self) -> Result<()> {
+        self.progress.wait_for(10, || self.task.is_finished())
     }
 
     async fn end(self) -> Result<History> {
@@ -110,7 +118,7 @@ impl Turn {
 }
 
 /// A writer has its own rows all over the table, and shares the counters with the others.
-async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<History> {
+async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>, progress: Progress) -> Result<History> {
     let mut random = StdRng::seed_from_u64(writer);
     let mut history = History::default();
     let options = WriteOptions { ack: Some(AckLevel::Copies(2)) };
@@ -133,6 +141,7 @@ async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<His
             Outcome::Reverted => {}
             Outcome::Unknown(ticket) => anyhow::bail!("the outcome of {ticket} is unknown"),
         }
+        progress.note();
         tokio::time::sleep(PAUSE).await;
     }
     Ok(history)
@@ -194,11 +203,17 @@ async fn split_somewhere(client: &Client, dev: &Dev) -> Result<()> {
 }
 
 /// Makes the chain, each backup while tablets split.
-async fn back_up(dev: &Dev, client: &Client, to: &str, history: &mut History) -> Result<Vec<Json>> {
+async fn back_up(
+    dev: &Dev,
+    client: &Client,
+    to: &str,
+    writers: &[Writer],
+    history: &mut History,
+) -> Result<Vec<Json>> {
     let cli = dev.cli().with_patience(patience());
     let mut backups: Vec<Json> = Vec::new();
     for number in 0..BACKUPS {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        writers.iter().try_for_each(Writer::wait_for_turns)?;
         delete_some(client, history, number as u64).await?;
         let mut args: Vec<String> = ["backup", "create", "--to", to, "--wait"].map(str::to_owned).to_vec();
         if let Some(parent) = backups.last() {
@@ -285,7 +300,7 @@ async fn a_chain_comes_back(to: String, environment: &[(&'static str, String)]) 
     fill(&client, "m", 300).await?;
     say(since, "the rows are there");
     let writers: Vec<Writer> = (0..WRITERS).map(|number| Writer::start(&client, number)).collect();
-    let backups = back_up(&dev, &client, &to, &mut history).await?;
+    let backups = back_up(&dev, &client, &to, &writers, &mut history).await?;
     for writer in writers {
         history.append(writer.end().await?);
     }

@@ -1,13 +1,12 @@
 //! Backups of an earlier time, and automatic backups.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use ebla_cluster_tests::backups::{fill, url};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Dev, eventually};
 use serde_json::Value as Json;
 use std::fs;
-use std::thread::sleep;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// How long automatic work of the cluster may take, a slow machine included.
 const SOON: Duration = Duration::from_secs(120);
@@ -16,10 +15,15 @@ fn create_table(cli: &Cli, name: &str) {
     let _ = cli.run(&["table", "create", name, "--replicas", "1"]).expect(exit::OK);
 }
 
-/// The present, as a timestamp of a version.
-fn now() -> Result<String> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
-    Ok((now << 16).to_string())
+/// A timestamp after everything so far, and before everything that follows. Overwrites a row of table `old`.
+fn now(cli: &Cli) -> Result<String> {
+    let ts = cli.json(&["set", "old", "00000", "again"])["ts"].clone();
+    // The master dates tables by its own clock, in milliseconds.
+    eventually("the write is 100 ms old", SOON, || {
+        let read = cli.run(&["get", "old", "00000", "--at", "-100ms", "-o", "json"]);
+        read.code == exit::OK && read.json()["ts"] == ts
+    })?;
+    ts.as_str().map(str::to_owned).context("a write has a timestamp")
 }
 
 fn id_of(made: &Json) -> String {
@@ -38,9 +42,7 @@ fn a_backup_of_an_earlier_time_holds_what_was_there_then() -> Result<()> {
     let cli = cluster.node.cli();
     create_table(&cli, "old");
     fill(&cli, "old", 100);
-    sleep(Duration::from_secs(1));
-    let then = now()?;
-    sleep(Duration::from_secs(1));
+    let then = now(&cli)?;
     fill(&cli, "old", 200);
     create_table(&cli, "young");
     fill(&cli, "young", 10);
@@ -53,8 +55,7 @@ fn a_backup_of_an_earlier_time_holds_what_was_there_then() -> Result<()> {
 
     // What a dropped table held is gone: a backup of all of them would lack it.
     create_table(&cli, "dropped");
-    let between = now()?;
-    sleep(Duration::from_secs(1));
+    let between = now(&cli)?;
     let _ = cli.run(&["table", "drop", "dropped", "--yes"]).expect(exit::OK);
     let all = cli.run(&create(&to, &["--at", &between]));
     let _ = all.expect(exit::USAGE).saying(&["a table was dropped", "--table"]);

@@ -178,10 +178,12 @@ async fn fill_wide(client: &Client, table: &str, rows: u64) -> Result<()> {
 /// A server and the leading master die, then another server and the next master, and they come back.
 async fn kill_some(cluster: &mut Cluster, cli: &Cli) -> Result<()> {
     for server in [0, 2] {
+        // The job is slowed down by its rate, so this is a moment in its midst.
         tokio::time::sleep(Duration::from_millis(700)).await;
         let master = block_in_place(|| leading_master(cluster, cli))?;
         cluster.servers[server].process().kill()?;
         cluster.masters[master].process().kill()?;
+        // They stay away for longer than a lease and an election.
         tokio::time::sleep(Duration::from_millis(1_500)).await;
         cluster.servers[server].start()?;
         cluster.masters[master].start()?;

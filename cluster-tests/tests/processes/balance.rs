@@ -100,6 +100,7 @@ fn a_pause_holds_over_a_restart_of_the_master() -> Result<()> {
     load(&cluster, 500)?;
     let is_seen = || cluster.tablets().iter().any(|tablet| tablet["bytes"].as_u64() > Some(400_000));
     eventually("the masters know its size", EVEN_MAX, is_seen)?;
+    // Nothing must happen in twenty rounds.
     std::thread::sleep(Duration::from_secs(2));
     ensure!(cluster.tablets().len() == 1, "a paused balancer splits nothing");
     let planned = cli.json(&["balancer", "status", "--dry-run"])["planned"].clone();

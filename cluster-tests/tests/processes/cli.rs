@@ -206,8 +206,10 @@ fn the_past_can_be_read() -> Result<()> {
     let rows = cli.run(&["range", "t", "--at", &at_old, "-o", "jsonl"]).expect(exit::OK).json_lines();
     assert_eq!(rows[0]["value"], "old");
 
-    std::thread::sleep(Duration::from_millis(2_100));
-    assert_eq!(cli.json(&["get", "t", "k", "--at", "-1s"])["value"], "new");
+    eventually("the new value is a second old", Duration::from_secs(10), || {
+        let read = cli.run(&["get", "t", "k", "--at", "-1s", "-o", "json"]);
+        read.code == exit::OK && read.json()["value"] == "new"
+    })?;
     let _ = cli.run(&["get", "t", "k", "--at", "-5m"]).expect(exit::NOT_FOUND);
     let _ = cli
         .run(&["get", "t", "k", "--at", "2001-02-03T04:05:06Z"])

@@ -82,6 +82,7 @@ fn time_goes_on_when_all_clocks_are_set() -> Result<()> {
         let key = format!("row {shift_ms}");
         let _ = cli.run(&["set", "t", &key, "v"]).expect(exit::OK);
         let _ = cli.run(&["get", "t", &key, "--at", "-1ms"]).expect(exit::OK);
+        // One second of real time must end the lock, whatever the clocks say.
         sleep(Duration::from_millis(1_050));
     }
     ensure!(backed_up(&cli, backups.path()) == Some(3), "rows are missing");

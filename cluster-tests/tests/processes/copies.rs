@@ -8,6 +8,7 @@ use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, Node, eventually};
 use ebla_cluster_tests::observe::{id_in, servers_in};
 use ebla_cluster_tests::process::Signal;
+use ebla_cluster_tests::writers::Progress;
 use futures::TryStreamExt as _;
 use futures::future::join_all;
 use serde_json::Value as Json;
@@ -59,6 +60,14 @@ impl Acknowledged {
 
     fn of(&self, level: usize) -> Vec<u64> {
         self.rows[level].lock().expect("no holder panics").clone()
+    }
+
+    /// Blocks until `more` further rows are acknowledged at every level, or all rows.
+    fn wait_for(&self, more: u64) -> Result<()> {
+        let counts = || self.rows.iter().map(|rows| rows.lock().expect("no holder panics").len() as u64);
+        let wanted: Vec<u64> = counts().map(|count| rows().min(count + more)).collect();
+        let is_done = || counts().zip(&wanted).all(|(count, wanted)| count >= *wanted);
+        eventually("the writers make progress", HEAL_MAX, is_done).map(drop)
     }
 }
 
@@ -122,7 +131,7 @@ async fn every_process_dies_in_turn() -> Result<()> {
         |_| tokio::spawn(write_rows(client.clone(), Arc::clone(&done), Arc::clone(&next), Arc::clone(&stop)));
     let writers: Vec<_> = (0..WRITERS).map(writer).collect();
     for number in 0..3 {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        done.wait_for(200)?;
         cluster.masters[number].process().kill()?;
         cluster.servers[number].process().kill()?;
         let goes_on = || goes_on_without_one(&cluster);
@@ -153,7 +162,7 @@ async fn a_power_cut_of_everything_loses_no_acknowledged_row() -> Result<()> {
     let writer =
         |_| tokio::spawn(write_rows(client.clone(), Arc::clone(&done), Arc::clone(&next), Arc::clone(&stop)));
     let writers: Vec<_> = (0..WRITERS).map(writer).collect();
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    done.wait_for(1_000)?;
     cluster.kill_all()?;
     // Their last calls would wait until their deadlines.
     writers.iter().for_each(JoinHandle::abort);
@@ -173,7 +182,7 @@ async fn a_power_cut_of_everything_loses_no_acknowledged_row() -> Result<()> {
 
 /// Sets a row again and again until that succeeds although a server was `killed`. Gives the longest time
 /// between two successes.
-async fn longest_gap(client: Client, key: String, killed: Arc<AtomicBool>) -> Duration {
+async fn longest_gap(client: Client, key: String, killed: Arc<AtomicBool>, sets: Progress) -> Duration {
     let mut last = Instant::now();
     let mut longest = Duration::ZERO;
     loop {
@@ -182,6 +191,7 @@ async fn longest_gap(client: Client, key: String, killed: Arc<AtomicBool>) -> Du
         if let Ok(Outcome::Committed(_)) = client.set("t", key.clone(), "again").await {
             longest = longest.max(last.elapsed());
             last = Instant::now();
+            sets.note();
             if is_last {
                 return longest;
             }
@@ -198,10 +208,11 @@ async fn somebody_else_leads_soon() -> Result<()> {
     for victim in 0..3 {
         let client = cluster.connect(Duration::from_secs(10)).await?;
         let killed = Arc::new(AtomicBool::new(false));
+        let sets = Progress::default();
         let keys = (0..20).map(|part| format!("{:02}-probe", part * 5));
-        let probe = |key| tokio::spawn(longest_gap(client.clone(), key, Arc::clone(&killed)));
+        let probe = |key| tokio::spawn(longest_gap(client.clone(), key, Arc::clone(&killed), sets.clone()));
         let probes: Vec<_> = keys.map(probe).collect();
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        sets.wait_for(400, || probes.iter().any(JoinHandle::is_finished))?;
         cluster.servers[victim].process().kill()?;
         killed.store(true, Ordering::Relaxed);
         for probe in probes {
@@ -403,6 +414,7 @@ fn the_last_copy_answers_what_it_may() -> Result<()> {
     }
     // The lease may last a moment longer: then this row is the leader's alone.
     let _ = cli.run(&["set", "t", "k", "unsure", "--timeout", "500ms"]);
+    // After this time the lease must be over.
     std::thread::sleep(Duration::from_millis(1_500));
     let refused = cli.run(&["set", "t", "k", "w", "--ack", "copies=2", "--timeout", "1s"]);
     assert_eq!(refused.code, exit::UNAVAILABLE, "{refused}");

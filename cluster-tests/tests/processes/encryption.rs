@@ -129,7 +129,7 @@ async fn both_keys_rotate_under_load() -> Result<()> {
     };
     let load = Load::start(&client, shape);
     for number in [2, 3] {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        load.wait_for_calls(200)?;
         let rotated = json(&["table", "rotate-key", "notes"]);
         ensure!(rotated["key"]["number"] == number, "{rotated}");
     }
@@ -140,7 +140,7 @@ async fn both_keys_rotate_under_load() -> Result<()> {
         })
     })?;
     fs::write(key_file(&cluster), SECOND)?;
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    load.wait_for_calls(200)?;
     let known = load.stop().await?;
     let summary = known.summary();
     ensure!(summary.errors == 0, "the load had errors: {:#?}", summary.in_words);

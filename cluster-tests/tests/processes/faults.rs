@@ -8,6 +8,7 @@ use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, Node, eventually, free_addresses};
 use ebla_cluster_tests::process::Signal;
 use ebla_cluster_tests::small_disk::SmallDisk;
+use ebla_cluster_tests::writers::Progress;
 use ebla_proto::v1::GetRoutesRequest;
 use ebla_proto::v1::route_service_client::RouteServiceClient;
 use std::cell::RefCell;
@@ -60,18 +61,17 @@ async fn find_leader(cluster: &Cluster, except: Option<usize>) -> Result<usize> 
 }
 
 /// Sets and gets rows of every tablet until told to stop; the first failure ends it.
-async fn use_rows(client: Client, stop: Arc<AtomicBool>) -> Result<u64> {
-    let mut done = 0;
+async fn use_rows(client: Client, stop: Arc<AtomicBool>, done: Progress) -> Result<()> {
     while !stop.load(Ordering::Relaxed) {
         for key in ["a", "h", "q"] {
-            let value = Bytes::from(format!("value {done}"));
+            let value = Bytes::from(format!("value {}", done.count()));
             client.set("t", key, value.clone()).await?.committed()?;
             let cell = client.get("t", key).await?.context("the row is there")?;
             anyhow::ensure!(cell.value.into_bytes() == value, "another value was read than was written");
-            done += 1;
+            done.note();
         }
     }
-    Ok(done)
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,10 +81,12 @@ async fn another_master_leads_soon_and_data_does_not_notice() -> Result<()> {
     let endpoints: Vec<_> = cluster.servers.iter().map(|server| server.address.clone()).collect();
     let client = Client::builder().endpoints(endpoints).timeout(Duration::from_secs(1)).connect().await?;
     let stop = Arc::new(AtomicBool::new(false));
-    let data = tokio::spawn(use_rows(client, stop.clone()));
+    let done = Progress::default();
+    let data = tokio::spawn(use_rows(client, stop.clone(), done.clone()));
 
     let mut leaderless = Vec::new();
     for signal in [Signal::Kill, Signal::Term, Signal::Kill] {
+        done.wait_for(50, || data.is_finished())?;
         let leader = find_leader(&cluster, None).await?;
         let since = Instant::now();
         cluster.masters[leader].process().signal(signal)?;
@@ -95,8 +97,7 @@ async fn another_master_leads_soon_and_data_does_not_notice() -> Result<()> {
         cluster.wait_until_serving()?;
     }
     stop.store(true, Ordering::Relaxed);
-    let done = data.await?.context("an operation on data failed while masters changed")?;
-    assert!(done > 100, "only {done} operations ran");
+    data.await?.context("an operation on data failed while masters changed")?;
     leaderless.sort();
     assert!(leaderless[1] <= LEADERLESS_MAX, "without a leader for {leaderless:?}");
     Ok(())
@@ -141,17 +142,17 @@ async fn sigterm_drains() -> Result<()> {
     let endpoints: Vec<_> = cluster.servers.iter().map(|server| server.address.clone()).collect();
     let client = Client::builder().endpoints(endpoints).timeout(Duration::from_secs(20)).connect().await?;
     let stop = Arc::new(AtomicBool::new(false));
-    let data = tokio::spawn(use_rows(client, stop.clone()));
+    let done = Progress::default();
+    let data = tokio::spawn(use_rows(client, stop.clone(), done.clone()));
     for round in 0..4 {
-        tokio::time::sleep(Duration::from_millis(400)).await;
+        done.wait_for(50, || data.is_finished())?;
         let server = &mut cluster.servers[round % 2];
         server.process().stop()?;
         server.start()?;
         cluster.wait_until_serving()?;
     }
     stop.store(true, Ordering::Relaxed);
-    let done = data.await?.context("an operation failed although each server came back in time")?;
-    assert!(done > 20, "only {done} operations ran");
+    data.await?.context("an operation failed although each server came back in time")?;
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use ebla_client::{
 use ebla_cluster_tests::binary;
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually, free_addresses};
+use ebla_cluster_tests::writers::Progress;
 use ebla_kernel::shape::log::route;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1;
@@ -46,13 +47,14 @@ fn order_in(message: &LogMessage) -> Result<i64> {
 }
 
 /// Appends orders until told to end. Gives their number.
-async fn place_orders(client: Client, end: Arc<AtomicBool>) -> Result<i64> {
+async fn place_orders(client: Client, end: Arc<AtomicBool>, progress: Progress) -> Result<i64> {
     let mut order = 0;
     while !end.load(Ordering::Relaxed) {
         let outcome = client.append("shop", "paid", customer(order), order.to_string()).await?;
         if outcome != Outcome::Reverted {
             outcome.committed()?;
             order += 1;
+            progress.note();
         }
         sleep(Duration::from_millis(2)).await;
     }
@@ -136,18 +138,20 @@ async fn each_order_counts_once_whoever_dies() -> Result<()> {
     ensure!((&made["shape"], &made["ack"]) == (&json!("log"), &json!("copies=2")), "{made}");
 
     let (placed, read, billed) = <(Arc<AtomicBool>, Arc<AtomicBool>, Arc<AtomicBool>)>::default();
-    let placing = tokio::spawn(place_orders(client.clone(), Arc::clone(&placed)));
+    let progress = Progress::default();
+    let placing = tokio::spawn(place_orders(client.clone(), Arc::clone(&placed), progress.clone()));
     let reading = tokio::spawn(follow(client.clone(), Arc::clone(&read)));
     let working = tokio::spawn(employ(client.clone(), Arc::clone(&billed)));
-    sleep(Duration::from_secs(1)).await;
+    progress.wait_for(150, || placing.is_finished())?;
 
     // A cut in the midst of a lane moves to its beginning.
     let whole = block_in_place(|| cluster.tablet_ids())[0];
     let halves = client.admin().split_tablet(whole, vec![route(b"paid", 4)]).await?.child_tablet_ids;
-    sleep(Duration::from_millis(500)).await;
+    progress.wait_for(75, || placing.is_finished())?;
     let leader = block_in_place(|| cluster.leader_of(halves[1]))?;
     cluster.servers[leader].process().kill()?;
-    sleep(Duration::from_secs(1)).await;
+    let is_replaced = || cluster.leader_of(halves[1]).is_ok_and(|now| now != leader);
+    block_in_place(|| eventually("another server leads", DONE_MAX, is_replaced))?;
     cluster.servers[leader].start()?;
     cluster.wait_until_serving()?;
     block_in_place(|| cluster.wait_until_whole(3, &[]))?;
@@ -398,14 +402,14 @@ async fn late_and_expired(dev: &Dev, cli: &Cli) -> Result<()> {
     let options = ConsumeOptions { redeliver_after: Some(Duration::from_millis(300)), messages_max: None };
     let mut consumer = client.consume("brief", "t", "g", options)?;
     let Consumed::Message(slow) = hear(&mut consumer).await? else { anyhow::bail!("a gap") };
-    sleep(Duration::from_millis(1_200)).await;
-    ensure!(slow.is_taken(), "the message is with others");
+    eventually("the message is with others", TIMEOUT, || slow.is_taken())?;
     let late = slow.ack_with(Results::new().set("late", "1")).await.map_err(|error| error.reason());
     ensure!(late == Err(Reason::LaneTaken), "{late:?}");
     ensure!(client.log_result("brief", "t", "", "late").await?.is_none(), "nothing was written");
     consumer.close().await;
 
-    sleep(Duration::from_millis(1_500)).await;
+    let read = || cli.json(&["log", "read", "brief", "--topic", "t"]);
+    eventually("the message has expired", DONE_MAX, || read() == json!([]))?;
     client.append("brief", "t", "", "fresh").await?.committed()?;
     let mut consumer = client.consume("brief", "t", "g", ConsumeOptions::default())?;
     ensure!(matches!(hear(&mut consumer).await?, Consumed::Gap { lane: 0, .. }), "the gap is told first");

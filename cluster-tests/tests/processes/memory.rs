@@ -304,7 +304,7 @@ fn a_write_that_finds_no_room_gets_as_much_as_it_needs() -> Result<()> {
     let line = format!("huge\t{huge}\n");
     let refused = cli.run_with_input(&["load", "m", "-", "--format", "tsv"], line.as_bytes());
     let _ = refused.expect(exit::FAILED).saying(&["more than the limit", "--max-memory"]);
-    // And no row has gone for it.
+    // And no row goes for it, in many rounds of eviction.
     std::thread::sleep(Duration::from_secs(1));
     assert!((100..1_000).contains(&count(&cli).context("the table can be read")?));
     Ok(())
@@ -382,6 +382,7 @@ async fn copies_with_another_history_are_built_anew() -> Result<()> {
         let batch = Batch::new().set(format!("row {row:02}"), value);
         client.write("m", batch, options).await?.committed()?;
     }
+    // Both copies get time to learn that these writes are committed.
     tokio::time::sleep(Duration::from_millis(300)).await;
     for server in &others {
         cluster.servers[*server].process().signal(Signal::Stop)?;

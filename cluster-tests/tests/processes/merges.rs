@@ -58,7 +58,7 @@ async fn merges_under_load_are_hardly_noticed() -> Result<()> {
     settle(&cli, 3).await?;
     let client = dev.connect(TIMEOUT).await?;
     let writers = Writers::start(&client, (0..WRITERS).map(mixed_level)).and_scan(&client);
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    writers.wait_for_writes(500)?;
     let mut sealed = Vec::new();
     let mut left = tablets(&cli).await;
     while left.len() > 1 {
@@ -69,7 +69,7 @@ async fn merges_under_load_are_hardly_noticed() -> Result<()> {
         sealed.push((began, Instant::now()));
         left.splice(0..2, [child]);
         ensure!(tablets(&cli).await == left, "{left:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        writers.wait_for_writes(100)?;
     }
     // And apart again, and together.
     for _ in 0..2 {
@@ -102,7 +102,7 @@ async fn copies_on_different_servers_are_brought_together() -> Result<()> {
     settle(&cli, 2).await?;
     let client = dev.connect(TIMEOUT).await?;
     let writers = Writers::start(&client, (0..WRITERS).map(mixed_level));
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    writers.wait_for_writes(500)?;
     let ids = tablets(&cli).await;
     let child = merge(&client, ids[0], ids[1]).await?;
     let models = writers.end().await?.models;
@@ -138,7 +138,7 @@ async fn whoever_dies_around_a_merge_nothing_is_lost_or_doubled() -> Result<()> 
     let client = cluster.connect(TIMEOUT).await?;
     // A write that two copies acknowledged survives a failover.
     let writers = Writers::start(&client, (0..WRITERS).map(|writer| (writer, AckLevel::Copies(2))));
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    writers.wait_for_writes(500)?;
     let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
     let mut random = StdRng::seed_from_u64(seed);
     let mut done = 0;
@@ -157,6 +157,7 @@ async fn whoever_dies_around_a_merge_nothing_is_lost_or_doubled() -> Result<()> 
             let merge = admin.merge_tablets(*one, *other).await?;
             admin.wait_for_job(merge.job_id, MERGE_MAX).await.map(drop)
         });
+        // A random process dies at a random moment, for a random time.
         tokio::time::sleep(Duration::from_millis(random.random_range(0..400))).await;
         let node = random.random_range(0..6);
         cluster.nodes().nth(node).context("there are six")?.process().kill()?;

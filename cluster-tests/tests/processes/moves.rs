@@ -367,7 +367,10 @@ fn a_copy_whose_log_was_purged_is_built_anew() -> Result<()> {
     load(&cluster, 1_000, 0)?;
     cluster.wait_until_whole(3, &[])?;
     // The third copy, too, must have what the others purge at once, with a log as short as this.
-    std::thread::sleep(Duration::from_secs(1));
+    for first in [0, 300, 600] {
+        let set = ["set", "t", &format!("{first:05}"), &value(first, 0), "--ack", "in-sync"];
+        let _ = cluster.cli().run(&set).expect(exit::OK);
+    }
     let away = cluster.id_of(1)?;
     cluster.servers[1].process().kill()?;
     eventually("its copies are out of sync", REPAIR_MAX, || {
@@ -376,6 +379,7 @@ fn a_copy_whose_log_was_purged_is_built_anew() -> Result<()> {
     })?;
     for round in 1..4 {
         load(&cluster, 1_000, round)?;
+        // Three flush intervals. A server does not report its purges.
         std::thread::sleep(Duration::from_millis(600));
     }
     cluster.servers[1].start()?;
@@ -431,6 +435,7 @@ fn a_move_survives_the_death_of_everybody() -> Result<()> {
     let source = all.iter().position(|id| *id == leader).context("it is one of ours")?;
     let (from, to) = (leader.to_string(), all[free].to_string());
     let moved = cli.json(&["tablet", "move", &id, "--from", &from, "--to", &to, "--no-wait"]);
+    // So each death meets the copy on its way.
     let pause = || std::thread::sleep(Duration::from_millis(1_500));
     pause();
     cluster.servers[free].kill_and_restart()?;

@@ -7,11 +7,12 @@ use ebla_client::{Client, Outcome, Scan, Value};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Node};
 use ebla_cluster_tests::process::kills;
+use ebla_cluster_tests::writers::Progress;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -138,6 +139,7 @@ fn rows_loaded_while_processes_die_are_found() -> Result<()> {
         }
     });
     for node in 0..6 {
+        // The pause is not tied to the loader, so that a process dies at any moment of a load.
         thread::sleep(Duration::from_millis(700));
         cluster.nodes().nth(node).expect("there are six").kill_and_restart()?;
         cluster.wait_until_serving()?;
@@ -164,7 +166,7 @@ struct Adds {
     unknown: BTreeMap<u64, i64>,
 }
 
-async fn add_until(client: Client, stop: Arc<AtomicBool>, committed: Arc<AtomicU64>) -> Adds {
+async fn add_until(client: Client, stop: Arc<AtomicBool>, committed: Progress) -> Adds {
     let mut adds = Adds::default();
     for round in 0.. {
         if stop.load(Ordering::Relaxed) {
@@ -174,7 +176,7 @@ async fn add_until(client: Client, stop: Arc<AtomicBool>, committed: Arc<AtomicU
         // An error is definite: nothing was written.
         match client.add("counters", counter_key(counter), 1).await {
             Ok(Outcome::Committed(_)) => {
-                committed.fetch_add(1, Ordering::Relaxed);
+                committed.note();
                 *adds.committed.entry(counter).or_default() += 1;
             }
             Ok(Outcome::Unknown(ticket)) => match resolve(&client, &ticket).await {
@@ -215,13 +217,14 @@ async fn counters_count_each_add_once() -> Result<()> {
     let _ = cluster.cli().run(&[&["table", "create", "counters"], &splits[..]].concat()).expect(exit::OK);
     let endpoints = cluster.servers.iter().chain(&cluster.masters).map(|node| node.address.clone());
     let client = Client::builder().endpoints(endpoints).timeout(Duration::from_secs(5)).connect().await?;
-    let (stop, committed) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let (stop, committed) = (Arc::new(AtomicBool::new(false)), Progress::default());
     let adders: Vec<_> = (0..ADDERS)
         .map(|_| tokio::spawn(add_until(client.clone(), stop.clone(), committed.clone())))
         .collect();
+    let progress = committed.clone();
     let kill_some = move || -> Result<Cluster> {
         for round in 0..2 * kills() {
-            thread::sleep(Duration::from_millis(600));
+            progress.wait_for(600, || false)?;
             cluster.servers[round % 3].kill_and_restart()?;
             cluster.wait_until_serving()?;
         }
@@ -232,7 +235,7 @@ async fn counters_count_each_add_once() -> Result<()> {
     let cluster = tokio::task::spawn_blocking(kill_some).await??;
     stop.store(true, Ordering::Relaxed);
     let adds: Vec<Adds> = join_all(adders).await.into_iter().collect::<Result<_, _>>()?;
-    ensure!(committed.load(Ordering::Relaxed) > 1_000, "too few adds to prove anything");
+    ensure!(committed.count() > 1_000, "too few adds to prove anything");
     for counter in 0..COUNTERS {
         let sum = |of: fn(&Adds) -> &BTreeMap<u64, i64>| -> i64 {
             adds.iter().filter_map(|adds| of(adds).get(&counter)).sum()

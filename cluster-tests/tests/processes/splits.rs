@@ -31,7 +31,7 @@ async fn splits_under_load_are_hardly_noticed() -> Result<()> {
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     let client = dev.connect(TIMEOUT).await?;
     let writers = Writers::start(&client, (0..WRITERS).map(mixed_level)).and_scan(&client);
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    writers.wait_for_writes(1_000)?;
     let (mut pauses, mut quiet) = (Vec::new(), Vec::new());
     while pauses.len() < 15 {
         for tablet in tokio::task::block_in_place(|| cli.tablet_ids()) {
@@ -66,7 +66,7 @@ async fn whoever_dies_around_a_split_nothing_is_lost_or_doubled() -> Result<()> 
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     let client = cluster.connect(TIMEOUT).await?;
     let writers = Writers::start(&client, (0..WRITERS).map(|writer| (writer, AckLevel::Copies(2))));
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    writers.wait_for_writes(1_000)?;
     let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
     let mut random = StdRng::seed_from_u64(seed);
     let outcomes = Arc::new(Mutex::new(Vec::new()));
@@ -81,6 +81,7 @@ async fn whoever_dies_around_a_split_nothing_is_lost_or_doubled() -> Result<()> 
             };
             outcomes.lock().expect("no holder panics").push(split.map(drop).map_err(|e| e.to_string()));
         });
+        // A random process dies at a random moment, for a random time.
         tokio::time::sleep(Duration::from_millis(random.random_range(0..120))).await;
         let node = random.random_range(0..6);
         cluster.nodes().nth(node).expect("there are six").process().kill()?;

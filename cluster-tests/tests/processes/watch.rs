@@ -11,6 +11,7 @@ use ebla_client::{
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::observe::servers_in;
+use ebla_cluster_tests::writers::Progress;
 use ebla_kernel::op::Action;
 use futures::StreamExt as _;
 use serde_json::Value as Json;
@@ -30,7 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 type Written = BTreeMap<(Bytes, Hlc), Bytes>;
 
 /// Sets rows all over the table until told to stop; every value is another one.
-async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<Written> {
+async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>, progress: Progress) -> Result<Written> {
     let options = WriteOptions { ack: Some(AckLevel::Copies(2)) };
     let mut written = Written::new();
     let mut turn = 0_u64;
@@ -44,20 +45,27 @@ async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<Wri
             Outcome::Reverted => {}
             Outcome::Unknown(ticket) => anyhow::bail!("the outcome of {ticket} is unknown"),
         }
+        progress.note();
     }
     Ok(written)
 }
 
 struct Writers {
     stop: Arc<AtomicBool>,
+    progress: Progress,
     tasks: Vec<JoinHandle<Result<Written>>>,
 }
 
 impl Writers {
     fn start(client: &Client, count: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let start = |writer| tokio::spawn(write(client.clone(), writer, Arc::clone(&stop)));
-        Self { tasks: (0..count).map(start).collect(), stop }
+        let progress = Progress::default();
+        let start = |writer| tokio::spawn(write(client.clone(), writer, Arc::clone(&stop), progress.clone()));
+        Self { tasks: (0..count).map(start).collect(), stop, progress }
+    }
+
+    fn wait_for_writes(&self, more: u64) -> Result<()> {
+        self.progress.wait_for(more, || self.tasks.iter().any(JoinHandle::is_finished))
     }
 
     async fn end(self) -> Result<Written> {
@@ -185,8 +193,15 @@ async fn every_change_is_shown_whatever_becomes_of_its_tablet() -> Result<()> {
     let job = admin.wait_for_job(merge.job_id, PATIENCE).await?;
     ensure!(job.state() == v1::JobState::Done, "{job:?}");
     for server in 0..2 {
+        let dead = cluster.id_of(server)?;
         cluster.servers[server].process().kill()?;
-        tokio::time::sleep(Duration::from_millis(1_500)).await;
+        let does_without =
+            |tablet: &Json| tablet["leader"] != dead && !servers_in(tablet, "in_sync").contains(&dead);
+        eventually("every tablet does without the dead server", PATIENCE, || {
+            let tablets = cluster.tablets();
+            !tablets.is_empty() && tablets.iter().all(does_without)
+        })?;
+        writers.wait_for_writes(50)?;
         cluster.servers[server].start()?;
         tokio::task::block_in_place(|| cluster.wait_until_whole(3, &[]))?;
     }
@@ -211,12 +226,12 @@ async fn a_watch_goes_on_after_everything_was_killed() -> Result<()> {
     let mut first = Seen::default();
     first.until(&mut events, Hlc(1)).await?;
     let writers = Writers::start(&client, 2);
-    tokio::time::sleep(Duration::from_millis(800)).await;
+    writers.wait_for_writes(300)?;
     let now = first.resolved.ms() + 500;
     first.until(&mut events, Hlc::new(now, 0)).await?;
     drop(events);
     let token = first.token().context("there were events")?;
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    writers.wait_for_writes(150)?;
     let written = writers.end().await?;
     let tablets = tokio::task::block_in_place(|| cluster.tablet_ids());
     client.admin().split_tablet(tablets[0], vec![Bytes::from_static(b"020")]).await?;
@@ -511,7 +526,7 @@ async fn a_watch_follows_its_tablet_from_server_to_server() -> Result<()> {
         let heir = heir.context("a copy stayed that does not lead")?.to_string();
         let _ = cli.run(&["tablet", "transfer-leader", &id, "--to", &heir]).expect(exit::OK);
         handed += 1;
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        writers.wait_for_writes(150)?;
     }
     let written = writers.end().await?;
     seen.until(&mut events, newest(&written)).await?;
