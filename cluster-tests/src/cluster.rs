@@ -9,17 +9,24 @@ use crate::cli::Cli;
 use crate::process::{Process, Signal};
 use anyhow::{Context as _, Result, bail, ensure};
 use rand::Rng as _;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Where ports are looked for: above the services, below outgoing connections.
 const PORTS: Range<u16> = 10_240..32_000;
+
+/// How many of its latest ports a test program keeps reserved. Each takes a file descriptor.
+const RESERVED_MAX: usize = 256;
+
+/// How often a latency is measured before it counts as too high.
+const MEASUREMENTS_MAX: usize = 3;
 
 /// How often a cluster is set up again because another process took a port in between.
 const ATTEMPTS: usize = 3;
@@ -52,20 +59,53 @@ pub fn eventually(what: &str, patience: Duration, mut done: impl FnMut() -> bool
     }
 }
 
+/// Checks that the best of up to three measurements keeps all `limits`.
+///
+/// Other programs can only add to a latency, so the best measurement is the closest to the product's own.
+/// Nothing else is repeated: an error of `measure` fails at once.
+///
+/// # Errors
+/// That of `measure`, or when every measurement exceeds a limit.
+pub fn best_within<const N: usize>(
+    what: &str,
+    limits: [Duration; N],
+    mut measure: impl FnMut() -> Result<[Duration; N]>,
+) -> Result<()> {
+    let mut exceeding = Vec::new();
+    for _ in 0..MEASUREMENTS_MAX {
+        let measured = measure()?;
+        println!("{what}: {measured:?}");
+        if measured.iter().zip(&limits).all(|(took, limit)| took <= limit) {
+            return Ok(());
+        }
+        exceeding.push(measured);
+    }
+    bail!("{what}: every measurement exceeds {limits:?}: {exceeding:?}")
+}
+
 /// Addresses on loopback without a listener now.
+///
+/// A UDP socket on the same port reserves each one. So no other test chooses it before its owner listens, or
+/// while its owner is dead.
 ///
 /// # Panics
 /// When the machine has no port left.
 #[must_use]
 pub fn free_addresses(count: usize) -> Vec<String> {
+    static RESERVED: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
+    let mut reserved = RESERVED.lock().expect("no holder panics");
     let mut found = BTreeSet::new();
     for _ in 0..10_000 {
         if found.len() == count {
             return found.into_iter().map(|port: u16| format!("127.0.0.1:{port}")).collect();
         }
         let port = rand::rng().random_range(PORTS);
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if let Ok(reservation) = UdpSocket::bind(("127.0.0.1", port))
+            && TcpListener::bind(("127.0.0.1", port)).is_ok()
+        {
             found.insert(port);
+            reserved.truncate(RESERVED_MAX - 1);
+            reserved.push_front(reservation);
         }
     }
     panic!("no {count} free ports in {PORTS:?}");

@@ -222,9 +222,13 @@ fn the_past_can_be_read() -> Result<()> {
 #[test]
 fn rows_expire() -> Result<()> {
     let (_dev, cli) = start()?;
-    let _ = cli.run(&["set", "t", "brief", "v", "--ttl", "1500ms"]).expect(exit::OK);
     let _ = cli.run(&["set", "t", "long", "v", "--ttl", "1h"]).expect(exit::OK);
-    assert_eq!(cli.json(&["get", "t", "brief"])["value"], "v");
+    let began = std::time::Instant::now();
+    let written = cli.json(&["set", "t", "brief", "v", "--ttl", "1500ms"]);
+    // A busy machine may read too late. The read at the time of the write does not depend on that.
+    let read = cli.run(&["get", "t", "brief"]);
+    assert!(read.text() == "v\n" || began.elapsed() >= Duration::from_millis(1_500), "{read}");
+    assert_eq!(cli.json(&["get", "t", "brief", "--at", &ts(&written).to_string()])["value"], "v");
     let gone = || cli.run(&["get", "t", "brief"]).code == exit::NOT_FOUND;
     eventually("the row expired", Duration::from_secs(5), gone)?;
     assert_eq!(cli.json(&["range", "t", "--count"])["count"], 1);

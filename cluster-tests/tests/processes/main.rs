@@ -1,10 +1,10 @@
 //! The tests of this crate: one program, because each further one takes seconds to link.
 //!
-//! Most of them start real processes and see them only from outside. `scenarios` and `sim` run the simulator
-//! instead.
+//! Most of them start real processes and see them only from outside. A test uses `Dev`, the embedded cluster,
+//! unless it kills a process or needs a flag of one role. `scenarios` and `sim` run the simulator instead.
 //!
 //! Each test begins with the name of its file: `cargo test --test processes -- splits::`.
-//! `.config/nextest.toml` names the files whose tests need a small machine for themselves.
+//! `.config/nextest.toml` names the tests that need a small machine for themselves.
 
 mod absent;
 mod access;

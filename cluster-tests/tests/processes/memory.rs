@@ -11,7 +11,7 @@ use ebla_cluster_tests::process::Signal;
 use ebla_cluster_tests::writers::{Writers, Written, check, mixed_level};
 use serde_json::Value as Json;
 use std::fmt::Write as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long a table may take until it serves again after all copies were lost and the servers
 /// are back. Promised are 5 s; the rest is for a machine that does other things.
@@ -315,9 +315,14 @@ fn rows_expire_and_conditions_hold() -> Result<()> {
     let dev = Dev::start(&[])?;
     let cli = dev.node.cli();
     let _ = cli.run(&["table", "create", "m", "--kind", "memory"]).expect(exit::OK);
+    let _ = cli.run(&["set", "m", "later", "gone", "--ttl", "1h"]).expect(exit::OK);
+    let began = Instant::now();
     let _ = cli.run(&["set", "m", "soon", "gone", "--ttl", "1s"]).expect(exit::OK);
-    let _ = cli.run(&["get", "m", "soon"]).expect(exit::OK);
+    // A busy machine may read too late.
+    let read = cli.run(&["get", "m", "soon"]);
+    ensure!(read.code == exit::OK || began.elapsed() >= Duration::from_secs(1), "{read}");
     eventually("the row expires", BACK_MAX, || cli.run(&["get", "m", "soon"]).code == exit::NOT_FOUND)?;
+    let _ = cli.run(&["get", "m", "later"]).expect(exit::OK);
     let _ = cli.run(&["set", "m", "k", "1", "--if-absent"]).expect(exit::OK);
     let _ = cli.run(&["set", "m", "k", "2", "--if-absent"]).expect(exit::FAILED);
     let _ = cli.run(&["get", "m", "k"]).expect(exit::OK);

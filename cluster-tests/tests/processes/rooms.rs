@@ -86,8 +86,8 @@ fn the_command_line_subscribes_lists_and_forgets() -> Result<()> {
     assert_eq!(names, ["news", "news/art"]);
     assert_eq!(cli.json(&["room", "publish", "nobody", "hello"])["delivered"], 0);
     runtime.block_on(subscriber.leave(["news", "other"]))?;
-    drop(subscriber);
     let left = Instant::now();
+    drop(subscriber);
     eventually("the bits are cleared", Duration::from_secs(15), || {
         cli.list(&["room", "list"]).is_some_and(|rooms| rooms.is_empty())
     })?;
@@ -240,8 +240,8 @@ fn changes_of_a_table_are_messages() -> Result<()> {
     assert_eq!(turned["publish_changes"], false);
     let turned = cli.json(&["table", "set", "silent", "--publish-changes", "on"]);
     assert_eq!(turned["publish_changes"], true);
-    // The servers hear of it in their own time.
-    let told = eventually("the change is heard", SOON, || {
+    // The servers hear of it in their own time. A write before that costs one wait for its message.
+    let told = eventually("the change is heard", 3 * SOON, || {
         let _ = cli.run(&["set", "silent", "ebla", "heard"]).expect(exit::OK);
         next().is_ok_and(|heard| heard["value"] == "heard")
     });
