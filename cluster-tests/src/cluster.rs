@@ -9,17 +9,24 @@ use crate::cli::Cli;
 use crate::process::{Process, Signal};
 use anyhow::{Context as _, Result, bail, ensure};
 use rand::Rng as _;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Where ports are looked for: above the services, below outgoing connections.
 const PORTS: Range<u16> = 10_240..32_000;
+
+/// How many of its latest ports a test program keeps reserved. Each takes a file descriptor.
+const RESERVED_MAX: usize = 256;
+
+/// How often a latency is measured before it counts as too high.
+const MEASUREMENTS_MAX: usize = 3;
 
 /// How often a cluster is set up again because another process took a port in between.
 const ATTEMPTS: usize = 3;
@@ -52,20 +59,53 @@ pub fn eventually(what: &str, patience: Duration, mut done: impl FnMut() -> bool
     }
 }
 
+/// Checks that the best of up to three measurements keeps all `limits`.
+///
+/// Other programs can only add to a latency, so the best measurement is the closest to the product's own.
+/// Nothing else is repeated: an error of `measure` fails at once.
+///
+/// # Errors
+/// That of `measure`, or when every measurement exceeds a limit.
+pub fn best_within<const N: usize>(
+    what: &str,
+    limits: [Duration; N],
+    mut measure: impl FnMut() -> Result<[Duration; N]>,
+) -> Result<()> {
+    let mut exceeding = Vec::new();
+    for _ in 0..MEASUREMENTS_MAX {
+        let measured = measure()?;
+        println!("{what}: {measured:?}");
+        if measured.iter().zip(&limits).all(|(took, limit)| took <= limit) {
+            return Ok(());
+        }
+        exceeding.push(measured);
+    }
+    bail!("{what}: every measurement exceeds {limits:?}: {exceeding:?}")
+}
+
 /// Addresses on loopback without a listener now.
+///
+/// A UDP socket on the same port reserves each one. So no other test chooses it before its owner listens, or
+/// while its owner is dead.
 ///
 /// # Panics
 /// When the machine has no port left.
 #[must_use]
 pub fn free_addresses(count: usize) -> Vec<String> {
+    static RESERVED: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
+    let mut reserved = RESERVED.lock().expect("no holder panics");
     let mut found = BTreeSet::new();
     for _ in 0..10_000 {
         if found.len() == count {
             return found.into_iter().map(|port: u16| format!("127.0.0.1:{port}")).collect();
         }
         let port = rand::rng().random_range(PORTS);
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if let Ok(reservation) = UdpSocket::bind(("127.0.0.1", port))
+            && TcpListener::bind(("127.0.0.1", port)).is_ok()
+        {
             found.insert(port);
+            reserved.truncate(RESERVED_MAX - 1);
+            reserved.push_front(reservation);
         }
     }
     panic!("no {count} free ports in {PORTS:?}");
@@ -251,10 +291,12 @@ impl Node {
     }
 }
 
-/// `ebla dev` with its directory, for tests of what users see.
+/// `ebla dev` with its directory: the embedded cluster, for every test that needs no separate processes.
 pub struct Dev {
-    /// Its process.
+    /// Its process, with the address of the first master.
     pub node: Node,
+    /// Addresses of the tablet servers at the first start.
+    pub servers: Vec<String>,
     /// Holds the data directory; removed when dropped.
     pub place: TempDir,
 }
@@ -273,19 +315,56 @@ impl Dev {
     /// # Errors
     /// When it does not come up.
     pub fn start_in(environment: &[(&'static str, String)], more: &[&str]) -> Result<Self> {
+        Self::start_as(more, |mut node| {
+            node.environment = environment.to_vec();
+            node
+        })
+    }
+
+    /// One master and so many tablet servers. [`Node::metric`] gives the metrics of the whole process.
+    ///
+    /// # Errors
+    /// When it does not come up.
+    pub fn with_servers(count: usize) -> Result<Self> {
+        Self::start_as(&["--servers", &count.to_string()], |node| node.with_pages(&free_addresses(1)[0]))
+    }
+
+    /// One master and one tablet server that require tokens. [`Self::cli`] has the admin token.
+    ///
+    /// # Errors
+    /// When it does not come up.
+    pub fn start_asking() -> Result<Self> {
+        let mut dev = Self::start(&["--servers", "1", "--auth", "required"])?;
+        let secret = std::fs::read_to_string(dev.node.data_dir.join("admin.token"))?;
+        dev.node.environment.push(("EBLA_TOKEN", secret.trim().to_owned()));
+        Ok(dev)
+    }
+
+    /// The CLI, talking to the first master.
+    #[must_use]
+    pub fn cli(&self) -> Cli {
+        self.node.cli()
+    }
+
+    fn start_as(more: &[&str], prepare: impl Fn(Node) -> Node) -> Result<Self> {
         let place = tempfile::tempdir()?;
         for _ in 0..ATTEMPTS {
-            let mut node = Node::dev(place.path(), &free_addresses(1)[0], more);
-            node.environment = environment.to_vec();
+            let mut node = prepare(Node::dev(place.path(), &free_addresses(1)[0], more));
             node.start()?;
             match node.wait_for_ready_line() {
-                Ok(()) => return Ok(Self { node, place }),
+                Ok(()) => return Ok(Self { servers: planned_servers(&node.data_dir)?, node, place }),
                 Err(_) if port_was_taken(node.process()) => {}
                 Err(error) => return Err(error),
             }
         }
         bail!("somebody took the port {ATTEMPTS} times in a row")
     }
+}
+
+/// The addresses that `ebla dev` has chosen for its tablet servers.
+fn planned_servers(data_dir: &Path) -> Result<Vec<String>> {
+    let mut plan: serde_json::Value = serde_json::from_slice(&std::fs::read(data_dir.join("dev.json"))?)?;
+    serde_json::from_value(plan["servers"].take()).context("dev.json lists the tablet servers")
 }
 
 /// Whether a process ended because its port was not free any more.

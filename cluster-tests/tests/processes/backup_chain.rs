@@ -11,8 +11,9 @@ use ebla_bucket::Bucket;
 use ebla_client::{AckLevel, Batch, Client, Hlc, Outcome, Row, Scan, Value, WriteOptions};
 use ebla_cluster_tests::backups::{json, rows, ts_of};
 use ebla_cluster_tests::cli::exit;
-use ebla_cluster_tests::cluster::Cluster;
+use ebla_cluster_tests::cluster::Dev;
 use ebla_cluster_tests::history::{History, Version};
+use ebla_cluster_tests::writers::Progress;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use serde_json::Value as Json;
@@ -50,14 +51,21 @@ fn say(since: Instant, what: &str) {
 /// A task that sets and deletes rows, adds to counters and sets rows that expire.
 struct Writer {
     stop: Arc<AtomicBool>,
+    progress: Progress,
     task: JoinHandle<Result<History>>,
 }
 
 impl Writer {
     fn start(client: &Client, number: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let task = tokio::spawn(write(client.clone(), number, Arc::clone(&stop)));
-        Self { stop, task }
+        let progress = Progress::default();
+        let task = tokio::spawn(write(client.clone(), number, Arc::clone(&stop), progress.clone()));
+        Self { stop, progress, task }
+    }
+
+    /// Blocks until it has taken every kind of turn twice more.
+    fn wait_for_turns(&self) -> Result<()> {
+        self.progress.wait_for(10, || self.task.is_finished())
     }
 
     async fn end(self) -> Result<History> {
@@ -110,7 +118,7 @@ impl Turn {
 }
 
 /// A writer has its own rows all over the table, and shares the counters with the others.
-async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<History> {
+async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>, progress: Progress) -> Result<History> {
     let mut random = StdRng::seed_from_u64(writer);
     let mut history = History::default();
     let options = WriteOptions { ack: Some(AckLevel::Copies(2)) };
@@ -133,6 +141,7 @@ async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<His
             Outcome::Reverted => {}
             Outcome::Unknown(ticket) => anyhow::bail!("the outcome of {ticket} is unknown"),
         }
+        progress.note();
         tokio::time::sleep(PAUSE).await;
     }
     Ok(history)
@@ -183,8 +192,8 @@ fn id_of(record: &Json) -> Result<&str> {
     record["id"].as_str().with_context(|| format!("there is no id in {record}"))
 }
 
-async fn split_somewhere(client: &Client, cluster: &Cluster) -> Result<()> {
-    for tablet in block_in_place(|| cluster.tablet_ids()) {
+async fn split_somewhere(client: &Client, dev: &Dev) -> Result<()> {
+    for tablet in block_in_place(|| dev.cli().tablet_ids()) {
         let Ok(keys) = client.admin().suggest_split(tablet, 2).await else { continue };
         if client.admin().split_tablet(tablet, keys).await.is_ok() {
             return Ok(());
@@ -194,11 +203,17 @@ async fn split_somewhere(client: &Client, cluster: &Cluster) -> Result<()> {
 }
 
 /// Makes the chain, each backup while tablets split.
-async fn back_up(cluster: &Cluster, client: &Client, to: &str, history: &mut History) -> Result<Vec<Json>> {
-    let cli = cluster.cli().with_patience(patience());
+async fn back_up(
+    dev: &Dev,
+    client: &Client,
+    to: &str,
+    writers: &[Writer],
+    history: &mut History,
+) -> Result<Vec<Json>> {
+    let cli = dev.cli().with_patience(patience());
     let mut backups: Vec<Json> = Vec::new();
     for number in 0..BACKUPS {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        writers.iter().try_for_each(Writer::wait_for_turns)?;
         delete_some(client, history, number as u64).await?;
         let mut args: Vec<String> = ["backup", "create", "--to", to, "--wait"].map(str::to_owned).to_vec();
         if let Some(parent) = backups.last() {
@@ -208,7 +223,7 @@ async fn back_up(cluster: &Cluster, client: &Client, to: &str, history: &mut His
         let making = tokio::task::spawn_blocking(move || {
             cli.json(&args.iter().map(String::as_str).collect::<Vec<_>>())
         });
-        split_somewhere(client, cluster).await?;
+        split_somewhere(client, dev).await?;
         let made = making.await?;
         ensure!(made["state"] == "done" && made["bytes"].as_u64() > Some(0), "{made}");
         backups.push(made);
@@ -249,8 +264,8 @@ impl Made {
 
     /// Into another cluster, where everything continues.
     async fn check_elsewhere(&self, source: &Client, servers: usize, replicas: &str) -> Result<()> {
-        let cluster = Cluster::start_in(&self.environment, 1, servers)?;
-        let (cli, client) = (cluster.cli().with_patience(patience()), cluster.connect(TIMEOUT).await?);
+        let dev = Dev::start_in(&self.environment, &["--servers", &servers.to_string()])?;
+        let (cli, client) = (dev.cli().with_patience(patience()), dev.connect(TIMEOUT).await?);
         let restored = json(&cli, &["backup", "restore", "--from", &self.to, "--replicas", replicas]);
         ensure!(restored["state"] == "done", "{restored}");
         self.check(&client, "t", BACKUPS - 1, None).await?;
@@ -268,15 +283,15 @@ impl Made {
         };
         let added = client.add("t", "0000001-counter", 1).await?.committed()?;
         ensure!(added.counters == [Some(before + 1)], "{added:?} after {before}");
-        split_somewhere(&client, &cluster).await?;
+        split_somewhere(&client, &dev).await?;
         self.check(&client, "t", BACKUPS - 1, None).await
     }
 }
 
 async fn a_chain_comes_back(to: String, environment: &[(&'static str, String)]) -> Result<()> {
     let since = Instant::now();
-    let cluster = Cluster::start_in(environment, 1, 3)?;
-    let (cli, client) = (cluster.cli().with_patience(patience()), cluster.connect(TIMEOUT).await?);
+    let dev = Dev::start_in(environment, &["--servers", "3"])?;
+    let (cli, client) = (dev.cli().with_patience(patience()), dev.connect(TIMEOUT).await?);
     let _ = block_in_place(|| cli.run(&["table", "create", "t", "--replicas", "3", "--retention", "6h"]))
         .expect(exit::OK);
     let memory = ["table", "create", "m", "--kind", "memory", "--replicas", "2"];
@@ -285,7 +300,7 @@ async fn a_chain_comes_back(to: String, environment: &[(&'static str, String)]) 
     fill(&client, "m", 300).await?;
     say(since, "the rows are there");
     let writers: Vec<Writer> = (0..WRITERS).map(|number| Writer::start(&client, number)).collect();
-    let backups = back_up(&cluster, &client, &to, &mut history).await?;
+    let backups = back_up(&dev, &client, &to, &writers, &mut history).await?;
     for writer in writers {
         history.append(writer.end().await?);
     }

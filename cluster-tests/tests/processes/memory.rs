@@ -11,7 +11,7 @@ use ebla_cluster_tests::process::Signal;
 use ebla_cluster_tests::writers::{Writers, Written, check, mixed_level};
 use serde_json::Value as Json;
 use std::fmt::Write as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long a table may take until it serves again after all copies were lost and the servers
 /// are back. Promised are 5 s; the rest is for a machine that does other things.
@@ -195,11 +195,11 @@ fn a_cluster_in_one_process_comes_back_empty_and_at_once() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tablets_split_merge_and_move_under_load() -> Result<()> {
-    let cluster = Cluster::start(1, 4)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(4)?;
+    let cli = dev.cli();
     let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     let _ = cli.run(&["table", "create", "t", "--kind", "memory"]).expect(exit::OK);
-    let client = cluster.connect(Duration::from_secs(10)).await?;
+    let client = dev.connect(Duration::from_secs(10)).await?;
     let writers = Writers::start(&client, (0..8).map(mixed_level)).and_scan(&client);
     let ids = || -> Vec<String> {
         let tablets = cli.list(&["tablet", "list", "t"]).unwrap_or_default();
@@ -223,11 +223,11 @@ async fn tablets_split_merge_and_move_under_load() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_table_refuses_what_adds_and_takes_deletes() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     let made = ["table", "create", "m", "--kind", "memory", "--max-memory", "4MiB"];
     let _ = cli.run(&made).expect(exit::OK);
-    let client = cluster.connect(Duration::from_secs(20)).await?;
+    let client = dev.connect(Duration::from_secs(20)).await?;
     let value = Bytes::from(vec![b'v'; 1_000]);
     let mut written = 0;
     let refused = loop {
@@ -253,12 +253,12 @@ async fn eviction_keeps_what_is_read_and_the_limit() -> Result<()> {
 }
 
 async fn keeps_what_is_read(eviction: &str) -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     let limit = 4 << 20;
     let made = ["table", "create", "m", "--kind", "memory", "--max-memory", "4MiB", "--eviction", eviction];
     let _ = cli.run(&made).expect(exit::OK);
-    let client = cluster.connect(Duration::from_secs(20)).await?;
+    let client = dev.connect(Duration::from_secs(20)).await?;
     let value = Bytes::from(vec![b'v'; 1_000]);
     let hot = |number: u64| Bytes::from(format!("hot-{:03}", number % 100));
     for number in 0..100 {
@@ -272,7 +272,7 @@ async fn keeps_what_is_read(eviction: &str) -> Result<()> {
         let _ =
             tokio::try_join!(set, client.get("m", hot(2 * number)), client.get("m", hot(2 * number + 1)))?;
         if number.is_multiple_of(200) {
-            used_max = used_max.max(cluster.servers[0].metric("ebla_memory_used_bytes")?);
+            used_max = used_max.max(dev.node.metric("ebla_memory_used_bytes")?);
         }
     }
     let mut kept = 0;
@@ -304,7 +304,7 @@ fn a_write_that_finds_no_room_gets_as_much_as_it_needs() -> Result<()> {
     let line = format!("huge\t{huge}\n");
     let refused = cli.run_with_input(&["load", "m", "-", "--format", "tsv"], line.as_bytes());
     let _ = refused.expect(exit::FAILED).saying(&["more than the limit", "--max-memory"]);
-    // And no row has gone for it.
+    // And no row goes for it, in many rounds of eviction.
     std::thread::sleep(Duration::from_secs(1));
     assert!((100..1_000).contains(&count(&cli).context("the table can be read")?));
     Ok(())
@@ -315,9 +315,14 @@ fn rows_expire_and_conditions_hold() -> Result<()> {
     let dev = Dev::start(&[])?;
     let cli = dev.node.cli();
     let _ = cli.run(&["table", "create", "m", "--kind", "memory"]).expect(exit::OK);
+    let _ = cli.run(&["set", "m", "later", "gone", "--ttl", "1h"]).expect(exit::OK);
+    let began = Instant::now();
     let _ = cli.run(&["set", "m", "soon", "gone", "--ttl", "1s"]).expect(exit::OK);
-    let _ = cli.run(&["get", "m", "soon"]).expect(exit::OK);
+    // A busy machine may read too late.
+    let read = cli.run(&["get", "m", "soon"]);
+    ensure!(read.code == exit::OK || began.elapsed() >= Duration::from_secs(1), "{read}");
     eventually("the row expires", BACK_MAX, || cli.run(&["get", "m", "soon"]).code == exit::NOT_FOUND)?;
+    let _ = cli.run(&["get", "m", "later"]).expect(exit::OK);
     let _ = cli.run(&["set", "m", "k", "1", "--if-absent"]).expect(exit::OK);
     let _ = cli.run(&["set", "m", "k", "2", "--if-absent"]).expect(exit::FAILED);
     let _ = cli.run(&["get", "m", "k"]).expect(exit::OK);
@@ -326,10 +331,10 @@ fn rows_expire_and_conditions_hold() -> Result<()> {
 
 #[test]
 fn a_limit_is_changed_while_the_table_is_used() -> Result<()> {
-    let cluster = Cluster::start(1, 1)?;
-    let cli = cluster.cli();
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
     let set = |more: &[&str]| cli.run(&[&["table", "set"], more].concat());
-    let used = || cluster.servers[0].metric("ebla_memory_used_bytes").unwrap_or(f64::MAX);
+    let used = || dev.node.metric("ebla_memory_used_bytes").unwrap_or(f64::MAX);
     let _ = cli.run(&["table", "create", "d"]).expect(exit::OK);
     let _ = set(&["d", "--max-memory", "1GiB"]).expect(exit::USAGE).saying(&["kind memory"]);
     let _ = cli.run(&["table", "create", "m", "--kind", "memory"]).expect(exit::OK);
@@ -382,6 +387,7 @@ async fn copies_with_another_history_are_built_anew() -> Result<()> {
         let batch = Batch::new().set(format!("row {row:02}"), value);
         client.write("m", batch, options).await?.committed()?;
     }
+    // Both copies get time to learn that these writes are committed.
     tokio::time::sleep(Duration::from_millis(300)).await;
     for server in &others {
         cluster.servers[*server].process().signal(Signal::Stop)?;
