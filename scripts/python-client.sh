@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs the second-language client against `ebla dev`. Its libraries live in a virtual
+# Runs the second-language client against `ebla dev`, and lints the scripts of `make released`. Its libraries live in a virtual
 # environment in a cache directory, made again when requirements.txt changes.
 set -eu
 cd "$(dirname "$0")/.."
@@ -18,4 +18,5 @@ if [ ! -e "$venv/ready" ]; then
     "$venv/bin/pip" install --quiet --requirement "$tests/requirements.txt" >&2
     touch "$venv/ready"
 fi
+"$venv/bin/ruff" check --quiet --no-cache cluster-tests/released
 PYTHONDONTWRITEBYTECODE=1 exec "$venv/bin/python" "$tests/client_test.py"

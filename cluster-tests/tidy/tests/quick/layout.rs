@@ -132,8 +132,8 @@ fn the_core_knows_no_gateway_layer_or_foreign_protocol() {
 /// Rule 3: types that every feature would like to extend, and the most fields or cases of each. A feature keeps its
 /// state in its own module. `Shape` has room for one more case, which serves all dialects.
 const MEMBERS: [(&str, &str, usize); 3] = [
-    ("tabletserver/src/", "struct Node {", 999),
-    ("tabletserver/src/", "struct TabletHandle {", 999),
+    ("tabletserver/src/", "struct Node {", 26),
+    ("tabletserver/src/", "struct TabletHandle {", 42),
     ("kernel/src/shape/", "enum Shape {", 5),
 ];
 
@@ -166,7 +166,7 @@ fn central_types_do_not_grow() {
 /// To open the circle, move the record into a file of its own. The record is plain data, so that file imports
 /// no guard. For example, `kernel/src/meta/access_token.rs` holds the records and `access.rs` the guards.
 const CIRCLES: &[(&str, usize)] =
-    &[("kernel/src/meta", 13), ("master/src/service", 0), ("tabletserver/src", 16)];
+    &[("kernel/src/meta", 13), ("master/src/service", 0), ("tabletserver/src", 7)];
 
 #[test]
 fn few_files_import_each_other_in_a_circle() {
