@@ -1,10 +1,13 @@
 //! Commands and flags. They are stable: scripts and tests depend on them.
+//!
+//! The arguments of an operation are declared with it, in `operations/`.
 
 mod access;
 mod advertise;
 mod backup;
 mod bench;
 mod cert;
+mod connection;
 mod content;
 mod dashes;
 mod debug;
@@ -19,53 +22,44 @@ mod restarts;
 mod room;
 mod series;
 mod server;
-mod shape;
 mod table;
 mod tablet;
 mod tls;
 mod upgrade;
 mod web;
 
-pub use access::{Audit, Auth, AuthMode, CreateToken, LimitToken, RotateToken, TailAudit, Token, TokenName};
+pub use crate::operations::flags::{Ack, Patience, Wait};
+pub use access::{Audit, Auth, AuthMode, TailAudit, Token};
 pub use advertise::{Advertised, port_of};
-pub use backup::{
-    Backup, BackupsAt, CreateBackup, DescribeBackup, PruneBackups, RestoreBackup, Schedule, SetSchedule,
-    VerifyBackups,
-};
+pub use backup::{Backup, DescribeBackup, PruneBackups, Schedule, VerifyBackups};
 pub use bench::{Bench, Distribution, Workload};
 pub use cert::{Cert, ClientCert, Holds, InitCerts, NodeCert};
 pub use content::Content;
 pub use dashes::parse;
 pub use debug::{Bundle, FindCause};
 pub use export::{Export, ExportFormat};
-pub use job::{Job, Patience};
+pub use job::Job;
 pub use keys::{DestroyKey, MasterKeys};
 pub use load::{Load, LoadFormat};
-pub use log::{
-    AppendLog, ConsumeLog, DeleteLogGroup, GetResult, LoadLog, Log, LogGroupName, LogGroups, LogName, MoveTo,
-    ReadLog, SetLogGroup, Since, Topic, WatchSince,
-};
+pub use log::{AppendLog, ConsumeLog, GetResult, LoadLog, Log, LogGroupName, LogName, ReadLog, WatchSince};
 pub use lost::{DiscardLost, ListLost, Lost, LostRecord, ReplayLost};
 pub use masters::{Masters, RebuildMasters};
 pub use restarts::Restarts;
 pub use room::{ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
-pub use series::{ListSeries, QuerySeries, Series, Show, WriteSeries};
-pub use server::{CheckRestart, DeclareDead, DiscardCopies, EmptyServer, Server, ServerAct};
-pub use shape::{PlaceFlags, Shape, ShapeFlags};
-pub use table::{
-    AutoMerge, CreateTable, DropTable, Eviction, Kind, Policy, SetTable, Switch, Table, TableName,
-};
-pub use tablet::{
-    MergeTablets, MoveTablet, RecoverTablets, SplitTablet, Tablet, TabletId, TransferLeader, VerifyTablet,
-};
+pub use series::{ListSeries, QuerySeries, Series, WriteSeries};
+pub use server::{CheckRestart, DiscardCopies, Server};
+pub use table::Table;
+pub use tablet::{RecoverTablets, Tablet, VerifyTablet};
 pub use tls::Tls;
 pub use upgrade::{FinalizeUpgrade, Upgrade};
 pub use web::Web;
 
+use crate::operations::balancer::BalancerStatus;
+use crate::operations::heat::Top;
+use crate::operations::tablet::TabletId;
 use crate::output::Format;
 use crate::parse;
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use ebla_client::AckLevel;
 use ebla_tabletserver::ScrubRate;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -218,32 +212,6 @@ impl Command {
     pub fn is_server(&self) -> bool {
         matches!(self, Self::Dev(_) | Self::Master(_) | Self::Tabletserver(_))
     }
-}
-
-/// How long to wait.
-#[derive(Args, Clone, Copy, Debug)]
-pub struct Wait {
-    /// Request timeout, such as 2s or 500ms
-    #[arg(long, default_value = ANSWER_TIMEOUT, value_parser = parse::duration, value_name = "DURATION")]
-    pub timeout: Duration,
-}
-
-/// Longest wait for an answer, unless `--timeout` says otherwise.
-const ANSWER_TIMEOUT: &str = "10s";
-
-impl Default for Wait {
-    fn default() -> Self {
-        Self { timeout: parse::duration(ANSWER_TIMEOUT).expect("the default is a duration") }
-    }
-}
-
-/// How a write is acknowledged.
-#[derive(Args, Clone, Copy, Debug)]
-pub struct Ack {
-    /// Acknowledgement level of writes: leader, copies=N or in-sync (crdt tables: local or copies=N);
-    /// default: the table's level, which `table create --ack` sets
-    #[arg(long, value_parser = parse::ack, value_name = "LEVEL")]
-    pub ack: Option<AckLevel>,
 }
 
 #[derive(Args, Debug)]
@@ -407,27 +375,6 @@ pub enum Balancer {
     Resume(Wait),
     /// Explain a tablet's placement, and list past decisions about it
     Why(TabletId),
-}
-
-#[derive(Args, Clone, Copy, Debug)]
-pub struct BalancerStatus {
-    /// Also show what the balancer would do now, even if it is paused; change nothing
-    #[arg(long)]
-    pub dry_run: bool,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct Top {
-    /// Refresh interval, 100ms to 60s
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse::window)]
-    pub interval: std::time::Duration,
-    /// Maximum number of tablets, and of keys, to show
-    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
-    pub limit: u32,
-    #[command(flatten)]
-    pub wait: Wait,
 }
 
 /// A row.

@@ -2,7 +2,7 @@
 //!
 //! 0 ok, 1 failed, 2 usage, 3 not found, 4 unavailable or timed out, 130 interrupted.
 
-use crate::output::Format;
+use crate::output::{ErrorObject, Format};
 use crate::{hints, stderr};
 use ebla_backup::BackupError;
 use ebla_client::Reason;
@@ -222,7 +222,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 
 /// What programs are told of an error.
 pub fn error_json(reason: &str, message: &str, definite: bool) -> Json {
-    json!({ "reason": reason, "message": message, "definite": definite })
+    json!(ErrorObject { reason, message, definite })
 }
 
 fn write_error(format: Format, error: &Json) {

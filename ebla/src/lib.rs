@@ -10,6 +10,8 @@
 //! | `cli.rs`, `cli/` | commands and flags |
 //! | `parse.rs` | arguments to values |
 //! | `cmd/` | a file for each command; `cmd/role.rs` and `cmd/dev.rs` run servers |
+//! | `operations/` | arguments, route, call and answer of each operation; `cmd/` and `http/` build on it |
+//! | `load/`, `feed/` | files of rows; watches of logs and series. `cmd/` and `http/` share them |
 //! | `credential.rs` | the secret that this process shows to servers |
 //! | `again.rs` | a process that starts itself again |
 //! | `output.rs`, `exit.rs` | tables and JSON; errors as messages and exit codes |
@@ -25,9 +27,12 @@ mod cli;
 mod cmd;
 mod credential;
 mod exit;
+mod feed;
 mod hints;
 mod http;
+mod load;
 mod logging;
+mod operations;
 mod output;
 mod parse;
 mod points;
@@ -55,7 +60,7 @@ pub fn main() -> ExitCode {
     if cli.command.is_server() {
         stderr::start_queue();
     } else {
-        hints::start(&cli.global);
+        hints::start(cli.global.connection_flags());
     }
     logging::start(&cli);
     let code = match run(cli) {

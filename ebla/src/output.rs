@@ -7,10 +7,12 @@ use anyhow::Context as _;
 use clap::ValueEnum;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, Table, TableComponent};
-use ebla_client::{AckLevel, Cell, Hlc, Row, Value, WatchChange, WatchEvent};
+use ebla_client::{Cell, Hlc, Row, Value, WatchChange, WatchEvent};
 use ebla_kernel::text::{escape, unescape};
 use ebla_proto::hex::{from_hex, to_hex};
-use serde_json::{Map, Value as Json, json};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value as Json, json, to_string};
 use std::ffi::{OsStr, OsString};
 use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write};
 use std::ops::Deref;
@@ -59,6 +61,54 @@ pub struct Notation {
     hex: bool,
 }
 
+/// The fields that mark an object some of whose bytes are not UTF-8.
+#[derive(Serialize, JsonSchema, Default)]
+pub struct Marks {
+    /// Present if strings contain bytes as \xNN, because some are not UTF-8.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    escaped: bool,
+    /// Only the command line has `--hex`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(skip)]
+    hex: bool,
+    /// The fields that differ from their bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encoded: Option<Vec<&'static str>>,
+}
+
+/// A row.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Row")]
+pub struct RowObject {
+    key: String,
+    /// A number for a counter; absent if only keys are read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<RowValue>,
+    /// A counter's value as a string, for JSON parsers without 64-bit integers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    counter: Option<String>,
+    ts: String,
+    #[serde(flatten)]
+    marks: Marks,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+enum RowValue {
+    Text(String),
+    Counter(i64),
+}
+
+/// An error. Some reasons add fields, such as `token` or `job`.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Error")]
+pub struct ErrorObject<'a> {
+    pub reason: &'a str,
+    pub message: &'a str,
+    /// Whether it is certain that nothing was changed.
+    pub definite: bool,
+}
+
 /// Stdout, and how to write to it.
 pub struct Output {
     out: BufWriter<Stdout>,
@@ -81,10 +131,10 @@ impl Output {
     }
 
     /// Writes one object, or the line that says the same to people.
-    pub fn one(&mut self, object: &Json, line: impl FnOnce() -> String) -> anyhow::Result<()> {
+    pub fn one(&mut self, object: &impl Serialize, line: impl FnOnce() -> String) -> anyhow::Result<()> {
         match self.format {
             Format::Table => writeln!(self.out, "{}", line())?,
-            Format::Json | Format::Jsonl => writeln!(self.out, "{object}")?,
+            Format::Json | Format::Jsonl => writeln!(self.out, "{}", to_string(object)?)?,
         }
         self.finish()
     }
@@ -96,22 +146,26 @@ impl Output {
     }
 
     /// As `one`, where people have been told already.
-    pub fn one_of_programs(&mut self, object: &Json) -> anyhow::Result<()> {
+    pub fn one_of_programs(&mut self, object: &impl Serialize) -> anyhow::Result<()> {
         if self.is_table() { Ok(()) } else { self.one(object, String::new) }
     }
 
     /// Writes a list of objects, as a table with the given columns for people.
-    pub fn list(&mut self, columns: &[&str], objects: &[Json]) -> anyhow::Result<()> {
+    pub fn list(&mut self, columns: &[&str], objects: &[impl Serialize]) -> anyhow::Result<()> {
         match self.format {
             Format::Table => writeln!(self.out, "{}", table(columns, objects, fit))?,
-            Format::Json => writeln!(self.out, "{}", Json::from(objects.to_vec()))?,
-            Format::Jsonl => objects.iter().try_for_each(|object| writeln!(self.out, "{object}"))?,
+            Format::Json => writeln!(self.out, "{}", to_string(objects)?)?,
+            Format::Jsonl => {
+                for object in objects {
+                    writeln!(self.out, "{}", to_string(object)?)?;
+                }
+            }
         }
         self.finish()
     }
 
     /// The same, for texts that say why: none is cut, a terminal breaks them.
-    pub fn list_whole(&mut self, columns: &[&str], objects: &[Json]) -> anyhow::Result<()> {
+    pub fn list_whole(&mut self, columns: &[&str], objects: &[impl Serialize]) -> anyhow::Result<()> {
         if self.format != Format::Table {
             return self.list(columns, objects);
         }
@@ -120,12 +174,12 @@ impl Output {
     }
 
     /// Writes one object, as its fields below each other for people.
-    pub fn describe(&mut self, object: &Json) -> anyhow::Result<()> {
+    pub fn describe(&mut self, object: &impl Serialize) -> anyhow::Result<()> {
         if self.format != Format::Table {
             return self.one(object, String::new);
         }
         let mut table = bare_table();
-        for (name, value) in object.as_object().into_iter().flatten() {
+        for (name, value) in json!(object).as_object().into_iter().flatten() {
             table.add_row([name.clone(), text(value)]);
         }
         writeln!(self.out, "{table}")?;
@@ -133,12 +187,12 @@ impl Output {
     }
 
     /// Writes the next object of a list that is too long to be held.
-    pub fn stream(&mut self, object: &Json, line: impl FnOnce() -> String) -> anyhow::Result<()> {
+    pub fn stream(&mut self, object: &impl Serialize, line: impl FnOnce() -> String) -> anyhow::Result<()> {
         match (self.format, self.listed) {
             (Format::Table, _) => writeln!(self.out, "{}", line())?,
-            (Format::Json, 0) => write!(self.out, "[{object}")?,
-            (Format::Json, _) => write!(self.out, ",\n{object}")?,
-            (Format::Jsonl, _) => writeln!(self.out, "{object}")?,
+            (Format::Json, 0) => write!(self.out, "[{}", to_string(object)?)?,
+            (Format::Json, _) => write!(self.out, ",\n{}", to_string(object)?)?,
+            (Format::Jsonl, _) => writeln!(self.out, "{}", to_string(object)?)?,
         }
         self.listed += 1;
         Ok(())
@@ -174,22 +228,52 @@ impl Deref for Output {
 }
 
 impl Notation {
-    /// A row as an object: key, value unless only keys are wanted, ts, and marks where some of its
-    /// bytes are not UTF-8.
-    pub fn row_json(&self, row: &Row, keys_only: bool) -> Json {
-        let mut fields = vec![("key", Field::Bytes(&row.key))];
-        if !keys_only {
-            fields.push(("value", Field::of(&row.value)));
-        }
-        fields.push(("ts", Field::Other(row.ts.0.to_string().into())));
-        self.object(fields)
+    /// With `hex`, bytes that are not UTF-8 are hexadecimal digits; otherwise `\xNN`.
+    pub fn new(hex: bool) -> Self {
+        Self { hex }
+    }
+
+    /// The bytes of a key or value argument.
+    pub fn argument(&self, argument: &OsStr) -> bytes::Bytes {
+        argument_bytes(argument, self.hex)
+    }
+
+    /// A row as an object, without its value if only keys are wanted.
+    pub fn row(&self, row: &Row, keys_only: bool) -> RowObject {
+        self.version(&row.key, (!keys_only).then_some(&row.value), row.ts)
     }
 
     /// A cell of a key as an object.
-    pub fn cell_json(&self, key: &[u8], cell: &Cell) -> Json {
-        let key = bytes::Bytes::copy_from_slice(key);
-        let row = Row { key, value: cell.value.clone(), ts: cell.ts, expires_ms: None };
-        self.row_json(&row, false)
+    pub fn cell(&self, key: &[u8], cell: &Cell) -> RowObject {
+        self.version(key, Some(&cell.value), cell.ts)
+    }
+
+    fn version(&self, key: &[u8], value: Option<&Value>, ts: Hlc) -> RowObject {
+        let (bytes, count) = match value {
+            Some(Value::Bytes(bytes)) => (&bytes[..], None),
+            Some(Value::Counter(count)) => (&[][..], Some(*count)),
+            None => (&[][..], None),
+        };
+        let ([key, text], marks) = self.texts([("key", key), ("value", bytes)]);
+        let value = value.map(|_| count.map_or(RowValue::Text(text), RowValue::Counter));
+        RowObject { key, value, counter: count.map(|count| count.to_string()), ts: ts.0.to_string(), marks }
+    }
+
+    /// The byte fields of a typed object as strings, with its marks. The rules are those of [`Self::object`].
+    pub fn texts<const N: usize>(&self, fields: [(&'static str, &[u8]); N]) -> ([String; N], Marks) {
+        let Some((_, other)) = fields.iter().find(|(_, bytes)| std::str::from_utf8(bytes).is_err()) else {
+            return (fields.map(|(_, bytes)| self.text(bytes)), Marks::default());
+        };
+        let texts = fields.map(|(_, bytes)| self.marked_text(bytes));
+        let differing = fields.iter().zip(&texts).filter(|((_, bytes), text)| text.as_bytes() != *bytes);
+        let encoded = Some(differing.map(|((name, _), _)| *name).collect());
+        (texts, Marks { encoded, ..self.mark(other) })
+    }
+
+    /// The mark of an object whose only bytes are these, written with [`Self::text`].
+    pub fn mark(&self, bytes: &[u8]) -> Marks {
+        let is_marked = std::str::from_utf8(bytes).is_err();
+        Marks { escaped: is_marked && !self.hex, hex: is_marked && self.hex, encoded: None }
     }
 
     /// An object whose first fields are bytes: marked when some of them are not UTF-8.
@@ -276,7 +360,7 @@ impl Notation {
     }
 
     /// Name of the field that marks an object some of whose bytes are not UTF-8.
-    pub fn mark_name(&self) -> &'static str {
+    fn mark_name(&self) -> &'static str {
         if self.hex { "hex" } else { "escaped" }
     }
 }
@@ -350,15 +434,11 @@ pub fn type_name(change: &WatchChange) -> &'static str {
     }
 }
 
-/// An acknowledgement level as an optional field.
-pub fn level_json(level: Option<AckLevel>) -> Json {
-    level.map_or(Json::Null, |level| json!(level.to_string()))
-}
-
-fn table(columns: &[&str], objects: &[Json], cell: fn(String) -> String) -> Table {
+fn table(columns: &[&str], objects: &[impl Serialize], cell: fn(String) -> String) -> Table {
     let mut table = bare_table();
     table.set_header(columns.iter().map(|column| column.replace('_', " ")));
     for object in objects {
+        let object = json!(object);
         table.add_row(columns.iter().map(|column| cell(text(&object[*column]))));
     }
     table
@@ -446,17 +526,17 @@ mod tests {
     #[test]
     fn timestamps_are_strings_and_text_is_not_marked() {
         let out = Output::new(Format::Json, false);
-        let json = out.row_json(&row(b"k", "ä\\".as_bytes()), false);
+        let json = json!(out.row(&row(b"k", "ä\\".as_bytes()), false));
         assert_eq!(json, json!({"key": "k", "value": "ä\\", "ts": "18446744073709551615"}));
     }
 
     #[test]
     fn other_bytes_are_escaped_and_marked() {
         let out = Output::new(Format::Json, false);
-        let json = out.row_json(&row(b"k", b"a\xff\\"), false);
+        let json = json!(out.row(&row(b"k", b"a\xff\\"), false));
         assert_eq!((&json["value"], &json["escaped"]), (&json!("a\\xff\\x5c"), &json!(true)));
         let out = Output::new(Format::Json, true);
-        assert_eq!(out.row_json(&row(b"k", b"a\xff"), false)["value"], json!("61ff"));
+        assert_eq!(json!(out.row(&row(b"k", b"a\xff"), false))["value"], json!("61ff"));
     }
 
     #[test]
@@ -483,9 +563,9 @@ mod tests {
     fn a_counter_is_a_number() {
         let out = Output::new(Format::Json, false);
         let cell = Cell { value: Value::Counter(-5), ts: Hlc(1) };
-        assert_eq!(out.cell_json(b"k", &cell)["value"], json!(-5));
+        assert_eq!(json!(out.cell(b"k", &cell))["value"], json!(-5));
         let cell = Cell { value: Value::Counter(i64::MAX), ts: Hlc(1) };
-        assert_eq!(out.cell_json(b"k", &cell)["counter"], json!("9223372036854775807"));
+        assert_eq!(json!(out.cell(b"k", &cell))["counter"], json!("9223372036854775807"));
     }
 
     #[test]

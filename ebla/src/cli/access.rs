@@ -1,10 +1,9 @@
 //! Commands and flags about access: `ebla token`, `ebla audit`, and whether servers ask for tokens.
 
 use super::Wait;
-use crate::parse;
+use crate::operations::token::{CreateToken, LimitToken, RotateToken, TokenName};
 use clap::{Args, Subcommand, ValueEnum};
 use ebla_proto::access::LOBBY_PLACES_DEFAULT;
-use std::time::Duration;
 
 /// How a server treats its callers.
 #[derive(Args, Clone, Copy, Default, Debug)]
@@ -46,76 +45,6 @@ pub enum Token {
     Rotate(RotateToken),
     /// Change a token's rate and connection limits; its secret stays the same
     Limit(LimitToken),
-}
-
-/// How much one server takes from the holder of a token.
-#[derive(Args, Clone, Copy, Debug)]
-pub struct TokenLimits {
-    /// Maximum requests per second on each server, or `none` for no limit
-    #[arg(long, value_parser = parse::limit, value_name = "N")]
-    pub requests_per_second: Option<parse::Limit>,
-    /// Maximum request and response bytes per second on each server, such as 10MiB, or `none`
-    #[arg(long, value_parser = parse::limit_of_bytes, value_name = "BYTES")]
-    pub bytes_per_second: Option<parse::Limit>,
-    /// Maximum concurrent connections to each server, or `none`
-    #[arg(long, value_parser = parse::limit, value_name = "N")]
-    pub connections: Option<parse::Limit>,
-}
-
-#[derive(Args, Debug)]
-#[command(group = clap::ArgGroup::new("rights").required(true))]
-pub struct CreateToken {
-    /// Name of the token: who or what uses it
-    pub name: String,
-    /// Permission to grant, such as 'read,write orders' or 'read customers/eu/'; may be repeated
-    #[arg(long, group = "rights", value_parser = parse::right, value_name = "RIGHT")]
-    pub allow: Vec<String>,
-    /// Grant all permissions
-    #[arg(long, group = "rights")]
-    pub admin: bool,
-    /// Create no secret: grant the permissions to the client certificate with this name
-    #[arg(long)]
-    pub certificate: bool,
-    /// How long the token is valid, such as 90d; default: until it is revoked
-    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
-    pub expires: Option<Duration>,
-    #[command(flatten)]
-    pub limits: TokenLimits,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-#[command(group = clap::ArgGroup::new("changed_limits")
-    .required(true)
-    .multiple(true)
-    .args(["requests_per_second", "bytes_per_second", "connections"]))]
-pub struct LimitToken {
-    /// Name of the token
-    pub name: String,
-    #[command(flatten)]
-    pub limits: TokenLimits,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct TokenName {
-    /// Name of the token
-    pub name: String,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct RotateToken {
-    /// Name of the token
-    pub name: String,
-    /// Grace period in which the old secret is still accepted; 0s: none
-    #[arg(long, default_value = "1h", value_parser = parse::age, value_name = "DURATION")]
-    pub keep: Duration,
-    #[command(flatten)]
-    pub wait: Wait,
 }
 
 #[derive(Subcommand, Debug)]

@@ -1,6 +1,9 @@
 //! Commands and flags of `ebla backup`.
 
 use super::Wait;
+use crate::operations::backup::{CreateBackup, RestoreBackup};
+use crate::operations::backup_list::BackupsAt;
+use crate::operations::schedule::{RemoveSchedule, SetSchedule};
 use crate::parse;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -24,73 +27,6 @@ pub enum Backup {
     /// Schedule automatic backups
     #[command(subcommand)]
     Schedule(Schedule),
-}
-
-#[derive(Args, Debug)]
-pub struct CreateBackup {
-    /// Backup target: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory shared by all servers
-    #[arg(long, alias = "from", value_name = "URL")]
-    pub to: String,
-    /// Only this table; may be repeated
-    #[arg(long = "table", value_parser = parse::name, value_name = "TABLE")]
-    pub tables: Vec<String>,
-    /// Timestamp of the snapshot; `now` includes every write acknowledged so far
-    #[arg(
-        long,
-        default_value = "now",
-        allow_hyphen_values = true,
-        value_parser = parse::at_or_now,
-        value_name = "TS|now"
-    )]
-    pub at: parse::AtOrNow,
-    /// Take an incremental backup: only the changes since this backup at the same target
-    #[arg(long, value_parser = parse::name, value_name = "ID")]
-    pub incremental_from: Option<String>,
-    /// Upload rate limit per server, in bytes per second; default: what one idle CPU core can send
-    #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
-    pub rate: Option<u64>,
-    /// Encrypt the files with the servers' backup key (EBLA_BACKUP_KEY_FILE)
-    #[arg(long)]
-    pub encrypt: bool,
-    /// Wait until the backup is done
-    #[arg(long = "wait")]
-    pub until_done: bool,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct RestoreBackup {
-    /// Backup target: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory shared by all servers
-    #[arg(long, alias = "to", value_name = "URL")]
-    pub from: String,
-    /// Id of the backup; default: this cluster's newest backup
-    #[arg(long, value_parser = parse::name, value_name = "ID")]
-    pub id: Option<String>,
-    /// Only this table
-    #[arg(long, value_parser = parse::name, value_name = "TABLE")]
-    pub table: Option<String>,
-    /// Restore the table under this name
-    #[arg(long = "as", requires = "table", value_parser = parse::name, value_name = "NEWNAME")]
-    pub new_name: Option<String>,
-    /// Replication factor (copies of each tablet); default: that of the original table
-    #[arg(long, value_parser = parse::copies, value_name = "R")]
-    pub replicas: Option<u8>,
-    /// Download rate limit per server, in bytes per second; default: what half a CPU core can fetch
-    #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
-    pub rate: Option<u64>,
-    /// Start the restore and return without waiting
-    #[arg(long)]
-    pub no_wait: bool,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct BackupsAt {
-    /// Backup target: s3://BUCKET/PREFIX or file:///DIRECTORY
-    #[arg(long = "to", visible_alias = "from", value_name = "URL")]
-    pub url: String,
 }
 
 #[derive(Args, Debug)]
@@ -143,40 +79,4 @@ pub enum Schedule {
     List(Wait),
     /// Remove the schedule of a target; existing backups are kept
     Remove(RemoveSchedule),
-}
-
-#[derive(Args, Debug)]
-pub struct SetSchedule {
-    /// Backup target: s3://BUCKET/PREFIX or file:///DIRECTORY
-    #[arg(long, alias = "from", value_name = "URL")]
-    pub to: String,
-    /// Interval between backups, from start to start
-    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
-    pub every: Duration,
-    /// Interval between full backups, from start to start; default: 24h
-    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
-    pub full_every: Option<Duration>,
-    /// Number of backups to keep, in addition to the backups they depend on
-    #[arg(long, default_value = "7", value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
-    pub keep: u32,
-    /// Only this table; may be repeated
-    #[arg(long = "table", value_parser = parse::name, value_name = "TABLE")]
-    pub tables: Vec<String>,
-    /// Upload rate limit per server, in bytes per second; default: what one idle CPU core can send
-    #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
-    pub rate: Option<u64>,
-    /// Encrypt the files with the servers' backup key (EBLA_BACKUP_KEY_FILE)
-    #[arg(long)]
-    pub encrypt: bool,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct RemoveSchedule {
-    /// Backup target: s3://BUCKET/PREFIX or file:///DIRECTORY
-    #[arg(long, alias = "from", value_name = "URL")]
-    pub to: String,
-    #[command(flatten)]
-    pub wait: Wait,
 }

@@ -1,8 +1,9 @@
 //! Commands and flags of `ebla log`.
 
 use super::{Ack, Content, Wait};
+use crate::operations::log::{DeleteLogGroup, LogGroups, SetLogGroup, Since, Topic};
 use crate::parse;
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{Args, Subcommand};
 use ebla_client::Offset;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -49,14 +50,6 @@ impl Log {
             Self::DeleteGroup(args) => &args.table,
         }
     }
-}
-
-/// Which topic.
-#[derive(Args, Debug)]
-pub struct Topic {
-    /// Name of the topic; default: the unnamed topic
-    #[arg(long, allow_hyphen_values = true, value_name = "TOPIC")]
-    pub topic: Option<OsString>,
 }
 
 #[derive(Args, Debug)]
@@ -110,28 +103,6 @@ pub struct ReadLog {
     pub wait: Wait,
 }
 
-/// Where a read begins.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Since {
-    /// Behind a message.
-    Offset(Offset),
-    /// After a time.
-    At(parse::At),
-}
-
-impl FromStr for Since {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match Offset::parse(text) {
-            Some(offset) => Ok(Self::Offset(offset)),
-            None => parse::time(text)
-                .map(Self::At)
-                .map_err(|error| format!("{error}, or the offset of a message")),
-        }
-    }
-}
-
 /// Where a watch begins.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchSince {
@@ -147,33 +118,6 @@ impl FromStr for WatchSince {
     fn from_str(text: &str) -> Result<Self, String> {
         Offset::parse(text)
             .map_or_else(|| parse::since(text).map(Self::Other), |offset| Ok(Self::Offset(offset)))
-    }
-}
-
-/// Where a consumer group is moved.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MoveTo {
-    /// To the oldest message.
-    Start,
-    /// Behind the newest message.
-    End,
-    /// To a message.
-    Offset(Offset),
-    /// To the first message after a time.
-    At(parse::At),
-}
-
-impl FromStr for MoveTo {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match (text, text.parse()) {
-            ("start", _) => Ok(Self::Start),
-            ("end", _) => Ok(Self::End),
-            (_, Ok(Since::Offset(offset))) => Ok(Self::Offset(offset)),
-            (_, Ok(Since::At(at))) => Ok(Self::At(at)),
-            (_, Err(error)) => Err(format!("{error}, or start or end")),
-        }
     }
 }
 
@@ -210,17 +154,6 @@ pub struct LogName {
 }
 
 #[derive(Args, Debug)]
-pub struct LogGroups {
-    /// Name of the table
-    pub table: String,
-    /// Only groups of this topic
-    #[arg(long, allow_hyphen_values = true, value_name = "TOPIC")]
-    pub topic: Option<OsString>,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
 pub struct GetResult {
     /// Name of the table
     pub table: String,
@@ -244,49 +177,6 @@ pub struct LogGroupName {
     /// Name of the consumer group
     #[arg(long, allow_hyphen_values = true, value_name = "GROUP")]
     pub group: OsString,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-#[command(group(ArgGroup::new("change").required(true).multiple(true).args(["to", "since", "tries"])))]
-pub struct SetLogGroup {
-    /// Name of the table
-    pub table: String,
-    #[command(flatten)]
-    pub topic: Topic,
-    /// Name of the consumer group; it is created if it does not exist
-    #[arg(long, allow_hyphen_values = true, value_name = "GROUP")]
-    pub group: OsString,
-    /// Seek to the start, the end, the message at this offset, or the first message after this time: an RFC
-    /// 3339 time, or a duration ago such as -2h
-    #[arg(long, allow_hyphen_values = true, value_name = "start|end|TIME|OFFSET")]
-    pub to: Option<MoveTo>,
-    /// Seek to the first message after this offset or time, like `ebla log read --since`
-    #[arg(long, allow_hyphen_values = true, value_name = "TIME|OFFSET", conflicts_with = "to")]
-    pub since: Option<Since>,
-    /// Delivery attempts before a message becomes a dead letter, 1 to 255; a new group has 5
-    #[arg(long, value_name = "N", value_parser = parse::number(1, u8::MAX))]
-    pub tries: Option<u8>,
-    /// Do not ask for confirmation before seeking
-    #[arg(long)]
-    pub yes: bool,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct DeleteLogGroup {
-    /// Name of the table
-    pub table: String,
-    #[command(flatten)]
-    pub topic: Topic,
-    /// Name of the consumer group
-    #[arg(long, allow_hyphen_values = true, value_name = "GROUP")]
-    pub group: OsString,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    pub yes: bool,
     #[command(flatten)]
     pub wait: Wait,
 }

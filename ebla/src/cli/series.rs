@@ -1,12 +1,11 @@
 //! Commands and flags of `ebla series`.
 
 use super::{Ack, Wait};
+use crate::operations::series::Show;
 use crate::parse;
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
-use std::fmt;
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
@@ -92,59 +91,4 @@ pub struct ListSeries {
     pub since: Option<parse::At>,
     #[command(flatten)]
     pub wait: Wait,
-}
-
-/// What is shown of the points of a step.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Show {
-    /// How many there are.
-    Count,
-    /// All values together.
-    Sum,
-    /// The least value.
-    Min,
-    /// The greatest value.
-    Max,
-    /// The mean.
-    Avg,
-    /// The first value.
-    First,
-    /// The last value.
-    Last,
-    /// The value that so many percent of the values do not pass.
-    Percentile(f64),
-}
-
-impl fmt::Display for Show {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Count => f.write_str("count"),
-            Self::Sum => f.write_str("sum"),
-            Self::Min => f.write_str("min"),
-            Self::Max => f.write_str("max"),
-            Self::Avg => f.write_str("avg"),
-            Self::First => f.write_str("first"),
-            Self::Last => f.write_str("last"),
-            Self::Percentile(percent) => write!(f, "p{percent}"),
-        }
-    }
-}
-
-impl FromStr for Show {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let percent = text.strip_prefix('p').and_then(|percent| percent.parse::<f64>().ok());
-        match (text, percent) {
-            ("count", _) => Ok(Self::Count),
-            ("sum", _) => Ok(Self::Sum),
-            ("min", _) => Ok(Self::Min),
-            ("max", _) => Ok(Self::Max),
-            ("avg", _) => Ok(Self::Avg),
-            ("first", _) => Ok(Self::First),
-            ("last", _) => Ok(Self::Last),
-            (_, Some(percent)) if (0.0..=100.0).contains(&percent) => Ok(Self::Percentile(percent)),
-            _ => Err("give count, sum, min, max, avg, first, last, or a percentile such as p99".to_owned()),
-        }
-    }
 }

@@ -1,6 +1,7 @@
 //! Commands and flags of `ebla server`.
 
-use super::{Patience, Wait};
+use super::Wait;
+use crate::operations::server::{DeclareDead, EmptyServer, ServerAct};
 use crate::parse;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -24,42 +25,6 @@ pub enum Server {
     DiscardCopies(DiscardCopies),
     /// Check whether a master or tablet server can stop now without an outage; exit with code 1 if not
     RestartCheck(CheckRestart),
-}
-
-#[derive(Args, Debug)]
-pub struct ServerAct {
-    /// The server: its id, such as 3 or s3, or its HOST:PORT
-    #[arg(value_parser = parse::server)]
-    pub server: parse::ServerName,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct EmptyServer {
-    /// The server: its id, such as 3 or s3, or its HOST:PORT
-    #[arg(value_parser = parse::server)]
-    pub server: parse::ServerName,
-    #[command(flatten)]
-    pub patience: Patience,
-}
-
-#[derive(Args, Debug)]
-pub struct DeclareDead {
-    /// The server: its id, such as 3 or s3, or its HOST:PORT
-    #[arg(value_parser = parse::server)]
-    pub server: parse::ServerName,
-    /// Further servers to declare dead
-    #[arg(value_parser = parse::server)]
-    pub others: Vec<parse::ServerName>,
-    /// Only show what would be lost
-    #[arg(long)]
-    pub dry_run: bool,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    pub yes: bool,
-    #[command(flatten)]
-    pub wait: Wait,
 }
 
 #[derive(Args, Debug)]

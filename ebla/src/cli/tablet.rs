@@ -1,9 +1,10 @@
 //! Commands and flags of `ebla tablet`.
 
-use super::{Patience, Wait};
+use super::Wait;
+use crate::operations::split::SplitTablet;
+use crate::operations::tablet::{ListTablets, MergeTablets, MoveTablet, TabletId, TransferLeader};
 use crate::parse;
 use clap::{Args, Subcommand};
-use std::ffi::OsString;
 use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
@@ -47,22 +48,6 @@ pub struct RecoverTablets {
 }
 
 #[derive(Args, Debug)]
-pub struct MergeTablets {
-    /// Id of a tablet
-    pub id: u64,
-    /// Id of an adjacent tablet, on either side
-    pub other: u64,
-    /// Only check whether the tablets can be merged now
-    #[arg(long)]
-    pub dry_run: bool,
-    /// Start the job and return without waiting
-    #[arg(long)]
-    pub no_wait: bool,
-    #[command(flatten)]
-    pub patience: Patience,
-}
-
-#[derive(Args, Debug)]
 pub struct VerifyTablet {
     /// Id of the tablet
     pub id: u64,
@@ -76,72 +61,4 @@ pub struct VerifyTablet {
     /// Timeout for the comparison, such as 5m; default: none
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub timeout: Option<Duration>,
-}
-
-#[derive(Args, Debug)]
-pub struct MoveTablet {
-    /// Id of the tablet
-    pub id: u64,
-    /// Source server: its id, such as 3 or s3, or its HOST:PORT
-    #[arg(long, value_parser = parse::server, value_name = "SERVER")]
-    pub from: parse::ServerName,
-    /// Destination server: its id or its HOST:PORT
-    #[arg(long, value_parser = parse::server, value_name = "SERVER")]
-    pub to: parse::ServerName,
-    /// Only check whether the copy can be moved now
-    #[arg(long)]
-    pub dry_run: bool,
-    /// Start the job and return without waiting
-    #[arg(long)]
-    pub no_wait: bool,
-    #[command(flatten)]
-    pub patience: Patience,
-}
-
-#[derive(Args, Debug)]
-#[group(id = "where_to_split", required = true, multiple = false, args = ["at", "parts"])]
-pub struct SplitTablet {
-    /// Id of the tablet
-    pub id: u64,
-    /// Split key: the first key of a new tablet, strictly inside the old one; may be repeated
-    #[arg(long, allow_hyphen_values = true, value_name = "KEY")]
-    pub at: Vec<OsString>,
-    /// Split into this many tablets of about equal size, 2 to 64; the server chooses the split keys
-    #[arg(long, value_parser = clap::value_parser!(u32).range(2..=64), value_name = "N")]
-    pub parts: Option<u32>,
-    /// Split by load instead of size; the tablet's load must be at least half of its table's --split-load
-    #[arg(long, requires = "parts", conflicts_with = "at")]
-    pub by_load: bool,
-    /// Only show where the tablet would be split
-    #[arg(long)]
-    pub dry_run: bool,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct TransferLeader {
-    /// Id of the tablet
-    pub id: u64,
-    /// New leader, a server with an in-sync copy: its id, such as 3 or s3, or its HOST:PORT
-    #[arg(long, value_parser = parse::server, value_name = "SERVER")]
-    pub to: parse::ServerName,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct ListTablets {
-    /// Name of the table; default: all tables
-    pub table: Option<String>,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
-#[derive(Args, Debug)]
-pub struct TabletId {
-    /// Id of the tablet
-    pub id: u64,
-    #[command(flatten)]
-    pub wait: Wait,
 }

@@ -1,10 +1,10 @@
 //! `ebla log consume`: prints the messages of a topic and acknowledges them, or gives each to a command.
 
-use super::log::{message_json, message_text, topic_name};
 use super::{connect, note, output};
 use crate::cli::{ConsumeLog, Global};
 use crate::exit::Failure;
-use crate::output::{Output, argument_bytes};
+use crate::operations::log::{Message, message_text};
+use crate::output::{Notation, Output, argument_bytes};
 use crate::parse::duration_text;
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -46,7 +46,8 @@ enum Stop {
 
 /// Consumes until the limit is reached, or until a signal ends it.
 pub async fn run(global: &Global, args: ConsumeLog) -> anyhow::Result<ExitCode> {
-    let (topic, group) = (topic_name(&args.topic, global), argument_bytes(&args.group, global.hex));
+    let (topic, group) =
+        (args.topic.name(Notation::new(global.hex)), argument_bytes(&args.group, global.hex));
     let client = connect(global, args.wait).await?;
     // Commands run one after the other. Other consumers can get the messages that would wait for them.
     let messages_max = args.exec.is_some().then_some(1);
@@ -126,7 +127,7 @@ impl Work {
             let mut last: BTreeMap<u16, (Delivery, u64)> = BTreeMap::new();
             while let Some(delivery) = next {
                 let line = self.out.fit(message_text(&self.out, &delivery.message));
-                let object = message_json(&self.out, &self.topic, &delivery.message);
+                let object = Message::new(&self.out, &self.topic, &delivery.message);
                 self.out.stream(&object, || line)?;
                 let lane = delivery.message.lane;
                 let before = last.remove(&lane).map_or(0, |(_, count)| count);

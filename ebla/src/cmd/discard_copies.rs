@@ -1,9 +1,9 @@
 //! `ebla server discard-copies`: gives up the copies of a server that the masters refuse.
 
-use super::server::resolve;
 use super::{confirm, connect, note};
 use crate::cli::{DiscardCopies, Global};
 use crate::exit::Failure;
+use crate::operations::server::resolve;
 use crate::output::{Output, counted};
 use crate::parse::ServerName;
 use ebla_client::v1;

@@ -1,8 +1,9 @@
 //! `ebla get`: one row.
 
-use super::{connect, output, timestamp};
+use super::{connect, output};
 use crate::cli::{Get, Global};
 use crate::exit::Failure;
+use crate::operations::rows::timestamp;
 use crate::output::{Field, argument_bytes};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -37,7 +38,7 @@ pub async fn run(global: &Global, args: Get) -> anyhow::Result<ExitCode> {
         out.one_of_programs(&out.object(vec![("key", Field::Bytes(&key)), ("bytes", bytes), ("ts", ts)]))?;
     } else {
         let line = out.value_text(&cell.value);
-        out.one(&out.cell_json(&key, &cell), || line)?;
+        out.one(&out.cell(&key, &cell), || line)?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -3,10 +3,10 @@
 //! Each message gets a new offset. Those of one topic and routing key keep their order. The command ends at
 //! the first line that it cannot take. All lines before that one are appended: a pipe does not give them again.
 
-use super::load::{json_lines, open};
 use super::{connect, output};
 use crate::cli::{Global, LoadLog};
 use crate::exit::Failure;
+use crate::load::{json_lines, open};
 use crate::output::{argument_bytes, counted, read_bytes};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -134,7 +134,7 @@ fn read_line(line: &[u8]) -> Result<(Option<Bytes>, Message), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cmd::log_message_json;
+    use crate::operations::log::Message as Printed;
     use crate::output::{Format, Output};
     use ebla_client::{LogMessage, Offset};
     use proptest::prelude::*;
@@ -152,7 +152,7 @@ mod tests {
             hex in any::<bool>(),
         ) {
             let printed = LogMessage { lane: 3, offset: Offset::default(), routing_key, value };
-            let line = log_message_json(&Output::new(Format::Jsonl, hex), &topic, &printed).to_string();
+            let line = serde_json::json!(Printed::new(&Output::new(Format::Jsonl, hex), &topic, &printed)).to_string();
             let LogMessage { routing_key, value, .. } = printed;
             prop_assert!(append_of(&value, None, Shape::LOG).is_err() || value.trim_ascii().is_empty());
             prop_assert_eq!(read_line(line.as_bytes()), Ok((Some(topic), Message { routing_key, value })));

@@ -1,12 +1,12 @@
 //! `ebla lost`: what failovers took from the logs of deposed leaders.
 
-use super::feed::{Feed, News};
-use super::log::{message_json, message_text};
-use super::series::{point_json, point_text};
-use super::server::resolve;
 use super::{confirm, connect, note, output};
 use crate::cli::{DiscardLost, Global, ListLost, Lost, LostRecord, ReplayLost};
 use crate::exit::Failure;
+use crate::feed::{Feed, News};
+use crate::operations::log::{Message, message_text};
+use crate::operations::points::{Point, point_text};
+use crate::operations::server::resolve;
 use crate::output::{Field, Output, counted};
 use crate::parse::ServerName;
 use ebla_client::{Client, Hlc, LostPage, LostPlace, Reason, Replayed, Value, Watch, WatchChange, v1};
@@ -247,7 +247,7 @@ async fn replay(global: &Global, args: ReplayLost) -> anyhow::Result<()> {
 fn list_others(out: &mut Output, replayed: &Replayed) -> anyhow::Result<usize> {
     let mut others = 0;
     for (topic, message) in &replayed.repeated {
-        let mut object = message_json(out, topic, message);
+        let mut object = json!(Message::new(out, topic, message));
         object["state"] = "repeated".into();
         let line = format!("{}\t{}\twas appended since", out.text(topic), message_text(out, message));
         let line = out.fit(line);
@@ -256,7 +256,7 @@ fn list_others(out: &mut Output, replayed: &Replayed) -> anyhow::Result<usize> {
     }
     for points in &replayed.newer_points {
         for (time_us, values) in points.points.iter() {
-            let mut object = point_json(out, &points.series, time_us, values);
+            let mut object = json!(Point::new(out, &points.series, time_us, values));
             object["state"] = "newer".into();
             let line = point_text(out, &points.series, time_us, values);
             let line = out.fit(format!("{line}\thas a newer value"));

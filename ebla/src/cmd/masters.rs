@@ -4,9 +4,10 @@ use super::watched::{self, MASTERS_AWAY_MAX, may_pass};
 use super::{connect, note, output, rebuild};
 use crate::cli::{Global, Masters, Patience};
 use crate::exit::Failure;
+use crate::operations::cluster::Master;
 use crate::output::Output;
 use ebla_client::{Client, Error, v1};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,7 @@ pub async fn run(global: &Global, command: Masters) -> anyhow::Result<ExitCode> 
     match command {
         Masters::List(wait) => {
             let list = connect(global, wait).await?.admin().list_masters().await?;
-            let masters: Vec<Json> = list.masters.iter().map(master_json).collect();
+            let masters: Vec<Master> = list.masters.iter().map(Master::from).collect();
             out.list(&["id", "address", "state", "leader", "reachable"], &masters)?;
             if out.is_table() && !list.change.is_empty() {
                 note(&list.change);
@@ -94,30 +95,12 @@ async fn look_until_settled(
 fn tell(out: &mut Output, masters: &[v1::MasterSummary], id: u64, done: &str) -> anyhow::Result<()> {
     let is_it = |master: &&v1::MasterSummary| master.master.as_ref().is_some_and(|master| master.id == id);
     match masters.iter().find(is_it) {
-        Some(master) => out.one(&master_json(master), || format!("master {id} {done}")),
+        Some(master) => out.one(&Master::from(master), || format!("master {id} {done}")),
         None => {
             let hint = format!("master {id} was given up before it had a vote: see `ebla masters list`");
             Err(Failure::refused(hint).into())
         }
     }
-}
-
-/// A master as an object.
-pub fn master_json(summary: &v1::MasterSummary) -> Json {
-    let master = summary.master.clone().unwrap_or_default();
-    let state = match summary.state() {
-        v1::MasterState::Votes => "votes",
-        v1::MasterState::Joins => "joins",
-        v1::MasterState::Leaves => "leaves",
-        v1::MasterState::Unspecified => "unknown",
-    };
-    json!({
-        "id": master.id,
-        "address": master.address,
-        "state": state,
-        "leader": master.leader,
-        "reachable": summary.reachable,
-    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! One file per command, named after it. The others:
+//! One file per command, named after it. A command calls its function in `operations/`, if it has one, and
+//! adds what only a terminal needs: prompts, waiting for jobs, and text for people. The other files:
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -10,8 +11,6 @@
 //! | `restart_check.rs`, `rebuild.rs` | `ebla server restart-check`, `ebla masters rebuild` |
 //! | `rebuild_start.rs` | the command that starts a rebuilt master |
 //! | `written.rs`, `watched.rs` | how writes report their outcome; the wait for a job |
-//! | `feed.rs` | what watches of logs and series show |
-//! | `resume.rs` | opens a watch, also behind a message of a log |
 
 mod add;
 mod audit;
@@ -30,7 +29,6 @@ mod dev_plan;
 mod dev_protection;
 mod discard_copies;
 mod export;
-mod feed;
 mod get;
 mod job;
 mod load;
@@ -47,7 +45,6 @@ mod rebuild_start;
 mod reconfigure;
 mod recover;
 mod restart_check;
-mod resume;
 mod role;
 mod room;
 mod series;
@@ -65,45 +62,13 @@ mod watch;
 mod watched;
 mod written;
 
-// The HTTP server answers with the same objects.
-pub use add::added;
-pub use backup::{
-    attempt_json, backup_json, backup_request, backups_json, restore_json, restore_request, schedule_json,
-    schedule_request, unscheduled_json,
-};
-pub use balancer::{balancer_json, explained_json, paused_json};
-pub use declare_dead::{dead_ids, dead_json};
-pub use feed::{Feed, News};
-pub use job::{begun_json, checked_json, job_json};
-pub use load::load_body;
-pub use log::{
-    appended_json, deleted_group_json, group_json, message_json as log_message_json, no_group, offset_of,
-    set_group, topic_json,
-};
-pub use masters::master_json;
-pub use reconfigure::{begin as begin_table_change, set_json as changed_table_json};
-pub use resume::{FeedEvent, FeedEvents, open_watch};
-pub use room::{message_json, who_json};
-pub use series::{point_json, sums_json, time_us};
-pub use server::{forgotten_json, id_of, server_json};
-pub use split::split;
-pub use status::status_json;
-pub use table::{create_table, creation as create_request, described_json, dropped_json, table_json};
-pub use tablet::{led_json, tablet_json};
-pub use token::{
-    changed_json as changed_token_json, limits as limits_request, token_json, wanted as token_request,
-};
-pub use top::picture as heat_json;
-pub use written::to_json as written_json;
-
 use crate::cli::{Cli, Command, Global, Keys, Wait};
 use crate::credential;
 use crate::exit::Failure;
-use crate::output::{Output, optional_bytes};
-use crate::parse::At;
+use crate::operations::Context;
+use crate::output::{Notation, Output, optional_bytes};
 use bytes::Bytes;
-use ebla_client::{Client, Hlc, Reason};
-use ebla_proto::clock::whole_ms;
+use ebla_client::{Client, Reason};
 use futures::future::{LocalBoxFuture, ready};
 use std::ffi::OsString;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
@@ -150,16 +115,6 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     command.await
 }
 
-/// The timestamp that the user wants to read at. An age counts back from the time of the cluster, which need
-/// not be that of this machine.
-pub async fn timestamp(client: &Client, table: &str, at: Option<At>) -> anyhow::Result<Option<Hlc>> {
-    let Some(At { ts, ago, .. }) = at else { return Ok(None) };
-    let Some(ago) = ago else { return Ok(Some(ts)) };
-    let ago_ms = whole_ms(ago);
-    let now = client.now(table).await?;
-    Ok(Some(Hlc::new(now.ms().saturating_sub(ago_ms), u16::MAX)))
-}
-
 /// Connects to the cluster that the flags name.
 async fn connect(global: &Global, wait: Wait) -> anyhow::Result<Client> {
     let endpoints =
@@ -175,6 +130,15 @@ async fn connect(global: &Global, wait: Wait) -> anyhow::Result<Client> {
         builder = builder.zone(zone);
     }
     Ok(builder.connect().await?)
+}
+
+/// Connects, for a call of an operation.
+async fn context(global: &Global, wait: Wait) -> anyhow::Result<Context> {
+    Ok(Context {
+        client: connect(global, wait).await?,
+        notation: Notation::new(global.hex),
+        caller: backup::author(),
+    })
 }
 
 /// Servers tell how to create a table of rows if there is none. That is of no use to a command for another

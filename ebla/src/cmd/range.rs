@@ -1,7 +1,8 @@
 //! `ebla range`: rows in key order, as they arrive.
 
-use super::{connect, key_bounds, output, timestamp};
+use super::{connect, key_bounds, output};
 use crate::cli::{Global, Range};
+use crate::operations::rows::timestamp;
 use crate::output::Output;
 use ebla_client::{Row, Scan};
 use futures::StreamExt as _;
@@ -33,7 +34,7 @@ pub async fn run(global: &Global, args: Range) -> anyhow::Result<ExitCode> {
     while let Some(row) = rows.next().await {
         let row = row?;
         let line = if out.is_table() { line(&out, &row, args.keys_only) } else { String::new() };
-        out.stream(&out.row_json(&row, args.keys_only), || line)?;
+        out.stream(&out.row(&row, args.keys_only), || line)?;
     }
     out.end_stream()?;
     Ok(ExitCode::SUCCESS)

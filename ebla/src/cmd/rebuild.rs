@@ -3,9 +3,10 @@
 
 use super::rebuild_start::{Needs, Start};
 use super::role::master_address;
-use super::{backup, confirm, connect, note, output};
+use super::{confirm, connect, note, output};
 use crate::cli::{Global, RebuildMasters};
 use crate::exit::Failure;
+use crate::operations::backup_list::repository;
 use crate::output::counted;
 use anyhow::Context as _;
 use ebla_client::{Client, KeptMetadata, Reason, v1};
@@ -248,7 +249,7 @@ impl Found {
 
 /// The metadata in the newest backup of a cluster at a URL. Other clusters may share the target.
 async fn newest_backup(url: &str, cluster_id: &str) -> anyhow::Result<Option<State>> {
-    let repository = backup::repository(url).await?;
+    let repository = repository(url).await?;
     let inventory = repository.inventory().await?;
     let Some(newest) = inventory.newest_by_cluster().remove(cluster_id) else {
         note(&format!(

@@ -2,14 +2,15 @@
 
 use super::{connect, note, output};
 use crate::cli::{Global, ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
-use crate::output::{Notation, Output, argument_bytes, counted, optional_bytes};
+use crate::operations::rooms::{message_json, who_json};
+use crate::output::{Output, argument_bytes, counted, optional_bytes};
 use bytes::Bytes;
-use ebla_client::{Reason, RoomEvent, RoomMessage, RoomSubscriber, Scan, Value, Who, v1};
+use ebla_client::{Reason, RoomEvent, RoomMessage, RoomSubscriber, Scan, Value, v1};
 use ebla_kernel::ids::{Incarnation, Ordinal};
 use ebla_kernel::room::row::RoomRow;
 use ebla_kernel::room::{ROOMS_TABLE, ServerRuns};
 use futures::StreamExt as _;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
@@ -62,11 +63,6 @@ fn print(out: &mut Output, message: &RoomMessage) -> anyhow::Result<()> {
     out.one(&object, || line)
 }
 
-/// A message as an object.
-pub fn message_json(out: &Notation, RoomMessage { room, message, seq }: &RoomMessage) -> Json {
-    out.bytes_json(&[("room", room), ("message", message)], json!({ "seq": seq }))
-}
-
 async fn publish(global: &Global, args: PublishRoom, out: &mut Output) -> anyhow::Result<()> {
     let (room, message) = (argument_bytes(&args.room, global.hex), args.content.read(global.hex)?);
     let published = connect(global, args.wait).await?.publish(room, message).await?;
@@ -83,15 +79,6 @@ async fn who(global: &Global, args: RoomName, out: &mut Output) -> anyhow::Resul
     let subscribers = counted(who.subscribers, "subscriber", "subscribers");
     let servers = counted(who.server_ids.len() as u64, "server", "servers");
     out.one(&object, || format!("{subscribers} at {servers}{some}"))
-}
-
-/// The subscribers of a room as an object.
-pub fn who_json(out: &Notation, room: &[u8], who: &Who) -> Json {
-    let mut others = json!({ "subscribers": who.subscribers, "servers": who.server_ids });
-    if who.partial {
-        others["partial"] = true.into();
-    }
-    out.bytes_json(&[("room", room)], others)
 }
 
 async fn list(global: &Global, args: ListRooms, out: &mut Output) -> anyhow::Result<()> {

@@ -1,15 +1,15 @@
 //! `ebla server`: lists, drains, decommissions, activates and forgets tablet servers. Whether one may stop
 //! now: `restart_check.rs`. Copies that the masters do not know: `discard_copies.rs`.
 
-use super::declare_dead::{self, cost_lines, costs_json};
-use super::{connect, discard_copies, note, output, restart_check, watched};
-use crate::cli::{EmptyServer, Global, Patience, Server, ServerAct};
+use super::declare_dead::{self, cost_lines};
+use super::{connect, context, discard_copies, note, output, restart_check, watched};
+use crate::cli::{Global, Patience, Server};
 use crate::exit::Failure;
+use crate::operations::server;
+use crate::operations::server::{EmptyServer, ServerAct};
 use crate::output::Output;
-use crate::parse::ServerName;
 use anyhow::Context as _;
 use ebla_client::{Client, v1};
-use serde_json::{Value as Json, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -24,9 +24,8 @@ pub async fn run(global: &Global, command: Server) -> anyhow::Result<ExitCode> {
     let mut out = output(global);
     match command {
         Server::List(wait) => {
-            let servers = connect(global, wait).await?.admin().list_servers().await?;
-            let objects: Vec<_> = servers.iter().map(server_json).collect();
-            out.list(&["id", "address", "zone", "state", "duty", "tablets", "leaders"], &objects)?;
+            let servers = server::list(&context(global, wait).await?, &wait).await?;
+            out.list(&["id", "address", "zone", "state", "duty", "tablets", "leaders"], &servers)?;
             for server in servers.iter().filter(|server| out.is_table() && !server.alarm.is_empty()) {
                 note(&format!("warning: {}", server.alarm));
             }
@@ -57,17 +56,16 @@ async fn decommission(global: &Global, args: EmptyServer, out: &mut Output) -> a
 
 /// Lets a server lead and hold copies again.
 async fn activate(global: &Global, args: ServerAct, out: &mut Output) -> anyhow::Result<()> {
-    let patience = Patience { timeout: Some(args.wait.timeout) };
-    let args = EmptyServer { server: args.server, patience };
-    act(global, args, out, v1::ServerDuty::Serves, |_| true, "serves again").await
+    let server = server::activate(&context(global, args.wait).await?, &args).await?;
+    out.one(&server, || format!("server {} serves again", server.id))
 }
 
 /// Forgets a server that is gone.
 async fn forget(global: &Global, args: ServerAct, out: &mut Output) -> anyhow::Result<()> {
-    let client = connect(global, args.wait).await?;
-    let id = id_of(&client, &args.server).await?;
-    let costs = client.admin().forget_server_with_costs(id).await?;
-    out.one(&forgotten_json(id, &costs), || format!("server {id} is forgotten{}", cost_lines(&costs)))
+    let forgotten = server::forget(&context(global, args.wait).await?, &args).await?;
+    out.one(&forgotten, || {
+        format!("server {} is forgotten{}", forgotten.server, cost_lines(&forgotten.costs))
+    })
 }
 
 async fn act(
@@ -79,15 +77,15 @@ async fn act(
     what: &str,
 ) -> anyhow::Result<()> {
     let client = connect(global, args.patience.of_an_answer()).await?;
-    let id = id_of(&client, &args.server).await?;
-    let summary = client.admin().set_server_duty(id, duty).await?;
+    let summary = server::set_duty(&client, &args.server, duty).await?;
+    let id = summary.server.as_ref().map_or(0, |server| server.id);
     let continues = format!(
         "the cluster continues its work at server {id}: run the command again, or follow `ebla server list` and \
          `ebla job list`"
     );
     let work = look_until(&client, id, args.patience, duty, summary, is_done);
     let summary = watched::unless_interrupted(&continues, work).await?;
-    out.one(&server_json(&summary), || format!("server {id} {what}"))
+    out.one(&server::Server::from(&summary), || format!("server {id} {what}"))
 }
 
 /// Looks at a server until it is in the wanted state.
@@ -148,62 +146,4 @@ fn not_yet(id: u64, duty: v1::ServerDuty, summary: &v1::ServerSummary) -> String
         "nothing has failed, the cluster is still working: server {id} leads {leaders} and holds {tablets} \
          tablets; run the command again, or follow `ebla server list` and `ebla job list`{way_out}"
     )
-}
-
-/// The server of a name.
-pub async fn resolve(client: &Client, name: &ServerName) -> anyhow::Result<v1::Server> {
-    let servers = client.admin().list_servers().await?.into_iter().filter_map(|summary| summary.server);
-    let is_meant = |server: &v1::Server| match name {
-        ServerName::Id(id) => server.id == *id,
-        ServerName::Address(address) => server.address == *address,
-    };
-    let found = servers.into_iter().find(is_meant);
-    found.ok_or_else(|| {
-        Failure::server_not_found(format!("there is no server {name}: `ebla server list` shows them")).into()
-    })
-}
-
-/// The id of a server; the masters know whether there is one of an id.
-pub async fn id_of(client: &Client, name: &ServerName) -> anyhow::Result<u64> {
-    match name {
-        ServerName::Id(id) => Ok(*id),
-        ServerName::Address(_) => Ok(resolve(client, name).await?.id),
-    }
-}
-
-/// A server that is forgotten, as an object.
-pub fn forgotten_json(id: u64, costs: &[v1::Cost]) -> Json {
-    json!({ "server": id, "costs": costs_json(costs) })
-}
-
-/// A server as an object.
-pub fn server_json(summary: &v1::ServerSummary) -> Json {
-    let server = summary.server.clone().unwrap_or_default();
-    let state = match server.state() {
-        v1::ServerState::Up => "up",
-        v1::ServerState::Suspect => "suspect",
-        v1::ServerState::Down => "down",
-        v1::ServerState::Draining => "draining",
-        v1::ServerState::Unspecified => "unknown",
-    };
-    let duty = match server.duty() {
-        v1::ServerDuty::Serves | v1::ServerDuty::Unspecified => "serves",
-        v1::ServerDuty::Drained => "drained",
-        v1::ServerDuty::Leaves => "leaves",
-    };
-    json!({
-        "id": server.id,
-        "address": server.address,
-        "zone": server.zone,
-        "state": state,
-        "duty": duty,
-        "tablets": (!summary.usage_hidden).then_some(summary.tablets),
-        "leaders": (!summary.usage_hidden).then_some(summary.leaders),
-        "silent_ms": summary.silent_ms,
-        "disk_bytes": (!summary.usage_hidden).then_some(summary.disk_bytes),
-        "disk_bytes_free": (!summary.usage_hidden).then_some(summary.disk_bytes_free),
-        "alarm": summary.alarm,
-        "undelivered_tables": summary.undelivered_tables,
-        "dead": summary.dead,
-    })
 }

@@ -4,8 +4,9 @@ use super::backup::author;
 use super::{connect, note, output, watched};
 use crate::cli::{FinalizeUpgrade, Global, Patience, Upgrade, Wait};
 use crate::exit::Failure;
+use crate::operations::cluster::Member;
 use ebla_client::{Admin, v1};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::process::ExitCode;
 
 const COLUMNS: [&str; 5] = ["kind", "id", "address", "connected", "knows"];
@@ -25,7 +26,7 @@ pub async fn run(global: &Global, command: Upgrade) -> anyhow::Result<ExitCode> 
 async fn status(global: &Global, wait: Wait) -> anyhow::Result<()> {
     let status = connect(global, wait).await?.admin().status().await?;
     let version = status.cluster_version.max(FIRST);
-    let members: Vec<Json> = status.members.iter().map(member_json).collect();
+    let members: Vec<Member> = status.members.iter().map(Member::from).collect();
     let all_know = status.members.iter().map(|member| member.cluster_version.max(FIRST)).min();
     let object = json!({ "cluster_version": version, "all_know": all_know, "members": members });
     let mut out = output(global);
@@ -66,21 +67,6 @@ fn next_step(version: u32, members: &[v1::Member]) -> String {
         }
         Some(_) => format!("the cluster works with version {version}, and no member knows a newer one"),
     }
-}
-
-/// A master or a tablet server with the version that it knows, as an object.
-pub fn member_json(member: &v1::Member) -> Json {
-    let (kind, id) = match member.master_id {
-        0 => ("tablet server", member.server_id),
-        id => ("master", id),
-    };
-    json!({
-        "kind": kind,
-        "id": id,
-        "address": member.address,
-        "connected": member.connected,
-        "knows": (member.cluster_version > 0).then_some(member.cluster_version),
-    })
 }
 
 async fn finalize(global: &Global, args: FinalizeUpgrade) -> anyhow::Result<()> {

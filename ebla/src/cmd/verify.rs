@@ -1,9 +1,9 @@
 //! `ebla tablet verify`: whether the copies of a tablet hold the same rows.
 
-use super::server::id_of;
 use super::{connect, note};
 use crate::cli::{Global, Patience, VerifyTablet};
 use crate::exit::Failure;
+use crate::operations::server::id_of;
 use crate::output::{Field, Output, counted};
 use ebla_client::{Client, v1};
 use futures::TryStreamExt as _;

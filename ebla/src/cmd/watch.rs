@@ -1,7 +1,8 @@
 //! `ebla watch`: changes as they are committed, until it is ended.
 
-use super::{FeedEvent, News, connect, key_bounds, note, open_watch, output};
+use super::{connect, key_bounds, note, output};
 use crate::cli::{Global, Watch, WatchSince};
+use crate::feed::{FeedEvent, News, open_watch};
 use crate::output::{Output, argument_bytes, type_name};
 use crate::parse::Begin;
 use ebla_client::{Since, WatchChange, WatchEvent};

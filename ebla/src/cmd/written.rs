@@ -1,7 +1,8 @@
 //! How writes report: `{"ts","level","outcome","session"}`, the token when the outcome is unknown.
 
 use crate::exit::{FAILED, UNAVAILABLE};
-use crate::output::{Output, level_json};
+use crate::operations::rows::Written;
+use crate::output::Output;
 use ebla_client::Outcome;
 use serde_json::{Value as Json, json};
 use std::process::ExitCode;
@@ -22,14 +23,9 @@ pub fn exit_code(outcome: &Outcome) -> ExitCode {
 }
 
 /// The outcome as an object.
-pub fn to_json(outcome: &Outcome) -> Json {
+fn to_json(outcome: &Outcome) -> Json {
     match outcome {
-        Outcome::Committed(committed) => json!({
-            "ts": committed.ts.0.to_string(),
-            "level": level_json(committed.level),
-            "outcome": "committed",
-            "session": committed.session.map(|session| session.to_string()),
-        }),
+        Outcome::Committed(committed) => json!(Written::from(committed)),
         Outcome::Reverted => json!({ "ts": null, "level": null, "outcome": "reverted" }),
         Outcome::Unknown(ticket) => {
             json!({ "ts": null, "level": null, "outcome": "unknown", "token": ticket.to_string() })

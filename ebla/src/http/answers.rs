@@ -1,19 +1,15 @@
-//! Answers of handlers: mostly an object, or a list of objects.
+//! Answers of handlers. JSON has the type that the route declares.
 
 use super::trouble::Trouble;
+use crate::operations::Returns;
 use axum::Json;
 use axum::response::{IntoResponse as _, Response};
-use serde_json::Value;
+use serde::Serialize;
 
 /// What a handler gives.
 pub type Answer = Result<Response, Trouble>;
 
-/// One object.
-pub fn one(object: Value) -> Answer {
-    Ok(Json(object).into_response())
-}
-
-/// A list of objects.
-pub fn list(objects: impl Iterator<Item = Value>) -> Answer {
-    one(objects.collect())
+/// The answer of a route that returns a `T`.
+pub fn json<T: Serialize>(_: Returns<T>, answer: &T) -> Response {
+    Json(answer).into_response()
 }

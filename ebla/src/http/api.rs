@@ -2,27 +2,28 @@
 //! answers, and each of its servers decides what the caller may do.
 
 use super::accounts::Account;
-use super::answers::Answer;
+use super::answers::{Answer, json};
 use super::conditions::Conditions;
-use super::endpoint::{self, Operation, Parameters};
+use super::endpoint::{self, Parameters};
 use super::headers::admit;
 use super::listen::{IsPlain, Stalls};
 use super::query::Query;
 use super::trouble::Trouble;
 use super::{
-    Site, backups, batch, cluster, consumer, document, events, groups, heat_map, influx, load, messages,
-    operate, origin, points, rooms, rows, scan, series, session, tokens,
+    Site, batch, consumer, events, flags, heat_map, influx, load, messages, origin, points, rooms, rows,
+    scan, series, session, writes,
 };
+use crate::operations::document::Document;
+use crate::operations::{Handler, ROUTES, Route, Target};
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use ebla_client::v1::ServerDuty;
-use ebla_client::{Admin, Client};
+use ebla_client::Client;
 use hyper::upgrade::OnUpgrade;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// A request whose caller has been let in, without its body.
 pub struct Call {
@@ -47,14 +48,6 @@ impl Call {
     /// When no server answers.
     pub async fn client(&self) -> Result<Client, Trouble> {
         Ok(self.account.client().await?)
-    }
-
-    /// Makes calls of operators in the name of the caller.
-    ///
-    /// # Errors
-    /// When no server answers.
-    pub async fn admin(&self) -> Result<Admin, Trouble> {
-        Ok(self.client().await?.admin())
     }
 }
 
@@ -107,96 +100,59 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     site.check_line(is_plain, address)?;
     // The body of an answer to HEAD is left out on its way.
     let method = if parts.method == Method::HEAD { "GET" } else { parts.method.as_str() };
-    let (operation, mut parameters) = endpoint::find(method, parts.uri.path())?;
+    let (route, mut parameters) = endpoint::find(method, parts.uri.path())?;
     let mut query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let (upgrade, stalls) = (parts.extensions.remove(), parts.extensions.remove().unwrap_or_default());
     let target = format!("{method} {}{}", parts.uri.path(), parameters.fill_from(&mut query));
     let mut headers = parts.headers;
     session::translate_scheme(&mut headers);
     session::show_cookie(&mut headers);
-    let account =
-        if operation.is_for_all() { site.stranger() } else { site.let_in(&headers, address).await? };
-    let (body, _verified) = admit((&parts.method, operation), &headers, body, site.bodies()).await?;
+    let account = if route.is_public { site.stranger() } else { site.let_in(&headers, address).await? };
+    let (body, _verified) = admit((&parts.method, &route.target), &headers, body, site.bodies()).await?;
     let conditions = parts.method.is_safe().then(|| Conditions::of(&headers));
     let call = Call { site, account, parameters, query, headers, target, is_plain, stalls, upgrade };
-    let response = run(operation, call, body).await?;
+    let response = run(route, call, body).await?;
     match conditions {
         Some(conditions) => conditions.apply_to_read(response),
         None => Ok(response),
     }
 }
 
-async fn run(operation: Operation, call: Call, body: Body) -> Answer {
-    match operation {
-        Operation::Document => document::answer(call),
-        Operation::OpenSession => session::open(call),
-        Operation::CloseSession => session::close(call),
-        Operation::Status => cluster::status(call).await,
-        Operation::Servers => cluster::servers(call).await,
-        Operation::Masters => cluster::masters(call).await,
-        Operation::Processes => cluster::processes(call).await,
-        Operation::Heat => cluster::heat(call).await,
-        Operation::HeatHistory => heat_map::history(call).await,
-        Operation::Balancer => cluster::balancer(call).await,
-        Operation::Tables => cluster::tables(call).await,
-        Operation::Table => cluster::table(call).await,
-        Operation::Tablets => cluster::tablets(call).await,
-        Operation::Tablet => cluster::tablet(call).await,
-        Operation::ExplainTablet => cluster::explain_tablet(call).await,
-        Operation::Jobs => cluster::jobs(call).await,
-        Operation::Job => cluster::job(call).await,
-        Operation::Rows => scan::rows(call).await,
-        Operation::Watch => events::watch(call).await,
-        Operation::WriteBatch => batch::write(call, body).await,
-        Operation::Load => load::load(call, body).await,
-        Operation::Messages => messages::read(call).await,
-        Operation::AppendMessage => messages::append(call, body).await,
-        Operation::Topics => groups::topics(call).await,
-        Operation::Groups => groups::all(call).await,
-        Operation::SetGroup => groups::set(call, body).await,
-        Operation::DeleteGroup => groups::delete(call).await,
-        Operation::Consume => consumer::open(call).await,
-        Operation::Points => points::query(call).await,
-        Operation::SeriesNames => points::names(call).await,
-        Operation::WriteLines => series::write_lines(call, body).await,
-        Operation::InfluxPing => Ok(influx::ping()),
-        Operation::InfluxHealth => Ok(influx::health(&call.site.0.pages)),
-        Operation::RemoteWrite => series::remote_write(call, body).await,
-        Operation::RemoteRead => series::remote_read(call, body).await,
-        Operation::Row => rows::get(call).await,
-        Operation::SetRow => rows::set(call, body).await,
-        Operation::DeleteRow => rows::delete(call).await,
-        Operation::AddToRow => rows::add(call, body).await,
-        Operation::Outcome => rows::outcome(call).await,
-        Operation::Rooms => rooms::open(call).await,
-        Operation::CreateTable => operate::create(call, body).await,
-        Operation::ChangeTable => operate::change(call, body).await,
-        Operation::DropTable => operate::drop_table(call).await,
-        Operation::SplitTablet => operate::split(call, body).await,
-        Operation::MergeTablets => operate::merge(call, body).await,
-        Operation::MoveTablet => operate::move_copy(call, body).await,
-        Operation::TransferLeader => operate::transfer(call, body).await,
-        Operation::CancelJob => operate::cancel(call).await,
-        Operation::Backups => backups::at_target(call).await,
-        Operation::CreateBackup => backups::create(call, body).await,
-        Operation::RestoreBackup => backups::restore(call, body).await,
-        Operation::BackupLog => backups::log(call).await,
-        Operation::BackupSchedules => backups::schedules(call).await,
-        Operation::SetSchedule => backups::schedule(call, body).await,
-        Operation::RemoveSchedule => backups::unschedule(call).await,
-        Operation::DrainServer => operate::set_duty(call, ServerDuty::Drained).await,
-        Operation::DecommissionServer => operate::set_duty(call, ServerDuty::Leaves).await,
-        Operation::ActivateServer => operate::set_duty(call, ServerDuty::Serves).await,
-        Operation::ForgetServer => operate::forget(call).await,
-        Operation::DeclareDead => operate::declare_dead(call, body).await,
-        Operation::PauseBalancer => operate::pause(call, true).await,
-        Operation::ResumeBalancer => operate::pause(call, false).await,
-        Operation::Tokens => tokens::all(call).await,
-        Operation::Token => tokens::describe(call).await,
-        Operation::CreateToken => tokens::create(call, body).await,
-        Operation::LimitToken => tokens::limit(call, body).await,
-        Operation::RotateToken => tokens::rotate(call, body).await,
-        Operation::RevokeToken => tokens::revoke(call).await,
+async fn run(route: &Route, call: Call, body: Body) -> Answer {
+    static DOCUMENT: LazyLock<Document> = LazyLock::new(|| Document::new(&ROUTES));
+    let handler = match &route.target {
+        Target::Call(operation) => return flags::run(route, operation, call, body).await,
+        Target::Http(handler) => *handler,
+    };
+    match handler {
+        Handler::Document(returns) => call.query.end().map(|()| json(returns, &DOCUMENT)),
+        Handler::OpenSession => session::open(call),
+        Handler::CloseSession => session::close(call),
+        Handler::HeatHistory(returns) => Ok(json(returns, &heat_map::history(call).await?)),
+        Handler::Row => rows::get(call).await,
+        Handler::SetRow(returns) => writes::answer(returns, rows::set(call, body).await?),
+        Handler::DeleteRow(returns) => writes::answer(returns, rows::delete(call).await?),
+        Handler::AddToRow(returns) => rows::add(returns, call, body).await,
+        Handler::Outcome(returns) => writes::answer(returns, rows::outcome(call).await?),
+        Handler::Rows(returns) => scan::rows(returns, call).await,
+        Handler::Watch => events::watch(call).await,
+        Handler::WriteBatch(returns) => writes::answer(returns, batch::write(call, body).await?),
+        Handler::Load(returns) => Ok(json(returns, &load::load(call, body).await?)),
+        Handler::Messages(returns) => messages::read(returns, call).await,
+        Handler::AppendMessage(returns) => Ok(json(returns, &messages::append(call, body).await?)),
+        Handler::Topics(returns) => Ok(json(returns, &messages::topics(call).await?)),
+        Handler::Consume => consumer::open(call).await,
+        Handler::Points(returns) => Ok(json(returns, &points::query(call).await?)),
+        Handler::SeriesNames(returns) => Ok(json(returns, &points::names(call).await?)),
+        Handler::WriteLines => series::write_lines(call, body).await,
+        Handler::InfluxPing => Ok(influx::ping()),
+        Handler::InfluxHealth(returns) => {
+            let (status, health) = influx::health(&call.site.0.pages);
+            Ok((status, json(returns, &health)).into_response())
+        }
+        Handler::RemoteWrite => series::remote_write(call, body).await,
+        Handler::RemoteRead => series::remote_read(call, body).await,
+        Handler::Rooms => rooms::open(call).await,
     }
 }
 

@@ -8,89 +8,20 @@
 //! Operations look like the events of a watch. Bytes that are no text are written as those are, as `\xNN` in
 //! an object with `"escaped":true`.
 
-use super::answers::Answer;
 use super::api::Call;
 use super::limits::BATCH_BODY_BYTES_MAX;
 use super::trouble::Trouble;
-use super::writes::answer;
+use crate::operations::batch::{If, Wanted};
 use crate::parse;
 use axum::body::Body;
 use axum::http::StatusCode;
 use bytes::Bytes;
-use ebla_client::{Action, Batch, Cause, Condition, Hlc, Reason};
+use ebla_client::{Action, Batch, Cause, Condition, Hlc, Outcome, Reason};
 use ebla_kernel::text::{escape, unescape};
 use ebla_proto::clock::whole_ms;
-use serde::de::{Error as _, IgnoredAny};
-use serde::{Deserialize, Deserializer};
-use serde_json::Number;
-
-/// One operation as it is sent.
-#[derive(Deserialize, Debug)]
-#[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
-enum Wanted {
-    Set {
-        key: String,
-        value: String,
-        ttl: Option<String>,
-        r#if: Option<If>,
-        #[serde(default)]
-        escaped: bool,
-        /// Rows that servers print have it. What is escaped can be read without.
-        #[serde(rename = "encoded")]
-        _encoded: Option<IgnoredAny>,
-    },
-    Delete {
-        key: String,
-        r#if: Option<If>,
-        #[serde(default)]
-        escaped: bool,
-        #[serde(rename = "encoded")]
-        _encoded: Option<IgnoredAny>,
-    },
-    Add {
-        key: String,
-        #[serde(deserialize_with = "whole")]
-        delta: i64,
-        r#if: Option<If>,
-        #[serde(default)]
-        escaped: bool,
-        #[serde(rename = "encoded")]
-        _encoded: Option<IgnoredAny>,
-    },
-    DeleteRange {
-        from: String,
-        to: String,
-        #[serde(default)]
-        escaped: bool,
-        #[serde(rename = "encoded")]
-        _encoded: Option<IgnoredAny>,
-    },
-}
-
-/// A whole number. Some languages write `5.0`.
-///
-/// # Errors
-/// For a fraction, and for a number of more than 64 bits.
-pub fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
-    /// From here on not every whole number is one of these.
-    const EXACT: f64 = 9_007_199_254_740_992.0;
-    let number = Number::deserialize(deserializer)?;
-    let shown = number.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < EXACT);
-    let whole = number.as_i64().or_else(|| shown.map(|number| number as i64));
-    whole.ok_or_else(|| D::Error::custom(format!("{number} is no signed 64-bit number")))
-}
-
-/// What must hold of the row first.
-#[derive(Deserialize, Debug)]
-#[serde(rename_all = "snake_case")]
-enum If {
-    Absent(bool),
-    Ts(String),
-    Value(String),
-}
 
 /// Writes a batch.
-pub async fn write(mut call: Call, body: Body) -> Answer {
+pub async fn write(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
     let table = call.parameters.next_text()?;
     let ack = call.query.take("ack", parse::ack)?;
     call.query.end()?;
@@ -111,7 +42,7 @@ pub async fn write(mut call: Call, body: Body) -> Answer {
             return Err(Trouble::new(StatusCode::CONFLICT, Reason::BatchSpansTablets, hint));
         }
     }
-    answer(&call.write(&table, batch(operations), ack, &[&body.bytes[..]]).await?)
+    call.write(&table, batch(operations), ack, &[&body.bytes[..]]).await
 }
 
 /// The end of the first tablet of a range, if the range has rows of a second one. A server would delete only the

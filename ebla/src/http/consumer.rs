@@ -15,7 +15,7 @@
 
 use super::answers::Answer;
 use super::api::Call;
-use super::batch::{bytes, whole};
+use super::batch::bytes;
 use super::body::Capacity;
 use super::deliveries::{Deliveries, Named, Outgoing};
 use super::limits::{
@@ -24,7 +24,7 @@ use super::limits::{
 use super::trouble::Trouble;
 use super::websocket::frame::{Closing, Heard, PING, Reader, pong};
 use super::websocket::{Handshake, closing_for, error, id_of, told};
-use crate::cmd::log_message_json;
+use crate::operations::{batch::whole, log};
 use crate::output::Notation;
 use crate::parse;
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -299,7 +299,7 @@ impl Work {
 
     fn offer(&mut self, delivery: Delivery) {
         let Some(Outgoing { message, tries, delivery }) = self.deliveries.offer(delivery) else { return };
-        let mut object = log_message_json(&Notation::default(), &self.topic, &message);
+        let mut object = json!(log::Message::new(&Notation::default(), &self.topic, &message));
         object["tries"] = tries.into();
         object["delivery"] = delivery.into();
         self.queue.frames.push_back(told("message", object, None));

@@ -19,7 +19,7 @@ use super::limits::{CHUNK_BYTES, EVENTS_RETRY_MS, EVENTS_SILENCE};
 use super::query::Query;
 use super::trouble::Trouble;
 use crate::cli::WatchSince;
-use crate::cmd::{Feed, FeedEvent, FeedEvents, News, open_watch};
+use crate::feed::{Feed, FeedEvent, FeedEvents, News, open_watch};
 use crate::output::Notation;
 use crate::parse::Begin;
 use axum::body::Body;

@@ -1,77 +1,117 @@
-//! Objects as the flags of a command: `{"replicas":3,"encrypt":true}` is `--replicas 3 --encrypt`. So an
-//! operation takes what its command takes, and refuses the same.
+//! Requests as the arguments of an operation: `{"replicas":3,"encrypt":true}` is `--replicas 3 --encrypt`, and so
+//! is a query. The command's own parser reads them, so a route accepts and rejects what its command does.
 
+use super::answers::Answer;
+use super::api::Call;
 use super::batch::bytes;
+use super::limits::ORDER_BODY_BYTES_MAX;
+use super::trouble::Trouble;
+use crate::operations::{self, Context, Location, Route, field_name, fields};
+use crate::output::Notation;
+use axum::body::Body;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::IntoResponse as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, Args, Command};
+use clap::{ArgMatches, Command};
 use serde_json::{Map, Value};
+use std::error::Error as _;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 
-/// Flags about how the command line waits and asks people.
-const NOT_HERE: [&str; 4] = ["timeout", "wait", "no_wait", "yes"];
+/// The caller's name in the cluster's records.
+const CALLER: &str = "http";
 
-/// Reads the body of a request. The fields in `path` stand in its address.
+/// An argument's value; none for a switch that is on.
+type Given = Option<Vec<u8>>;
+
+/// Parses a request, calls its operation, and answers with the result.
+pub async fn run(route: &Route, operation: &operations::Call, mut call: Call, body: Body) -> Answer {
+    let mut in_url: Vec<(&str, Given)> = Vec::new();
+    for name in &operation.path_fields {
+        in_url.push((name, Some(call.parameters.next_bytes().into())));
+    }
+    for parameter in route.parameters.iter().filter(|parameter| parameter.location == Location::Query) {
+        let name = parameter.name.as_str();
+        in_url.extend(match parameter.schema["type"] == "boolean" {
+            true => call.query.take_switch(name)?.then_some((name, None)),
+            false => call.query.take_bytes(name).map(|value| (name, Some(value.into()))),
+        });
+    }
+    call.query.end()?;
+    let matches = match route.body {
+        Some(_) => read(
+            &operation.command,
+            in_url,
+            &call.site.bodies().take(body, ORDER_BODY_BYTES_MAX).await?.bytes,
+        ),
+        None => read(&operation.command, in_url, b""),
+    };
+    let matches = matches.map_err(Trouble::bad_request)?;
+    let context =
+        Context { client: call.client().await?, notation: Notation::default(), caller: CALLER.to_owned() };
+    let answer = (operation.run)(context, matches).await?;
+    let no_store = route.has_secret.then_some([(CACHE_CONTROL, "no-store")]);
+    Ok(([(CONTENT_TYPE, "application/json")], no_store, answer).into_response())
+}
+
+/// Parses the fields of a URL and of a body as the arguments of a command.
 ///
 /// # Errors
 /// Names the field that is wrong.
-pub fn read<A: Args>(body: &[u8], path: Vec<(&'static str, String)>) -> Result<A, String> {
-    let mut fields: Map<String, Value> = match body {
+fn read(command: &Command, in_url: Vec<(&str, Given)>, body: &[u8]) -> Result<ArgMatches, String> {
+    let mut in_body: Map<String, Value> = match body {
         [] => Map::new(),
         _ => serde_json::from_slice(body).map_err(|error| format!("the body is no JSON object: {error}"))?,
     };
-    let escaped = match fields.remove("escaped") {
+    let escaped = match in_body.remove("escaped") {
         None | Some(Value::Bool(false)) => false,
         Some(Value::Bool(true)) => true,
         Some(_) => return Err("the field \"escaped\": give true or false".to_owned()),
     };
-    for (name, value) in path {
-        if fields.insert(name.to_owned(), value.into()).is_some() {
-            return Err(format!("the field {name:?} stands in the address: leave it out of the body"));
-        }
-    }
-    let command = A::augment_args(Command::new("request").no_binary_name(true).disable_help_flag(true));
-    let (mut flags, mut places) = (Vec::<OsString>::new(), vec![OsString::from("--")]);
-    for arg in command.get_arguments() {
-        let name = name_of(arg);
-        if NOT_HERE.contains(&&*name) {
-            continue;
-        }
-        let Some(value) = fields.remove(&name) else { continue };
-        let values = if let Value::Array(values) = value { values } else { vec![value] };
+    let (mut flags, mut positionals) = (Vec::<OsString>::new(), vec![OsString::from("--")]);
+    for arg in fields(command) {
+        let name = field_name(arg);
+        let values = match (in_url.iter().find(|(known, _)| *known == name), in_body.remove(&name)) {
+            (Some(_), Some(_)) => {
+                return Err(format!("the field {name:?} stands in the address: leave it out of the body"));
+            }
+            (Some((_, given)), None) => vec![given.clone()],
+            (None, Some(value)) => values(&name, value, escaped)?,
+            (None, None) => continue,
+        };
         for value in values {
             match (arg.get_long(), value) {
-                (_, Value::Bool(false)) => {}
-                (Some(long), Value::Bool(true)) => flags.push(format!("--{long}").into()),
-                (Some(long), value) => {
-                    let given = [format!("--{long}=").into_bytes(), text(&name, value, escaped)?].concat();
-                    flags.push(OsString::from_vec(given));
+                (Some(long), None) => flags.push(format!("--{long}").into()),
+                (Some(long), Some(value)) => {
+                    flags.push(OsString::from_vec([format!("--{long}=").into_bytes(), value].concat()))
                 }
-                (None, value) => places.push(OsString::from_vec(text(&name, value, escaped)?)),
+                (None, value) => {
+                    positionals.push(OsString::from_vec(value.ok_or_else(|| wrong_type(&name))?))
+                }
             }
         }
     }
-    if let Some(name) = fields.keys().next() {
+    if let Some(name) = in_body.keys().next() {
         return Err(format!("there is no field {name:?} here: see /v1/openapi.json, or docs/http.md"));
     }
-    flags.append(&mut places);
-    let matches = command.try_get_matches_from(flags).map_err(|error| told(&error))?;
-    A::from_arg_matches(&matches).map_err(|error| told(&error))
+    flags.append(&mut positionals);
+    command.clone().try_get_matches_from(flags).map_err(|error| told(&error))
 }
 
-/// The field of a flag.
-fn name_of(arg: &Arg) -> String {
-    arg.get_long().unwrap_or(arg.get_id().as_str()).replace('-', "_")
+/// The values of a field: one for each time that the command line would give its flag.
+fn values(name: &str, value: Value, escaped: bool) -> Result<Vec<Given>, String> {
+    let values = if let Value::Array(values) = value { values } else { vec![value] };
+    let given = |value| match value {
+        Value::Bool(_) => Ok(None),
+        Value::String(text) => Ok(Some(bytes(text, escaped)?.into())),
+        Value::Number(number) => Ok(Some(number.to_string().into_bytes())),
+        Value::Null | Value::Array(_) | Value::Object(_) => Err(wrong_type(name)),
+    };
+    values.into_iter().filter(|value| *value != false).map(given).collect()
 }
 
-fn text(name: &str, value: Value, escaped: bool) -> Result<Vec<u8>, String> {
-    match value {
-        Value::String(text) => Ok(bytes(text, escaped)?.into()),
-        Value::Number(number) => Ok(number.to_string().into_bytes()),
-        Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => {
-            Err(format!("the field {name:?}: give a text or a number"))
-        }
-    }
+fn wrong_type(name: &str) -> String {
+    format!("the field {name:?}: give a text or a number")
 }
 
 /// The error of the command line in one line, without its usage.
@@ -81,9 +121,14 @@ fn told(error: &clap::Error) -> String {
     {
         let missing: Vec<String> = missing.iter().map(|usage| fields_of(usage)).collect();
         return format!(
-            "the body lacks the field {}: see /v1/openapi.json, or docs/http.md",
+            "the request lacks the field {}: see /v1/openapi.json, or docs/http.md",
             missing.join(" and ")
         );
+    }
+    if let (Some(cause), Some(ContextValue::String(usage))) =
+        (error.source(), error.get(ContextKind::InvalidArg))
+    {
+        return format!("the field {}: {cause}", fields_of(usage));
     }
     let text = error.to_string();
     let what = text.split("\n\n").next().unwrap_or_default();
@@ -96,7 +141,7 @@ fn told(error: &clap::Error) -> String {
 fn fields_of(usage: &str) -> String {
     let mut names: Vec<&str> = usage.split("--").skip(1).collect();
     if names.is_empty() {
-        names.push(usage.trim_start_matches('<'));
+        names.push(usage.trim_start_matches(['<', '[']));
     }
     let field = |name: &str| {
         let end = name.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
@@ -108,11 +153,19 @@ fn fields_of(usage: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{CreateTable, CreateToken, MoveTablet, SplitTablet};
+    use crate::operations::{
+        split::SplitTablet, table_create::CreateTable, tablet::MoveTablet, token::CreateToken,
+    };
     use crate::parse::{Limit, ServerName};
+    use clap::Args;
 
-    fn id() -> Vec<(&'static str, String)> {
-        vec![("id", "7".to_owned())]
+    fn id() -> Vec<(&'static str, Given)> {
+        vec![("id", Some(b"7".to_vec()))]
+    }
+
+    fn read<A: Args>(body: &[u8], in_url: Vec<(&str, Given)>) -> Result<A, String> {
+        let command = A::augment_args(Command::new("request").no_binary_name(true));
+        Ok(A::from_arg_matches(&super::read(&command, in_url, body)?).unwrap())
     }
 
     #[test]

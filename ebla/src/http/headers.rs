@@ -5,9 +5,9 @@
 
 use super::body::{Capacity, Taken, gunzip};
 use super::digest::Digests;
-use super::endpoint::Operation;
 use super::limits::DIGEST_BODY_BYTES_MAX;
 use super::trouble::Trouble;
+use crate::operations::{Handler, Target};
 use axum::body::Body;
 use axum::http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, EXPECT, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
@@ -23,14 +23,16 @@ const PARTIAL: [&str; 3] = ["content-range", "upload-offset", "x-update-range"];
 const OVERRIDES: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
 
 /// Whether the handler evaluates the conditions of a write.
-fn evaluates_conditions(operation: Operation) -> bool {
-    matches!(operation, Operation::SetRow | Operation::DeleteRow | Operation::AddToRow)
+fn evaluates_conditions(target: &Target) -> bool {
+    matches!(target, Target::Http(Handler::SetRow(_) | Handler::DeleteRow(_) | Handler::AddToRow(_)))
 }
 
 /// The content coding that the handler decodes, because its protocol has rules for that.
-fn own_coding(operation: Operation) -> Option<&'static str> {
-    let is_prometheus = matches!(operation, Operation::RemoteWrite | Operation::RemoteRead);
-    is_prometheus.then_some("snappy").or((operation == Operation::WriteLines).then_some("gzip"))
+fn own_coding(target: &Target) -> Option<&'static str> {
+    let is_prometheus = matches!(target, Target::Http(Handler::RemoteWrite | Handler::RemoteRead));
+    is_prometheus
+        .then_some("snappy")
+        .or(matches!(target, Target::Http(Handler::WriteLines)).then_some("gzip"))
 }
 
 /// Applies the headers of a request. Returns the body for the handler, and the memory that a verified body
@@ -39,7 +41,7 @@ fn own_coding(operation: Operation) -> Option<&'static str> {
 /// # Errors
 /// For a header that the route cannot honour, and for a body that does not match its digest.
 pub async fn admit(
-    (method, operation): (&Method, Operation),
+    (method, target): (&Method, &Target),
     headers: &HeaderMap,
     body: Body,
     capacity: &Capacity,
@@ -52,13 +54,13 @@ pub async fn admit(
         let hint = format!("partial writes are not supported: send the whole body, without {name}");
         return Err(Trouble::bad_request(hint));
     }
-    if !evaluates_conditions(operation) {
+    if !evaluates_conditions(target) {
         refuse_conditions(method, headers)?;
     }
     if method == Method::DELETE {
         return Ok((body, None));
     }
-    let own = own_coding(operation);
+    let own = own_coding(target);
     let is_gzip = is_encoded(headers, own.unwrap_or("gzip"))? && own.is_none();
     let (body, verified) = match Digests::of(headers)? {
         None => (body, None),
@@ -147,26 +149,26 @@ fn is_encoded(headers: &HeaderMap, supported: &'static str) -> Result<bool, Trou
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::endpoint::{ENDPOINTS, Endpoint};
+    use crate::operations::{ROUTES, Route};
     use axum::http::HeaderName;
 
     /// The status with which a route refuses these headers; 0 if it admits them.
-    async fn status(endpoint: &Endpoint, lines: &[(&'static str, &'static str)]) -> u16 {
+    async fn status(route: &Route, lines: &[(&'static str, &'static str)]) -> u16 {
         let line = |(name, value): &(&'static str, &'static str)| {
             (HeaderName::from_static(name), HeaderValue::from_static(value))
         };
         let (method, headers): (Method, _) =
-            (endpoint.method.parse().unwrap(), lines.iter().map(line).collect());
+            (route.method.parse().unwrap(), lines.iter().map(line).collect());
         let capacity = Capacity::default();
-        let admitted = admit((&method, endpoint.operation), &headers, Body::from("x"), &capacity).await;
+        let admitted = admit((&method, &route.target), &headers, Body::from("x"), &capacity).await;
         admitted.map_or_else(|trouble| trouble.status().as_u16(), |_| 0)
     }
 
     #[tokio::test]
     async fn every_route_refuses_what_it_cannot_honour() {
-        for endpoint in ENDPOINTS {
-            let (writes, has_body) = (endpoint.method != "GET", ["PUT", "POST"].contains(&endpoint.method));
-            let has_no_version = writes && !endpoint.path.contains("/rows/{key}");
+        for route in ROUTES.iter() {
+            let (writes, has_body) = (route.method != "GET", ["PUT", "POST"].contains(&route.method));
+            let has_no_version = writes && !route.path.contains("/rows/{key}");
             let cases: [(&[_], _, _); 13] = [
                 (&[("content-encoding", "identity"), ("transfer-encoding", "chunked")], false, 0),
                 (&[("transfer-encoding", "gzip"), ("transfer-encoding", "chunked")], true, 501),
@@ -184,7 +186,7 @@ mod tests {
             ];
             for (lines, is_refused, refusal) in cases {
                 let expected = if is_refused { refusal } else { 0 };
-                assert_eq!(status(endpoint, lines).await, expected, "{endpoint:?} {lines:?}");
+                assert_eq!(status(route, lines).await, expected, "{} {lines:?}", route.id);
             }
         }
     }

@@ -10,10 +10,11 @@
 //!
 //! Rows have about the same load in all. So busy keys get more of them, and a thousand quiet ones share one.
 
-use super::answers::{Answer, one};
 use super::api::Call;
 use super::limits::{HEAT_MAP_ROWS_MAX, HEAT_WATCHED_MS_MIN};
-use crate::output::{Field, Notation};
+use super::trouble::Trouble;
+use crate::operations::heat::{self, Latencies, RangeHeat, ServerHeat};
+use crate::output::Notation;
 use anyhow::Context as _;
 use bytes::Bytes;
 use ebla_client::{HeatHistory, v1};
@@ -21,7 +22,7 @@ use ebla_kernel::heat::{Counts, KeyLoad, condense};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::latency::quantile;
 use ebla_kernel::meta::is_system_name;
-use serde_json::{Value, json};
+use serde_json::Number;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Times that a map shows, and how long each is.
@@ -35,7 +36,7 @@ const HOUR: Columns = Columns { count: 60, length_ms: 60_000 };
 const DAY: Columns = Columns { count: 144, length_ms: 600_000 };
 
 /// The map of one table, or of all.
-pub async fn history(mut call: Call) -> Answer {
+pub async fn history(mut call: Call) -> Result<heat::HeatHistory, Trouble> {
     let by_minute = call.query.take_switch("by_minute")?;
     let table = call.query.take_text("table")?;
     call.query.end()?;
@@ -52,9 +53,7 @@ pub async fn history(mut call: Call) -> Answer {
             if is_system_name(&row.table) { None } else { client.route(&row.table, &row.from).await.ok() };
         tablets.push(found.map(|route| route.tablet_id));
     }
-    let mut object = map.json(&tablets);
-    object["unreachable"] = unreachable.into();
-    one(object)
+    Ok(map.answer(&tablets, unreachable))
 }
 
 /// Per second.
@@ -211,63 +210,62 @@ impl HeatMap {
         Rates::of(counts, watched_ms, 1.0)
     }
 
-    /// The map as an object. `tablets` has the tablet in which each row begins.
-    fn json(&self, tablets: &[Option<u64>]) -> Value {
+    /// The map as an answer. `tablets` has the tablet in which each row begins.
+    fn answer(&self, tablets: &[Option<u64>], unreachable: Vec<u64>) -> heat::HeatHistory {
         let time = |at: usize| self.begin_ms + at as u64 * self.columns.length_ms;
-        let next = |at: usize, row: &Row| self.rows.get(at + 1).filter(|next| next.id == row.id);
-        let rows = self.rows.iter().zip(tablets).enumerate().map(|(at, (row, tablet))| {
-            let to = next(at, row).map_or(Field::Other(Value::Null), |next| Field::Bytes(&next.from));
-            Notation::default().object(vec![
-                ("table", Field::Other(row.table.clone().into())),
-                ("from", Field::Bytes(&row.from)),
-                ("to", to),
-                ("tablet", Field::Other(json!(tablet))),
-                ("reads_per_s", Field::Other(row.cells.iter().map(|cell| number(cell.reads)).collect())),
-                ("writes_per_s", Field::Other(row.cells.iter().map(|cell| number(cell.writes)).collect())),
-                ("bytes_per_s", Field::Other(row.cells.iter().map(|cell| number(cell.bytes)).collect())),
-            ])
+        let ranges = self.rows.iter().zip(tablets).enumerate().map(|(at, (row, tablet))| {
+            let next = self.rows.get(at + 1).filter(|next| next.id == row.id);
+            let to = next.map_or(&[][..], |next| &next.from);
+            let ([from, to], marks) = Notation::default().texts([("from", &row.from), ("to", to)]);
+            RangeHeat {
+                table: row.table.clone(),
+                from,
+                to: next.map(|_| to),
+                tablet: *tablet,
+                reads_per_s: row.cells.iter().map(|cell| number(cell.reads)).collect(),
+                writes_per_s: row.cells.iter().map(|cell| number(cell.writes)).collect(),
+                bytes_per_s: row.cells.iter().map(|cell| number(cell.bytes)).collect(),
+                marks,
+            }
         });
-        json!({
-            "slot_ms": self.columns.length_ms,
-            "times": (0..self.times.len()).map(time).collect::<Vec<u64>>(),
-            "reads_per_s": self.sums(|rates| rates.reads),
-            "writes_per_s": self.sums(|rates| rates.writes),
-            "bytes_per_s": self.sums(|rates| rates.bytes),
-            "read_us": self.latencies(|column| &column.reads),
-            "write_us": self.latencies(|column| &column.writes),
-            "servers": self.servers(),
-            "ranges": rows.collect::<Vec<Value>>(),
-        })
+        heat::HeatHistory {
+            slot_ms: self.columns.length_ms,
+            times: (0..self.times.len()).map(time).collect(),
+            reads_per_s: self.sums(|rates| rates.reads),
+            writes_per_s: self.sums(|rates| rates.writes),
+            bytes_per_s: self.sums(|rates| rates.bytes),
+            read_us: self.latencies(|column| &column.reads),
+            write_us: self.latencies(|column| &column.writes),
+            servers: self.servers(),
+            ranges: ranges.collect(),
+            unreachable,
+        }
     }
 
-    /// A number for each time; null where no server was watched.
-    fn sums(&self, of: impl Fn(&Rates) -> f64) -> Value {
+    /// A number for each time; none where no server was watched.
+    fn sums(&self, of: impl Fn(&Rates) -> f64) -> Vec<Option<Number>> {
         let sum = |column: &Column| {
-            let all: f64 = column.servers.values().map(&of).sum();
-            if column.servers.is_empty() { Value::Null } else { number(all) }
+            (!column.servers.is_empty()).then(|| number(column.servers.values().map(&of).sum()))
         };
         self.times.iter().map(sum).collect()
     }
 
-    /// What half of the requests and 99 % of them did not exceed; null where there were none.
-    fn latencies(&self, of: impl Fn(&Column) -> &[u64]) -> Value {
-        let at = |percent: u64| -> Vec<Option<u64>> {
-            self.times.iter().map(|column| quantile(of(column), percent)).collect()
-        };
-        json!({ "p50": at(50), "p99": at(99) })
+    /// The p50 and p99 of each time; none where there were no requests.
+    fn latencies(&self, of: impl Fn(&Column) -> &[u64]) -> Latencies {
+        let at = |percent: u64| self.times.iter().map(|column| quantile(of(column), percent)).collect();
+        Latencies { p50: at(50), p99: at(99) }
     }
 
     /// The requests of each server.
-    fn servers(&self) -> Value {
+    fn servers(&self) -> Vec<ServerHeat> {
         let known: BTreeSet<u64> =
             self.times.iter().flat_map(|column| column.servers.keys().copied()).collect();
         let rate = |rates: &Rates| number(rates.reads + rates.writes);
-        let server = |id: &u64| {
-            let requests: Vec<Option<Value>> =
-                self.times.iter().map(|column| column.servers.get(id).map(rate)).collect();
-            json!({ "server": id, "requests_per_s": requests })
+        let server = |server: u64| ServerHeat {
+            server,
+            requests_per_s: self.times.iter().map(|column| column.servers.get(&server).map(rate)).collect(),
         };
-        known.iter().map(server).collect()
+        known.into_iter().map(server).collect()
     }
 }
 
@@ -287,18 +285,19 @@ fn add_counts(counts: &mut Vec<u64>, more: &[u64]) {
 }
 
 /// A rate with two digits behind the point where they say something.
-fn number(rate: f64) -> Value {
+fn number(rate: f64) -> Number {
     let hundredths = (rate * 100.0).round();
     if rate >= 100.0 || hundredths % 100.0 == 0.0 {
         (rate.round() as u64).into()
     } else {
-        (hundredths / 100.0).into()
+        Number::from_f64(hundredths / 100.0).unwrap_or_else(|| 0.into())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
 
     const MINUTE_MS: u64 = 60_000;
 
@@ -322,7 +321,7 @@ mod tests {
         let told = |(server_id, slots)| v1::GetHeatHistoryResponse { server_id, slots };
         let servers = (1..).zip(servers).map(told).collect();
         let map = HeatMap::of(&HeatHistory { servers, unreachable: Vec::new() }, HOUR, table);
-        map.json(&vec![Some(7); map.rows.len()])
+        json!(map.answer(&vec![Some(7); map.rows.len()], Vec::new()))
     }
 
     #[test]
@@ -384,7 +383,7 @@ mod tests {
             assert_eq!((&drawn["times"], &drawn["ranges"]), (&json!([]), &json!([])));
         }
         assert_eq!(
-            [0.0, 0.004, 0.256, 7.0, 123.4].map(number),
+            [0.0, 0.004, 0.256, 7.0, 123.4].map(|rate| json!(number(rate))),
             [json!(0), json!(0), json!(0.26), json!(7), json!(123)]
         );
     }

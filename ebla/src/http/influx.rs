@@ -2,10 +2,9 @@
 //! it? `series.rs` takes their points.
 
 use super::pages::Pages;
-use axum::Json;
+use crate::operations::series::InfluxHealth;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use serde_json::json;
 
 /// The first release of InfluxDB that took points at the same two addresses as this server. Some clients
 /// choose one of them by it.
@@ -17,20 +16,13 @@ pub fn ping() -> Response {
 }
 
 /// Whether the server does its work.
-pub fn health(pages: &Pages) -> Response {
+pub fn health(pages: &Pages) -> (StatusCode, InfluxHealth) {
     let (code, status, message) = if pages.is_ready() {
         (StatusCode::OK, "pass", "ready for queries and writes")
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, "fail", "the server is not ready: try again")
     };
-    let told = json!({
-        "name": "influxdb",
-        "message": message,
-        "status": status,
-        "checks": [],
-        "version": VERSION,
-    });
-    (code, Json(told)).into_response()
+    (code, InfluxHealth { name: "influxdb", message, status, checks: Vec::new(), version: VERSION })
 }
 
 #[cfg(test)]
@@ -43,8 +35,8 @@ mod tests {
         assert_eq!(told.status(), StatusCode::NO_CONTENT);
         assert_eq!(told.headers()["x-influxdb-version"], VERSION);
         let pages = Pages::default();
-        assert_eq!(health(&pages).status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(health(&pages).0, StatusCode::SERVICE_UNAVAILABLE);
         pages.set_ready(true);
-        assert_eq!(health(&pages).status(), StatusCode::OK);
+        assert_eq!(health(&pages).0, StatusCode::OK);
     }
 }

@@ -158,9 +158,6 @@ pub const READS_AT_ONCE: usize = 16;
 /// How long the cluster may take over a request.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Rows of the busiest tablets and keys when a request does not say it.
-pub const HEAT_ROWS_DEFAULT: u32 = 20;
-
 /// Ranges of keys in the map of a day: as many as people can tell from each other on a screen.
 pub const HEAT_MAP_ROWS_MAX: usize = 96;
 

@@ -11,6 +11,7 @@
 use super::answers::Answer;
 use super::limits::CHUNK_BYTES;
 use super::trouble::Trouble;
+use crate::operations::Returns;
 use axum::body::Body;
 use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
@@ -19,7 +20,8 @@ use bytes::Bytes;
 use ebla_client::Error;
 use futures::stream::unfold;
 use futures::{FutureExt as _, Stream, StreamExt as _};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 use std::convert::Infallible;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -29,12 +31,14 @@ pub trait Listing: Send + 'static {
     type Source: Stream<Item = Result<Self::Item, Error>> + Send + Unpin + 'static;
     /// One thing.
     type Item: Send + 'static;
+    /// Its line.
+    type Object: Serialize;
 
     /// The most things that were asked for; none: all.
     fn limit(&self) -> Option<u64>;
 
     /// The next thing as an object.
-    fn object(&mut self, item: Self::Item) -> Value;
+    fn object(&mut self, item: Self::Item) -> Self::Object;
 
     /// The address of what follows behind the last thing.
     fn rest(&self, source: &Self::Source) -> Option<String>;
@@ -44,7 +48,12 @@ pub trait Listing: Send + 'static {
 ///
 /// # Errors
 /// What is refused before the first thing: then there is a status for it.
-pub async fn answer<L: Listing>(listing: L, mut source: L::Source, place: OwnedSemaphorePermit) -> Answer {
+pub async fn answer<L: Listing>(
+    _: Returns<L::Object>,
+    listing: L,
+    mut source: L::Source,
+    place: OwnedSemaphorePermit,
+) -> Answer {
     let first = source.next().await.transpose()?;
     let lines = Lines { listing, source, first, sent: 0, is_done: false, _place: place };
     let chunks = unfold(lines, |mut lines| async move {
@@ -105,26 +114,26 @@ impl<L: Listing> Lines<L> {
                     None => break,
                 },
             };
-            text.push_str(&self.line(next).to_string());
+            text.push_str(&self.line(next));
             text.push('\n');
         }
         (!text.is_empty()).then(|| text.into())
     }
 
-    fn line(&mut self, next: Option<Result<L::Item, Error>>) -> Value {
+    fn line(&mut self, next: Option<Result<L::Item, Error>>) -> String {
         match next {
             Some(Ok(item)) => {
                 self.sent += 1;
-                self.listing.object(item)
+                serde_json::to_string(&self.listing.object(item)).expect("its keys are strings")
             }
             Some(Err(error)) => {
                 self.is_done = true;
-                Trouble::from(error).with_field("next", self.listing.rest(&self.source)).object().clone()
+                Trouble::from(error).with_field("next", self.listing.rest(&self.source)).object().to_string()
             }
             None => {
                 self.is_done = true;
                 let is_cut = self.listing.limit().is_some_and(|limit| self.sent >= limit);
-                json!({ "next": if is_cut { self.listing.rest(&self.source) } else { None } })
+                json!({ "next": if is_cut { self.listing.rest(&self.source) } else { None } }).to_string()
             }
         }
     }

@@ -1,18 +1,16 @@
 //! A file as the body of a request, in every format that `ebla load` takes. It is never in memory as a whole.
 
-use super::answers::Answer;
 use super::api::Call;
 use super::body::{kind_of, status_of};
 use super::limits::{BODY_CHUNKS_AHEAD, BODY_TIMEOUT, LOAD_BYTES_MIN, LOADS_MAX};
 use super::query::Query;
 use super::trouble::Trouble;
 use crate::cli::{Ack, Load, LoadFormat, Wait};
-use crate::cmd::load_body;
+use crate::load::load_body;
+use crate::operations::load::LoadReport;
 use crate::parse;
-use axum::Json;
 use axum::body::Body;
 use axum::http::StatusCode;
-use axum::response::IntoResponse as _;
 use bytes::{Buf as _, Bytes};
 use clap::ValueEnum as _;
 use ebla_client::Reason;
@@ -62,7 +60,7 @@ impl Places {
 }
 
 /// `ebla load`.
-pub async fn load(mut call: Call, body: Body) -> Answer {
+pub async fn load(mut call: Call, body: Body) -> Result<LoadReport, Trouble> {
     let args = args(&mut call)?;
     call.query.end()?;
     let _place = call.site.loads().take()?;
@@ -72,16 +70,18 @@ pub async fn load(mut call: Call, body: Body) -> Answer {
     // The body comes while its first rows are written.
     let passing = pass_on(body, sender, || call.site.loads().must_yield());
     let (loaded, ()) = tokio::join!(load_body(client, args, Box::new(file)), passing);
-    let (account, rejected, result) = loaded.map_err(trouble_of)?;
+    let (report, result) = loaded.map_err(trouble_of)?;
+    let rejected = report.rejected;
     let trouble = match result {
-        Ok(()) if rejected == 0 => return Ok(Json(account).into_response()),
+        Ok(()) if rejected == 0 => return Ok(report),
         Ok(()) => {
             let hint = format!("{rejected} lines were rejected, all others are loaded: see `messages`");
             Trouble::new(StatusCode::UNPROCESSABLE_ENTITY, Reason::BadRequest, hint)
         }
         Err(error) => trouble_of(error),
     };
-    let fields = account.as_object().into_iter().flatten();
+    let report = serde_json::json!(report);
+    let fields = report.as_object().into_iter().flatten();
     Err(fields.fold(trouble, |trouble, (name, value)| trouble.with_field(name, value.clone())))
 }
 

@@ -6,24 +6,21 @@ use super::limits::VALUE_BODY_BYTES_MAX;
 use super::lines::{self, Listing, address};
 use super::percent::encode;
 use super::trouble::Trouble;
-use super::writes::answer;
-use crate::cli::Since;
-use crate::cmd::{appended_json, log_message_json, offset_of};
+use super::writes::committed;
+use crate::operations::Returns;
+use crate::operations::log::{self, Appended, Since, TopicName, offset_of};
 use crate::output::Notation;
 use crate::parse;
-use axum::Json;
 use axum::body::Body;
-use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use ebla_client::{Batch, LogMessage, LogStream, Offset, Outcome, ReadLog};
+use ebla_client::{Batch, LogMessage, LogStream, Offset, ReadLog};
 use ebla_kernel::shape::log::Message;
-use serde_json::Value;
 
 /// `ebla log append`: the body is the message as it is.
 ///
 /// # Errors
 /// For names that no topic or routing key can have; as writes of rows.
-pub async fn append(mut call: Call, body: Body) -> Answer {
+pub async fn append(mut call: Call, body: Body) -> Result<Appended, Trouble> {
     let table = call.parameters.next_text()?;
     let mut bytes = |name: &str| call.query.take_bytes(name).unwrap_or_default();
     let (topic, routing_key) = (bytes("topic"), bytes("key"));
@@ -35,17 +32,14 @@ pub async fn append(mut call: Call, body: Body) -> Answer {
     let action = action.map_err(|bad| Trouble::bad_request(bad.to_string()))?;
     let said = [&topic[..], &message.routing_key[..], &message.value[..]];
     let outcome = call.write(&table, Batch::new().op(None, action), ack, &said).await?;
-    match &outcome {
-        Outcome::Committed(_) => Ok(Json(appended_json(&outcome)).into_response()),
-        Outcome::Reverted | Outcome::Unknown(_) => answer(&outcome),
-    }
+    Ok(Appended::from(&committed(outcome)?))
 }
 
 /// `ebla log read`.
 ///
 /// # Errors
 /// What is refused before the first message.
-pub async fn read(mut call: Call) -> Answer {
+pub async fn read(returns: Returns<log::Message>, mut call: Call) -> Answer {
     let table = call.parameters.next_text()?;
     let topic = call.query.take_bytes("topic").unwrap_or_default();
     let since: Option<Since> = call.query.take("since", str::parse)?;
@@ -58,7 +52,16 @@ pub async fn read(mut call: Call) -> Answer {
     let after = offset_of(&client, &table, since).await?;
     let read = ReadLog { after, before, reverse, limit };
     let messages = client.read_log(&table, topic.clone(), read);
-    lines::answer(Messages { table, topic, read, last: None }, messages, place).await
+    lines::answer(returns, Messages { table, topic, read, last: None }, messages, place).await
+}
+
+/// `ebla log topics`.
+pub async fn topics(mut call: Call) -> Result<Vec<TopicName>, Trouble> {
+    let table = call.parameters.next_text()?;
+    let limit = call.query.take("limit", lines::count)?.unwrap_or(usize::MAX);
+    call.query.end()?;
+    let topics = call.client().await?.first_topics(&table, limit).await?;
+    Ok(topics.iter().map(|topic| TopicName::new(&Notation::default(), topic)).collect())
 }
 
 fn offset(text: &str) -> Result<Offset, String> {
@@ -76,14 +79,15 @@ struct Messages {
 impl Listing for Messages {
     type Source = LogStream;
     type Item = LogMessage;
+    type Object = log::Message;
 
     fn limit(&self) -> Option<u64> {
         self.read.limit
     }
 
-    fn object(&mut self, message: LogMessage) -> Value {
+    fn object(&mut self, message: LogMessage) -> log::Message {
         self.last = Some(message.offset);
-        log_message_json(&Notation::default(), &self.topic, &message)
+        log::Message::new(&Notation::default(), &self.topic, &message)
     }
 
     fn rest(&self, _: &LogStream) -> Option<String> {

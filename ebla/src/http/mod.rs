@@ -8,7 +8,7 @@
 //!                    │ endpoint.rs  what does the request ask for?
 //!                    │ accounts.rs  a client that shows the caller's token
 //!                    │ headers.rs   do its headers change its meaning?
-//!                    └─▶ rows.rs, cluster.rs ...
+//!                    └─▶ flags.rs, then a call in operations/; or rows.rs, scan.rs ...
 //! ```
 //!
 //! - The server is a client of the cluster. So any process answers for every key, and each answer is one that
@@ -20,44 +20,38 @@
 //! |---|---|
 //! | `listen.rs`, `limits.rs` | connections; every bound with its reason |
 //! | `pages.rs`, `console.rs` | pages about the process; pages for people |
-//! | `api.rs`, `endpoint.rs` | the way of a request; every address |
+//! | `api.rs`, `endpoint.rs` | the way of a request; its route in `operations/` |
 //! | `origin.rs`, `session.rs` | web pages that may call; the token of a browser |
 //! | `accounts.rs` | connections to the cluster in the name of callers |
 //! | `query.rs`, `percent.rs`, `body.rs` | parts of a request |
 //! | `headers.rs`, `digest.rs` | headers that change the meaning of a request; checksums of bodies |
-//! | `answers.rs`, `lines.rs` | answers with one object or a list; answers of any length |
+//! | `answers.rs`, `lines.rs` | typed answers; answers of any length |
 //! | `trouble.rs` | errors as responses |
 //! | `rows.rs`, `scan.rs` | single rows; rows of a range |
 //! | `batch.rs`, `load.rs` | writes that belong together; files of rows |
-//! | `messages.rs`, `groups.rs`, `consumer.rs` | messages of logs; consumer groups; one consumer |
+//! | `messages.rs`, `consumer.rs` | topics and messages of logs; one consumer |
 //! | `deliveries.rs` | the messages that a consumer has |
 //! | `points.rs`, `series.rs` | queries of series; points as InfluxDB and Prometheus send them |
 //! | `influx.rs` | what clients of InfluxDB ask before that |
 //! | `writes.rs`, `conditions.rs` | what all writes have in common; what must hold of a row |
 //! | `events.rs`, `rooms/` | changes, as browsers follow them; rooms |
 //! | `websocket/` | the sockets of rooms and consumers |
-//! | `cluster.rs`, `heat_map.rs` | tables, tablets, servers, jobs; which keys were busy when |
-//! | `operate.rs`, `backups.rs`, `tokens.rs` | what operators do |
-//! | `flags.rs` | requests as flags of commands |
-//! | `document.rs` | the OpenAPI document |
+//! | `heat_map.rs` | which keys were busy when |
+//! | `flags.rs` | requests as the arguments of operations |
 
 mod accounts;
 mod answers;
 mod api;
-mod backups;
 mod batch;
 mod body;
-mod cluster;
 mod conditions;
 mod console;
 mod consumer;
 mod deliveries;
 mod digest;
-mod document;
 mod endpoint;
 mod events;
 mod flags;
-mod groups;
 mod headers;
 mod heat_map;
 mod influx;
@@ -66,7 +60,6 @@ mod lines;
 mod listen;
 mod load;
 mod messages;
-mod operate;
 mod origin;
 mod pages;
 mod percent;
@@ -77,7 +70,6 @@ mod rows;
 mod scan;
 mod series;
 mod session;
-mod tokens;
 mod trouble;
 mod websocket;
 mod writes;

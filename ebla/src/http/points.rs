@@ -1,21 +1,19 @@
 //! Points of series, what they add up to, and the names of series, as the command line prints them.
 
-use super::answers::{Answer, list};
 use super::api::Call;
 use super::limits::POINTS_SHOWN_MAX;
 use super::lines;
 use super::trouble::Trouble;
-use crate::cli::Show;
-use crate::cmd::{point_json, sums_json, time_us};
-use crate::output::{Field, Notation};
+use crate::operations::points::Point;
+use crate::operations::series::{Sample, SeriesName, Show, aggregate, time_us};
+use crate::output::Notation;
 use crate::parse;
 use bytes::Bytes;
 use ebla_client::{Names, Points, SeriesPoints, SeriesQuery};
-use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// `ebla series query`.
-pub async fn query(mut call: Call) -> Answer {
+pub async fn query(mut call: Call) -> Result<Vec<Sample>, Trouble> {
     let table = call.parameters.next_text()?;
     let names = match (call.query.take_bytes("series"), call.query.take_bytes("prefix")) {
         (Some(_), Some(_)) => return Err(Trouble::bad_request("give series or prefix, not both")),
@@ -32,8 +30,8 @@ pub async fn query(mut call: Call) -> Answer {
     let (query, notation) = (SeriesQuery { names, from_us, to_us, at: None }, Notation::default());
     if step.is_some() || show.is_some() {
         let show = show.unwrap_or_else(|| vec![Show::Avg]);
-        let sums = sums_json(&client, &table, &query, (step, &show), &notation, POINTS_SHOWN_MAX).await?;
-        return list(sums.into_iter());
+        let sums = aggregate(&client, &table, &query, (step, &show), &notation, POINTS_SHOWN_MAX).await?;
+        return Ok(sums.into_iter().map(Sample::Aggregates).collect());
     }
     let (mut all, mut count): (BTreeMap<Bytes, Vec<Points>>, usize) = (BTreeMap::new(), 0);
     let keep = |SeriesPoints { series, points }: SeriesPoints| {
@@ -45,15 +43,15 @@ pub async fn query(mut call: Call) -> Answer {
         Ok(())
     };
     client.visit_points(&table, &query, keep).await?;
-    let shown = |(series, points): (Bytes, Vec<Points>)| -> Vec<Value> {
+    let shown = |(series, points): (Bytes, Vec<Points>)| -> Vec<Point> {
         let points = Points::merged(points);
-        points.iter().map(|(time_us, values)| point_json(&notation, &series, time_us, values)).collect()
+        points.iter().map(|(time_us, values)| Point::new(&notation, &series, time_us, values)).collect()
     };
-    list(all.into_iter().flat_map(shown))
+    Ok(all.into_iter().flat_map(shown).map(Sample::Point).collect())
 }
 
 /// `ebla series list`.
-pub async fn names(mut call: Call) -> Answer {
+pub async fn names(mut call: Call) -> Result<Vec<SeriesName>, Trouble> {
     let table = call.parameters.next_text()?;
     let prefix = call.query.take_bytes("prefix").unwrap_or_default();
     let since = call.query.take("since", parse::time)?;
@@ -69,7 +67,7 @@ pub async fn names(mut call: Call) -> Answer {
         );
         return Err(Trouble::bad_request(hint));
     }
-    list(names.iter().map(|series| notation.object(vec![("series", Field::Bytes(series))])))
+    Ok(names.iter().map(|series| SeriesName::new(&notation, series)).collect())
 }
 
 fn wanted(text: &str) -> Result<Vec<Show>, String> {

@@ -1,22 +1,22 @@
 //! Single rows. The body is the value as it is, and the tag of a version is its timestamp.
 
-use super::answers::Answer;
+use super::answers::{Answer, json};
 use super::api::Call;
 use super::conditions::tag;
 use super::limits::{DELTA_BODY_BYTES_MAX, VALUE_BODY_BYTES_MAX};
 use super::trouble::Trouble;
-use super::writes::answer;
-use crate::cmd::{added, timestamp};
+use super::writes::committed;
 use crate::exit::Failure;
+use crate::operations::Returns;
+use crate::operations::rows::{Added, timestamp};
 use crate::output::Notation;
 use crate::parse;
-use axum::Json;
 use axum::body::Body;
 use axum::http::HeaderValue;
 use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use ebla_client::{Action, Cause, MalformedTicket, Ticket, Value};
+use ebla_client::{Action, Cause, MalformedTicket, Outcome, Ticket, Value};
 use ebla_proto::clock::whole_ms;
 
 /// `ebla get --raw`.
@@ -42,27 +42,27 @@ pub async fn get(mut call: Call) -> Answer {
 }
 
 /// `ebla set`.
-pub async fn set(mut call: Call, body: Body) -> Answer {
+pub async fn set(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let (ack, ttl) = (call.query.take("ack", parse::ack)?, call.query.take("ttl", parse::duration)?);
     call.query.end()?;
     let value = call.site.bodies().take(body, VALUE_BODY_BYTES_MAX).await?;
     let ttl_ms = ttl.map(whole_ms);
     let action = Action::Set { key: key.clone(), value: value.bytes.clone(), ttl_ms };
-    answer(&call.write_row(&table, &key, action, ack, &value.bytes).await?)
+    call.write_row(&table, &key, action, ack, &value.bytes).await
 }
 
 /// `ebla delete`.
-pub async fn delete(mut call: Call) -> Answer {
+pub async fn delete(mut call: Call) -> Result<Outcome, Trouble> {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let ack = call.query.take("ack", parse::ack)?;
     call.query.end()?;
     let action = Action::Delete { key: key.clone(), cause: Cause::Deleted };
-    answer(&call.write_row(&table, &key, action, ack, b"").await?)
+    call.write_row(&table, &key, action, ack, b"").await
 }
 
 /// `ebla add`: the body is the number to add.
-pub async fn add(mut call: Call, body: Body) -> Answer {
+pub async fn add(returns: Returns<Added>, mut call: Call, body: Body) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let ack = call.query.take("ack", parse::ack)?;
     call.query.end()?;
@@ -71,17 +71,16 @@ pub async fn add(mut call: Call, body: Body) -> Answer {
     let hint = "the body is no signed 64-bit number: send what to add, such as 5 or -1";
     let delta = delta.ok_or_else(|| Trouble::bad_request(hint))?;
     let action = Action::Add { key: key.clone(), delta };
-    let outcome = call.write_row(&table, &key, action, ack, &body.bytes).await?;
-    match added(&Notation::default(), &outcome) {
-        Some((_, object)) => Ok(Json(object).into_response()),
-        None => answer(&outcome),
-    }
+    let committed = committed(call.write_row(&table, &key, action, ack, &body.bytes).await?)?;
+    let added = Added::from(&committed);
+    let tag = added.sum.is_none().then(|| [(ETAG, tag(committed.ts))]);
+    Ok((tag, json(returns, &added)).into_response())
 }
 
 /// `ebla outcome`.
-pub async fn outcome(mut call: Call) -> Answer {
+pub async fn outcome(mut call: Call) -> Result<Outcome, Trouble> {
     let ticket: Result<Ticket, MalformedTicket> = call.parameters.next_text()?.parse();
     let ticket = ticket.map_err(|error| Trouble::bad_request(error.to_string()))?;
     call.query.end()?;
-    answer(&call.client().await?.outcome(&ticket).await?)
+    Ok(call.client().await?.outcome(&ticket).await?)
 }

@@ -5,16 +5,16 @@ use super::answers::Answer;
 use super::api::Call;
 use super::lines::{self, Listing, address};
 use super::percent::encode;
-use crate::cmd::timestamp;
-use crate::output::Notation;
+use crate::operations::Returns;
+use crate::operations::rows::timestamp;
+use crate::output::{Notation, RowObject};
 use crate::parse;
 use bytes::Bytes;
 use ebla_client::{Row, Scan, ScanStream};
 use ebla_kernel::key::successor;
-use serde_json::Value;
 
 /// `ebla range`.
-pub async fn rows(mut call: Call) -> Answer {
+pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     let table = call.parameters.next_text()?;
     let mut bytes = |name: &str| call.query.take_bytes(name).unwrap_or_default();
     let (from, to, prefix) = (bytes("from"), bytes("to"), bytes("prefix"));
@@ -29,7 +29,7 @@ pub async fn rows(mut call: Call) -> Answer {
     // Asked first, so that a missing table is an error even of an empty range.
     client.route(&table, &scan.from).await?;
     let rows = client.scan(&table, scan.clone())?;
-    lines::answer(Rows { table, scan, last: None }, rows, place).await
+    lines::answer(returns, Rows { table, scan, last: None }, rows, place).await
 }
 
 struct Rows {
@@ -42,13 +42,14 @@ struct Rows {
 impl Listing for Rows {
     type Source = ScanStream;
     type Item = Row;
+    type Object = RowObject;
 
     fn limit(&self) -> Option<u64> {
         self.scan.limit
     }
 
-    fn object(&mut self, row: Row) -> Value {
-        let object = Notation::default().row_json(&row, self.scan.keys_only);
+    fn object(&mut self, row: Row) -> RowObject {
+        let object = Notation::default().row(&row, self.scan.keys_only);
         self.last = Some(row.key);
         object
     }

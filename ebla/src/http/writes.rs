@@ -1,17 +1,17 @@
 //! Shared by all writes: the names that callers give them, and outcomes as responses.
 
-use super::answers::Answer;
+use super::answers::{Answer, json};
 use super::api::Call;
 use super::conditions::{Conditions, Judge, tag};
 use super::limits::CONDITION_LOOKS_MAX;
 use super::trouble::Trouble;
-use crate::cmd::written_json;
-use axum::Json;
+use crate::operations::Returns;
+use crate::operations::rows::Written;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use ebla_client::{AckLevel, Action, Batch, Condition, Hlc, Outcome, Reason, Token, WriteOptions};
+use ebla_client::{AckLevel, Action, Batch, Committed, Condition, Hlc, Outcome, Reason, Token, WriteOptions};
 use ring::digest::{Context, SHA256};
 use uuid::Uuid;
 
@@ -116,21 +116,28 @@ impl Call {
     }
 }
 
-/// An outcome as a response; one that is not committed is an error, which says how it ended.
+/// A committed write as a response, with its timestamp as the `ETag`.
+///
+/// # Errors
+/// As [`committed`].
+pub fn answer(returns: Returns<Written>, outcome: Outcome) -> Answer {
+    let committed = committed(outcome)?;
+    Ok(([(ETAG, tag(committed.ts))], json(returns, &Written::from(&committed))).into_response())
+}
+
+/// The write, if it is committed. Any other outcome is an error, which says how the write ended.
 ///
 /// # Errors
 /// 409 for a write that was reverted, 504 for one whose outcome is unknown.
-pub fn answer(outcome: &Outcome) -> Answer {
-    let object = written_json(outcome);
-    match outcome.clone().committed() {
-        Ok(committed) => Ok(([(ETAG, tag(committed.ts))], Json(object)).into_response()),
-        Err(error) => {
-            let told = ["outcome", "token"].into_iter().filter_map(|name| Some((name, object.get(name)?)));
-            Err(told.fold(error.into(), |trouble: Trouble, (name, value)| {
-                trouble.with_field(name, value.clone())
-            }))
-        }
-    }
+pub fn committed(outcome: Outcome) -> Result<Committed, Trouble> {
+    let token = match &outcome {
+        Outcome::Unknown(ticket) => Some(ticket.to_string()),
+        Outcome::Committed(_) | Outcome::Reverted => None,
+    };
+    outcome.committed().map_err(|error| match token {
+        Some(token) => Trouble::from(error).with_field("outcome", "unknown").with_field("token", token),
+        None => Trouble::from(error).with_field("outcome", "reverted"),
+    })
 }
 
 #[cfg(test)]
@@ -169,12 +176,12 @@ mod tests {
     fn an_unknown_outcome_says_how_to_ask_for_it() {
         let token = Token { issued_ms: 1, client: 2, seq: 3 };
         let ticket = Ticket { token, table: "t".to_owned(), key: "k".into() };
-        let trouble = answer(&Outcome::Unknown(ticket.clone())).unwrap_err();
+        let trouble = committed(Outcome::Unknown(ticket.clone())).unwrap_err();
         assert_eq!(trouble.status(), StatusCode::GATEWAY_TIMEOUT);
         let told = trouble.object();
         assert_eq!((&told["definite"], &told["outcome"]), (&false.into(), &"unknown".into()));
         assert_eq!(told["token"], ticket.to_string());
-        let trouble = answer(&Outcome::Reverted).unwrap_err();
+        let trouble = committed(Outcome::Reverted).unwrap_err();
         assert_eq!((trouble.status(), trouble.object().get("token")), (StatusCode::CONFLICT, None));
     }
 }

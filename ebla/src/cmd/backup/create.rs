@@ -1,22 +1,20 @@
 //! `ebla backup create`.
 
-use super::author;
-use crate::cli::{CreateBackup, Global, Patience};
-use crate::cmd::{connect, job, note, output, watched};
+use crate::cli::{Global, Patience};
+use crate::cmd::{context, note, output, watched};
+use crate::operations::backup::{BackupJob, CreateBackup, create};
 use ebla_client::v1;
-use ebla_proto::clock::whole_ms;
-use serde_json::{Value as Json, json};
 
 /// Begins a backup, and waits for it if that is wanted.
 pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
-    let (admin, until_done) = (connect(global, args.wait).await?.admin(), args.until_done);
-    let begun = admin.create_backup(wanted(args, author())).await?;
-    let done = if until_done {
-        watched::wait(&admin, begun.id, Patience::default()).await?
+    let context = context(global, args.wait).await?;
+    let (admin, begun) = (context.admin(), create(&context, &args).await?);
+    let done = if args.until_done {
+        watched::wait(&admin, begun.job, Patience::default()).await?
     } else {
         // The timestamp is what the caller may want to continue with.
         watched::done(
-            watched::wait_until(&admin, begun.id, Patience::default(), |job| work(job).ts > 0).await?,
+            watched::wait_until(&admin, begun.job, Patience::default(), |job| work(job).ts > 0).await?,
         )?
     };
     let backup = work(&done);
@@ -33,7 +31,7 @@ pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
             servers.join(", ")
         ));
     }
-    output(global).one(&backup_json(&done), || match done.state() {
+    output(global).one(&BackupJob::from(&done), || match done.state() {
         v1::JobState::Done => format!(
             "backup {} of {} tables at {}: {} rows, {} bytes in {} files",
             backup.backup_id, backup.tables, backup.ts, backup.rows, backup.bytes, backup.files
@@ -52,38 +50,6 @@ pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
     })
 }
 
-/// The request to the masters for a new backup.
-pub fn wanted(args: CreateBackup, by: String) -> v1::CreateBackupRequest {
-    v1::CreateBackupRequest {
-        url: args.to,
-        tables: args.tables,
-        at_ts: args.at.0.map_or(0, |at| at.ts.0),
-        // 0 stands for no age.
-        ago_ms: args.at.0.and_then(|at| at.ago).map_or(0, |ago| whole_ms(ago).max(1)),
-        parent_id: args.incremental_from.unwrap_or_default(),
-        rate_bytes: args.rate.unwrap_or(0),
-        encrypted: args.encrypt,
-        by,
-    }
-}
-
 fn work(job: &v1::Job) -> v1::BackupWork {
     job.backup.clone().unwrap_or_default()
-}
-
-/// A backup that was asked for, as an object.
-pub fn backup_json(job: &v1::Job) -> Json {
-    let backup = work(job);
-    json!({
-        "id": backup.backup_id,
-        "job": job.id,
-        "ts": (backup.ts > 0).then(|| backup.ts.to_string()),
-        "bytes": backup.bytes,
-        "rows": backup.rows,
-        "files": backup.files,
-        "tables": backup.tables,
-        "parent": (!backup.parent_id.is_empty()).then_some(backup.parent_id),
-        "state": job::state(job),
-        "url": backup.url,
-    })
 }

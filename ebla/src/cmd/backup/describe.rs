@@ -1,9 +1,9 @@
 //! `ebla backup describe`: one backup and what is in it.
 
-use super::list::{backup_json, none_there};
-use super::repository;
+use super::list::none_there;
 use crate::cli::{DescribeBackup, Global};
 use crate::cmd::{note, output};
+use crate::operations::backup_list::{Backup, repository};
 use ebla_backup::{Manifest, TableEntry};
 use ebla_proto::convert::time_text;
 use serde_json::{Value as Json, json};
@@ -40,7 +40,7 @@ pub async fn run(global: &Global, args: DescribeBackup) -> anyhow::Result<()> {
 }
 
 fn described_json(manifest: &Manifest) -> Json {
-    let mut object = backup_json(manifest);
+    let mut object = json!(Backup::from(manifest));
     let created = &manifest.created;
     object["format"] = json!(manifest.format);
     object["key_id"] = json!(manifest.encryption.as_ref().map(|encryption| &encryption.key_id));

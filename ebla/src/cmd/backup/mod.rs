@@ -13,15 +13,7 @@ mod sample;
 mod schedule;
 mod verify;
 
-// The HTTP server answers with the same objects.
-pub use attempts::attempt_json;
-pub use create::{backup_json, wanted as backup_request};
-pub use list::backups_json;
-pub use restore::{restore_json, wanted as restore_request};
-pub use schedule::{removed_json as unscheduled_json, schedule_json, wanted as schedule_request};
-
 use crate::cli::{Backup, Global};
-use ebla_backup::{BackupError, Location, Repository};
 use std::os::unix::fs::MetadataExt as _;
 use std::process::ExitCode;
 
@@ -60,9 +52,4 @@ fn account() -> String {
     let name =
         accounts.find(|fields| fields.get(2) == Some(&uid.as_str())).map(|fields| fields[0].to_owned());
     name.unwrap_or_else(|| format!("uid-{uid}"))
-}
-
-/// The backups at a URL.
-pub(super) async fn repository(url: &str) -> Result<Repository, BackupError> {
-    Repository::open(&Location::parse(url)?).await
 }

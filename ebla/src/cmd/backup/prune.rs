@@ -4,9 +4,9 @@
 //! those of an ended one are deleted at once. For other unfinished backups the sign of life at the target
 //! decides.
 
-use super::repository;
 use crate::cli::{Global, PruneBackups, Wait};
 use crate::cmd::{connect, note, output};
+use crate::operations::backup_list::repository;
 use ebla_backup::{Garbage, Kept, KeptWhy, PruneWish, Spared, limits};
 use ebla_client::v1;
 use ebla_proto::convert::time_text;

@@ -1,9 +1,10 @@
 //! `ebla backup verify`: whether backups are what was written.
 
 use super::list::none_there;
-use super::{repository, sample};
+use super::sample;
 use crate::cli::{Global, VerifyBackups};
 use crate::cmd::{note, output};
+use crate::operations::backup_list::repository;
 use crate::output::counted;
 use anyhow::Context as _;
 use ebla_backup::{BackupError, Manifest, Pace, Repository, Totals};

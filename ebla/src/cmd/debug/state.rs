@@ -1,11 +1,10 @@
 //! The state of the cluster, as the commands for it print it.
 
-use crate::cmd::balancer::{decision_json, hot_key_json};
-use crate::cmd::job::job_json;
-use crate::cmd::masters::master_json;
-use crate::cmd::status::status_json;
-use crate::cmd::table::table_json;
-use crate::cmd::tablet::tablet_json;
+use crate::operations::balancer::Balancer;
+use crate::operations::cluster::{Master, Status};
+use crate::operations::job::Job;
+use crate::operations::table::Table;
+use crate::operations::tablet::Tablet;
 use crate::output::Output;
 use ebla_client::{Client, Error, InspectOptions};
 use ebla_kernel::text::hide_keys;
@@ -34,26 +33,25 @@ pub async fn documents(client: &Client, options: InspectOptions, out: &Output) -
     );
     let masters = masters.map(|list| {
         json!({
-            "masters": list.masters.iter().map(master_json).collect::<Vec<_>>(),
+            "masters": list.masters.iter().map(Master::from).collect::<Vec<_>>(),
             "change": list.change,
         })
     });
     let balancer = balancer.map(|balancer| {
-        json!({
-            "paused": balancer.paused,
-            "interval_ms": balancer.interval_ms,
-            "rounds": balancer.rounds,
-            "round_us": balancer.round_us,
-            "decisions": balancer.decisions.iter().map(decision_json).collect::<Vec<_>>(),
-            "hot_keys": balancer.hot_keys.iter().map(|hot| hot_key_json(out, hot)).collect::<Vec<_>>(),
-        })
+        let mut object = json!(Balancer::new(**out, balancer));
+        object.as_object_mut().and_then(|fields| fields.shift_remove("state"));
+        object
     });
     let documents: [(&str, Result<Json, Error>); 6] = [
-        ("status", status.map(|status| status_json(&status))),
+        ("status", status.map(|status| json!(Status::from(status)))),
         ("masters", masters),
-        ("tables", tables.map(|tables| tables.iter().map(table_json).collect())),
-        ("tablets", tablets.map(|tablets| tablets.iter().map(|tablet| tablet_json(out, tablet)).collect())),
-        ("jobs", jobs.map(|jobs| jobs.iter().map(job_json).collect())),
+        ("tables", tables.map(|tables| tables.iter().map(|table| json!(Table::from(table))).collect())),
+        (
+            "tablets",
+            tablets
+                .map(|tablets| tablets.into_iter().map(|tablet| json!(Tablet::new(**out, tablet))).collect()),
+        ),
+        ("jobs", jobs.map(|jobs| jobs.iter().map(|job| json!(Job::from(job))).collect())),
         ("balancer", balancer),
     ];
     let mut state = State { files: Vec::new(), missing: Vec::new() };

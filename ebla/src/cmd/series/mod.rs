@@ -4,14 +4,11 @@
 //! |---|---|
 //! | `write.rs` | `ebla series write` |
 //! | `query.rs` | `ebla series query` and `list`, the points of `ebla export` |
-//! | `points.rs` | points as JSON objects |
 
-mod points;
 mod query;
 mod write;
 
-pub use points::{point_json, point_text};
-pub use query::{export, sums_json, time_us};
+pub use query::export;
 
 use super::{connect, of_shape};
 use crate::cli::{Global, Series};

@@ -1,11 +1,11 @@
 //! `ebla series write`: one point, or those of a file.
 
 use super::connect;
-use super::points::read_line;
 use crate::cli::{Global, WriteSeries};
-use crate::cmd::load::{Source, json_lines, open};
 use crate::cmd::output;
 use crate::exit::Failure;
+use crate::load::{Source, json_lines, open};
+use crate::operations::points::read_line;
 use crate::output::{counted, optional_bytes};
 use anyhow::Context as _;
 use ebla_client::{Bytes, Client, Error, Points, Reason, SeriesPoints, UnwrittenPoints, WriteOptions};

@@ -3,9 +3,9 @@
 
 pub use crate::http::websocket::error;
 
-use crate::cmd::{message_json, who_json};
 use crate::http::trouble::Trouble;
 use crate::http::websocket::told;
+use crate::operations::rooms::{message_json, who_json};
 use crate::output::{Field, Notation};
 use bytes::Bytes;
 use ebla_client::{Published, RoomMessage, Who};

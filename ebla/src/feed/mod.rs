@@ -1,12 +1,17 @@
 //! Watches of tables whose rows are not what people write: they show messages of logs and points of series.
+//! `resume.rs` opens a watch, also behind a message of a log.
 
-use super::log::{message_json, message_text};
-use super::series::{point_json, point_text};
+mod resume;
+
+pub use resume::{FeedEvent, FeedEvents, open_watch};
+
 use crate::exit::Failure;
+use crate::operations::log::{Message, message_text};
+use crate::operations::points::{Point, point_text};
 use crate::output::Notation;
 use ebla_client::{Bytes, LogMessage, Names, Points, SeriesPoints, Shape, Since, Value, Watch, WatchChange};
 use ebla_kernel::shape::log::topic_range;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 /// What such a watch shows.
 pub enum Feed {
@@ -88,12 +93,12 @@ impl News {
     pub fn objects(&self, notation: &Notation) -> Vec<Json> {
         match self {
             Self::Message(topic, message) => {
-                let mut object = message_json(notation, topic, message);
+                let mut object = json!(Message::new(notation, topic, message));
                 object["type"] = "message".into();
                 vec![object]
             }
             Self::Points(SeriesPoints { series, points }) => {
-                let object = |(time_us, values)| point_json(notation, series, time_us, values);
+                let object = |(time_us, values)| json!(Point::new(notation, series, time_us, values));
                 points.iter().map(object).collect()
             }
         }

@@ -3,10 +3,10 @@
 //! A watch reaches back for the retention of its table only, and a log keeps its messages for longer. So the
 //! stored messages of a topic are read as of one timestamp, and the watch begins there.
 
-use super::feed::{Feed, News};
-use super::timestamp;
+use super::{Feed, News};
 use crate::cli::WatchSince;
 use crate::exit::Failure;
+use crate::operations::rows::timestamp;
 use crate::parse::Begin;
 use bytes::Bytes;
 use ebla_client::{

@@ -3,10 +3,12 @@
 //! Every value comes back from its object bit for bit. JSON has no NaN, so its value is `null`, and a NaN other
 //! than the usual one has its bits in a field of their own.
 
-use crate::output::{Field, Notation, read_bytes};
+use crate::output::{Marks, Notation, read_bytes};
 use crate::parse;
 use bytes::Bytes;
 use ebla_client::{Points, SeriesPoints};
+use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
@@ -35,12 +37,24 @@ pub fn time_text(time_us: u64) -> String {
     text.to_string()
 }
 
-/// A number that is none is null. JSON has no infinite ones either: they are texts.
-pub fn number_json(value: f64) -> Json {
-    match value.is_infinite() {
-        true if value > 0.0 => INFINITE.into(),
-        true => LEAST.into(),
-        false => json!(value),
+/// A value of a point or an aggregate.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum Number {
+    Count(u64),
+    Finite(f64),
+    /// `Infinity` or `-Infinity`.
+    Infinite(&'static str),
+}
+
+impl Number {
+    /// None for a NaN. JSON has no infinite numbers either, so they are strings.
+    pub fn of(value: f64) -> Option<Self> {
+        match value.is_infinite() {
+            true if value > 0.0 => Some(Self::Infinite(INFINITE)),
+            true => Some(Self::Infinite(LEAST)),
+            false => (!value.is_nan()).then_some(Self::Finite(value)),
+        }
     }
 }
 
@@ -49,35 +63,62 @@ fn unusual_nan(value: f64) -> Option<u64> {
     Some(value.to_bits()).filter(|bits| value.is_nan() && *bits != USUAL_NAN)
 }
 
-/// A value, or several in a list.
-fn values_json(values: &[f64], show: fn(f64) -> Json) -> Json {
-    match values {
-        [value] => show(*value),
-        values => values.iter().copied().map(show).collect(),
+/// One value, or a list if the points of the series have several.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub enum Values<T> {
+    One(Option<T>),
+    Many(Vec<Option<T>>),
+}
+
+impl<T> Values<T> {
+    /// Converts each of `values`.
+    pub fn of<V>(values: &[V], convert: impl Fn(&V) -> Option<T>) -> Self {
+        match values {
+            [value] => Self::One(convert(value)),
+            values => Self::Many(values.iter().map(convert).collect()),
+        }
     }
 }
 
-/// A point as an object.
-pub fn point_json(notation: &Notation, series: &[u8], time_us: u64, values: &[f64]) -> Json {
-    let mut object = notation.object(vec![
-        ("series", Field::Bytes(series)),
-        ("time", Field::Other(time_text(time_us).into())),
-        ("value", Field::Other(values_json(values, number_json))),
-    ]);
-    if values.iter().any(|value| unusual_nan(*value).is_some()) {
-        object[NAN_BITS] =
-            values_json(values, |value| unusual_nan(value).map(|bits| format!("{bits:016x}")).into());
+/// A point of a time series.
+#[derive(Serialize, JsonSchema)]
+pub struct Point {
+    series: String,
+    time: String,
+    /// Null for a NaN.
+    value: Values<Number>,
+    #[serde(flatten)]
+    marks: Marks,
+    /// The bits of NaNs other than the usual one, in hexadecimal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nan_bits: Option<Values<String>>,
+}
+
+impl Point {
+    /// Converts a point of a series.
+    pub fn new(notation: &Notation, series: &[u8], time_us: u64, values: &[f64]) -> Self {
+        let ([series], marks) = notation.texts([("series", series)]);
+        let bits = |value: &f64| unusual_nan(*value).map(|bits| format!("{bits:016x}"));
+        let nan_bits = values.iter().any(|value| bits(value).is_some()).then(|| Values::of(values, bits));
+        Self {
+            series,
+            time: time_text(time_us),
+            value: Values::of(values, |value| Number::of(*value)),
+            marks,
+            nan_bits,
+        }
     }
-    object
 }
 
 /// A point on one line: series, time, value, with TABs between.
 pub fn point_text(notation: &Notation, series: &[u8], time_us: u64, values: &[f64]) -> String {
-    let values = values_json(values, number_json).to_string().replace('"', "");
+    let values = json!(Values::of(values, |value| Number::of(*value))).to_string().replace('"', "");
     format!("{}\t{}\t{values}", notation.text(series), time_text(time_us))
 }
 
-/// Reads an object of [`point_json`].
+/// Reads a serialized [`Point`].
 ///
 /// # Errors
 /// Names the field that is wrong.
@@ -105,7 +146,7 @@ pub fn read_line(line: &str) -> Result<SeriesPoints, String> {
     Ok(SeriesPoints { series: Bytes::from(series), points: Points::one(time_us, &values) })
 }
 
-/// Reads a number of [`number_json`]. `nan_bits` counts only if it is `null`.
+/// Reads a serialized [`Number`]. `nan_bits` counts only if it is `null`.
 fn read_value(value: &RawValue, nan_bits: &Json) -> Result<f64, String> {
     match value.get() {
         "null" if nan_bits.is_null() => Ok(f64::from_bits(USUAL_NAN)),
@@ -145,7 +186,7 @@ mod tests {
         ) {
             for bits in [&bits[..], &bits[..1]] {
                 let values: Vec<f64> = bits.iter().copied().map(f64::from_bits).collect();
-                let line = point_json(&Notation::default(), &series, time_us, &values).to_string();
+                let line = json!(Point::new(&Notation::default(), &series, time_us, &values)).to_string();
                 let read = read_line(&line).unwrap();
                 let back: Vec<u64> = read.points.values.iter().map(|value| value.to_bits()).collect();
                 prop_assert_eq!((&read.series[..], read.points.times_us[0], &back[..]), (&series[..], time_us, bits));
@@ -155,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_nan_is_null_and_only_an_unusual_one_has_its_bits() {
-        let line = |values: &[f64]| point_json(&Notation::default(), b"up", 0, values).to_string();
+        let line = |values: &[f64]| json!(Point::new(&Notation::default(), b"up", 0, values)).to_string();
         let [usual, stale] = [USUAL_NAN, 0x7FF0_0000_0000_0002].map(f64::from_bits);
         assert!(line(&[usual]).ends_with(r#""value":null}"#));
         assert!(line(&[stale]).ends_with(r#""value":null,"nan_bits":"7ff0000000000002"}"#));
@@ -176,7 +217,7 @@ mod tests {
             (b"up", 0, &[f64::INFINITY], r#""value":"Infinity""#),
             (b"up", 0, &[f64::NEG_INFINITY, 0.0], r#""value":["-Infinity",0.0]"#),
         ] {
-            let line = point_json(&Notation::default(), series, time_us, values).to_string();
+            let line = json!(Point::new(&Notation::default(), series, time_us, values)).to_string();
             assert!(line.contains(text), "{line}");
             let points = Points::one(time_us, values);
             assert_eq!(read_line(&line), Ok(SeriesPoints { series: Bytes::copy_from_slice(series), points }));

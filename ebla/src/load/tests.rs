@@ -2,10 +2,10 @@
 //! on whatever bytes.
 
 use super::chunk::read_all;
+use super::export;
 use super::row::LoadedRow;
 use super::shape::Shape;
 use crate::cli::Load;
-use crate::cmd::export;
 use crate::output::{Format, Output};
 use bytes::Bytes;
 use clap::Parser as _;

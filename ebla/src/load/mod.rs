@@ -1,4 +1,5 @@
-//! `ebla load`: writes the rows of a file, many at a time, and accounts for every line.
+//! Loads files, for `ebla load` and for HTTP: writes the rows of a file, many at a time, and
+//! accounts for every line.
 //!
 //! - A later line of the same key wins: a row is not written while an earlier one of its key
 //!   is in flight.
@@ -14,14 +15,15 @@
 //! | `records.rs`, `exported.rs` | the cells of a CSV file; those that `ebla export` wrote |
 //! | `oddity.rs` | what is loaded as it stands and may be meant otherwise |
 //! | `chunk.rs` | rows to groups that are written at once |
-//! | `account.rs`, `dry_run.rs` | counts and reports every line; `--dry-run` |
+//! | `account.rs` | counts and reports every line |
+//! | `export.rs` | the other way: rows as lines that a load reads back |
 
 mod account;
 mod chunk;
 mod csv;
 mod decode;
 mod document;
-mod dry_run;
+pub mod export;
 mod exported;
 mod input;
 mod json;
@@ -35,26 +37,23 @@ mod shape;
 mod tests;
 mod tsv;
 
-pub use exported::{BYTES, COUNTER, EXPIRY_COLUMN, TEXT_MARK, TYPE_COLUMN};
-pub use input::{Source, json_lines, misleads, open};
-pub use tsv::ESCAPED_LINE;
+pub use account::{Account, progress};
+pub use chunk::Loaded;
+pub use input::{Source, json_lines, open};
+pub use shape::Shape;
 
-use super::{connect, output};
-use crate::cli::{Global, Load};
-use crate::exit::FAILED;
-use account::Account;
+use crate::cli::Load;
+use crate::operations::load::LoadReport;
 use anyhow::Context as _;
 use bytes::Bytes;
-use chunk::{Chunk, Loaded};
+use chunk::Chunk;
 use ebla_client::{Batch, Client, Error, Hlc, Outcome, Reason, Shape as Meaning, Value, WriteOptions};
 use ebla_proto::clock::{wall_ms, whole_ms};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use row::LoadedRow;
-use serde_json::{Value as Json, json};
-use shape::{ReadAs, Shape};
+use shape::ReadAs;
 use std::collections::HashSet;
 use std::io;
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
@@ -64,48 +63,19 @@ const CHUNKS_IN_FLIGHT: usize = 16;
 /// Chunks that are read ahead.
 const CHUNKS_AHEAD: usize = 4;
 
-/// Loads the file and prints the account.
-pub async fn run(global: &Global, args: Load) -> anyhow::Result<ExitCode> {
-    let shape = Shape::new(&args)?;
-    let (file, size) = open(&args.file)?;
-    let progress = account::progress(size);
-    let file = Box::new(progress.wrap_read(file));
-    let mut account = Account::new(progress);
-    if args.dry_run {
-        let (read_as, chunks) = read(shape, file).await?;
-        account.begin(read_as);
-        return dry_run::run(&mut output(global), account, chunks).await;
-    }
-    let client = connect(global, args.wait).await?;
-    let (account, result) = load(client, args, shape, file, account).await?;
-    output(global).one(&ended(&account, &result), || account.summary("loaded"))?;
-    result?;
-    Ok(exit_code(&account))
-}
-
-/// Loads the body of a request. Gives what `ebla load -o json` prints, how many lines were rejected, and why the
-/// load ended early, if it did.
+/// Loads the body of a request. Returns the report, and why the load ended early, if it did.
 pub async fn load_body(
     client: Client,
     args: Load,
     body: Source,
-) -> anyhow::Result<(Json, u64, anyhow::Result<()>)> {
+) -> anyhow::Result<(LoadReport, anyhow::Result<()>)> {
     let shape = Shape::new(&args)?;
     let (account, result) = load(client, args, shape, body, Account::unseen()).await?;
-    Ok((ended(&account, &result), account.rejected, result))
-}
-
-/// The account for programs.
-fn ended(account: &Account, result: &anyhow::Result<()>) -> Json {
-    let mut object = account.json();
-    if result.is_err() {
-        object["complete"] = json!(false);
-    }
-    object
+    Ok((account.report(), result))
 }
 
 /// Loads a file. Gives the account of its lines, also when the load ended early, and then the reason.
-async fn load(
+pub async fn load(
     client: Client,
     args: Load,
     shape: Shape,
@@ -125,6 +95,7 @@ async fn load(
     if result.is_ok() {
         load.account.note_if_empty();
     }
+    load.account.is_cut_short = result.is_err();
     load.account.close();
     let loaded = load.account.rows;
     let result = result.with_context(|| {
@@ -144,15 +115,11 @@ async fn check_keys(client: &Client, table: &str) -> anyhow::Result<()> {
     Err(Error::new(Reason::WrongShape, hint).into())
 }
 
-/// Lines that were rejected are a failure, however many were not.
-fn exit_code(account: &Account) -> ExitCode {
-    if account.rejected == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
-}
-
-type Chunks = mpsc::Receiver<io::Result<Chunk>>;
+/// The parts of a file, as they are read.
+pub type Chunks = mpsc::Receiver<io::Result<Chunk>>;
 
 /// Begins to read a file, on a thread of its own.
-async fn read(shape: Shape, file: Source) -> anyhow::Result<(ReadAs, Chunks)> {
+pub async fn read(shape: Shape, file: Source) -> anyhow::Result<(ReadAs, Chunks)> {
     let (read_as, lines) = tokio::task::spawn_blocking(move || shape.open(file)).await??;
     let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
     tokio::task::spawn_blocking(move || chunk::read_all(lines, &sender));

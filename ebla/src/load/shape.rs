@@ -8,8 +8,8 @@ use super::row::Lines;
 use super::{document, tsv};
 use crate::cli::{Load, LoadFormat};
 use crate::exit::Failure;
+use crate::operations::load::{CsvFormat, FileFormat};
 use encoding_rs::{Encoding, UTF_8};
-use serde_json::{Value as Json, json};
 use std::fmt;
 use std::io::BufReader;
 use std::path::Path;
@@ -160,19 +160,14 @@ impl ReadAs {
     }
 
     /// For programs.
-    pub fn json(&self) -> Json {
-        let mut object = json!({
-            "format": self.name(),
-            "encoding": self.encoding.name(),
-            "gzip": self.is_packed,
+    pub fn report(&self) -> FileFormat {
+        let csv = self.layout.as_ref().map(|layout| CsvFormat {
+            separator: layout.separator.into(),
+            export: layout.exported.is_some(),
+            header_line: layout.line,
+            fields: layout.names.iter().map(|name| name.text.clone()).collect(),
         });
-        if let Some(layout) = &self.layout {
-            object["separator"] = char::from(layout.separator).to_string().into();
-            object["export"] = layout.exported.is_some().into();
-            object["header_line"] = layout.line.into();
-            object["fields"] = layout.names.iter().map(|name| name.text.clone()).collect();
-        }
-        object
+        FileFormat { format: self.name(), encoding: self.encoding.name(), gzip: self.is_packed, csv }
     }
 
     fn name(&self) -> &'static str {

@@ -2,9 +2,9 @@
 
 use super::chunk::{Chunk, KEYS_REMEMBERED_MAX, Said};
 use super::shape::ReadAs;
+use crate::operations::load::LoadReport;
 use crate::output::counted;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use serde_json::{Value as Json, json};
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Instant;
@@ -20,6 +20,8 @@ const REPEATED_NAMED_MAX: usize = 20;
 pub struct Account {
     pub rows: u64,
     pub rejected: u64,
+    /// Whether an error ended the load before the end of the file.
+    pub is_cut_short: bool,
     rejected_lines: Vec<u64>,
     told: u64,
     /// Lines whose key had come before: the first ones, and how many.
@@ -39,6 +41,7 @@ impl Account {
         Self {
             rows: 0,
             rejected: 0,
+            is_cut_short: false,
             rejected_lines: Vec::new(),
             told: 0,
             repeated_lines: Vec::new(),
@@ -137,21 +140,19 @@ impl Account {
     }
 
     /// For programs.
-    pub fn json(&self) -> Json {
-        let mut object = json!({
-            "loaded": self.rows,
-            "rejected": self.rejected,
-            "rejected_lines": self.rejected_lines,
-            "bytes": self.bytes,
-            "seconds": (self.seconds() * 1_000.0).round() / 1_000.0,
-            "repeated_keys": self.repeated,
-            "notes": self.notes,
-            "read_as": self.read_as.as_ref().map(ReadAs::json),
-        });
-        if let Some(said) = &self.said {
-            object["messages"] = json!(said);
+    pub fn report(&self) -> LoadReport {
+        LoadReport {
+            loaded: self.rows,
+            rejected: self.rejected,
+            rejected_lines: self.rejected_lines.clone(),
+            bytes: self.bytes,
+            seconds: (self.seconds() * 1_000.0).round() / 1_000.0,
+            repeated_keys: self.repeated,
+            notes: self.notes.clone(),
+            read_as: self.read_as.as_ref().map(ReadAs::report),
+            messages: self.said.clone(),
+            complete: self.is_cut_short.then_some(false),
         }
-        object
     }
 
     /// For people.
@@ -204,18 +205,19 @@ pub fn progress(size: Option<u64>) -> ProgressBar {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_file_without_rows_is_noted() {
         let mut account = Account::unseen();
         account.note_if_empty();
-        let told = account.json();
+        let told = json!(account.report());
         assert!(told["notes"][0].as_str().unwrap().contains("--data-binary"), "{told}");
         assert_eq!(told["messages"].as_array().unwrap().len(), 1);
 
         let mut account = Account::unseen();
         account.take(1);
         account.note_if_empty();
-        assert_eq!(account.json()["notes"], json!([]));
+        assert_eq!(json!(account.report())["notes"], json!([]));
     }
 }

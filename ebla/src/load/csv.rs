@@ -186,7 +186,7 @@ impl<R: BufRead> Iterator for CsvRows<R> {
 mod tests {
     use super::super::layout::{Wanted, find};
     use super::*;
-    use crate::cmd::load::json::Fields;
+    use crate::load::json::Fields;
     use ebla_client::Value;
 
     /// A line with key and value, or why there is none.

@@ -1,0 +1,253 @@
+//! Backups and restores: start them, and list past attempts.
+
+use super::flags::Wait;
+use super::wire::{nonempty, nonzero, time_text};
+use super::{Context, Route, job};
+use crate::parse;
+use clap::Args;
+use ebla_client::v1;
+use ebla_proto::clock::whole_ms;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// The routes of this file.
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::call("POST /v1/backups", "createBackup", create)
+            .about("operations", "Start a backup, as `ebla backup create`")
+            .errors(&[404]),
+        Route::call("POST /v1/backups:restore", "restoreBackup", restore)
+            .about("operations", "Start a restore, as `ebla backup restore`")
+            .range("replicas", 1, 7)
+            .errors(&[404]),
+        Route::call("GET /v1/backups/log", "listBackupAttempts", attempts)
+            .about("operations", "List backup and restore attempts, as `ebla backup log`"),
+    ]
+}
+
+#[derive(Args, Debug)]
+pub struct CreateBackup {
+    /// Backup target: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory shared by all servers
+    #[arg(long, alias = "from", value_name = "URL")]
+    pub to: String,
+    /// Only this table; may be repeated
+    #[arg(long = "table", value_parser = parse::name, value_name = "TABLE")]
+    pub tables: Vec<String>,
+    /// Timestamp of the snapshot; `now` includes every write acknowledged so far
+    #[arg(
+        long,
+        default_value = "now",
+        allow_hyphen_values = true,
+        value_parser = parse::at_or_now,
+        value_name = "TS|now"
+    )]
+    pub at: parse::AtOrNow,
+    /// Take an incremental backup: only the changes since this backup at the same target
+    #[arg(long, value_parser = parse::name, value_name = "ID")]
+    pub incremental_from: Option<String>,
+    /// Upload rate limit per server, in bytes per second; default: what one idle CPU core can send
+    #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
+    pub rate: Option<u64>,
+    /// Encrypt the files with the servers' backup key (EBLA_BACKUP_KEY_FILE)
+    #[arg(long)]
+    pub encrypt: bool,
+    /// Wait until the backup is done
+    #[arg(long = "wait")]
+    pub until_done: bool,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla backup create`.
+pub async fn create(context: &Context, args: &CreateBackup) -> anyhow::Result<BackupJob> {
+    let request = v1::CreateBackupRequest {
+        url: args.to.clone(),
+        tables: args.tables.clone(),
+        at_ts: args.at.0.map_or(0, |at| at.ts.0),
+        // 0 stands for no age.
+        ago_ms: args.at.0.and_then(|at| at.ago).map_or(0, |ago| whole_ms(ago).max(1)),
+        parent_id: args.incremental_from.clone().unwrap_or_default(),
+        rate_bytes: args.rate.unwrap_or(0),
+        encrypted: args.encrypt,
+        by: context.caller.clone(),
+    };
+    Ok(BackupJob::from(&context.admin().create_backup(request).await?))
+}
+
+/// A backup that has started, with its progress.
+#[derive(Serialize, JsonSchema)]
+pub struct BackupJob {
+    id: String,
+    pub job: u64,
+    /// The timestamp of the snapshot; null until it is chosen.
+    ts: Option<String>,
+    bytes: u64,
+    rows: u64,
+    files: u64,
+    tables: u64,
+    /// The backup that an incremental one builds on.
+    parent: Option<String>,
+    /// The state of the job.
+    state: &'static str,
+    url: String,
+}
+
+impl From<&v1::Job> for BackupJob {
+    fn from(job: &v1::Job) -> Self {
+        let work = job.backup.clone().unwrap_or_default();
+        Self {
+            id: work.backup_id,
+            job: job.id,
+            ts: nonzero(work.ts).map(|ts| ts.to_string()),
+            bytes: work.bytes,
+            rows: work.rows,
+            files: work.files,
+            tables: work.tables,
+            parent: nonempty(&work.parent_id),
+            state: job::state(job),
+            url: work.url,
+        }
+    }
+}
+
+#[derive(Args, Debug)]
+pub struct RestoreBackup {
+    /// Backup target: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory shared by all servers
+    #[arg(long, alias = "to", value_name = "URL")]
+    pub from: String,
+    /// Id of the backup; default: this cluster's newest backup
+    #[arg(long, value_parser = parse::name, value_name = "ID")]
+    pub id: Option<String>,
+    /// Only this table
+    #[arg(long, value_parser = parse::name, value_name = "TABLE")]
+    pub table: Option<String>,
+    /// Restore the table under this name
+    #[arg(long = "as", requires = "table", value_parser = parse::name, value_name = "NEWNAME")]
+    pub new_name: Option<String>,
+    /// Replication factor (copies of each tablet); default: that of the original table
+    #[arg(long, value_parser = parse::copies, value_name = "R")]
+    pub replicas: Option<u8>,
+    /// Download rate limit per server, in bytes per second; default: what half a CPU core can fetch
+    #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
+    pub rate: Option<u64>,
+    /// Start the restore and return without waiting
+    #[arg(long)]
+    pub no_wait: bool,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla backup restore`.
+pub async fn restore(context: &Context, args: &RestoreBackup) -> anyhow::Result<RestoreJob> {
+    let request = v1::RestoreBackupRequest {
+        url: args.from.clone(),
+        backup_id: args.id.clone().unwrap_or_default(),
+        table: args.table.clone().unwrap_or_default(),
+        new_name: args.new_name.clone().unwrap_or_default(),
+        replicas: args.replicas.map_or(0, u32::from),
+        rate_bytes: args.rate.unwrap_or(0),
+        by: context.caller.clone(),
+    };
+    Ok(RestoreJob::from(&context.admin().restore_backup(request).await?))
+}
+
+/// A restore that has started, with its progress.
+#[derive(Serialize, JsonSchema)]
+pub struct RestoreJob {
+    pub job: u64,
+    /// The restored table, if there is exactly one.
+    table: Option<String>,
+    pub tables: Vec<String>,
+    /// Encrypted tables that were skipped because the target lacks their keys.
+    pub left_out: Vec<String>,
+    pub rows: u64,
+    bytes: u64,
+    pub ts: String,
+    /// Id of the backup.
+    id: String,
+    /// The state of the job.
+    pub state: &'static str,
+    cluster_id: Option<String>,
+    pub warnings: Vec<String>,
+}
+
+impl RestoreJob {
+    /// The same restore at a later state of its job. Only the masters' first answer has the fields that stay.
+    pub fn updated(self, job: &v1::Job) -> Self {
+        Self { left_out: self.left_out, cluster_id: self.cluster_id, warnings: self.warnings, ..job.into() }
+    }
+}
+
+impl From<&v1::Job> for RestoreJob {
+    fn from(job: &v1::Job) -> Self {
+        let work = job.backup.clone().unwrap_or_default();
+        Self {
+            job: job.id,
+            table: work.restored_tables.first().filter(|_| work.restored_tables.len() == 1).cloned(),
+            tables: work.restored_tables,
+            left_out: work.left_out,
+            rows: work.rows,
+            bytes: work.bytes,
+            ts: work.ts.to_string(),
+            id: work.backup_id,
+            state: job::state(job),
+            cluster_id: nonempty(&work.cluster_id),
+            warnings: work.warnings,
+        }
+    }
+}
+
+/// `ebla backup log`.
+pub async fn attempts(context: &Context, _: &Wait) -> anyhow::Result<Vec<BackupAttempt>> {
+    Ok(context.admin().list_backup_attempts().await?.iter().map(BackupAttempt::from).collect())
+}
+
+/// An attempt to back up or restore, with its result.
+#[derive(Serialize, JsonSchema)]
+pub struct BackupAttempt {
+    job: u64,
+    /// `backup` or `restore`.
+    kind: &'static str,
+    id: String,
+    url: String,
+    parent: Option<String>,
+    state: &'static str,
+    /// Who started it.
+    by: String,
+    scheduled: bool,
+    started: Option<String>,
+    started_ms: u64,
+    ended_ms: Option<u64>,
+    duration_ms: Option<u64>,
+    ts: Option<String>,
+    tables: u64,
+    rows: u64,
+    bytes: u64,
+    error: Option<String>,
+}
+
+impl From<&v1::Job> for BackupAttempt {
+    fn from(attempt: &v1::Job) -> Self {
+        let work = attempt.backup.clone().unwrap_or_default();
+        Self {
+            job: attempt.id,
+            kind: if attempt.kind() == v1::JobKind::Restore { "restore" } else { "backup" },
+            id: work.backup_id,
+            url: work.url,
+            parent: nonempty(&work.parent_id),
+            state: job::state(attempt),
+            by: work.by,
+            scheduled: work.scheduled,
+            started: time_text(attempt.started_ms),
+            started_ms: attempt.started_ms,
+            ended_ms: nonzero(attempt.ended_ms),
+            duration_ms: nonzero(attempt.ended_ms)
+                .map(|ended_ms| ended_ms.saturating_sub(attempt.started_ms)),
+            ts: nonzero(work.ts).map(|ts| ts.to_string()),
+            tables: work.tables,
+            rows: work.rows,
+            bytes: work.bytes,
+            error: nonempty(&attempt.error),
+        }
+    }
+}

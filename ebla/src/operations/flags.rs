@@ -1,0 +1,47 @@
+//! Flags that many commands share: timeouts and the acknowledgement level.
+
+use crate::parse;
+use clap::Args;
+use ebla_client::AckLevel;
+use std::time::Duration;
+
+/// How long to wait.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct Wait {
+    /// Request timeout, such as 2s or 500ms
+    #[arg(long, default_value = ANSWER_TIMEOUT, value_parser = parse::duration, value_name = "DURATION")]
+    pub timeout: Duration,
+}
+
+/// Longest wait for an answer, unless `--timeout` says otherwise.
+const ANSWER_TIMEOUT: &str = "10s";
+
+impl Default for Wait {
+    fn default() -> Self {
+        Self { timeout: parse::duration(ANSWER_TIMEOUT).expect("the default is a duration") }
+    }
+}
+
+/// How a write is acknowledged.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct Ack {
+    /// Acknowledgement level of writes: leader, copies=N or in-sync (crdt tables: local or copies=N);
+    /// default: the table's level, which `table create --ack` sets
+    #[arg(long, value_parser = parse::ack, value_name = "LEVEL")]
+    pub ack: Option<AckLevel>,
+}
+
+/// How long to wait for a job that the cluster works at.
+#[derive(Args, Clone, Copy, Default, Debug)]
+pub struct Patience {
+    /// How long to wait, such as 5m; default: until the job finishes. The job continues after a timeout
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    pub timeout: Option<Duration>,
+}
+
+impl Patience {
+    /// How long to wait for a single answer meanwhile.
+    pub fn of_an_answer(self) -> Wait {
+        self.timeout.map_or_else(Wait::default, |timeout| Wait { timeout })
+    }
+}

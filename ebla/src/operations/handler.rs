@@ -1,0 +1,59 @@
+//! The handlers in `http/`, for routes that no command shares: raw bodies, streams, sockets, other protocols.
+
+use super::document::Document;
+use super::heat::HeatHistory;
+use super::load::LoadReport;
+use super::log::{Appended, Message, TopicName};
+use super::rows::{Added, Written};
+use super::series::{InfluxHealth, Sample, SeriesName};
+use crate::output::RowObject;
+use std::marker::PhantomData;
+
+/// Names a handler. `http/api.rs` matches it exhaustively.
+#[derive(Clone, Copy)]
+pub enum Handler {
+    Document(Returns<Document>),
+    OpenSession,
+    CloseSession,
+    HeatHistory(Returns<HeatHistory>),
+    Row,
+    SetRow(Returns<Written>),
+    DeleteRow(Returns<Written>),
+    AddToRow(Returns<Added>),
+    Outcome(Returns<Written>),
+    Rows(Returns<RowObject>),
+    Watch,
+    WriteBatch(Returns<Written>),
+    Load(Returns<LoadReport>),
+    Messages(Returns<Message>),
+    AppendMessage(Returns<Appended>),
+    Topics(Returns<Vec<TopicName>>),
+    Consume,
+    Points(Returns<Vec<Sample>>),
+    SeriesNames(Returns<Vec<SeriesName>>),
+    WriteLines,
+    InfluxPing,
+    InfluxHealth(Returns<InfluxHealth>),
+    RemoteWrite,
+    RemoteRead,
+    Rooms,
+}
+
+/// The type whose schema the document shows for a route. The handler serializes its answer through this value,
+/// so an answer of another type does not compile.
+pub struct Returns<T>(PhantomData<fn(T)>);
+
+impl<T> Returns<T> {
+    pub(super) fn new() -> Self {
+        Self(PhantomData)
+    }
+}
+
+// Derived, these would require `T: Copy`.
+impl<T> Clone for Returns<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Returns<T> {}

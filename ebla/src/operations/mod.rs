@@ -1,0 +1,90 @@
+//! The operations of the cluster, each declared once: arguments, route, call and typed answer.
+//!
+//! ```text
+//!                     ┌─▶ cmd/          calls the function, and prints its answer
+//!   operations/job.rs ┼─▶ http/         finds the route, and parses the request as the same arguments
+//!                     └─▶ document.rs   derives the request from the arguments, the response from the answer
+//! ```
+//!
+//! To add an operation, write its `clap` arguments, its answer and an `async fn(&Context, &Arguments)`, and add
+//! a [`Route::call`] to `routes` in the same file. It is then served and documented. For a command, add a
+//! variant in `cli/`; the compiler asks for the arm in `cmd/` that prints it.
+//!
+//! - A call does not prompt, print or wait for a job. Commands do that around it.
+//! - Routes that exist only in HTTP are in the same list, and name a [`Handler`] in `http/`.
+//! - The servers check rights. This module imports neither `cmd` nor `http`.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `route.rs`, `fields.rs` | the declaration of a route; arguments as fields of a request |
+//! | `handler.rs`, `document.rs` | the handlers in `http/`; the OpenAPI document |
+//! | `flags.rs`, `wire.rs` | flags that many commands share; wire values as nullable fields |
+//! | `cluster.rs`, `server.rs`, `heat.rs` | status, masters and processes; tablet servers; load |
+//! | `table.rs`, `table_create.rs`, `table_set.rs` | tables; their creation; changes of their settings |
+//! | `tablet.rs`, `split.rs`, `balancer.rs`, `job.rs` | tablets; splits; the balancer; jobs |
+//! | `backup.rs`, `backup_list.rs`, `schedule.rs` | backups and restores; the backups at a target; schedules |
+//! | `token.rs` | access tokens and browser sessions |
+//! | `rows.rs`, `batch.rs`, `load.rs` | rows and watches; batches; files of rows |
+//! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
+
+pub mod backup;
+pub mod backup_list;
+pub mod balancer;
+pub mod batch;
+pub mod cluster;
+pub mod document;
+mod fields;
+pub mod flags;
+mod handler;
+pub mod heat;
+pub mod job;
+pub mod load;
+pub mod log;
+pub mod points;
+pub mod rooms;
+mod route;
+pub mod rows;
+pub mod schedule;
+pub mod series;
+pub mod server;
+pub mod split;
+pub mod table;
+pub mod table_create;
+pub mod table_set;
+pub mod tablet;
+pub mod token;
+pub mod wire;
+
+pub use fields::{field_name, fields};
+pub use handler::{Handler, Returns};
+pub use route::{Call, Context, Location, Parameter, Route, Target};
+
+use std::sync::LazyLock;
+
+/// Every route below `/v1`.
+pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
+    let groups = [
+        document::routes,
+        cluster::routes,
+        server::routes,
+        heat::routes,
+        table::routes,
+        table_create::routes,
+        table_set::routes,
+        tablet::routes,
+        split::routes,
+        balancer::routes,
+        job::routes,
+        backup_list::routes,
+        backup::routes,
+        schedule::routes,
+        token::routes,
+        rows::routes,
+        batch::routes,
+        load::routes,
+        log::routes,
+        series::routes,
+        rooms::routes,
+    ];
+    groups.into_iter().flat_map(|routes| routes()).collect()
+});

@@ -1,0 +1,191 @@
+//! Rows: reads, writes, scans and watches. HTTP carries values as raw bodies, so the handlers are in `http/`.
+
+use super::route::{Body, Content};
+use super::{Handler, Location, Parameter, Route};
+use crate::parse::At;
+use ebla_client::{Client, Committed, Hlc};
+use ebla_proto::clock::whole_ms;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+/// The media type of raw values.
+pub const BYTES: &str = "application/octet-stream";
+
+/// What the header `ETag` holds.
+pub const ETAG: &str = "The timestamp of the version.";
+
+/// What a `ttl` looks like.
+pub const TTL_PATTERN: &str = "^[1-9][0-9]{0,5}s$";
+
+/// The routes of this file.
+pub fn routes() -> Vec<Route> {
+    reads().into_iter().chain(writes()).chain([watch()]).collect()
+}
+
+fn reads() -> [Route; 2] {
+    let at = || {
+        Parameter::query(
+            "at",
+            "Read as of a timestamp: a version's `ts`, an RFC 3339 or Unix time, or a duration ago such as `-5m`.",
+        )
+    };
+    [
+        Route::http("GET /v1/tables/{table}/rows/{key}", "getRow", Handler::Row)
+            .about("rows", "Read the raw value of a row")
+            .takes([at(), if_match(), header("If-None-Match", "The ETag of a version that the caller has.")])
+            .responds(
+                200,
+                "The value. A counter is returned as text.",
+                &[Content::Bytes(BYTES), Content::Text],
+            )
+            .header("ETag", ETAG)
+            .responds(304, "The row still has this version.", &[])
+            .errors(&[410, 412]),
+        Route::lines("GET /v1/tables/{table}/rows", "scan", Handler::Rows)
+            .about("rows", "Read rows in key order, as `ebla range`")
+            .takes(key_range())
+            .takes([
+                Parameter::limit("Maximum number of rows."),
+                Parameter::switch("reverse", "Read in descending key order."),
+                Parameter::switch("keys_only", "Return keys without values."),
+                at(),
+            ])
+            .errors(&[410]),
+    ]
+}
+
+fn writes() -> [Route; 4] {
+    let conditional = |route: Route| {
+        let if_none_match =
+            header("If-None-Match", "ETags that the row must not have, or `*`: it must not exist.");
+        route.takes([ack(), if_match(), if_none_match, idempotency_key()]).errors(&[409, 412])
+    };
+    let delta = json!({ "type": "string", "pattern": "^-?[0-9]{1,9}$" });
+    let token = Parameter::new(Location::Path, "token", "The field `token` of the answer to a write.");
+    [
+        conditional(Route::json("PUT /v1/tables/{table}/rows/{key}", "setRow", Handler::SetRow))
+            .about("rows", "Write a row")
+            .takes([Parameter::query("ttl", "Time to live of the row, such as `10s`.").pattern(TTL_PATTERN)])
+            .body(Body::bytes(BYTES, "The value, up to 8 MiB."))
+            .header("ETag", ETAG),
+        conditional(Route::json("DELETE /v1/tables/{table}/rows/{key}", "deleteRow", Handler::DeleteRow))
+            .about("rows", "Delete a row, if it exists")
+            .header("ETag", ETAG),
+        conditional(Route::json("POST /v1/tables/{table}/rows/{key}:add", "addToRow", Handler::AddToRow))
+            .about("rows", "Add to a counter, as `ebla add`")
+            .body(Body::required("text/plain", "The signed 64-bit integer to add.", delta)),
+        Route::json("GET /v1/outcomes/{token}", "outcome", Handler::Outcome)
+            .about("rows", "Look up the outcome of a write, as `ebla outcome`")
+            .takes([token.pattern(r"^[0-9a-f]{32}-[0-9a-f]{1,8}-[0-9a-f]{1,11}\.74\.6b$")])
+            .errors(&[409]),
+    ]
+}
+
+fn watch() -> Route {
+    let since =
+        "Resume after this timestamp, the event with this token, or the log message with this offset.";
+    let events =
+        "Server-sent events. The id is the watch token, and the data is what `ebla watch -o jsonl` prints.";
+    Route::http("GET /v1/tables/{table}/watch", "watch", Handler::Watch)
+        .about("events", "Stream changes as they are committed, as `ebla watch`")
+        .takes([Parameter::query("key", "Only this row.")])
+        .takes(key_range())
+        .takes([
+            Parameter::query("since", since).pattern("^([1-9][0-9]{0,17}|[0-9a-f]{20})$"),
+            Parameter::switch("snapshot", "Send a snapshot of the current rows first."),
+            header("Last-Event-ID", "The id of the last event, which browsers send, or a message offset."),
+        ])
+        .responds(200, events, &[Content::Bytes("text/event-stream")])
+        .errors(&[410])
+}
+
+fn key_range() -> [Parameter; 3] {
+    [
+        Parameter::query("prefix", "Only keys with this prefix."),
+        Parameter::query("from", "Start key, inclusive."),
+        Parameter::query("to", "End key, exclusive."),
+    ]
+}
+
+fn header(name: &str, description: &str) -> Parameter {
+    Parameter::new(Location::Header, name, description)
+}
+
+fn if_match() -> Parameter {
+    header("If-Match", "ETags of which the row must have one, or `*`: it must exist.")
+        .pattern(r#"^(\*|"[1-9][0-9]{0,17}"(, "[1-9][0-9]{0,17}")*)$"#)
+}
+
+/// The acknowledgement level of a write.
+pub fn ack() -> Parameter {
+    Parameter::query("ack", "Acknowledgement level; default: the table's level.")
+        .pattern("^(local|leader|in-sync|copies=[1-7])$")
+}
+
+/// The header that makes a write idempotent.
+pub fn idempotency_key() -> Parameter {
+    header(
+        "Idempotency-Key",
+        "Requests with the same key, URL and body take effect once within a minute, or within five minutes if \
+         the key is a version 7 UUID.",
+    )
+}
+
+/// A committed write.
+#[derive(Serialize, JsonSchema)]
+pub struct Written {
+    /// The commit timestamp.
+    ts: String,
+    /// The acknowledgement level that was reached; null if the outcome was looked up later.
+    level: Option<String>,
+    #[schemars(extend("const" = "committed"))]
+    outcome: &'static str,
+    /// The token with which any copy can read this write.
+    session: Option<String>,
+}
+
+impl From<&Committed> for Written {
+    fn from(committed: &Committed) -> Self {
+        Self {
+            ts: committed.ts.0.to_string(),
+            level: committed.level.map(|level| level.to_string()),
+            outcome: "committed",
+            session: committed.session.map(|session| session.to_string()),
+        }
+    }
+}
+
+/// A committed addition. It lacks `value` and `counter` if only the outcome of the write is known.
+#[derive(Serialize, JsonSchema)]
+pub struct Added {
+    #[serde(flatten)]
+    pub sum: Option<Sum>,
+    #[serde(flatten)]
+    written: Written,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Sum {
+    /// The new value of the counter.
+    pub value: i64,
+    /// The same as a string, for JSON parsers without 64-bit integers.
+    counter: String,
+}
+
+impl From<&Committed> for Added {
+    fn from(committed: &Committed) -> Self {
+        let value = committed.counters.first().copied().flatten();
+        Self { sum: value.map(|value| Sum { value, counter: value.to_string() }), written: committed.into() }
+    }
+}
+
+/// The timestamp that the user wants to read at. An age counts back from the time of the cluster, which need
+/// not be that of this machine.
+pub async fn timestamp(client: &Client, table: &str, at: Option<At>) -> anyhow::Result<Option<Hlc>> {
+    let Some(At { ts, ago, .. }) = at else { return Ok(None) };
+    let Some(ago) = ago else { return Ok(Some(ts)) };
+    let ago_ms = whole_ms(ago);
+    let now = client.now(table).await?;
+    Ok(Some(Hlc::new(now.ms().saturating_sub(ago_ms), u16::MAX)))
+}

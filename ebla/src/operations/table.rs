@@ -1,0 +1,230 @@
+//! Tables: list, describe and drop them.
+
+use super::flags::Wait;
+use super::wire::{nonempty, nonzero};
+use super::{Context, Route};
+use clap::Args;
+use ebla_client::v1;
+use ebla_proto::convert::{self, time_text};
+use ebla_proto::shape::shape;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// The routes of this file.
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::call("GET /v1/tables", "listTables", list)
+            .about("tables", "List tables, as `ebla table list`"),
+        Route::call("GET /v1/tables/{table}", "describeTable", describe)
+            .about("tables", "Describe a table, as `ebla table describe`"),
+        Route::call("DELETE /v1/tables/{table}", "dropTable", drop)
+            .about("operations", "Drop a table and all its rows, as `ebla table drop`"),
+    ]
+}
+
+#[derive(Args, Debug)]
+pub struct ListTables {
+    /// Include the system tables
+    #[arg(long)]
+    pub system: bool,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla table list`.
+pub async fn list(context: &Context, args: &ListTables) -> anyhow::Result<Vec<Table>> {
+    let admin = context.admin();
+    let tables = if args.system { admin.list_all_tables().await? } else { admin.list_tables().await? };
+    Ok(tables.iter().map(Table::from).collect())
+}
+
+#[derive(Args, Debug)]
+pub struct TableName {
+    /// Name of the table
+    pub name: String,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla table describe`.
+pub async fn describe(context: &Context, args: &TableName) -> anyhow::Result<DescribedTable> {
+    Ok(context.admin().describe_table(&args.name).await?.into())
+}
+
+#[derive(Args, Debug)]
+pub struct DropTable {
+    /// Name of the table
+    pub name: String,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla table drop`.
+pub async fn drop(context: &Context, args: &DropTable) -> anyhow::Result<DroppedTable> {
+    context.admin().drop_table(&args.name).await?;
+    Ok(DroppedTable { name: args.name.clone(), state: "dropped" })
+}
+
+/// A table that was dropped.
+#[derive(Serialize, JsonSchema)]
+pub struct DroppedTable {
+    name: String,
+    /// `dropped`.
+    state: &'static str,
+}
+
+/// A table, with its settings and size.
+#[derive(Serialize, JsonSchema)]
+pub struct Table {
+    pub name: String,
+    pub id: u32,
+    /// `serving`, `partial`, `restoring` or `dropping`.
+    state: &'static str,
+    restoring_job: Option<u64>,
+    /// `durable` or `memory`.
+    kind: &'static str,
+    pub replicas: u32,
+    min_in_sync: u32,
+    /// `strict` or `degraded`.
+    policy: &'static str,
+    /// The default acknowledgement level of writes.
+    ack: String,
+    retention_ms: u64,
+    pub split_bytes: u64,
+    pub split_load: Option<u64>,
+    /// `own`, `all` or `off`.
+    pub auto_merge: &'static str,
+    pub publish_changes: bool,
+    encrypted: bool,
+    pub max_memory: Option<u64>,
+    /// `none`, `lru` or `lfu`; null for a durable table.
+    pub eviction: Option<&'static str>,
+    /// `rows`, `log`, `series` or `crdt`.
+    pub shape: &'static str,
+    lanes: Option<u32>,
+    pub keep_ms: Option<u64>,
+    pub keep_lane_bytes: Option<u64>,
+    /// `zone` if each copy is in a different zone.
+    spread: Option<&'static str>,
+    pub leader_zone: Option<String>,
+    rejoin_ms: Option<u64>,
+    tablets: u64,
+    tablets_serving: u64,
+    /// Null if the token may not see the table's size, like `bytes`.
+    rows_estimate: Option<u64>,
+    bytes: Option<u64>,
+}
+
+impl From<&v1::TableSummary> for Table {
+    fn from(summary: &v1::TableSummary) -> Self {
+        let table = summary.table.clone().unwrap_or_default();
+        let spec = table.spec.unwrap_or_default();
+        let state = match summary.state() {
+            _ if table.restoring_job_id > 0 => "restoring",
+            v1::TableState::Serving => "serving",
+            v1::TableState::Partial => "partial",
+            v1::TableState::Dropping => "dropping",
+            v1::TableState::Unspecified => "unknown",
+        };
+        let kind = match spec.kind() {
+            v1::TableKind::Durable | v1::TableKind::Unspecified => "durable",
+            v1::TableKind::Memory => "memory",
+        };
+        let policy = match spec.policy() {
+            v1::Policy::Strict | v1::Policy::Unspecified => "strict",
+            v1::Policy::Degraded => "degraded",
+        };
+        Self {
+            name: table.name,
+            id: table.id,
+            state,
+            restoring_job: nonzero(table.restoring_job_id),
+            kind,
+            replicas: spec.replicas,
+            min_in_sync: spec.min_in_sync,
+            policy,
+            ack: ack_name(spec.ack.as_ref()),
+            retention_ms: spec.retention_ms,
+            split_bytes: spec.split_bytes,
+            split_load: spec.split_load,
+            auto_merge: auto_merge_name(spec.auto_merge()),
+            publish_changes: spec.publish_changes,
+            encrypted: spec.encrypted,
+            max_memory: spec.memory_bytes_max,
+            eviction: eviction_name(&spec),
+            shape: shape(&spec).name(),
+            lanes: (spec.shape() == v1::TableShape::Log).then_some(spec.lanes),
+            keep_ms: spec.keep_ms,
+            keep_lane_bytes: spec.keep_lane_bytes,
+            spread: spec.zones_apart.then_some("zone"),
+            leader_zone: nonempty(&table.leader_zone),
+            rejoin_ms: (spec.shape() == v1::TableShape::Crdt).then_some(spec.rejoin_ms),
+            tablets: summary.tablets,
+            tablets_serving: summary.tablets_serving,
+            rows_estimate: (!summary.size_hidden).then_some(summary.rows_estimate),
+            bytes: (!summary.size_hidden).then_some(summary.bytes),
+        }
+    }
+}
+
+/// A table, with its fault tolerance and its encryption key.
+#[derive(Serialize, JsonSchema)]
+pub struct DescribedTable {
+    #[serde(flatten)]
+    pub table: Table,
+    /// How many servers can fail while the table still fails over.
+    pub failures_tolerated: u32,
+    key: Option<TableKey>,
+    /// Present if the keys of an encrypted table were destroyed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    key_destroyed: bool,
+}
+
+impl From<v1::DescribeTableResponse> for DescribedTable {
+    fn from(described: v1::DescribeTableResponse) -> Self {
+        let table = Table::from(&described.table.unwrap_or_default());
+        let key_destroyed = table.encrypted && described.key.is_none();
+        let key = described.key.map(TableKey::from);
+        Self { table, failures_tolerated: described.failures_tolerated, key, key_destroyed }
+    }
+}
+
+/// The key that encrypts new writes to a table.
+#[derive(Serialize, JsonSchema)]
+pub struct TableKey {
+    pub number: u32,
+    /// Id of the master key that wraps it.
+    master_key: String,
+    created: String,
+}
+
+impl From<v1::TableKey> for TableKey {
+    fn from(key: v1::TableKey) -> Self {
+        Self { number: key.number, master_key: key.master_key, created: time_text(key.created_ms) }
+    }
+}
+
+/// The name of a table's default acknowledgement level.
+pub fn ack_name(ack: Option<&v1::AckLevel>) -> String {
+    convert::ack(ack).ok().flatten().map_or("leader".to_owned(), |ack| ack.to_string())
+}
+
+fn auto_merge_name(auto_merge: v1::AutoMerge) -> &'static str {
+    match auto_merge {
+        v1::AutoMerge::Own | v1::AutoMerge::Unspecified => "own",
+        v1::AutoMerge::All => "all",
+        v1::AutoMerge::Off => "off",
+    }
+}
+
+/// What a full table does; nothing for one on disk.
+fn eviction_name(spec: &v1::TableSpec) -> Option<&'static str> {
+    (spec.kind() == v1::TableKind::Memory).then_some(match spec.eviction() {
+        v1::Eviction::Unspecified | v1::Eviction::None => "none",
+        v1::Eviction::Lru => "lru",
+        v1::Eviction::Lfu => "lfu",
+    })
+}

@@ -1,0 +1,296 @@
+//! The creation of a table.
+
+use super::fields::JSON_INTEGER_MAX;
+use super::flags::{Ack, Wait};
+use super::table::DescribedTable;
+use super::{Context, Route};
+use crate::exit::Failure;
+use crate::output::Notation;
+use crate::parse::{self, Interval};
+use clap::{Args, ValueEnum};
+use ebla_client::{AckLevel, v1};
+use ebla_kernel::meta::{BadTable, TableKind, TableSpec};
+use ebla_proto::clock::whole_ms;
+use ebla_proto::convert;
+use ebla_proto::shape::shape;
+use std::ffi::OsString;
+use std::time::Duration;
+
+/// The routes of this file.
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::call("POST /v1/tables", "createTable", create)
+            .about("operations", "Create a table, as `ebla table create`")
+            .range("replicas", 1, 7)
+            .range("min_in_sync", 1, 7)
+            .range("lanes", 1, 1_024)
+            .range("split_load", 0, JSON_INTEGER_MAX),
+    ]
+}
+
+#[derive(Args, Debug)]
+pub struct CreateTable {
+    /// Name of the table
+    pub name: String,
+    /// Replication factor (copies of each tablet), 1 to 7; default: 3, or the number of live servers if that
+    /// is lower
+    #[arg(long, value_parser = parse::copies, value_name = "R")]
+    pub replicas: Option<u8>,
+    /// Minimum number of in-sync copies for writes above the ack level `leader`; default: 2 with three or
+    /// more copies, otherwise 1
+    #[arg(long, value_parser = parse::copies, value_name = "D")]
+    pub min_in_sync: Option<u8>,
+    /// What to do when too few copies are in sync: stay unavailable, or continue and risk losing writes;
+    /// default: `strict`, or `degraded` for in-memory tables
+    #[arg(long, value_enum, value_name = "POLICY")]
+    pub policy: Option<Policy>,
+    /// Where the rows are stored
+    #[arg(long, value_enum, default_value_t = Kind::Durable, value_name = "KIND")]
+    pub kind: Kind,
+    /// Memory limit of an in-memory table per server, such as 1GiB; default: no limit
+    #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
+    pub max_memory: Option<u64>,
+    /// Eviction policy of an in-memory table at its memory limit; default: `none`
+    #[arg(long, value_enum, value_name = "EVICTION")]
+    pub eviction: Option<Eviction>,
+    #[command(flatten)]
+    pub ack: Ack,
+    /// How long old versions are kept, such as 1h
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    pub retention: Option<Duration>,
+    /// Size above which a tablet is split; default: 512MiB
+    #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
+    pub split_size: Option<u64>,
+    /// Requests per second above which a tablet is split, 0 for never; default: 5000
+    #[arg(long, value_name = "OPS")]
+    pub split_load: Option<u64>,
+    /// Pre-split the table at this key; may be repeated
+    #[arg(long, allow_hyphen_values = true, value_name = "KEY")]
+    pub split_at: Vec<OsString>,
+    /// Publish every committed change of key K to the room TABLE/K
+    #[arg(long)]
+    pub publish_changes: bool,
+    /// Encrypt values at rest with a per-table key; row keys are not encrypted
+    #[arg(long)]
+    pub encrypt: bool,
+    #[command(flatten)]
+    pub shape: ShapeFlags,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// Flags of `ebla table create`.
+#[derive(Args, Clone, Debug)]
+pub struct ShapeFlags {
+    /// Data model of the table
+    #[arg(long, value_enum, default_value_t = Shape::Rows, value_name = "SHAPE")]
+    pub shape: Shape,
+    /// Number of lanes (partitions) per topic of a log table, 1 to 1,024; default: 64
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    pub lanes: Option<u32>,
+    /// Retention period of log messages or time series points, such as 90d; default: forever
+    #[arg(long, value_parser = parse::interval, value_name = "TIME")]
+    pub keep: Option<parse::Interval>,
+    /// Size limit per lane (partition) of a log table, such as 1GiB; default: no limit
+    #[arg(long, value_parser = parse::lane_bytes, value_name = "BYTES")]
+    pub keep_lane: Option<u64>,
+    /// How long a replaced copy of a crdt table may still rejoin and contribute its unreplicated writes;
+    /// default: 30d
+    #[arg(long, value_parser = parse::duration, value_name = "TIME")]
+    pub rejoin_within: Option<Duration>,
+    /// Place each copy of a crdt table in a different zone; the cluster waits for an offline copy to return
+    #[arg(long, value_enum, value_name = "zone")]
+    pub spread: Option<Spread>,
+    /// Preferred zone for the table's leaders; applies while a copy there is in sync
+    #[arg(long, value_name = "ZONE")]
+    pub leader_zone: Option<String>,
+}
+
+/// What no two copies of a tablet share.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Spread {
+    /// One copy per zone.
+    Zone,
+}
+
+/// What the rows of a table mean.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Shape {
+    /// Key-value rows in key order.
+    Rows,
+    /// A message log with topics and consumer groups.
+    Log,
+    /// Time series.
+    Series,
+    /// Key-value rows; every copy accepts writes (multi-leader).
+    Crdt,
+}
+
+/// What a table does when too few in-sync copies are left.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Policy {
+    /// Stay unavailable rather than lose an acknowledged write.
+    Strict,
+    /// Elect a leader from the reachable copies after 10s (in-memory tables: 3s); may lose writes.
+    Degraded,
+}
+
+/// How a table keeps its rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Kind {
+    /// On disk.
+    Durable,
+    /// In memory only; the data is gone if all copies are lost.
+    Memory,
+}
+
+/// What a full table in memory does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Eviction {
+    /// Reject writes that need more memory.
+    None,
+    /// Evict the least recently used rows.
+    Lru,
+    /// Evict the least frequently used rows.
+    Lfu,
+}
+
+/// `ebla table create`.
+pub async fn create(context: &Context, args: &CreateTable) -> anyhow::Result<DescribedTable> {
+    check(args)?;
+    let (admin, request) = (context.admin(), request(args, context.notation));
+    let wanted = request.spec.unwrap_or_default();
+    let table = match &args.shape.leader_zone {
+        Some(zone) => admin.create_table_in_zone(request, zone).await?,
+        None => admin.create_table(request).await?,
+    };
+    let described = admin.describe_table(&table.name).await?;
+    check_created(&wanted, &table)?;
+    Ok(described.into())
+}
+
+/// The request to the masters for a new table.
+fn request(args: &CreateTable, notation: Notation) -> v1::CreateTableRequest {
+    let mut split_keys: Vec<_> = args.split_at.iter().map(|key| notation.argument(key)).collect();
+    split_keys.sort_unstable();
+    split_keys.dedup();
+    let policy = match args.policy {
+        None => v1::Policy::Unspecified,
+        Some(Policy::Strict) => v1::Policy::Strict,
+        Some(Policy::Degraded) => v1::Policy::Degraded,
+    };
+    let kind = match args.kind {
+        Kind::Durable => v1::TableKind::Durable,
+        Kind::Memory => v1::TableKind::Memory,
+    };
+    let spec = v1::TableSpec {
+        kind: kind as i32,
+        replicas: args.replicas.map_or(0, u32::from),
+        min_in_sync: args.min_in_sync.map_or(0, u32::from),
+        policy: policy as i32,
+        ack: args.ack.ack.map(convert::ack_to_wire),
+        retention_ms: args.retention.map_or(0, whole_ms),
+        split_bytes: args.split_size.unwrap_or(0),
+        split_load: args.split_load,
+        auto_merge: v1::AutoMerge::Unspecified as i32,
+        publish_changes: args.publish_changes,
+        memory_bytes_max: args.max_memory,
+        eviction: eviction_to_wire(args.eviction) as i32,
+        encrypted: args.encrypt,
+        ..shape_to_wire(&args.shape)
+    };
+    v1::CreateTableRequest { name: args.name.clone(), spec: Some(spec), split_keys }
+}
+
+/// What no number of servers would allow needs no cluster to be refused.
+pub fn check(args: &CreateTable) -> anyhow::Result<()> {
+    let default = match args.shape.shape {
+        Shape::Crdt => {
+            let shape = ebla_kernel::shape::Shape::CRDT;
+            TableSpec { shape, ack: AckLevel::Local, ..TableSpec::default() }
+        }
+        Shape::Rows | Shape::Log | Shape::Series => TableSpec::default(),
+    };
+    let kind = match args.kind {
+        Kind::Durable => TableKind::Durable,
+        Kind::Memory => TableKind::Memory,
+    };
+    let memory = TableSpec {
+        kind,
+        memory_bytes_max: args.max_memory,
+        eviction: match args.eviction {
+            None | Some(Eviction::None) => ebla_kernel::meta::Eviction::None,
+            Some(Eviction::Lru) => ebla_kernel::meta::Eviction::LeastRecent,
+            Some(Eviction::Lfu) => ebla_kernel::meta::Eviction::LeastFrequent,
+        },
+        ..default.clone()
+    };
+    memory.check().map_err(|error| Failure::usage(error.to_string()))?;
+    if args.eviction.is_some() && kind == TableKind::Durable {
+        return Err(Failure::usage(BadTable::LimitOfDurable.to_string()).into());
+    }
+    let Some(replicas) = args.replicas else { return Ok(()) };
+    let spec = TableSpec {
+        replicas,
+        min_in_sync: args.min_in_sync.unwrap_or_else(|| TableSpec::default_min_in_sync(replicas)),
+        policy: match args.policy {
+            None => TableSpec::default_policy(kind),
+            Some(Policy::Strict) => ebla_kernel::meta::Policy::Strict,
+            Some(Policy::Degraded) => ebla_kernel::meta::Policy::Degraded,
+        },
+        ack: args.ack.ack.unwrap_or(default.ack),
+        ..memory
+    };
+    Ok(spec.check().map_err(|error| Failure::usage(error.to_string()))?)
+}
+
+/// Masters of an older release ignore what they do not know.
+fn check_created(asked: &v1::TableSpec, table: &v1::Table) -> anyhow::Result<()> {
+    let (name, spec) = (&table.name, table.spec.unwrap_or_default());
+    let (wanted, made) = (shape(asked).name(), shape(&spec).name());
+    let (feature, lack) = if asked.encrypted && !spec.encrypted {
+        ("encrypted tables".to_owned(), "is not encrypted".to_owned())
+    } else if wanted != made {
+        (format!("tables with the shape {wanted}"), format!("has the shape {made}"))
+    } else {
+        return Ok(());
+    };
+    let hint = format!(
+        "the masters are older than {feature}, so table {name:?} {lack}: drop it, upgrade the masters and \
+         create it again"
+    );
+    Err(Failure::refused(hint).into())
+}
+
+/// A table of this shape; everything else is left open.
+fn shape_to_wire(flags: &ShapeFlags) -> v1::TableSpec {
+    let shape = match flags.shape {
+        Shape::Rows => v1::TableShape::Rows,
+        Shape::Log => v1::TableShape::Log,
+        Shape::Series => v1::TableShape::Series,
+        Shape::Crdt => v1::TableShape::Crdt,
+    };
+    v1::TableSpec {
+        shape: shape as i32,
+        lanes: flags.lanes.unwrap_or(0),
+        keep_ms: flags.keep.map(keep_ms).filter(|keep_ms| *keep_ms > 0),
+        keep_lane_bytes: flags.keep_lane.filter(|bytes| *bytes > 0),
+        zones_apart: flags.spread.is_some(),
+        rejoin_ms: flags.rejoin_within.map_or(0, |within| keep_ms(Interval(Some(within)))),
+        ..v1::TableSpec::default()
+    }
+}
+
+/// A time to keep things as the masters take it: 0 for ever.
+pub fn keep_ms(keep: Interval) -> u64 {
+    keep.0.map_or(0, whole_ms)
+}
+
+pub fn eviction_to_wire(eviction: Option<Eviction>) -> v1::Eviction {
+    match eviction {
+        None => v1::Eviction::Unspecified,
+        Some(Eviction::None) => v1::Eviction::None,
+        Some(Eviction::Lru) => v1::Eviction::Lru,
+        Some(Eviction::Lfu) => v1::Eviction::Lfu,
+    }
+}

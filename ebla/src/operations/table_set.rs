@@ -1,0 +1,240 @@
+//! Changes of a table's settings. Some take effect at once. Others need a job: the replication factor, the
+//! default acknowledgement level and the retention.
+
+use super::fields::JSON_INTEGER_MAX;
+use super::flags::Patience;
+use super::table::{DescribedTable, ack_name};
+use super::table_create::{Eviction, eviction_to_wire, keep_ms};
+use super::wire::nonzero;
+use super::{Context, Route};
+use crate::parse;
+use clap::{Args, ValueEnum};
+use ebla_client::{AckLevel, Admin, v1};
+use ebla_proto::clock::whole_ms;
+use ebla_proto::convert;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::time::Duration;
+
+/// The routes of this file.
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::call("POST /v1/tables/{table}:set", "changeTable", set)
+            .about("operations", "Change a table's settings, as `ebla table set`")
+            .range("replicas", 1, 7)
+            .range("min_in_sync", 1, 7)
+            .range("split_load", 0, JSON_INTEGER_MAX),
+    ]
+}
+
+#[derive(Args, Debug)]
+#[group(id = "what_to_set", required = true, multiple = true, args = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone", "replicas", "min_in_sync", "ack", "retention"])]
+pub struct SetTable {
+    /// Name of the table
+    pub name: String,
+    /// Size above which a tablet is split, such as 512MiB
+    #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
+    pub split_size: Option<u64>,
+    /// Requests per second above which a tablet is split; 0 for never
+    #[arg(long, value_name = "OPS")]
+    pub split_load: Option<u64>,
+    /// Which small, idle, adjacent tablets are merged automatically
+    #[arg(long, value_enum, value_name = "WHICH")]
+    pub auto_merge: Option<AutoMerge>,
+    /// Whether to publish every committed change of key K to the room TABLE/K
+    #[arg(long, value_enum, value_name = "on|off")]
+    pub publish_changes: Option<Switch>,
+    /// Memory limit of an in-memory table per server, such as 1GiB
+    #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
+    pub max_memory: Option<u64>,
+    /// Eviction policy of an in-memory table at its memory limit
+    #[arg(long, value_enum, value_name = "HOW")]
+    pub eviction: Option<Eviction>,
+    /// Retention period of new log messages or of time series points, such as 90d; `off`: forever
+    #[arg(long, value_parser = parse::interval, value_name = "TIME")]
+    pub keep: Option<parse::Interval>,
+    #[command(flatten)]
+    pub place: PlaceFlags,
+    #[command(flatten)]
+    pub guarantees: GuaranteeFlags,
+    #[command(flatten)]
+    pub patience: Patience,
+}
+
+/// Flags of `ebla table set`.
+#[derive(Args, Clone, Debug)]
+pub struct PlaceFlags {
+    /// Size limit per lane (partition) of a log table, such as 1GiB; `off`: no limit
+    #[arg(long, value_parser = parse::lane_bytes, value_name = "BYTES")]
+    pub keep_lane: Option<u64>,
+    /// Preferred zone for the table's leaders; applies while a copy there is in sync. '': no preference
+    #[arg(long, value_name = "ZONE")]
+    pub leader_zone: Option<String>,
+    /// The shape of a table cannot be changed
+    #[arg(long, hide = true, value_parser = parse::other_shape)]
+    pub shape: Option<String>,
+}
+
+/// The flags of `ebla table set` that begin a job.
+#[derive(Args, Debug)]
+pub struct GuaranteeFlags {
+    /// Replication factor (copies of each tablet), 1 to 7
+    #[arg(long, value_parser = parse::copies, value_name = "R")]
+    pub replicas: Option<u8>,
+    /// Minimum number of in-sync copies for writes above the ack level `leader`; if it is at its default, it
+    /// follows --replicas
+    #[arg(long, value_parser = parse::copies, value_name = "D")]
+    pub min_in_sync: Option<u8>,
+    /// Default acknowledgement level of writes: leader, copies=N or in-sync (crdt tables: local or copies=N)
+    #[arg(long, value_parser = parse::ack, value_name = "LEVEL")]
+    pub ack: Option<AckLevel>,
+    /// How long old versions are kept, such as 1h
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    pub retention: Option<Duration>,
+    /// Only show the effect and cost of --replicas, --min-in-sync, --ack and --retention
+    #[arg(long, conflicts_with_all = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone"])]
+    pub dry_run: bool,
+    /// Start the job and return without waiting
+    #[arg(long)]
+    pub no_wait: bool,
+}
+
+/// On or off.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Switch {
+    /// Turn it on.
+    On,
+    /// Turn it off.
+    Off,
+}
+
+/// Which idle neighbours are merged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum AutoMerge {
+    /// Only tablets that were split automatically.
+    Own,
+    /// All tablets, including those split manually.
+    All,
+    /// None.
+    Off,
+}
+
+/// `ebla table set`.
+pub async fn set(context: &Context, args: &SetTable) -> anyhow::Result<ChangedTable> {
+    let admin = context.admin();
+    let plan = begin(&admin, args).await?;
+    Ok(ChangedTable {
+        described: admin.describe_table(&args.name).await?.into(),
+        change: plan.map(Into::into),
+    })
+}
+
+/// Changes the settings that take effect at once, and begins the job for the others. Gives the plan of the
+/// job, if there is one. Nothing changes if the masters would refuse the job.
+///
+/// # Errors
+/// What the masters report.
+async fn begin(admin: &Admin, args: &SetTable) -> anyhow::Result<Option<v1::ReconfigureTableResponse>> {
+    let flags = &args.guarantees;
+    let request = v1::ReconfigureTableRequest {
+        name: args.name.clone(),
+        replicas: flags.replicas.map(u32::from),
+        min_in_sync: flags.min_in_sync.map(u32::from),
+        ack: flags.ack.map(convert::ack_to_wire),
+        retention_ms: flags.retention.map(whole_ms),
+        dry_run: false,
+    };
+    let has_job = request != v1::ReconfigureTableRequest { name: args.name.clone(), ..Default::default() };
+    if changes_at_once(args) {
+        if has_job {
+            admin.reconfigure_table(v1::ReconfigureTableRequest { dry_run: true, ..request.clone() }).await?;
+        }
+        admin.change_table(change(args)).await?;
+    }
+    let request = v1::ReconfigureTableRequest { dry_run: flags.dry_run, ..request };
+    Ok(if has_job { Some(admin.reconfigure_table(request).await?) } else { None })
+}
+
+/// The request to the masters for other settings of a table.
+fn change(args: &SetTable) -> v1::ChangeTableRequest {
+    debug_assert!(args.place.shape.is_none(), "its parser refuses every value");
+    let auto_merge = args.auto_merge.map_or(v1::AutoMerge::Unspecified, |which| match which {
+        AutoMerge::Own => v1::AutoMerge::Own,
+        AutoMerge::All => v1::AutoMerge::All,
+        AutoMerge::Off => v1::AutoMerge::Off,
+    });
+    v1::ChangeTableRequest {
+        name: args.name.clone(),
+        split_bytes: args.split_size,
+        split_load: args.split_load,
+        auto_merge: auto_merge as i32,
+        publish_changes: args.publish_changes.map(|switch| switch == Switch::On),
+        memory_bytes_max: args.max_memory,
+        eviction: eviction_to_wire(args.eviction) as i32,
+        keep_ms: args.keep.map(keep_ms),
+        keep_lane_bytes: args.place.keep_lane,
+        leader_zone: args.place.leader_zone.clone(),
+    }
+}
+
+/// Whether a flag names a setting that needs no job.
+pub fn changes_at_once(args: &SetTable) -> bool {
+    change(args) != v1::ChangeTableRequest { name: args.name.clone(), ..Default::default() }
+}
+
+/// A table after a change. It has `job` and `plan` if the change needs a job.
+#[derive(Serialize, JsonSchema)]
+pub struct ChangedTable {
+    #[serde(flatten)]
+    pub described: DescribedTable,
+    #[serde(flatten)]
+    pub change: Option<Reconfiguration>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Reconfiguration {
+    /// Null after a dry run.
+    pub job: Option<u64>,
+    pub plan: Plan,
+}
+
+/// What a job changes, and what that costs.
+#[derive(Serialize, JsonSchema)]
+pub struct Plan {
+    pub before: Guarantees,
+    pub after: Guarantees,
+    pub copies_added: u64,
+    pub copies_removed: u64,
+    pub bytes_copied: u64,
+    pub failures_tolerated: u32,
+}
+
+impl From<v1::ReconfigureTableResponse> for Reconfiguration {
+    fn from(response: v1::ReconfigureTableResponse) -> Self {
+        let plan = Plan {
+            before: response.before.into(),
+            after: response.after.into(),
+            copies_added: response.copies_added,
+            copies_removed: response.copies_removed,
+            bytes_copied: response.bytes_copied,
+            failures_tolerated: response.failures_tolerated,
+        };
+        Self { job: nonzero(response.job_id), plan }
+    }
+}
+
+/// The settings of a table that only a job can change.
+#[derive(Serialize, JsonSchema)]
+pub struct Guarantees {
+    pub replicas: u32,
+    pub min_in_sync: u32,
+    pub ack: String,
+    pub retention_ms: u64,
+}
+
+impl From<Option<v1::TableGuarantees>> for Guarantees {
+    fn from(guarantees: Option<v1::TableGuarantees>) -> Self {
+        let v1::TableGuarantees { replicas, min_in_sync, ack, retention_ms } = guarantees.unwrap_or_default();
+        Self { replicas, min_in_sync, ack: ack_name(ack.as_ref()), retention_ms }
+    }
+}

@@ -1,0 +1,221 @@
+//! Access tokens, and the cookie in which a browser keeps one.
+
+use super::flags::Wait;
+use super::wire::nonzero;
+use super::{Context, Handler, Route};
+use crate::parse::{self, Limit};
+use clap::Args;
+use ebla_client::v1;
+use ebla_proto::clock::whole_ms;
+use ebla_proto::convert::time_text;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::time::Duration;
+
+/// The routes of this file.
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::call("GET /v1/tokens", "listTokens", list)
+            .about("operations", "List access tokens, as `ebla token list`"),
+        Route::call("POST /v1/tokens", "createToken", create)
+            .about("operations", "Create an access token, as `ebla token create`")
+            .secret(),
+        Route::call("GET /v1/tokens/{name}", "describeToken", describe)
+            .about("operations", "Describe an access token, as `ebla token describe`"),
+        Route::call("DELETE /v1/tokens/{name}", "revokeToken", revoke)
+            .about("operations", "Revoke an access token, as `ebla token revoke`"),
+        Route::call("POST /v1/tokens/{name}:limit", "limitToken", limit)
+            .about("operations", "Change an access token's limits, as `ebla token limit`"),
+        Route::call("POST /v1/tokens/{name}:rotate", "rotateToken", rotate)
+            .about("operations", "Generate a new secret for an access token, as `ebla token rotate`")
+            .secret(),
+        Route::http("POST /v1/session", "openSession", Handler::OpenSession)
+            .about("http", "Store the token of this request in a cookie")
+            .responds(204, "The cookie is set.", &[]),
+        Route::http("DELETE /v1/session", "closeSession", Handler::CloseSession)
+            .about("http", "Delete the cookie with the token")
+            .responds(204, "The cookie is deleted.", &[])
+            .public(),
+    ]
+}
+
+/// `ebla token list`.
+pub async fn list(context: &Context, _: &Wait) -> anyhow::Result<Vec<Token>> {
+    Ok(context.admin().list_tokens().await?.into_iter().map(Token::from).collect())
+}
+
+#[derive(Args, Debug)]
+pub struct TokenName {
+    /// Name of the token
+    pub name: String,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla token describe`.
+pub async fn describe(context: &Context, args: &TokenName) -> anyhow::Result<Token> {
+    Ok(context.admin().describe_token(&args.name).await?.into())
+}
+
+/// `ebla token revoke`.
+pub async fn revoke(context: &Context, args: &TokenName) -> anyhow::Result<ChangedToken> {
+    let revoked = context.admin().revoke_token(&args.name).await?;
+    Ok(ChangedToken::new(revoked.token, None, revoked.unconfirmed_server_ids))
+}
+
+/// How much one server takes from the holder of a token.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct TokenLimits {
+    /// Maximum requests per second on each server, or `none` for no limit
+    #[arg(long, value_parser = parse::limit, value_name = "N")]
+    pub requests_per_second: Option<parse::Limit>,
+    /// Maximum request and response bytes per second on each server, such as 10MiB, or `none`
+    #[arg(long, value_parser = parse::limit_of_bytes, value_name = "BYTES")]
+    pub bytes_per_second: Option<parse::Limit>,
+    /// Maximum concurrent connections to each server, or `none`
+    #[arg(long, value_parser = parse::limit, value_name = "N")]
+    pub connections: Option<parse::Limit>,
+}
+
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("rights").required(true))]
+pub struct CreateToken {
+    /// Name of the token: who or what uses it
+    pub name: String,
+    /// Permission to grant, such as 'read,write orders' or 'read customers/eu/'; may be repeated
+    #[arg(long, group = "rights", value_parser = parse::right, value_name = "RIGHT")]
+    pub allow: Vec<String>,
+    /// Grant all permissions
+    #[arg(long, group = "rights")]
+    pub admin: bool,
+    /// Create no secret: grant the permissions to the client certificate with this name
+    #[arg(long)]
+    pub certificate: bool,
+    /// How long the token is valid, such as 90d; default: until it is revoked
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    pub expires: Option<Duration>,
+    #[command(flatten)]
+    pub limits: TokenLimits,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla token create`.
+pub async fn create(context: &Context, args: &CreateToken) -> anyhow::Result<ChangedToken> {
+    let limits = v1::TokenLimits {
+        requests_per_second: args.limits.requests_per_second.map_or(0, number),
+        bytes_per_second: args.limits.bytes_per_second.map_or(0, number),
+        connections: args.limits.connections.map_or(0, number),
+    };
+    let request = v1::CreateTokenRequest {
+        name: args.name.clone(),
+        rights: if args.admin { vec!["admin".to_owned()] } else { args.allow.clone() },
+        ttl_ms: args.expires.map_or(0, whole_ms),
+        certificate: args.certificate,
+        limits: Some(limits),
+    };
+    let created = context.admin().create_token_as(request).await?;
+    let secret = (!args.certificate).then_some(created.secret);
+    Ok(ChangedToken::new(created.token, secret, created.unconfirmed_server_ids))
+}
+
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("changed_limits")
+    .required(true)
+    .multiple(true)
+    .args(["requests_per_second", "bytes_per_second", "connections"]))]
+pub struct LimitToken {
+    /// Name of the token
+    pub name: String,
+    #[command(flatten)]
+    pub limits: TokenLimits,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla token limit`.
+pub async fn limit(context: &Context, args: &LimitToken) -> anyhow::Result<ChangedToken> {
+    let request = v1::LimitTokenRequest {
+        name: args.name.clone(),
+        requests_per_second: args.limits.requests_per_second.map(number),
+        bytes_per_second: args.limits.bytes_per_second.map(number),
+        connections: args.limits.connections.map(number),
+    };
+    let limited = context.admin().limit_token(request).await?;
+    Ok(ChangedToken::new(limited.token, None, limited.unconfirmed_server_ids))
+}
+
+/// A limit as masters know it: 0 for none.
+fn number(limit: Limit) -> u64 {
+    limit.0.unwrap_or(0)
+}
+
+#[derive(Args, Debug)]
+pub struct RotateToken {
+    /// Name of the token
+    pub name: String,
+    /// Grace period in which the old secret is still accepted; 0s: none
+    #[arg(long, default_value = "1h", value_parser = parse::age, value_name = "DURATION")]
+    pub keep: Duration,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla token rotate`.
+pub async fn rotate(context: &Context, args: &RotateToken) -> anyhow::Result<ChangedToken> {
+    let rotated = context.admin().rotate_token(&args.name, args.keep).await?;
+    Ok(ChangedToken::new(rotated.token, Some(rotated.secret), rotated.unconfirmed_server_ids))
+}
+
+/// An access token, without its secret. A limit is null if there is none.
+#[derive(Serialize, JsonSchema)]
+pub struct Token {
+    id: u64,
+    pub name: String,
+    pub rights: Vec<String>,
+    created: String,
+    expires: Option<String>,
+    /// Whether it belongs to a client certificate, and so has no secret.
+    certificate: bool,
+    /// The end of the grace period after a rotation.
+    former_secret_until: Option<String>,
+    requests_per_second: Option<u64>,
+    bytes_per_second: Option<u64>,
+    connections: Option<u64>,
+}
+
+impl From<v1::AccessToken> for Token {
+    fn from(token: v1::AccessToken) -> Self {
+        let limits = token.limits.unwrap_or_default();
+        Self {
+            id: token.id,
+            name: token.name,
+            rights: token.rights,
+            created: time_text(token.created_ms),
+            expires: nonzero(token.expires_ms).map(time_text),
+            certificate: token.certificate,
+            former_secret_until: nonzero(token.former_until_ms).map(time_text),
+            requests_per_second: nonzero(limits.requests_per_second),
+            bytes_per_second: nonzero(limits.bytes_per_second),
+            connections: nonzero(limits.connections),
+        }
+    }
+}
+
+/// An access token after a change.
+#[derive(Serialize, JsonSchema)]
+pub struct ChangedToken {
+    #[serde(flatten)]
+    pub token: Token,
+    /// The new secret after a creation or rotation. No later answer has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+    /// The servers that have not confirmed the change yet.
+    pub unconfirmed_servers: Vec<u64>,
+}
+
+impl ChangedToken {
+    fn new(token: Option<v1::AccessToken>, secret: Option<String>, unconfirmed_servers: Vec<u64>) -> Self {
+        Self { token: token.unwrap_or_default().into(), secret, unconfirmed_servers }
+    }
+}
