@@ -18,7 +18,7 @@ use crate::operations::{Handler, ROUTES, Route, Target};
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
 use ebla_client::Client;
 use hyper::upgrade::OnUpgrade;
@@ -60,15 +60,7 @@ pub async fn answer(
     let mut response = match site.origins().judge(request.headers()) {
         Err(trouble) => trouble.into_response(),
         Ok(None) => respond(site, address, request).await,
-        Ok(Some(page)) => {
-            let mut response = if request.method() == Method::OPTIONS {
-                (StatusCode::NO_CONTENT, origin::preflight()).into_response()
-            } else {
-                respond(site, address, request).await
-            };
-            origin::let_read(response.headers_mut(), page);
-            response
-        }
+        Ok(Some(_)) => origin::with_cors(request, |request| respond(site.clone(), address, request)).await,
     };
     guard(response.headers_mut());
     let status = response.status().as_str().to_owned();
@@ -164,6 +156,7 @@ mod tests {
     use crate::http::load::Places;
     use crate::http::origin::Origins;
     use crate::http::{Pages, Shared};
+    use axum::http::StatusCode;
     use tokio::sync::Semaphore;
 
     /// How a process answers whose role has not started yet.
