@@ -43,7 +43,7 @@ async fn status(global: &Global, args: BalancerStatus) -> anyhow::Result<()> {
     if out.is_table()
         && let Some(planned) = &status.planned
     {
-        note(&format!("the balancer would begin {} steps now:", planned.len()));
+        note(&format!("the balancer would start {} steps now:", planned.len()));
         out.list_whole(&PLANNED_COLUMNS, planned)?;
     }
     if out.is_table() {
@@ -58,6 +58,6 @@ async fn status(global: &Global, args: BalancerStatus) -> anyhow::Result<()> {
 }
 
 fn print(global: &Global, answer: &Paused) -> anyhow::Result<()> {
-    let line = if answer.paused { "the balancer is paused" } else { "the balancer runs again" };
+    let line = if answer.paused { "the balancer is paused" } else { "the balancer is running again" };
     output(global).one(answer, || line.to_owned())
 }

@@ -118,13 +118,13 @@ fn append_of(line: &[u8], topic: Option<&Bytes>, shape: Shape) -> Result<Option<
 fn read_line(line: &[u8]) -> Result<(Option<Bytes>, Message), String> {
     let object: Json = serde_json::from_slice(line).map_err(|error| format!("no JSON object: {error}"))?;
     if !object.is_object() {
-        return Err("no JSON object: each line holds one".to_owned());
+        return Err("not a JSON object: give one per line".to_owned());
     }
     let bytes = |field: &str| match &object[field] {
         Json::Null => Ok(None),
         _ => match read_bytes(&object, field) {
             Some(bytes) => Ok(Some(Bytes::from(bytes))),
-            None => Err(format!("the field {field:?} is no text as `ebla export` prints it")),
+            None => Err(format!("the field {field:?} is not a string as `ebla export` prints it")),
         },
     };
     let value = bytes("value")?.ok_or("there is no field \"value\"")?;

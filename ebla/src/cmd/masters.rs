@@ -30,13 +30,13 @@ pub async fn run(global: &Global, command: Masters) -> anyhow::Result<ExitCode> 
             let client = connect(global, args.patience.of_an_answer()).await?;
             let id = client.admin().add_master(&args.address, 0).await?;
             let masters = settle(&client, args.patience).await?;
-            tell(&mut out, &masters, id, "has a vote now")?;
+            tell(&mut out, &masters, id, "is a voting member now")?;
         }
         Masters::Replace(args) => {
             let client = connect(global, args.patience.of_an_answer()).await?;
             let id = client.admin().add_master(&args.with, args.id).await?;
             let masters = settle(&client, args.patience).await?;
-            let done = format!("has taken the place of master {}", args.id);
+            let done = format!("has replaced master {}", args.id);
             tell(&mut out, &masters, id, &done)?;
         }
         Masters::Remove(args) => {
@@ -44,7 +44,9 @@ pub async fn run(global: &Global, command: Masters) -> anyhow::Result<ExitCode> 
             client.admin().remove_master(args.id).await?;
             settle(&client, args.patience).await?;
             let id = args.id;
-            out.one(&json!({ "id": id }), || format!("master {id} has no vote any more: its process ends"))?;
+            out.one(&json!({ "id": id }), || {
+                format!("master {id} is no longer a voting member: its process exits")
+            })?;
         }
         Masters::Rebuild(args) => rebuild::run(global, args).await?,
     }
@@ -97,7 +99,8 @@ fn tell(out: &mut Output, masters: &[v1::MasterSummary], id: u64, done: &str) ->
     match masters.iter().find(is_it) {
         Some(master) => out.one(&Master::from(master), || format!("master {id} {done}")),
         None => {
-            let hint = format!("master {id} was given up before it had a vote: see `ebla masters list`");
+            let hint =
+                format!("master {id} was removed before it became a voting member: see `ebla masters list`");
             Err(Failure::refused(hint).into())
         }
     }

@@ -80,7 +80,7 @@ async fn act(
     let summary = server::set_duty(&client, &args.server, duty).await?;
     let id = summary.server.as_ref().map_or(0, |server| server.id);
     let continues = format!(
-        "the cluster continues its work at server {id}: run the command again, or follow `ebla server list` and \
+        "the cluster keeps working on server {id}: run the command again, or follow `ebla server list` and \
          `ebla job list`"
     );
     let work = look_until(&client, id, args.patience, duty, summary, is_done);

@@ -68,7 +68,7 @@ async fn create(global: &Global, args: CreateTable, out: &mut Output) -> anyhow:
         table.id,
         copies(replicas),
         if table.shape == "crdt" {
-            "each takes reads and writes by itself".to_owned()
+            "each serves reads and writes independently".to_owned()
         } else {
             tolerates(described.failures_tolerated)
         }
@@ -158,7 +158,7 @@ fn settings_line(args: &SetTable, table: &table::Table) -> String {
     if args.place.keep_lane.is_some() {
         line.push_str(&match table.keep_lane_bytes {
             Some(bytes) => format!(", it keeps up to {bytes} bytes of messages in each lane"),
-            None => ", its lanes have no limit of bytes".to_owned(),
+            None => ", its lanes have no size limit".to_owned(),
         });
     }
     if args.place.leader_zone.is_some() {
@@ -173,7 +173,7 @@ fn settings_line(args: &SetTable, table: &table::Table) -> String {
 async fn rotate_key(global: &Global, args: TableName, out: &mut Output) -> anyhow::Result<()> {
     let admin = connect(global, args.wait).await?.admin();
     let key = admin.change_table_key(&args.name, v1::KeyAction::Rotate).await?.key.unwrap_or_default();
-    let line = format!("key {} seals what is written to table {:?} from now on", key.number, args.name);
+    let line = format!("key {} encrypts new writes to table {:?}", key.number, args.name);
     out.one(&json!({ "name": args.name, "key": TableKey::from(key) }), || line)
 }
 

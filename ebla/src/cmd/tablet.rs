@@ -47,7 +47,7 @@ async fn describe(global: &Global, args: TabletId) -> anyhow::Result<tablet::Tab
     match tablet::describe(&context, &args).await {
         Err(error) if error.downcast_ref().is_some_and(ebla_client::Error::is_retryable) => {
             let Ok(tablet) = context.client.tablet_at_copies(args.id).await else { return Err(error) };
-            note(&format!("{error}\nthis is what the tablet servers that answer know"));
+            note(&format!("{error}\nshowing what the reachable tablet servers report"));
             Ok(tablet::Tablet::new(context.notation, tablet))
         }
         answer => answer,

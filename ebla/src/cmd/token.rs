@@ -99,7 +99,7 @@ fn print_secret(out: &mut Output, changed: &ChangedToken) -> anyhow::Result<()> 
 
 fn note_open(servers: &[u64]) {
     if !servers.is_empty() {
-        note(&format!("servers {} know it as soon as they reach the masters", ids(servers)));
+        note(&format!("servers {} learn of the change when they reach the masters", ids(servers)));
     }
 }
 

@@ -45,11 +45,11 @@ fn next_step(version: u32, members: &[v1::Member]) -> String {
         members.iter().filter(|member| !member.connected).map(|member| member.address.as_str()).collect();
     match known {
         None => format!(
-            "the cluster works with version {version}; a master of release 0.1.0 leads and tells no more"
+            "the cluster works with version {version}; a master of release 0.1.0 is the leader and reports no details"
         ),
         Some(known) if known > version && offline.is_empty() => format!(
             "the cluster works with version {version}, and all members know version {known}: run \
-             `ebla upgrade finalize` when the release before need not return"
+             `ebla upgrade finalize` when you no longer need to roll back"
         ),
         Some(known) if known > version => format!(
             "the cluster works with version {version}. The masters cannot reach {}, where an older release \

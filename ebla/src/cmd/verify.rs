@@ -23,7 +23,7 @@ pub async fn run(global: &Global, args: VerifyTablet, out: &mut Output) -> anyho
     let comparing = compare(&client, request);
     let verified = match args.timeout {
         Some(limit) => tokio::time::timeout(limit, comparing).await.unwrap_or_else(|_| {
-            let hint = format!("the comparison was not done within {limit:?}, and ended: give it more time");
+            let hint = format!("the comparison timed out after {limit:?}: give a longer --timeout");
             Err(Failure::timed_out(hint).into())
         })?,
         None => comparing.await?,

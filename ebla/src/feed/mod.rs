@@ -54,7 +54,7 @@ impl Feed {
             Shape::Series { .. } => {
                 let Watch { key, from, to, prefix, since } = std::mem::take(watch);
                 if !from.is_empty() || !to.is_empty() || since == Since::Snapshot {
-                    let hint = "a watch of series takes no from, to and snapshot: choose series with a prefix, \
+                    let hint = "a watch of series does not accept from, to or snapshot: choose series with a prefix, \
                                 and see what is there with `ebla series query`";
                     return Err(Failure::usage(hint));
                 }

@@ -51,8 +51,9 @@ pub async fn open_watch(
     let topic = watch.key.clone().filter(|_| watch.from.is_empty() && watch.to.is_empty());
     let feed = Feed::of(client.shape(table).await?, &mut watch)?;
     if !matches!(feed, Some(Feed::Log)) {
-        let hint =
-            format!("table {table:?} is no log, so it has no offsets: give a time, or the token of an event");
+        let hint = format!(
+            "table {table:?} is not a log, so it has no offsets: give a time, or the token of an event"
+        );
         return Err(Failure::usage(hint).into());
     }
     // A key that is left stands beside a prefix, which the watch refuses.

@@ -57,7 +57,7 @@ fn batch(operations: Vec<(Option<Condition>, Action)>) -> Batch {
 
 fn read(text: &[u8]) -> Result<Vec<(Option<Condition>, Action)>, String> {
     let wanted: Vec<Wanted> = serde_json::from_slice(text)
-        .map_err(|error| format!("the body is no array of operations: {error}; see docs/http.md"))?;
+        .map_err(|error| format!("the body is not an array of operations: {error}; see docs/http.md"))?;
     let read = |(at, wanted): (usize, Wanted)| wanted.read().map_err(|why| format!("operation {at}: {why}"));
     wanted.into_iter().enumerate().map(read).collect()
 }
@@ -90,7 +90,7 @@ fn condition(wanted: Option<If>, escaped: bool) -> Result<Option<Condition>, Str
     Ok(match wanted {
         None => None,
         Some(If::Absent(true)) => Some(Condition::Absent),
-        Some(If::Absent(false)) => return Err("`absent` is true, or left out".to_owned()),
+        Some(If::Absent(false)) => return Err("`absent` must be true or omitted".to_owned()),
         Some(If::Ts(ts)) => Some(Condition::TsIs(Hlc(parse::version_ts(&ts)?))),
         Some(If::Value(value)) => Some(Condition::ValueIs(bytes(value, escaped)?)),
     })

@@ -335,7 +335,7 @@ impl Work {
                 }
                 Err((why, id)) => refused(why, id),
             },
-            Heard::Binary => refused("a message is no text: send JSON as text".to_owned(), None),
+            Heard::Binary => refused("a message is not a text frame: send JSON as text".to_owned(), None),
             Heard::Ping(payload) => pong(&payload),
             Heard::Pong => return,
             Heard::Close(code) => {
@@ -349,7 +349,8 @@ impl Work {
     /// Passes an acknowledgement or a rejection on to the cluster.
     fn answer(&mut self, sent: Sent) -> Result<(), Trouble> {
         let (Sent::Ack { lane, offset, delivery, .. } | Sent::Reject { lane, offset, delivery, .. }) = &sent;
-        let malformed = || Trouble::bad_request(format!("{offset:?} is no offset: repeat that of a message"));
+        let malformed =
+            || Trouble::bad_request(format!("{offset:?} is not an offset: use the offset of a message"));
         let (lane, offset, delivery) = (*lane, Offset::parse(offset).ok_or_else(malformed)?, *delivery);
         let (named, place) =
             (Named { lane, offset, delivery }, json!({ "lane": lane, "offset": offset.to_string() }));
@@ -382,7 +383,8 @@ impl Work {
 
 /// Reads what a client says. If that is no request, tells why, and its `id`.
 fn read(text: &str) -> Result<Sent, (String, Option<Value>)> {
-    let why = |error: serde_json::Error| format!("a message is no request: {error}; see docs/logs.md");
+    let why =
+        |error: serde_json::Error| format!("a message is not a valid request: {error}; see docs/logs.md");
     serde_json::from_str(text).map_err(|error| (why(error), id_of(text)))
 }
 

@@ -42,9 +42,7 @@ impl Parameters {
     /// When it is not UTF-8.
     pub fn next_text(&mut self) -> Result<String, Trouble> {
         let text = String::from_utf8(self.next_bytes().into());
-        text.map_err(|_| {
-            Trouble::bad_request("a name in the address is not UTF-8: only keys may be any bytes")
-        })
+        text.map_err(|_| Trouble::bad_request("a name in the path is not UTF-8: only keys may be any bytes"))
     }
 }
 
@@ -69,7 +67,7 @@ pub fn find(method: &str, path: &str) -> Result<(&'static Route, Parameters), Tr
         allowed.push("HEAD");
     }
     let allowed = allowed.join(", ");
-    let hint = format!("{path} does not take {method}: use {allowed}");
+    let hint = format!("{path} does not allow {method}: use {allowed}");
     let allowed = HeaderValue::try_from(allowed).unwrap_or_else(|_| HeaderValue::from_static(""));
     let refused = Trouble::new(StatusCode::METHOD_NOT_ALLOWED, Reason::BadRequest, hint);
     Err(refused.with_header(ALLOW, allowed))
@@ -78,7 +76,7 @@ pub fn find(method: &str, path: &str) -> Result<(&'static Route, Parameters), Tr
 fn read(found: &[(&'static str, &str)]) -> Result<Parameters, Trouble> {
     let bytes: Option<Vec<_>> =
         found.iter().map(|(name, text)| Some((*name, decode(text)?.into()))).collect();
-    let hint = "a `%` in the address begins no byte: write it as %25";
+    let hint = "the path has an invalid percent-encoding: write `%` as %25";
     bytes.map(|bytes| Parameters(bytes.into_iter())).ok_or_else(|| Trouble::bad_request(hint))
 }
 

@@ -80,7 +80,7 @@ fn resumed(last: &HeaderValue) -> Result<WatchSince, Trouble> {
         return Ok(WatchSince::Offset(offset));
     }
     last.parse().map(|token| WatchSince::Other(Begin::Token(token))).map_err(|error: MalformedWatchToken| {
-        Trouble::bad_request(format!("the last event id is none of this watch: {error}"))
+        Trouble::bad_request(format!("Last-Event-ID is not a token of this watch: {error}"))
     })
 }
 

@@ -61,7 +61,9 @@ pub async fn run(route: &Route, operation: &operations::Call, mut call: Call, bo
 fn read(command: &Command, in_url: Vec<(&str, Given)>, body: &[u8]) -> Result<ArgMatches, String> {
     let mut in_body: Map<String, Value> = match body {
         [] => Map::new(),
-        _ => serde_json::from_slice(body).map_err(|error| format!("the body is no JSON object: {error}"))?,
+        _ => {
+            serde_json::from_slice(body).map_err(|error| format!("the body is not a JSON object: {error}"))?
+        }
     };
     let escaped = match in_body.remove("escaped") {
         None | Some(Value::Bool(false)) => false,
@@ -73,7 +75,7 @@ fn read(command: &Command, in_url: Vec<(&str, Given)>, body: &[u8]) -> Result<Ar
         let name = field_name(arg);
         let values = match (in_url.iter().find(|(known, _)| *known == name), in_body.remove(&name)) {
             (Some(_), Some(_)) => {
-                return Err(format!("the field {name:?} stands in the address: leave it out of the body"));
+                return Err(format!("the field {name:?} is already in the URL: leave it out of the body"));
             }
             (Some((_, given)), None) => vec![given.clone()],
             (None, Some(value)) => values(&name, value, escaped)?,
@@ -111,7 +113,7 @@ fn values(name: &str, value: Value, escaped: bool) -> Result<Vec<Given>, String>
 }
 
 fn wrong_type(name: &str) -> String {
-    format!("the field {name:?}: give a text or a number")
+    format!("the field {name:?}: give a string or a number")
 }
 
 /// The error of the command line in one line, without its usage.

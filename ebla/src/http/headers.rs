@@ -122,7 +122,7 @@ fn refuse_conditions(method: &Method, headers: &HeaderMap) -> Result<(), Trouble
     }
     let Some(name) = names.into_iter().find(|name| headers.contains_key(name)) else { return Ok(()) };
     let hint = format!(
-        "this address has no version to compare with {name}, and nothing was changed: leave the header out; \
+        "this resource has no version to compare with {name}, and nothing was changed: leave the header out; \
          in a batch, give an operation the field \"if\""
     );
     Err(Trouble::new(StatusCode::PRECONDITION_FAILED, Reason::ConditionFailed, hint))

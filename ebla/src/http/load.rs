@@ -48,7 +48,7 @@ impl Places {
         let place = Arc::clone(&self.free).try_acquire_owned();
         self.is_wanted.store(place.is_err(), Ordering::Relaxed);
         place.map_err(|_| {
-            let hint = "this server loads as many files as it can: try again, or use another one";
+            let hint = "this server is at its limit of concurrent loads: try again, or use another one";
             Trouble::new(StatusCode::SERVICE_UNAVAILABLE, Reason::Overloaded, hint)
         })
     }
@@ -100,14 +100,14 @@ fn args(call: &mut Call) -> Result<Load, Trouble> {
     // These fields speak of CSV.
     let is_csv = args.separator.is_some() || args.header_row.is_some() || args.short_rows;
     if args.format.is_none() && !is_csv {
-        let hint = format!("a body has no name that says what it holds: {FORMATS}, such as ?format=csv");
+        let hint = format!("cannot detect the format of the body: {FORMATS}, such as ?format=csv");
         return Err(Trouble::bad_request(hint));
     }
     Ok(args)
 }
 
 fn args_of(table: String, query: &mut Query) -> Result<Load, Trouble> {
-    let number = |text: &str| text.parse().map_err(|_| "give a number of a line, or 0".to_owned());
+    let number = |text: &str| text.parse().map_err(|_| "give a line number, or 0".to_owned());
     let format = |text: &str| LoadFormat::from_str(text, false).map_err(|_| FORMATS.to_owned());
     Ok(Load {
         table,
@@ -164,7 +164,7 @@ async fn pass_on(body: Body, file: mpsc::Sender<io::Result<Bytes>>, must_yield: 
         let is_slow = pace.is_slow(began.elapsed(), bytes);
         let chunk = match next {
             Ok(Some(Ok(_))) if is_slow && must_yield() => {
-                let hint = "the body comes too slowly while others wait for a place: send it faster";
+                let hint = "the upload is too slow while other loads are waiting: send it faster";
                 Err(io::Error::new(ErrorKind::TimedOut, hint))
             }
             Ok(Some(Ok(chunk))) if chunk.is_empty() => continue,

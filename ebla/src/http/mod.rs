@@ -189,7 +189,7 @@ impl Site {
     /// # Errors
     /// 503 when all are taken.
     fn place_for_stream(&self) -> Result<OwnedSemaphorePermit, Trouble> {
-        let hint = "too many scans and events are open at this server: close some, or use another one";
+        let hint = "too many scans and watches are open on this server: close some, or use another one";
         let full = |_| Trouble::new(StatusCode::SERVICE_UNAVAILABLE, Reason::Overloaded, hint);
         Arc::clone(&self.0.streams).try_acquire_owned().map_err(full)
     }

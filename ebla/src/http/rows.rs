@@ -68,7 +68,7 @@ pub async fn add(returns: Returns<Added>, mut call: Call, body: Body) -> Answer 
     call.query.end()?;
     let body = call.site.bodies().take(body, DELTA_BODY_BYTES_MAX).await?;
     let delta = std::str::from_utf8(&body.bytes).ok().and_then(|text| text.trim().parse().ok());
-    let hint = "the body is no signed 64-bit number: send what to add, such as 5 or -1";
+    let hint = "the body is not a signed 64-bit integer: send what to add, such as 5 or -1";
     let delta = delta.ok_or_else(|| Trouble::bad_request(hint))?;
     let action = Action::Add { key: key.clone(), delta };
     let committed = committed(call.write_row(&table, &key, action, ack, &body.bytes).await?)?;

@@ -377,7 +377,7 @@ fn unzipped(body: &mut Taken, capacity: &Capacity) -> Result<Vec<u8>, Trouble> {
     let mut gzip = MultiGzDecoder::new(&packed[..]);
     loop {
         let read = gzip.by_ref().take(UNPACKED_AT_ONCE).read_to_end(&mut text);
-        if read.map_err(|error| Trouble::bad_request(format!("the body is no gzip: {error}")))? == 0 {
+        if read.map_err(|error| Trouble::bad_request(format!("the body is not valid gzip: {error}")))? == 0 {
             return Ok(text);
         }
         if text.len() > POINTS_BYTES_MAX {

@@ -96,7 +96,7 @@ pub fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error
     let number = Number::deserialize(deserializer)?;
     let shown = number.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < EXACT);
     let whole = number.as_i64().or_else(|| shown.map(|number| number as i64));
-    whole.ok_or_else(|| D::Error::custom(format!("{number} is no signed 64-bit number")))
+    whole.ok_or_else(|| D::Error::custom(format!("{number} is not a signed 64-bit integer")))
 }
 
 /// A precondition on the row.

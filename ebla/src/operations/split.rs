@@ -111,12 +111,12 @@ fn no_cut(id: u64, found: &v1::SuggestSplitResponse, out: &Notation) -> Option<S
     match found.finding() {
         v1::SplitFinding::Cut => None,
         v1::SplitFinding::HotKey => Some(format!(
-            "the key {} has {} % of the requests of tablet {id}, so no split would halve them: spread them over more keys",
+            "the key {} has {} % of the requests of tablet {id}, so no split would balance the load: spread them over more keys",
             out.text(&found.hot_key),
             found.hot_key_percent
         )),
         v1::SplitFinding::Wandering => Some(format!(
-            "the requests of tablet {id} move along its keys, so no split would halve future ones: give --at KEY"
+            "the load of tablet {id} moves across its keys, so no split would balance it: give --at KEY"
         )),
         v1::SplitFinding::TooFewSamples | v1::SplitFinding::TooFewRows | v1::SplitFinding::Unspecified => {
             Some(format!(

@@ -189,7 +189,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
                 }
             }
             Heard::Binary => {
-                let hint = "a message is no text: send JSON as text, with `escaped` for other bytes";
+                let hint = "a message is not a text frame: send JSON as text, with `escaped` for other bytes";
                 self.mailbox.put(told::error(&Trouble::bad_request(hint), None));
             }
             Heard::Ping(payload) => self.mailbox.put(pong(&payload)),

@@ -60,7 +60,9 @@ pub enum Wanted {
 /// Reads a message: what is asked for, and the `id` that comes back with the answer.
 pub fn read(text: &str) -> (Option<Value>, Result<Wanted, String>) {
     match serde_json::from_str(text) {
-        Err(error) => (id_of(text), Err(format!("a message is no request: {error}; see docs/http.md"))),
+        Err(error) => {
+            (id_of(text), Err(format!("a message is not a valid request: {error}; see docs/http.md")))
+        }
         Ok(Sent::Join { rooms, id, escaped }) => (id, names(rooms, escaped).map(Wanted::Join)),
         Ok(Sent::Leave { rooms, id, escaped }) => (id, names(rooms, escaped).map(Wanted::Leave)),
         Ok(Sent::Publish { room, message, id, escaped }) => {

@@ -46,7 +46,7 @@ impl Handshake {
         if let (Some(key), Some(upgrade)) = (key(&call.headers), call.upgrade.take()) {
             return Ok(Self { proof: proof(key), upgrade });
         }
-        let hint = "this address takes WebSockets: open it with `new WebSocket(...)`";
+        let hint = "this route requires a WebSocket: open it with `new WebSocket(...)`";
         let refused = Trouble::new(StatusCode::UPGRADE_REQUIRED, Reason::BadRequest, hint);
         let refused = refused.with_header(UPGRADE, HeaderValue::from_static("websocket"));
         Err(refused.with_header(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13")))
