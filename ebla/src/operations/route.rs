@@ -335,9 +335,9 @@ impl Route {
         self
     }
 
-    /// Serves it without a token.
+    /// Serves it without a token. It looks nothing up, so it never answers 404.
     pub fn public(self) -> Self {
-        Self { is_public: true, ..self }
+        Self { is_public: true, errors: Vec::new(), ..self }
     }
 
     /// Keeps its answer out of caches.

@@ -133,6 +133,7 @@ impl SeriesName {
 /// A point, or aggregates if the query has `step` or `show`.
 #[derive(Serialize, JsonSchema)]
 #[serde(untagged)]
+#[schemars(extend("type" = "object"))]
 pub enum Sample {
     Point(Point),
     Aggregates(Aggregates),

@@ -21,7 +21,8 @@ pub fn routes() -> Vec<Route> {
             .about("operations", "Create an access token, as `ebla token create`")
             .secret(),
         Route::call("GET /v1/tokens/{name}", "describeToken", describe)
-            .about("operations", "Describe an access token, as `ebla token describe`"),
+            .about("operations", "Describe an access token, as `ebla token describe`")
+            .errors(&[409]),
         Route::call("DELETE /v1/tokens/{name}", "revokeToken", revoke)
             .about("operations", "Revoke an access token, as `ebla token revoke`"),
         Route::call("POST /v1/tokens/{name}:limit", "limitToken", limit)
