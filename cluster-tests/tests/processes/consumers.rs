@@ -413,7 +413,8 @@ fn events_continue_behind_an_offset() -> Result<()> {
     let watching = shop.cli.spawn(&["watch", "q", "t", "--since", &offsets[2], "-o", "jsonl"])?;
     watching.wait_until(|lines| lines.first().is_some_and(|line| line["value"] == "live"))?;
     let _ = shop.cli.run(&["table", "create", "rows"]).expect(exit::OK);
-    let _ = shop.cli.run(&["watch", "rows", "--since", &offsets[0]]).expect(exit::USAGE).saying(&["no log"]);
+    let _ =
+        shop.cli.run(&["watch", "rows", "--since", &offsets[0]]).expect(exit::USAGE).saying(&["not a log"]);
     Ok(())
 }
 

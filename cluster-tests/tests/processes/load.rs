@@ -165,7 +165,7 @@ fn watch_others(cli: &Cli) -> Result<()> {
     ensure!(why(cli, only).contains("the key \\\"000700\\\" has"), "{}", why(cli, only));
     let id = only["id"].to_string();
     let split = ["tablet", "split", &id, "--parts", "2", "--by-load"];
-    let _ = cli.run(&split).expect(exit::FAILED).saying(&["000700", "no split would halve"]);
+    let _ = cli.run(&split).expect(exit::FAILED).saying(&["000700", "no split would balance"]);
     let top = cli.json(&["top", "--interval", "1s"]);
     let keys = top["keys"].as_array().context("keys are listed")?;
     let one = keys.iter().find(|key| key["key"] == "000700").context("the hot key is shown")?;

@@ -116,7 +116,7 @@ fn append_of(line: &[u8], topic: Option<&Bytes>, shape: Shape) -> Result<Option<
 
 /// The topic that a line names, if it does, and its message.
 fn read_line(line: &[u8]) -> Result<(Option<Bytes>, Message), String> {
-    let object: Json = serde_json::from_slice(line).map_err(|error| format!("no JSON object: {error}"))?;
+    let object: Json = serde_json::from_slice(line).map_err(|error| format!("not a JSON object: {error}"))?;
     if !object.is_object() {
         return Err("not a JSON object: give one per line".to_owned());
     }
@@ -167,7 +167,7 @@ mod tests {
             ("order 12", "JSON"),
             (r#"{"key":"a"}"#, "value"),
             (r#"{"value":1}"#, "value"),
-            (r#"[{"value":"a"}]"#, "each line"),
+            (r#"[{"value":"a"}]"#, "one per line"),
         ] {
             assert!(read_line(line.as_bytes()).unwrap_err().contains(hint), "{line}");
         }

@@ -16,6 +16,7 @@ use clap::{ArgMatches, Command};
 use serde_json::{Map, Value};
 use std::error::Error as _;
 use std::ffi::OsString;
+use std::num::ParseIntError;
 use std::os::unix::ffi::OsStringExt as _;
 
 /// The caller's name in the cluster's records.
@@ -127,9 +128,14 @@ fn told(error: &clap::Error) -> String {
             missing.join(" and ")
         );
     }
+    if error.kind() == ErrorKind::InvalidUtf8 {
+        return "a name is not UTF-8: only keys, topics and groups may be any bytes".to_owned();
+    }
     if let (Some(cause), Some(ContextValue::String(usage))) =
         (error.source(), error.get(ContextKind::InvalidArg))
     {
+        let cause =
+            if cause.is::<ParseIntError>() { "give a whole number".to_owned() } else { cause.to_string() };
         return format!("the field {}: {cause}", fields_of(usage));
     }
     let text = error.to_string();
@@ -204,7 +210,7 @@ mod tests {
         for (body, hint) in [
             ("[]", "object"),
             ("{}", r#""at" or "parts""#),
-            (r#"{"id":8,"parts":2}"#, "address"),
+            (r#"{"id":8,"parts":2}"#, "URL"),
             (r#"{"parts":2,"by_lod":true}"#, "by_lod"),
             (r#"{"parts":2,"timeout":"1s"}"#, "timeout"),
             (r#"{"parts":65}"#, "65"),

@@ -108,8 +108,8 @@ mod tests {
     #[test]
     fn what_is_no_request_is_named() {
         for (text, hint) in [
-            ("hello", "no request"),
-            ("[]", "no request"),
+            ("hello", "not a valid request"),
+            ("[]", "not a valid request"),
             (r#"{"type":"shout","room":"a"}"#, "shout"),
             (r#"{"type":"join","rooms":["a"],"rom":1}"#, "rom"),
             (r#"{"type":"publish","room":"a"}"#, "message"),
