@@ -19,7 +19,7 @@ use super::limits::{CHUNK_BYTES, EVENTS_RETRY_MS, EVENTS_SILENCE};
 use super::query::Query;
 use super::trouble::Trouble;
 use crate::cli::WatchSince;
-use crate::cmd::{Feed, FeedEvent, FeedEvents, News, open_watch};
+use crate::feed::{Feed, FeedEvent, FeedEvents, News, open_watch};
 use crate::output::Notation;
 use crate::parse::Begin;
 use axum::body::Body;
@@ -80,7 +80,7 @@ fn resumed(last: &HeaderValue) -> Result<WatchSince, Trouble> {
         return Ok(WatchSince::Offset(offset));
     }
     last.parse().map(|token| WatchSince::Other(Begin::Token(token))).map_err(|error: MalformedWatchToken| {
-        Trouble::bad_request(format!("the last event id is none of this watch: {error}"))
+        Trouble::bad_request(format!("Last-Event-ID is not a token of this watch: {error}"))
     })
 }
 

@@ -141,9 +141,6 @@ pub const READ_NAME_FACTOR: usize = 4;
 /// Series that are read at once for it.
 pub const READS_AT_ONCE: usize = 16;
 
-/// Rows of the busiest tablets and keys when a request does not say it.
-pub const HEAT_ROWS_DEFAULT: u32 = 20;
-
 /// Ranges of keys in the map of a day: as many as people can tell from each other on a screen.
 pub const HEAT_MAP_ROWS_MAX: usize = 96;
 

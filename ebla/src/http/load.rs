@@ -1,18 +1,16 @@
 //! A file as the body of a request, in every format that `ebla load` takes. It is never in memory as a whole.
 
-use super::answers::Answer;
 use super::api::Call;
 use super::body::{kind_of, status_of};
 use super::limits::{BODY_CHUNKS_AHEAD, BODY_TIMEOUT, LOAD_BYTES_MIN, LOADS_MAX};
 use super::query::Query;
 use super::trouble::Trouble;
 use crate::cli::{Ack, Load, LoadFormat, Wait};
-use crate::cmd::load_body;
+use crate::load::load_body;
+use crate::operations::load::LoadReport;
 use crate::parse;
-use axum::Json;
 use axum::body::Body;
 use axum::http::StatusCode;
-use axum::response::IntoResponse as _;
 use bytes::{Buf as _, Bytes};
 use clap::ValueEnum as _;
 use ebla_client::Reason;
@@ -50,7 +48,7 @@ impl Places {
         let place = Arc::clone(&self.free).try_acquire_owned();
         self.is_wanted.store(place.is_err(), Ordering::Relaxed);
         place.map_err(|_| {
-            let hint = "this server loads as many files as it can: try again, or use another one";
+            let hint = "this server is at its limit of concurrent loads: try again, or use another one";
             Trouble::new(StatusCode::SERVICE_UNAVAILABLE, Reason::Overloaded, hint)
         })
     }
@@ -62,7 +60,7 @@ impl Places {
 }
 
 /// `ebla load`.
-pub async fn load(mut call: Call, body: Body) -> Answer {
+pub async fn load(mut call: Call, body: Body) -> Result<LoadReport, Trouble> {
     let args = args(&mut call)?;
     call.query.end()?;
     let _place = call.site.loads().take()?;
@@ -72,16 +70,18 @@ pub async fn load(mut call: Call, body: Body) -> Answer {
     // The body comes while its first rows are written.
     let passing = pass_on(body, sender, || call.site.loads().must_yield());
     let (loaded, ()) = tokio::join!(load_body(client, args, Box::new(file)), passing);
-    let (account, rejected, result) = loaded.map_err(trouble_of)?;
+    let (report, result) = loaded.map_err(trouble_of)?;
+    let rejected = report.rejected;
     let trouble = match result {
-        Ok(()) if rejected == 0 => return Ok(Json(account).into_response()),
+        Ok(()) if rejected == 0 => return Ok(report),
         Ok(()) => {
             let hint = format!("{rejected} lines were rejected, all others are loaded: see `messages`");
             Trouble::new(StatusCode::UNPROCESSABLE_ENTITY, Reason::BadRequest, hint)
         }
         Err(error) => trouble_of(error),
     };
-    let fields = account.as_object().into_iter().flatten();
+    let report = serde_json::json!(report);
+    let fields = report.as_object().into_iter().flatten();
     Err(fields.fold(trouble, |trouble, (name, value)| trouble.with_field(name, value.clone())))
 }
 
@@ -100,14 +100,14 @@ fn args(call: &mut Call) -> Result<Load, Trouble> {
     // These fields speak of CSV.
     let is_csv = args.separator.is_some() || args.header_row.is_some() || args.short_rows;
     if args.format.is_none() && !is_csv {
-        let hint = format!("a body has no name that says what it holds: {FORMATS}, such as ?format=csv");
+        let hint = format!("cannot detect the format of the body: {FORMATS}, such as ?format=csv");
         return Err(Trouble::bad_request(hint));
     }
     Ok(args)
 }
 
 fn args_of(table: String, query: &mut Query) -> Result<Load, Trouble> {
-    let number = |text: &str| text.parse().map_err(|_| "give a number of a line, or 0".to_owned());
+    let number = |text: &str| text.parse().map_err(|_| "give a line number, or 0".to_owned());
     let format = |text: &str| LoadFormat::from_str(text, false).map_err(|_| FORMATS.to_owned());
     Ok(Load {
         table,
@@ -164,7 +164,7 @@ async fn pass_on(body: Body, file: mpsc::Sender<io::Result<Bytes>>, must_yield: 
         let is_slow = pace.is_slow(began.elapsed(), bytes);
         let chunk = match next {
             Ok(Some(Ok(_))) if is_slow && must_yield() => {
-                let hint = "the body comes too slowly while others wait for a place: send it faster";
+                let hint = "the upload is too slow while other loads are waiting: send it faster";
                 Err(io::Error::new(ErrorKind::TimedOut, hint))
             }
             Ok(Some(Ok(chunk))) if chunk.is_empty() => continue,

@@ -60,7 +60,9 @@ pub enum Wanted {
 /// Reads a message: what is asked for, and the `id` that comes back with the answer.
 pub fn read(text: &str) -> (Option<Value>, Result<Wanted, String>) {
     match serde_json::from_str(text) {
-        Err(error) => (id_of(text), Err(format!("a message is no request: {error}; see docs/http.md"))),
+        Err(error) => {
+            (id_of(text), Err(format!("a message is not a valid request: {error}; see docs/http.md")))
+        }
         Ok(Sent::Join { rooms, id, escaped }) => (id, names(rooms, escaped).map(Wanted::Join)),
         Ok(Sent::Leave { rooms, id, escaped }) => (id, names(rooms, escaped).map(Wanted::Leave)),
         Ok(Sent::Publish { room, message, id, escaped }) => {
@@ -106,8 +108,8 @@ mod tests {
     #[test]
     fn what_is_no_request_is_named() {
         for (text, hint) in [
-            ("hello", "no request"),
-            ("[]", "no request"),
+            ("hello", "not a valid request"),
+            ("[]", "not a valid request"),
             (r#"{"type":"shout","room":"a"}"#, "shout"),
             (r#"{"type":"join","rooms":["a"],"rom":1}"#, "rom"),
             (r#"{"type":"publish","room":"a"}"#, "message"),

@@ -3,10 +3,10 @@
 //! A watch reaches back for the retention of its table only, and a log keeps its messages for longer. So the
 //! stored messages of a topic are read as of one timestamp, and the watch begins there.
 
-use super::feed::{Feed, News};
-use super::timestamp;
+use super::{Feed, News};
 use crate::cli::WatchSince;
 use crate::exit::Failure;
+use crate::operations::rows::timestamp;
 use crate::parse::Begin;
 use bytes::Bytes;
 use ebla_client::{
@@ -51,8 +51,9 @@ pub async fn open_watch(
     let topic = watch.key.clone().filter(|_| watch.from.is_empty() && watch.to.is_empty());
     let feed = Feed::of(client.shape(table).await?, &mut watch)?;
     if !matches!(feed, Some(Feed::Log)) {
-        let hint =
-            format!("table {table:?} is no log, so it has no offsets: give a time, or the token of an event");
+        let hint = format!(
+            "table {table:?} is not a log, so it has no offsets: give a time, or the token of an event"
+        );
         return Err(Failure::usage(hint).into());
     }
     // A key that is left stands beside a prefix, which the watch refuses.
