@@ -9,7 +9,8 @@
 //! |---|---|
 //! | `cli.rs`, `cli/` | commands and flags |
 //! | `parse.rs` | arguments to values |
-//! | `cmd/` | a file for each command; `cmd/role.rs` and `cmd/dev.rs` run servers |
+//! | `cmd/` | a file for each command |
+//! | `roles/`, `signals.rs` | the commands that run servers; the signals that stop them |
 //! | `operations/` | arguments, route, call and answer of each operation; `cmd/` and `http/` build on it |
 //! | `load/`, `feed/` | files of rows; watches of logs and series. `cmd/` and `http/` share them |
 //! | `credential.rs` | the secret that this process shows to servers |
@@ -36,6 +37,8 @@ mod operations;
 mod output;
 mod parse;
 mod points;
+mod roles;
+mod signals;
 mod stderr;
 
 use anyhow::Context as _;

@@ -3,8 +3,6 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `role.rs` | `ebla master` and `ebla tabletserver` |
-//! | `dev_plan.rs`, `dev_protection.rs` | the roles of `ebla dev` and their ports; certificates and tokens |
 //! | `split.rs`, `merge.rs`, `moves.rs`, `verify.rs`, `recover.rs` | commands below `ebla tablet` |
 //! | `reconfigure.rs` | the job of `ebla table set` |
 //! | `declare_dead.rs` | `ebla server declare-dead` |
@@ -23,10 +21,6 @@ mod debug;
 mod declare_dead;
 mod delete;
 mod delete_range;
-mod dev;
-mod dev_http;
-mod dev_plan;
-mod dev_protection;
 mod discard_copies;
 mod export;
 mod get;
@@ -45,7 +39,6 @@ mod rebuild_start;
 mod reconfigure;
 mod recover;
 mod restart_check;
-mod role;
 mod room;
 mod series;
 mod server;
@@ -63,10 +56,10 @@ mod watched;
 mod written;
 
 use crate::cli::{Cli, Command, Global, Keys, Wait};
-use crate::credential;
 use crate::exit::Failure;
 use crate::operations::Context;
 use crate::output::{Notation, Output, optional_bytes};
+use crate::{credential, roles};
 use bytes::Bytes;
 use ebla_client::{Client, Reason};
 use futures::future::{LocalBoxFuture, ready};
@@ -79,9 +72,9 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let global = cli.global;
     // Boxed: otherwise what drops each of them is compiled several times.
     let command: LocalBoxFuture<'_, anyhow::Result<ExitCode>> = match cli.command {
-        Command::Dev(args) => Box::pin(dev::run(&global, args)),
-        Command::Master(args) => Box::pin(role::run_master(&global, args)),
-        Command::Tabletserver(args) => Box::pin(role::run_tabletserver(&global, args)),
+        Command::Dev(args) => Box::pin(roles::run_dev(&global, args)),
+        Command::Master(args) => Box::pin(roles::run_master(&global, args)),
+        Command::Tabletserver(args) => Box::pin(roles::run_tabletserver(&global, args)),
         Command::Status(wait) => Box::pin(status::run(&global, wait)),
         Command::Table(command) => Box::pin(table::run(&global, command)),
         Command::Tablet(command) => Box::pin(tablet::run(&global, command)),

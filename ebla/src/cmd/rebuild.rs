@@ -2,12 +2,12 @@
 //! servers kept.
 
 use super::rebuild_start::{Needs, Start};
-use super::role::master_address;
 use super::{confirm, connect, note, output};
 use crate::cli::{Global, RebuildMasters};
 use crate::exit::Failure;
 use crate::operations::backup_list::repository;
 use crate::output::counted;
+use crate::roles::master_address;
 use anyhow::Context as _;
 use ebla_client::{Client, KeptMetadata, Reason, v1};
 use ebla_kernel::ids::ServerId;

@@ -20,11 +20,11 @@ mod table;
 mod tally;
 mod workload;
 
-use super::role::Signals;
 use super::{connect, note, output};
 use crate::cli::{Bench, Global, Wait};
 use crate::exit::Failure;
 use crate::output::Output;
+use crate::signals::Signals;
 use callers::Work;
 use calls::Calls;
 use ebla_client::{WriteOptions, v1};

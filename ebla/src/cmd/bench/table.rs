@@ -11,8 +11,8 @@
 use super::rows::Rows;
 use super::{interrupted, until_signal};
 use crate::cmd::note;
-use crate::cmd::role::Signals;
 use crate::exit::Failure;
+use crate::signals::Signals;
 use anyhow::Context as _;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_kernel::limits::VALUE_BYTES_MAX;

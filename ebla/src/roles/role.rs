@@ -6,6 +6,7 @@ use crate::credential::{Secrets, credential, master_keys};
 use crate::exit::Failure;
 use crate::http::{self, Pages};
 use crate::parse;
+use crate::signals::Signals;
 use anyhow::Context as _;
 use ebla_master::Master;
 use ebla_proto::access::{Gate, Mode, STAYS_CLOSED, start_mode};
@@ -15,7 +16,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
 /// How often at most the page /ready learns whether the role does its work.
@@ -93,41 +93,6 @@ impl Role for TabletServer {
     async fn abandon(self, error: &anyhow::Error) {
         if let Some(error) = error.downcast_ref() {
             self.abandon(error).await;
-        }
-    }
-}
-
-/// SIGINT and SIGTERM, both of which ask for a clean end. Signals that make other servers reload are ignored.
-pub struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    /// Takes the signals over from the system's default, which is to die.
-    pub fn listen() -> anyhow::Result<Self> {
-        for (name, kind) in [
-            ("SIGHUP", SignalKind::hangup()),
-            ("SIGUSR1", SignalKind::user_defined1()),
-            ("SIGUSR2", SignalKind::user_defined2()),
-        ] {
-            let mut ignored = signal(kind)?;
-            tokio::spawn(async move {
-                while ignored.recv().await.is_some() {
-                    tracing::warn!(
-                        "ignored {name}: the process rereads certificates and keys by itself, and SIGTERM stops it"
-                    );
-                }
-            });
-        }
-        Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
-    }
-
-    /// Resolves at the next signal.
-    pub async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
         }
     }
 }

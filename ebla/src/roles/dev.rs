@@ -14,10 +14,11 @@
 use super::dev_http::{self, Door};
 use super::dev_plan::{self, Plan};
 use super::dev_protection::Protection;
-use super::role::{Signals, warn_if_open, warn_if_wildcard};
+use super::role::{warn_if_open, warn_if_wildcard};
 use crate::cli::{Dev, Global};
 use crate::credential::master_keys;
 use crate::http::Pages;
+use crate::signals::Signals;
 use crate::stderr;
 use ebla_embedded::roles::{Cluster, READY_TIMEOUT, Settings};
 use std::io::Write as _;

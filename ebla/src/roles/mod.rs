@@ -1,0 +1,16 @@
+//! The commands that run servers, until a signal or the death of a role.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `role.rs` | `ebla master` and `ebla tabletserver` |
+//! | `dev.rs`, `dev_http.rs` | `ebla dev`; its HTTP port |
+//! | `dev_plan.rs`, `dev_protection.rs` | its roles and their ports; its certificates and tokens |
+
+mod dev;
+mod dev_http;
+mod dev_plan;
+mod dev_protection;
+mod role;
+
+pub use dev::run as run_dev;
+pub use role::{master_address, run_master, run_tabletserver};
