@@ -47,6 +47,7 @@ const PLACES: &[(&str, &[&str])] = &[
             "tabletserver/src/watch/messages",
             "tabletserver/src/promises/",
             "tabletserver/src/front_door.rs",
+            "tabletserver/src/tickets.rs",
             "tabletserver/src/replication/",
             "ebla/src/",
             "cluster-tests/",
