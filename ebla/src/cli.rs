@@ -426,6 +426,7 @@ impl Get {
 
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("condition").multiple(false))]
+#[command(override_usage = "ebla set [OPTIONS] <TABLE> <KEY> <VALUE|--file <FILE>>")]
 pub struct Set {
     #[command(flatten)]
     pub row: RowAt,

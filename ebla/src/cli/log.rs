@@ -53,6 +53,7 @@ impl Log {
 }
 
 #[derive(Args, Debug)]
+#[command(override_usage = "ebla log append [OPTIONS] <TABLE> <VALUE|--file <FILE>>")]
 pub struct AppendLog {
     /// Name of the table
     pub table: String,

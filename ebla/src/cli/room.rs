@@ -29,6 +29,7 @@ pub struct SubscribeRooms {
 }
 
 #[derive(Args, Debug)]
+#[command(override_usage = "ebla room publish [OPTIONS] <ROOM> <VALUE|--file <FILE>>")]
 pub struct PublishRoom {
     /// Name of the room
     pub room: OsString,
