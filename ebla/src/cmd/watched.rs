@@ -42,8 +42,10 @@ pub async fn unless_interrupted<T>(
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
     tokio::select! {
-        result = work => result,
+        // Listens before the work starts, so that no signal is missed.
+        biased;
         Ok(()) = tokio::signal::ctrl_c() => Err(Failure::interrupted(continues).into()),
+        result = work => result,
     }
 }
 
