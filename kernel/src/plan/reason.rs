@@ -135,13 +135,13 @@ impl fmt::Display for Reason {
             ),
             Self::LeadersUneven { from, to } => write!(
                 f,
-                "one server leads {:.1}, the other {:.1}, counted by tablets and requests together",
+                "the servers have a leader load of {:.1} and {:.1}, weighted by tablets and requests",
                 share(from),
                 share(to)
             ),
             Self::ReplicasUneven { from, to } => write!(
                 f,
-                "one server holds {:.1}, the other {:.1}, counted by copies and bytes together",
+                "the servers have a storage load of {:.1} and {:.1}, weighted by copies and bytes",
                 share(from),
                 share(to)
             ),
