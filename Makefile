@@ -41,10 +41,10 @@ run: deps ## start a cluster on ./ebla-data, load real data, run a demo; DEMO=on
 build: deps ## build all programs for development
 	cargo build --locked --workspace --bins
 
-# One test more at a time than there are cores, as many tests wait most of the time.
+# Two tests more at a time than there are cores, as many tests wait most of the time.
 test: build ## run all tests, including those with real processes
 	@if cargo nextest --version >/dev/null 2>&1; then \
-		cargo nextest run --locked --workspace --test-threads $$(($$(nproc) + 1)); \
+		cargo nextest run --locked --workspace --test-threads $$(($$(nproc) + 2)); \
 	else \
 		cargo test --locked --workspace --tests; \
 	fi
@@ -68,13 +68,18 @@ check-files: check-deps ## part of check: protos, alerts and shell scripts
 	sh scripts/check-alerts.sh
 	shellcheck scripts/check.sh scripts/compile-rocksdb.sh scripts/compile-tests.sh scripts/embedding-check.sh
 
+# As `cargo clippy -- -D warnings`. In this form `cargo doc` uses the same checked crates, and checks none again.
+CLIPPY = RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
+
+# Only the crate of failpoints has code that their feature leaves out.
 check-lint: deps ## part of check: clippy, also on seeded bugs and failpoints
-	cargo clippy --locked --workspace --all-targets -- -D warnings
-	cargo clippy --locked -p ebla-kernel --all-targets --features mutations -- -D warnings
-	cargo clippy --locked --workspace --bin ebla --bin ebla-chaos --features ebla/failpoints -- -D warnings
+	$(CLIPPY) cargo check --locked --workspace --all-targets --features ebla/failpoints
+	$(CLIPPY) cargo check --locked -p ebla-failpoints --all-targets
+	$(CLIPPY) cargo check --locked -p ebla-kernel --all-targets --features mutations
 
 check-doc: deps ## part of check: the API documentation
-	RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --document-private-items
+	$(CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --document-private-items \
+		--features ebla/failpoints
 
 check-sim: build ## part of check: 500 seeds of the simulator
 	"$(TARGET_DIR)/debug/sim" --seeds $(SEEDS_IN_CHECK)

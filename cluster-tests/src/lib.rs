@@ -22,7 +22,7 @@
 //!
 //! | Beside `src/` | |
 //! |---|---|
-//! | `tests/processes/` | tests of real clusters by subject; `tidy.rs` checks the house rules |
+//! | `tests/processes/` | tests of real clusters by subject |
 //! | `tests/python` | a second client, in another language |
 //! | `models/` | small models of replication in which every order of events is tried |
 //! | `regressions.txt` | seeds that failed once |

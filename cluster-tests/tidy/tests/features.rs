@@ -6,30 +6,42 @@ use ebla_tidy::{check, crates, root};
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The foreign crates that the tests of a selection need, each with its features: `tokio v1.2.3 fs,net`.
-fn dependencies(selection: &[&str], edges: &str) -> BTreeSet<String> {
+/// What cargo would compile of foreign crates, each as its JSON: package, profile and features.
+///
+/// The unit graph is an unstable output of cargo. `cargo tree` cannot replace it: it confuses the two builds of a crate
+/// that both a build script and a library use.
+fn units(command: &[&str]) -> BTreeSet<String> {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["tree", "--locked", "--prefix", "none", "--format", "{p} {f}", "--edges", edges]);
-    let output = cargo.args(selection).current_dir(root()).output().expect("cargo can be started");
+    cargo.args(command).args(["--locked", "--unit-graph", "-Zunstable-options"]).env("RUSTC_BOOTSTRAP", "1");
+    let output = cargo.current_dir(root()).output().expect("cargo can be started");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let tree = String::from_utf8_lossy(&output.stdout);
-    let foreign = tree.lines().filter(|line| !line.is_empty() && !line.starts_with("ebla"));
-    foreign.map(|line| line.trim_end_matches("(*)").trim_end().to_owned()).collect()
+    // The two profiles differ in nothing but their names.
+    let graph = String::from_utf8_lossy(&output.stdout).replace(r#""name":"test""#, r#""name":"dev""#);
+    let foreign = graph.split(r#"{"pkg_id":"registry+"#).skip(1);
+    foreign.filter_map(|unit| Some(unit.split_once(r#","dependencies":"#)?.0.to_owned())).collect()
+}
+
+/// The text of a unit between two marks.
+fn between<'a>(unit: &'a str, start: &str, end: char) -> &'a str {
+    unit.split_once(start).and_then(|(_, rest)| rest.split(end).next()).unwrap_or_default()
 }
 
 #[test]
 fn every_crate_chooses_the_features_that_the_workspace_does() {
+    let all = units(&["test", "--workspace"]);
+    assert!(all.len() > 100, "the dependencies were not found: {all:?}");
+    let crates = crates();
+    let tested = crates.iter().filter(|krate| krate.dev_dependencies.contains("ebla-features"));
+    let commands =
+        tested.map(|krate| vec!["test", "--package", &krate.name]).chain([vec!["build", "--workspace"]]);
     let mut complaints = BTreeSet::new();
-    for edges in ["normal,dev,no-proc-macro", "normal,dev,build"] {
-        let all = dependencies(&["--workspace"], edges);
-        assert!(all.len() > 100, "the dependencies were not found: {all:?}");
-        for krate in crates() {
-            for other in dependencies(&["--package", &krate.name], edges).difference(&all) {
-                let name = other.split_inclusive(' ').take(2).collect::<String>();
-                let wanted: Vec<_> = all.iter().filter(|line| line.starts_with(&name)).collect();
-                complaints.insert(format!("libs/features/Cargo.toml: ask for these features: {wanted:?}"));
-            }
-        }
+    for unit in commands.flat_map(|command| units(&command)).filter(|unit| !all.contains(unit)) {
+        let package = between(&unit, "#", '"');
+        let same = all.iter().filter(|other| between(other, "#", '"') == package);
+        let wanted: BTreeSet<_> = same.map(|other| between(other, r#""features":["#, ']')).collect();
+        let wanted = wanted.into_iter().collect::<Vec<_>>().join("] or [");
+        complaints
+            .insert(format!("libs/features/Cargo.toml: ask for {package} with the features [{wanted}]"));
     }
     check(complaints.into_iter().collect());
 }
