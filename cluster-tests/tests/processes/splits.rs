@@ -21,10 +21,6 @@ const WRITERS: u64 = 16;
 const PAUSE_P50: Duration = Duration::from_millis(100);
 const PAUSE_P99: Duration = Duration::from_millis(500);
 
-/// The longest write of a quiet time above which the machine counts as overloaded. A split takes several steps,
-/// and each is as much slower as a write, so the limits grow in proportion.
-const QUIET_WRITE_MAX: Duration = Duration::from_millis(40);
-
 /// The deadline of every call.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -65,8 +61,7 @@ async fn measure_splits() -> Result<[Duration; 2]> {
     let (p50, p99) = (pauses[pauses.len() / 2], pauses[pauses.len() - 1]);
     let usual = quiet[quiet.len() / 2];
     println!("longest write during a split: half of the splits {p50:?}, the worst {p99:?}; else {usual:?}");
-    let slowdown = usual.div_duration_f64(QUIET_WRITE_MAX).max(1.0);
-    Ok([p50, p99].map(|pause| pause.saturating_sub(usual).div_f64(slowdown)))
+    Ok([p50, p99].map(|pause| pause.saturating_sub(usual)))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
