@@ -143,11 +143,11 @@ ratio() { awk "BEGIN { printf \"%.2f\", ${1%% *} / ${2%% *} }"; }
 cat <<END
 A round trip between two zones takes 80 ms. A sync of the disk takes $sync_ms ms.
 
-| Figure | Measured | Aim |
-|---|---|---|
-| set at the nearest copy, p50 | ${alone#* } ms | a sync and 0.3 ms |
-| sets by $CALLERS callers, beside an ordinary table | $(ratio "$many" "$ordinary") (${many%% *} and ${ordinary%% *} per second) | 0.6 |
-| all copies are equal after the last write | $equal_ms ms | 200 ms |
-| $CUT without a zone at $RATE sets per second are worked off | $caught_up_ms ms | 60000 ms |
-| sets elsewhere in the first $TIME of that, beside the time before | $(ratio "$after" "$before") | 0.75 |
+| Figure | Measured |
+|---|---|
+| set at the nearest copy, p50 | ${alone#* } ms |
+| throughput of $CALLERS callers, relative to an ordinary table | $(ratio "$many" "$ordinary") (${many%% *} and ${ordinary%% *} sets per second) |
+| convergence of all copies after the last write | $equal_ms ms |
+| catch-up after $CUT without a zone, at $RATE sets per second | $caught_up_ms ms |
+| throughput of other zones in the first $TIME of the catch-up, relative to before | $(ratio "$after" "$before") |
 END

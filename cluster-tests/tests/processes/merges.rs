@@ -18,8 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Tasks that write, each its own rows.
 const WRITERS: u64 = 8;
 
-/// Longest time that merges may hold writes. What the design aims at on a machine of its own is
-/// 200 ms; here tests share two cores with whatever else runs.
+/// Longest time that merges may hold writes. Tests share two cores with whatever else runs.
 const PAUSE_MAX: Duration = Duration::from_millis(1_000);
 
 /// How long a merge may take, its moves included.

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 /// Tasks that write, each its own rows.
 const WRITERS: u64 = 16;
 
-/// How much longer than in quiet times half of the splits may hold writes, and 99 of 100. The
-/// design aims at 10 and 50 ms on a machine of its own; tests share two cores with other programs.
+/// How much longer than in quiet times half of the splits may hold writes, and 99 of 100. Tests
+/// share two cores with other programs.
 const PAUSE_P50: Duration = Duration::from_millis(100);
 const PAUSE_P99: Duration = Duration::from_millis(500);
 
