@@ -81,7 +81,8 @@ impl Builder {
         Self { accepts_loss: true, ..self }
     }
 
-    /// Starts the database on the caller's tokio runtime, and waits until every table serves.
+    /// Starts the database on the caller's tokio runtime, and waits until every table serves. After 30 s it goes
+    /// on with a warning: tablets may lie on servers of other processes that are down.
     ///
     /// # Errors
     /// [`Error::InUse`] at once if the directory is open already. Otherwise when an option, the directory or a port
@@ -89,11 +90,7 @@ impl Builder {
     pub async fn open(self) -> Result<Database, Error> {
         let settings = self.settings()?;
         Closing::wait(&settings.data_dir).await;
-        // In a task: a start that is cancelled halfway could leave threads behind.
-        match tokio::spawn(Database::start(settings)).await {
-            Ok(started) => started,
-            Err(error) => Err(Error::Stop(error.into())),
-        }
+        Database::open(settings).await
     }
 
     fn settings(self) -> Result<Settings, Error> {

@@ -29,7 +29,10 @@ impl Closing {
 
 impl Drop for Closing {
     fn drop(&mut self) {
-        closing().retain(|dir| *dir != self.0);
+        let mut closing = closing();
+        if let Some(index) = closing.iter().position(|dir| *dir == self.0) {
+            closing.swap_remove(index);
+        }
     }
 }
 

@@ -106,7 +106,8 @@ impl Cluster {
     /// # Errors
     /// When a role has failed, or its files stay open.
     pub async fn stop(mut self) -> Result<(), Error> {
-        let servers = join_all(take(&mut self.servers).into_iter().map(TabletServer::stop)).await;
+        join_all(self.servers.iter_mut().map(TabletServer::drain)).await;
+        let servers = join_all(take(&mut self.servers).into_iter().map(TabletServer::finish)).await;
         // Otherwise the masters would wait for the open calls of clients.
         self.disconnect();
         let masters = join_all(take(&mut self.masters).into_iter().map(Master::stop)).await;
@@ -119,10 +120,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends the tablet servers at once, and blocks until their threads have ended. [`Self::stop`] does the rest.
+    /// Ends every role at once, and blocks until their threads have ended. [`Self::stop`] then closes the files.
     pub(crate) fn crash(&mut self) {
         self.disconnect();
         self.servers.drain(..).for_each(TabletServer::crash);
+        self.masters.drain(..).for_each(Master::crash);
     }
 
     fn disconnect(&self) {

@@ -31,16 +31,19 @@ impl Database {
         Builder::new(dir.into())
     }
 
-    pub(crate) async fn start(settings: Settings) -> Result<Self, Error> {
+    /// Starts in a task: a start that is cancelled halfway could leave threads behind.
+    pub(crate) async fn open(settings: Settings) -> Result<Self, Error> {
+        let (dir, runtime) = (settings.data_dir.clone(), Handle::current());
+        let mut starting = Starting { task: Some(runtime.spawn(Self::start(settings))), dir, runtime };
+        let started = starting.task.as_mut().expect("it was set just now").await;
+        starting.task = None;
+        started.map_err(|error| Error::Stop(error.into()))?
+    }
+
+    async fn start(settings: Settings) -> Result<Self, Error> {
         let dir = settings.data_dir.clone();
-        let cluster = Cluster::start(settings).await.map_err(|error| match &error {
-            Error::Start { source, .. }
-                if matches!(source.downcast_ref(), Some(ebla_master::Error::InUse(_))) =>
-            {
-                Error::InUse(dir)
-            }
-            _ => error,
-        })?;
+        let cluster = Cluster::start(settings).await;
+        let cluster = cluster.map_err(|error| if is_in_use(&error) { Error::InUse(dir) } else { error })?;
         let running = Running { cluster: Some(cluster), runtime: Handle::current() };
         let cluster = running.cluster();
         tokio::select! {
@@ -100,6 +103,35 @@ impl fmt::Debug for Database {
             .field("dir", dir)
             .field("endpoint", &self.endpoint())
             .finish_non_exhaustive()
+    }
+}
+
+/// Whether a role found its folder locked.
+fn is_in_use(error: &Error) -> bool {
+    let Error::Start { source, .. } = error else { return false };
+    matches!(source.downcast_ref(), Some(ebla_master::Error::InUse(_)))
+        || source.downcast_ref().is_some_and(ebla_tabletserver::Error::is_in_use)
+}
+
+/// A start. If nobody waits for it any more, the database closes again, and the next `open` waits for that.
+struct Starting {
+    /// None once its result is taken.
+    task: Option<JoinHandle<Result<Database, Error>>>,
+    dir: PathBuf,
+    runtime: Handle,
+}
+
+impl Drop for Starting {
+    fn drop(&mut self) {
+        let Some(task) = self.task.take() else { return };
+        let closing = Closing::begin(&self.dir);
+        self.runtime.spawn(async move {
+            let _closing = closing;
+            if let Ok(Ok(database)) = task.await {
+                // Nobody is left to hear of an error.
+                let _ = database.close().await;
+            }
+        });
     }
 }
 

@@ -2,7 +2,7 @@
 
 use ebla_client::{Client, Reason, Scan, Value, v1};
 use ebla_embedded::{Auth, Database, Error};
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -262,4 +262,23 @@ async fn a_copy_of_a_directory_opens_beside_the_original() {
     assert!(has(&copy.client(), "k", "both").await);
     set(&copy.client(), "k", "copy").await;
     assert!(has(&original.client(), "k", "both").await);
+}
+
+#[tokio::test]
+async fn an_open_that_was_cancelled_does_not_refuse_the_next() {
+    let dir = tempfile::tempdir().unwrap();
+    assert!(open(dir.path()).now_or_never().is_none());
+    open(dir.path()).await.close().await.unwrap();
+}
+
+#[test]
+fn a_close_that_its_runtime_cuts_off_releases_the_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    for _ in 0..2 {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            assert!(open(dir.path()).await.close().now_or_never().is_none());
+            tokio::task::yield_now().await;
+        });
+    }
 }

@@ -218,6 +218,15 @@ impl Master {
         failure.map_or(Ok(()), |error| Err(Error::Failed(error)))
     }
 
+    /// Ends at once as a drop does, and blocks until its thread has released the data directory.
+    pub fn crash(self) {
+        if let Some(thread) = take_thread(&self.thread) {
+            self.raft.stop();
+            // A panic was reported by the thread itself.
+            let _ = thread.join();
+        }
+    }
+
     /// Ends a master that has failed. One that was refused with a new data directory leaves it empty.
     pub async fn abandon(self) {
         if self.discard.is_ordered() {

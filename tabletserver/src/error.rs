@@ -99,6 +99,12 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether another server has the data directory open.
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        matches!(self, Self::Identity(IdentityError::InUse { .. }))
+    }
+
     /// The error as a start reports it: a full disk comes with what to do. It does not even have the space that
     /// the server keeps for a start.
     #[must_use]

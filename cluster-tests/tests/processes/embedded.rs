@@ -46,6 +46,7 @@ async fn the_library_and_ebla_dev_take_turns_on_one_directory() -> Result<()> {
     let db = Database::builder(&dev.data_dir).open().await?;
     fill(&db.client()).await?;
     ensure!(!dev.start()?.wait(READY_MAX)?.success() && dev.process().log_text().contains("in use"));
+    ensure!(!dev.data_dir.join("dev.json").exists(), "a refused start has fixed its flags");
     db.close().await?;
 
     dev.start()?;

@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail};
 use ebla_embedded::roles::{Addresses, Directory};
 use ebla_proto::address::{bind_advice, is_memory, is_wildcard};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -40,10 +41,8 @@ impl Plan {
         let path = args.data_dir.join(FILE);
         let kept = read(&path)?;
         let mut plan = kept.clone().unwrap_or(Self { masters: Vec::new(), servers: Vec::new() });
-        // The group of masters is what its members say, whatever happened to the file. One that was embedded
-        // has no address yet.
-        let group = Directory(&args.data_dir).group().filter(|group| !group.values().any(|at| is_memory(at)));
-        if let Some(group) = group {
+        // The group of masters is what its members say, whatever happened to the file.
+        if let Some(group) = addressed_group(&args.data_dir) {
             plan.masters = group.into_values().collect();
         }
         // First, so that a second start is told that the first one runs.
@@ -84,9 +83,10 @@ impl Plan {
         Ok(Self { masters: all(&self.masters)?, servers: all(&self.servers)? })
     }
 
-    /// Removes the plan of a first start that has failed before it founded a cluster: it would fix the flags.
+    /// Removes the plan of a first start that has failed before it founded a cluster, or on the directory of an
+    /// embedded one: it would fix the flags.
     pub fn forget_unused(data_dir: &Path) {
-        if Directory(data_dir).group().is_none() {
+        if addressed_group(data_dir).is_none() {
             // There may be none.
             let _ = fs::remove_file(data_dir.join(FILE));
         }
@@ -203,6 +203,11 @@ impl From<Plan> for Addresses {
     fn from(Plan { masters, servers }: Plan) -> Self {
         Self { masters, servers }
     }
+}
+
+/// The addresses with which the masters formed their group. One that was embedded has none.
+fn addressed_group(data_dir: &Path) -> Option<BTreeMap<u64, String>> {
+    Directory(data_dir).group().filter(|group| !group.values().any(|address| is_memory(address)))
 }
 
 /// The host in HOST:PORT, with the brackets of IPv6.

@@ -24,6 +24,7 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, ServerName};
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -51,7 +52,9 @@ impl Made {
         let failed = |path: &Path, source| Error::Write { path: path.to_owned(), source };
         ebla_durable::replace_private(&self.key, key.as_bytes())
             .map_err(|source| failed(&self.key, source))?;
-        ebla_durable::replace(&self.certificate, certificate.as_bytes())
+        // Whatever the umask is, only the owner may change it.
+        ebla_durable::replace_private(&self.certificate, certificate.as_bytes())
+            .and_then(|()| fs::set_permissions(&self.certificate, fs::Permissions::from_mode(0o644)))
             .map_err(|source| failed(&self.certificate, source))
     }
 }
