@@ -35,10 +35,11 @@ KEYS = {"master.key": bytes(range(32, 64)).hex(), "backup.key": bytes(range(32))
 FLAGS = ["--auth", "required", "--key-file", "DIR/master.key"]
 ROW_TABLES = ("rows", "solo", "loud", "secrets")
 CONSUME = ("log", "consume", "queue", "--topic", "paid", "--group", "billing", "--limit")
-SETTINGS = set(
-    "name shape kind replicas min_in_sync policy ack retention_ms keep_ms keep_lane_bytes lanes encrypted "
-    "publish_changes split_bytes max_memory eviction leader_zone rejoin_ms split_load auto_merge spread".split()
-)
+SETTINGS = {
+    "name", "shape", "kind", "replicas", "min_in_sync", "policy", "ack", "retention_ms", "keep_ms", "keep_lane_bytes",
+    "lanes", "encrypted", "publish_changes", "split_bytes", "max_memory", "eviction", "leader_zone", "rejoin_ms",
+    "split_load", "auto_merge", "spread",
+}
 
 # Commands whose exit codes and JSON fields are recorded, in this order. `+` asks for JSON lines.
 OUTPUTS = """
@@ -112,7 +113,9 @@ class Cluster:
 
     def start(self):
         process = self.spawn("dev", "--data-dir", "DIR/data", "--listen", self.address, "--http", self.http)
-        assert process.stdout.readline().startswith("ready"), open(f"{self.place}/log").read()[-2_000:]
+        if not process.stdout.readline().startswith("ready"):
+            with open(f"{self.place}/log") as log:
+                raise RuntimeError(log.read()[-2_000:])
         with open(f"{self.place}/data/admin.token") as file:
             self.environment["EBLA_TOKEN"] = self.token = file.read().strip()
         return process
@@ -133,7 +136,8 @@ class Cluster:
         endpoint = self.servers[server - 1] if server else self.address
         command = self.command(("-o", output, "--endpoints", endpoint, *arguments))
         return subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=self.environment, timeout=120
+            command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=self.environment,
+            timeout=120,
         )
 
     def ask(self, *arguments, server=None):
