@@ -24,7 +24,7 @@ pub async fn run(global: &Global, args: Load) -> anyhow::Result<ExitCode> {
         return dry_run(&mut output(global), account, chunks).await;
     }
     let client = connect(global, args.wait).await?;
-    let (account, result) = load(client, args, shape, file, account).await?;
+    let (account, result) = load(client, args, shape, file, account, true).await?;
     output(global).one(&account.report(), || account.summary("loaded"))?;
     result?;
     Ok(exit_code(&account))

@@ -15,6 +15,7 @@
 //! | `records.rs`, `exported.rs` | the cells of a CSV file; those that `ebla export` wrote |
 //! | `oddity.rs` | what is loaded as it stands and may be meant otherwise |
 //! | `chunk.rs` | rows to groups that are written at once |
+//! | `patient.rs` | writes a group, and waits for an overloaded server |
 //! | `account.rs` | counts and reports every line |
 //! | `export.rs` | the other way: rows as lines that a load reads back |
 
@@ -30,6 +31,7 @@ mod json;
 mod layout;
 mod line;
 mod oddity;
+mod patient;
 mod records;
 mod row;
 mod shape;
@@ -40,6 +42,7 @@ mod tsv;
 pub use account::{Account, progress};
 pub use chunk::Loaded;
 pub use input::{Source, json_lines, open};
+pub use patient::Destination;
 pub use shape::Shape;
 
 use crate::cli::Load;
@@ -47,14 +50,17 @@ use crate::operations::load::LoadReport;
 use anyhow::Context as _;
 use bytes::Bytes;
 use chunk::Chunk;
-use ebla_client::{Batch, Client, Error, Hlc, Outcome, Reason, Shape as Meaning, Value, WriteOptions};
+use ebla_client::{
+    Action, Cause, Client, Error, Hlc, Outcome, Reason, Shape as Meaning, Value, WriteOptions,
+};
 use ebla_proto::clock::{wall_ms, whole_ms};
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use patient::Ended;
 use row::LoadedRow;
 use shape::ReadAs;
 use std::collections::HashSet;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::sync::mpsc;
 
 /// Chunks that are written at once; with a chunk's bound, at most some ten MiB.
@@ -70,17 +76,19 @@ pub async fn load_body(
     body: Source,
 ) -> anyhow::Result<(LoadReport, anyhow::Result<()>)> {
     let shape = Shape::new(&args)?;
-    let (account, result) = load(client, args, shape, body, Account::unseen()).await?;
+    let (account, result) = load(client, args, shape, body, Account::unseen(), false).await?;
     Ok((account.report(), result))
 }
 
 /// Loads a file. Gives the account of its lines, also when the load ended early, and then the reason.
+/// `waits` is that of [`Destination`].
 pub async fn load(
     client: Client,
     args: Load,
     shape: Shape,
     file: Source,
     mut account: Account,
+    waits: bool,
 ) -> anyhow::Result<(Account, anyhow::Result<()>)> {
     // Asked first, so that a missing table is an error even of an empty file.
     check_keys(&client, &args.table).await?;
@@ -90,8 +98,9 @@ pub async fn load(
     let (read_as, chunks) = read(shape, file).await?;
     account.begin(read_as);
     let options = WriteOptions { ack: args.ack.ack };
-    let mut load = Loading { client, table: args.table, options, account, clock: None };
-    let result = load.run(chunks).await;
+    let to = Destination { client, table: args.table, options, waits };
+    let mut load = Loading { account, clock: None };
+    let result = load.run(&to, chunks).await;
     if result.is_ok() {
         load.account.note_if_empty();
     }
@@ -128,9 +137,6 @@ pub async fn read(shape: Shape, file: Source) -> anyhow::Result<(ReadAs, Chunks)
 
 /// A load under way.
 struct Loading {
-    client: Client,
-    table: String,
-    options: WriteOptions,
     account: Account,
     /// Read when the first row with an expiry comes.
     clock: Option<Clock>,
@@ -181,7 +187,7 @@ impl End {
 }
 
 impl Loading {
-    async fn run(&mut self, mut chunks: Chunks) -> anyhow::Result<()> {
+    async fn run(&mut self, to: &Destination, mut chunks: Chunks) -> anyhow::Result<()> {
         let mut writes = FuturesUnordered::new();
         let mut keys: HashSet<Bytes> = HashSet::new();
         let mut result = Ok(());
@@ -217,9 +223,9 @@ impl Loading {
                 while let Some(written) = writes.next().await {
                     result = result.and(self.settle(written, &mut keys));
                 }
-                self.clock = Some(Clock::of(&self.client, &self.table).await);
+                self.clock = Some(Clock::of(&to.client, &to.table).await);
             }
-            writes.push(write(self.client.clone(), self.table.clone(), self.options, self.clock, chunk.rows));
+            writes.push(write(to, self.clock, chunk.rows));
         }
         // Whatever happened, what is in flight is accounted for.
         while let Some(written) = writes.next().await {
@@ -249,69 +255,38 @@ impl Loading {
     }
 }
 
-async fn write(
-    client: Client,
-    table: String,
-    options: WriteOptions,
-    clock: Option<Clock>,
-    rows: Vec<Loaded>,
-) -> Written {
-    if rows.is_empty() {
-        return Written { rows, ends: Vec::new() };
-    }
+async fn write(to: &Destination, clock: Option<Clock>, rows: Vec<Loaded>) -> Written {
     let mut ends = vec![End::Loaded; rows.len()];
     // What a counter held before does not count: loading a file again is safe.
-    let counters = rows.iter().enumerate().filter(|(_, at)| matches!(at.row.value, Value::Counter(_)));
-    let (places, batch) = counters.fold((Vec::new(), Batch::new()), |(mut places, batch), (place, at)| {
-        places.push(place);
-        (places, batch.delete(at.row.key.clone()))
-    });
-    if !places.is_empty() {
-        send(&client, &table, batch, options, &places, &mut ends).await;
-    }
-    let now_ms = clock.map_or_else(wall_ms, Clock::now_ms);
-    let (mut places, mut batch) = (Vec::new(), Batch::new());
-    for (place, at) in rows.iter().enumerate().filter(|(place, _)| ends[*place].is_loaded()) {
-        places.push(place);
-        batch = add(batch, &at.row, now_ms);
-    }
-    if !places.is_empty() {
-        send(&client, &table, batch, options, &places, &mut ends).await;
-    }
+    let is_counter = |place: &usize| matches!(rows[*place].row.value, Value::Counter(_));
+    let counters = (0..rows.len()).filter(is_counter).collect();
+    note_ends(to.write(counters, |place| delete(&rows[place].row)).await, &mut ends);
+    let places = (0..rows.len()).filter(|place| ends[*place].is_loaded()).collect();
+    let make = |place: usize| action(&rows[place].row, clock.map_or_else(wall_ms, Clock::now_ms));
+    note_ends(to.write(places, make).await, &mut ends);
     Written { rows, ends }
 }
 
-/// Adds what makes a row of a table that it is not in; one whose time is over goes.
-fn add(batch: Batch, row: &LoadedRow, now_ms: u64) -> Batch {
+/// What makes a row of a table that it is not in; one whose time is over goes.
+fn action(row: &LoadedRow, now_ms: u64) -> Action {
     let key = row.key.clone();
     match (&row.value, row.expires_ms) {
-        (Value::Counter(count), _) => batch.add(key, *count),
-        (Value::Bytes(value), None) => batch.set(key, value.clone()),
-        (Value::Bytes(_), Some(expires_ms)) if expires_ms <= now_ms => batch.delete(key),
-        (Value::Bytes(value), Some(expires_ms)) => {
-            batch.set_with_ttl(key, value.clone(), Duration::from_millis(expires_ms - now_ms))
+        (Value::Counter(count), _) => Action::Add { key, delta: *count },
+        (Value::Bytes(_), Some(expires_ms)) if expires_ms <= now_ms => delete(row),
+        (Value::Bytes(value), expires_ms) => {
+            Action::Set { key, value: value.clone(), ttl_ms: expires_ms.map(|ms| ms - now_ms) }
         }
     }
 }
 
-/// Writes a batch whose operations stand for the rows at `places`, and notes how each ended.
-async fn send(
-    client: &Client,
-    table: &str,
-    batch: Batch,
-    options: WriteOptions,
-    places: &[usize],
-    ends: &mut [End],
-) {
-    let parts = match client.write_split(table, batch, options).await {
-        Ok(parts) => parts,
-        Err(error) => {
-            let end = end_of_error(error);
-            return places.iter().for_each(|place| ends[*place] = end.clone());
-        }
-    };
-    for part in parts {
-        let end = match part.result {
+fn delete(row: &LoadedRow) -> Action {
+    Action::Delete { key: row.key.clone(), cause: Cause::Deleted }
+}
+
+/// Notes how each row ended.
+fn note_ends(ended: Vec<Ended>, ends: &mut [End]) {
+    for (places, result) in ended {
+        let end = match result {
             Ok(Outcome::Committed(_)) => End::Loaded,
             Ok(Outcome::Reverted) => End::Rejected("the write was undone".to_owned()),
             Ok(unknown @ Outcome::Unknown(_)) => {
@@ -319,8 +294,8 @@ async fn send(
             }
             Err(error) => end_of_error(error),
         };
-        for op in part.ops {
-            ends[places[op]] = end.clone();
+        for place in places {
+            ends[place] = end.clone();
         }
     }
 }

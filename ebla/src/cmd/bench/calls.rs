@@ -3,7 +3,8 @@
 use super::rows::Rows;
 use super::workload::Call;
 use crate::exit::Failure;
-use ebla_client::{Batch, Client, Scan, WriteOptions};
+use crate::load::Destination;
+use ebla_client::{Action, Batch, Client, Scan, WriteOptions};
 use futures::StreamExt as _;
 use rand::Rng as _;
 use rand::rngs::SmallRng;
@@ -43,15 +44,17 @@ impl Calls {
         }
     }
 
-    /// Writes new rows, each tablet's at once.
+    /// Writes new rows, each tablet's at once. Waits for a server that is overloaded.
     ///
     /// # Errors
     /// What the client reports.
     pub async fn load(&self, numbers: Range<u64>, rng: &mut SmallRng) -> anyhow::Result<()> {
-        let add = |batch: Batch, number| batch.set(Rows::key(number), self.rows.value(rng));
-        let batch = numbers.fold(Batch::new(), add);
-        for part in self.client.write_split(&self.table, batch, self.options).await? {
-            part.result?.committed()?;
+        let set = |number| Action::Set { key: Rows::key(number), value: self.rows.value(rng), ttl_ms: None };
+        let sets: Vec<_> = numbers.map(set).collect();
+        let (client, table) = (self.client.clone(), self.table.clone());
+        let to = Destination { client, table, options: self.options, waits: true };
+        for (_, result) in to.write((0..sets.len()).collect(), |place| sets[place].clone()).await {
+            result?.committed()?;
         }
         Ok(())
     }

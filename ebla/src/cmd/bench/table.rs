@@ -12,9 +12,10 @@ use super::rows::Rows;
 use super::{interrupted, until_signal};
 use crate::cmd::note;
 use crate::exit::Failure;
+use crate::load::Destination;
 use crate::signals::Signals;
 use anyhow::Context as _;
-use ebla_client::{Client, Error, Reason, v1};
+use ebla_client::{Action, Client, Error, Reason, WriteOptions, v1};
 use ebla_kernel::limits::VALUE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -148,7 +149,12 @@ impl Table {
 
     async fn write_contents(&self) -> anyhow::Result<()> {
         let text = serde_json::to_vec(&self.contents)?;
-        self.client.set(&self.name, CONTENTS_KEY, text).await?.committed()?;
+        let set = Action::Set { key: CONTENTS_KEY.into(), value: text.into(), ttl_ms: None };
+        let (client, table) = (self.client.clone(), self.name.clone());
+        let to = Destination { client, table, options: WriteOptions::default(), waits: true };
+        for (_, result) in to.write(vec![0], |_| set.clone()).await {
+            result?.committed()?;
+        }
         Ok(())
     }
 
