@@ -32,7 +32,7 @@ fn dead_endpoint() -> String {
 
 #[test]
 fn wrong_arguments_exit_2_and_say_what_to_give() {
-    let cases: [(&[&str], &str); 42] = [
+    let cases: [(&[&str], &str); 44] = [
         (&["get", "t", "k", "--bogus"], "--bogus"),
         (&["nonsense"], "nonsense"),
         (&["get", "t"], "KEY"),
@@ -66,6 +66,8 @@ fn wrong_arguments_exit_2_and_say_what_to_give() {
         (&["bench", "--value-size", "9MiB"], "4KiB"),
         (&["bench", "--rows", "0"], "from 1 to"),
         (&["bench", "--callers", "many"], "from 1 to 10000"),
+        (&["bench", "--clients", "0"], "from 1 to 10000"),
+        (&["bench", "--callers", "4", "--clients", "5"], "give --callers 5"),
         (&["bench", "--rate", "0"], "from 1 to 1000000"),
         (&["bench", "--table", "bench-1", "--rows", "5"], "leave --table out"),
         (&["token", "create", "t"], "--allow"),

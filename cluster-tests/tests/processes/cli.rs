@@ -442,6 +442,18 @@ fn tables(cli: &Cli) -> Vec<String> {
 }
 
 #[test]
+fn a_benchmark_spreads_its_callers_over_clients() -> Result<()> {
+    let (_dev, cli) = start()?;
+    for clients in ["3", "4"] {
+        let bench = ["bench", "--rows", "500", "--callers", "4", "--clients", clients, "--duration", "1s"];
+        let measured = cli.json(&bench);
+        assert!(measured["all"]["calls"].as_u64() > Some(0) && measured["all"]["errors"] == 0, "{measured}");
+    }
+    assert_eq!(tables(&cli), ["t"]);
+    Ok(())
+}
+
+#[test]
 fn a_benchmark_measures_and_drops_its_table() -> Result<()> {
     let (_dev, cli) = start()?;
     for (workload, calls) in [("a", ["get", "set"]), ("e", ["scan", "insert"])] {

@@ -16,11 +16,14 @@ pub struct Bench {
     /// Size of each value, such as 100 or 4KiB; default: 1000
     #[arg(long, value_parser = parse::value_size, value_name = "BYTES")]
     pub value_size: Option<usize>,
-    /// Number of concurrent clients, each with one request in flight
+    /// Number of concurrent callers, each with one request in flight
     #[arg(long, default_value_t = 64, value_parser = parse::number(1_u32, 10_000), value_name = "N")]
     pub callers: u32,
+    /// Number of clients that the callers are spread over, each with its own connections; at most --callers
+    #[arg(long, default_value_t = 1, value_parser = parse::number(1_u32, 10_000), value_name = "N")]
+    pub clients: u32,
     /// Target requests per second (open loop); latency is measured from each request's scheduled time.
-    /// Default: closed loop, in which each client waits for its previous response
+    /// Default: closed loop, in which each caller waits for its previous response
     #[arg(long, value_parser = parse::number(1_u32, 1_000_000), value_name = "N")]
     pub rate: Option<u32>,
     /// Duration of the run, such as 10s or 5m

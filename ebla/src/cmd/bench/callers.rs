@@ -6,6 +6,7 @@ use super::pace::Pace;
 use super::tally::Tally;
 use super::workload::{self, Shares};
 use crate::cli::Bench;
+use ebla_client::Client;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use std::sync::Arc;
@@ -33,17 +34,17 @@ impl Work {
         })
     }
 
-    /// Lets so many callers work until the end. They stop when this is dropped.
+    /// Lets so many callers work until the end, spread evenly over `clients`. They stop when this is dropped.
     ///
     /// # Errors
     /// None of a call: the tally has those.
-    pub async fn run(self: &Arc<Self>, callers: u32, seed: u64) -> anyhow::Result<()> {
+    pub async fn run(self: &Arc<Self>, callers: u32, clients: &[Client], seed: u64) -> anyhow::Result<()> {
         let work = Arc::clone(self);
         let keeper = spawn_blocking(move || work.pace.keep());
         let mut seeds = SmallRng::seed_from_u64(seed);
         let mut tasks = JoinSet::new();
-        for _ in 0..callers {
-            tasks.spawn(Arc::clone(self).call(SmallRng::from_rng(&mut seeds)));
+        for (_, client) in (0..callers).zip(clients.iter().cycle()) {
+            tasks.spawn(Arc::clone(self).call(client.clone(), SmallRng::from_rng(&mut seeds)));
         }
         while let Some(ended) = tasks.join_next().await {
             ended?;
@@ -52,11 +53,11 @@ impl Work {
     }
 
     /// One caller.
-    async fn call(self: Arc<Self>, mut rng: SmallRng) {
+    async fn call(self: Arc<Self>, client: Client, mut rng: SmallRng) {
         while let Some(due) = self.pace.next().await {
             let place = workload::draw(self.shares, &mut rng);
             let number = self.distribution.draw(self.calls.rows.count(), &mut rng);
-            let result = self.calls.make(self.shares[place].0, number, &mut rng).await;
+            let result = self.calls.make(&client, self.shares[place].0, number, &mut rng).await;
             self.tally.note(place, due.elapsed(), result);
         }
     }

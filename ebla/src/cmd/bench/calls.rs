@@ -1,4 +1,4 @@
-//! The calls themselves. All callers share one client and one table.
+//! The calls themselves. All callers share one table, and each brings its client.
 
 use super::rows::Rows;
 use super::workload::Call;
@@ -15,7 +15,6 @@ const SCAN_ROWS_MAX: u64 = 100;
 
 /// A table and how to call it.
 pub struct Calls {
-    pub client: Client,
     pub table: String,
     pub options: WriteOptions,
     pub rows: Rows,
@@ -26,20 +25,26 @@ impl Calls {
     ///
     /// # Errors
     /// What the client reports, or that the row is missing.
-    pub async fn make(&self, call: Call, number: u64, rng: &mut SmallRng) -> anyhow::Result<()> {
+    pub async fn make(
+        &self,
+        client: &Client,
+        call: Call,
+        number: u64,
+        rng: &mut SmallRng,
+    ) -> anyhow::Result<()> {
         match call {
-            Call::Get => self.get(number).await,
-            Call::Set => self.set(number, rng).await,
+            Call::Get => self.get(client, number).await,
+            Call::Set => self.set(client, number, rng).await,
             Call::Insert => {
                 let number = self.rows.begin_insert();
-                let written = self.set(number, rng).await;
+                let written = self.set(client, number, rng).await;
                 self.rows.end_insert(number);
                 written
             }
-            Call::Scan => self.scan(number, rng.random_range(1..=SCAN_ROWS_MAX)).await,
+            Call::Scan => self.scan(client, number, rng.random_range(1..=SCAN_ROWS_MAX)).await,
             Call::ReadModifyWrite => {
-                self.get(number).await?;
-                self.set(number, rng).await
+                self.get(client, number).await?;
+                self.set(client, number, rng).await
             }
         }
     }
@@ -48,10 +53,10 @@ impl Calls {
     ///
     /// # Errors
     /// What the client reports.
-    pub async fn load(&self, numbers: Range<u64>, rng: &mut SmallRng) -> anyhow::Result<()> {
+    pub async fn load(&self, client: &Client, numbers: Range<u64>, rng: &mut SmallRng) -> anyhow::Result<()> {
         let set = |number| Action::Set { key: Rows::key(number), value: self.rows.value(rng), ttl_ms: None };
         let sets: Vec<_> = numbers.map(set).collect();
-        let (client, table) = (self.client.clone(), self.table.clone());
+        let (client, table) = (client.clone(), self.table.clone());
         let to = Destination { client, table, options: self.options, waits: true };
         for (_, result) in to.write((0..sets.len()).collect(), |place| sets[place].clone()).await {
             result?.committed()?;
@@ -59,21 +64,21 @@ impl Calls {
         Ok(())
     }
 
-    async fn get(&self, number: u64) -> anyhow::Result<()> {
-        let found = self.client.get(&self.table, Rows::key(number)).await?;
+    async fn get(&self, client: &Client, number: u64) -> anyhow::Result<()> {
+        let found = client.get(&self.table, Rows::key(number)).await?;
         let missing = || Failure::key_not_found(format!("row {number} is missing"));
         found.map(drop).ok_or_else(|| missing().into())
     }
 
-    async fn set(&self, number: u64, rng: &mut SmallRng) -> anyhow::Result<()> {
+    async fn set(&self, client: &Client, number: u64, rng: &mut SmallRng) -> anyhow::Result<()> {
         let batch = Batch::new().set(Rows::key(number), self.rows.value(rng));
-        self.client.write(&self.table, batch, self.options).await?.committed()?;
+        client.write(&self.table, batch, self.options).await?.committed()?;
         Ok(())
     }
 
-    async fn scan(&self, number: u64, limit: u64) -> anyhow::Result<()> {
+    async fn scan(&self, client: &Client, number: u64, limit: u64) -> anyhow::Result<()> {
         let scan = Scan { from: Rows::key(number), limit: Some(limit), ..Scan::default() };
-        let mut rows = self.client.scan(&self.table, scan)?;
+        let mut rows = client.scan(&self.table, scan)?;
         while let Some(row) = rows.next().await {
             row?;
         }

@@ -1,6 +1,7 @@
 //! Writes all rows before the calls begin, many at a time.
 
 use super::calls::Calls;
+use ebla_client::Client;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use indicatif::{ProgressBar, ProgressStyle};
 use rand::SeedableRng as _;
@@ -20,14 +21,14 @@ const BATCHES: usize = 16;
 ///
 /// # Errors
 /// The first error of a batch.
-pub async fn run(calls: &Calls) -> anyhow::Result<()> {
+pub async fn run(client: &Client, calls: &Calls) -> anyhow::Result<()> {
     let rows = calls.rows.count();
     let bar = progress(rows);
     let batch_rows = (BATCH_BYTES_MAX / calls.rows.value_bytes()).clamp(1, BATCH_ROWS_MAX);
     let load = async |first: u64| {
         let numbers = first..rows.min(first + batch_rows as u64);
         let written = numbers.end - first;
-        calls.load(numbers, &mut SmallRng::seed_from_u64(first)).await?;
+        calls.load(client, numbers, &mut SmallRng::seed_from_u64(first)).await?;
         bar.inc(written);
         anyhow::Ok(())
     };

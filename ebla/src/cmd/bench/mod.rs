@@ -31,6 +31,7 @@ use ebla_client::{WriteOptions, v1};
 use rows::Rows;
 use serde_json::json;
 use std::process::ExitCode;
+use std::time::Duration;
 use table::{Contents, Table};
 
 /// Rows of a new table: more than fit the caches of a processor, and loaded in a few seconds.
@@ -45,8 +46,7 @@ const COLUMNS: [&str; 8] = ["call", "calls", "per_s", "p50_ms", "p99_ms", "p999_
 pub async fn run(global: &Global, args: Bench) -> anyhow::Result<ExitCode> {
     check(&args)?;
     let client = connect(global, args.wait).await?;
-    // Calls may have very little time. The table has enough, so that it is not left because of that.
-    let client = client.with_timeout(args.wait.timeout.max(Wait::default().timeout));
+    let client = client.with_timeout(setup_timeout(&args));
     let mut table = match &args.table {
         Some(name) => Table::open(client, name).await?,
         None => {
@@ -56,7 +56,7 @@ pub async fn run(global: &Global, args: Bench) -> anyhow::Result<ExitCode> {
         }
     };
     let mut signals = Signals::listen()?;
-    let measured = measure(&args, &mut table, &mut signals, &mut output(global)).await;
+    let measured = measure(global, &args, &mut table, &mut signals).await;
     let ended = table.end(&mut signals).await;
     if let (Err(_), Err(left)) = (&measured, &ended) {
         note(&format!("{left:#}"));
@@ -65,8 +65,21 @@ pub async fn run(global: &Global, args: Bench) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A table that was kept has its rows and copies.
+/// Calls may have very little time. The work around them has enough, so that no table is left because of that.
+fn setup_timeout(args: &Bench) -> Duration {
+    args.wait.timeout.max(Wait::default().timeout)
+}
+
+/// Each client needs a caller. A table that was kept has its rows and copies.
 fn check(args: &Bench) -> anyhow::Result<()> {
+    let Bench { clients, callers, .. } = args;
+    if clients > callers {
+        let hint = format!(
+            "--clients {clients} is more than the {callers} callers: give --callers {clients}, or at most \
+             --clients {callers}"
+        );
+        return Err(Failure::usage(hint).into());
+    }
     let flags = [
         ("--rows", args.rows.is_some()),
         ("--value-size", args.value_size.is_some()),
@@ -84,10 +97,10 @@ fn check(args: &Bench) -> anyhow::Result<()> {
 
 /// Fills the table if it is new, lets the callers work and prints what they saw.
 async fn measure(
+    global: &Global,
     args: &Bench,
     table: &mut Table,
     signals: &mut Signals,
-    out: &mut Output,
 ) -> anyhow::Result<()> {
     let is_new = args.table.is_none();
     if is_new {
@@ -101,12 +114,16 @@ async fn measure(
     let Contents { rows, value_bytes } = table.contents;
     let rows = Rows::new(rows, value_bytes, args.seed);
     let options = WriteOptions { ack: args.ack.ack };
-    let mut calls = Calls { client: table.client.clone(), table: table.name.clone(), options, rows };
+    let calls = Calls { table: table.name.clone(), options, rows };
     if is_new {
-        until_signal(signals, load::run(&calls)).await?;
+        until_signal(signals, load::run(&table.client, &calls)).await?;
         table.is_kept = args.keep;
     }
-    calls.client = table.client.with_timeout(args.wait.timeout);
+    let mut clients = vec![table.client.with_timeout(args.wait.timeout)];
+    for _ in 1..args.clients {
+        let client = until_signal(signals, connect(global, Wait { timeout: setup_timeout(args) })).await?;
+        clients.push(client.with_timeout(args.wait.timeout));
+    }
     note(&format!(
         "{} callers use the {} rows of table {:?} for {}; Ctrl-C ends them early",
         args.callers,
@@ -115,9 +132,9 @@ async fn measure(
         humantime::format_duration(args.duration)
     ));
     let work = Work::new(args, calls);
-    let worked = until_signal(signals, work.run(args.callers, args.seed)).await;
+    let worked = until_signal(signals, work.run(args.callers, &clients, args.seed)).await;
     table.contents.rows = work.calls.rows.count();
-    print(out, &work)?;
+    print(&mut output(global), &work)?;
     let missed = work.pace.missed();
     if missed > 0 && worked.is_ok() {
         note(&format!(
