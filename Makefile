@@ -24,7 +24,7 @@ KILLS ?= 6
 CASES ?= 60
 MINUTES ?= 10
 
-.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-rooms bench-series bench-watch bench-web bench-zones instructions sim sim-mutants backups chaos chaos-bin matrix storm partitions released deb doc
+.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-series bench-watch bench-web bench-zones instructions sim sim-mutants backups chaos chaos-bin matrix storm partitions released deb doc
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -125,6 +125,10 @@ bench-memory: deps ## measure a table in memory beside one on disk; ARGS="--rows
 bench-meta: deps ## measure the metadata core with 1,000 servers and 1,000,000 tablets
 	cargo build --locked --release --bin ebla-bench
 	"$(TARGET_DIR)/release/ebla-bench" meta $(ARGS)
+
+bench-peers: deps ## measure gets and sets beside redis-server, kvrocks and etcd, if installed; ARGS="--quick"
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" peers --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-rooms: deps ## measure rooms beside nats-server and redis-server, if installed; ARGS="--rooms 100000"
 	cargo build --locked --release --bin ebla --bin ebla-bench

@@ -35,7 +35,7 @@ pub enum Broker {
 }
 
 /// A process that is ended when dropped.
-pub struct Server(Child);
+pub struct Server(pub Child);
 
 impl Drop for Server {
     fn drop(&mut self) {
@@ -257,9 +257,14 @@ pub(crate) fn free_port() -> Result<(String, String)> {
     Ok((address.to_string(), address.port().to_string()))
 }
 
-/// Where Debian installs a program, if it is there. An absolute path stays as it is.
+/// A program on `PATH` or where Debian installs it, if it is there. A path stays as it is.
 pub(crate) fn find(program: &str) -> Option<PathBuf> {
-    ["/usr/sbin", "/usr/bin"].iter().map(|place| Path::new(place).join(program)).find(|path| path.exists())
+    if program.contains('/') {
+        return Path::new(program).is_file().then(|| program.into());
+    }
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let places = std::env::split_paths(&path).chain(["/usr/sbin", "/usr/bin"].map(PathBuf::from));
+    places.map(|place| place.join(program)).find(|path| path.is_file())
 }
 
 /// What an installed program says of its version.

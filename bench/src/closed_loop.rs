@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 /// What is left out at the beginning: connections and caches fill.
-const WARM_UP: Duration = Duration::from_millis(500);
+pub const WARM_UP: Duration = Duration::from_millis(500);
 
 /// Longest time that is told apart, in nanoseconds: ten minutes.
 const LATENCY_NANOS_MAX: u64 = 600 * 1_000_000_000;
@@ -31,7 +31,8 @@ impl Measured {
         Self { count, time, latencies: new_histogram() }
     }
 
-    fn of(latencies: Histogram<u64>, time: Duration) -> Self {
+    /// A measurement of calls that were timed.
+    pub fn of(latencies: Histogram<u64>, time: Duration) -> Self {
         Self { count: latencies.len(), time, latencies }
     }
 
@@ -47,22 +48,23 @@ pub fn new_histogram() -> Histogram<u64> {
 }
 
 /// One caller's own records.
-struct Caller {
-    rng: SmallRng,
-    latencies: Histogram<u64>,
+pub struct Caller {
+    pub rng: SmallRng,
+    pub latencies: Histogram<u64>,
     begin: Instant,
-    end: Instant,
+    pub end: Instant,
 }
 
 impl Caller {
-    fn new(number: usize, time: Duration) -> Self {
+    /// A caller that warms up from now on, and then notes its calls for `time`.
+    pub fn new(seed: u64, time: Duration) -> Self {
         let begin = Instant::now() + WARM_UP;
-        let rng = SmallRng::seed_from_u64(number as u64);
+        let rng = SmallRng::seed_from_u64(seed);
         Self { rng, latencies: new_histogram(), begin, end: begin + time }
     }
 
     /// Notes a call; false when the time is up.
-    fn note(&mut self, called: Instant) -> bool {
+    pub fn note(&mut self, called: Instant) -> bool {
         let now = Instant::now();
         if called >= self.begin && now <= self.end {
             let nanos = u64::try_from((now - called).as_nanos()).unwrap_or(u64::MAX);
@@ -85,7 +87,7 @@ where
     for number in 0..callers {
         let call = call.clone();
         tasks.spawn(async move {
-            let mut caller = Caller::new(number, time);
+            let mut caller = Caller::new(number as u64, time);
             loop {
                 let called = Instant::now();
                 call(&mut caller.rng).await?;
@@ -112,7 +114,7 @@ where
 {
     let call = &call;
     let one = |number: usize| {
-        let mut caller = Caller::new(number, time);
+        let mut caller = Caller::new(number as u64, time);
         loop {
             let called = Instant::now();
             call(&mut caller.rng)?;

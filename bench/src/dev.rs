@@ -34,6 +34,20 @@ pub fn size(dir: &Path) -> Result<u64> {
     Ok(bytes)
 }
 
+/// Time that the threads of a process have worked, and its children that have ended.
+///
+/// # Errors
+/// When the system does not tell.
+pub fn cpu_time(process: u32) -> Result<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
+    // The name of the program comes second, in parentheses, and may hold anything.
+    let (_, fields) = stat.rsplit_once(')').context("no name in the process's stat")?;
+    let ticks = |at: usize| fields.split_whitespace().nth(at).and_then(|field| field.parse::<u64>().ok());
+    let ticks = (11..15).map(ticks).sum::<Option<u64>>().context("no times in the process's stat")?;
+    // Hundredths of a second, on every Linux there is.
+    Ok(Duration::from_millis(ticks * 10))
+}
+
 /// A running cluster, ended when dropped.
 pub struct Dev {
     process: Child,
@@ -96,25 +110,14 @@ impl Dev {
     /// When the system does not tell.
     pub async fn settle(&self) -> Result<()> {
         let until = Instant::now() + Duration::from_secs(600);
-        let (mut idle, mut before) = (0, self.worked()?);
+        let (mut idle, mut before) = (0, cpu_time(self.process.id())?);
         while idle < 4 && Instant::now() < until {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            let now = self.worked()?;
+            let now = cpu_time(self.process.id())?;
             idle = if now - before < Duration::from_millis(50) { idle + 1 } else { 0 };
             before = now;
         }
         Ok(())
-    }
-
-    /// Time that its threads have worked.
-    fn worked(&self) -> Result<Duration> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.id()))?;
-        // The name of the program comes second, in parentheses, and may hold anything.
-        let (_, fields) = stat.rsplit_once(')').context("no name in the process's stat")?;
-        let ticks = |at: usize| fields.split_whitespace().nth(at).and_then(|field| field.parse::<u64>().ok());
-        let (user, system) = ticks(11).zip(ticks(12)).context("no times in the process's stat")?;
-        // Hundredths of a second, on every Linux there is.
-        Ok(Duration::from_millis((user + system) * 10))
     }
 }
 

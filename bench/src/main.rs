@@ -39,6 +39,8 @@ enum Suite {
     Meta(suites::meta::Args),
     /// What operations on tablets cost other requests
     Ops(suites::ops::Args),
+    /// Gets and sets beside Redis, Kvrocks and etcd
+    Peers(suites::peers::Args),
     /// Rooms beside NATS core and Redis pub/sub
     Rooms(suites::rooms::Args),
     /// Series beside Prometheus
@@ -58,6 +60,7 @@ async fn main() -> anyhow::Result<()> {
         Suite::Memory(args) => suites::memory::run(args).await,
         Suite::Meta(args) => suites::meta::run(&args),
         Suite::Ops(args) => suites::ops::run(args).await,
+        Suite::Peers(args) => suites::peers::run(args).await,
         Suite::Rooms(args) => suites::rooms::run(args).await,
         Suite::Series(args) => suites::series::run(args).await,
         Suite::Watch(args) => suites::watch::run(args).await,

@@ -77,7 +77,7 @@ pub fn machine(dir: &Path) -> Result<String> {
 }
 
 /// A percentile in milliseconds; a dash where single operations were not timed.
-fn millis(measured: &Measured, percentile: f64) -> String {
+pub fn millis(measured: &Measured, percentile: f64) -> String {
     if measured.latencies.is_empty() {
         return "-".to_owned();
     }

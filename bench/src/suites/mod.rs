@@ -3,6 +3,7 @@
 //! | File | What it measures |
 //! |---|---|
 //! | `rows.rs`, `memory.rs` | a table beside raw RocksDB; a table in memory beside one on disk |
+//! | `peers/` | gets and sets beside Redis, Kvrocks and etcd |
 //! | `logs.rs`, `rooms.rs`, `series.rs` | logs, rooms and series beside their peers |
 //! | `watch.rs`, `web.rs` | the lag of watches; idle WebSockets |
 //! | `backup.rs`, `ops.rs` | backups beside `cp`; what splits, drains and drops cost other requests |
@@ -13,6 +14,7 @@ pub mod logs;
 pub mod memory;
 pub mod meta;
 pub mod ops;
+pub mod peers;
 pub mod rooms;
 pub mod rows;
 pub mod series;

@@ -1,0 +1,69 @@
+//! Ebla as it is deployed: one master and three tablet servers, each a process, with one table.
+
+use super::data::{Data, Row};
+use super::database::LOAD_TIME_MAX;
+use super::processes::Processes;
+use crate::brokers::free_port;
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use ebla_client::{AckLevel, Batch, Client, WriteOptions, v1};
+
+const TABLE: &str = "bench";
+
+const SERVERS: usize = 3;
+
+/// Tablets of the table: two on each server.
+const TABLETS: u64 = 6;
+
+/// Starts the cluster and creates the table. Returns the address of the master.
+pub async fn start(processes: &mut Processes, copies: usize) -> Result<Vec<String>> {
+    let (master, _) = free_port()?;
+    processes.start(&["master", "--id", "1", "--peers", &format!("1={master}"), "--data-dir", "data"])?;
+    for _ in 0..SERVERS {
+        let (listen, _) = free_port()?;
+        let own = ["--listen", &listen, "--data-dir", "data", "--memory", "512MiB"];
+        processes.start(&[&["tabletserver", "--masters", &master][..], &own].concat())?;
+    }
+    let ready = async || {
+        let client = Client::builder().endpoints([&master]).connect().await?;
+        ensure!(client.admin().list_servers().await?.len() == SERVERS, "a tablet server is missing");
+        Ok(client)
+    };
+    let client = processes.wait_until(ready).await?;
+    let spec = Some(v1::TableSpec { replicas: u32::try_from(copies)?, ..v1::TableSpec::default() });
+    let split_keys = Data::split_keys(TABLETS);
+    client.admin().create_table(v1::CreateTableRequest { name: TABLE.to_owned(), spec, split_keys }).await?;
+    Ok(vec![master])
+}
+
+/// A client. Its clones share its connections.
+#[derive(Clone)]
+pub struct Link {
+    client: Client,
+    options: WriteOptions,
+}
+
+impl Link {
+    pub async fn connect(masters: &[String], is_replicated: bool) -> Result<Self> {
+        let client = Client::builder().endpoints(masters).connect().await?;
+        let level = if is_replicated { AckLevel::Copies(2) } else { AckLevel::Leader };
+        Ok(Self { client, options: WriteOptions { ack: Some(level) } })
+    }
+
+    pub async fn get(&self, key: Bytes) -> Result<Option<Bytes>> {
+        Ok(self.client.get(TABLE, key).await?.map(|cell| cell.value.into_bytes()))
+    }
+
+    pub async fn set(&self, (key, value): Row) -> Result<()> {
+        self.client.write(TABLE, Batch::new().set(key, value), self.options).await?.committed()?;
+        Ok(())
+    }
+
+    pub async fn load(&self, rows: Vec<Row>) -> Result<()> {
+        let batch = rows.into_iter().fold(Batch::new(), |batch, (key, value)| batch.set(key, value));
+        for part in self.client.with_timeout(LOAD_TIME_MAX).write_split(TABLE, batch, self.options).await? {
+            part.result?.committed()?;
+        }
+        Ok(())
+    }
+}

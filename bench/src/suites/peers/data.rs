@@ -1,0 +1,57 @@
+//! The rows that every database gets. Unlike those of `crate::rows`, their keys are loaded in no order and
+//! their values do not compress, so that no store has an easy case.
+
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use rand::RngCore as _;
+use rand::rngs::SmallRng;
+
+/// 2^64 divided by the golden ratio. It is odd, so its multiples all differ, and they spread evenly.
+const KEY_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// A key and its value.
+pub type Row = (Bytes, Bytes);
+
+/// How many rows there are and how large.
+#[derive(Clone, Copy)]
+pub struct Data {
+    pub rows: u64,
+    /// At least 8.
+    pub value_bytes: usize,
+}
+
+impl Data {
+    /// Key of a row, 20 bytes.
+    pub fn key(number: u64) -> Bytes {
+        key_at(number.wrapping_mul(KEY_STEP))
+    }
+
+    /// Keys that cut the rows into equal parts.
+    pub fn split_keys(parts: u64) -> Vec<Bytes> {
+        (1..parts).map(|part| key_at(u64::MAX / parts * part)).collect()
+    }
+
+    /// A row with a new value: its number, then random bytes.
+    pub fn row(self, number: u64, rng: &mut SmallRng) -> Row {
+        let mut value = vec![0; self.value_bytes];
+        let (head, rest) = value.split_at_mut(size_of::<u64>());
+        head.copy_from_slice(&number.to_le_bytes());
+        rng.fill_bytes(rest);
+        (Self::key(number), value.into())
+    }
+
+    /// Checks what a get returned.
+    ///
+    /// # Errors
+    /// When the value is missing, has the wrong length or belongs to another row.
+    pub fn check(self, number: u64, value: Option<Bytes>) -> Result<()> {
+        let value = value.with_context(|| format!("row {number} is missing"))?;
+        let is_right = value.len() == self.value_bytes && value.starts_with(&number.to_le_bytes());
+        ensure!(is_right, "row {number} has a wrong value");
+        Ok(())
+    }
+}
+
+fn key_at(place: u64) -> Bytes {
+    format!("row-{place:016x}").into()
+}

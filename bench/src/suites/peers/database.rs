@@ -1,0 +1,156 @@
+//! A running database, whichever it is, and the calls that all of them take.
+
+use super::data::{Data, Row};
+use super::processes::Processes;
+use super::workload::{Call, Scenario, Workload};
+use super::{cluster, etcd, resp};
+use crate::ebla::LOAD_BATCHES;
+use anyhow::{Context as _, Result};
+use futures::future::try_join_all;
+use rand::rngs::SmallRng;
+use rand::{Rng as _, SeedableRng as _};
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Rows in one batch of the load. A transaction of etcd has at most 128.
+const LOAD_BATCH_ROWS: u64 = 100;
+
+/// How long one batch may take: a store stalls writes while its compactions catch up.
+pub const LOAD_TIME_MAX: Duration = Duration::from_secs(240);
+
+/// Which database.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Kind {
+    Ebla,
+    Redis,
+    Kvrocks,
+    Etcd,
+}
+
+impl Kind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ebla => "Ebla",
+            Self::Redis => "Redis",
+            Self::Kvrocks => "Kvrocks",
+            Self::Etcd => "etcd",
+        }
+    }
+}
+
+/// Its servers run until it is dropped.
+pub struct Database {
+    pub kind: Kind,
+    pub processes: Processes,
+    pub data: Data,
+    addresses: Vec<String>,
+    is_replicated: bool,
+}
+
+impl Database {
+    /// Starts it on empty directories in `dir`, listening on 127.0.0.1.
+    pub async fn start(kind: Kind, program: &Path, dir: &Path, copies: usize, data: Data) -> Result<Self> {
+        let mut processes = Processes::new(program, dir)?;
+        let addresses = match kind {
+            Kind::Ebla => cluster::start(&mut processes, copies).await?,
+            Kind::Redis => resp::start(&mut processes, resp::REDIS, copies).await?,
+            Kind::Kvrocks => resp::start(&mut processes, resp::KVROCKS, copies).await?,
+            Kind::Etcd => etcd::start(&mut processes, copies).await?,
+        };
+        Ok(Self { kind, processes, data, addresses, is_replicated: copies > 1 })
+    }
+
+    /// Writes all rows.
+    pub async fn load(&self) -> Result<()> {
+        let data = self.data;
+        let loader = async |place: u64| {
+            let mut link = self.connect().await?;
+            for batch in (place..data.rows.div_ceil(LOAD_BATCH_ROWS)).step_by(LOAD_BATCHES) {
+                let mut rng = SmallRng::seed_from_u64(batch);
+                let numbers = batch * LOAD_BATCH_ROWS..data.rows.min((batch + 1) * LOAD_BATCH_ROWS);
+                let rows = numbers.map(|number| data.row(number, &mut rng)).collect();
+                timeout(LOAD_TIME_MAX, link.load(rows)).await.context("no answer")??;
+            }
+            anyhow::Ok(())
+        };
+        try_join_all((0..LOAD_BATCHES as u64).map(loader)).await.map(drop)
+    }
+
+    /// Prepares for a workload, and returns a link for each of its callers.
+    pub async fn prepare(&self, workload: Workload) -> Result<Vec<Link>> {
+        let (callers, is_shared) = (workload.callers, workload.scenario == Scenario::Shared);
+        if self.kind == Kind::Etcd {
+            etcd::Link::connect(&self.addresses)?.compact().await?;
+        }
+        Ok(match self.kind {
+            Kind::Ebla if is_shared => {
+                let link = cluster::Link::connect(&self.addresses, self.is_replicated).await?;
+                vec![link; callers].into_iter().map(Link::Ebla).collect()
+            }
+            Kind::Etcd if is_shared => {
+                vec![etcd::Link::connect(&self.addresses)?; callers].into_iter().map(Link::Etcd).collect()
+            }
+            // `WAIT` would block the other callers of its connection.
+            Kind::Redis if is_shared && workload.call != Call::ReplicatedSet => {
+                resp::Link::share(&self.addresses[0], callers).await?.into_iter().map(Link::Resp).collect()
+            }
+            // Kvrocks never shares: it would serve all callers with one thread, and sync for each set.
+            Kind::Ebla | Kind::Etcd | Kind::Redis | Kind::Kvrocks => {
+                let mut links = Vec::new();
+                for _ in 0..callers {
+                    links.push(self.connect().await?);
+                }
+                links
+            }
+        })
+    }
+
+    /// A new client with connections of its own.
+    async fn connect(&self) -> Result<Link> {
+        let (addresses, is_replicated) = (&self.addresses, self.is_replicated);
+        Ok(match self.kind {
+            Kind::Ebla => Link::Ebla(cluster::Link::connect(addresses, is_replicated).await?),
+            Kind::Redis | Kind::Kvrocks => {
+                Link::Resp(resp::Link::connect(&addresses[0], is_replicated).await?)
+            }
+            Kind::Etcd => Link::Etcd(etcd::Link::connect(addresses)?),
+        })
+    }
+}
+
+/// One caller's way to a database. A write returns when the only copy, or two of three, have synced it.
+pub enum Link {
+    Ebla(cluster::Link),
+    Resp(resp::Link),
+    Etcd(etcd::Link),
+}
+
+impl Link {
+    /// Makes a call for any row, and checks what a get returns.
+    pub async fn call(&mut self, call: Call, data: Data, rng: &mut SmallRng) -> Result<()> {
+        let number = rng.random_range(0..data.rows);
+        match (call, self) {
+            (Call::Get, Self::Ebla(link)) => data.check(number, link.get(Data::key(number)).await?),
+            (Call::Get, Self::Resp(link)) => data.check(number, link.get(&Data::key(number)).await?),
+            (Call::Get, Self::Etcd(link)) => data.check(number, link.get(Data::key(number)).await?),
+            (Call::Set | Call::ReplicatedSet, link) => link.set(data.row(number, rng)).await,
+        }
+    }
+
+    async fn set(&mut self, row: Row) -> Result<()> {
+        match self {
+            Self::Ebla(link) => link.set(row).await,
+            Self::Resp(link) => link.set(row).await,
+            Self::Etcd(link) => link.set(row).await.map(drop),
+        }
+    }
+
+    async fn load(&mut self, rows: Vec<Row>) -> Result<()> {
+        match self {
+            Self::Ebla(link) => link.load(rows).await,
+            Self::Resp(link) => link.load(rows).await,
+            Self::Etcd(link) => link.load(rows).await,
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! etcd with its default durability: a majority syncs each write, and reads are linearizable.
+//!
+//! The messages are those of its service `etcdserverpb.KV`, with only the fields that are used here.
+
+use super::data::Row;
+use super::processes::Processes;
+use crate::brokers::free_port;
+use anyhow::{Context as _, Result};
+use bytes::Bytes;
+use prost::Message;
+use std::time::Duration;
+use tokio::time::sleep;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::transport::{Channel, Endpoint};
+use tonic_prost::ProstCodec;
+
+/// etcd commits its store every 100 ms. After this long it has done so.
+const COMMIT_TIME: Duration = Duration::from_millis(250);
+
+/// Starts the members. Returns their URLs for clients.
+pub async fn start(processes: &mut Processes, members: usize) -> Result<Vec<String>> {
+    let urls = || (0..members).map(|_| Ok(format!("http://{}", free_port()?.0))).collect::<Result<Vec<_>>>();
+    let (clients, peers) = (urls()?, urls()?);
+    let all: Vec<_> = peers.iter().enumerate().map(|(name, url)| format!("{name}={url}")).collect();
+    for (name, (client, peer)) in clients.iter().zip(&peers).enumerate() {
+        let flags = [
+            ["--name", &name.to_string()],
+            ["--data-dir", "data"],
+            ["--initial-cluster", &all.join(",")],
+            ["--listen-client-urls", client],
+            ["--advertise-client-urls", client],
+            ["--listen-peer-urls", peer],
+            ["--initial-advertise-peer-urls", peer],
+            // 8 GiB. At the default of 2 GiB, etcd would refuse the writes of a long run.
+            ["--quota-backend-bytes", "8589934592"],
+        ];
+        processes.start(flags.as_flattened())?;
+    }
+    for client in clients.chunks(1) {
+        processes.wait_until(async || Link::connect(client)?.get("ready".into()).await).await?;
+    }
+    Ok(clients)
+}
+
+/// A client that spreads its calls over the members. Its clones share its connections.
+#[derive(Clone)]
+pub struct Link(Grpc<Channel>);
+
+impl Link {
+    pub fn connect(urls: &[String]) -> Result<Self> {
+        let members = urls.iter().cloned().map(Endpoint::from_shared).collect::<Result<Vec<_>, _>>()?;
+        Ok(Self(Grpc::new(Channel::balance_list(members.into_iter()))))
+    }
+
+    pub async fn get(&mut self, key: Bytes) -> Result<Option<Bytes>> {
+        let mut found: RangeResponse = self.call("/etcdserverpb.KV/Range", RangeRequest { key }).await?;
+        Ok(found.kvs.pop().map(|row| row.value))
+    }
+
+    /// Returns the revision of the write.
+    pub async fn set(&mut self, (key, value): Row) -> Result<i64> {
+        let put: PutResponse = self.call("/etcdserverpb.KV/Put", PutRequest { key, value }).await?;
+        Ok(put.header.context("the response has no header")?.revision)
+    }
+
+    pub async fn load(&mut self, rows: Vec<Row>) -> Result<()> {
+        let put = |(key, value)| RequestOp { request_put: Some(PutRequest { key, value }) };
+        self.call("/etcdserverpb.KV/Txn", TxnRequest { success: rows.into_iter().map(put).collect() }).await
+    }
+
+    /// Drops all old versions. Without this, reads of etcd 3.4 stay slow after a load.
+    pub async fn compact(&mut self) -> Result<()> {
+        let revision = self.set(("compact".into(), Bytes::new())).await?;
+        sleep(COMMIT_TIME).await;
+        let () =
+            self.call("/etcdserverpb.KV/Compact", CompactionRequest { revision, physical: true }).await?;
+        sleep(COMMIT_TIME).await;
+        Ok(())
+    }
+
+    async fn call<Q, A>(&mut self, path: &'static str, request: Q) -> Result<A>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        self.0.ready().await?;
+        let (request, path) = (tonic::Request::new(request), PathAndQuery::from_static(path));
+        Ok(self.0.unary(request, path, ProstCodec::default()).await?.into_inner())
+    }
+}
+
+#[derive(Message)]
+struct RangeRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+}
+
+#[derive(Message)]
+struct RangeResponse {
+    #[prost(message, repeated, tag = "2")]
+    kvs: Vec<KeyValue>,
+}
+
+#[derive(Message)]
+struct KeyValue {
+    #[prost(bytes = "bytes", tag = "5")]
+    value: Bytes,
+}
+
+#[derive(Message)]
+struct PutRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    value: Bytes,
+}
+
+#[derive(Message)]
+struct PutResponse {
+    #[prost(message, optional, tag = "1")]
+    header: Option<ResponseHeader>,
+}
+
+#[derive(Message)]
+struct ResponseHeader {
+    #[prost(int64, tag = "3")]
+    revision: i64,
+}
+
+#[derive(Message)]
+struct TxnRequest {
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<RequestOp>,
+}
+
+#[derive(Message)]
+struct RequestOp {
+    #[prost(message, optional, tag = "2")]
+    request_put: Option<PutRequest>,
+}
+
+#[derive(Message)]
+struct CompactionRequest {
+    #[prost(int64, tag = "1")]
+    revision: i64,
+    #[prost(bool, tag = "2")]
+    physical: bool,
+}

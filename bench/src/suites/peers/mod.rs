@@ -1,0 +1,177 @@
+//! `ebla-bench peers`: Ebla beside Redis, Kvrocks and etcd, on one machine and with the same durability.
+//!
+//! Workloads that need the same rows and copies share their servers. The databases take turns, so that
+//! what else the machine does hits all of them.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `workload.rs`, `data.rs` | scenarios and their workloads; keys and values |
+//! | `database.rs`, `processes.rs` | the same calls for every database; the processes of one |
+//! | `cluster.rs`, `resp.rs`, `etcd.rs` | Ebla; Redis and Kvrocks; etcd |
+//! | `turn.rs`, `tables.rs` | the measurement; the result as markdown |
+
+mod cluster;
+mod data;
+mod database;
+mod etcd;
+mod processes;
+mod resp;
+mod tables;
+mod turn;
+mod workload;
+
+use crate::brokers::{find, version};
+use crate::dev::scratch;
+use crate::report::machine;
+use anyhow::{Context as _, Result, bail, ensure};
+use data::Data;
+use database::{Database, Kind};
+use std::num::{NonZeroU64, NonZeroUsize};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tables::Line;
+use tokio::signal::unix::{SignalKind, signal};
+use workload::{Scenario, Workload};
+
+/// Longest wait for the compactions that follow a load.
+const REST_AFTER_LOAD: Duration = Duration::from_secs(60);
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The `ebla` binary, built with --release
+    #[arg(long, default_value = "target/release/ebla")]
+    ebla: String,
+    /// The Redis server: a path, or a name on PATH
+    #[arg(long, default_value = "redis-server")]
+    redis: String,
+    /// The Kvrocks server: a path, or a name on PATH
+    #[arg(long, default_value = "kvrocks")]
+    kvrocks: String,
+    /// The etcd server: a path, or a name on PATH
+    #[arg(long, default_value = "etcd")]
+    etcd: String,
+    /// Scenarios to run
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "separate,shared,large")]
+    scenarios: Vec<Scenario>,
+    /// Databases to measure
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "ebla,redis,kvrocks,etcd")]
+    databases: Vec<Kind>,
+    /// Workloads to run, named by call and callers, such as get-256,set-1,replicated-set-16; default: all
+    #[arg(long, value_delimiter = ',')]
+    workloads: Vec<String>,
+    /// Seconds of each turn
+    #[arg(long, default_value = "2", default_value_if("quick", "true", "0.2"), value_parser = seconds)]
+    seconds: Duration,
+    /// Turns of each database in each workload; the median counts
+    #[arg(long, default_value = "3", default_value_if("quick", "true", "1"))]
+    turns: NonZeroUsize,
+    /// Rows of 100 bytes, for the scenarios separate and shared
+    #[arg(long, default_value = "100000", default_value_if("quick", "true", "5000"))]
+    rows: NonZeroU64,
+    /// Rows of 1,000 bytes, for the scenario large
+    #[arg(long, default_value = "3000000", default_value_if("quick", "true", "20000"))]
+    large_rows: NonZeroU64,
+    /// Only show that everything works: few rows, 256 callers, one short turn
+    #[arg(long)]
+    quick: bool,
+    /// Where to put the temporary directory; its disk is what is measured
+    #[arg(long, default_value = "target")]
+    dir: PathBuf,
+}
+
+fn seconds(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text.parse::<f64>().ok().filter(|seconds| (0.1..=3600.0).contains(seconds));
+    seconds.map(Duration::from_secs_f64).ok_or("give a number from 0.1 to 3600")
+}
+
+pub async fn run(args: Args) -> Result<()> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    // A comparison that is dropped ends its servers and removes their files.
+    tokio::select! {
+        biased;
+        _ = interrupt.recv() => bail!("interrupted"),
+        _ = terminate.recv() => bail!("terminated"),
+        done = Box::pin(compare(&args)) => done,
+    }
+}
+
+async fn compare(args: &Args) -> Result<()> {
+    let mut workloads = workload::choose(&args.scenarios, &args.workloads)?;
+    if args.quick && args.workloads.is_empty() {
+        workloads.retain(|workload| workload.callers == 256);
+    }
+    let programs = programs(args)?;
+    let place = scratch(&args.dir)?;
+    let versions: Vec<_> = programs.iter().filter_map(|(_, program)| version(program.to_str()?)).collect();
+    println!("{}; servers and callers on one machine.", machine(place.path())?);
+    println!("{}.", versions.join("; "));
+    println!("Turns of each database: {} of {:?}. The median counts.", args.turns, args.seconds);
+    let small = Data { rows: args.rows.get(), value_bytes: 100 };
+    let large = Data { rows: args.large_rows.get(), value_bytes: 1_000 };
+    let mut lines = Vec::new();
+    let mut done = Ok(());
+    for group in workloads.chunk_by(|one, other| one.setup() == other.setup()) {
+        let data = if group[0].scenario == Scenario::Large { large } else { small };
+        done = measure(args, &programs, place.path(), data, group, &mut lines).await;
+        if done.is_err() {
+            break;
+        }
+    }
+    // What was measured before a failure is still worth having.
+    tables::print(&mut lines, &programs.iter().map(|(kind, _)| *kind).collect::<Vec<_>>());
+    done
+}
+
+/// The chosen databases that are installed, Ebla first. Says how to install the others.
+fn programs(args: &Args) -> Result<Vec<(Kind, PathBuf)>> {
+    let mut found = Vec::new();
+    let all = [
+        (Kind::Ebla, &args.ebla, "cargo build --release"),
+        (Kind::Redis, &args.redis, "apt-get install redis-server"),
+        (Kind::Kvrocks, &args.kvrocks, "micromamba create -p DIR -c conda-forge kvrocks"),
+        (Kind::Etcd, &args.etcd, "apt-get install etcd-server"),
+    ];
+    for (kind, program, install) in all.into_iter().filter(|(kind, ..)| args.databases.contains(kind)) {
+        if let Some(path) = find(program) {
+            found.push((kind, std::path::absolute(path)?));
+            continue;
+        }
+        let flag = kind.name().to_lowercase();
+        let hint = format!("{program} is not there: get it with `{install}`, or name it with --{flag} PATH");
+        ensure!(kind != Kind::Ebla, hint);
+        println!("{} is skipped, because {hint}.", kind.name());
+    }
+    ensure!(!found.is_empty(), "none of the chosen databases is installed");
+    Ok(found)
+}
+
+/// Starts and loads the databases for workloads with the same setup, and adds a line for each workload.
+async fn measure(
+    args: &Args,
+    programs: &[(Kind, PathBuf)],
+    dir: &Path,
+    data: Data,
+    workloads: &[Workload],
+    lines: &mut Vec<Line>,
+) -> Result<()> {
+    let (first, mut databases) = (workloads[0], Vec::new());
+    for (kind, program) in programs.iter().filter(|(kind, _)| first.is_for(*kind)) {
+        let (name, copies) = (kind.name(), first.copies());
+        eprintln!("{name}, copies: {copies}: loading {} rows of {} bytes", data.rows, data.value_bytes);
+        let started = Database::start(*kind, program, dir, copies, data).await;
+        let database = started.with_context(|| format!("start {name}"))?;
+        database.load().await.with_context(|| format!("load {name}"))?;
+        databases.push(database);
+    }
+    if databases.is_empty() {
+        return Ok(());
+    }
+    if !args.quick {
+        turn::rest(&databases, REST_AFTER_LOAD).await?;
+    }
+    for &workload in workloads {
+        let results = turn::take_turns(&mut databases, workload, args.turns.get(), args.seconds).await?;
+        lines.push(Line { workload, data, results });
+    }
+    Ok(())
+}

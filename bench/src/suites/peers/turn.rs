@@ -1,0 +1,145 @@
+//! Turns: the callers of a workload work on one database while the others rest.
+
+use super::database::{Database, Kind, Link};
+use super::workload::{Call, Workload};
+use crate::closed_loop::{Caller, Measured, WARM_UP, new_histogram};
+use anyhow::{Context as _, Result};
+use futures::future::try_join_all;
+use rand::SeedableRng as _;
+use rand::rngs::SmallRng;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+/// Longest wait before a turn for the work that earlier turns have left.
+const REST_BEFORE_TURN: Duration = Duration::from_secs(2);
+
+/// Servers rest if together they work less than a fifth of this time.
+const REST_WINDOW: Duration = Duration::from_millis(200);
+
+/// Gets of each caller before the first turn. Clients open their connections when they need them.
+const OPENING_GETS: usize = 10;
+
+/// Pause of a caller after an error.
+const ERROR_PAUSE: Duration = Duration::from_millis(10);
+
+/// A server that keeps its callers waiting for this long ends the run.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+
+/// What a database did in a turn.
+pub struct Turn {
+    pub kind: Kind,
+    /// The calls that succeeded.
+    pub measured: Measured,
+    /// Time that its servers worked meanwhile.
+    pub cpu_time: Duration,
+    pub errors: u64,
+}
+
+/// Returns the median turn of each database by throughput, with the errors of all its turns.
+pub async fn take_turns(
+    databases: &mut [Database],
+    workload: Workload,
+    count: usize,
+    time: Duration,
+) -> Result<Vec<Turn>> {
+    let mut all = Vec::new();
+    for database in databases.iter() {
+        let links = timeout(SILENCE_MAX, open(database, workload)).await.context("no answer");
+        let links =
+            links.and_then(|links| links).with_context(|| format!("connect to {}", database.kind.name()));
+        all.push((links?, Vec::new()));
+    }
+    for round in 0..count {
+        // Every database gets the same calls, and no round repeats rows that an earlier one left in a cache.
+        let mut seed = DefaultHasher::new();
+        (workload.name(), workload.scenario as u8, round).hash(&mut seed);
+        for (at, (links, turns)) in all.iter_mut().enumerate() {
+            rest(databases, REST_BEFORE_TURN).await?;
+            let (database, name) = (&mut databases[at], workload.name());
+            let turn =
+                timeout(time + SILENCE_MAX, take(database, links, workload.call, time, seed.finish())).await;
+            database.processes.check()?;
+            let turn = turn.with_context(|| format!("{} does not answer", database.kind.name()))??;
+            eprintln!("{name}, {}: {:.0} per s", turn.kind.name(), turn.measured.per_second());
+            turns.push(turn);
+        }
+    }
+    let median = |(_, mut turns): (_, Vec<Turn>)| {
+        let errors = turns.iter().map(|turn| turn.errors).sum();
+        turns.sort_by_key(|turn| turn.measured.count);
+        Turn { errors, ..turns.swap_remove((count - 1) / 2) }
+    };
+    Ok(all.into_iter().map(median).collect())
+}
+
+/// Waits until the servers have next to nothing to do, or for `time_max`.
+pub async fn rest(databases: &[Database], time_max: Duration) -> Result<()> {
+    let worked = || databases.iter().map(|database| database.processes.cpu_time()).sum::<Result<Duration>>();
+    let until = Instant::now() + time_max;
+    loop {
+        let before = worked()?;
+        sleep(REST_WINDOW).await;
+        if worked()?.saturating_sub(before) < REST_WINDOW / 5 || Instant::now() >= until {
+            return Ok(());
+        }
+    }
+}
+
+/// The links of all callers, with their connections open.
+async fn open(database: &Database, workload: Workload) -> Result<Vec<Link>> {
+    let gets = async |(number, mut link): (u64, Link)| {
+        let mut rng = SmallRng::seed_from_u64(number);
+        for _ in 0..OPENING_GETS {
+            link.call(Call::Get, database.data, &mut rng).await?;
+        }
+        anyhow::Ok(link)
+    };
+    try_join_all((0..).zip(database.prepare(workload).await?).map(gets)).await
+}
+
+/// One turn. Each link is lent to a task in a closed loop.
+async fn take(
+    database: &Database,
+    links: &mut Vec<Link>,
+    call: Call,
+    time: Duration,
+    seed: u64,
+) -> Result<Turn> {
+    let (kind, data, mut tasks) = (database.kind, database.data, JoinSet::new());
+    for (number, mut link) in (0..).zip(links.drain(..)) {
+        tasks.spawn(async move {
+            let mut caller = Caller::new(seed.wrapping_add(number), time);
+            let (mut errors, mut last_error) = (0, None);
+            loop {
+                let called = Instant::now();
+                let goes_on = match link.call(call, data, &mut caller.rng).await {
+                    Ok(()) => caller.note(called),
+                    Err(error) => {
+                        (errors, last_error) = (errors + 1, Some(error));
+                        sleep(ERROR_PAUSE).await;
+                        Instant::now() < caller.end
+                    }
+                };
+                if !goes_on {
+                    return (link, caller.latencies, errors, last_error);
+                }
+            }
+        });
+    }
+    sleep(WARM_UP).await;
+    let before = database.processes.cpu_time()?;
+    sleep(time).await;
+    let cpu_time = database.processes.cpu_time()?.saturating_sub(before);
+    let (mut all, mut errors, mut any_error) = (new_histogram(), 0, None);
+    for (link, latencies, count, error) in tasks.join_all().await {
+        links.push(link);
+        all.add(latencies)?;
+        (errors, any_error) = (errors + count, any_error.or(error));
+    }
+    if let Some(error) = any_error {
+        eprintln!("{}: {errors} errors, such as: {error:#}", kind.name());
+    }
+    Ok(Turn { kind, measured: Measured::of(all, time), cpu_time, errors })
+}

@@ -1,0 +1,93 @@
+//! Scenarios, their workloads, and which databases take part in each.
+
+use super::database::Kind;
+use anyhow::{Result, ensure};
+use std::collections::BTreeSet;
+
+/// Who calls, and on how much data.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub enum Scenario {
+    /// Each caller has its own client and connections, as a separate program does
+    Separate,
+    /// All callers share one client
+    Shared,
+    /// More data than the caches hold, with separate clients; only Ebla and Kvrocks
+    Large,
+}
+
+/// What each caller does with random rows.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Call {
+    Get,
+    /// To the only copy, which syncs it.
+    Set,
+    /// To three copies, two of which have synced it when it returns.
+    ReplicatedSet,
+}
+
+/// One line of the result.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Workload {
+    pub scenario: Scenario,
+    pub call: Call,
+    pub callers: usize,
+}
+
+impl Workload {
+    /// Its name for `--workloads`.
+    pub fn name(self) -> String {
+        let call = match self.call {
+            Call::Get => "get",
+            Call::Set => "set",
+            Call::ReplicatedSet => "replicated-set",
+        };
+        format!("{call}-{}", self.callers)
+    }
+
+    /// Copies of each row. Gets of small rows use three, so that etcd takes part.
+    pub fn copies(self) -> usize {
+        if self.scenario == Scenario::Large || self.call == Call::Set { 1 } else { 3 }
+    }
+
+    /// Workloads for which this is equal share their servers and rows.
+    pub fn setup(self) -> (bool, usize) {
+        (self.scenario == Scenario::Large, self.copies())
+    }
+
+    /// Whether a database takes part.
+    pub fn is_for(self, kind: Kind) -> bool {
+        match kind {
+            Kind::Ebla | Kind::Kvrocks => true,
+            Kind::Redis => self.scenario != Scenario::Large,
+            Kind::Etcd => self.copies() == 3,
+        }
+    }
+}
+
+/// The workloads of `scenarios` with these names, or all without any. They are ordered by setup, and gets
+/// come before sets.
+///
+/// # Errors
+/// When a name is not that of a workload of these scenarios.
+pub fn choose(scenarios: &[Scenario], names: &[String]) -> Result<Vec<Workload>> {
+    let mut all = Vec::new();
+    for &scenario in scenarios {
+        for call in [Call::Get, Call::Set, Call::ReplicatedSet] {
+            let callers: &[usize] = match (scenario, call) {
+                (Scenario::Separate, _) => &[1, 16, 256],
+                (Scenario::Shared, _) | (Scenario::Large, Call::Set) => &[256],
+                (Scenario::Large, Call::Get) => &[1, 256],
+                (Scenario::Large, Call::ReplicatedSet) => &[],
+            };
+            all.extend(callers.iter().map(|&callers| Workload { scenario, call, callers }));
+        }
+    }
+    let known: BTreeSet<_> = all.iter().map(|workload| workload.name()).collect();
+    for name in names {
+        ensure!(known.contains(name), "these scenarios have no workload {name}: choose from {known:?}");
+    }
+    all.retain(|workload| names.is_empty() || names.contains(&workload.name()));
+    all.sort_by_key(|workload| (workload.setup(), workload.call, *workload));
+    all.dedup();
+    Ok(all)
+}
