@@ -10,6 +10,9 @@ use rand::Rng as _;
 use rand::rngs::SmallRng;
 use std::ops::Range;
 
+/// Keys, spread over the table, that a client reads to open its connections.
+const OPENING_GETS: u64 = 32;
+
 /// Most rows that a scan reads, as in YCSB.
 const SCAN_ROWS_MAX: u64 = 100;
 
@@ -62,6 +65,19 @@ impl Calls {
             result?.committed()?;
         }
         Ok(())
+    }
+
+    /// Lets each client connect to the servers, so that the run does not measure that. The run reports failures.
+    pub async fn open_connections(&self, clients: &[Client]) {
+        let touch = async |client: &Client| {
+            for _ in 0..2 {
+                for key in Rows::split_keys(OPENING_GETS) {
+                    let _ = client.get(&self.table, key).await;
+                }
+                tokio::time::sleep(2 * ebla_client::limits::LINE_AFTER).await;
+            }
+        };
+        futures::future::join_all(clients.iter().map(touch)).await;
     }
 
     async fn get(&self, client: &Client, number: u64) -> anyhow::Result<()> {

@@ -28,6 +28,7 @@ use crate::signals::Signals;
 use callers::Work;
 use calls::Calls;
 use ebla_client::{WriteOptions, v1};
+use futures::FutureExt as _;
 use rows::Rows;
 use serde_json::json;
 use std::process::ExitCode;
@@ -123,6 +124,9 @@ async fn measure(
     for _ in 1..args.clients {
         let client = until_signal(signals, connect(global, Wait { timeout: setup_timeout(args) })).await?;
         clients.push(client.with_timeout(args.wait.timeout));
+    }
+    if clients.len() > 1 {
+        until_signal(signals, calls.open_connections(&clients).map(anyhow::Ok)).await?;
     }
     note(&format!(
         "{} callers use the {} rows of table {:?} for {}; Ctrl-C ends them early",
