@@ -68,6 +68,27 @@ fn counted_work<T>(work: impl FnOnce() -> T) -> T {
     black_box(work())
 }
 
+/// Tells a sequencer to take an empty tablet in, and to lead it.
+pub(crate) fn appoint(sequencer: &SequencerHandle, tablet: &Arc<TabletHandle>) {
+    let membership = Membership {
+        version: ConfigVersion(1),
+        in_sync: BTreeSet::from([REPLICA]),
+        members: BTreeMap::from([(REPLICA, ServerId(1))]),
+        leaving: None,
+        quorum: Quorum::of(1),
+    };
+    let appointed = Appointed {
+        epoch: EPOCH,
+        replica: REPLICA,
+        incarnation: INCARNATION,
+        membership,
+        aborted: Attempt(0),
+    };
+    let control = &sequencer.control;
+    control.send(Control::Install(Box::new(empty_copy()), Arc::clone(tablet))).unwrap();
+    control.send(Control::Appoint(vec![(TABLET, appointed)])).unwrap();
+}
+
 /// A tablet server with one tablet, which it leads, and without threads and connections of its own.
 struct Server {
     node: Node,
@@ -107,23 +128,7 @@ impl Server {
         let mut directory = Directory::default();
         directory.insert(Arc::clone(&self.tablet));
         self.node.directory.store(Arc::new(directory));
-        let membership = Membership {
-            version: ConfigVersion(1),
-            in_sync: BTreeSet::from([REPLICA]),
-            members: BTreeMap::from([(REPLICA, ServerId(1))]),
-            leaving: None,
-            quorum: Quorum::of(1),
-        };
-        let appointed = Appointed {
-            epoch: EPOCH,
-            replica: REPLICA,
-            incarnation: INCARNATION,
-            membership,
-            aborted: Attempt(0),
-        };
-        let control = &self.node.sequencer.control;
-        control.send(Control::Install(Box::new(empty_copy()), Arc::clone(&self.tablet))).unwrap();
-        control.send(Control::Appoint(vec![(TABLET, appointed)])).unwrap();
+        appoint(&self.node.sequencer, &self.tablet);
         self.work_off();
         assert_eq!(self.tablet.serving(), Some(EPOCH));
     }

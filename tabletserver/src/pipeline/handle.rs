@@ -7,6 +7,8 @@
 //! - One thread at a time has the sequencer. No other thread than its own ever waits for it.
 //! - No input passes an earlier one: inputs leave the channels only while the sequencer is taken, and a courier
 //!   runs no round while one waits there.
+//! - While the log syncs, single writes wait in the channel and wake nobody. The round that hears of the sync takes
+//!   them together. So the writes of separate clients share a round, and one message to each follower.
 //! - A courier waits for no disk. If its round may need a higher bound of the clock, it runs none.
 
 use super::messages::{Control, Request, Requests, SubmitError};
@@ -14,7 +16,7 @@ use crate::error::Error;
 use crate::limits;
 use crossbeam::channel::{SendError, Sender};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::{self, Thread};
 use std::time::Duration;
@@ -32,6 +34,9 @@ pub trait Rounds: Send {
 
     /// Whether it takes requests now, and has their timestamps without a sync.
     fn takes_requests_at_once(&self) -> bool;
+
+    /// Whether these requests may wait for the end of the log's sync, at which it takes them.
+    fn takes_after_sync(&self, requests: &Requests) -> bool;
 
     /// Says how long its thread may sleep if no input comes.
     fn begin_rest(&mut self) -> Duration;
@@ -105,6 +110,13 @@ impl SequencerHandle {
     /// `Full` or `Stopped`; nothing was done.
     pub fn submit(&self, requests: Vec<Request>) -> Result<(), SubmitError> {
         let requests = Requests::new(requests, &self.places).ok_or(SubmitError::Full)?;
+        if self.places.load(Ordering::Relaxed) <= limits::COURIER_STEPS_MAX
+            && let Ok(seat) = self.seat.try_lock()
+            && seat.as_ref().is_some_and(|sequencer| sequencer.takes_after_sync(&requests))
+        {
+            // The seat is held meanwhile, so the sync cannot end unnoticed.
+            return self.requests.channel.send(requests).map_err(|_| SubmitError::Stopped);
+        }
         let is_next = |sequencer: &dyn Rounds| self.requests.is_empty() && sequencer.takes_requests_at_once();
         let round = |sequencer: &mut dyn Rounds, requests| sequencer.round_for_requests(requests);
         let left = self.deliver(requests.steps(), requests, is_next, round);
@@ -174,10 +186,13 @@ impl SequencerHandle {
 mod tests {
     use super::super::messages::{Ask, Reply};
     use super::*;
+    use crate::instruction_tests::{TABLET, appoint, handle};
     use crate::request::Node;
     use crate::shared_by_tests::{open_sequencing_server, settings};
     use crossbeam::channel::{self, Receiver};
     use ebla_kernel::ids::{TabletId, Tick};
+    use ebla_kernel::op::{AckLevel, Action, Cause, Op};
+    use ebla_kernel::sequence::Evidence;
     use std::path::Path;
     use tokio::sync::oneshot;
 
@@ -240,6 +255,30 @@ mod tests {
         assert!(are_answered(&node, 1));
     }
 
+    #[test]
+    fn single_writes_wait_for_the_end_of_a_sync_and_wake_nobody() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_opened, node, sequencer, groups) = open_sequencing_server(&settings(dir.path()));
+        *node.sequencer.seat.lock().unwrap() = Some(Box::new(sequencer));
+        appoint(&node.sequencer, &handle());
+        wake(&node);
+        node.clock.extend_bound().unwrap();
+        let syncing = groups.try_recv().expect("the epoch begins with an entry");
+
+        for _ in 0..3 {
+            let action = Action::Delete { key: "k".into(), cause: Cause::Deleted };
+            let (ops, evidence) = (vec![Op { condition: None, action }], Evidence::default());
+            let ask = Ask::Write { ops, level: AckLevel::Leader, token: None, evidence, sealer: None };
+            let reply = Reply::Once(oneshot::channel().0);
+            node.submit(vec![Request { tablet: TABLET, ask, deadline: node.deadline(0), reply }]).unwrap();
+        }
+        assert_eq!(node.sequencer.requests.channel.len(), 3);
+        let rest = node.sequencer.seat.lock().unwrap().as_mut().unwrap().begin_rest();
+        assert!(rest > Duration::ZERO, "its thread sleeps on");
+        assert!(node.sequencer.tell(1, Control::Persisted(syncing.kind(), syncing.ends())));
+        assert!(node.sequencer.requests.is_empty(), "the log's round has taken them");
+    }
+
     /// A sequencer that panics at every input of a courier.
     struct Broken(Receiver<Control>);
 
@@ -259,6 +298,10 @@ mod tests {
 
         fn takes_requests_at_once(&self) -> bool {
             true
+        }
+
+        fn takes_after_sync(&self, _: &Requests) -> bool {
+            false
         }
 
         fn begin_rest(&mut self) -> Duration {

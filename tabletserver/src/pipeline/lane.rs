@@ -47,6 +47,11 @@ impl Lane {
         self.group.parts.is_empty()
     }
 
+    /// Whether the log has a group. It will tell the sequencer how that ended.
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
     /// Whether the log has a group, or is about to get one. It will tell the sequencer how that ended.
     pub(super) fn has_work(&self) -> bool {
         self.is_busy || !self.is_empty()

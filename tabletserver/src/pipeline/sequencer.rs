@@ -101,6 +101,8 @@ pub struct Sequencer {
     /// Told when every request is answered and every epoch given up.
     finishing: Option<oneshot::Sender<()>>,
     stopped: bool,
+    /// Its thread has left requests in the channel.
+    is_behind: bool,
     effects: Vec<Effect>,
     /// Tablets that were stepped in this round.
     touched: Vec<TabletId>,
@@ -167,6 +169,7 @@ impl Sequencer {
             tokens_checked: Tick(0),
             finishing: None,
             stopped: false,
+            is_behind: false,
             effects: Vec::new(),
             touched: Vec::new(),
             with_tails: IdSet::default(),
@@ -213,6 +216,22 @@ impl Sequencer {
             taken += requests.all.len();
             self.all_of(requests);
         }
+        self.is_behind = !self.requests.is_empty();
+    }
+
+    /// Takes the requests that have waited for the end of a sync, as far as a courier may.
+    fn take_after_sync(&mut self) {
+        let mut steps = 0_usize;
+        while !self.lanes.disk.is_busy()
+            && !self.is_behind
+            && steps < limits::COURIER_STEPS_MAX
+            && !self.requests.is_empty()
+            && self.takes_requests_at_once()
+            && let Ok(requests) = self.requests.try_recv()
+        {
+            steps = steps.saturating_add(requests.steps());
+            self.all_of(requests);
+        }
     }
 
     /// Takes in up to where entries have left for copies. More of them may leave then; whatever else waits
@@ -236,7 +255,8 @@ impl Sequencer {
 
     /// Whether something waits that a round would take.
     fn has_inputs(&self) -> bool {
-        !self.control.is_empty() || !self.requests.is_empty() && self.takes_requests()
+        let are_due = self.is_behind || !self.lanes.disk.is_busy();
+        !self.control.is_empty() || are_due && !self.requests.is_empty() && self.takes_requests()
     }
 
     fn hand_on(&mut self) {
@@ -710,11 +730,20 @@ impl Rounds for Sequencer {
     }
 
     fn round_for(&mut self, control: Control) {
-        self.round_with(|sequencer| sequencer.control(control));
+        self.round_with(|sequencer| {
+            sequencer.control(control);
+            sequencer.take_after_sync();
+        });
     }
 
     fn takes_requests_at_once(&self) -> bool {
         self.takes_requests() && self.clock.has_bound_ahead()
+    }
+
+    fn takes_after_sync(&self, requests: &Requests) -> bool {
+        let [Request { tablet, ask: Ask::Write { ops, .. }, .. }] = &requests.all[..] else { return false };
+        let is_on_disk = || self.slots.get(tablet).is_some_and(|slot| slot.handle.kind == TableKind::Durable);
+        self.lanes.disk.is_busy() && ops.len() == 1 && is_on_disk()
     }
 
     fn begin_rest(&mut self) -> Duration {
