@@ -84,10 +84,10 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The p99 write latency is above 500 ms: check the disk."}
       - alert: EblaCompactionBehind
-        expr: ebla_store_compaction_pending_bytes > 32 * 1024 * 1024 * 1024
+        expr: avg_over_time(ebla_store_backpressure_ratio[5m]) > 0.5
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "Compaction is falling behind: writes are throttled at a backlog of 64 GiB."}
+        annotations: {summary: "Compaction is behind, and writes are slowed below 32 MiB/s: use a faster disk, or add servers."}
       - alert: EblaCertificateEnds
         expr: ebla_tls_certificate_end_seconds > 0 and ebla_tls_certificate_end_seconds - time() < 14 * 24 * 3600 or max by (id) (ebla_status_warnings_count{id="certificate-ends"}) > 0
         labels: {severity: warning}

@@ -90,6 +90,8 @@ impl Process {
         let mut child = Command::new(program)
             .args(args)
             .env_remove("EBLA_ENDPOINTS")
+            // The default follows the machine, and results of tests must not.
+            .env("EBLA_MEMORY", if args.iter().any(|arg| arg == "dev") { "1536MiB" } else { "512MiB" })
             .envs(environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

@@ -225,9 +225,10 @@ pub struct Dev {
     /// Number of tablet servers; default: as in the data directory, or 3
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=64), value_name = "N")]
     pub servers: Option<u64>,
-    /// Total memory for the caches and buffers of all tablet servers; at least 32MiB per server
-    #[arg(long, env = "EBLA_MEMORY", default_value = "1536MiB", value_parser = parse::memory, value_name = "BYTES")]
-    pub memory: u64,
+    /// Total memory for the caches and buffers of all tablet servers, at least 32MiB per server; default: an eighth
+    /// of the memory of the machine or cgroup
+    #[arg(long, env = "EBLA_MEMORY", value_parser = parse::memory, value_name = "BYTES")]
+    pub memory: Option<u64>,
     /// Address of the first master, fixed when the data directory is created; default: 127.0.0.1:7400
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub listen: Option<String>,
@@ -321,9 +322,10 @@ pub struct Tabletserver {
     /// Failure domain of this server, such as a rack
     #[arg(long, default_value = "default")]
     pub zone: String,
-    /// Memory for caches and buffers; in-memory tables, tablets and connections use additional memory
-    #[arg(long, env = "EBLA_MEMORY", default_value = "512MiB", value_parser = parse::memory, value_name = "BYTES")]
-    pub memory: u64,
+    /// Memory for caches and buffers; in-memory tables, tablets and connections use additional memory; default: a
+    /// quarter of the memory of the machine or cgroup
+    #[arg(long, env = "EBLA_MEMORY", value_parser = parse::memory, value_name = "BYTES")]
+    pub memory: Option<u64>,
     /// Maximum time before rows are flushed to data files; `off`: no periodic flush, so crash recovery
     /// replays more of the write-ahead log. No acknowledged write depends on a flush
     #[arg(long, default_value = "60s", value_parser = parse::interval, value_name = "TIME")]
@@ -563,16 +565,6 @@ pub struct Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn servers_have_the_same_memory_by_default_alone_and_in_one_process() {
-        let Command::Dev(dev) = Cli::parse_from(["ebla", "dev"]).command else { panic!("another command") };
-        let line = ["ebla", "tabletserver", "--masters", "h:1", "--listen", "h:2", "--data-dir", "d"];
-        let Command::Tabletserver(alone) = Cli::parse_from(line).command else { panic!("another command") };
-        let of_all = ebla_tabletserver::MemoryShares::of_one_among(3, dev.memory);
-        assert_eq!(of_all, ebla_tabletserver::MemoryShares::of(alone.memory));
-        assert_eq!(of_all, ebla_tabletserver::MemoryShares::default());
-    }
 
     #[test]
     fn a_dash_for_a_file_is_standard_output() {

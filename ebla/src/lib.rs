@@ -20,6 +20,7 @@
 //! | `http/`, `logging.rs` | the HTTP server; logs |
 //! | `stderr.rs` | a stderr that never blocks a server |
 //! | `allocator.rs` | bounds of the free memory that a server keeps |
+//! | `no_wait.rs` | system calls of RocksDB that fail instead of waiting for the disk |
 
 mod again;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -33,6 +34,8 @@ mod hints;
 mod http;
 mod load;
 mod logging;
+#[cfg(wraps_file_calls)]
+mod no_wait;
 mod operations;
 mod output;
 mod parse;
@@ -42,6 +45,7 @@ mod signals;
 mod stderr;
 
 use anyhow::Context as _;
+use ebla_tabletserver::machine;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -83,6 +87,7 @@ fn run(cli: cli::Cli) -> anyhow::Result<ExitCode> {
     if is_server {
         #[cfg(feature = "failpoints")]
         arm_failpoints()?;
+        machine::raise_file_limit();
         ebla_inspect::begin(cli::VERSION);
         ebla_inspect::metrics::collect().context("cannot collect metrics")?;
         runtime.spawn(ebla_inspect::metrics::keep());

@@ -10,6 +10,7 @@ mod removing;
 
 use crate::bootstrap::{Arrivals, Received, Target};
 use crate::error::Error;
+use crate::garbage_notes::GarbageNotes;
 use crate::journal_state::{CopyJournal, Journals};
 use crate::journals::Heir;
 use crate::limits;
@@ -246,6 +247,12 @@ impl AssignedReplicas {
         let switch = Switch { parents: seals, children: records };
         self.change_records(move |replicas| replicas.switch(switch)).await?;
         let mut directory = Directory::clone(&self.node.directory.load());
+        // The parent has noted its garbage if it has applied all entries. The range tombstones of two parents may
+        // become garbage by their merge.
+        let garbage = match &committed.parents[..] {
+            [(parent, staged)] if parent.applied_seq() >= staged.end.pos.seq => parent.garbage_due(),
+            _ => None,
+        };
         let parents: Vec<_> = committed.parents.into_iter().map(|(parent, _)| parent).collect();
         let (mut rows, mut bytes) = (0, 0);
         for parent in &parents {
@@ -254,13 +261,13 @@ impl AssignedReplicas {
             (rows, bytes) = (rows + size.0, bytes + size.1);
         }
         let (share, names) = (children.len() as u64, (names(&parents), children.len()));
-        for (record, tablet) in children {
+        for (place, (record, tablet)) in (0..).zip(children) {
             let spec = self.child_spec(&record, tombstones_of(&parents, &record.range));
             let handle = Arc::new(TabletHandle::succeeding(spec, &parents));
-            handle.size.set(rows / share, bytes / share);
+            // The remainders go to the last children, so that the sums stay.
+            handle.size.set((rows + place) / share, (bytes + place) / share);
             handle.size.doubt_all();
-            // The garbage pass over a parent ends with it.
-            handle.size.may_have_garbage();
+            handle.size.inherit_garbage(garbage);
             if serves {
                 handle.successor_wait.begin(self.node.clock.tick());
             }
@@ -510,7 +517,7 @@ impl AssignedReplicas {
             handle.size.doubt_all();
         }
         if end.pos.seq > Seq(0) {
-            handle.size.may_have_garbage();
+            handle.size.inherit_garbage(self.node.extensions.get::<GarbageNotes>().take(&handle, end.pos));
         }
         self.node.journals.carry_over(&self.node, &handle);
         let tablet = Tablet::new(Recovered {

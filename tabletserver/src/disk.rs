@@ -4,6 +4,7 @@
 //! new rows and still takes deletes; below that it refuses all writes. Rows in memory need space in
 //! data files at the next flush, so the reserve grows with them.
 
+use crate::backpressure::Backpressure;
 use crate::limits;
 use ebla_kernel::limits::{DISK_ALMOST_FULL_BYTES, DISK_ALMOST_FULL_SHARE};
 use ebla_proto::clock::whole_ms;
@@ -16,6 +17,8 @@ use std::time::{Duration, Instant};
 
 /// The fill of one file system, read now and then.
 pub struct DiskGauge {
+    /// Slows writes down while compaction is behind.
+    pub backpressure: Backpressure,
     path: PathBuf,
     bytes: AtomicU64,
     bytes_free: AtomicU64,
@@ -36,6 +39,7 @@ impl DiskGauge {
     #[must_use]
     pub fn new(path: &Path) -> Self {
         let gauge = Self {
+            backpressure: Backpressure::default(),
             path: path.to_owned(),
             bytes: AtomicU64::new(0),
             bytes_free: AtomicU64::new(u64::MAX),

@@ -9,7 +9,8 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `server.rs`, `config.rs` | start and stop of all parts |
-//! | `budget.rs` | one budget of memory, divided among caches and buffers |
+//! | `machine.rs`, `budget.rs` | cores, memory and open files; one budget of memory, divided among caches and buffers |
+//! | `backpressure.rs` | delays and refuses writes while compaction is behind |
 //! | `recovery.rs`, `damage/` | from a data directory to running copies; how damaged files are replaced |
 //! | `resume/`, `copy_record.rs` | a start while no master answers; what it knows of each copy |
 //! | `request/` | the way of reads and writes, and refusals |
@@ -25,6 +26,7 @@
 //! | `succession.rs` | splits and merges: other tablets take a tablet's place |
 //! | `ledger.rs`, `owed.rs` | the loss ledger; which writes only a deposed leader here has |
 //! | `upkeep/` | work in the background: flushes, garbage, eviction, expiry |
+//! | `garbage_notes.rs` | when garbage is due, kept over a clean restart |
 //! | `retention.rs` | the retentions that the server has collected garbage by |
 //! | `scrub/` | compares copies, and finds damage |
 //! | `journals/`, `journal_state/` | tables whose every copy takes writes: requests and folds; the data of journals |
@@ -50,6 +52,7 @@
 
 mod access;
 mod assignments;
+mod backpressure;
 mod backup;
 mod bootstrap;
 mod bootstrap_tokens;
@@ -67,6 +70,7 @@ mod error;
 mod extensions;
 mod front_door;
 mod full_disk;
+mod garbage_notes;
 mod heat;
 mod id_map;
 pub mod identity;
@@ -78,6 +82,7 @@ mod leases;
 mod ledger;
 pub mod limits;
 mod logs;
+pub mod machine;
 mod marks;
 mod master_link;
 mod open_files;

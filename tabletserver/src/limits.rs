@@ -5,7 +5,7 @@ use ebla_kernel::limits::{
 };
 use std::time::Duration;
 
-/// Memory for the caches and buffers of one server: its row cache holds 64 MiB.
+/// Memory for the caches and buffers of an embedded server, or where that of the machine is not known.
 pub const MEMORY_BYTES_DEFAULT: u64 = 512 * 1024 * 1024;
 
 /// More memory than memtables have use for. Most of what a server has beyond it goes to the row cache: a cached row
@@ -183,6 +183,15 @@ pub const COUNT_DOUBT_PART: u64 = 16;
 
 /// Rounds for which a count waits while writes only replace rows. It still finds the rows that have expired.
 pub const COUNT_ROUNDS_WAITED_MAX: u8 = 5;
+
+/// Bytes of a large row that count as one version in these budgets.
+pub const COUNT_BYTES_PER_VERSION: usize = 256;
+
+/// Samples confirm a number if they differ from it by no more than the number, divided by this.
+pub const COUNT_SAMPLED_PART: u64 = 24;
+
+/// They wait for a flush if no more than the bytes, divided by this, are missing. Too high a number splits a tablet.
+pub const COUNT_UNFLUSHED_PART: u64 = 4;
 
 /// Two counts agree if they differ by less than the rows, divided by this.
 pub const COUNT_STEADY_PART: u64 = 64;

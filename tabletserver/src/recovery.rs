@@ -151,6 +151,7 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
     let rocks = RocksConfig {
         write_buffer_bytes: config.memory.memtable_bytes(),
         block_cache_bytes: config.memory.store_bytes,
+        disk_bytes: crate::disk::statvfs(&config.data_dir).map_or(0, |(bytes, _)| bytes),
         ..RocksConfig::default()
     };
     let disk = RocksStore::open(&data, &rocks, Arc::clone(&floors))?;

@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::extensions::Extensions;
 use crate::front_door::{self, MainConnections};
 use crate::full_disk::reserve;
+use crate::garbage_notes::GarbageNotes;
 use crate::heat::Heat;
 use crate::id_map::IdMap;
 use crate::identity::DataDir;
@@ -51,7 +52,7 @@ use crate::store::Store;
 use crate::store::cache::RowCache;
 use crate::store::gc::ReadPins;
 use crate::tickets::Tickets;
-use crate::upkeep::{Flusher, Janitor, MemoryKeeper, Sweeper, rest};
+use crate::upkeep::{Flusher, Janitor, MemoryKeeper, Regulator, Sweeper, rest};
 use crate::watch::Watches;
 use arc_swap::ArcSwap;
 use crossbeam::channel::{self, Receiver};
@@ -381,6 +382,7 @@ fn start_pipeline(
     let (control, told) = channel::unbounded();
     let sequencer = SequencerHandle::new(requests, control);
     let node = Arc::new(make_node(config, opened, Arc::clone(&clock), transport, sequencer));
+    node.extensions.get::<GarbageNotes>().load(&config.data_dir);
     let (outward, messages) = mpsc::unbounded_channel();
     let mut threads = start_stages(config, &node, opened, (asked, told, outward), syncs, failed);
     let stop = Arc::clone(stop);
@@ -545,7 +547,15 @@ fn start_upkeep(
     let memory = MemoryKeeper { node: Arc::clone(node), stop: Arc::clone(stop) };
     let journals = Arc::clone(node.journals.disk());
     let janitor = Janitor { node: Arc::clone(node), gc_interval: config.gc_interval, stop: Arc::clone(stop) };
+    let (node, stop) = (Arc::clone(node), Arc::clone(stop));
     vec![
+        spawn_thread("regulator", failed, move || {
+            let mut regulator = Regulator::default();
+            while !stop.load(Ordering::Relaxed) {
+                rest(&stop, regulator.look(&node.disk.backpressure, &node.reader.store.health()));
+            }
+            Ok(())
+        }),
         spawn_thread("janitor", failed, move || {
             janitor.run();
             Ok(())

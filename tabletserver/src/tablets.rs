@@ -27,7 +27,7 @@ mod successor_wait;
 mod tail;
 
 pub use entries::entries;
-pub use size::Written;
+pub use size::{GarbageDue, Written};
 
 use self::load::TabletLoad;
 use self::news::News;
@@ -227,6 +227,12 @@ impl TabletHandle {
             journal: OnceLock::new(),
             news: News::default(),
         }
+    }
+
+    /// When the next garbage pass is due, for a successor or the next run. None if only a pass can tell.
+    #[must_use]
+    pub fn garbage_due(&self) -> Option<GarbageDue> {
+        self.size.garbage_due().filter(|_| self.tombstones.load().is_empty())
     }
 
     /// A copy that takes the place of `parents`, which have retired. It takes their cached rows over: tablets split

@@ -37,6 +37,7 @@ mod fair_use;
 mod faults;
 mod http;
 mod http_headers;
+mod large_data;
 mod load;
 mod logs;
 mod long_rows;

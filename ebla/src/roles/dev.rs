@@ -24,6 +24,9 @@ use ebla_embedded::roles::{Cluster, READY_TIMEOUT, Settings};
 use std::io::Write as _;
 use std::process::ExitCode;
 
+/// By default the tablet servers together take one in so many bytes of the memory: a developer's machine runs much else.
+const MEMORY_SHARE: u64 = 8;
+
 /// Runs the cluster until a signal or the death of a role.
 pub async fn run(global: &Global, args: Dev) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
@@ -49,7 +52,7 @@ async fn run_plan(
         peers: plan.masters.clone(),
         bound: plan.bound(args).into(),
         advertised: plan.advertised(args)?.into(),
-        memory: args.memory,
+        memory: args.memory.unwrap_or_else(|| ebla_tabletserver::machine::memory_budget(MEMORY_SHARE)),
         protection: protection.of_roles(),
         keys: master_keys(&args.master_keys),
         accepts_loss: args.accept_loss,

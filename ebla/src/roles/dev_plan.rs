@@ -249,7 +249,7 @@ mod tests {
             data_dir: PathBuf::from(dir),
             masters: None,
             servers: None,
-            memory: 384 << 20,
+            memory: Some(384 << 20),
             listen: Some("127.0.0.1:0".to_owned()),
             advertise: None,
             http: None,

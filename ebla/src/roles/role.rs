@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use ebla_master::Master;
 use ebla_proto::access::{Gate, Mode, STAYS_CLOSED, start_mode};
 use ebla_proto::address::is_wildcard;
+use ebla_tabletserver::machine;
 use ebla_tabletserver::{MemoryShares, TabletServer};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -167,6 +168,10 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
     run(async { Ok(Master::start(config).await?) }, args.http.as_deref(), http).await
 }
 
+/// By default a tablet server takes one in so many bytes of the memory. The rest is for the page cache, which holds
+/// rows compressed, and for other processes.
+const MEMORY_SHARE: u64 = 4;
+
 /// Runs a tablet server.
 pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Result<ExitCode> {
     let (credential, tls) = (credential(global)?, global.tls.settings()?);
@@ -183,7 +188,7 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         credential,
         advertise,
         zone: args.zone,
-        memory: MemoryShares::of(args.memory),
+        memory: MemoryShares::of(args.memory.unwrap_or_else(|| machine::memory_budget(MEMORY_SHARE))),
         flush_interval: args.flush_interval.0,
         slow_after: args.slow_log.0,
         bootstrap_bytes_per_s: args.bootstrap_rate,

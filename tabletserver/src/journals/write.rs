@@ -63,6 +63,12 @@ impl Node {
     }
 
     async fn write_to_journal(&self, write: &CheckedWrite) -> Result<v1::WriteResponse, ApiError> {
+        if self.disk.backpressure.is_on()
+            && let Some(delay) =
+                self.delay_of(&*self.replica_of(&write.table, route_key(&write.ops))?, write)?
+        {
+            delay.pass().await;
+        }
         let (tablet, journal, taken) = self.take_alone(write).await?;
         let Taken { id, stamp, results, durable } = taken;
         let left = Duration::from_millis(write.deadline.ms_since(self.clock.tick()));

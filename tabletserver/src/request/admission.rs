@@ -2,6 +2,7 @@
 
 use super::node::Node;
 use super::write::CheckedWrite;
+use crate::backpressure::Delay;
 use crate::store::memory_tables::{Reserved, version_bytes};
 use crate::tablets::TabletHandle;
 use ebla_kernel::limits::{RANGE_TOMBSTONES_PER_TABLET_MAX, SEALED_OP_BYTES};
@@ -9,6 +10,7 @@ use ebla_kernel::meta::{Eviction, TableKind};
 use ebla_kernel::op::{Action, Op};
 use ebla_kernel::room::row::ROOM_BIT_BYTES;
 use ebla_proto::error::{ApiError, Reason};
+use std::time::Duration;
 
 impl Node {
     /// Checks that a write fits, and reserves the memory that it takes in a table in memory.
@@ -33,6 +35,22 @@ impl Node {
             TableKind::Durable => Ok(None),
             TableKind::Memory => self.reserve_memory(tablet, write).map(Some),
         }
+    }
+
+    /// How long a write has to wait because compaction is behind.
+    ///
+    /// # Errors
+    /// `OVERLOADED`.
+    pub(crate) fn delay_of(
+        &self,
+        tablet: &TabletHandle,
+        write: &CheckedWrite,
+    ) -> Result<Option<Delay>, ApiError> {
+        if !self.disk.backpressure.is_on() || tablet.kind == TableKind::Memory {
+            return Ok(None);
+        }
+        let timeout = Duration::from_millis(write.deadline.ms_since(self.clock.tick()));
+        self.disk.backpressure.delay(added_bytes(&write.ops).0, timeout)
     }
 
     /// Reserves memory for the rows that a write adds. Deletes continue a little above the limit: they
@@ -87,7 +105,7 @@ fn check_range_tombstones(tablet: &TabletHandle, ops: &[Op]) -> Result<(), ApiEr
     Err(ApiError::new(Reason::LimitReached, hint))
 }
 
-/// What operations add to a table in memory at most, and whether any adds more than a tombstone.
+/// What operations add to a memtable or a table in memory at most, and whether any adds more than a tombstone.
 fn added_bytes(ops: &[Op]) -> (u64, bool) {
     let (mut bytes, mut adds) = (0, false);
     for op in ops {

@@ -16,6 +16,7 @@ static FILE_READS: Semaphore = Semaphore::const_new(limits::FILE_READS_AT_ONCE);
 /// `INTERNAL` if that thread has failed.
 pub async fn from_file<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
     let failed = |error: &dyn Display| ApiError::new(Reason::Internal, format!("the read failed: {error}"));
+    metrics::counter!("ebla_store_waiting_reads_total").increment(1);
     let turn = FILE_READS.acquire().await.map_err(|error| failed(&error))?;
     let reading = tokio::task::spawn_blocking(move || {
         // The turn ends with the read, not with the call that waits for it.

@@ -46,6 +46,25 @@ impl Node {
         Ok(reader.first(self.get_newest_at_once(request)?))
     }
 
+    /// Continues a get for which [`Self::get_fitting_at_once`] said `InFile`, without a second look into memory.
+    ///
+    /// # Errors
+    /// As the API says of `Get`.
+    pub async fn get_fitting_from_file(
+        self: &Arc<Self>,
+        request: &v1::GetRequest,
+    ) -> Result<v1::GetResponse, ApiError> {
+        if !is_part(request) {
+            let reader = ReaderLimit::new(request.message_bytes_max)?;
+            let (node, asked) = (Arc::clone(self), request.clone());
+            match from_file(move || node.get_newest(&asked)).await? {
+                Err(_) if self.awaits_successor_for(request) => {}
+                read => return Ok(reader.first(read?)),
+            }
+        }
+        self.get_fitting(request).await
+    }
+
     /// Reads a value from `part_from` on.
     fn get_part(&self, request: &v1::GetRequest, reader: ReaderLimit) -> Result<v1::GetResponse, ApiError> {
         self.meters.get();

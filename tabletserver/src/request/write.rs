@@ -10,6 +10,7 @@
 use super::file_reads::or_from_file;
 use super::node::Node;
 use super::refusal::{self, store_error};
+use crate::backpressure::Delay;
 use crate::heat::Counts;
 use crate::pipeline::{Ask, Reply, Request};
 use crate::routes::TableInfo;
@@ -73,6 +74,8 @@ pub struct PlacedWrite {
     pub memory: Option<Reserved>,
     /// Seals what the log gets of an encrypted table. A write without values needs none.
     pub sealer: Option<Sealer>,
+    /// How long it waits first, because compaction is behind.
+    pub delay: Option<Delay>,
 }
 
 /// A write at the sequencer, with the parts that its answer needs.
@@ -159,9 +162,10 @@ impl Node {
         };
         let sealer = self.keys.sealer(&write.table)?;
         let memory = self.admit(&tablet, &write)?;
+        let delay = self.delay_of(&tablet, &write)?;
         self.note_writes(&tablet, &write.ops);
         let CheckedWrite { table: _, ops, level, token, deadline, calls: _ } = write;
-        Ok(Place::Here(PlacedWrite { tablet, ops, level, token, deadline, memory, sealer }))
+        Ok(Place::Here(PlacedWrite { tablet, ops, level, token, deadline, memory, sealer, delay }))
     }
 
     /// Counts the operations of a write for reports of busy tablets and keys.
@@ -183,7 +187,10 @@ impl Node {
     ///
     /// # Errors
     /// As the API says of `Write`; nothing was written.
-    pub async fn run_write(&self, write: PlacedWrite) -> Result<v1::WriteResponse, ApiError> {
+    pub async fn run_write(&self, mut write: PlacedWrite) -> Result<v1::WriteResponse, ApiError> {
+        if let Some(delay) = write.delay.take() {
+            Box::pin(delay.pass()).await;
+        }
         let (began, mut read) = (Instant::now(), Duration::ZERO);
         let answer = self.sequence(&write, &mut read).await;
         let PlacedWrite { tablet, token, memory, .. } = write;
@@ -207,6 +214,7 @@ impl Node {
             deadline: self.deadline(0),
             memory: None,
             sealer: self.keys.sealer(table)?,
+            delay: None,
         };
         if self.run_write(write).await?.outcome() == v1::WriteOutcome::Committed {
             return Ok(());
@@ -218,7 +226,7 @@ impl Node {
     /// Asks the sequencer, and reads again as often as it finds the evidence too old. Adds up how long it
     /// `read`.
     async fn sequence(&self, write: &PlacedWrite, read: &mut Duration) -> Result<Answer, ApiError> {
-        let PlacedWrite { tablet, ops, level, token, deadline, memory: _, sealer } = write;
+        let PlacedWrite { tablet, ops, level, token, deadline, memory: _, sealer, delay: _ } = write;
         loop {
             let began = Instant::now();
             let evidence = self.evidence_anywhere(tablet, ops).await?;
@@ -336,7 +344,7 @@ impl PlacedWrite {
     /// until `reply` brings the answer.
     #[must_use]
     pub fn into_request(self, reply: Reply) -> (Request, SubmittedWrite) {
-        let Self { tablet, ops, level, token, deadline, memory, sealer } = self;
+        let Self { tablet, ops, level, token, deadline, memory, sealer, delay: _ } = self;
         let ask = Ask::Write { ops, level, token: Some(token), evidence: Evidence::default(), sealer };
         let request = Request { tablet: tablet.id, ask, deadline, reply };
         let (began, read) = (Instant::now(), Duration::ZERO);

@@ -59,6 +59,7 @@ pub async fn spread(
         deadline: node.deadline(0),
         memory: None,
         sealer: node.keys.sealer(&table)?,
+        delay: None,
     };
     let written = node.run_write(write).await?;
     if written.outcome != v1::WriteOutcome::Committed as i32 {

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `all.rs` | the gRPC server with all of them |
 //! | `kv.rs` | `KvService`: reads, writes, outcomes; the work is in `request/` |
-//! | `pipe.rs`, `pipe_frames.rs` | its fast path: many calls in a frame, and frames that their client takes |
+//! | `pipe.rs`, `pipe_frames.rs`, `pipe_delays.rs` | its fast path: many calls in a frame, frames that their client takes, delayed writes |
 //! | `line.rs` | the same without gRPC |
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
 //! | `scan_alone.rs` | scans of what the copy here shows alone |
@@ -30,6 +30,7 @@ mod log;
 mod lost;
 mod metadata;
 mod pipe;
+mod pipe_delays;
 mod pipe_frames;
 mod rights;
 mod room;

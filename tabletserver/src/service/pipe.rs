@@ -14,6 +14,7 @@
 //! taken. The connection asks for a frame of answers once the one before has space to leave, so none of them
 //! waits here.
 
+use super::pipe_delays::{Delays, PipedWrite};
 use super::pipe_frames::Frame;
 use super::scan_call::{self, AtOnce, Prepared, Taken};
 use crate::id_map::IdMap;
@@ -59,6 +60,7 @@ pub struct Pipe {
     sequenced: IdMap<u64, Sequenced>,
     next: u64,
     gathered: Gathered,
+    delays: Delays,
     /// Answers of the sequencer, those of a group together.
     answers: Ends<Answered>,
     /// The last of them that came, as far as they are in no frame.
@@ -101,6 +103,8 @@ enum Done {
 /// What a task of its own reads.
 enum Read {
     Get(GetRequest),
+    /// A get whose row is not in memory.
+    GetFromFile(GetRequest),
     Scan(ScanRequest, Option<Box<Prepared>>),
 }
 
@@ -109,6 +113,7 @@ impl Read {
     async fn run(&mut self, node: &Arc<Node>) -> Result<WireAnswer, ApiError> {
         let read = match self {
             Self::Get(get) => node.get_fitting(get).await.map(WireAnswer::Get),
+            Self::GetFromFile(get) => node.get_fitting_from_file(get).await.map(WireAnswer::Get),
             Self::Scan(scan, prepared) => {
                 scan_call::page(node, scan, prepared.take()).await.map(WireAnswer::Scan)
             }
@@ -186,6 +191,7 @@ impl Pipe {
             sequenced: IdMap::default(),
             next: 0,
             gathered: Gathered::default(),
+            delays: Delays::default(),
             answers: Ends::default(),
             arrived: Vec::new().into_iter(),
             done: Ends::default(),
@@ -263,6 +269,10 @@ impl Pipe {
                 Poll::Pending => break,
             }
         }
+        while let Poll::Ready(PipedWrite { call, write, bytes }) = self.delays.poll_next(context) {
+            self.waiting -= 1;
+            self.write(call, write, bytes);
+        }
         self.submit_gathered();
     }
 
@@ -330,7 +340,7 @@ impl Pipe {
             return self.read_later(id, Read::Get(get));
         }
         let read = match self.node.get_fitting_at_once(&get) {
-            Err(Unread::InFile) => return self.read_later(id, Read::Get(get)),
+            Err(Unread::InFile) => return self.read_later(id, Read::GetFromFile(get)),
             Err(Unread::Failed(_)) if self.node.awaits_successor_for(&get) => {
                 return self.read_later(id, Read::Get(get));
             }
@@ -365,11 +375,22 @@ impl Pipe {
         let bytes = write.encoded_len();
         let write = self.node.check_write(write).and_then(|write| self.node.place_write(write));
         match self.node.meters.count_refusal(write) {
+            Ok(Place::Here(write)) if self.delays.holds_up(&write) => {
+                self.delay(PipedWrite { call: id, write, bytes })
+            }
             Ok(Place::Here(write)) => self.write(id, write, bytes),
             Ok(Place::Awaited(write)) => self.write_later(id, write),
             Ok(Place::Alone(write)) => self.write_alone(id, write),
             Err(error) => Some(answer(id, Err(error))),
         }
+    }
+
+    /// Lets a write wait while compaction is behind.
+    fn delay(&mut self, piped: PipedWrite) -> Option<PipeAnswer> {
+        let id = piped.call;
+        let pushed = self.node.meters.count_refusal(self.delays.push(piped, self.node.clock.tick()));
+        self.waiting += usize::from(pushed.is_ok());
+        pushed.err().map(|error| answer(id, Err(error)))
     }
 
     /// Reads what has to be waited for.
@@ -503,11 +524,14 @@ fn answer(id: u64, result: Result<WireAnswer, ApiError>) -> PipeAnswer {
 mod tests {
     use super::super::Kv;
     use super::*;
+    use crate::backpressure::DEBT_FULL;
+    use crate::pipeline::Ask;
     use crate::shared_by_tests::open_asking_server;
     use crate::tablets::{Directory, HandleSpec, TabletHandle};
     use bytes::Bytes;
     use ebla_kernel::ids::{Epoch, ReplicaId, TableId, TabletId};
     use ebla_kernel::meta::TokenLimits;
+    use ebla_kernel::op::Action;
     use ebla_proto::v1::kv_service_client::KvServiceClient;
     use ebla_proto::v1::kv_service_server::KvServiceServer;
     use ebla_proto::v1::write_op::Op;
@@ -617,6 +641,39 @@ mod tests {
         assert_eq!(frames.message().await.unwrap().unwrap().answers.len(), 1);
         assert_eq!(asked.try_recv().unwrap().all.len(), 3);
         assert!(asked.is_empty());
+    }
+
+    #[tokio::test]
+    async fn backpressure_delays_writes_in_their_order_refuses_them_when_full_and_lets_reads_pass() {
+        let dir = tempfile::tempdir().unwrap();
+        let (node, secret, asked) = open_asking_server(dir.path(), "read,write own", TokenLimits::default());
+        serve(&node, "own");
+        let [get, Call::Write(small), _] = calls("own") else { panic!("the second call writes") };
+        let set = SetOp { key: Bytes::from_static(b"k"), value: vec![0; 200_000].into(), ttl_ms: 0 };
+        let ops = vec![WriteOp { op: Some(Op::Set(set)), condition: None }];
+        let large = WriteRequest { ops, ..small.clone() };
+        let (frames, sent) = futures::channel::mpsc::unbounded();
+        let mut answers = open(&node, &secret, sent).await;
+
+        node.disk.backpressure.set_level(DEBT_FULL);
+        frames.unbounded_send(frame([Call::Write(small.clone())])).unwrap();
+        assert_eq!(errors(&mut answers, 1).await[0].reason, "OVERLOADED");
+
+        node.disk.backpressure.set_level(DEBT_FULL - 1);
+        let began = std::time::Instant::now();
+        frames.unbounded_send(frame([Call::Write(large), Call::Write(small), get])).unwrap();
+        assert_eq!(answers.message().await.unwrap().unwrap().answers[0].id, 2);
+        assert!(asked.is_empty());
+        while asked.is_empty() {
+            // The stream runs only while its client reads.
+            tokio::time::timeout(Duration::from_millis(5), answers.message()).await.unwrap_err();
+        }
+        assert!(began.elapsed() > Duration::from_millis(180), "200 KB at 1 MiB a second");
+        let is_large = |request: &crate::pipeline::Request| match &request.ask {
+            Ask::Write { ops, .. } => matches!(&ops[0].action, Action::Set { value, .. } if value.len() > 1),
+            _ => panic!("only writes were sent"),
+        };
+        assert_eq!(asked.try_recv().unwrap().all.iter().map(is_large).collect::<Vec<_>>(), [true, false]);
     }
 
     #[tokio::test]

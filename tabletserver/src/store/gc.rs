@@ -317,7 +317,7 @@ impl GcPass {
     pub fn step(&mut self, store: &dyn Store, versions_max: usize) -> Result<GcProgress, StoreError> {
         let Some(next) = self.next.clone() else { return Ok(GcProgress::Done(Vec::new())) };
         let Ok(range) = KeyRange::new(next, self.range.end().cloned()) else { return self.finish(store) };
-        let mut cursor = store.cursor(self.table, &range)?;
+        let mut cursor = store.cold_cursor(self.table, &range)?;
         cursor.seek_first();
         let mut garbage = Vec::new();
         let mut row = RowGarbage::default();

@@ -1,5 +1,6 @@
 //! Bounds of the stores and their caches, with their reasons. Those of their memory are in `crate::limits`.
 
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 /// Size of a part of a memtable. A row goes into the last part, which the processor's caches should hold. A read that
@@ -25,8 +26,8 @@ pub const INSERT_SEARCHED_AT_ONCE_BYTES_MAX: usize = 128 * 1024;
 /// How long a flush waits for the insert buffer before it looks why: a drain takes some milliseconds.
 pub const INSERT_WAIT_STEP: Duration = Duration::from_millis(100);
 
-/// Bytes of memtables that have become files of the first level, above which the data store slows writes
-/// down. Small memtables give more files for them.
+/// Bytes of memtables that have become files of the first level, which count as many.
+/// Small memtables give more files for them.
 pub const FIRST_LEVEL_BYTES_MAX: usize = 1280 * 1024 * 1024;
 
 /// Least number of such files, of any size: the engine's default.
@@ -35,19 +36,57 @@ pub const FIRST_LEVEL_FILES_MIN: usize = 20;
 /// Their greatest number: every read looks at each of them.
 pub const FIRST_LEVEL_FILES_MAX: usize = 64;
 
-/// Parts of the block cache, each with a lock, as a power of two. Memtables count against the cache in
-/// steps of 256 KiB, which must spread evenly.
-pub const BLOCK_CACHE_SHARD_BITS: i32 = 4;
+/// Bytes that compactions have yet to rewrite, from the first backpressure to the refusal of writes. One thread needs
+/// some minutes for the first number.
+pub const COMPACTION_PENDING_BYTES: Range<u64> = 16 << 30..64 << 30;
 
-/// Files that the data store keeps open. Each costs a descriptor; the usual limit is 1,024
-/// per process and three servers may share one.
-pub const DATA_FILES_OPEN_MAX: i32 = 200;
+/// Size of a data block before compression. A get reads, checks and decompresses a whole block. Smaller blocks
+/// compress worse, and their index is larger.
+pub const BLOCK_BYTES: usize = 8 * 1024;
 
-/// Threads of the data store for flushes and compactions.
-pub const STORE_THREADS_MAX: i32 = 2;
+/// Gets in a row that need the disk, after which the next ones go to other threads without a try. It seldom happens
+/// while half of the rows are in memory.
+pub const MISSES_IN_A_ROW: u8 = 6;
 
-/// Size of a data file before compression. Ranges are cleared and moved by file.
+/// How many do, before one is tried again.
+pub const MISSES_SKIPPED: u8 = 15;
+
+/// Shards of the block cache, each with a lock, as a power of two.
+pub const BLOCK_CACHE_SHARD_BITS: RangeInclusive<i32> = 4..=8;
+
+/// Size of a shard, within those bounds. Memtables count against the cache in steps of 256 KiB, which must spread
+/// evenly.
+pub const BLOCK_CACHE_SHARD_BYTES: usize = 16 * 1024 * 1024;
+
+/// The data store keeps one in so many of the files that the process may have open. Three servers may share a process
+/// with its connections.
+pub const DATA_FILES_OPEN_SHARE: u64 = 5;
+
+/// It keeps at least so many open: a get needs one in each level and each file of the first level.
+pub const DATA_FILES_OPEN_MIN: u64 = 200;
+
+/// Bytes of the store's memory for each open file. The file takes about a third of them for the top level of its index
+/// and filter, which cannot be evicted.
+pub const DATA_FILE_OPEN_BYTES: u64 = 64 * 1024;
+
+/// Threads of the data store for flushes and compactions: half of the cores, within these bounds. With fewer, one long
+/// compaction keeps level 0 waiting. More would exceed the bandwidth of a disk.
+pub const STORE_THREADS: RangeInclusive<u8> = 3..=16;
+
+/// Size of a data file, unless so many could not stay open. Ranges are cleared and moved by file.
 pub const DATA_FILE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// Its greatest size: that at which a tablet splits by default.
+pub const DATA_FILE_BYTES_MAX: u64 = 512 * 1024 * 1024;
+
+/// Parts of equal size in the files, from each of which an estimate reads one sample.
+pub const SAMPLES: usize = 16;
+
+/// Bytes of rows at which a sample ends: so many blocks that the two at its ends hardly count.
+pub const SAMPLE_BYTES: usize = 1024 * 1024;
+
+/// Versions at which it ends.
+pub const SAMPLE_VERSIONS: usize = 8_000;
 
 /// Ranges that are noted because files may still hold versions that were removed. The server replaces the
 /// file of the notes with each new one. When there are more, they become one.

@@ -15,6 +15,8 @@
 //! | `cache.rs`, `cache/`, `range_cache/` | the row cache, for gets; the range cache, for short scans |
 //! | `value.rs`, `format.rs` | the bytes of a stored value; the version that wrote a directory |
 //! | `scan.rs`, `live.rs` | rows of a range at a timestamp; how many there are |
+//! | `sample.rs` | rows and bytes of a large range, estimated from samples |
+//! | `page_cache.rs` | reads of data files that never wait for the disk |
 //! | `short_scan.rs` | a single page, from the range cache where that has its rows |
 //! | `page_rows.rs`, `page_bytes.rs` | where the rows of a page go; the bytes of those that are kept |
 //! | `changes.rs`, `expired.rs` | changes between two timestamps; expired rows |
@@ -39,9 +41,11 @@ pub mod memory;
 pub mod memory_tables;
 mod newest;
 mod page_bytes;
+pub mod page_cache;
 mod page_rows;
 pub mod range_cache;
 pub mod rocks;
+pub mod sample;
 pub mod scan;
 pub mod short_scan;
 pub mod split_points;
@@ -175,6 +179,10 @@ pub struct StoreHealth {
     pub slowed_to_bytes_per_s: u64,
     /// Bytes that compactions have yet to rewrite.
     pub compaction_pending_bytes: u64,
+    /// Files in level 0. Each get checks all of them.
+    pub first_level_files: u64,
+    /// How far compaction is behind, in thousandths: 0 needs no backpressure, and 1,000 allows no write.
+    pub debt: u32,
     /// Flushes and compactions that failed since the store was opened.
     pub background_errors: u64,
     /// Bytes in memory that a crash would lose (and the log give back).

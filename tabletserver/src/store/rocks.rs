@@ -29,6 +29,7 @@ use super::leftovers::{Leftovers, Span};
 use super::limits::{
     BATCH_ROW_BYTES, COLD_READ_BYTES, DATA_FILE_BYTES, INSERT_RUN_BYTES, INSERT_SEARCHED_AT_ONCE_BYTES_MAX,
 };
+use super::page_cache::{self, Misses};
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
 use crate::full_disk::Patience;
 use ebla_failpoints::failpoint;
@@ -40,12 +41,11 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use insert_buffer::InsertBuffer;
 use merged::Merged;
-use options::{block_cache, db_options, file_options};
+use options::{DebtScale, FirstLevel, block_cache, db_options, file_options};
 use rocksdb::properties;
 use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, DB, DBRawIterator, ErrorKind, FlushOptions,
-    IngestExternalFileOptions, Options, Range, ReadOptions, ReadTier, SstFileWriter, WriteBatch,
-    WriteOptions,
+    BottommostLevelCompaction, CompactOptions, DB, DBRawIterator, FlushOptions, IngestExternalFileOptions,
+    Options, Range, ReadOptions, ReadTier, SstFileWriter, WriteBatch, WriteOptions,
 };
 use run::{Run, Stored, row_of};
 use std::path::{Path, PathBuf};
@@ -59,6 +59,8 @@ pub struct RocksStore {
     buffer: InsertBuffer<rocksdb::Error>,
     /// Of files that are made to be put in.
     file_options: Options,
+    debt_scale: DebtScale,
+    misses: Misses,
     floors: Arc<Floors>,
     leftovers: Arc<Leftovers>,
     damage: Damage,
@@ -98,6 +100,8 @@ impl RocksStore {
             db,
             buffer,
             file_options: file_options(&cache),
+            debt_scale: DebtScale::of(config),
+            misses: Misses::default(),
             floors,
             leftovers,
             damage,
@@ -230,7 +234,8 @@ impl RocksStore {
 
 impl Store for RocksStore {
     fn get(&self, table: TableId, key: &[u8], at: Hlc) -> Result<Option<Version>, StoreError> {
-        self.look_up(table, (key, at), ReadTier::All, |error| self.failed("read a row", error))
+        let failed = |error| self.failed("read a row", error);
+        page_cache::waiting(|| self.look_up(table, (key, at), ReadTier::All, failed))
     }
 
     fn get_in_memory(
@@ -239,10 +244,11 @@ impl Store for RocksStore {
         key: &[u8],
         at: Hlc,
     ) -> Result<Option<Version>, Unread<StoreError>> {
-        self.look_up(table, (key, at), ReadTier::BlockCache, |error| match error.kind() {
-            ErrorKind::Incomplete => Unread::InFile,
-            _ => self.failed("read a row", error).into(),
-        })
+        let tier = if page_cache::is_intercepted() { ReadTier::All } else { ReadTier::BlockCache };
+        // The read that may wait meets a real error again, and reports it.
+        self.misses
+            .try_at_once(|| self.look_up(table, (key, at), tier, |_| Unread::InFile))
+            .unwrap_or(Err(Unread::InFile))
     }
 
     fn apply(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
@@ -434,10 +440,17 @@ impl Store for RocksStore {
     }
 
     fn health(&self) -> StoreHealth {
+        let level_stats = self.db.property_value(properties::LEVELSTATS).ok().flatten();
+        let first_level = level_stats.as_deref().and_then(FirstLevel::of).unwrap_or_default();
+        let compaction_pending_bytes = self.property(properties::ESTIMATE_PENDING_COMPACTION_BYTES);
+        let debt = self.debt_scale.debt(first_level, compaction_pending_bytes);
         StoreHealth {
             is_stopped: self.is_stopped(),
+            first_level_files: first_level.files,
+            // Damaged files are not compacted, so waiting would not help.
+            debt: if self.damage.known().is_some() { 0 } else { debt },
             slowed_to_bytes_per_s: self.property(properties::ACTUAL_DELAYED_WRITE_RATE),
-            compaction_pending_bytes: self.property(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
+            compaction_pending_bytes,
             background_errors: self.property(properties::BACKGROUND_ERRORS),
             memtable_bytes: self.property(properties::CUR_SIZE_ALL_MEM_TABLES) + self.buffer.bytes() as u64,
             range_cache_bytes: 0,
@@ -673,6 +686,7 @@ mod tests {
             write_buffer_bytes: 8 * MIB,
             block_cache_bytes: 24 * MIB,
             runs_in_background: false,
+            ..RocksConfig::default()
         };
         let store = RocksStore::open(dir.path(), &config, Arc::new(Floors::new())).unwrap();
         let used = || store.property(properties::BLOCK_CACHE_USAGE);
@@ -683,6 +697,21 @@ mod tests {
             store.apply(&[Applied { table: TableId(3), ts: Hlc(5), change: &change }]).unwrap();
         }
         assert!(used() >= before + 4 * MIB as u64, "{before}, then {}", used());
+    }
+
+    #[test]
+    fn flushes_without_compaction_raise_the_debt() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = RocksConfig { runs_in_background: false, ..RocksConfig::default() };
+        let store = RocksStore::open(dir.path(), &config, Arc::new(Floors::new())).unwrap();
+        let change = Change::Put { key: Bytes::from_static(b"k"), body: Body::Counter(1), expires_ms: None };
+        let after_flush = |ts| {
+            store.apply(&[Applied { table: TableId(3), ts: Hlc(ts), change: &change }]).unwrap();
+            store.flush().unwrap();
+            store.health()
+        };
+        let all: Vec<_> = (1..=40).map(after_flush).map(|it| (it.first_level_files, it.debt)).collect();
+        assert_eq!([all[9], all[24], all[39]], [(10, 0), (25, 500), (40, 1_000)]);
     }
 
     #[test]

@@ -145,7 +145,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Begins to read `spec` with a cursor over its range.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         mut cursor: Box<dyn Cursor + 'a>,
         tombstones: &'a RangeTombstones,
         spec: &ScanSpec,

@@ -3,6 +3,7 @@
 
 use super::news::News;
 use crate::limits;
+use borsh::{BorshDeserialize, BorshSerialize};
 use ebla_kernel::hlc::Hlc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
@@ -26,10 +27,19 @@ pub struct Size {
     garbage_ts: AtomicU64,
     /// The same in milliseconds since 1970, for rows whose expiry need not be noticed at once.
     expires_ms: AtomicU64,
+    /// A garbage pass has taken these two, and has not ended.
+    is_in_pass: AtomicBool,
     /// May hold rows that expire; the sweeper clears this after a look at all rows.
     pub may_expire: AtomicBool,
     /// Changes of the numbers.
     pub(super) news: News,
+}
+
+/// When a garbage pass over some rows may remove something.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct GarbageDue {
+    ts: u64,
+    expires_ms: u64,
 }
 
 /// In doubt about all rows; far from the end of numbers, so that writes may add to it.
@@ -48,6 +58,7 @@ impl Default for Size {
             is_steady: AtomicBool::new(false),
             garbage_ts: AtomicU64::new(u64::MAX),
             expires_ms: AtomicU64::new(u64::MAX),
+            is_in_pass: AtomicBool::new(false),
             may_expire: AtomicBool::new(true),
             news: News::default(),
         }
@@ -126,11 +137,33 @@ impl Size {
         let is_due = (garbage_ts <= floor.0 && garbage_ts < u64::MAX)
             || self.expires_ms.load(Ordering::Relaxed) <= expired_ms;
         if is_due {
+            self.is_in_pass.store(true, Ordering::SeqCst);
             // What was noted before is in the store, and the pass meets it.
-            self.garbage_ts.store(u64::MAX, Ordering::Relaxed);
-            self.expires_ms.store(u64::MAX, Ordering::Relaxed);
+            self.garbage_ts.store(u64::MAX, Ordering::SeqCst);
+            self.expires_ms.store(u64::MAX, Ordering::SeqCst);
         }
         is_due
+    }
+
+    /// Notes that a garbage pass has reached its end, and has noted what it left.
+    pub fn end_garbage_pass(&self) {
+        self.is_in_pass.store(false, Ordering::SeqCst);
+    }
+
+    /// When the next garbage pass is due; none during a pass.
+    #[must_use]
+    pub fn garbage_due(&self) -> Option<GarbageDue> {
+        let is_in_pass = || self.is_in_pass.load(Ordering::SeqCst);
+        let read = |number: &AtomicU64| number.load(Ordering::SeqCst);
+        let due = (!is_in_pass()).then(|| (read(&self.garbage_ts), read(&self.expires_ms)));
+        due.filter(|_| !is_in_pass()).map(|(ts, expires_ms)| GarbageDue { ts, expires_ms })
+    }
+
+    /// Takes over when a garbage pass is due for the same rows. Without that knowledge it is due now.
+    pub fn inherit_garbage(&self, due: Option<GarbageDue>) {
+        let Some(GarbageDue { ts, expires_ms }) = due else { return self.may_have_garbage() };
+        self.gone_from(Hlc(ts));
+        self.expires_at(expires_ms);
     }
 
     /// Nothing is known any more until the next count.
@@ -259,6 +292,22 @@ mod tests {
         count(&size, 1_000);
         size.note(&new_rows(5), FOLLOWER);
         assert!(size.takes_count(LEADER), "a new leader assumes nothing");
+    }
+
+    #[test]
+    fn an_heir_needs_a_garbage_pass_only_when_its_parent_did() {
+        let is_due = |parent: &Size, floor| {
+            let heir = Size::default();
+            heir.inherit_garbage(parent.garbage_due());
+            heir.takes_garbage_pass(Hlc(floor))
+        };
+        let parent = Size::default();
+        assert!(!is_due(&parent, 100));
+        parent.gone_from(Hlc(50));
+        assert!(!is_due(&parent, 49) && is_due(&parent, 50));
+        assert!(parent.takes_garbage_pass(Hlc(50)) && is_due(&parent, 0), "the parent's pass may not end");
+        parent.end_garbage_pass();
+        assert!(!is_due(&parent, 100));
     }
 
     #[test]

@@ -5,14 +5,17 @@
 //! go on that only replace rows, it waits for some rounds. A leader knows that from the row cache. A follower assumes
 //! it while its counts find the same number of rows, and then its writes change no number.
 //!
-//! A count continues where it stopped, so that no tablet is too large for it.
+//! A large tablet is sampled first, which takes the same time for any size. If the samples confirm its numbers, as they
+//! do after a load or a split, it is not counted. A count continues where it stopped, so that no tablet is too large for it.
 
 use crate::limits;
 use crate::request::Node;
+use crate::store::sample::{Estimate, estimate};
 use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, Scanner};
 use crate::store::{Store, StoreError};
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::TabletId;
+use ebla_kernel::meta::TableKind;
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
@@ -50,14 +53,38 @@ impl Count {
         {
             spec.range = rest;
             let work_max = limits::SCAN_PAGE_WORK.min(work_max - work);
-            let mut scanner = Scanner::open(store, tombstones, &spec)?;
+            let mut scanner = Scanner::begin(store.cold_cursor(spec.table, &spec.range)?, tombstones, &spec);
             let page = scanner.next_page(&PageLimits { work_max, ..crate::request::SCAN_PAGE })?;
             self.rows += page.count;
             self.bytes += page.rows.iter().map(row_bytes).sum::<u64>();
             self.rest = page.next.as_ref().and_then(|next| spec.resume(next)).map(|rest| rest.range);
-            work += page.work;
+            work += page.work.max(page.bytes / limits::COUNT_BYTES_PER_VERSION);
         }
         Ok(work)
+    }
+}
+
+/// What samples say of the numbers of a tablet.
+#[derive(PartialEq, Eq, Debug)]
+enum Verdict {
+    Confirmed,
+    /// They are higher, but rows in memtables may explain that. The samples see those after the next flush.
+    Unflushed,
+    Wrong,
+}
+
+impl Verdict {
+    fn of((rows, bytes): (u64, u64), sampled: Estimate, memtable_bytes: u64) -> Self {
+        let is_near =
+            |known: u64, sampled: u64| known.abs_diff(sampled) <= known / limits::COUNT_SAMPLED_PART;
+        let unflushed_max = memtable_bytes.min(bytes / limits::COUNT_UNFLUSHED_PART);
+        if is_near(rows, sampled.rows) && is_near(bytes, sampled.bytes) {
+            Self::Confirmed
+        } else if !is_near(bytes, sampled.bytes) && (bytes - unflushed_max..bytes).contains(&sampled.bytes) {
+            Self::Unflushed
+        } else {
+            Self::Wrong
+        }
     }
 }
 
@@ -109,7 +136,6 @@ impl Counter {
 
     /// Counts on in one tablet; gives how many versions it looked at.
     fn step(&mut self, node: &Node, handle: &TabletHandle, work_max: usize) -> Result<usize, StoreError> {
-        let mut count = self.under_way.remove(&handle.id).unwrap_or_else(|| Count::begin(handle));
         let spec = ScanSpec {
             table: handle.table,
             range: handle.range.clone(),
@@ -117,7 +143,32 @@ impl Counter {
             order: Order::Forward,
             projection: Projection::Rows,
         };
-        let work = count.go_on(&*node.reader.store, &handle.tombstones.load(), spec, work_max)?;
+        let (store, tombstones) = (&*node.reader.store, handle.tombstones.load());
+        let (mut count, is_new) = match self.under_way.remove(&handle.id) {
+            Some(count) => (count, false),
+            None => (Count::begin(handle), true),
+        };
+        let is_large = || {
+            handle.kind == TableKind::Durable
+                && store.approximate_bytes(handle.table, &handle.range) >= limits::SPLIT_WALK_BYTES_MAX
+        };
+        if is_new
+            && is_large()
+            && let Some(sampled) = estimate(store, &tombstones, &spec)?
+        {
+            match Verdict::of(count.before, sampled, store.health().memtable_bytes) {
+                Verdict::Confirmed => {
+                    handle.size.counted(count.before, count.before);
+                    return Ok(work_max);
+                }
+                Verdict::Unflushed => {
+                    handle.size.doubt_all();
+                    return Ok(work_max);
+                }
+                Verdict::Wrong => {}
+            }
+        }
+        let work = count.go_on(store, &tombstones, spec, work_max)?;
         match count.rest {
             None => handle.size.counted(count.before, (count.rows, count.bytes)),
             Some(_) => drop(self.under_way.insert(handle.id, count)),
@@ -133,12 +184,56 @@ fn row_bytes(row: &crate::store::scan::Row) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared_by_tests::open_server;
     use crate::store::Applied;
     use crate::store::memory::MemoryStore;
+    use crate::tablets::HandleSpec;
     use bytes::Bytes;
     use ebla_kernel::hlc::Hlc;
+    use ebla_kernel::ids::ReplicaId;
     use ebla_kernel::ids::TableId;
     use ebla_kernel::op::Change;
+
+    #[test]
+    fn samples_confirm_numbers_that_are_near_and_wait_for_a_flush_that_may_explain_others() {
+        let verdict =
+            |rows, bytes, unflushed| Verdict::of((1_000, 100_000), Estimate { rows, bytes }, unflushed);
+        assert_eq!(verdict(980, 102_000, 0), Verdict::Confirmed);
+        assert_eq!(verdict(900, 100_000, 50_000), Verdict::Wrong);
+        assert_eq!(verdict(900, 90_000, 0), Verdict::Wrong);
+        assert_eq!(verdict(900, 90_000, 50_000), Verdict::Unflushed);
+        assert_eq!(verdict(500, 50_000, 90_000), Verdict::Wrong);
+    }
+
+    #[test]
+    fn a_large_tablet_is_counted_only_if_its_samples_disagree() {
+        const ROWS: u64 = 20_000;
+        let dir = tempfile::tempdir().unwrap();
+        let (_opened, node) = open_server(dir.path());
+        let (table, mut noise, mut bytes) = (TableId(1), vec![0; 1 << 20], 0);
+        (0..).zip(noise.chunks_mut(8)).for_each(|(at, word): (u64, _)| {
+            word.copy_from_slice(&xxhash_rust::xxh3::xxh3_64(&at.to_le_bytes()).to_le_bytes());
+        });
+        let noise = Bytes::from(noise);
+        for row in 0..ROWS as usize {
+            // The rows of the second half are three times as long.
+            let (from, length) = (row * 8_191 % 1_000_000, if row < 10_000 { 2_000 } else { 6_000 });
+            let (key, body) = (format!("k{row:05}").into(), Body::Value(noise.slice(from..from + length)));
+            let change = Change::Put { key, body, expires_ms: None };
+            node.reader.store.apply(&[Applied { table, ts: Hlc(1), change: &change }]).unwrap();
+            bytes += change.bytes() as u64;
+        }
+        node.reader.store.flush().unwrap();
+        node.clock.raise(Hlc(2));
+        let tablet = TabletHandle::new(HandleSpec::blank(TabletId(1), table, ReplicaId(1)));
+        let after_a_step = |rows| {
+            tablet.size.set(rows, bytes);
+            Counter::default().step(&node, &tablet, usize::MAX).unwrap();
+            tablet.size.get().0
+        };
+        assert_eq!(after_a_step(ROWS + 7), ROWS + 7);
+        assert_eq!(after_a_step(ROWS + ROWS / 10), ROWS);
+    }
 
     #[test]
     fn a_count_goes_on_where_it_stopped() {

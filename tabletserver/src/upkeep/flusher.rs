@@ -10,6 +10,7 @@
 use crate::bootstrap::LogPins;
 use crate::bootstrap_tokens::BootstrapTokens;
 use crate::error::Error;
+use crate::garbage_notes::GarbageNotes;
 use crate::limits;
 use crate::oplog::{Oplog, OplogError};
 use crate::registry::EpochSpan;
@@ -19,7 +20,7 @@ use crate::tablets::{Directory, TabletHandle};
 use ebla_failpoints::failpoint;
 use ebla_kernel::ids::{Seq, TabletId};
 use ebla_kernel::limits::TOKEN_WINDOW_MS;
-use ebla_kernel::meta::TableKind;
+use ebla_kernel::meta::{ClusterVersion, TableKind};
 use ebla_proto::v1;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -107,7 +108,10 @@ impl Flusher {
                 last_mark = Instant::now();
             }
         }
-        self.flush_with_room(&mut progress)?;
+        let version = ClusterVersion(self.node.cluster_version.load(Ordering::Relaxed));
+        if self.flush_with_room(&mut progress)? && version >= ClusterVersion::THIRD {
+            GarbageNotes::save(self.node.disk.path(), &self.node.directory.load(), &*self.node.reader.store);
+        }
         self.mark();
         Ok(())
     }

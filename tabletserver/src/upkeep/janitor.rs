@@ -37,6 +37,7 @@ pub struct Janitor {
 impl Janitor {
     /// Runs until the server stops.
     pub fn run(self) {
+        ebla_backup::background::step_back();
         let (mut counter, mut last_gc) = (Counter::default(), Instant::now());
         // What was replayed at start is counted soon.
         let mut last_count = Instant::now().checked_sub(limits::COUNT_INTERVAL).unwrap_or_else(Instant::now);
@@ -195,6 +196,7 @@ impl Janitor {
                 GcProgress::Done(gone) => {
                     self.note_rest(tablet, &pass);
                     forget(tablet, &gone);
+                    tablet.size.end_garbage_pass();
                     return Ok(());
                 }
                 GcProgress::More if self.stop.load(Ordering::Relaxed) => return Ok(()),

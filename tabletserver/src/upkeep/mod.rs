@@ -5,6 +5,7 @@
 //! | `flusher.rs` | makes applied rows durable and purges the log below them |
 //! | `janitor.rs` | garbage of tables on disk, gauges, the look at the disk and at busy tablets |
 //! | `memory_keeper.rs` | garbage and eviction of tables in memory |
+//! | `regulator.rs` | sets backpressure by how far compaction is behind |
 //! | `sweeper.rs` | deletes expired rows of watched tablets, so that watchers are told |
 //! | `counting.rs` | rows and bytes of tablets: writes adjust them, the janitor counts them now and then |
 //!
@@ -15,11 +16,13 @@ mod counting;
 mod flusher;
 mod janitor;
 mod memory_keeper;
+mod regulator;
 mod sweeper;
 
 pub use flusher::Flusher;
 pub use janitor::Janitor;
 pub use memory_keeper::MemoryKeeper;
+pub use regulator::Regulator;
 pub use sweeper::Sweeper;
 
 use std::sync::atomic::{AtomicBool, Ordering};

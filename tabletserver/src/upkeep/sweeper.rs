@@ -165,6 +165,7 @@ async fn run(node: &Node, tablet: &Arc<TabletHandle>, ops: Vec<Op>) -> Result<()
         deadline: node.deadline(0),
         memory: None,
         sealer: None,
+        delay: None,
     };
     node.run_write(write).await.map(|_| ())
 }

@@ -1,19 +1,25 @@
 //! How the engine is set up.
 
 use super::run::row_of;
+use crate::backpressure::DEBT_FULL;
 use crate::budget::MemoryShares;
 use crate::full_disk::ALLOCATED_AHEAD_BYTES;
 use crate::limits::MEMTABLES_MAX;
+use crate::machine;
 use crate::store::gc::FloorFilterFactory;
 use crate::store::limits::{
-    BLOCK_CACHE_SHARD_BITS, DATA_FILE_BYTES, DATA_FILE_IN_ZSTD_LEVEL, DATA_FILES_OPEN_MAX, DATA_SYNC_BYTES,
-    FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN, LAST_LEVEL_ZSTD_LEVEL,
-    MEMTABLE_PART_BYTES, MEMTABLE_PARTS_MAX, STORE_THREADS_MAX, UPPER_LEVELS_LZ4_ACCELERATION,
+    BLOCK_BYTES, BLOCK_CACHE_SHARD_BITS, BLOCK_CACHE_SHARD_BYTES, COMPACTION_PENDING_BYTES, DATA_FILE_BYTES,
+    DATA_FILE_BYTES_MAX, DATA_FILE_IN_ZSTD_LEVEL, DATA_FILE_OPEN_BYTES, DATA_FILES_OPEN_MIN,
+    DATA_FILES_OPEN_SHARE, DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX,
+    FIRST_LEVEL_FILES_MIN, LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES, MEMTABLE_PARTS_MAX, STORE_THREADS,
+    UPPER_LEVELS_LZ4_ACCELERATION,
 };
 use ebla_kernel::key;
 use rocksdb::{
-    BlockBasedOptions, Cache, DBCompressionType, LruCacheOptions, Options, SliceTransform, WriteBufferManager,
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LruCacheOptions, Options,
+    SliceTransform, WriteBufferManager,
 };
+use std::ops::Range;
 
 /// What the engine has by default. It means nothing to LZ4 and Zstd.
 const DEFAULT_WINDOW_BITS: i32 = -14;
@@ -27,6 +33,12 @@ pub struct RocksConfig {
     pub block_cache_bytes: usize,
     /// Whether the engine flushes and compacts automatically. Off only in tests of recovery.
     pub runs_in_background: bool,
+    /// The cores of the process.
+    pub cores: usize,
+    /// The files that the process may have open.
+    pub file_limit: u64,
+    /// Size of the file system; 0 if it is not known.
+    pub disk_bytes: u64,
 }
 
 impl Default for RocksConfig {
@@ -36,7 +48,71 @@ impl Default for RocksConfig {
             write_buffer_bytes: memory.memtable_bytes(),
             block_cache_bytes: memory.store_bytes,
             runs_in_background: true,
+            cores: machine::cores(),
+            file_limit: machine::file_limit(),
+            disk_bytes: 0,
         }
+    }
+}
+
+impl RocksConfig {
+    /// Data files that stay open. Both the limit of the process and the memory bound them.
+    fn files_open(&self) -> u64 {
+        let by_memory = self.block_cache_bytes as u64 / DATA_FILE_OPEN_BYTES;
+        (self.file_limit / DATA_FILES_OPEN_SHARE).min(by_memory).max(DATA_FILES_OPEN_MIN)
+    }
+
+    /// Size of a data file: the smallest with which the files of a full disk stay open.
+    fn file_bytes(&self) -> u64 {
+        (self.disk_bytes / self.files_open()).clamp(DATA_FILE_BYTES, DATA_FILE_BYTES_MAX)
+    }
+
+    /// Threads for flushes and compactions. The engine gives a quarter of them to flushes.
+    fn threads(&self) -> u8 {
+        u8::try_from(self.cores / 2).unwrap_or(u8::MAX).clamp(*STORE_THREADS.start(), *STORE_THREADS.end())
+    }
+}
+
+/// Level 0 of the store: flushed memtables that wait for compaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct FirstLevel {
+    pub(super) files: u64,
+    pub(super) bytes: u64,
+}
+
+impl FirstLevel {
+    /// Reads the engine's property `levelstats`, which has a line for each level: number, files, MiB.
+    pub(super) fn of(level_stats: &str) -> Option<Self> {
+        let line = level_stats.lines().find_map(|line| line.trim_start().strip_prefix("0 "))?;
+        let mut numbers = line.split_whitespace().map(|number| number.parse::<u64>().ok());
+        Some(Self { files: numbers.next()??, bytes: numbers.next()?? << 20 })
+    }
+}
+
+/// Turns the backlog of compaction into [`crate::store::StoreHealth::debt`]. The engine's own stalls lie beyond this
+/// scale: they would block all writes without an answer.
+pub(super) struct DebtScale {
+    first_level_files: Range<u64>,
+    memtable_bytes: u64,
+}
+
+impl DebtScale {
+    pub(super) fn of(config: &RocksConfig) -> Self {
+        let files = u64::from(first_level_files(config).unsigned_abs());
+        Self {
+            first_level_files: files / 2..2 * files,
+            memtable_bytes: config.write_buffer_bytes.max(1) as u64,
+        }
+    }
+
+    pub(super) fn debt(&self, first_level: FirstLevel, pending_bytes: u64) -> u32 {
+        // The engine merges files within level 0, which pays nothing of the debt.
+        let first_level_files = first_level.files.max(first_level.bytes / self.memtable_bytes);
+        let within = |value: u64, Range { start, end }: &Range<u64>| {
+            (value.clamp(*start, *end) - start) * u64::from(DEBT_FULL) / (end - start)
+        };
+        let debt = within(first_level_files, &self.first_level_files);
+        u32::try_from(debt.max(within(pending_bytes, &COMPACTION_PENDING_BYTES))).unwrap_or(DEBT_FULL)
     }
 }
 
@@ -44,7 +120,8 @@ impl Default for RocksConfig {
 pub(super) fn block_cache(config: &RocksConfig) -> Cache {
     let mut options = LruCacheOptions::default();
     options.set_capacity(config.block_cache_bytes);
-    options.set_num_shard_bits(BLOCK_CACHE_SHARD_BITS);
+    let bits = (config.block_cache_bytes / BLOCK_CACHE_SHARD_BYTES).max(1).ilog2().cast_signed();
+    options.set_num_shard_bits(bits.clamp(*BLOCK_CACHE_SHARD_BITS.start(), *BLOCK_CACHE_SHARD_BITS.end()));
     Cache::new_lru_cache_opts(&options)
 }
 
@@ -52,8 +129,12 @@ pub(super) fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilte
     let mut options = Options::default();
     options.create_if_missing(true);
     options.set_paranoid_checks(true);
-    options.set_max_open_files(DATA_FILES_OPEN_MAX);
-    options.set_max_background_jobs(STORE_THREADS_MAX);
+    options.set_max_open_files(i32::try_from(config.files_open()).unwrap_or(i32::MAX));
+    options.set_max_background_jobs(config.threads().into());
+    // Only one compaction at a time empties level 0, so several threads share it.
+    options.set_max_subcompactions((config.threads() / 2).into());
+    // Otherwise the last reader of a replaced file deletes it, and that may be a thread of the runtime.
+    options.set_avoid_unnecessary_blocking_io(true);
     // Data files go to the disk as they are written, not all at once when they are synced: that
     // would hold up every log's sync meanwhile.
     options.set_bytes_per_sync(DATA_SYNC_BYTES);
@@ -71,10 +152,14 @@ pub(super) fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilte
     let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(0, false, cache.clone());
     options.set_write_buffer_manager(&memtables);
     let files = first_level_files(config);
-    options.set_level_zero_slowdown_writes_trigger(files);
-    options.set_level_zero_stop_writes_trigger(2 * files);
-    options.set_target_file_size_base(DATA_FILE_BYTES);
-    options.set_max_bytes_for_level_base(4 * DATA_FILE_BYTES);
+    options.set_level_zero_slowdown_writes_trigger(2 * files + 2);
+    options.set_level_zero_stop_writes_trigger(3 * files);
+    let pending_bytes = usize::try_from(COMPACTION_PENDING_BYTES.end).unwrap_or(usize::MAX);
+    options.set_soft_pending_compaction_bytes_limit(pending_bytes.saturating_mul(2));
+    options.set_hard_pending_compaction_bytes_limit(pending_bytes.saturating_mul(4));
+    options.set_target_file_size_base(config.file_bytes());
+    // As large as the four files of level 0 that start a compaction into it.
+    options.set_max_bytes_for_level_base(4 * config.file_bytes().max(config.write_buffer_bytes as u64));
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_compression_type(DBCompressionType::Lz4);
     // The engine takes a level below zero as an acceleration of LZ4.
@@ -94,8 +179,8 @@ fn memtable_parts(config: &RocksConfig) -> u8 {
     u8::try_from(parts).unwrap_or(u8::MAX).clamp(1, MEMTABLE_PARTS_MAX)
 }
 
-/// Files of the first level above which writes are slowed down. The same rows are more files when
-/// memtables are small.
+/// Files of the first level that count as many. Backpressure begins at half of them, and refuses writes at twice as
+/// many. The same rows are more files when memtables are small.
 fn first_level_files(config: &RocksConfig) -> i32 {
     let files = FIRST_LEVEL_BYTES_MAX / config.write_buffer_bytes.max(1);
     i32::try_from(files.clamp(FIRST_LEVEL_FILES_MIN, FIRST_LEVEL_FILES_MAX)).expect("the bounds fit 32 bits")
@@ -116,12 +201,17 @@ pub(super) fn file_options(cache: &Cache) -> Options {
 fn table_options(cache: &Cache) -> BlockBasedOptions {
     let mut options = BlockBasedOptions::default();
     options.set_block_cache(cache);
-    options.set_block_size(16 * 1024);
+    options.set_block_size(BLOCK_BYTES);
     options.set_format_version(6);
     options.set_bloom_filter(10.0, false);
     options.set_whole_key_filtering(false);
+    // Indexes and filters are cached in small partitions. So the cache bounds their memory, and a get that misses
+    // them reads kilobytes instead of megabytes.
+    options.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    options.set_partition_filters(true);
+    options.set_pin_top_level_index_and_filter(true);
     options.set_cache_index_and_filter_blocks(true);
-    options.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    options.set_cache_index_and_filter_blocks_with_high_priority(true);
     options
 }
 
@@ -139,5 +229,29 @@ mod tests {
             first_level_files(&RocksConfig { write_buffer_bytes, ..RocksConfig::default() })
         };
         assert_eq!((files(64 << 20), files(256 << 20), files(32 << 20), files(1 << 20)), (20, 20, 40, 64));
+    }
+
+    #[test]
+    fn files_and_threads_follow_the_machine() {
+        const MIB: u64 = 1 << 20;
+        let settings = |cores, file_limit, cache_mib: usize, disk_gib: u64| {
+            let (block_cache_bytes, disk_bytes) = (cache_mib << 20, disk_gib << 30);
+            let config =
+                RocksConfig { cores, file_limit, block_cache_bytes, disk_bytes, ..RocksConfig::default() };
+            (config.threads(), config.files_open(), config.file_bytes() / MIB)
+        };
+        assert_eq!(settings(2, 1_024, 256, 10), (3, 204, 64));
+        assert_eq!(settings(2, 1_024, 256, 1_024), (3, 204, 512));
+        assert_eq!(settings(8, 524_288, 256, 1_024), (4, 4_096, 256), "memory bounds the open files");
+        assert_eq!(settings(64, 524_288, 8_192, 4_096), (16, 104_857, 64));
+    }
+
+    #[test]
+    fn the_debt_is_the_worse_of_first_level_files_and_pending_bytes() {
+        let scale = DebtScale::of(&RocksConfig { write_buffer_bytes: 64 << 20, ..RocksConfig::default() });
+        let debt = |files, mib: u64, gib: u64| scale.debt(FirstLevel { files, bytes: mib << 20 }, gib << 30);
+        assert_eq!([4, 10, 25, 40, 99].map(|files| debt(files, 1, 0)), [0, 0, 500, 1_000, 1_000]);
+        assert_eq!(debt(4, 25 * 64, 0), 500, "merged files count as the memtables that they hold");
+        assert_eq!([16, 40, 1 << 30].map(|gib| debt(13, 1, gib)), [100, 500, 1_000]);
     }
 }

@@ -58,8 +58,12 @@ impl Disk {
 }
 
 fn open(dir: &TempDir, floors: &Arc<Floors>) -> RocksStore {
-    let config =
-        RocksConfig { write_buffer_bytes: 1 << 20, block_cache_bytes: 1 << 20, runs_in_background: false };
+    let config = RocksConfig {
+        write_buffer_bytes: 1 << 20,
+        block_cache_bytes: 1 << 20,
+        runs_in_background: false,
+        ..RocksConfig::default()
+    };
     RocksStore::open(dir.path(), &config, Arc::clone(floors)).unwrap()
 }
 

@@ -1,0 +1,84 @@
+//! More data than the caches hold: gets read files, and a restart reads none.
+
+use anyhow::{Context as _, Result, ensure};
+use ebla_cluster_tests::cli::exit;
+use ebla_cluster_tests::cluster::{Cluster, eventually};
+use rustix::fs::{Advice, fadvise};
+use std::fs::{self, File};
+use std::io::IoSliceMut;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const WAITING_READS: &str = "ebla_store_waiting_reads_total";
+
+fn data_files(data_dir: &Path) -> Result<Vec<PathBuf>> {
+    let paths =
+        fs::read_dir(data_dir.join("data"))?.map(|file| Ok(file?.path())).collect::<Result<Vec<_>>>()?;
+    Ok(paths.into_iter().filter(|path| path.extension().is_some_and(|end| end == "sst")).collect())
+}
+
+/// Whether the file system reads a cached file without waiting, and can drop it from the page cache.
+fn has_page_cache(dir: &Path) -> Result<bool> {
+    let path = dir.join("cached");
+    fs::write(&path, [1; 4096])?;
+    let file = File::open(&path)?;
+    file.sync_all()?;
+    let read = || {
+        let flags = rustix::io::ReadWriteFlags::NOWAIT;
+        rustix::io::preadv2(&file, &mut [IoSliceMut::new(&mut [0; 8])], 0, flags).is_ok()
+    };
+    let was_read = read();
+    fadvise(&file, 0, None, Advice::DontNeed)?;
+    Ok(was_read && !read())
+}
+
+#[test]
+fn gets_read_the_page_cache_at_once_and_leave_the_disk_to_other_threads() -> Result<()> {
+    let mut cluster = Cluster::start_as(1, 1, |node| {
+        node.add_flags(&["--memory", "32MiB"]);
+        Ok(())
+    })?;
+    let (cli, data_dir) = (cluster.cli(), cluster.servers[0].data_dir.clone());
+    let loaded = cli.run(&["bench", "--rows", "70000", "--workload", "get", "--duration", "10ms", "--keep"]);
+    let _ = loaded.expect(exit::OK);
+    let tables = cli.list(&["table", "list"]).context("no list of tables")?;
+    let table = tables[0]["name"].as_str().context("no name")?;
+
+    cluster.servers[0].process().stop()?;
+    ensure!(data_dir.join("GARBAGE").exists(), "a clean stop notes that no garbage is due");
+    cluster.servers[0].start()?;
+    cluster.wait_until_serving()?;
+    let server = &cluster.servers[0];
+    // The share of gets that another thread has read. A get fails unless it finds its row.
+    let waiting_share = |seed: &str| -> Result<f64> {
+        let counts = || {
+            let gets = server.metric(r#"ebla_kv_requests_total{call="get"}"#)?;
+            anyhow::Ok((server.metric(WAITING_READS).unwrap_or(0.0), gets))
+        };
+        let before = counts()?;
+        let gets = ["bench", "--table", table, "--workload", "get", "--distribution", "uniform"];
+        let pace = ["--callers", "1", "--duration", "300ms", "--seed", seed];
+        let _ = cli.run(&[&gets[..], &pace].concat()).expect(exit::OK);
+        let after = counts()?;
+        Ok((after.0 - before.0) / (after.1 - before.1))
+    };
+    if !has_page_cache(data_dir.parent().context("no parent")?)? {
+        eprintln!("skipped: this file system cannot tell what is in the page cache");
+        return waiting_share("1").map(drop);
+    }
+    let patience = Duration::from_secs(60);
+    let mut seeds = (1..).map(|seed: u32| seed.to_string());
+    // A compaction may replace files meanwhile.
+    let mut share_after = |change: fn(File) -> Result<()>| {
+        let files = data_files(&data_dir).expect("the directory is there");
+        files.iter().filter_map(|path| File::open(path).ok()).try_for_each(change).expect("the file is open");
+        waiting_share(&seeds.next().expect("numbers do not end")).expect("the server has metrics")
+    };
+    eventually("gets of cached files need no other thread", patience, || {
+        share_after(|mut file| Ok(std::io::copy(&mut file, &mut std::io::sink()).map(drop)?)) < 0.1
+    })?;
+    eventually("gets that need the disk go to other threads", patience, || {
+        share_after(|file| Ok(fadvise(&file, 0, None, Advice::DontNeed)?)) > 0.3
+    })?;
+    Ok(())
+}

@@ -1,0 +1,14 @@
+//! Tells the linker to send two of RocksDB's system calls through `src/no_wait.rs`.
+
+use std::env;
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rustc-check-cfg=cfg(wraps_file_calls)");
+    let is = |name: &str, value: &str| env::var(name).is_ok_and(|found| found == value);
+    let has_known_abi = is("CARGO_CFG_TARGET_ARCH", "x86_64") || is("CARGO_CFG_TARGET_ARCH", "aarch64");
+    if is("CARGO_CFG_TARGET_OS", "linux") && is("CARGO_CFG_TARGET_ENV", "gnu") && has_known_abi {
+        println!("cargo::rustc-cfg=wraps_file_calls");
+        println!("cargo::rustc-link-arg=-Wl,--wrap=pread,--wrap=open");
+    }
+}

@@ -1,0 +1,85 @@
+//! What the machine gives this process: cores, memory and open files. Limits of its cgroup count, too.
+
+use crate::limits::{MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::fs;
+use std::num::NonZero;
+use std::path::Path;
+
+/// The cores that the process may use.
+#[must_use]
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, NonZero::get)
+}
+
+/// The files that the process may have open.
+#[must_use]
+pub fn file_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// Raises the soft limit of open files to the hard limit. The usual soft limit of 1,024 exists for programs that use
+/// select(2).
+pub fn raise_file_limit() {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    // If the system refuses, the store follows the lower limit.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+}
+
+/// A memory budget of one `share`th of the memory that the process may use.
+#[must_use]
+pub fn memory_budget(share: u64) -> u64 {
+    let bytes = memory_bytes(Path::new("/"));
+    bytes.map_or(MEMORY_BYTES_DEFAULT, |bytes| (bytes / share).max(MEMORY_BYTES_MIN))
+}
+
+/// The machine's memory, or the lowest limit of the process's cgroup and its ancestors.
+fn memory_bytes(root: &Path) -> Option<u64> {
+    let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
+    let meminfo = read(Path::new("proc/meminfo"));
+    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let mut least = total.split_whitespace().next()?.parse::<u64>().ok()?.saturating_mul(1024);
+    for line in read(Path::new("proc/self/cgroup")).lines() {
+        let (mount, files, group): (_, &[_], _) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("sys/fs/cgroup", &["memory.max", "memory.high"], group),
+            [_, "memory", group] => ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"], group),
+            _ => continue,
+        };
+        // A container sees its own group at the root, whatever its path is.
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            let limit = |file| read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>().ok();
+            least = files.iter().filter_map(limit).fold(least, u64::min);
+        }
+    }
+    Some(least)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn memory_with(cgroup: &str, limits: &[(&str, &str)]) -> Option<u64> {
+        let root = tempfile::tempdir().unwrap();
+        let write = |path: &str, text: &str| {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        };
+        write("proc/meminfo", "MemTotal:        1000 kB\nMemFree: 5 kB\n");
+        write("proc/self/cgroup", cgroup);
+        limits.iter().for_each(|(path, text)| write(&format!("sys/fs/cgroup/{path}"), text));
+        memory_bytes(root.path())
+    }
+
+    #[test]
+    fn the_lowest_limit_of_the_machine_and_the_cgroups_counts() {
+        assert_eq!(memory_with("", &[]), Some(1_024_000));
+        let unit = "0::/system.slice/ebla.service\n";
+        let (own, parent) = ("system.slice/ebla.service/memory.max", "system.slice/memory.high");
+        assert_eq!(memory_with(unit, &[(own, "max\n")]), Some(1_024_000));
+        assert_eq!(memory_with(unit, &[(own, "9000\n"), (parent, "7000\n")]), Some(7_000));
+        assert_eq!(memory_with("0::/\n", &[("memory.max", "5000\n")]), Some(5_000));
+        let version_1 = "5:cpu:/docker/ab\n4:memory:/docker/ab\n";
+        assert_eq!(memory_with(version_1, &[("memory/memory.limit_in_bytes", "3000\n")]), Some(3_000));
+    }
+}
