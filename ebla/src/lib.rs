@@ -34,7 +34,7 @@ mod hints;
 mod http;
 mod load;
 mod logging;
-#[cfg(wraps_file_calls)]
+#[cfg(all(wraps_file_calls, not(test)))]
 mod no_wait;
 mod operations;
 mod output;
