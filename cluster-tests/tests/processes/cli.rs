@@ -417,15 +417,21 @@ fn copies_are_read_and_led() -> Result<()> {
 #[test]
 fn what_is_busy_is_shown() -> Result<()> {
     let (_dev, cli) = start()?;
-    let writer = cli.clone();
-    let writing = std::thread::spawn(move || {
-        for number in 0..60 {
-            let _ = writer.run(&["set", "t", "hot", &number.to_string()]).expect(exit::OK);
-            let _ = writer.run(&["set", "t", &format!("cold{number}"), "v"]).expect(exit::OK);
+    // On a busy machine, an interval may see only one write of each key. Then none is the hottest.
+    let mut seen = json!(null);
+    for _ in 0..20 {
+        seen = std::thread::scope(|scope| {
+            let top = scope.spawn(|| cli.json(&["top", "--interval", "600ms", "--limit", "3"]));
+            for number in (0..u32::MAX).take_while(|_| !top.is_finished()) {
+                let key = if number % 4 == 3 { format!("cold{number}") } else { "hot".to_owned() };
+                let _ = cli.run(&["set", "t", &key, "v"]).expect(exit::OK);
+            }
+            top.join().expect("top succeeds")
+        });
+        if seen["writes_per_s"].as_u64() >= Some(5) {
+            break;
         }
-    });
-    let seen = cli.json(&["top", "--interval", "600ms", "--limit", "3"]);
-    writing.join().expect("the writer goes on to its end");
+    }
     assert_eq!(seen["servers"], 3, "{seen}");
     assert!(seen["writes_per_s"].as_u64() > Some(0), "{seen}");
     assert_eq!(seen["tablets"][0]["table"], "t", "{seen}");

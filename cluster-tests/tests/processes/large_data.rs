@@ -35,7 +35,9 @@ fn has_page_cache(dir: &Path) -> Result<bool> {
 #[test]
 fn gets_read_the_page_cache_at_once_and_leave_the_disk_to_other_threads() -> Result<()> {
     let mut cluster = Cluster::start_as(1, 1, |node| {
-        node.add_flags(&["--memory", "32MiB"]);
+        if node.data_dir.ends_with("server-1") {
+            node.add_flags(&["--memory", "32MiB"]);
+        }
         Ok(())
     })?;
     let (cli, data_dir) = (cluster.cli(), cluster.servers[0].data_dir.clone());

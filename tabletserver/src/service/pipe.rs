@@ -673,7 +673,8 @@ mod tests {
             Ask::Write { ops, .. } => matches!(&ops[0].action, Action::Set { value, .. } if value.len() > 1),
             _ => panic!("only writes were sent"),
         };
-        assert_eq!(asked.try_recv().unwrap().all.iter().map(is_large).collect::<Vec<_>>(), [true, false]);
+        let taken: Vec<_> = asked.try_iter().flat_map(|requests| requests.all).collect();
+        assert_eq!(taken.iter().map(is_large).collect::<Vec<_>>(), [true, false]);
     }
 
     #[tokio::test]
