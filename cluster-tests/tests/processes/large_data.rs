@@ -53,15 +53,15 @@ fn gets_read_the_page_cache_at_once_and_leave_the_disk_to_other_threads() -> Res
     let server = &cluster.servers[0];
     // The share of gets that another thread has read. A get fails unless it finds its row.
     let waiting_share = |seed: &str| -> Result<f64> {
-        let counts = || {
-            let gets = server.metric(r#"ebla_kv_requests_total{call="get"}"#)?;
-            anyhow::Ok((server.metric(WAITING_READS).unwrap_or(0.0), gets))
-        };
-        let before = counts()?;
+        // A counter appears with its first event.
+        let count = |name| server.metric(name).unwrap_or(0.0);
+        let counts = || (count(WAITING_READS), count(r#"ebla_kv_requests_total{call="get"}"#));
+        let before = counts();
         let gets = ["bench", "--table", table, "--workload", "get", "--distribution", "uniform"];
         let pace = ["--callers", "1", "--duration", "300ms", "--seed", seed];
         let _ = cli.run(&[&gets[..], &pace].concat()).expect(exit::OK);
-        let after = counts()?;
+        let after = counts();
+        ensure!(after.1 > before.1, "the server has counted no get");
         Ok((after.0 - before.0) / (after.1 - before.1))
     };
     if !has_page_cache(data_dir.parent().context("no parent")?)? {
