@@ -8,6 +8,8 @@ ifeq ($(CI),true)
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/ebla/target
 # Nothing is built twice from one checkout there.
 export CARGO_INCREMENTAL ?= 0
+# With few codegen units, the compiler repeats fewer inline functions.
+export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= 4
 # A panic still names its line, and a backtrace its functions.
 export CARGO_PROFILE_DEV_DEBUG ?= 0
 endif
@@ -32,8 +34,7 @@ help: ## list the targets
 deps: ## install the Debian packages that the build needs
 	@sh scripts/deps.sh
 
-# The development build, of which `make test` then uses every crate. A release takes about twice as long,
-# RocksDB aside.
+# The development build, of which `make test` then uses every crate. A release takes more than twice as long.
 run: deps ## start a cluster on ./ebla-data, load real data, run a demo; DEMO=once stops after it
 	cargo build --locked --bin ebla
 	@EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/demo.sh $(if $(filter once,$(DEMO)),--once)
@@ -54,8 +55,9 @@ quick: ## check format, house rules and manual in seconds; compiles no dependenc
 	cargo fmt --all --check
 	cargo test --locked --quiet -p ebla-tidy --test quick
 
-# Cheapest first. Each part also runs alone.
-PARTS = quick check-files check-lint check-doc build check-sim check-package check-embedding check-clients test
+# Cheapest first, as far as they need no build. Each part also runs alone. Parts before a + use the CPU time that those
+# behind it leave.
+PARTS = quick check-files build check-lint check-embedding+check-package,check-clients check-doc,check-sim+test
 
 check: ## run all checks of CI, part by part, and print their times; changes no file of the tree
 	@MAKE="$(MAKE)" sh scripts/check.sh $(PARTS)
@@ -66,20 +68,18 @@ check-deps:
 check-files: check-deps ## part of check: protos, alerts and shell scripts
 	sh scripts/lint-protos.sh
 	sh scripts/check-alerts.sh
-	shellcheck scripts/check.sh scripts/compile-rocksdb.sh scripts/compile-tests.sh scripts/embedding-check.sh
+	shellcheck scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh scripts/lint-rust.sh \
+		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh
 
-# As `cargo clippy -- -D warnings`. In this form `cargo doc` uses the same checked crates, and checks none again.
-CLIPPY = RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
+# The second command compiles the seeded bugs and their tests, and runs none.
+check-lint: build ## part of check: compiles the tests, and fails on a warning of clippy
+	sh scripts/lint-rust.sh --workspace
+	sh scripts/lint-rust.sh -p ebla-kernel --test '*' --features mutations \
+		--config profile.dev.package.ebla-kernel.opt-level=0
 
-# Only the crate of failpoints has code that their feature leaves out.
-check-lint: deps ## part of check: clippy, also on seeded bugs and failpoints
-	$(CLIPPY) cargo check --locked --workspace --all-targets --features ebla/failpoints
-	$(CLIPPY) cargo check --locked -p ebla-failpoints --all-targets
-	$(CLIPPY) cargo check --locked -p ebla-kernel --all-targets --features mutations
-
-check-doc: deps ## part of check: the API documentation
-	$(CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --document-private-items \
-		--features ebla/failpoints
+check-doc: build ## part of check: the API documentation
+	DOC_DIR="$(TARGET_DIR)/checked-doc" RUSTDOC="$(CURDIR)/scripts/rustdoc-wrapper.sh" \
+		cargo test --locked --workspace --doc
 
 check-sim: build ## part of check: 500 seeds of the simulator
 	"$(TARGET_DIR)/debug/sim" --seeds $(SEEDS_IN_CHECK)

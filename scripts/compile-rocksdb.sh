@@ -7,7 +7,7 @@
 # - It compiles the sources in groups (a unity build, which RocksDB supports), so that headers and templates are
 #   compiled once for each group. The first source of a group gets the whole object, and the others an empty one.
 # - It leaves out the parts that Ebla never calls. The linker names a function that is missing.
-# - It keeps each object in ~/.cache/ebla/rocksdb for all profiles and checkouts. That directory may be deleted.
+# - It keeps each object in ~/.cache/ebla/rocksdb for all checkouts. That directory may be deleted.
 #
 # Set CXX to build with another compiler, and without this script.
 set -eu
@@ -71,6 +71,9 @@ kept=${XDG_CACHE_HOME:-${HOME:-$OUT_DIR}/.cache}/ebla/rocksdb/$(inputs "$@" | ck
 if cp "$kept" "$object" 2>/dev/null; then
     exit 0
 fi
+
+# With huge pages the compiler is a little faster.
+export GLIBC_TUNABLES="${GLIBC_TUNABLES:-glibc.malloc.hugetlb=1}"
 
 # Some clangs fail with new C++ libraries.
 echo "$group" >"$object.cc"

@@ -85,8 +85,9 @@ fn run(cli: cli::Cli) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let is_server = cli.command.is_server();
     if is_server {
-        #[cfg(feature = "failpoints")]
-        arm_failpoints()?;
+        if ebla_failpoints::IS_ENABLED {
+            arm_failpoints()?;
+        }
         machine::raise_file_limit();
         ebla_inspect::begin(cli::VERSION);
         ebla_inspect::metrics::collect().context("cannot collect metrics")?;
@@ -104,7 +105,6 @@ fn run(cli: cli::Cli) -> anyhow::Result<ExitCode> {
 }
 
 /// Says loudly what this build is, and arms what the environment asks for.
-#[cfg(feature = "failpoints")]
 fn arm_failpoints() -> anyhow::Result<()> {
     let armed = ebla_failpoints::arm_from_environment();
     let armed = armed.map_err(|error| exit::Failure::usage(error.to_string()))?;

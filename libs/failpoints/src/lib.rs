@@ -11,10 +11,8 @@
 #[cfg(all(feature = "enabled", not(debug_assertions)))]
 compile_error!("failpoints are for chaos builds: build a release without the feature `failpoints`");
 
-#[cfg(any(feature = "enabled", test))]
 mod armed;
 
-#[cfg(any(feature = "enabled", test))]
 pub use armed::{ArmError, VARIABLE, arm_from_environment, hit};
 
 /// Every place, in the order of its row.
@@ -120,30 +118,13 @@ pub struct Failed(
 pub const IS_ENABLED: bool = cfg!(feature = "enabled");
 
 /// A place. With an action armed there, the process dies, waits, or the function around it
-/// returns an error made of [`Failed`].
-#[cfg(feature = "enabled")]
+/// returns an error made of [`Failed`]. Every build checks its types, and only a chaos build keeps it.
 #[macro_export]
 macro_rules! failpoint {
-    ($name:literal) => {
-        if let Some(failed) = $crate::hit($name) {
+    ($name:literal $(, if $when:expr)?) => {
+        if $crate::IS_ENABLED $(&& $when)? && let Some(failed) = $crate::hit($name) {
             return Err(failed.into());
         }
-    };
-    ($name:literal, if $when:expr) => {
-        if $when {
-            $crate::failpoint!($name);
-        }
-    };
-}
-
-/// A place; nothing at all in this build.
-#[cfg(not(feature = "enabled"))]
-#[macro_export]
-macro_rules! failpoint {
-    ($name:literal) => {};
-    ($name:literal, if $when:expr) => {
-        // Never called: what the condition names counts as used.
-        let _ = || $when;
     };
 }
 
