@@ -280,6 +280,9 @@ pub const PROBED_MANIFEST_BYTES_MAX: u64 = 1024 * 1024;
 /// How long a tablet server may take to find a probe at a target.
 pub const BACKUP_PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long the master waits after a failed probe, to learn whether the connection to that server has ended.
+pub const BACKUP_PROBE_GRACE: Duration = Duration::from_millis(300);
+
 /// How long a tablet server that exports or imports may say nothing: it speaks every second, and
 /// one file may take long at its end.
 pub const BACKUP_SILENCE: Duration = Duration::from_secs(60);

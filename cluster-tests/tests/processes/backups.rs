@@ -7,6 +7,7 @@ use ebla_client::{Batch, Client, Hlc, Row, Scan, WriteOptions};
 use ebla_cluster_tests::backups::{json, rows, ts_of, url};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
+use ebla_cluster_tests::process::Signal;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::Value as Json;
 use std::path::Path;
@@ -162,6 +163,24 @@ async fn whoever_dies_meanwhile_it_comes_to_its_end() -> Result<()> {
     cluster.start_all()?;
     block_in_place(|| cluster.wait_until_whole(3, &[]))?;
     check_same((&client, "t"), (&client, "u"), ts).await?;
+    Ok(())
+}
+
+#[test]
+fn a_server_that_dies_while_the_target_is_probed_is_left_out() -> Result<()> {
+    let mut cluster = Cluster::start(1, 3)?;
+    let (cli, place) = (cluster.cli(), tempfile::tempdir()?);
+    let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
+    cluster.wait_until_whole(3, &[])?;
+    cluster.servers[2].process().signal(Signal::Stop)?;
+    let begun = json(&cli, &["backup", "create", "--to", &url(place.path())]);
+    let has_probe = || place.path().join("probes").read_dir().is_ok_and(|mut probes| probes.next().is_some());
+    // On a slow machine the master may have given up the frozen server already.
+    let is_done = || cli.json(&["job", "show", &begun["job"].to_string()])["state"] == "done";
+    eventually("the master probes the target", DONE_MAX, || has_probe() || is_done())?;
+    cluster.servers[2].process().kill()?;
+    let done = wait_for_job(&cli, &begun["job"])?;
+    ensure!(done["state"] == "done", "{done}");
     Ok(())
 }
 

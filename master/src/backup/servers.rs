@@ -1,7 +1,7 @@
 //! Calls to tablet servers for backups.
 
 use crate::limits::{
-    BACKUP_CONNECT_TIMEOUT, BACKUP_FOLD_PATIENCE, BACKUP_PROBE_TIMEOUT, BACKUP_SILENCE,
+    BACKUP_CONNECT_TIMEOUT, BACKUP_FOLD_PATIENCE, BACKUP_PROBE_GRACE, BACKUP_PROBE_TIMEOUT, BACKUP_SILENCE,
     PROBED_MANIFEST_BYTES_MAX,
 };
 use crate::raft::transport::endpoint;
@@ -18,7 +18,7 @@ use ebla_proto::v1::{
     ExportRequest, ExportResponse, FoldJournalsRequest, ImportRequest, ImportResponse, ProbeRequest,
 };
 use std::collections::BTreeSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::{Response, Status, Streaming};
 
 /// Servers that are connected to this master.
@@ -108,6 +108,13 @@ async fn probe_one(shared: &Shared, server: ServerId, request: ProbeRequest) -> 
     let ask = async { client(shared, server).await?.probe(request).await.map_err(|status| said(&status)) };
     let answer = timeout(BACKUP_PROBE_TIMEOUT, ask).await;
     let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {BACKUP_PROBE_TIMEOUT:?}")));
+    if answer.is_err() {
+        // A server that has died meanwhile is left out, like one that was not connected before.
+        sleep(BACKUP_PROBE_GRACE).await;
+        if !shared.liveness.health(server).connected {
+            return Ok(());
+        }
+    }
     let answer = answer.map_err(|why| format!("server {} cannot use the target: {why}", server.0))?;
     shared.liveness.hear_clock(server, answer.into_inner().clock.as_ref());
     Ok(())
