@@ -105,6 +105,12 @@ pub fn sequence(
     evidence: &Evidence,
     chain_from: Option<Seq>,
 ) -> Result<Sequenced, Reject> {
+    // Most writes are one plain set, which needs no map of rows.
+    if let [Op { condition: None, action: Action::Set { key, value, ttl_ms } }] = ops {
+        let (body, expires_ms) = (Body::Value(value.clone()), expiry(ts, *ttl_ms));
+        let changes = vec![Change::Put { key: key.clone(), body, expires_ms }];
+        return Ok(Sequenced { changes, results: vec![OpResult::Done] });
+    }
     if needs_evidence(ops) {
         recent.index();
     }
@@ -135,6 +141,11 @@ pub fn sequence(
     Ok(Sequenced { changes: batch.into_changes(), results })
 }
 
+/// When a row expires that is written at `ts`, milliseconds since 1970.
+fn expiry(ts: Hlc, ttl_ms: Option<u64>) -> Option<u64> {
+    ttl_ms.map(|ttl_ms| ts.ms().saturating_add(ttl_ms))
+}
+
 /// A batch half way: what its operations so far leave behind.
 struct Batch<'a> {
     ts: Hlc,
@@ -159,7 +170,7 @@ impl Batch<'_> {
         }
         match &op.action {
             Action::Set { key, value, ttl_ms } => {
-                let expires_ms = ttl_ms.map(|ttl_ms| self.ts.ms().saturating_add(ttl_ms));
+                let expires_ms = expiry(self.ts, *ttl_ms);
                 self.rows.insert(key.clone(), (Body::Value(value.clone()), expires_ms));
                 Ok(OpResult::Done)
             }
@@ -217,7 +228,7 @@ impl Batch<'_> {
         if !self.tablet.contains(&key) {
             return Err(Reject::OutsideOfTablet);
         }
-        let expires_ms = ttl_ms.map(|ttl_ms| self.ts.ms().saturating_add(ttl_ms));
+        let expires_ms = expiry(self.ts, ttl_ms);
         self.rows.insert(key, (Body::Value(value.clone()), expires_ms));
         Ok(OpResult::Done)
     }

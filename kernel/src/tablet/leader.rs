@@ -178,7 +178,8 @@ impl Leader {
             Wait::Decided(_) | Wait::Settled(_) => false,
         };
         let waiting = if is_fast { &mut self.fast } else { &mut self.slow };
-        waiting.entry(seq).or_default().push(waiter);
+        // An entry seldom has a second waiter.
+        waiting.entry(seq).or_insert_with(|| Vec::with_capacity(1)).push(waiter);
     }
 
     /// Takes out the requests that no longer wait.

@@ -3,21 +3,36 @@
 //! The sequencer answers all writes of a group at once. If each answer left alone, the first one would wake
 //! the stream's task, which would send it in a frame of its own. The client would then ask again in several
 //! frames, and groups would stay small.
+//!
+//! A group of separate clients has an answer for each of many streams. Waking their tasks would cost the sequencer
+//! more than ordering the writes, so one task of the runtime does it.
 
 use super::messages::{Answered, Reply};
 use ebla_kernel::tablet::Answer;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 /// How many streams are searched for the one of an answer: most answers of a group go to few.
 const STREAMS_LOOKED_AT: usize = 8;
 
+/// How many streams the sequencer wakes itself.
+const STREAMS_WOKEN_MAX: usize = 4;
+
+/// A stream, and its answers.
+type ForStream = (mpsc::UnboundedSender<Answered>, Answered);
+
 /// Answers that gather until [`Self::leave`].
-#[derive(Default)]
 pub(super) struct Answers {
-    streams: Vec<(mpsc::UnboundedSender<Answered>, Answered)>,
+    streams: Vec<ForStream>,
+    runtime: Option<Handle>,
 }
 
 impl Answers {
+    /// Without a runtime, the sequencer wakes every stream itself.
+    pub(super) fn new(runtime: Option<Handle>) -> Self {
+        Self { streams: Vec::new(), runtime }
+    }
+
     /// Adds an answer. One for a task of its own leaves at once.
     pub(super) fn add(&mut self, reply: Reply, answer: Answer) {
         let (call, to) = match reply {
@@ -34,10 +49,19 @@ impl Answers {
 
     /// Lets everything leave.
     pub(super) fn leave(&mut self) {
-        for (to, answers) in self.streams.drain(..) {
-            let _ = to.send(answers);
+        match &self.runtime {
+            Some(runtime) if self.streams.len() > STREAMS_WOKEN_MAX => {
+                let streams = std::mem::take(&mut self.streams);
+                runtime.spawn(async move { streams.into_iter().for_each(send) });
+            }
+            Some(_) | None => self.streams.drain(..).for_each(send),
         }
     }
+}
+
+fn send((to, answers): ForStream) {
+    // A client that went away hears nothing.
+    let _ = to.send(answers);
 }
 
 #[cfg(test)]
@@ -46,7 +70,7 @@ mod tests {
 
     #[test]
     fn answers_of_a_stream_leave_together() {
-        let mut answers = Answers::default();
+        let mut answers = Answers::new(None);
         let lines: Vec<_> = (0..2).map(|_| mpsc::unbounded_channel()).collect();
         for call in 0..6 {
             let to = lines[call % 2].0.clone();
@@ -60,6 +84,20 @@ mod tests {
             let calls: Vec<u64> = line.try_recv().unwrap().into_iter().map(|(call, _)| call).collect();
             assert_eq!(calls, [first, first + 2, first + 4]);
             assert!(line.try_recv().is_err());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_task_answers_many_streams() {
+        let mut answers = Answers::new(Some(Handle::current()));
+        let mut lines: Vec<_> = (0..=STREAMS_WOKEN_MAX).map(|_| mpsc::unbounded_channel()).collect();
+        for (call, (to, _)) in (0..).zip(&lines) {
+            answers.add(Reply::Stream { call, to: to.clone() }, Answer::Reached);
+        }
+        answers.leave();
+        assert!(lines.iter().all(|(_, from)| from.is_empty()), "the task has not run yet");
+        for (call, (_, from)) in (0..).zip(&mut lines) {
+            assert_eq!(from.recv().await.unwrap()[0].0, call);
         }
     }
 }

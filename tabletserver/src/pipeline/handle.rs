@@ -7,8 +7,8 @@
 //! - One thread at a time has the sequencer. No other thread than its own ever waits for it.
 //! - No input passes an earlier one: inputs leave the channels only while the sequencer is taken, and a courier
 //!   runs no round while one waits there.
-//! - While the log syncs, single writes wait in the channel and wake nobody. The round that hears of the sync takes
-//!   them together. So the writes of separate clients share a round, and one message to each follower.
+//! - While the log syncs, single writes queue in the channel and wake no thread. The round after the sync takes them
+//!   all. The writes of separate clients therefore share one round, and one message to each follower.
 //! - A courier waits for no disk. If its round may need a higher bound of the clock, it runs none.
 
 use super::messages::{Control, Request, Requests, SubmitError};

@@ -38,6 +38,7 @@ use ebla_kernel::tablet::{
 };
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tracing::error;
 
@@ -126,7 +127,7 @@ pub struct Sequencer {
 }
 
 impl Sequencer {
-    /// A sequencer of no tablets.
+    /// A sequencer of no tablets. It uses the current runtime, if there is one.
     #[must_use]
     pub fn new(parts: SequencerParts) -> Self {
         let SequencerParts {
@@ -157,7 +158,7 @@ impl Sequencer {
             slots: IdMap::default(),
             lease_conditions: SharedLeases::default(),
             waiting: IdMap::default(),
-            answers: Answers::default(),
+            answers: Answers::new(Handle::try_current().ok()),
             next_request: RequestId(0),
             issued: Hlc::MIN,
             in_flight: 0,
