@@ -46,7 +46,8 @@ impl Cluster {
         let goes_on = most_run(&started);
         match keep_started(MASTER, started, &mut self.masters) {
             Err(Error::Start { number, source, .. }) if goes_on => {
-                tracing::warn!(number, why = %source, "the cluster runs without this master");
+                let why = &*source as &dyn std::error::Error;
+                tracing::warn!(number, why, "the cluster runs without this master");
             }
             kept => kept?,
         }
