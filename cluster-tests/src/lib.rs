@@ -8,6 +8,7 @@
 //! | [`cluster`] | puts masters and tablet servers together |
 //! | [`cli`], [`observe`] | calls commands and reads their JSON; asks a cluster how it is |
 //! | [`small_disk`] | a file system that a test can fill |
+//! | [`preload`] | libraries that shift a server's clock or hold its compactions |
 //! | [`backups`] | steps that tests of backups share |
 //! | [`load`], [`writers`], [`history`] | clients that know which rows must be there |
 //! | [`chaos`] | the crash matrix and the storm: `make matrix`, `make storm` |
@@ -41,6 +42,7 @@ pub mod invariants;
 pub mod load;
 pub mod observe;
 pub mod oracle;
+pub mod preload;
 pub mod process;
 pub mod sim;
 pub mod small_disk;

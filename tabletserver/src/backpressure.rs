@@ -5,7 +5,7 @@
 //!
 //! - Waiting writes share the rate equally. Each waits in proportion to its size, so a bulk load hardly delays a
 //!   small write.
-//! - A write waits before it is sequenced. If it would wait too long, or the level is full, it is refused with
+//! - A write waits before it is sequenced. If other writes would delay it too long, or the level is full, it is refused with
 //!   `OVERLOADED`, and nothing is written.
 //! - Reads, tables in memory, and entries from other servers never wait here.
 //!
@@ -16,7 +16,7 @@ pub mod limits;
 use self::limits::{BYTES_PER_S, DELAY_MAX, DELAY_MIN, FALL, PACE, RISE};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, RETRY_MS, Reason};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -28,8 +28,8 @@ pub const DEBT_FULL: u32 = 1_000;
 #[derive(Default)]
 pub struct Backpressure {
     level: AtomicU32,
-    /// Each [`Delay`] holds a reference.
-    waiting: Arc<()>,
+    /// Bytes of the waiting writes. Each [`Delay`] holds a reference.
+    waiting: Arc<AtomicU64>,
     /// The sum of delays that were too short for a timer.
     owed: Mutex<Duration>,
 }
@@ -38,7 +38,14 @@ pub struct Backpressure {
 pub struct Delay {
     /// When it may continue.
     pub until: Instant,
-    _waiting: Arc<()>,
+    bytes: u64,
+    waiting: Arc<AtomicU64>,
+}
+
+impl Drop for Delay {
+    fn drop(&mut self) {
+        self.waiting.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 impl Delay {
@@ -64,8 +71,15 @@ impl Backpressure {
         if level >= DEBT_FULL {
             return Err(overloaded());
         }
-        let (writers, patience) = (Arc::strong_count(&self.waiting), patience(timeout));
-        let mut time = Duration::from_secs_f64(bytes as f64 * writers as f64 / bytes_per_s(level));
+        // While this write gets its share, each other one gets as many bytes, or all that it has.
+        let others = Arc::strong_count(&self.waiting) as u64 - 1;
+        let beside = self.waiting.load(Ordering::Relaxed).min(bytes.saturating_mul(others));
+        let time_of = |bytes: u64| Duration::from_secs_f64(bytes as f64 / bytes_per_s(level));
+        // Its own size is no reason to refuse it, because each retry would be refused again.
+        if time_of(beside) > patience(timeout) {
+            return Err(overloaded());
+        }
+        let mut time = time_of(beside + bytes);
         if time < DELAY_MIN {
             let mut owed = self.owed.lock().unwrap_or_else(PoisonError::into_inner);
             *owed += time;
@@ -74,12 +88,10 @@ impl Backpressure {
             }
             time = std::mem::take(&mut *owed);
         }
-        // A lone write passes whatever its size is: a retry would be no shorter.
-        if time > patience && writers > 1 {
-            return Err(overloaded());
-        }
         metrics::counter!("ebla_store_delayed_writes_total").increment(1);
-        Ok(Some(Delay { until: Instant::now() + time.min(patience), _waiting: Arc::clone(&self.waiting) }))
+        self.waiting.fetch_add(bytes, Ordering::Relaxed);
+        let until = Instant::now() + time.min(patience(timeout));
+        Ok(Some(Delay { until, bytes, waiting: Arc::clone(&self.waiting) }))
     }
 
     /// Moves the level a step towards the debt, and gives it. A compaction removes many files at once, and writers
@@ -147,6 +159,16 @@ mod tests {
         assert!(backpressure.delay(200, TIMEOUT).unwrap().is_none());
         drop(delays);
         assert_waits(&backpressure.delay(4 * MIB, TIMEOUT).unwrap().unwrap(), began, 125);
+    }
+
+    #[test]
+    fn many_small_writes_do_not_starve_a_large_one() {
+        let (backpressure, began) = (at(HALF), Instant::now());
+        let small: Vec<_> =
+            (0..256).map(|_| backpressure.delay(MIB / 16, TIMEOUT).unwrap().unwrap()).collect();
+        assert_waits(&backpressure.delay(4 * MIB, TIMEOUT).unwrap().unwrap(), began, 625);
+        drop(small);
+        assert_eq!(backpressure.waiting.load(Ordering::Relaxed), 0);
     }
 
     #[test]

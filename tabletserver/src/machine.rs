@@ -1,4 +1,4 @@
-//! What the machine gives this process: cores, memory and open files. Limits of its cgroup count, too.
+//! The cores, memory and open files that are available to this process, within the limits of its cgroup.
 
 use crate::limits::{MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -3,13 +3,13 @@
 use anyhow::{Context as _, Result, ensure};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
+use ebla_cluster_tests::preload;
 use ebla_kernel::hlc::Hlc;
 use serde_json::Value as Json;
 use std::cell::Cell;
 use std::fs::File;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;
@@ -18,23 +18,14 @@ const HOUR_MS: i64 = 3_600_000;
 
 /// A library that shifts wall clocks, and a file for each clock.
 struct Clocks {
+    library: (&'static str, String),
     place: TempDir,
 }
 
 impl Clocks {
     fn new() -> Result<Self> {
-        let clocks = Self { place: tempfile::tempdir()? };
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clocks/shift.c");
-        let built = Command::new("cc")
-            .args(["-shared", "-fPIC", "-O1", "-o"])
-            .args([clocks.library(), source])
-            .status()?;
-        ensure!(built.success(), "cc cannot build the library that shifts clocks");
-        Ok(clocks)
-    }
-
-    fn library(&self) -> PathBuf {
-        self.place.path().join("shift.so")
+        let place = tempfile::tempdir()?;
+        Ok(Self { library: preload::build("shift_clock", place.path())?, place })
     }
 
     /// Sets the clock `name`. Processes have the file in their memory: it never gets shorter.
@@ -47,9 +38,8 @@ impl Clocks {
     /// Lets a process go by the clock `name`, which is right at first.
     fn environment(&self, name: &str) -> Result<Vec<(&'static str, String)>> {
         self.shift(name, 0)?;
-        let text = |path: PathBuf| path.to_string_lossy().into_owned();
-        let file = text(self.place.path().join(name));
-        Ok(vec![("LD_PRELOAD", text(self.library())), ("CLOCK_SHIFT_FILE", file)])
+        let file = self.place.path().join(name).to_string_lossy().into_owned();
+        Ok(vec![self.library.clone(), ("CLOCK_SHIFT_FILE", file)])
     }
 }
 

@@ -10,6 +10,7 @@ mod absent;
 mod access;
 mod access_sizes;
 mod always_writable;
+mod backpressure;
 mod backup_buckets;
 mod backup_chain;
 mod backup_damage;

@@ -6,11 +6,11 @@
 use super::{connect, output};
 use crate::cli::{Global, LoadLog};
 use crate::exit::Failure;
-use crate::load::{json_lines, open};
+use crate::load::{Destination, json_lines, open};
 use crate::output::{argument_bytes, counted, read_bytes};
 use anyhow::Context as _;
 use bytes::Bytes;
-use ebla_client::{Action, Batch, Client, Shape, WriteOptions};
+use ebla_client::{Action, Shape, WriteOptions};
 use ebla_kernel::limits::{MESSAGE_HEADER_BYTES_MAX, VALUE_BYTES_MAX};
 use ebla_kernel::shape::log::Message;
 use serde_json::{Value as Json, json};
@@ -33,7 +33,8 @@ pub async fn run(global: &Global, args: LoadLog) -> anyhow::Result<()> {
     let topic = args.topic.as_ref().map(|topic| argument_bytes(topic, global.hex));
     let client = connect(global, args.wait).await?;
     let shape = client.shape(&args.table).await?;
-    let mut load = Load { client, table: args.table, ack: WriteOptions { ack: args.ack.ack }, appended: 0 };
+    let options = WriteOptions { ack: args.ack.ack };
+    let mut load = Load { to: Destination { client, table: args.table, options, waits: true }, appended: 0 };
     let (file, _) = open(&args.file)?;
     let unreadable = || format!("cannot read {}", args.file.display());
     let mut input = BufReader::with_capacity(READ_BYTES, json_lines(file).with_context(unreadable)?);
@@ -69,9 +70,7 @@ pub async fn run(global: &Global, args: LoadLog) -> anyhow::Result<()> {
 }
 
 struct Load {
-    client: Client,
-    table: String,
-    ack: WriteOptions,
+    to: Destination,
     /// Messages that stand.
     appended: u64,
 }
@@ -87,10 +86,8 @@ impl Load {
                 "the load ended early: {appended} messages are appended, and perhaps some of the next {count}"
             )
         };
-        let batch = messages.into_iter().fold(Batch::new(), |batch, message| batch.op(None, message));
-        let parts = self.client.write_split(&self.table, batch, self.ack).await.with_context(ended)?;
-        for part in parts {
-            part.result.and_then(ebla_client::Outcome::committed).with_context(ended)?;
+        for (_, result) in self.to.write((0..messages.len()).collect(), |at| messages[at].clone()).await {
+            result.and_then(ebla_client::Outcome::committed).with_context(ended)?;
         }
         self.appended += count;
         Ok(())

@@ -22,7 +22,8 @@ pub struct Destination {
     pub client: Client,
     pub table: String,
     pub options: WriteOptions,
-    /// Whether a write goes on after its timeout. A command waits; an HTTP request must end.
+    /// Whether a write that has timed out is retried while its server answers. Commands set it. HTTP loads do not,
+    /// because a request must end within its timeout.
     pub waits: bool,
 }
 
@@ -30,6 +31,11 @@ impl Destination {
     /// Writes the action of each of `rows`, and tells once for each row how it ended.
     pub async fn write(&self, rows: Vec<usize>, action: impl Fn(usize) -> Action) -> Vec<Ended> {
         write(self, self.waits, rows, action).await
+    }
+
+    /// Pauses after a write of `key` has timed out. False if the load must end instead.
+    pub async fn wait_for(&self, key: Bytes) -> bool {
+        self.waits && wait_for(self, key).await
     }
 }
 
@@ -51,9 +57,9 @@ impl Table for Destination {
     }
 
     async fn answers(&self, key: Bytes) -> bool {
-        // An access token may allow only writes. The refusal is an answer, too.
+        // An access token may allow only writes, and logs and series have no gets. The refusal is an answer, too.
         let error = self.client.get(&self.table, key).await.err();
-        error.is_none_or(|error| error.reason() == Reason::PermissionDenied)
+        error.is_none_or(|error| matches!(error.reason(), Reason::PermissionDenied | Reason::WrongShape))
     }
 }
 
@@ -78,13 +84,10 @@ async fn write(
             let part: Vec<usize> = ops.into_iter().map(|op| sent[op]).collect();
             let mut is_repeated = false;
             while waits && !is_repeated && has_timed_out(&result) {
-                let key = action(part[0]).route_key().clone();
-                waits = table.answers(key).await;
+                waits = wait_for(table, action(part[0]).route_key().clone()).await;
                 if !waits {
                     break;
                 }
-                note_wait();
-                tokio::time::sleep(PAUSE).await;
                 let Ok(Outcome::Unknown(ticket)) = &result else {
                     is_repeated = true;
                     break;
@@ -115,13 +118,19 @@ fn has_timed_out(result: &Result<Outcome, Error>) -> bool {
     }
 }
 
-fn note_wait() {
+/// Pauses if the server of `key` answers, and tells whether it does.
+async fn wait_for(table: &impl Table, key: Bytes) -> bool {
     static NOTED: Once = Once::new();
+    if !table.answers(key).await {
+        return false;
+    }
     NOTED.call_once(|| {
         crate::stderr::print(
             "a server is slow to take writes: the load waits while it answers; Ctrl-C ends it",
         );
     });
+    tokio::time::sleep(PAUSE).await;
+    true
 }
 
 #[cfg(test)]

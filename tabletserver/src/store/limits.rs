@@ -36,9 +36,13 @@ pub const FIRST_LEVEL_FILES_MIN: usize = 20;
 /// Their greatest number: every read looks at each of them.
 pub const FIRST_LEVEL_FILES_MAX: usize = 64;
 
-/// Bytes that compactions have yet to rewrite, from the first backpressure to the refusal of writes. One thread needs
-/// some minutes for the first number.
-pub const COMPACTION_PENDING_BYTES: Range<u64> = 16 << 30..64 << 30;
+/// Bytes that compactions have yet to rewrite, from the first backpressure to [`COMPACTION_PENDING_DEBT_MAX`]. One
+/// thread needs some minutes for the first number.
+pub const COMPACTION_PENDING_BYTES: Range<u64> = 32 << 30..256 << 30;
+
+/// The greatest debt that these bytes cause; it allows 16 MiB a second. They never refuse writes, because the estimate
+/// jumps when a large table is dropped.
+pub const COMPACTION_PENDING_DEBT_MAX: u32 = 600;
 
 /// Size of a data block before compression. A get reads, checks and decompresses a whole block. Smaller blocks
 /// compress worse, and their index is larger.
@@ -65,8 +69,8 @@ pub const DATA_FILES_OPEN_SHARE: u64 = 5;
 /// It keeps at least so many open: a get needs one in each level and each file of the first level.
 pub const DATA_FILES_OPEN_MIN: u64 = 200;
 
-/// Bytes of the store's memory for each open file. The file takes about a third of them for the top level of its index
-/// and filter, which cannot be evicted.
+/// Bytes of the store's memory for each open file. A file of the least size pins up to a third of them for the top
+/// level of its index and filter. Larger files pin nothing.
 pub const DATA_FILE_OPEN_BYTES: u64 = 64 * 1024;
 
 /// Threads of the data store for flushes and compactions: half of the cores, within these bounds. With fewer, one long

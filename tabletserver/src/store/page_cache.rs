@@ -1,8 +1,10 @@
-//! Reads of data files that never wait for the disk.
+//! Reads of data files that fail instead of waiting for the disk.
 //!
 //! A get costs several times as much if another thread has to read its block. The block is often in the operating
 //! system's page cache, and Linux can fail a read that would wait (`RWF_NOWAIT`). RocksDB has no option for that. So
 //! the program intercepts RocksDB's system calls (`ebla/src/no_wait.rs`), and asks [`may_wait`] before each of them.
+//!
+//! One wait remains: while another thread opens a file, a get of that file waits for RocksDB's lock.
 //!
 //! A program that embeds Ebla intercepts nothing. There every file read goes to another thread.
 

@@ -26,9 +26,7 @@ pub use options::RocksConfig;
 use super::damage::Damage;
 use super::gc::{FloorFilterFactory, Floors};
 use super::leftovers::{Leftovers, Span};
-use super::limits::{
-    BATCH_ROW_BYTES, COLD_READ_BYTES, DATA_FILE_BYTES, INSERT_RUN_BYTES, INSERT_SEARCHED_AT_ONCE_BYTES_MAX,
-};
+use super::limits::{BATCH_ROW_BYTES, COLD_READ_BYTES, INSERT_RUN_BYTES, INSERT_SEARCHED_AT_ONCE_BYTES_MAX};
 use super::page_cache::{self, Misses};
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
 use crate::full_disk::Patience;
@@ -59,6 +57,8 @@ pub struct RocksStore {
     buffer: InsertBuffer<rocksdb::Error>,
     /// Of files that are made to be put in.
     file_options: Options,
+    /// Their size.
+    file_bytes: u64,
     debt_scale: DebtScale,
     misses: Misses,
     floors: Arc<Floors>,
@@ -100,6 +100,7 @@ impl RocksStore {
             db,
             buffer,
             file_options: file_options(&cache),
+            file_bytes: config.file_bytes(),
             debt_scale: DebtScale::of(config),
             misses: Misses::default(),
             floors,
@@ -466,26 +467,26 @@ struct RocksIncoming<'a> {
     rising: Rising,
     dir: PathBuf,
     files: Vec<PathBuf>,
-    /// The last of the files while it is written, and bytes of keys and values in it.
-    open: Option<(SstFileWriter<'a>, u64)>,
+    /// The last of the files while it is written.
+    open: Option<SstFileWriter<'a>>,
 }
 
 impl<'a> RocksIncoming<'a> {
     /// The file that the next version goes into.
-    fn file(&mut self) -> Result<&mut (SstFileWriter<'a>, u64), rocksdb::Error> {
+    fn file(&mut self) -> Result<&mut SstFileWriter<'a>, rocksdb::Error> {
         if self.open.is_none() {
             let path = self.dir.join(format!("{:06}.sst", self.files.len()));
             let writer = SstFileWriter::create(&self.store.file_options);
             writer.open(&path)?;
             self.files.push(path);
-            self.open = Some((writer, 0));
+            self.open = Some(writer);
         }
         Ok(self.open.as_mut().expect("it was made just now"))
     }
 
     /// Ends the file that is being written.
     fn cut(&mut self) -> Result<(), StoreError> {
-        let Some((mut writer, _)) = self.open.take() else { return Ok(()) };
+        let Some(mut writer) = self.open.take() else { return Ok(()) };
         writer.finish().map_err(file_failed)
     }
 }
@@ -493,10 +494,9 @@ impl<'a> RocksIncoming<'a> {
 impl Incoming for RocksIncoming<'_> {
     fn add(&mut self, stored_key: &[u8], stored_value: &[u8]) -> Result<(), StoreError> {
         self.rising.check(stored_key, stored_value)?;
-        let (writer, bytes) = self.file().map_err(file_failed)?;
+        let writer = self.file().map_err(file_failed)?;
         writer.put(stored_key, stored_value).map_err(file_failed)?;
-        *bytes += (stored_key.len() + stored_value.len()) as u64;
-        if *bytes >= DATA_FILE_BYTES { self.cut() } else { Ok(()) }
+        if writer.file_size() >= self.store.file_bytes { self.cut() } else { Ok(()) }
     }
 
     fn install(mut self: Box<Self>, tombstones: &[RangeTombstone]) -> Result<(), StoreError> {

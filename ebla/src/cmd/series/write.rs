@@ -4,11 +4,12 @@ use super::connect;
 use crate::cli::{Global, WriteSeries};
 use crate::cmd::output;
 use crate::exit::Failure;
-use crate::load::{Source, json_lines, open};
+use crate::load::{Destination, Source, json_lines, open};
 use crate::operations::points::read_line;
 use crate::output::{counted, optional_bytes};
 use anyhow::Context as _;
-use ebla_client::{Bytes, Client, Error, Points, Reason, SeriesPoints, UnwrittenPoints, WriteOptions};
+use ebla_client::{Bytes, Error, Points, Reason, SeriesPoints, UnwrittenPoints, WriteOptions};
+use ebla_kernel::shape::series::home_slot;
 use ebla_proto::clock::wall_us;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -34,7 +35,8 @@ const READ_BYTES: usize = 1 << 20;
 /// Writes points and tells how many.
 pub async fn run(global: &Global, args: WriteSeries) -> anyhow::Result<()> {
     let (client, options) = (connect(global, args.wait).await?, WriteOptions { ack: args.ack.ack });
-    let mut writing = Writing { client, table: args.table, options, written: 0, refused: 0, why: None };
+    let to = Destination { client, table: args.table, options, waits: args.file.is_some() };
+    let mut writing = Writing { to, written: 0, refused: 0, why: None };
     match &args.file {
         Some(path) => writing.write_file(path).await?,
         None => {
@@ -61,9 +63,7 @@ enum Why {
 
 /// Points on their way into a table. Those whose time the table does not take hold up no others.
 struct Writing {
-    client: Client,
-    table: String,
-    options: WriteOptions,
+    to: Destination,
     written: u64,
     refused: u64,
     /// Why the first of them was.
@@ -74,8 +74,7 @@ impl Writing {
     async fn write(&mut self, points: Vec<SeriesPoints>) -> anyhow::Result<()> {
         let count = |points: &SeriesPoints| points.points.len() as u64;
         let (all, before) = (points.iter().map(count).sum::<u64>(), self.refused);
-        let unwritten = self.client.write_points(&self.table, points, self.options).await?;
-        for UnwrittenPoints { points, error } in unwritten {
+        for UnwrittenPoints { points, error } in self.write_patiently(points).await? {
             let error = error.context(format!("series \"{}\"", points.series.escape_ascii()));
             if error.reason() != Reason::PointTime {
                 return Err(error.into());
@@ -85,6 +84,25 @@ impl Writing {
         }
         self.written += all - (self.refused - before);
         Ok(())
+    }
+
+    /// Writes points, and retries those that time out while their server answers. A repeated point replaces itself.
+    async fn write_patiently(&self, mut points: Vec<SeriesPoints>) -> Result<Vec<UnwrittenPoints>, Error> {
+        let Destination { client, table, options, .. } = &self.to;
+        let mut unwritten = Vec::new();
+        loop {
+            let (late, refused): (Vec<_>, Vec<_>) = (client.write_points(table, points, *options).await?)
+                .into_iter()
+                .partition(|points| points.error.reason() == Reason::TimedOut);
+            unwritten.extend(refused);
+            let Some(first) = late.first() else { return Ok(unwritten) };
+            // The keys of a series begin with its slot.
+            if !self.to.wait_for(vec![home_slot(&first.points.series)].into()).await {
+                unwritten.extend(late);
+                return Ok(unwritten);
+            }
+            points = late.into_iter().map(|late| late.points).collect();
+        }
     }
 
     async fn write_file(&mut self, path: &Path) -> anyhow::Result<()> {

@@ -8,11 +8,11 @@ use crate::limits::MEMTABLES_MAX;
 use crate::machine;
 use crate::store::gc::FloorFilterFactory;
 use crate::store::limits::{
-    BLOCK_BYTES, BLOCK_CACHE_SHARD_BITS, BLOCK_CACHE_SHARD_BYTES, COMPACTION_PENDING_BYTES, DATA_FILE_BYTES,
-    DATA_FILE_BYTES_MAX, DATA_FILE_IN_ZSTD_LEVEL, DATA_FILE_OPEN_BYTES, DATA_FILES_OPEN_MIN,
-    DATA_FILES_OPEN_SHARE, DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX,
-    FIRST_LEVEL_FILES_MIN, LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES, MEMTABLE_PARTS_MAX, STORE_THREADS,
-    UPPER_LEVELS_LZ4_ACCELERATION,
+    BLOCK_BYTES, BLOCK_CACHE_SHARD_BITS, BLOCK_CACHE_SHARD_BYTES, COMPACTION_PENDING_BYTES,
+    COMPACTION_PENDING_DEBT_MAX, DATA_FILE_BYTES, DATA_FILE_BYTES_MAX, DATA_FILE_IN_ZSTD_LEVEL,
+    DATA_FILE_OPEN_BYTES, DATA_FILES_OPEN_MIN, DATA_FILES_OPEN_SHARE, DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX,
+    FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN, LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES,
+    MEMTABLE_PARTS_MAX, STORE_THREADS, UPPER_LEVELS_LZ4_ACCELERATION,
 };
 use ebla_kernel::key;
 use rocksdb::{
@@ -63,8 +63,15 @@ impl RocksConfig {
     }
 
     /// Size of a data file: the smallest with which the files of a full disk stay open.
-    fn file_bytes(&self) -> u64 {
+    pub(super) fn file_bytes(&self) -> u64 {
         (self.disk_bytes / self.files_open()).clamp(DATA_FILE_BYTES, DATA_FILE_BYTES_MAX)
+    }
+
+    /// Size of level 0 that starts a compaction, and of the level below it. It is at most the size at which
+    /// backpressure begins. Otherwise a few large files could delay writes, and nothing would compact them.
+    fn base_level_bytes(&self) -> u64 {
+        let DebtScale { first_level_files, memtable_bytes } = DebtScale::of(self);
+        (4 * self.file_bytes().max(memtable_bytes)).min(first_level_files.start * memtable_bytes)
     }
 
     /// Threads for flushes and compactions. The engine gives a quarter of them to flushes.
@@ -108,11 +115,12 @@ impl DebtScale {
     pub(super) fn debt(&self, first_level: FirstLevel, pending_bytes: u64) -> u32 {
         // The engine merges files within level 0, which pays nothing of the debt.
         let first_level_files = first_level.files.max(first_level.bytes / self.memtable_bytes);
-        let within = |value: u64, Range { start, end }: &Range<u64>| {
-            (value.clamp(*start, *end) - start) * u64::from(DEBT_FULL) / (end - start)
+        let within = |value: u64, Range { start, end }: &Range<u64>, debt_max: u32| {
+            (value.clamp(*start, *end) - start) * u64::from(debt_max) / (end - start)
         };
-        let debt = within(first_level_files, &self.first_level_files);
-        u32::try_from(debt.max(within(pending_bytes, &COMPACTION_PENDING_BYTES))).unwrap_or(DEBT_FULL)
+        let by_files = within(first_level_files, &self.first_level_files, DEBT_FULL);
+        let by_bytes = within(pending_bytes, &COMPACTION_PENDING_BYTES, COMPACTION_PENDING_DEBT_MAX);
+        u32::try_from(by_files.max(by_bytes)).unwrap_or(DEBT_FULL)
     }
 }
 
@@ -154,12 +162,13 @@ pub(super) fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilte
     let files = first_level_files(config);
     options.set_level_zero_slowdown_writes_trigger(2 * files + 2);
     options.set_level_zero_stop_writes_trigger(3 * files);
-    let pending_bytes = usize::try_from(COMPACTION_PENDING_BYTES.end).unwrap_or(usize::MAX);
-    options.set_soft_pending_compaction_bytes_limit(pending_bytes.saturating_mul(2));
-    options.set_hard_pending_compaction_bytes_limit(pending_bytes.saturating_mul(4));
+    // The engine never stalls for pending bytes: backpressure takes care of them.
+    options.set_soft_pending_compaction_bytes_limit(0);
+    options.set_hard_pending_compaction_bytes_limit(0);
+    // With a compaction filter, the engine would rewrite all files every 30 days.
+    options.set_periodic_compaction_seconds(0);
     options.set_target_file_size_base(config.file_bytes());
-    // As large as the four files of level 0 that start a compaction into it.
-    options.set_max_bytes_for_level_base(4 * config.file_bytes().max(config.write_buffer_bytes as u64));
+    options.set_max_bytes_for_level_base(config.base_level_bytes());
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_compression_type(DBCompressionType::Lz4);
     // The engine takes a level below zero as an acceleration of LZ4.
@@ -169,7 +178,9 @@ pub(super) fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilte
     options.set_prefix_extractor(SliceTransform::create("ebla.row.1", row_of, Some(has_row)));
     options.set_memtable_prefix_bloom_ratio(0.05);
     options.set_compaction_filter_factory(filter);
-    options.set_block_based_table_factory(&table_options(cache));
+    let mut table = table_options(cache);
+    table.set_pin_top_level_index_and_filter(config.file_bytes() == DATA_FILE_BYTES);
+    options.set_block_based_table_factory(&table);
     options.set_disable_auto_compactions(!config.runs_in_background);
     options
 }
@@ -209,7 +220,6 @@ fn table_options(cache: &Cache) -> BlockBasedOptions {
     // them reads kilobytes instead of megabytes.
     options.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     options.set_partition_filters(true);
-    options.set_pin_top_level_index_and_filter(true);
     options.set_cache_index_and_filter_blocks(true);
     options.set_cache_index_and_filter_blocks_with_high_priority(true);
     options
@@ -252,6 +262,15 @@ mod tests {
         let debt = |files, mib: u64, gib: u64| scale.debt(FirstLevel { files, bytes: mib << 20 }, gib << 30);
         assert_eq!([4, 10, 25, 40, 99].map(|files| debt(files, 1, 0)), [0, 0, 500, 1_000, 1_000]);
         assert_eq!(debt(4, 25 * 64, 0), 500, "merged files count as the memtables that they hold");
-        assert_eq!([16, 40, 1 << 30].map(|gib| debt(13, 1, gib)), [100, 500, 1_000]);
+        assert_eq!([32, 144, 1 << 30].map(|gib| debt(13, 1, gib)), [100, 300, 600]);
+    }
+
+    #[test]
+    fn a_first_level_that_delays_writes_is_always_due_for_compaction() {
+        for (write_buffer_bytes, disk_bytes) in [(5 << 20, 1 << 40), (40 << 20, 1 << 40), (256 << 20, 0)] {
+            let config = RocksConfig { write_buffer_bytes, disk_bytes, ..RocksConfig::default() };
+            let waiting = FirstLevel { files: 3, bytes: config.base_level_bytes() };
+            assert_eq!(DebtScale::of(&config).debt(waiting, 0), 0);
+        }
     }
 }
