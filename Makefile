@@ -71,11 +71,12 @@ check-files: check-deps ## part of check: protos, alerts and shell scripts
 	shellcheck scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh scripts/lint-rust.sh \
 		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh
 
-# The second command compiles the seeded bugs and their tests, and runs none.
-check-lint: build ## part of check: compiles the tests, and fails on a warning of clippy
-	sh scripts/lint-rust.sh --workspace
-	sh scripts/lint-rust.sh -p ebla-kernel --test '*' --features mutations \
-		--config profile.dev.package.ebla-kernel.opt-level=0
+LINT = sh scripts/lint-rust.sh "$(TARGET_DIR)"
+
+check-lint: build ## part of check: compiles the tests and the seeded bugs, and fails on a warning of clippy
+	$(LINT) build --workspace --bins
+	$(LINT) test --no-run --workspace
+	$(LINT) test --no-run -p ebla-kernel --features mutations --config profile.dev.package.ebla-kernel.opt-level=0
 
 check-doc: build ## part of check: the API documentation
 	DOC_DIR="$(TARGET_DIR)/checked-doc" RUSTDOC="$(CURDIR)/scripts/rustdoc-wrapper.sh" \

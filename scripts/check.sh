@@ -6,6 +6,8 @@ set -u
 
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
+# Parts in the background ignore Ctrl-C.
+trap 'kill 0' INT
 status=0 made=""
 began=$(date +%s)
 

@@ -18,4 +18,8 @@ esac
 if clippy-driver --version >/dev/null 2>&1; then
     exec clippy-driver "$@" --cap-lints warn
 fi
+for argument; do
+    [ "${before:-}" != --out-dir ] || : >"$argument/without-clippy"
+    before=$argument
+done
 exec "$@"
