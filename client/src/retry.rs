@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use ebla_proto::error::Reason;
 use rand::Rng as _;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -61,7 +62,9 @@ impl Backoff {
     pub(crate) async fn pause(&mut self, deadline: Deadline, error: &Error) -> bool {
         let asked = error.retry_after().unwrap_or_default();
         let pause = asked.max(self.next_pause());
-        if pause >= deadline.left() {
+        // An overloaded server may answer late. The caller is better off with a refusal than with an unknown outcome.
+        let for_answer = if error.reason() == Reason::Overloaded { asked } else { Duration::ZERO };
+        if pause + for_answer >= deadline.left() {
             tokio::time::sleep_until(deadline.at).await;
             return false;
         }
@@ -88,13 +91,21 @@ mod tests {
     #[tokio::test]
     async fn a_pause_ends_at_the_deadline() {
         let deadline = Deadline::after(Duration::from_millis(50));
-        let mut error = crate::error::Error::new(ebla_proto::error::Reason::Overloaded, "full");
+        let mut error = crate::error::Error::new(Reason::Overloaded, "full");
         assert!(Backoff::new().pause(deadline, &error).await);
         error = Error::from_api(
-            ebla_proto::error::ApiError::new(ebla_proto::error::Reason::Overloaded, "full")
-                .with("retry_ms", 1_000),
+            ebla_proto::error::ApiError::new(Reason::Overloaded, "full").with("retry_ms", 1_000),
         );
         assert!(!Backoff::new().pause(deadline, &error).await);
         assert!(deadline.has_passed());
+    }
+
+    #[tokio::test]
+    async fn no_try_after_overload_begins_just_before_the_deadline() {
+        let error = Error::from_api(
+            ebla_proto::error::ApiError::new(Reason::Overloaded, "full").with("retry_ms", 40),
+        );
+        assert!(!Backoff::new().pause(Deadline::after(Duration::from_millis(60)), &error).await);
+        assert!(Backoff::new().pause(Deadline::after(Duration::from_secs(10)), &error).await);
     }
 }

@@ -86,17 +86,18 @@ impl Writing {
         Ok(())
     }
 
-    /// Writes points, and retries those that time out while their server answers. A repeated point replaces itself.
+    /// Writes points, and retries those that were refused until their timeout. A write with an unknown outcome is not
+    /// retried: it could still run, and replace a later line.
     async fn write_patiently(&self, mut points: Vec<SeriesPoints>) -> Result<Vec<UnwrittenPoints>, Error> {
         let Destination { client, table, options, .. } = &self.to;
         let mut unwritten = Vec::new();
         loop {
             let (late, refused): (Vec<_>, Vec<_>) = (client.write_points(table, points, *options).await?)
                 .into_iter()
-                .partition(|points| points.error.reason() == Reason::TimedOut);
+                .partition(|points| points.error.reason() == Reason::TimedOut && points.error.is_definite());
             unwritten.extend(refused);
             let Some(first) = late.first() else { return Ok(unwritten) };
-            // The keys of a series begin with its slot.
+            // The key only shows that the cluster answers.
             if !self.to.wait_for(vec![home_slot(&first.points.series)].into()).await {
                 unwritten.extend(late);
                 return Ok(unwritten);
