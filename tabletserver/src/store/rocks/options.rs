@@ -162,8 +162,9 @@ pub(super) fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilte
     let files = first_level_files(config);
     options.set_level_zero_slowdown_writes_trigger(2 * files + 2);
     options.set_level_zero_stop_writes_trigger(3 * files);
-    // The engine never stalls for pending bytes: backpressure takes care of them.
-    options.set_soft_pending_compaction_bytes_limit(0);
+    // The engine never stalls for pending bytes: backpressure takes care of them. A soft limit of 0 would also
+    // run all compaction threads without a backlog.
+    options.set_soft_pending_compaction_bytes_limit(usize::MAX / 2);
     options.set_hard_pending_compaction_bytes_limit(0);
     // With a compaction filter, the engine would rewrite all files every 30 days.
     options.set_periodic_compaction_seconds(0);
