@@ -42,10 +42,10 @@ run: deps ## start a cluster on ./ebla-data, load real data, run a demo; DEMO=on
 build: deps ## build all programs for development
 	cargo build --locked --workspace --bins
 
-# Two tests more at a time than there are cores, as many tests wait most of the time.
+# Three tests more at a time than there are cores, as many tests wait most of the time.
 test: build ## run all tests, including those with real processes
 	@if cargo nextest --version >/dev/null 2>&1; then \
-		cargo nextest run --locked --workspace --test-threads $$(($$(nproc) + 2)); \
+		cargo nextest run --locked --workspace --test-threads $$(($$(nproc) + 3)); \
 	else \
 		cargo test --locked --workspace --tests; \
 	fi
@@ -57,7 +57,7 @@ quick: ## check format, house rules and manual in seconds; compiles no dependenc
 
 # Cheapest first, as far as they need no build. Each part also runs alone. Parts before a + use the CPU time that those
 # behind it leave.
-PARTS = quick check-files build check-lint check-embedding+check-package,check-clients check-doc,check-sim+test
+PARTS = quick check-files build check-lint check-sim,check-embedding+check-package,check-clients check-doc+test
 
 check: ## run all checks of CI, part by part, and print their times; changes no file of the tree
 	@MAKE="$(MAKE)" sh scripts/check.sh $(PARTS)
@@ -65,9 +65,8 @@ check: ## run all checks of CI, part by part, and print their times; changes no 
 check-deps:
 	@sh scripts/deps.sh check
 
-check-files: check-deps ## part of check: protos, alerts and shell scripts
+check-files: check-deps ## part of check: protos and shell scripts
 	sh scripts/lint-protos.sh
-	sh scripts/check-alerts.sh
 	shellcheck scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh scripts/lint-rust.sh \
 		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh
 
@@ -92,9 +91,10 @@ check-package: check-deps build ## part of check: the demo of `make run`, and th
 check-embedding: build ## part of check: a program outside the checkout embeds Ebla; ARGS=--alone shares no build
 	sh scripts/embedding-check.sh "$(TARGET_DIR)" $(ARGS)
 
-check-clients: check-deps build ## part of check: Python, the OpenAPI document, Prometheus, the console in a browser
+check-clients: check-deps build ## part of check: Python, the OpenAPI document, Prometheus and its alerts, the console in a browser
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/python-client.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/openapi-check.sh
+	sh scripts/check-alerts.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/prometheus-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/console-check.sh
 

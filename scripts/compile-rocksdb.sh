@@ -1,12 +1,13 @@
 #!/bin/sh
 # Cargo's C++ compiler in this workspace (.cargo/config.toml): compile-rocksdb.sh -O3 ... -o c.o -c rocksdb/db/c.cc
 #
-# RocksDB is the largest part of a first build. This script shortens it in four ways:
+# RocksDB is the largest part of a first build. This script shortens it in five ways:
 #
 # - It uses clang, which the bindings need anyway, and which is faster than g++.
 # - It compiles the sources in groups (a unity build, which RocksDB supports), so that headers and templates are
 #   compiled once for each group. The first source of a group gets the whole object, and the others an empty one.
 # - It leaves out the parts that Ebla never calls. The linker names a function that is missing.
+# - For development, it does not optimize the parts that Ebla links but rarely calls.
 # - It keeps each object in ~/.cache/ebla/rocksdb for all checkouts. That directory may be deleted.
 #
 # Set CXX to build with another compiler, and without this script.
@@ -21,6 +22,12 @@ UNUSED="$UNUSED"'|utilities/(agg_merge/|backup/|blob_db/|cache_dump_|cassandra/|
 UNUSED="$UNUSED"'|fault_injection_|leveldb_options/|option_change_migration/|persistent_cache/|secondary_index/'
 UNUSED="$UNUSED"'|simulator_cache/|sorted_run_builder/|transactions/))'
 USED_AFTER_ALL=utilities/transactions/snapshot_checker.cc
+
+COLD='^(db/(blob/|compaction/compaction_(picker_fifo|picker_universal|service_job)|event_helpers|forward_iterator'
+COLD="$COLD"'|db_impl/(compacted_|db_impl_(debug|experimental|readonly|secondary))|import_column_|internal_stats|wide/)'
+COLD="$COLD"'|env/(env_chroot|env_encryption|file_system_tracer|fs_on_demand|fs_remap|mock_env)'
+COLD="$COLD"'|memtable/(hash_|vectorrep|wbwi_)|monitoring/(in_memory_|persistent_|statistics|thread_status)|options/'
+COLD="$COLD"'|table/(block_based/block_based_table_factory|cuckoo/|plain/)|trace_replay/|utilities/)'
 
 compiler=$(command -v clang++) || exec c++ "$@"
 
@@ -43,13 +50,19 @@ for argument; do
     esac
 done
 
-# The includes of the group that this source begins, if any. The crate brings its own build_version.cc.
-group=$(
-    { grep -Ev "$UNUSED|^util/build_version\.cc|^$" rocksdb_lib_sources.txt && echo "$USED_AFTER_ALL"; } |
+# Prints the includes of the group that this source begins, if any, among the sources that grep selects with these flags.
+# The crate brings its own build_version.cc.
+includes() {
+    { grep -Ev "$UNUSED|^util/build_version\.cc|^$" rocksdb_lib_sources.txt && echo "$USED_AFTER_ALL"; } | grep "$@" |
         awk -v first="${source#rocksdb/}" -v size=$GROUP_SOURCES '
             (NR - 1) % size == 0 { inside = ($0 == first) }
             inside { print "#include \"" $0 "\"" }'
-)
+}
+group=$(includes -Ev "$COLD")
+if [ -z "$group" ]; then
+    group=$(includes -E "$COLD")
+    [ "${OPT_LEVEL:-}" != 1 ] || set -- "$@" -O0
+fi
 if [ -z "$group" ]; then
     exec "$compiler" -x c++ -c /dev/null -o "$object"
 fi

@@ -28,9 +28,10 @@ if [ "${2:-}" != --alone ]; then
 ebla-features = { path = "$checkout/libs/features" }
 
 END
-    # Our own crates are compiled again in any case, which is quickest without optimization.
+    # The program and our own crates are compiled in any case, which is quickest without optimization.
     sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/p' Cargo.toml |
         sed -e '$d' -e 's/^\(ebla[a-z0-9-]*\) = .*/\1 = { opt-level = 0 }/' >>"$place/Cargo.toml"
+    printf '[profile.dev.package.visits-outside]\nopt-level = 0\n' >>"$place/Cargo.toml"
     export CXX="${CXX:-$checkout/scripts/compile-rocksdb.sh}"
 fi
 

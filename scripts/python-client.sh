@@ -15,7 +15,7 @@ venv="${XDG_CACHE_HOME:-$HOME/.cache}/ebla/python-$sum"
 if [ ! -e "$venv/ready" ]; then
     rm -rf "$venv"
     python3 -m venv "$venv"
-    "$venv/bin/pip" install --quiet --requirement "$tests/requirements.txt" >&2
+    "$venv/bin/pip" install --quiet --no-compile --requirement "$tests/requirements.txt" >&2
     touch "$venv/ready"
 fi
 "$venv/bin/ruff" check --quiet --no-cache cluster-tests/released
