@@ -247,7 +247,11 @@ impl Node {
     /// When the program cannot be started.
     pub fn start(&mut self) -> Result<&mut Process> {
         self.process = None;
-        let armed = [("EBLA_FAILPOINTS", self.failpoints.clone())];
+        // On any machine, some servers of a cluster have several sequencers and some have one.
+        let is_even = self.data_dir.to_string_lossy().ends_with(['2', '4', '6', '8']);
+        let sequencers = if is_even { "1" } else { "3" };
+        let armed =
+            [("EBLA_FAILPOINTS", self.failpoints.clone()), ("EBLA_SEQUENCERS", sequencers.to_owned())];
         let environment = [&armed, &self.environment[..]].concat();
         let program = match &self.program {
             Some(program) => program.as_path(),

@@ -163,6 +163,15 @@ impl Process {
     /// # Errors
     /// When it has no such thread.
     pub fn sleeps_of(&self, name: &str) -> Result<u64> {
+        let each = self.sleeps_of_each(name)?.into_iter();
+        each.reduce(|a, b| a + b).with_context(|| format!("it has no thread {name}"))
+    }
+
+    /// The same for each of these threads.
+    ///
+    /// # Errors
+    /// When the process has ended.
+    pub fn sleeps_of_each(&self, name: &str) -> Result<Vec<u64>> {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id()))?;
         let sleeps = |status: String| {
             let field = |field| status.lines().find_map(|line| line.strip_prefix(field)).map(str::trim);
@@ -170,7 +179,7 @@ impl Process {
         };
         let statuses =
             threads.flatten().flat_map(|thread| std::fs::read_to_string(thread.path().join("status")));
-        statuses.filter_map(sleeps).reduce(|a, b| a + b).with_context(|| format!("it has no thread {name}"))
+        Ok(statuses.filter_map(sleeps).collect())
     }
 
     /// Ends it at once, as a power cut would.

@@ -334,6 +334,10 @@ pub struct Tabletserver {
     /// a retry may still need them; such a copy is rebuilt
     #[arg(long, default_value = "8GiB", value_parser = parse::bytes, value_name = "BYTES")]
     pub log_max: u64,
+    /// Threads that order writes, each for a part of the tablets; default: 1 with up to 11 cores, and one
+    /// more for every 4 further cores, at most 8
+    #[arg(long, env = "EBLA_SEQUENCERS", value_parser = clap::value_parser!(u8).range(1..=64), value_name = "N")]
+    pub sequencers: Option<u8>,
     /// Rate limit for sending copies to other servers, in bytes per second
     #[arg(long, default_value = "50MiB", value_parser = parse::bytes, value_name = "BYTES")]
     pub bootstrap_rate: u64,

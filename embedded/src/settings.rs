@@ -4,7 +4,7 @@ use crate::directory::Directory;
 use ebla_keys::KeySource;
 use ebla_proto::access::{AdminSecrets, Credential, LOBBY_PLACES_DEFAULT, Mode};
 use ebla_proto::address::memory;
-use ebla_tabletserver::MemoryShares;
+use ebla_tabletserver::{MemoryShares, machine};
 use ebla_tls::{Network, TlsSettings};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -100,6 +100,7 @@ impl Settings {
 
     pub(crate) fn servers(&self) -> impl Iterator<Item = ebla_tabletserver::Config> {
         let memory = MemoryShares::of_one_among(self.bound.servers.len(), self.memory);
+        let sequencers = machine::sequencers().div_ceil(self.bound.servers.len().max(1));
         let (protection, addresses) =
             (&self.protection, self.bound.servers.iter().zip(&self.advertised.servers));
         (1..).zip(addresses).map(move |(number, (listen, advertise))| {
@@ -107,6 +108,7 @@ impl Settings {
             ebla_tabletserver::Config {
                 advertise: Some(advertise.clone()),
                 memory,
+                sequencers,
                 keys: self.keys.clone(),
                 accepts_loss: self.accepts_loss,
                 tls: protection.tls.clone(),

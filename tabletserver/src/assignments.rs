@@ -121,7 +121,7 @@ impl AssignedReplicas {
     /// Takes the number that the masters have given this run.
     pub fn register(&self, incarnation: Incarnation) {
         self.incarnation.store(incarnation.0, Ordering::Release);
-        let _ = self.node.sequencer.control.send(Control::Registered(incarnation));
+        self.node.sequencers.send_all(|| Control::Registered(incarnation));
     }
 
     fn incarnation(&self) -> Incarnation {
@@ -171,10 +171,7 @@ impl AssignedReplicas {
             self.resumption.appoint(leaders).await?;
         }
         let appointed = assigned.into_iter().filter_map(|assigned| assigned.appointed(self.incarnation()));
-        let appointed: Vec<_> = appointed.collect();
-        if !appointed.is_empty() {
-            let _ = self.node.sequencer.control.send(Control::Appoint(appointed));
-        }
+        self.node.sequencers.send_each(appointed.collect(), Control::Appoint);
         Ok(())
     }
 
@@ -235,7 +232,7 @@ impl AssignedReplicas {
         let mut cores = Vec::new();
         for (parent, staged) in &committed.parents {
             let (done, core) = oneshot::channel();
-            let _ = self.node.sequencer.control.send(Control::Retire(parent.id, done));
+            self.node.sequencers.send(parent.id, Control::Retire(parent.id, done));
             let Ok(Some(core)) = core.await else { return Ok(()) }; // the server ends
             cores.push((core, staged.end));
         }
@@ -276,7 +273,7 @@ impl AssignedReplicas {
                 Some(journal) => self.node.journals.begin(&self.node, &handle, journal),
                 None => self.node.journals.attach_expected(&self.node, &handle),
             }
-            let _ = self.node.sequencer.control.send(Control::Install(Box::new(tablet), handle));
+            self.node.sequencers.send(handle.id, Control::Install(Box::new(tablet), handle));
         }
         self.node.directory.store(Arc::new(directory));
         parents.iter().for_each(|parent| self.node.journals.replaced(parent));
@@ -495,9 +492,9 @@ impl AssignedReplicas {
             self.arrivals.arrived(record.tablet, record.replica);
             // As if the leader had asked, so that it is answered at once.
             let permits = Arc::new(Semaphore::new(0)).try_acquire_many_owned(0);
-            let permits = permits.expect("no permit is always there");
+            let permits = Arc::new(permits.expect("no permit is always there"));
             let messages = vec![(record.tablet, record.replica, probe)];
-            let _ = self.node.sequencer.control.send(Control::Peers(PeerMessages { messages, permits }));
+            self.node.sequencers.send(record.tablet, Control::Peers(PeerMessages { messages, permits }));
             return Ok(());
         }
     }
@@ -534,7 +531,7 @@ impl AssignedReplicas {
             seals,
             staged: staged.map_or(Attempt(0), |staged| staged.seal.attempt),
         });
-        let _ = self.node.sequencer.control.send(Control::Install(Box::new(tablet), Arc::clone(&handle)));
+        self.node.sequencers.send(handle.id, Control::Install(Box::new(tablet), Arc::clone(&handle)));
         handle
     }
 

@@ -80,11 +80,11 @@ impl MemoryShares {
         (self.log_index_bytes / LOG_INDEX_ENTRY_BYTES) as u64
     }
 
-    /// Size at which a group takes no more requests of clients. The stages behind the sequencer have a
-    /// group each.
+    /// Size at which a group of one of so many sequencers takes no more requests of clients. The stages behind each
+    /// sequencer have a group each.
     #[must_use]
-    pub fn group_bytes(&self) -> usize {
-        (self.entries_bytes / 4).min(GROUP_BYTES_MAX)
+    pub fn group_bytes(&self, sequencers: usize) -> usize {
+        (self.entries_bytes / 4 / sequencers).min(GROUP_BYTES_MAX)
     }
 
     /// Size of all entries from other servers that are taken and not durable yet.
@@ -112,7 +112,7 @@ mod tests {
             let shares = MemoryShares::of(bytes);
             assert_eq!(sum(&shares), bytes);
             assert!(shares.memtable_bytes() * usize::from(MEMTABLES_MAX) <= shares.store_bytes);
-            assert!(shares.group_bytes() + shares.replicated_bytes() <= shares.entries_bytes);
+            assert!(shares.group_bytes(1) + shares.replicated_bytes() <= shares.entries_bytes);
             assert!(shares.log_entries_max() * LOG_INDEX_ENTRY_BYTES as u64 <= shares.log_index_bytes as u64);
         }
     }
@@ -122,7 +122,7 @@ mod tests {
         let shares = MemoryShares::default();
         assert_eq!(shares.store_bytes as u64, 256 * MIB);
         assert!(shares.flushed_at_bytes() > 63 * MIB);
-        assert_eq!((shares.group_bytes() as u64, shares.replicated_bytes() as u64), (8 * MIB, 32 * MIB));
+        assert_eq!((shares.group_bytes(1) as u64, shares.replicated_bytes() as u64), (8 * MIB, 32 * MIB));
     }
 
     #[test]
@@ -130,7 +130,7 @@ mod tests {
         let shares = MemoryShares::of(64 * 1024 * MIB);
         assert_eq!(shares.memtable_bytes(), MEMTABLE_BYTES_MAX);
         assert!(shares.row_cache_bytes as u64 > 31 * 1024 * MIB);
-        assert_eq!(shares.group_bytes(), GROUP_BYTES_MAX);
+        assert_eq!(shares.group_bytes(1), GROUP_BYTES_MAX);
         assert_eq!(shares.replicated_bytes(), REPLICATED_BYTES_MAX);
     }
 

@@ -2,6 +2,7 @@
 
 use crate::budget::MemoryShares;
 use crate::limits;
+use crate::machine;
 use crate::slow_log::limits::SLOW_AFTER_DEFAULT;
 use ebla_keys::KeySource;
 use ebla_proto::access::{Credential, LOBBY_PLACES_DEFAULT, Mode};
@@ -25,6 +26,8 @@ pub struct Config {
     pub zone: String,
     /// What caches and buffers may take.
     pub memory: MemoryShares,
+    /// How many threads order writes, at least one. Each has a part of the tablets.
+    pub sequencers: usize,
     /// Log bytes from which on old entries go although a token window wants them.
     pub oplog_bytes_max: u64,
     /// Longest time that applied rows stay unflushed; none: only shutdown flushes.
@@ -71,6 +74,7 @@ impl Config {
             data_dir,
             zone: "default".to_owned(),
             memory: MemoryShares::default(),
+            sequencers: machine::sequencers(),
             oplog_bytes_max: limits::OPLOG_BYTES_MAX_DEFAULT,
             flush_interval: Some(limits::FLUSH_INTERVAL_DEFAULT),
             gc_interval: limits::GC_INTERVAL_DEFAULT,

@@ -10,7 +10,8 @@ use crate::config::Config;
 use crate::id_map::IdMap;
 use crate::limits;
 use crate::pipeline::{
-    Answered, Apply, Appointed, Control, Group, Log, Reply, Rounds as _, Sequencer, SequencerHandle,
+    Answered, Apply, Appointed, Control, Log, LogOutlet, Offer, Quota, Reply, Rounds as _, Sequencer,
+    SequencerHandle, Sequencers,
 };
 use crate::recovery::Opened;
 use crate::request::{Node, Place, SCAN_PAGE, SubmittedWrite};
@@ -69,7 +70,7 @@ fn counted_work<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Tells a sequencer to take an empty tablet in, and to lead it.
-pub(crate) fn appoint(sequencer: &SequencerHandle, tablet: &Arc<TabletHandle>) {
+pub(crate) fn appoint(sequencers: &Sequencers, tablet: &Arc<TabletHandle>) {
     let membership = Membership {
         version: ConfigVersion(1),
         in_sync: BTreeSet::from([REPLICA]),
@@ -84,7 +85,7 @@ pub(crate) fn appoint(sequencer: &SequencerHandle, tablet: &Arc<TabletHandle>) {
         membership,
         aborted: Attempt(0),
     };
-    let control = &sequencer.control;
+    let control = &sequencers.of(TABLET).control;
     control.send(Control::Install(Box::new(empty_copy()), Arc::clone(tablet))).unwrap();
     control.send(Control::Appoint(vec![(TABLET, appointed)])).unwrap();
 }
@@ -95,7 +96,7 @@ struct Server {
     opened: Opened,
     sequencer: Sequencer,
     /// What the sequencer hands to the log.
-    groups: Receiver<Group>,
+    groups: Receiver<Offer>,
     tablet: Arc<TabletHandle>,
     answers: mpsc::UnboundedSender<Answered>,
     answered: mpsc::UnboundedReceiver<Answered>,
@@ -128,24 +129,24 @@ impl Server {
         let mut directory = Directory::default();
         directory.insert(Arc::clone(&self.tablet));
         self.node.directory.store(Arc::new(directory));
-        appoint(&self.node.sequencer, &self.tablet);
+        appoint(&self.node.sequencers, &self.tablet);
         self.work_off();
         assert_eq!(self.tablet.serving(), Some(EPOCH));
     }
 
     /// Lets everything that waits go through all stages, until nothing is under way.
     fn work_off(&mut self) {
-        let SequencerHandle { requests, control, .. } = self.node.sequencer.clone();
+        let SequencerHandle { requests, control, .. } = self.node.sequencers.of(TABLET);
         while !requests.is_empty() || !control.is_empty() {
             assert!(self.sequencer.round(), "no message stops the sequencer");
-            let groups: Vec<Group> = self.groups.try_iter().collect();
+            let groups: Vec<Offer> = self.groups.try_iter().collect();
             self.commit(groups);
         }
     }
 
     /// Does to groups what the log thread and the apply thread do.
-    fn commit(&self, groups: Vec<Group>) {
-        let (sequencer, oplog) = (&self.node.sequencer, &self.opened.oplog);
+    fn commit(&self, groups: Vec<Offer>) {
+        let (sequencer, oplog) = (self.node.sequencers.of(TABLET), &self.opened.oplog);
         let (to_log, sequenced) = channel::unbounded();
         groups.into_iter().for_each(|group| to_log.send(group).unwrap());
         // Both stages end with what is there.
@@ -154,9 +155,7 @@ impl Server {
         let (bell, rung) = channel::unbounded();
         let log = Log {
             groups: sequenced,
-            durable,
-            bell,
-            sequencer: sequencer.clone(),
+            outlets: vec![LogOutlet { durable, bell, sequencer: sequencer.clone() }],
             oplog: Arc::clone(oplog),
             disk: None,
         };
@@ -175,6 +174,7 @@ impl Server {
             slow: Arc::default(),
             tablets: IdMap::default(),
             waiting: Vec::new(),
+            held: Quota::new(crate::limits::HELD_BYTES_MAX, 1),
             unsummed: 0,
         };
         apply.run().unwrap();
@@ -227,7 +227,7 @@ pub(crate) fn handle() -> Arc<TabletHandle> {
 }
 
 /// A copy that begins empty.
-fn empty_copy() -> Tablet {
+pub(crate) fn empty_copy() -> Tablet {
     Tablet::new(Recovered {
         id: TABLET,
         replica: REPLICA,

@@ -206,10 +206,16 @@ pub const GC_STEP_VERSIONS: usize = 10_000;
 /// Pause between two steps of a garbage pass: it takes a small share of one core.
 pub const GC_STEP_PAUSE: Duration = Duration::from_millis(20);
 
-/// Requests that wait for the sequencer; past it they are refused with a retry hint.
+/// Cores for each sequencer. Its apply thread needs one of them, and the connections of its writes need the rest.
+pub const CORES_PER_SEQUENCER: usize = 4;
+
+/// Sequencers by default. So many order more writes than the log and the memtable take.
+pub const SEQUENCERS_DEFAULT_MAX: usize = 8;
+
+/// Requests that wait for one sequencer; past it they are refused with a retry hint.
 pub const REQUESTS_WAITING_MAX: usize = 16 * 1024;
 
-/// Requests sequenced and not answered; past it no more are taken.
+/// Requests that one sequencer has taken and not answered; past it no more are taken.
 pub const REQUESTS_IN_FLIGHT_MAX: usize = 64 * 1024;
 
 /// Inputs that the sequencer takes between two looks at the log: some milliseconds of work.
@@ -219,7 +225,7 @@ pub const SEQUENCER_TAKE_MAX: usize = 8 * 1024;
 /// fsync of this much takes tens of milliseconds on an ordinary disk.
 pub const GROUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Tablets with news in one round of the sequencer from which on it tells copies less often what is safe.
+/// Tablets with news in one round of a sequencer from which on it tells copies less often what is safe.
 pub const CROWD_TABLETS: usize = 32;
 
 /// How long that lasts after such a round, in milliseconds.
@@ -232,7 +238,7 @@ pub const SUCCESSOR_WAIT_MS: u64 = 200;
 /// How often they look.
 pub const SUCCESSOR_LOOK_EVERY: Duration = Duration::from_millis(1);
 
-/// Probes that the server keeps for copies that it does not have yet. The copies may come soon, and a leader
+/// Probes that a sequencer keeps for copies that it does not have yet. The copies may come soon, and a leader
 /// would repeat its probe only after a while.
 pub const EARLY_PROBES_MAX: usize = 4 * 1024;
 

@@ -1,6 +1,6 @@
 //! The cores, memory and open files that are available to this process, within the limits of its cgroup.
 
-use crate::limits::{MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN};
+use crate::limits::{CORES_PER_SEQUENCER, MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN, SEQUENCERS_DEFAULT_MAX};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs;
 use std::num::NonZero;
@@ -10,6 +10,12 @@ use std::path::Path;
 #[must_use]
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, NonZero::get)
+}
+
+/// The default number of sequencers. A second one only pays if the cores can saturate the first.
+#[must_use]
+pub fn sequencers() -> usize {
+    (cores() / CORES_PER_SEQUENCER).saturating_sub(1).clamp(1, SEQUENCERS_DEFAULT_MAX)
 }
 
 /// The files that the process may have open.

@@ -74,7 +74,7 @@ mod tests {
     fn append(opened: &Opened, end: LogEnd, epoch: u64) -> LogEnd {
         let payload = Payload::EpochStart { replica: ReplicaId(9), incarnation: Incarnation(epoch) };
         let entry = Arc::new(Logged::from(end.follow(Epoch(epoch), Hlc(epoch), payload)));
-        let append = Append { tablet: T, tail: Tail::Continue, entries: vec![&entry] };
+        let append = Append::new(T, Tail::Continue, vec![&entry]);
         opened.oplog.append_group(&[append], Fsync::Now).unwrap();
         entry.entry.end()
     }

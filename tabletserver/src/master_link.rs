@@ -33,7 +33,7 @@ use crate::assignments::{AssignedReplicas, clock_floor};
 use crate::error::Error;
 use crate::identity::{DataDir, Registered};
 use crate::limits;
-use crate::pipeline::{Control, Fenced, Outward, SequencerHandle};
+use crate::pipeline::{Control, Fenced, Outward, Sequencers};
 use crate::registry::{ReplicaRecord, ReplicaState};
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
@@ -58,7 +58,7 @@ use ebla_proto::v1::session_request::Message as Up;
 use ebla_proto::v1::session_response::Message as Down;
 use masters::{Takeover, find_leader};
 use orders::Orders;
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -381,7 +381,7 @@ impl Link {
                     gone: Epoch(fence.gone_epoch),
                 };
                 let fences = fences.fences.into_iter().map(fence).collect();
-                let _ = self.node.sequencer.control.send(Control::Fence(fences));
+                self.node.sequencers.send_each(fences, Control::Fence);
                 Ok(())
             }
             Some(Down::Assignments(assignments)) => {
@@ -402,14 +402,14 @@ impl Link {
                     let version = ConfigVersion(answer.config_version);
                     (TabletId(answer.tablet_id), Epoch(answer.epoch), version)
                 });
-                let _ = self.node.sequencer.control.send(Control::ProposalsRefused(refused.collect()));
+                self.node.sequencers.send_each(refused.collect(), Control::ProposalsRefused);
                 Ok(())
             }
             Some(Down::Transfers(transfers)) => {
                 let transfers = transfers.transfers.iter().map(|transfer| {
                     (TabletId(transfer.tablet_id), Epoch(transfer.epoch), ReplicaId(transfer.replica_id))
                 });
-                let _ = self.node.sequencer.control.send(Control::Transfer(transfers.collect()));
+                self.node.sequencers.send_each(transfers.collect(), Control::Transfer);
                 Ok(())
             }
             Some(Down::SealOrders(orders)) => {
@@ -418,14 +418,14 @@ impl Link {
                     read.inspect_err(|error| warn!(%error, "ignored an order to seal")).ok()
                 });
                 let at_once = self.node.journals.rest_before_seals(&self.node, orders.collect());
-                let _ = self.node.sequencer.control.send(Control::Seal(at_once));
+                self.node.sequencers.send_each(at_once, Control::Seal);
                 Ok(())
             }
             Some(Down::SplitRefusals(refusals)) => {
                 let refused = refusals.refusals.iter().map(|refusal| {
                     (TabletId(refusal.tablet_id), Epoch(refusal.epoch), Attempt(refusal.attempt))
                 });
-                let _ = self.node.sequencer.control.send(Control::SplitRefused(refused.collect()));
+                self.node.sequencers.send_each(refused.collect(), Control::SplitRefused);
                 Ok(())
             }
             Some(Down::Time(time)) => {
@@ -610,15 +610,21 @@ fn proposals_to_wire(proposals: &[(TabletId, Proposal)]) -> v1::InSyncProposals 
 }
 
 /// Does what cores ask of the rest of the server: promises to the registry, the rest to the
-/// session. Ends with the sequencer.
+/// session. Ends with the sequencers.
 pub async fn forward_outward(
     mut outward: mpsc::UnboundedReceiver<Outward>,
     replicas: Arc<ReplicaRecords>,
     store: Arc<dyn Store>,
-    sequencer: SequencerHandle,
+    sequencers: Sequencers,
     reports: mpsc::UnboundedSender<Report>,
 ) -> Result<(), Error> {
-    while let Some(message) = outward.recv().await {
+    let mut waiting = VecDeque::new();
+    loop {
+        if waiting.is_empty() {
+            waiting.extend(outward.recv().await);
+        }
+        waiting.extend(std::iter::from_fn(|| outward.try_recv().ok()));
+        let Some(message) = waiting.pop_front() else { return Ok(()) };
         match message {
             Outward::FenceAnswers(answers) => drop(reports.send(Report::Fences(answers))),
             Outward::ServingChanged => drop(reports.send(Report::Serving)),
@@ -629,17 +635,21 @@ pub async fn forward_outward(
                 let staged = tokio::task::spawn_blocking(move || stage(&replicas, &*store, stagings))
                     .await
                     .map_err(|error| Error::Fatal { what: format!("registry ({error})") })??;
-                let _ = sequencer.control.send(Control::Staged(staged));
+                sequencers.send_each(staged, Control::Staged);
             }
-            Outward::PersistPromises(promises) => {
+            Outward::PersistPromises(mut promises) => {
+                // An election makes all sequencers promise at once. They share one sync.
+                while let Some(Outward::PersistPromises(more)) = waiting.front_mut() {
+                    promises.append(more);
+                    waiting.pop_front();
+                }
                 let replicas = Arc::clone(&replicas);
                 let persist = move || replicas.promise(&promises).map(|()| promises);
                 let promises = tokio::task::spawn_blocking(persist)
                     .await
                     .map_err(|error| Error::Fatal { what: format!("registry ({error})") })??;
-                let _ = sequencer.control.send(Control::PromisePersisted(promises));
+                sequencers.send_each(promises, Control::PromisePersisted);
             }
         }
     }
-    Ok(())
 }

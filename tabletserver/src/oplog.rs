@@ -156,7 +156,20 @@ pub struct Append<'a> {
     pub tail: Tail,
     /// Consecutive entries. A tablet without entries may begin at any sequence number.
     pub entries: Vec<&'a Arc<Logged>>,
+    /// The records of the first of them, if the caller has them already.
+    pub records: &'a [Record],
 }
+
+impl<'a> Append<'a> {
+    /// Entries that the log encodes itself.
+    #[must_use]
+    pub fn new(tablet: TabletId, tail: Tail, entries: Vec<&'a Arc<Logged>>) -> Self {
+        Self { tablet, tail, entries, records: &[] }
+    }
+}
+
+/// An entry as the files of the log hold it.
+pub type Record = BytesValue;
 
 /// An entry on its way to the log and to other copies; encoded once for all these copies.
 #[derive(Debug)]
@@ -170,6 +183,16 @@ impl Logged {
     /// The entry as a log record and a frame carry it.
     pub fn bytes(&self) -> &Bytes {
         self.bytes.get_or_init(|| self.entry.encode().into())
+    }
+
+    /// Encodes its record.
+    pub fn record(&self) -> Record {
+        let (mut record, seq) = (Record::new(), self.entry.seq().0.to_be_bytes());
+        record.set_value(match self.bytes.get() {
+            Some(bytes) => [&seq[..], bytes].concat(),
+            None => self.entry.encode_behind(&seq),
+        });
+        record
     }
 }
 
@@ -325,13 +348,16 @@ impl Oplog {
                 begins_log = true;
                 self.set_first(&mut batch, append.tablet.0, first.entry.seq().0)?;
             }
-            let records: Vec<BytesValue> = append.entries.iter().map(|logged| record(logged)).collect();
-            bytes += records.iter().map(|record| record.value.len()).sum::<usize>();
-            if bytes > OPLOG_GROUP_BYTES_MAX {
-                return Err(OplogError::GroupTooLarge { bytes });
+            let others = append.entries.iter().skip(append.records.len());
+            let others: Vec<Record> = others.map(|logged| logged.record()).collect();
+            for records in [append.records, &others] {
+                bytes += records.iter().map(|record| record.value.len()).sum::<usize>();
+                if bytes > OPLOG_GROUP_BYTES_MAX {
+                    return Err(OplogError::GroupTooLarge { bytes });
+                }
+                let added = batch.add_entries::<Records>(append.tablet.0, records);
+                added.map_err(|error| write_failed("encode a group", error))?;
             }
-            let added = batch.add_entries::<Records>(append.tablet.0, &records);
-            added.map_err(|error| write_failed("encode a group", error))?;
         }
         let bytes = self.write(writing, batch, fsync, "append a group")?;
         let entries: u64 = group.iter().map(|append| append.entries.len() as u64).sum();
@@ -421,7 +447,7 @@ impl Oplog {
         let last = last.map(Logged::from).map(Arc::new);
         let last =
             last.ok_or_else(|| OplogError::Damaged { what: format!("record {keep} of {tablet} is gone") })?;
-        self.append_group(&[Append { tablet, tail: Tail::Cut, entries: vec![&last] }], Fsync::Now).map(drop)
+        self.append_group(&[Append::new(tablet, Tail::Cut, vec![&last])], Fsync::Now).map(drop)
     }
 
     /// Forgets the entries below the given ones, but never the last one on disk. At the latest a purge gives the
@@ -594,15 +620,6 @@ impl MessageExt for Records {
     fn index(record: &BytesValue) -> u64 {
         record.value.first_chunk().map_or(0, |seq| u64::from_be_bytes(*seq))
     }
-}
-
-fn record(logged: &Logged) -> BytesValue {
-    let (mut record, seq) = (BytesValue::new(), logged.entry.seq().0.to_be_bytes());
-    record.set_value(match logged.bytes.get() {
-        Some(bytes) => [&seq[..], bytes].concat(),
-        None => logged.entry.encode_behind(&seq),
-    });
-    record
 }
 
 fn read_record(tablet: TabletId, seq: Seq, record: &[u8]) -> Result<Entry, OplogError> {

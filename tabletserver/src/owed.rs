@@ -161,7 +161,7 @@ mod tests {
             end = entry.end();
             log.push(Arc::new(entry.into()));
         }
-        let append = Append { tablet: TABLET, tail: Tail::Continue, entries: log.iter().collect() };
+        let append = Append::new(TABLET, Tail::Continue, log.iter().collect());
         opened.oplog.append_group(&[append], Fsync::Now).unwrap();
         let spec = HandleSpec::blank(TABLET, TableId(2), REPLICA);
         let handle = Arc::new(TabletHandle::new(HandleSpec { applied: end, end, epochs: begun, ..spec }));

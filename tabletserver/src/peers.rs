@@ -5,7 +5,7 @@ use crate::leases::Leases;
 use crate::limits;
 use crate::tablets::TabletHandle;
 use arc_swap::ArcSwap;
-use ebla_kernel::ids::{DiskGeneration, Incarnation, ReplicaId, Seq, ServerId, ServerRun, TabletId};
+use ebla_kernel::ids::{DiskGeneration, Incarnation, ServerId, ServerRun};
 use ebla_kernel::tablet::Stream;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
@@ -157,9 +157,6 @@ impl Peer {
     }
 }
 
-/// The last entry of a tablet's log that has left for a copy.
-pub type Sent = (TabletId, ReplicaId, Seq);
-
 /// All of them.
 #[derive(Default)]
 pub struct Peers {
@@ -168,8 +165,6 @@ pub struct Peers {
     /// Every server that was ever wanted: one that is wanted again is the same, so that
     /// connections and tasks that did not notice continue serving it.
     known: Mutex<BTreeMap<ServerId, Arc<Peer>>>,
-    /// Entries that have left since the last round of the sequencer: at most one stream for each copy.
-    sent: Mutex<Vec<Sent>>,
     silent_leaders: Mutex<Vec<ServerRun>>,
     /// Told when the list of silent leaders changes.
     pub silence_changed: Notify,
@@ -258,22 +253,6 @@ impl Peers {
             return Err(ApiError::new(Reason::Superseded, hint));
         }
         Ok(run)
-    }
-
-    /// Notes which entries have left for copies. The sequencer reads this in each round, and does not wake up
-    /// for it.
-    pub fn note_sent(&self, sent: Vec<Sent>) {
-        self.sent().extend(sent);
-    }
-
-    /// The entries that have left for copies since the last call.
-    #[must_use]
-    pub fn take_sent(&self) -> Vec<Sent> {
-        std::mem::take(&mut *self.sent())
-    }
-
-    fn sent(&self) -> MutexGuard<'_, Vec<Sent>> {
-        self.sent.lock().expect("no holder of this lock panics")
     }
 
     /// Publishes which leaders are silent; the masters are told when the list changes.

@@ -480,7 +480,7 @@ mod tests {
         let small = OplogConfig { file_bytes: FILE_BYTES, ..OplogConfig::default() };
         let oplog = Oplog::open(&dir.join("oplog"), &small).unwrap();
         for entry in &log {
-            let append = Append { tablet: T, tail: Tail::Continue, entries: vec![entry] };
+            let append = Append::new(T, Tail::Continue, vec![entry]);
             oplog.append_group(&[append], Fsync::Later).unwrap();
         }
         ends

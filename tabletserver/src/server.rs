@@ -17,7 +17,6 @@ use crate::front_door::{self, MainConnections};
 use crate::full_disk::reserve;
 use crate::garbage_notes::GarbageNotes;
 use crate::heat::Heat;
-use crate::id_map::IdMap;
 use crate::identity::DataDir;
 use crate::journal_state::Journals;
 use crate::journals::{LeftJournals, begin_alone};
@@ -31,9 +30,7 @@ use crate::master_link::{
 use crate::open_files::OpenFiles;
 use crate::owed::Owed;
 use crate::peers::Identity;
-use crate::pipeline::{
-    Apply, Control, Cutter, Log, LogDisk, Outward, Requests, Sequencer, SequencerHandle, SequencerParts,
-};
+use crate::pipeline::{LogDisk, Outward, Sequencers, Stages, Surroundings, Wiring};
 use crate::promises::PromiseThread;
 use crate::promises::answering::Answering;
 use crate::promises::asking::Asking;
@@ -55,7 +52,6 @@ use crate::tickets::Tickets;
 use crate::upkeep::{Flusher, Janitor, MemoryKeeper, Regulator, Sweeper, rest};
 use crate::watch::Watches;
 use arc_swap::ArcSwap;
-use crossbeam::channel::{self, Receiver};
 use ebla_backup::Rate;
 use ebla_inspect::stay_out_of_profiles;
 use ebla_kernel::ids::{Incarnation, ServerId, ServerRun, TabletId};
@@ -378,13 +374,11 @@ fn start_pipeline(
 ) -> (Arc<Node>, mpsc::UnboundedReceiver<Outward>, Vec<JoinHandle<()>>) {
     let (clock, bound_wanted) = Clock::new(Arc::clone(&opened.registry), opened.hlc_bound);
     let clock = Arc::new(clock);
-    let (requests, asked) = channel::unbounded();
-    let (control, told) = channel::unbounded();
-    let sequencer = SequencerHandle::new(requests, control);
-    let node = Arc::new(make_node(config, opened, Arc::clone(&clock), transport, sequencer));
+    let wiring = Wiring::new(config.sequencers);
+    let node = Arc::new(make_node(config, opened, Arc::clone(&clock), transport, wiring.sequencers()));
     node.extensions.get::<GarbageNotes>().load(&config.data_dir);
     let (outward, messages) = mpsc::unbounded_channel();
-    let mut threads = start_stages(config, &node, opened, (asked, told, outward), syncs, failed);
+    let mut threads = start_stages(config, &node, opened, (wiring, outward), syncs, failed);
     let stop = Arc::clone(stop);
     threads.push(spawn_thread("clock", failed, move || {
         clock.keep_bound_ahead(&bound_wanted, &stop).map_err(Error::from)
@@ -398,7 +392,7 @@ pub(crate) fn make_node(
     opened: &Opened,
     clock: Arc<Clock>,
     transport: Transport,
-    sequencer: SequencerHandle,
+    sequencers: Sequencers,
 ) -> Node {
     Node {
         access: Arc::new(Access::open(config, Arc::clone(&clock))),
@@ -415,7 +409,7 @@ pub(crate) fn make_node(
         floors: Arc::clone(&opened.floors),
         retentions: Arc::clone(&opened.retentions),
         pins: ReadPins::new(),
-        sequencer,
+        sequencers,
         transport,
         peers: Arc::default(),
         witness: Arc::clone(&opened.witness),
@@ -439,75 +433,37 @@ fn start_stages(
     config: &Config,
     node: &Arc<Node>,
     opened: &Opened,
-    (requests, told, outward): (Receiver<Requests>, Receiver<Control>, mpsc::UnboundedSender<Outward>),
+    (wiring, outward): (Wiring, mpsc::UnboundedSender<Outward>),
     syncs: &Arc<SyncWatch>,
     failed: &Arc<Failure>,
 ) -> Vec<JoinHandle<()>> {
-    // No queue before the log: a group grows in the sequencer until the log has ended the one before.
-    let (groups, to_log) = channel::bounded(1);
-    let (memory_groups, to_memory_log) = channel::bounded(1);
-    let (durable, to_apply) = channel::bounded(limits::GROUPS_DURABLE_MAX);
-    // With one ring a log is never further ahead of the apply thread than by one group of rows for it.
-    let (bell, rung) = channel::bounded(1);
-    let (orders, ordered) = channel::unbounded();
-    let (cuts, to_cut) = channel::unbounded();
-    let (store, cache, oplog) = (&node.reader.store, &node.reader.cache, &opened.oplog);
-    let sequencer = Sequencer::new(SequencerParts {
-        requests,
-        control: told,
-        log: groups,
-        memory_log: memory_groups,
-        orders: orders.clone(),
-        cuts: cuts.clone(),
-        outward,
+    let (gauge, slow) = (Arc::clone(&node.disk), Arc::clone(&node.slow));
+    let Stages { sequencers, log, memory_log, cutter } = wiring.into_stages(Surroundings {
         clock: Arc::clone(&node.clock),
         leases: Arc::clone(&node.leases),
         peers: Arc::clone(&node.peers),
-        group_bytes_max: config.memory.group_bytes(),
+        cache: Arc::clone(&node.reader.cache),
+        stores: opened.cut_stores(),
+        disk: LogDisk { gauge, syncs: Arc::clone(syncs), slow },
+        outward,
+        group_bytes_max: config.memory.group_bytes(config.sequencers),
     });
-    let log = |groups, disk| Log {
-        groups,
-        durable: durable.clone(),
-        bell: bell.clone(),
-        sequencer: node.sequencer.clone(),
-        oplog: Arc::clone(oplog),
-        disk,
-    };
-    let (gauge, slow) = (Arc::clone(&node.disk), Arc::clone(&node.slow));
-    let disk = LogDisk { gauge, syncs: Arc::clone(syncs), slow };
-    let (memory_log, log) = (log(to_memory_log, None), log(to_log, Some(disk)));
-    // Only the logs hold these ends: apply ends with them.
-    drop((durable, bell));
-    let apply = Apply {
-        durable: to_apply,
-        bell: rung,
-        orders: ordered,
-        sequencer: node.sequencer.clone(),
-        cuts,
-        store: Arc::clone(store),
-        cache: Arc::clone(cache),
-        oplog: Arc::clone(oplog),
-        slow: Arc::clone(&node.slow),
-        tablets: IdMap::default(),
-        waiting: Vec::new(),
-        unsummed: 0,
-    };
-    let (cache, stores) = (Arc::clone(cache), opened.cut_stores());
-    let handle = node.sequencer.clone();
-    let cutter = Cutter { work: to_cut, control: handle.control.clone(), orders, cache, stores };
-    vec![
-        spawn_thread("sequencer", failed, move || handle.run(sequencer)),
+    let mut threads = vec![
         spawn_thread("log", failed, move || {
             stay_out_of_profiles();
             log.run().map_err(Error::from)
         }),
         spawn_thread("memory log", failed, move || memory_log.run().map_err(Error::from)),
-        spawn_thread("apply", failed, move || apply.run()),
         spawn_thread("cut", failed, move || {
             stay_out_of_profiles();
             cutter.run()
         }),
-    ]
+    ];
+    for (handle, sequencer, apply) in sequencers {
+        threads.push(spawn_thread("sequencer", failed, move || handle.run(sequencer)));
+        threads.push(spawn_thread("apply", failed, move || apply.run()));
+    }
+    threads
 }
 
 /// The thread that flushes, and what stops it.
@@ -672,7 +628,7 @@ async fn link(linking: Linking) -> Result<(), Error> {
     set.finish_removals().await?;
     registered.store(true, Ordering::Relaxed);
     let store = Arc::clone(&node.reader.store);
-    let forwarding = forward_outward(outward, replicas, store, node.sequencer.clone(), reports);
+    let forwarding = forward_outward(outward, replicas, store, node.sequencers.clone(), reports);
     let (asked, kept, introduced) = (Arc::clone(&masters), Arc::clone(&journal), introduction.clone());
     let keeping = keep_journal(&asked, &introduced, &kept);
     let link = Link {

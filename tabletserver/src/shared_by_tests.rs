@@ -2,7 +2,7 @@
 
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::pipeline::{Group, Requests, Sequencer, SequencerHandle, SequencerParts};
+use crate::pipeline::{Offer, Quota, Requests, Sequencer, SequencerHandle, SequencerParts, Sequencers};
 use crate::recovery::{self, Opened};
 use crate::request::Node;
 use crate::server::make_node;
@@ -29,20 +29,24 @@ pub(crate) fn open_server(dir: &Path) -> (Opened, Node) {
 pub(crate) fn open_server_with(settings: &Config, sequencer: SequencerHandle) -> (Opened, Node) {
     let opened = recovery::open(settings).unwrap();
     let (clock, _) = Clock::new(Arc::clone(&opened.registry), opened.hlc_bound);
-    let node = make_node(settings, &opened, Arc::new(clock), Transport::default(), sequencer);
+    let node =
+        make_node(settings, &opened, Arc::new(clock), Transport::default(), Sequencers::new(vec![sequencer]));
     (opened, node)
 }
 
 /// Opens a server whose sequencer has no thread, and gives what that hands to the log on disk. Its other messages
 /// have no receiver.
-pub(crate) fn open_sequencing_server(settings: &Config) -> (Opened, Node, Sequencer, Receiver<Group>) {
+pub(crate) fn open_sequencing_server(settings: &Config) -> (Opened, Node, Sequencer, Receiver<Offer>) {
     let (requests, asked) = channel::unbounded();
     let (control, told) = channel::unbounded();
-    let (opened, node) = open_server_with(settings, SequencerHandle::new(requests, control));
+    let handle = SequencerHandle::new(requests, control);
+    let sent = handle.sent.clone();
+    let (opened, node) = open_server_with(settings, handle);
     let (log, groups) = channel::unbounded();
     let sequencer = Sequencer::new(SequencerParts {
         requests: asked,
         control: told,
+        sent,
         log,
         memory_log: channel::unbounded().0,
         orders: channel::unbounded().0,
@@ -51,7 +55,8 @@ pub(crate) fn open_sequencing_server(settings: &Config) -> (Opened, Node, Sequen
         clock: Arc::clone(&node.clock),
         leases: Arc::clone(&node.leases),
         peers: Arc::clone(&node.peers),
-        group_bytes_max: settings.memory.group_bytes(),
+        tokens: Quota::new(usize::MAX, 1),
+        group_bytes_max: settings.memory.group_bytes(1),
     });
     (opened, node, sequencer, groups)
 }

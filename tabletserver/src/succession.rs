@@ -416,7 +416,7 @@ mod tests {
         push(Payload::Seal(seal()));
         push(Payload::EpochStart { replica: ReplicaId(1), incarnation: ebla_kernel::ids::Incarnation(1) });
         let logged: Vec<Arc<Logged>> = entries.iter().cloned().map(Logged::from).map(Arc::new).collect();
-        let append = Append { tablet: PARENT, tail: Tail::Continue, entries: logged.iter().collect() };
+        let append = Append::new(PARENT, Tail::Continue, logged.iter().collect());
         oplog.append_group(&[append], Fsync::Now).unwrap();
         Log { _dir: dir, oplog, tokens, entries }
     }

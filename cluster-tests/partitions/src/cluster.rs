@@ -109,7 +109,8 @@ impl Cluster {
                 let peers = peers.collect::<Vec<_>>().join(",");
                 command.args(["master", "--id", &id.to_string(), "--peers", &peers]);
             }
-            Host::Server(_) => {
+            Host::Server(number) => {
+                command.env("EBLA_SEQUENCERS", if number % 2 == 0 { "1" } else { "3" });
                 let listen = format!("{}:{SERVER_PORT}", self.network.address(host));
                 command.args(["tabletserver", "--masters", &self.masters().join(","), "--listen", &listen]);
             }

@@ -57,6 +57,7 @@ mod rooms;
 mod round_trips;
 mod scenarios;
 mod scrub;
+mod sequencers;
 mod series;
 mod series_formats;
 mod shapes;

@@ -189,6 +189,7 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         advertise,
         zone: args.zone,
         memory: MemoryShares::of(args.memory.unwrap_or_else(|| machine::memory_budget(MEMORY_SHARE))),
+        sequencers: args.sequencers.map_or_else(machine::sequencers, usize::from),
         flush_interval: args.flush_interval.0,
         slow_after: args.slow_log.0,
         bootstrap_bytes_per_s: args.bootstrap_rate,

@@ -78,7 +78,7 @@ impl AssignedReplicas {
         let mut under_way = Vec::new();
         for tablet in &tablets {
             let (done, removed) = oneshot::channel();
-            let _ = self.node.sequencer.control.send(Control::Remove(*tablet, done));
+            self.node.sequencers.send(*tablet, Control::Remove(*tablet, done));
             under_way.push(removed);
         }
         {

@@ -201,7 +201,7 @@ impl Source {
 
     async fn tokens(&self, tablet: TabletId, upto: Seq) -> Result<TokenTable, ApiError> {
         let (answer, answered) = oneshot::channel();
-        let _ = self.node.sequencer.control.send(Control::Tokens(tablet, upto, answer));
+        self.node.sequencers.send(tablet, Control::Tokens(tablet, upto, answer));
         let tokens = answered.await.ok().flatten();
         tokens.ok_or_else(|| ApiError::new(Reason::NotLeader, "the tablet is no longer on this server"))
     }

@@ -333,7 +333,7 @@ impl Target {
             failpoint!("bootstrap.tokens");
             self.tokens.keep(tablet, end.pos, &base.tokens).map_err(|source| Error::Tokens { source })?;
         }
-        let append = Append { tablet, tail: Tail::Continue, entries: vec![&last] };
+        let append = Append::new(tablet, Tail::Continue, vec![&last]);
         failpoint!("bootstrap.log_append");
         self.oplog.append_group(&[append], Fsync::Now)?;
         let (rows, bytes) = base.size;

@@ -47,7 +47,7 @@ fn what_is_half_built_is_nothing_and_what_is_built_begins_at_its_base() {
         opened.store.apply(&[Applied { table: TableId(2), ts: Hlc(400), change: &row }]).unwrap();
         opened.store.flush().unwrap();
         let entries = vec![&last];
-        let append = Append { tablet: TabletId(5), tail: Tail::Continue, entries };
+        let append = Append::new(TabletId(5), Tail::Continue, entries);
         opened.oplog.append_group(&[append], Fsync::Now).unwrap();
     }
     {
@@ -96,7 +96,7 @@ fn a_copy_knows_how_earlier_writes_ended_after_a_restart_and_so_do_its_children(
     {
         let opened = open(&config).unwrap();
         opened.replicas.put(vec![learner()]).unwrap();
-        let append = Append { tablet: TabletId(5), tail: Tail::Continue, entries: vec![&last] };
+        let append = Append::new(TabletId(5), Tail::Continue, vec![&last]);
         opened.oplog.append_group(&[append], Fsync::Now).unwrap();
         let mut tokens = TokenTable::default();
         tokens.note(token, TokenRecord::Fenced { pos: Pos::new(Epoch(3), Seq(30)) });
@@ -110,7 +110,7 @@ fn a_copy_knows_how_earlier_writes_ended_after_a_restart_and_so_do_its_children(
         let opened = open(&config).unwrap();
         let seal = Payload::Seal(SealRecord { attempt: Attempt(1), children: Vec::new() });
         let seal = Arc::new(Logged::from(last.entry.end().follow(Epoch(3), Hlc(500), seal)));
-        let append = Append { tablet: TabletId(5), tail: Tail::Continue, entries: vec![&seal] };
+        let append = Append::new(TabletId(5), Tail::Continue, vec![&seal]);
         opened.oplog.append_group(&[append], Fsync::Now).unwrap();
         let base = seal.entry.end();
         let child = ReplicaRecord {

@@ -329,7 +329,7 @@ mod tests {
                 Arc::new(entry.into())
             })
             .collect();
-        let append = Append { tablet: TabletId(5), tail: Tail::Continue, entries: log.iter().collect() };
+        let append = Append::new(TabletId(5), Tail::Continue, log.iter().collect());
         oplog.append_group(&[append], Fsync::Now).unwrap();
         let handle = TabletHandle::new(spec(end, base));
         let goes_on = |epoch, seq| goes_on_from(&oplog, &handle, Pos::new(Epoch(epoch), Seq(seq))).unwrap();

@@ -52,7 +52,7 @@ async fn seal_at_rest(node: Arc<Node>, order: SealOrder) {
     let is_at_rest = journal.come_to_rest(&node, &handle, order.2.attempt).await;
     journal.merging().is_resting = false;
     if is_at_rest {
-        let _ = node.sequencer.control.send(Control::Seal(vec![order]));
+        node.sequencers.send_each(vec![order], Control::Seal);
     }
 }
 

@@ -332,7 +332,7 @@ impl Task {
         // be told that the group may have missed messages.
         let due = self.table.keep_ms.map(|keep_ms| self.followed.ms().saturating_add(keep_ms / 4));
         if let Some(due_ms) = due.filter(|due_ms| *due_ms <= node.clock.now_ms()) {
-            let _ = node.sequencer.control.send(Control::CloseWanted(tablet.id, Hlc::new(due_ms, 0)));
+            node.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, Hlc::new(due_ms, 0)));
         }
         let now = node.clock.tick();
         if self.core.next_deadline().is_some_and(|deadline| deadline <= now) {

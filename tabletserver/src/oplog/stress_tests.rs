@@ -93,7 +93,9 @@ impl Model {
             new.push(Arc::new(Logged::from(entry.clone())));
             log.push_back(entry);
         }
-        let append = Append { tablet, tail: Tail::Continue, entries: new.iter().collect() };
+        let records: Vec<_> = new[..new.len() / 2].iter().map(|logged| logged.record()).collect();
+        let append =
+            Append { tablet, tail: Tail::Continue, entries: new.iter().collect(), records: &records };
         oplog.append_group(&[append], Fsync::Later).unwrap();
     }
 

@@ -52,9 +52,14 @@ fn open(dir: &TempDir) -> Result<Oplog, OplogError> {
     Oplog::open(&dir.path().join("oplog"), &small)
 }
 
+/// Appends entries of which the first half is encoded already.
 fn append(oplog: &Oplog, tablet: TabletId, tail: Tail, entries: &[Entry]) -> Result<usize, OplogError> {
     let entries = logged(entries);
-    oplog.append_group(&[Append { tablet, tail, entries: entries.iter().collect() }], Fsync::Now)
+    let records: Vec<_> = entries[..entries.len() / 2].iter().map(|logged| logged.record()).collect();
+    oplog.append_group(
+        &[Append { tablet, tail, entries: entries.iter().collect(), records: &records }],
+        Fsync::Now,
+    )
 }
 
 /// A log of one group per entry, closed again, and its last file.
@@ -96,8 +101,8 @@ fn a_reopened_log_holds_what_was_appended() {
     );
     let (some, others) = (logged(&all), logged(&other));
     let group = [
-        Append { tablet: T, tail: Tail::Continue, entries: some.iter().collect() },
-        Append { tablet: TabletId(9), tail: Tail::Continue, entries: others.iter().collect() },
+        Append::new(T, Tail::Continue, some.iter().collect()),
+        Append::new(TabletId(9), Tail::Continue, others.iter().collect()),
     ];
     oplog.append_group(&group, Fsync::Now).unwrap();
     drop(oplog);
@@ -124,7 +129,7 @@ fn a_hole_is_refused_and_a_cut_must_be_asked_for() {
         assert!(matches!(refused, Err(OplogError::NotContiguous { .. })), "{tail:?} {from}: {refused:?}");
     }
     let with_a_hole = logged(&[all[5].clone(), all[7].clone()]);
-    let group = [Append { tablet: T, tail: Tail::Continue, entries: with_a_hole.iter().collect() }];
+    let group = [Append::new(T, Tail::Continue, with_a_hole.iter().collect())];
     assert!(matches!(oplog.append_group(&group, Fsync::Now), Err(OplogError::NotContiguous { .. })));
     assert_eq!(read_all(&oplog, T), all[..5]);
 
@@ -436,7 +441,7 @@ fn ten_thousand_tablets_reopen_fast() {
     let start = Payload::EpochStart { replica: ReplicaId(1), incarnation: Incarnation(1) };
     let entry = LogEnd::default().follow(Epoch(1), Hlc(1), start);
     let logged = Arc::new(Logged::from(entry.clone()));
-    let append = |tablet| Append { tablet: TabletId(tablet), tail: Tail::Continue, entries: vec![&logged] };
+    let append = |tablet| Append::new(TabletId(tablet), Tail::Continue, vec![&logged]);
     oplog.append_group(&(1..=10_000).map(append).collect::<Vec<_>>(), Fsync::Now).unwrap();
     drop(oplog);
     let started = std::time::Instant::now();
@@ -457,7 +462,7 @@ fn two_logs_cannot_share_a_directory() {
 fn worked_bytes_of_the_documentation() {
     let start = Payload::EpochStart { replica: ReplicaId(3), incarnation: Incarnation(7) };
     let entry = LogEnd::default().follow(Epoch(1), Hlc::new(1, 0), start);
-    let stored = record(&Logged::from(entry.clone())).value;
+    let stored = Logged::from(entry.clone()).record().value;
     let text = include_str!("../../../docs/formats.md");
     crate::documented::check(text, "oplog-record", &stored);
     assert_eq!(read_record(T, Seq(1), &stored).unwrap(), entry);

@@ -6,7 +6,8 @@
 
 use super::cut::{Job, Work, version_name};
 use super::handle::SequencerHandle;
-use super::messages::Control;
+use super::messages::{Control, Heir};
+use super::quota::Quota;
 use super::unapplied::{Unapplied, Window};
 use super::{Group, TabletEntries};
 use crate::error::Error;
@@ -28,7 +29,6 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
-use tokio::sync::oneshot;
 
 /// An order of a core about rows.
 pub enum Order {
@@ -41,7 +41,7 @@ pub enum Order {
     /// The copy is gone.
     Forget(TabletId),
     /// Tell when everything that was ordered before is done.
-    Tell(oneshot::Sender<()>),
+    Tell(Heir),
 }
 
 /// The apply thread.
@@ -68,6 +68,8 @@ pub struct Apply {
     pub tablets: IdMap<TabletId, (u64, Unapplied)>,
     /// Cuts whose log is not all here yet.
     pub waiting: Vec<Job>,
+    /// Bytes of held entries, as last summed up.
+    pub held: Quota,
     /// Bytes that came in since what is held was last summed up.
     pub unsummed: usize,
 }
@@ -194,7 +196,7 @@ impl Apply {
                     handle.set_applied(applied);
                 }
                 Order::Forget(tablet) => forgotten.push(tablet),
-                Order::Tell(done) => waiting.push(done),
+                Order::Tell(heir) => waiting.push(heir),
             }
         }
         self.settle(&windows)?;
@@ -204,10 +206,7 @@ impl Apply {
             // The tail of its log counts for nothing any more.
             self.waiting.retain(|job| job.handle.id != tablet);
         }
-        for done in waiting {
-            // A server that ends no longer waits.
-            let _ = done.send(());
-        }
+        waiting.into_iter().for_each(Heir::tell);
         Ok(settled)
     }
 
@@ -350,14 +349,16 @@ impl Apply {
 
     /// Lets held entries go from memory when there are too many; the log has them.
     fn spill(&mut self) {
-        if self.unsummed < limits::HELD_BYTES_MAX / 2 {
+        if self.unsummed < self.held.share() {
             return;
         }
         self.unsummed = 0;
-        let bytes: usize = self.tablets.values().map(|(_, unapplied)| unapplied.bytes()).sum();
-        if bytes > limits::HELD_BYTES_MAX / 2 {
+        self.held.used = self.tablets.values().map(|(_, unapplied)| unapplied.bytes()).sum();
+        if self.held.is_exceeded() {
             self.tablets.values_mut().for_each(|(_, unapplied)| unapplied.spill());
+            self.held.used = 0;
         }
+        self.held.publish();
     }
 
     /// Passes on the cuts of logs whose entries have all come by here.

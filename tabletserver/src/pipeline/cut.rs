@@ -13,8 +13,8 @@
 //! a full disk each step waits until there is space.
 
 use super::apply::{Order, remove_versions};
-use super::handle::Inlet;
 use super::messages::Control;
+use super::router::{Sequencers, index_of};
 use crate::clock::wall_ms;
 use crate::error::Error;
 use crate::ledger::{Ledger, LossSummary};
@@ -69,9 +69,9 @@ pub struct Cutter {
     /// What is to be done.
     pub work: Receiver<Work>,
     /// Where completions go.
-    pub control: Inlet<Control>,
-    /// Where the apply thread hears of them.
-    pub orders: Sender<Order>,
+    pub sequencers: Sequencers,
+    /// Where the apply thread of each sequencer hears of them.
+    pub orders: Vec<Sender<Order>>,
     /// Newest rows.
     pub cache: Arc<RowCache>,
     /// The stores.
@@ -124,9 +124,7 @@ impl Cutter {
                     Work::Enter { handle, keep, last } => self.enter(&handle, keep, last),
                 }
             }
-            if !located.is_empty() && self.control.send(Control::Located(located)).is_err() {
-                break;
-            }
+            self.sequencers.send_each(located, Control::Located);
             if !jobs.is_empty() && !self.cut(&jobs)? {
                 break;
             }
@@ -168,7 +166,7 @@ impl Cutter {
         }
     }
 
-    /// Cuts logs; false when the sequencer is gone.
+    /// Cuts logs; false when an apply thread is gone.
     fn cut(&self, jobs: &[Job]) -> Result<bool, Error> {
         let doomed: Vec<Doomed> = jobs.iter().map(Doomed::of).collect();
         let mut looked = Vec::new();
@@ -198,13 +196,15 @@ impl Cutter {
         let mut done = Vec::new();
         for ((job, tail), (_, applied)) in jobs.iter().zip(&doomed).zip(&looked) {
             job.handle.tail.cut_from(tail.keep.pos.seq.next());
-            let told = self.orders.send(Order::WasCut(Arc::clone(&job.handle), tail.keep, *applied));
+            let orders = &self.orders[index_of(tail.tablet, self.orders.len())];
+            let told = orders.send(Order::WasCut(Arc::clone(&job.handle), tail.keep, *applied));
             if told.is_err() {
                 return Ok(false);
             }
             done.push((tail.tablet, tail.keep, applied.pos.seq));
         }
-        Ok(self.control.send(Control::Truncated(done)).is_ok())
+        self.sequencers.send_each(done, Control::Truncated);
+        Ok(true)
     }
 }
 

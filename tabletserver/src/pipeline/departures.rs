@@ -6,7 +6,32 @@
 
 use super::limits::DEPARTURES_KEPT_MAX;
 use crate::peers::{Outgoing, Peers};
-use ebla_kernel::ids::{ReplicaId, ServerId, TabletId};
+use ebla_kernel::ids::{ReplicaId, Seq, ServerId, TabletId};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// The last entry of a tablet's log that has left for a copy.
+type Sent = (TabletId, ReplicaId, Seq);
+
+/// Entries that have left since the last round of a sequencer: at most one stream for each copy. The sequencer reads
+/// them in each round, and does not wake up for them.
+#[derive(Clone, Default)]
+pub struct SentNotes(Arc<Mutex<Vec<Sent>>>);
+
+impl SentNotes {
+    /// Notes which entries have left for copies.
+    pub fn add(&self, sent: Vec<Sent>) {
+        self.lock().extend(sent);
+    }
+
+    /// The notes since the last call.
+    pub(super) fn take(&self) -> Vec<Sent> {
+        std::mem::take(&mut *self.lock())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Sent>> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+}
 
 /// Messages that gather until [`Self::leave`].
 #[derive(Default)]
@@ -45,7 +70,7 @@ mod tests {
     use crate::elapsed::Elapsed;
     use crate::instruction_tests::{TABLET, handle};
     use crate::leases::Leases;
-    use ebla_kernel::ids::{Epoch, Pos, Seq};
+    use ebla_kernel::ids::{Epoch, Pos};
     use ebla_kernel::tablet::Stream;
     use ebla_proto::v1;
     use std::collections::BTreeSet;

@@ -11,6 +11,7 @@
 //!   all. The writes of separate clients therefore share one round, and one message to each follower.
 //! - A courier waits for no disk. If its round may need a higher bound of the clock, it runs none.
 
+use super::departures::SentNotes;
 use super::messages::{Control, Request, Requests, SubmitError};
 use crate::error::Error;
 use crate::limits;
@@ -90,6 +91,8 @@ pub struct SequencerHandle {
     pub requests: Inlet<Requests>,
     /// Completions and orders; bounded by the groups and tablets there are.
     pub control: Inlet<Control>,
+    /// What has left for other servers.
+    pub sent: SentNotes,
     places: Arc<AtomicUsize>,
     /// The sequencer between two rounds; none before its thread begins, and after it has ended.
     seat: Arc<Mutex<Option<Box<dyn Rounds>>>>,
@@ -101,15 +104,16 @@ impl SequencerHandle {
     pub fn new(requests: Sender<Requests>, control: Sender<Control>) -> Self {
         let requests = Inlet { channel: requests, thread: Arc::default() };
         let control = Inlet { channel: control, thread: Arc::clone(&requests.thread) };
-        Self { requests, control, places: Arc::default(), seat: Arc::default() }
+        Self { requests, control, sent: SentNotes::default(), places: Arc::default(), seat: Arc::default() }
+    }
+
+    /// Takes places for requests in the queue.
+    pub(super) fn admit(&self, requests: Vec<Request>) -> Result<Requests, SubmitError> {
+        Requests::new(requests, &self.places).ok_or(SubmitError::Full)
     }
 
     /// Hands requests over without waiting. The sequencer takes all of them before it hands a group to the log.
-    ///
-    /// # Errors
-    /// `Full` or `Stopped`; nothing was done.
-    pub fn submit(&self, requests: Vec<Request>) -> Result<(), SubmitError> {
-        let requests = Requests::new(requests, &self.places).ok_or(SubmitError::Full)?;
+    pub(super) fn submit(&self, requests: Requests) -> Result<(), SubmitError> {
         if self.places.load(Ordering::Relaxed) <= limits::COURIER_STEPS_MAX
             && let Ok(seat) = self.seat.try_lock()
             && seat.as_ref().is_some_and(|sequencer| sequencer.takes_after_sync(&requests))
@@ -185,6 +189,7 @@ impl SequencerHandle {
 #[cfg(test)]
 mod tests {
     use super::super::messages::{Ask, Reply};
+    use super::super::router::Sequencers;
     use super::*;
     use crate::instruction_tests::{TABLET, appoint, handle};
     use crate::request::Node;
@@ -209,7 +214,7 @@ mod tests {
     /// A server whose sequencer is free and has no thread. Its clock stands still, without a bound ahead.
     fn server(dir: &Path) -> Node {
         let (_opened, node, sequencer, _groups) = open_sequencing_server(&settings(dir));
-        *node.sequencer.seat.lock().unwrap() = Some(Box::new(sequencer));
+        *node.sequencers.of(TABLET).seat.lock().unwrap() = Some(Box::new(sequencer));
         node
     }
 
@@ -217,13 +222,13 @@ mod tests {
     fn are_answered(node: &Node, count: usize) -> bool {
         let (mut all, (reply, mut answer)) = (requests(count), oneshot::channel());
         all[0].reply = Reply::Once(reply);
-        node.sequencer.submit(all).unwrap();
+        node.sequencers.submit(all).unwrap();
         answer.try_recv().is_ok()
     }
 
     /// Does what the sequencer's thread does when it wakes up.
     fn wake(node: &Node) {
-        assert!(node.sequencer.seat.lock().unwrap().as_mut().unwrap().round());
+        assert!(node.sequencers.of(TABLET).seat.lock().unwrap().as_mut().unwrap().round());
     }
 
     #[test]
@@ -242,15 +247,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node = server(dir.path());
         node.clock.extend_bound().unwrap();
-        let round = node.sequencer.seat.lock().unwrap();
+        let round = node.sequencers.of(TABLET).seat.lock().unwrap();
         assert!(!are_answered(&node, 1));
         drop(round);
         assert!(!are_answered(&node, 1), "the first request still waits");
         wake(&node);
 
-        node.sequencer.control.send(Control::MoreToSend).unwrap();
-        assert!(node.sequencer.tell(1, Control::MoreToSend) && !are_answered(&node, 1));
-        assert_eq!(node.sequencer.control.channel.len(), 2);
+        node.sequencers.of(TABLET).control.send(Control::MoreToSend).unwrap();
+        assert!(node.sequencers.of(TABLET).tell(1, Control::MoreToSend) && !are_answered(&node, 1));
+        assert_eq!(node.sequencers.of(TABLET).control.channel.len(), 2);
         wake(&node);
         assert!(are_answered(&node, 1));
     }
@@ -259,11 +264,11 @@ mod tests {
     fn single_writes_wait_for_the_end_of_a_sync_and_wake_nobody() {
         let dir = tempfile::tempdir().unwrap();
         let (_opened, node, sequencer, groups) = open_sequencing_server(&settings(dir.path()));
-        *node.sequencer.seat.lock().unwrap() = Some(Box::new(sequencer));
-        appoint(&node.sequencer, &handle());
+        *node.sequencers.of(TABLET).seat.lock().unwrap() = Some(Box::new(sequencer));
+        appoint(&node.sequencers, &handle());
         wake(&node);
         node.clock.extend_bound().unwrap();
-        let syncing = groups.try_recv().expect("the epoch begins with an entry");
+        let syncing = groups.try_recv().expect("the epoch begins with an entry").take();
 
         for _ in 0..3 {
             let action = Action::Delete { key: "k".into(), cause: Cause::Deleted };
@@ -272,11 +277,11 @@ mod tests {
             let reply = Reply::Once(oneshot::channel().0);
             node.submit(vec![Request { tablet: TABLET, ask, deadline: node.deadline(0), reply }]).unwrap();
         }
-        assert_eq!(node.sequencer.requests.channel.len(), 3);
-        let rest = node.sequencer.seat.lock().unwrap().as_mut().unwrap().begin_rest();
+        assert_eq!(node.sequencers.of(TABLET).requests.channel.len(), 3);
+        let rest = node.sequencers.of(TABLET).seat.lock().unwrap().as_mut().unwrap().begin_rest();
         assert!(rest > Duration::ZERO, "its thread sleeps on");
-        assert!(node.sequencer.tell(1, Control::Persisted(syncing.kind(), syncing.ends())));
-        assert!(node.sequencer.requests.is_empty(), "the log's round has taken them");
+        assert!(node.sequencers.of(TABLET).tell(1, Control::Persisted(syncing.kind(), syncing.ends())));
+        assert!(node.sequencers.of(TABLET).requests.is_empty(), "the log's round has taken them");
     }
 
     /// A sequencer that panics at every input of a courier.
@@ -329,7 +334,7 @@ mod tests {
     #[test]
     fn requests_wait_together_and_are_bounded_one_by_one() {
         let (requests_to, waiting) = channel::unbounded();
-        let sequencer = SequencerHandle::new(requests_to, channel::unbounded().0);
+        let sequencer = Sequencers::new(vec![SequencerHandle::new(requests_to, channel::unbounded().0)]);
         assert_eq!(sequencer.submit(requests(limits::REQUESTS_WAITING_MAX - 1)), Ok(()));
         assert_eq!(sequencer.submit(requests(2)), Err(SubmitError::Full));
         assert_eq!(sequencer.submit(requests(1)), Ok(()));

@@ -1,6 +1,8 @@
 //! The group that gathers for one log thread while it is busy, and the places of each tablet's entries in it.
 //! There are two lanes, one for tablets on disk and one for those in memory, so that a write in memory never
 //! waits for a sync; a tablet stays in its lane, so its entries stay in order.
+//!
+//! The log may be syncing for another sequencer when it is offered a group. The group then grows until the log takes it.
 
 use super::limits::GROUP_TABLETS_MAX;
 use super::{Group, Item, TabletEntries};
@@ -9,7 +11,7 @@ use crate::tablets::TabletHandle;
 use crossbeam::channel::Sender;
 use ebla_kernel::ids::{Seq, TabletId};
 use ebla_kernel::meta::TableKind;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// The ways to both log threads.
@@ -28,33 +30,62 @@ impl Lanes {
     }
 }
 
+/// A group that waits for the log.
+#[derive(Clone)]
+pub struct Offer(Arc<Mutex<Option<Group>>>);
+
+impl Offer {
+    pub(crate) fn new(group: Group) -> Self {
+        Self(Arc::new(Mutex::new(Some(group))))
+    }
+
+    /// Takes the group with all that was added to it.
+    pub(super) fn take(self) -> Group {
+        self.lock().take().expect("the log gets each offer once")
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Group>> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+}
+
 /// The way to one log thread.
 pub(super) struct Lane {
     group: Group,
     /// Where a tablet's entries stand in `group`.
     parts: IdMap<TabletId, usize>,
-    log: Sender<Group>,
-    /// The log has a group, and has not told how that ended.
-    is_busy: bool,
+    log: Sender<Offer>,
+    /// The last group for the log, until the log tells how it ended.
+    offer: Option<Offer>,
+    /// Where a tablet's entries stand in that group.
+    offered_parts: IdMap<TabletId, usize>,
+    /// Bytes up to which that group grows.
+    bytes_max: usize,
 }
 
 impl Lane {
-    pub(super) fn new(log: Sender<Group>) -> Self {
-        Self { group: Group::default(), parts: IdMap::default(), log, is_busy: false }
+    pub(super) fn new(log: Sender<Offer>, bytes_max: usize) -> Self {
+        let (parts, offered_parts) = (IdMap::default(), IdMap::default());
+        Self { group: Group::default(), parts, log, offer: None, offered_parts, bytes_max }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.group.parts.is_empty()
     }
 
-    /// Whether the log has a group. It will tell the sequencer how that ended.
+    /// Whether the log was offered a group. It will tell the sequencer how that ended.
     pub(super) fn is_busy(&self) -> bool {
-        self.is_busy
+        self.offer.is_some()
+    }
+
+    /// Whether the log has taken that group, so that further entries wait for the end of its sync.
+    pub(super) fn is_syncing(&self) -> bool {
+        self.offer.as_ref().is_some_and(|offer| offer.lock().is_none())
     }
 
     /// Whether the log has a group, or is about to get one. It will tell the sequencer how that ended.
     pub(super) fn has_work(&self) -> bool {
-        self.is_busy || !self.is_empty()
+        self.is_busy() || !self.is_empty()
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -63,37 +94,63 @@ impl Lane {
 
     /// Adds an entry.
     pub(super) fn push(&mut self, handle: &Arc<TabletHandle>, item: Item) {
-        self.group.bytes += item.bytes();
+        let bytes = item.bytes();
+        self.group.bytes += bytes;
         let at = *self.parts.entry(handle.id).or_insert_with(|| {
-            self.group.parts.push(TabletEntries { handle: Arc::clone(handle), items: Vec::new() });
+            self.group.parts.push(TabletEntries::new(Arc::clone(handle), Vec::new()));
             self.group.parts.len() - 1
         });
-        self.group.parts[at].items.push(item);
+        self.group.parts[at].push(item, bytes);
     }
 
     /// Keeps permits until the group that gathers is durable.
-    pub(super) fn hold(&mut self, permits: OwnedSemaphorePermit) {
+    pub(super) fn hold(&mut self, permits: Arc<OwnedSemaphorePermit>) {
         self.group.permits.push(permits);
     }
 
-    /// Hands the group on if the log is free; whether it was.
+    /// Offers the group to the log, or adds it to the offer that still waits. True for a new offer.
     pub(super) fn hand_on(&mut self) -> bool {
-        if self.is_busy || self.is_empty() {
+        if self.is_empty() {
             return false;
         }
-        self.is_busy = true;
-        let group = self.take_first();
+        if self.is_busy() {
+            self.add_to_offer();
+            return false;
+        }
+        let offer = Offer::new(self.take_first());
+        self.offer = Some(offer.clone());
         // Without that thread the server ends.
-        let _ = self.log.send(group);
+        let _ = self.log.send(offer);
         true
+    }
+
+    fn add_to_offer(&mut self) {
+        let Some(mut offer) = self.offer.as_ref().map(Offer::lock) else { return };
+        let fits = |offered: &&mut Group| {
+            offered.bytes + self.group.bytes <= self.bytes_max
+                && offered.parts.len() + self.group.parts.len() <= GROUP_TABLETS_MAX
+        };
+        let Some(offered) = offer.as_mut().filter(fits) else { return };
+        offered.bytes += std::mem::take(&mut self.group.bytes);
+        offered.permits.append(&mut self.group.permits);
+        self.parts.clear();
+        for part in self.group.parts.drain(..) {
+            let at = *self.offered_parts.entry(part.handle.id).or_insert(offered.parts.len());
+            match offered.parts.get_mut(at) {
+                Some(earlier) => earlier.extend(part),
+                None => offered.parts.push(part),
+            }
+        }
     }
 
     /// Takes out the entries of the tablets that came first, as many as one group may have.
     fn take_first(&mut self) -> Group {
+        std::mem::swap(&mut self.parts, &mut self.offered_parts);
+        self.parts.clear();
         if self.group.parts.len() <= GROUP_TABLETS_MAX {
-            self.parts.clear();
             return std::mem::take(&mut self.group);
         }
+        self.offered_parts.retain(|_, at| *at < GROUP_TABLETS_MAX);
         let parts: Vec<TabletEntries> = self.group.parts.drain(..GROUP_TABLETS_MAX).collect();
         let bytes: usize = parts.iter().flat_map(|part| &part.items).map(Item::bytes).sum();
         self.group.bytes -= bytes;
@@ -104,7 +161,7 @@ impl Lane {
 
     /// The log has told how its group ended.
     pub(super) fn set_free(&mut self) {
-        self.is_busy = false;
+        self.offer = None;
     }
 
     /// Entries that were sequenced after ones that could not be written are never written.
@@ -125,6 +182,7 @@ impl Lane {
 
 #[cfg(test)]
 mod tests {
+    use super::super::limits::ENCODED_EARLY_BYTES_MAX;
     use super::*;
     use crate::instruction_tests::{TABLET, handle};
     use crate::tablets::HandleSpec;
@@ -136,6 +194,10 @@ mod tests {
     use ebla_kernel::op::{AckLevel, Body, Change};
     use ebla_kernel::tablet::ApplyWhen;
     use tokio::sync::Semaphore;
+
+    fn tablet(id: u64) -> Arc<TabletHandle> {
+        Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(id), TableId(1), ReplicaId(1))))
+    }
 
     /// An entry that writes a key of so many bytes.
     fn item(bytes: usize) -> Item {
@@ -149,35 +211,61 @@ mod tests {
     #[test]
     fn a_group_grows_until_the_log_has_ended_the_one_before() {
         let (log, groups) = channel::bounded(1);
-        let mut lane = Lane::new(log);
+        let mut lane = Lane::new(log, usize::MAX);
         let mut push = || {
             lane.push(&handle(), item(1));
             lane.hand_on()
         };
-        assert!(push() && groups.recv().unwrap().bytes == 1);
+        assert!(push() && groups.recv().unwrap().take().bytes == 1);
         assert!(!push() && !push());
         lane.set_free();
-        assert!(lane.hand_on() && groups.recv().unwrap().bytes == 2);
+        assert!(lane.hand_on() && groups.recv().unwrap().take().bytes == 2);
+    }
+
+    #[test]
+    fn an_offer_grows_within_its_limit_until_the_log_takes_it() {
+        let (log, groups) = channel::bounded(1);
+        let mut lane = Lane::new(log, 4);
+        for (id, bytes) in [(1, 1), (2, 1), (1, 2), (2, 1)] {
+            lane.push(&tablet(id), item(bytes));
+            lane.hand_on();
+        }
+        assert!(lane.is_busy() && !lane.is_syncing());
+        let group = groups.recv().unwrap().take();
+        let sizes = |part: &TabletEntries| part.items.iter().map(Item::bytes).collect::<Vec<_>>();
+        assert_eq!(group.parts.iter().map(sizes).collect::<Vec<_>>(), [vec![1, 2], vec![1]]);
+        assert_eq!((group.bytes, lane.bytes(), lane.is_syncing()), (4, 1, true));
+    }
+
+    #[test]
+    fn records_are_those_of_the_entries_before_the_first_large_one() {
+        let (log, groups) = channel::bounded(1);
+        let mut lane = Lane::new(log, usize::MAX);
+        for round in [&[1, 2][..], &[3, ENCODED_EARLY_BYTES_MAX + 1, 4], &[5]] {
+            round.iter().for_each(|bytes| lane.push(&handle(), item(*bytes)));
+            lane.hand_on();
+        }
+        let part = groups.recv().unwrap().take().parts.remove(0);
+        let records: Vec<_> = part.items[..3].iter().map(|item| item.logged.record()).collect();
+        assert_eq!((part.items.len(), part.records), (6, records));
     }
 
     #[test]
     fn entries_of_very_many_tablets_become_several_groups() {
         let (log, groups) = channel::bounded(1);
-        let mut lane = Lane::new(log);
-        let handle =
-            |id| Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(id), TableId(1), ReplicaId(1))));
+        let mut lane = Lane::new(log, usize::MAX);
         let last = GROUP_TABLETS_MAX as u64;
-        (0..=last).for_each(|id| lane.push(&handle(id), item(2)));
+        (0..=last).for_each(|id| lane.push(&tablet(id), item(2)));
         assert!(lane.hand_on());
-        let first = groups.recv().unwrap();
+        let first = groups.recv().unwrap().take();
         assert_eq!(
             (first.parts.len(), first.bytes, lane.bytes()),
             (GROUP_TABLETS_MAX, 2 * GROUP_TABLETS_MAX, 2)
         );
-        [0, last].into_iter().for_each(|id| lane.push(&handle(id), item(2)));
+        [0, last].into_iter().for_each(|id| lane.push(&tablet(id), item(2)));
         lane.set_free();
         assert!(lane.hand_on() && lane.is_empty());
-        let second = groups.recv().unwrap();
+        let second = groups.recv().unwrap().take();
         let entries: Vec<_> = second.parts.iter().map(|part| (part.handle.id.0, part.items.len())).collect();
         assert_eq!(entries, [(last, 2), (0, 1)]);
     }
@@ -185,9 +273,9 @@ mod tests {
     #[test]
     fn entries_that_are_never_written_give_their_room_back() {
         let permits = Arc::new(Semaphore::new(5));
-        let mut lane = Lane::new(channel::unbounded().0);
+        let mut lane = Lane::new(channel::unbounded().0, usize::MAX);
         lane.push(&handle(), item(5));
-        lane.hold(Arc::clone(&permits).try_acquire_many_owned(5).unwrap());
+        lane.hold(Arc::new(Arc::clone(&permits).try_acquire_many_owned(5).unwrap()));
         assert_eq!((lane.bytes(), permits.available_permits()), (5, 0));
         lane.drop_after(&[(TABLET, Seq(1))]);
         assert_eq!((lane.bytes(), permits.available_permits()), (0, 5));

@@ -5,18 +5,9 @@
 //! always are some.
 
 use super::apply::Order;
+use super::messages::Heir;
 use crossbeam::channel::Sender;
 use ebla_kernel::ids::{Seq, TabletId};
-use ebla_kernel::tablet::Tablet;
-use tokio::sync::oneshot;
-
-/// Who waits for the end of a copy.
-pub(super) enum Heir {
-    /// Its log and rows are to be cleared.
-    Removal(oneshot::Sender<()>),
-    /// Others take the tablet's place, and their cores continue from this one.
-    Successors(Box<Tablet>, oneshot::Sender<Option<Box<Tablet>>>),
-}
 
 /// Copies of which entries are under way.
 pub(super) struct LeavingCopies {
@@ -64,13 +55,13 @@ impl LeavingCopies {
         }
     }
 
-    /// Orders that were given before may still put rows into the store. The apply thread tells of a removal
+    /// Orders that were given before may still put rows into the store. The apply thread tells the heir
     /// when it has done them.
     fn end(&self, id: TabletId, heir: Heir) {
         let _ = self.orders.send(Order::Forget(id));
         match heir {
-            Heir::Removal(done) => drop(self.orders.send(Order::Tell(done))),
-            Heir::Successors(core, to) => drop(to.send(Some(core))),
+            Heir::Successors { is_applied: true, .. } => heir.tell(),
+            Heir::Successors { .. } | Heir::Removal(_) => drop(self.orders.send(Order::Tell(heir))),
         }
     }
 }
@@ -78,7 +69,9 @@ impl LeavingCopies {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::instruction_tests::empty_copy;
     use crossbeam::channel::{self, Receiver};
+    use tokio::sync::oneshot;
 
     const GONE: TabletId = TabletId(1);
     const BUSY: TabletId = TabletId(2);
@@ -112,6 +105,16 @@ mod tests {
         assert_eq!(ended(&ordered), 0);
         leaving.passed(&[(BUSY, Seq(10)), (GONE, Seq(5))]);
         assert_eq!(ended(&ordered), 2);
+    }
+
+    #[test]
+    fn successors_wait_for_the_apply_thread_only_if_it_still_has_rows_of_their_parent() {
+        for is_applied in [true, false] {
+            let ((mut leaving, ordered), (to, mut core)) = (start(), oneshot::channel());
+            leaving.add(GONE, None, Heir::Successors { core: Box::new(empty_copy()), to, is_applied });
+            assert_eq!(core.try_recv().is_ok(), is_applied);
+            assert_eq!(ordered.try_iter().any(|order| matches!(order, Order::Tell(_))), !is_applied);
+        }
     }
 
     #[test]

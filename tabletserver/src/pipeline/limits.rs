@@ -19,6 +19,9 @@ pub const SEQUENCER_IDLE_MS: u64 = 5_000;
 /// of all tablets would take time in the square of their number.
 pub const GROUP_TABLETS_MAX: usize = 512;
 
+/// Bytes of keys and values up to which the sequencer encodes an entry itself. Larger ones would delay its round.
+pub const ENCODED_EARLY_BYTES_MAX: usize = 512;
+
 /// How long orders for the rows of followers wait for others, in milliseconds, and then for the end of a sync. Readers
 /// of these copies see the rows so much later.
 pub const ORDERS_HELD_MS: u64 = 3;

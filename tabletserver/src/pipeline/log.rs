@@ -1,9 +1,12 @@
-//! The log thread: a group in, one append with one fsync, the group out to be applied.
+//! The log thread: the waiting groups in, one append with one fsync, the groups out to be applied.
 //!
 //! The log wakes the apply thread only for a group with rows that are applied at once, and for a large one.
 
 use super::handle::SequencerHandle;
+use super::lane::Offer;
+use super::limits::GROUP_TABLETS_MAX;
 use super::messages::Control;
+use super::router::index_of;
 use super::{Group, TabletEntries};
 use crate::disk::{DiskGauge, SyncWatch};
 use crate::limits;
@@ -21,7 +24,18 @@ use tracing::error;
 /// The log thread.
 pub struct Log {
     /// Where groups come from.
-    pub groups: Receiver<Group>,
+    pub groups: Receiver<Offer>,
+    /// Where the groups of each sequencer go next.
+    pub outlets: Vec<LogOutlet>,
+    /// The log of all tablets.
+    pub oplog: Arc<Oplog>,
+    /// The disk that groups go to; none for groups of tablets in memory.
+    pub disk: Option<LogDisk>,
+}
+
+/// The ways to a sequencer and its apply thread.
+#[derive(Clone)]
+pub struct LogOutlet {
     /// Where durable groups go.
     pub durable: Sender<Group>,
     /// Wakes the apply thread, which then takes all of them. It holds one ring: the log waits until the apply
@@ -29,10 +43,6 @@ pub struct Log {
     pub bell: Sender<()>,
     /// Where completions go.
     pub sequencer: SequencerHandle,
-    /// The log of all tablets.
-    pub oplog: Arc<Oplog>,
-    /// The disk that groups go to; none for groups of tablets in memory.
-    pub disk: Option<LogDisk>,
 }
 
 /// Who looks after the disk of the log.
@@ -46,7 +56,7 @@ pub struct LogDisk {
 }
 
 impl Log {
-    /// Runs until the sequencer is gone.
+    /// Runs until the sequencers are gone.
     ///
     /// An append that fails costs the epochs of its tablets: their cores step down and what
     /// was in flight ends unknown.
@@ -55,56 +65,88 @@ impl Log {
     /// A failed fsync is final: nothing unsynced may be acknowledged, the server must end.
     pub fn run(self) -> Result<(), OplogError> {
         let mut uncertain = HashSet::new();
-        while let Some(mut group) = self.next_group() {
-            let parts: Vec<_> = group.parts.iter().map(|part| append(part, &uncertain)).collect();
-            let appended = match &self.disk {
-                Some(LogDisk { gauge, syncs, slow }) => {
-                    gauge.add_unflushed(group.bytes as u64);
-                    gauge.read_in_time(group.bytes as u64);
-                    let began = Instant::now();
-                    let appended = syncs.watch(|| self.append(&group, &parts));
-                    slow.syncs.note(began.elapsed());
-                    appended
-                }
-                None => self.append(&group, &parts),
-            };
-            match appended {
+        while let Some(groups) = self.next_groups() {
+            let tablets = || groups.iter().flat_map(|group| &group.parts).map(|part| part.handle.id);
+            let goes_on = match self.write(&groups, &uncertain) {
                 Ok(()) => {
-                    group.permits.clear();
                     if !uncertain.is_empty() {
-                        uncertain.retain(|id| group.parts.iter().all(|part| part.handle.id != *id));
+                        uncertain.retain(|id| tablets().all(|written| written != *id));
                     }
-                    if !self.pass_on(group) {
-                        break;
-                    }
+                    // The rounds of several sequencers run in parallel, not one after the other on this thread.
+                    let may_run_round = groups.len() == 1;
+                    groups.into_iter().all(|group| self.outlet(&group).pass_on(group, may_run_round))
                 }
                 Err(error @ OplogError::SyncFailed { .. }) => return Err(error),
                 Err(error) => {
                     error!(%error, "an append failed; the tablets of the group give up leadership");
-                    uncertain.extend(group.parts.iter().map(|part| part.handle.id));
-                    let failed = Control::AppendFailed(group.kind(), group.starts());
-                    if self.sequencer.control.send(failed).is_err() {
-                        break;
-                    }
+                    uncertain.extend(tablets());
+                    groups.iter().all(|group| {
+                        let failed = Control::AppendFailed(group.kind(), group.starts());
+                        self.outlet(group).sequencer.control.send(failed).is_ok()
+                    })
                 }
+            };
+            if !goes_on {
+                break;
             }
         }
         Ok(())
     }
 
-    /// Waits for the next group; none when the sequencer is gone.
-    fn next_group(&self) -> Option<Group> {
+    /// Waits for a group, and adds those of other sequencers until they reach the limits of one. None when the
+    /// sequencers are gone.
+    fn next_groups(&self) -> Option<Vec<Group>> {
         // A plain `recv` would spin and yield first, and take the processor from the threads that make that group.
-        let mut groups = Select::new();
-        groups.recv(&self.groups);
-        groups.select().recv(&self.groups).ok()
+        let mut select = Select::new();
+        select.recv(&self.groups);
+        let first = select.select().recv(&self.groups).ok()?.take();
+        let (mut bytes, mut tablets, mut groups) = (first.bytes, first.parts.len(), vec![first]);
+        while bytes < limits::GROUP_BYTES_MAX
+            && tablets < GROUP_TABLETS_MAX
+            && groups.len() < self.outlets.len()
+            && let Ok(group) = self.groups.try_recv().map(Offer::take)
+        {
+            (bytes, tablets) = (bytes + group.bytes, tablets + group.parts.len());
+            groups.push(group);
+        }
+        Some(groups)
     }
 
+    fn outlet(&self, group: &Group) -> &LogOutlet {
+        &self.outlets[index_of(group.parts[0].handle.id, self.outlets.len())]
+    }
+
+    fn write(&self, groups: &[Group], uncertain: &HashSet<TabletId>) -> Result<(), OplogError> {
+        let parts = groups.iter().flat_map(|group| &group.parts);
+        let parts: Vec<_> = parts.map(|part| append(part, uncertain)).collect();
+        let Some(LogDisk { gauge, syncs, slow }) = &self.disk else { return self.append(groups, &parts) };
+        let bytes = groups.iter().map(|group| group.bytes as u64).sum();
+        gauge.add_unflushed(bytes);
+        gauge.read_in_time(bytes);
+        let began = Instant::now();
+        let appended = syncs.watch(|| self.append(groups, &parts));
+        slow.syncs.note(began.elapsed());
+        appended
+    }
+
+    fn append(&self, groups: &[Group], parts: &[Append<'_>]) -> Result<(), OplogError> {
+        failpoint!("log.append");
+        failpoint!("split.seal", if groups.iter().any(has_seal));
+        self.oplog.append_group(parts, Fsync::Now)?;
+        failpoint!("split.sealed", if groups.iter().any(has_seal));
+        failpoint!("log.appended");
+        Ok(())
+    }
+}
+
+impl LogOutlet {
     /// Tells the sequencer of a durable group, and passes it to the apply thread. False when the other
     /// threads are gone.
-    fn pass_on(&self, group: Group) -> bool {
+    fn pass_on(&self, mut group: Group, may_run_round: bool) -> bool {
+        group.permits.clear();
         let (kind, ends) = (group.kind(), group.ends());
-        let tell = |word: fn(_, _) -> Control| self.sequencer.tell(ends.len(), word(kind, ends));
+        let steps = if may_run_round { ends.len() } else { usize::MAX };
+        let tell = |word: fn(_, _) -> Control| self.sequencer.tell(steps, word(kind, ends));
         if !group.waits_for_orders() {
             // m38: said before the rows of the group can be applied.
             return tell(Control::Persisted) && self.wake_apply(group);
@@ -130,15 +172,6 @@ impl Log {
         };
         is_handed && self.bell.send(()).is_ok()
     }
-
-    fn append(&self, group: &Group, parts: &[Append<'_>]) -> Result<(), OplogError> {
-        failpoint!("log.append");
-        failpoint!("split.seal", if has_seal(group));
-        self.oplog.append_group(parts, Fsync::Now)?;
-        failpoint!("split.sealed", if has_seal(group));
-        failpoint!("log.appended");
-        Ok(())
-    }
 }
 
 fn has_seal(group: &Group) -> bool {
@@ -151,5 +184,6 @@ fn append<'a>(part: &'a TabletEntries, uncertain: &HashSet<TabletId>) -> Append<
     let starts_epoch = matches!(part.items[0].logged.entry.payload, Payload::EpochStart { .. });
     let cuts = starts_epoch || uncertain.contains(&part.handle.id);
     let tail = if cuts { Tail::Cut } else { Tail::Continue };
-    Append { tablet: part.handle.id, tail, entries: part.items.iter().map(|item| &item.logged).collect() }
+    let entries = part.items.iter().map(|item| &item.logged).collect();
+    Append { tablet: part.handle.id, tail, entries, records: &part.records }
 }

@@ -100,8 +100,8 @@ pub struct Fenced {
 pub struct PeerMessages {
     /// Tablet, the copy that is meant, and what is said.
     pub messages: Vec<(TabletId, ReplicaId, PeerInput)>,
-    /// Given back when their entries are durable.
-    pub permits: OwnedSemaphorePermit,
+    /// Given back when the entries of the whole frame are durable.
+    pub permits: Arc<OwnedSemaphorePermit>,
 }
 
 /// An order of the server to its sequencer.
@@ -179,6 +179,32 @@ pub enum Control {
     Finish(oneshot::Sender<()>),
     /// End the thread.
     Stop,
+}
+
+/// Who waits for the end of a copy.
+pub enum Heir {
+    /// Its log and rows are to be cleared.
+    Removal(oneshot::Sender<()>),
+    /// Others take the tablet's place, and their cores continue from this one.
+    Successors {
+        /// The core.
+        core: Box<Tablet>,
+        /// Who gets it.
+        to: oneshot::Sender<Option<Box<Tablet>>>,
+        /// Whether all its rows are in the store. Otherwise the apply threads of the successors could overtake them.
+        /// Only a copy that replays its log after a restart can lack some.
+        is_applied: bool,
+    },
+}
+
+impl Heir {
+    /// Tells that the copy has ended. A server that ends no longer waits.
+    pub(super) fn tell(self) {
+        match self {
+            Self::Removal(done) => drop(done.send(())),
+            Self::Successors { core, to, .. } => drop(to.send(Some(core))),
+        }
+    }
 }
 
 /// A leader as metadata names it: an appointment before it has its timestamp, and news of

@@ -15,6 +15,9 @@
 //! the order, for a short input the thread that brings it. A group waits in the sequencer and grows while the log is busy, so the time of an fsync
 //! sets the size of groups.
 //!
+//! A large machine runs several sequencers. Each has a part of the tablets and its own apply thread. They share the log
+//! thread, which writes the waiting groups of all of them with one fsync (`docs/decisions/0092-several-sequencers.md`).
+//!
 //! Rows of level `leader` are applied with their group. The apply stage holds entries that may still be
 //! reverted or cut, which are writes that wait for copies and all entries on a follower. It applies
 //! them when the core orders it. A group of nothing but such entries wakes no thread when it is durable,
@@ -23,9 +26,12 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `messages.rs` | requests and orders to the sequencer, and its answers |
-//! | `handle.rs` | the way to the sequencer, and which thread runs its rounds |
+//! | `wiring.rs` | makes the stages and the channels between them |
+//! | `router.rs` | which sequencer has a tablet |
+//! | `handle.rs` | the way to one sequencer, and which thread runs its rounds |
 //! | `sequencer.rs` | owns the cores and feeds them, round by round |
 //! | `deadlines.rs` | when the cores want to be called again |
+//! | `quota.rs` | limits that the sequencers or their apply threads share |
 //! | `slot.rs` | one copy as the sequencer holds it, and what readers are told of it |
 //! | `effects.rs` | carries out the effects of the cores, all in one place |
 //! | `answers.rs` | answers on their way to clients |
@@ -53,25 +59,34 @@ mod limits;
 mod log;
 mod messages;
 mod orders;
+mod quota;
+mod router;
 mod sequencer;
 mod slot;
 #[cfg(test)]
 mod tests;
 mod unapplied;
+mod wiring;
 
-pub use apply::Apply;
-pub use cut::{CutStores, Cutter, finish as finish_cuts};
-#[cfg(test)]
-pub use handle::Rounds;
-pub use handle::SequencerHandle;
-pub use log::{Log, LogDisk};
+pub use cut::{CutStores, finish as finish_cuts};
+pub use log::LogDisk;
 pub use messages::{
     Answered, Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests, Staging,
     SubmitError,
 };
-pub use sequencer::{Sequencer, SequencerParts};
+pub use router::Sequencers;
+pub use wiring::{Stages, Surroundings, Wiring};
+#[cfg(test)]
+pub use {
+    apply::Apply,
+    handle::{Rounds, SequencerHandle},
+    lane::Offer,
+    log::{Log, LogOutlet},
+    quota::Quota,
+    sequencer::{Sequencer, SequencerParts},
+};
 
-use crate::oplog::Logged;
+use crate::oplog::{Logged, Record};
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::{Seq, TabletId};
 use ebla_kernel::meta::TableKind;
@@ -102,9 +117,38 @@ pub struct TabletEntries {
     pub handle: Arc<TabletHandle>,
     /// At least one, consecutive.
     pub items: Vec<Item>,
+    /// The log records of the first of them. The log thread encodes the others.
+    records: Vec<Record>,
 }
 
 impl TabletEntries {
+    /// Entries that are not encoded yet.
+    #[must_use]
+    pub fn new(handle: Arc<TabletHandle>, items: Vec<Item>) -> Self {
+        Self { handle, items, records: Vec::new() }
+    }
+
+    /// Adds an entry. It encodes a small one now: the one log thread would spend more on cache misses than on that.
+    fn push(&mut self, item: Item, bytes: usize) {
+        let is_logged = self.handle.kind == TableKind::Durable;
+        if is_logged && bytes <= limits::ENCODED_EARLY_BYTES_MAX && self.is_encoded() {
+            self.records.push(item.logged.record());
+        }
+        self.items.push(item);
+    }
+
+    /// Adds the entries that follow.
+    fn extend(&mut self, later: Self) {
+        if self.is_encoded() {
+            self.records.extend(later.records);
+        }
+        self.items.extend(later.items);
+    }
+
+    fn is_encoded(&self) -> bool {
+        self.records.len() == self.items.len()
+    }
+
     /// Index of the last entry.
     #[must_use]
     pub fn last(&self) -> Seq {
@@ -118,7 +162,7 @@ impl TabletEntries {
     }
 }
 
-/// The appends that become durable with one fsync.
+/// The appends of one sequencer that become durable with one fsync.
 #[derive(Default)]
 pub struct Group {
     /// One part per tablet.
@@ -126,7 +170,7 @@ pub struct Group {
     /// Bytes of keys and values.
     pub bytes: usize,
     /// Held for entries from other servers until they are durable.
-    pub permits: Vec<OwnedSemaphorePermit>,
+    pub permits: Vec<Arc<OwnedSemaphorePermit>>,
 }
 
 impl Group {

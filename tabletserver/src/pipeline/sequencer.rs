@@ -6,20 +6,20 @@
 //! round of the sequencer's own thread takes all waiting inputs and looks at the time. That of a courier takes the
 //! input that the courier brings.
 
-use super::Group;
 use super::answers::Answers;
 use super::apply::Order;
 use super::cut::Work;
 use super::deadlines::Deadlines;
-use super::departures::Departures;
+use super::departures::{Departures, SentNotes};
 use super::early_probes::EarlyProbes;
 use super::handle::Rounds;
-use super::lane::{Lane, Lanes};
-use super::leaving::{Heir, LeavingCopies};
+use super::lane::{Lane, Lanes, Offer};
+use super::leaving::LeavingCopies;
 use super::messages::{
-    Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests, Staging,
+    Appointed, Ask, Control, Fenced, Heir, Outward, PeerMessages, Reply, Request, Requests, Staging,
 };
 use super::orders::Orders;
+use super::quota::Quota;
 use super::slot::{SharedLeases, Slot};
 use crate::clock::Clock;
 use crate::id_map::{IdMap, IdSet};
@@ -30,7 +30,7 @@ use crate::tablets::TabletHandle;
 use crossbeam::channel::{Receiver, Sender};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, ReplicaId, RequestId, Seq, TabletId, Tick};
-use ebla_kernel::limits::{SEAL_CONTACT_MS, TOKEN_WINDOW_MS, TOKENS_PER_SERVER_MAX};
+use ebla_kernel::limits::{SEAL_CONTACT_MS, TOKEN_WINDOW_MS};
 use ebla_kernel::meta::TableKind;
 use ebla_kernel::tablet::{
     Answer, Appointment, Effect, FenceAnswer, FoldRequest, Input, PeerInput, PeerMessage, Proposal, Refusal,
@@ -48,10 +48,12 @@ pub struct SequencerParts {
     pub requests: Receiver<Requests>,
     /// Everything else that comes in.
     pub control: Receiver<Control>,
+    /// What has left for other servers.
+    pub sent: SentNotes,
     /// Where groups of tablets on disk go.
-    pub log: Sender<Group>,
+    pub log: Sender<Offer>,
     /// Where groups of tablets in memory go: they never wait for a disk.
-    pub memory_log: Sender<Group>,
+    pub memory_log: Sender<Offer>,
     /// Where orders to the apply thread go.
     pub orders: Sender<Order>,
     /// Where questions to the log go.
@@ -64,6 +66,8 @@ pub struct SequencerParts {
     pub leases: Arc<Leases>,
     /// The ways to other servers.
     pub peers: Arc<Peers>,
+    /// Its part of the write tokens of the server.
+    pub tokens: Quota,
     /// Bytes of a group past which it takes no more requests.
     pub group_bytes_max: usize,
 }
@@ -72,6 +76,7 @@ pub struct SequencerParts {
 pub struct Sequencer {
     requests: Receiver<Requests>,
     control: Receiver<Control>,
+    sent: SentNotes,
     /// What gathers for the logs.
     pub(super) lanes: Lanes,
     pub(super) orders: Orders,
@@ -97,7 +102,7 @@ pub struct Sequencer {
     rests_until: Tick,
     /// Tablets that remember tokens, and how many there are in all.
     with_tokens: IdSet<TabletId>,
-    tokens: usize,
+    tokens: Quota,
     tokens_checked: Tick,
     /// Told when every request is answered and every epoch given up.
     finishing: Option<oneshot::Sender<()>>,
@@ -133,6 +138,7 @@ impl Sequencer {
         let SequencerParts {
             requests,
             control,
+            sent,
             log,
             memory_log,
             orders,
@@ -141,13 +147,18 @@ impl Sequencer {
             clock,
             leases,
             peers,
+            tokens,
             group_bytes_max,
         } = parts;
         let leaving = LeavingCopies::new(orders.clone());
         Self {
             requests,
             control,
-            lanes: Lanes { disk: Lane::new(log), memory: Lane::new(memory_log) },
+            sent,
+            lanes: Lanes {
+                disk: Lane::new(log, group_bytes_max),
+                memory: Lane::new(memory_log, group_bytes_max),
+            },
             orders: Orders::new(orders),
             cuts,
             outward,
@@ -166,7 +177,7 @@ impl Sequencer {
             deadlines: Deadlines::default(),
             rests_until: Tick(0),
             with_tokens: IdSet::default(),
-            tokens: 0,
+            tokens,
             tokens_checked: Tick(0),
             finishing: None,
             stopped: false,
@@ -199,6 +210,7 @@ impl Sequencer {
         self.finish_if_idle();
         self.answers.leave();
         self.send_outward();
+        self.tokens.publish();
     }
 
     /// Takes what is waiting, up to a full group.
@@ -239,7 +251,7 @@ impl Sequencer {
     /// for it leaves with the acknowledgement.
     fn note_sent(&mut self) {
         let now = self.clock.tick();
-        for (id, to, upto) in self.peers.take_sent() {
+        for (id, to, upto) in self.sent.take() {
             let input = Input::Sent { to, upto };
             if self.slots.get(&id).is_some_and(|slot| slot.tablet.end().pos.seq > upto) {
                 self.step(id, input);
@@ -358,7 +370,7 @@ impl Sequencer {
         if handle.base.pos.seq > Seq(0) {
             self.deadlines.hurry(self.clock.tick());
         }
-        self.tokens += tablet.token_count();
+        self.tokens.used += tablet.token_count();
         if tablet.token_count() > 0 {
             self.with_tokens.insert(id);
         }
@@ -374,14 +386,15 @@ impl Sequencer {
 
     /// Gives a tablet up that others replace. The caller gets its core when it is known that no entry of it
     /// is under way.
-    fn retire(&mut self, id: TabletId, core: oneshot::Sender<Option<Box<Tablet>>>) {
+    fn retire(&mut self, id: TabletId, to: oneshot::Sender<Option<Box<Tablet>>>) {
+        let is_applied = self.slots.get(&id).is_some_and(Slot::has_applied_its_seal);
         self.step(id, Input::Retire);
-        let Some(tablet) = self.forget(id) else {
-            let _ = core.send(None);
+        let Some(core) = self.forget(id) else {
+            let _ = to.send(None);
             return;
         };
         self.orders.leave();
-        self.leaving.add(id, tablet.under_way(), Heir::Successors(tablet, core));
+        self.leaving.add(id, core.under_way(), Heir::Successors { core, to, is_applied });
     }
 
     fn remove(&mut self, id: TabletId, done: oneshot::Sender<()>) {
@@ -398,7 +411,7 @@ impl Sequencer {
     /// Takes a copy out.
     fn forget(&mut self, id: TabletId) -> Option<Box<Tablet>> {
         let slot = self.slots.remove(&id)?;
-        self.tokens -= slot.tablet.token_count();
+        self.tokens.used -= slot.tablet.token_count();
         self.deadlines.note(id, None);
         self.with_tokens.remove(&id);
         self.with_tails.remove(&id);
@@ -645,7 +658,7 @@ impl Sequencer {
         let mut effects = std::mem::take(&mut self.effects);
         slot.tablet.step(now, &*self.leases, input, &mut effects);
         let tokens = slot.tablet.token_count();
-        self.tokens = self.tokens + tokens - tokens_before;
+        self.tokens.used = self.tokens.used + tokens - tokens_before;
         if tokens_before == 0 && tokens > 0 {
             self.with_tokens.insert(id);
         }
@@ -663,8 +676,7 @@ impl Sequencer {
             let slots = &self.slots;
             self.with_tails.retain(|id| slots.get(id).is_some_and(|slot| slot.handle.tail.sweep()));
         }
-        if now.ms_since(self.tokens_checked) >= limits::TOKENS_CHECK_MS || self.tokens > TOKENS_PER_SERVER_MAX
-        {
+        if now.ms_since(self.tokens_checked) >= limits::TOKENS_CHECK_MS || self.tokens.is_exceeded() {
             self.tokens_checked = now;
             self.forget_tokens();
         }
@@ -688,7 +700,7 @@ impl Sequencer {
             });
             let slots = &self.slots;
             self.with_tokens.retain(|id| slots.get(id).is_some_and(|slot| slot.tablet.token_count() > 0));
-            if self.tokens <= TOKENS_PER_SERVER_MAX || window_ms == 0 {
+            if !self.tokens.is_exceeded() || window_ms == 0 {
                 return;
             }
             window_ms /= 2;
@@ -744,7 +756,7 @@ impl Rounds for Sequencer {
     fn takes_after_sync(&self, requests: &Requests) -> bool {
         let [Request { tablet, ask: Ask::Write { ops, .. }, .. }] = &requests.all[..] else { return false };
         let is_on_disk = || self.slots.get(tablet).is_some_and(|slot| slot.handle.kind == TableKind::Durable);
-        self.lanes.disk.is_busy() && ops.len() == 1 && is_on_disk()
+        ops.len() == 1 && self.lanes.disk.is_syncing() && is_on_disk()
     }
 
     fn begin_rest(&mut self) -> Duration {
@@ -756,6 +768,6 @@ impl Rounds for Sequencer {
     fn needs_its_thread(&self) -> bool {
         self.has_inputs()
             || self.deadlines.latest_look(self.clock.tick()) < self.rests_until
-            || self.tokens > TOKENS_PER_SERVER_MAX
+            || self.tokens.is_exceeded()
     }
 }

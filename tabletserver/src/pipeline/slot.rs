@@ -66,6 +66,11 @@ impl Slot {
             || self.handle.kind == TableKind::Memory
     }
 
+    /// Whether it is sealed, and all rows up to the seal are in the store.
+    pub(super) fn has_applied_its_seal(&self) -> bool {
+        self.tablet.sealed().is_some_and(|(_, seal)| self.handle.applied_seq() >= seal.pos.seq)
+    }
+
     /// Publishes the state of the copy to readers and to the rest of the server.
     pub(super) fn publish(&mut self) {
         let (handle, tablet) = (&self.handle, &self.tablet);

@@ -3,7 +3,10 @@
 
 use super::apply::{Apply, Order};
 use super::cut::{CutStores, Cutter, Work, finish};
-use super::{Control, Group, Item, Log, SequencerHandle, Staging, TabletEntries};
+use super::messages::Heir;
+use super::{
+    Control, Group, Item, Log, LogOutlet, Offer, Quota, SequencerHandle, Sequencers, Staging, TabletEntries,
+};
 use crate::id_map::IdMap;
 use crate::ledger::Ledger;
 use crate::oplog::{Append, Fsync, Logged, Oplog, OplogConfig, Tail};
@@ -138,6 +141,7 @@ impl Bench {
             slow: Arc::default(),
             tablets: IdMap::default(),
             waiting: Vec::new(),
+            held: Quota::new(crate::limits::HELD_BYTES_MAX, 1),
             unsummed: 0,
         };
         let apply = std::thread::spawn(move || apply.run().unwrap());
@@ -155,7 +159,7 @@ impl Bench {
 
     fn log(&self, entries: &[Entry]) {
         let logged: Vec<Arc<Logged>> = entries.iter().cloned().map(Logged::from).map(Arc::new).collect();
-        let append = Append { tablet: TABLET, tail: Tail::Continue, entries: logged.iter().collect() };
+        let append = Append::new(TABLET, Tail::Continue, logged.iter().collect());
         self.oplog.append_group(&[append], Fsync::Now).unwrap();
     }
 
@@ -189,7 +193,7 @@ fn group(bench: &Bench, entries: &[Entry], pattern: &str) -> Group {
     let item =
         |(entry, letter): (&Entry, char)| Item { logged: Arc::new(entry.clone().into()), when: when(letter) };
     let items = entries.iter().zip(pattern.chars()).map(item).collect();
-    let parts = vec![TabletEntries { handle: Arc::clone(&bench.handle), items }];
+    let parts = vec![TabletEntries::new(Arc::clone(&bench.handle), items)];
     Group { parts, bytes: 0, permits: Vec::new() }
 }
 
@@ -239,7 +243,7 @@ fn a_copy_is_gone_when_its_last_rows_are_in_the_store() {
     stages.group(&bench, &log, "SS");
     let (done, told) = tokio::sync::oneshot::channel();
     stages.orders.send(Order::Settle(Arc::clone(&bench.handle), Seq(2))).unwrap();
-    stages.orders.send(Order::Tell(done)).unwrap();
+    stages.orders.send(Order::Tell(Heir::Removal(done))).unwrap();
     told.blocking_recv().unwrap();
     assert_eq!(bench.rows(), ["a=1", "b=2"]);
     stages.stop();
@@ -252,7 +256,7 @@ fn a_copy_is_forgotten_after_the_orders_that_were_given_before() {
     bench.log(&log);
     let (done, told) = tokio::sync::oneshot::channel();
     let settle = Order::Settle(Arc::clone(&bench.handle), Seq(2));
-    let orders = vec![settle, Order::Forget(TABLET), Order::Tell(done)];
+    let orders = vec![settle, Order::Forget(TABLET), Order::Tell(Heir::Removal(done))];
     let stages = bench.start_with(vec![group(&bench, &log, "SD")], orders);
     told.blocking_recv().unwrap();
     assert_eq!((bench.handle.applied_seq(), bench.rows()), (Seq(2), vec!["a=1".into(), "b=2".into()]));
@@ -268,23 +272,60 @@ fn a_group_that_waits_for_orders_wakes_the_sequencer_alone() {
     let (bell, rung) = channel::unbounded();
     let (control, told) = channel::unbounded();
     let sequencer = SequencerHandle::new(channel::unbounded().0, control);
-    let stage = Log { groups, durable, bell, sequencer, oplog: Arc::clone(&bench.oplog), disk: None };
-    to_log.send(group(&bench, &log[..1], "S")).unwrap();
+    let outlets = vec![LogOutlet { durable, bell, sequencer }];
+    let stage = Log { groups, outlets, oplog: Arc::clone(&bench.oplog), disk: None };
+    to_log.send(Offer::new(group(&bench, &log[..1], "S"))).unwrap();
     let stage = std::thread::spawn(move || stage.run().unwrap());
     assert!(matches!(told.recv().unwrap(), Control::Held(_, ends) if ends == [(TABLET, Seq(1))]));
     assert!(rung.is_empty() && to_apply.len() == 1, "the group is there before the word of it");
     // There is no space for a second one: the apply thread has to make some.
-    to_log.send(group(&bench, &log[1..2], "S")).unwrap();
+    to_log.send(Offer::new(group(&bench, &log[1..2], "S"))).unwrap();
     assert!(matches!(told.recv().unwrap(), Control::Held(..)));
     rung.recv().unwrap();
     assert_eq!(to_apply.iter().take(2).count(), 2);
     // The row of this one is applied at once.
-    to_log.send(group(&bench, &log[2..], "D")).unwrap();
+    to_log.send(Offer::new(group(&bench, &log[2..], "D"))).unwrap();
     assert!(matches!(told.recv().unwrap(), Control::Persisted(..)));
     assert_eq!(to_apply.recv().unwrap().ends(), [(TABLET, Seq(3))]);
     drop(to_log);
     stage.join().unwrap();
     assert_eq!(rung.iter().count(), 2);
+}
+
+#[test]
+fn waiting_groups_of_two_sequencers_are_one_append_and_return_to_their_own() {
+    let bench = Bench::new();
+    let entries = Script::default().set("a", "1").set("b", "2").entries;
+    let group = |tablet: TabletId, entry: &Entry| {
+        let handle = Arc::new(TabletHandle::new(HandleSpec::blank(tablet, TABLE, ReplicaId(4))));
+        let items = vec![Item { logged: Arc::new(entry.clone().into()), when: ApplyWhen::Safe }];
+        Group { parts: vec![TabletEntries::new(handle, items)], ..Group::default() }
+    };
+    // What the sequencers of the tablets 2 and 1 hear, and how many groups their apply threads get.
+    let run = |groups: [Group; 2]| {
+        let (to_log, waiting) = channel::unbounded();
+        groups.into_iter().for_each(|group| to_log.send(Offer::new(group)).unwrap());
+        drop(to_log);
+        let outlet = |_| {
+            let ((durable, to_apply), (control, told)) = (channel::unbounded(), channel::unbounded());
+            let sequencer = SequencerHandle::new(channel::unbounded().0, control);
+            (LogOutlet { durable, bell: channel::unbounded().0, sequencer }, (told, to_apply))
+        };
+        let (outlets, ends): (_, Vec<_>) = (0..2).map(outlet).unzip();
+        Log { groups: waiting, outlets, oplog: Arc::clone(&bench.oplog), disk: None }.run().unwrap();
+        ends.iter().map(|(told, to_apply)| (told.try_recv().unwrap(), to_apply.len())).collect::<Vec<_>>()
+    };
+    let tablets = [TabletId(2), TabletId(1)];
+    let heard = run([group(tablets[1], &entries[0]), group(tablets[0], &entries[0])]);
+    for (heard, tablet) in heard.iter().zip(tablets) {
+        assert!(matches!(heard, (Control::Held(_, ends), 1) if *ends == [(tablet, Seq(1))]));
+    }
+    // The second group repeats an entry, so the log refuses both.
+    let heard = run([group(tablets[0], &entries[1]), group(tablets[1], &entries[0])]);
+    for (heard, tablet) in heard.iter().zip(tablets) {
+        assert!(matches!(heard, (Control::AppendFailed(_, starts), 0) if starts[0].0 == tablet));
+        assert_eq!(bench.oplog.bounds(tablet), Some((Seq(1), Seq(1))));
+    }
 }
 
 #[test]
@@ -369,8 +410,8 @@ fn cut(bench: &Bench, stages: &Stages, keep: LogEnd, last: Pos) -> Vec<(TabletId
     let (control, told) = channel::unbounded();
     let cutter = Cutter {
         work: jobs,
-        control: SequencerHandle::new(channel::unbounded().0, control).control,
-        orders: stages.orders.clone(),
+        sequencers: Sequencers::new(vec![SequencerHandle::new(channel::unbounded().0, control)]),
+        orders: vec![stages.orders.clone()],
         cache: Arc::clone(&bench.cache),
         stores: bench.stores(),
     };

@@ -18,7 +18,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -147,11 +147,8 @@ impl Asker {
             answer.exceptions.iter().map(|e| (TabletId(e.tablet_id), Epoch(e.epoch))).collect();
         if !exceptions.is_empty() {
             // m20: the epochs are given up before the promise counts.
-            let (done, acted_on) = oneshot::channel();
-            let told = self.node.sequencer.control.send(Control::Superseded(exceptions.clone(), done));
-            if told.is_err() || acted_on.await.is_err() {
-                return Err(closed());
-            }
+            let superseded = |done| Control::Superseded(exceptions.clone(), done);
+            self.node.sequencers.ask_all(superseded).await.ok_or_else(closed)?;
         }
         self.node.leases.promised(of, answer.number, answer.lease_ms);
         Ok(exceptions)
@@ -194,7 +191,7 @@ impl Silence {
             if silent_ms(peer) < IN_SYNC_LAG_MS {
                 self.told.remove(server);
             } else if self.told.insert(*server) {
-                let _ = node.sequencer.control.send(Control::Silent(*server));
+                node.sequencers.send_all(|| Control::Silent(*server));
             }
         }
         self.find_leaders(node);

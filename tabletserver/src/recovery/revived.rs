@@ -82,7 +82,7 @@ mod tests {
         before.replicas.put(vec![ReplicaRecord { flushed: flushed.end(), ..record }]).unwrap();
         let log: Vec<_> =
             old[..14].iter().chain(&new[14..]).cloned().map(Logged::from).map(Arc::new).collect();
-        let append = Append { tablet: T, tail: Tail::Continue, entries: log.iter().collect() };
+        let append = Append::new(T, Tail::Continue, log.iter().collect());
         before.oplog.append_group(&[append], Fsync::Now).unwrap();
         drop(before);
         let start = || match open(&config) {

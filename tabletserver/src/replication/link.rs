@@ -108,7 +108,7 @@ pub(super) async fn run_link(
     let Opened { number, orders, waiting } = peer.open();
     info!(server = %run.server, incarnation = %run.incarnation, "connected to another server");
     peer.heard(&links.node.leases);
-    let _ = links.node.sequencer.control.send(Control::Connected(run.server));
+    links.node.sequencers.send_all(|| Control::Connected(run.server));
     let writing = Writing { links, orders, waiting: &waiting, unsent: Vec::new() };
     let reading = async {
         while let Some(frame) = inbound.next().await {
@@ -126,7 +126,7 @@ pub(super) async fn run_link(
     result
 }
 
-/// Passes a frame to the sequencer, once there are permits for its entries.
+/// Passes a frame to the sequencers, once there are permits for its entries.
 async fn take_frame(links: &Links, run: ServerRun, frame: v1::ReplicaFrame) -> Result<(), Status> {
     // Before anything in it counts.
     links.node.witness.hear(run.server, frame.files);
@@ -142,13 +142,15 @@ async fn take_frame(links: &Links, run: ServerRun, frame: v1::ReplicaFrame) -> R
     let counted = bytes.clamp(limits::FRAME_BYTES_COUNTED_MIN, links.permits_max);
     let permits = u32::try_from(counted).expect("the bound of copies fits 32 bits");
     let permits = Arc::clone(&links.permits).acquire_many_owned(permits).await;
-    let permits = permits.expect("the semaphore is never closed");
+    let permits = Arc::new(permits.expect("the semaphore is never closed"));
     let messages = frame.messages.into_iter().map(|message| peer_input(message, run));
     let messages = messages.collect::<Result<Vec<_>, ApiError>>()?;
     let needs_timestamp =
         messages.iter().any(|(_, _, peer)| matches!(peer.message, PeerMessage::CloseWanted { .. }));
     let steps = if needs_timestamp { usize::MAX } else { messages.len() + bytes / limits::STEP_BYTES };
-    links.node.sequencer.tell(steps, Control::Peers(PeerMessages { messages, permits }));
+    for (sequencer, messages) in links.node.sequencers.divide(messages) {
+        sequencer.tell(steps, Control::Peers(PeerMessages { messages, permits: Arc::clone(&permits) }));
+    }
     Ok(())
 }
 
@@ -243,20 +245,15 @@ impl Writing<'_> {
                 Looked::Purged => purged.push((handle.id, *to)),
             }
         }
-        let control = &self.links.node.sequencer.control;
-        if !sent.is_empty() {
-            self.links.node.peers.note_sent(sent);
-            // Looked at after the note: a round that adds an entry later finds the note, and sends the entry.
-            if self.unsent.iter().any(|(handle, _, looked)| looked.leaves_more(handle)) {
-                self.links.node.sequencer.tell(self.unsent.len(), Control::MoreToSend);
-            }
+        let sequencers = &self.links.node.sequencers;
+        sequencers.divide(sent).into_iter().for_each(|(sequencer, sent)| sequencer.sent.add(sent));
+        // Looked at after the note: a round that adds an entry later finds the note, and sends the entry.
+        let with_more = self.unsent.iter().filter(|(handle, _, looked)| looked.leaves_more(handle));
+        for (sequencer, _) in sequencers.divide(with_more.map(|(handle, ..)| handle.id).collect()) {
+            sequencer.tell(self.unsent.len(), Control::MoreToSend);
         }
-        if !failed.is_empty() {
-            let _ = control.send(Control::StreamFailed(failed));
-        }
-        if !purged.is_empty() {
-            let _ = control.send(Control::Purged(purged));
-        }
+        sequencers.send_each(failed, Control::StreamFailed);
+        sequencers.send_each(purged, Control::Purged);
         self.unsent.clear();
     }
 
@@ -329,8 +326,6 @@ impl Drop for Writing<'_> {
                 Outgoing::Message(_) | Outgoing::Journal(_) => {}
             }
         }
-        if !failed.is_empty() {
-            let _ = self.links.node.sequencer.control.send(Control::StreamFailed(failed));
-        }
+        self.links.node.sequencers.send_each(failed, Control::StreamFailed);
     }
 }

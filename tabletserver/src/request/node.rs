@@ -13,7 +13,7 @@ use crate::journal_state::Journals;
 use crate::leases::Leases;
 use crate::limits;
 use crate::peers::Peers;
-use crate::pipeline::{Ask, Reply, Request, SequencerHandle};
+use crate::pipeline::{Ask, Reply, Request, Sequencers};
 use crate::retention::Retentions;
 use crate::routes::{RouteCache, TableInfo};
 use crate::sealed::OpenKeys;
@@ -58,7 +58,7 @@ pub struct Node {
     /// What reads look at now.
     pub pins: Arc<ReadPins>,
     /// The way to the cores.
-    pub sequencer: SequencerHandle,
+    pub sequencers: Sequencers,
     /// Promises between servers.
     pub leases: Arc<Leases>,
     /// How other processes are reached, and how they reach this one.
@@ -114,7 +114,7 @@ const _: fn(Node) = |node| {
         floors,
         retentions,
         pins,
-        sequencer,
+        sequencers,
         leases,
         transport,
         peers,
@@ -133,7 +133,7 @@ const _: fn(Node) = |node| {
         extensions,
     } = node;
     is_send_and_sync((access, clock, directory, routes, reader, memory, floors));
-    is_send_and_sync((retentions, pins, sequencer, leases, transport, peers, witness));
+    is_send_and_sync((retentions, pins, sequencers, leases, transport, peers, witness));
     is_send_and_sync((disk, stopping, has_replicas, resumed_as, cluster_version, tokens, meters));
     is_send_and_sync((slow, heat, keys, journals, extensions));
 };
@@ -305,12 +305,12 @@ impl Node {
         Ok(answer.await.unwrap_or(Answer::Unknown))
     }
 
-    /// Hands requests to the sequencer, which takes them together.
+    /// Hands requests to their sequencers. Each takes its part at once.
     ///
     /// # Errors
     /// `OVERLOADED` or `DRAINING`; nothing was done.
     pub fn submit(&self, requests: Vec<Request>) -> Result<(), ApiError> {
-        Ok(self.sequencer.submit(requests)?)
+        Ok(self.sequencers.submit(requests)?)
     }
 
     /// When a request with this timeout (0: the default) has waited long enough.

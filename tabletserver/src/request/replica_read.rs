@@ -61,7 +61,7 @@ impl Node {
             let is_due = asked.is_none_or(|at: Instant| at.elapsed() >= limits::REPLICA_READ_PATIENCE / 4);
             if is_due {
                 asked = Some(Instant::now());
-                let _ = self.sequencer.control.send(Control::CloseWanted(tablet.id, wanted.closed));
+                self.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, wanted.closed));
             }
             tokio::time::sleep(limits::REPLICA_READ_LOOK_EVERY).await;
         }
@@ -87,7 +87,7 @@ impl Node {
             }
             if asked.is_none_or(|at: Instant| at.elapsed() >= limits::REPLICA_READ_PATIENCE) {
                 asked = Some(Instant::now());
-                let _ = self.sequencer.control.send(Control::CloseWanted(tablet.id, ts));
+                self.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, ts));
             }
             tokio::time::sleep(limits::BACKUP_LOOK_EVERY).await;
         }

@@ -136,7 +136,7 @@ impl Resumption {
             copies = record.copies.len(),
             sole, "no master answers: copies serve the past, and sole copies everything"
         );
-        let _ = node.sequencer.control.send(Control::Resume(record.copies.into_iter().collect()));
+        node.sequencers.send_each(record.copies.into_iter().collect(), Control::Resume);
         node.resumed_as.store(server.0, Ordering::Release);
         map::install(&node.routes, map);
     }

@@ -230,7 +230,7 @@ impl Comparison {
             error!(tablet = %self.tablet.id, copies = ?wrong, "copies have wrong rows: they are replaced");
             metrics::counter!("ebla_scrub_wrong_copies_total").increment(wrong.len() as u64);
             let distrusted = wrong.iter().map(|replica| (self.tablet.id, *replica)).collect();
-            let _ = self.scrub.node.sequencer.control.send(Control::Distrust(distrusted));
+            self.scrub.node.sequencers.send_each(distrusted, Control::Distrust);
             // Another one may be wrong in what was not compared.
             self.scrub.asked.put(self.tablet.id, limits::AGAIN_AFTER);
         } else if self.left.is_none() {
@@ -261,7 +261,7 @@ impl Comparison {
             warn!(tablet = %self.tablet.id, %error, "the next leader does not know that a copy is wrong");
         }
         let transfer = vec![(self.tablet.id, epoch, heir.replica)];
-        let _ = self.scrub.node.sequencer.control.send(Control::Transfer(transfer));
+        self.scrub.node.sequencers.send_each(transfer, Control::Transfer);
     }
 }
 

@@ -83,7 +83,7 @@ mod tests {
         let (opened, node) = open_server(place.path());
         let payload = Payload::EpochStart { replica: ReplicaId(9), incarnation: Incarnation(1) };
         let entry = Arc::new(Logged::from(LogEnd::default().follow(Epoch(1), Hlc(1), payload)));
-        let append = Append { tablet: T, tail: Tail::Continue, entries: vec![&entry] };
+        let append = Append::new(T, Tail::Continue, vec![&entry]);
         opened.oplog.append_group(&[append], Fsync::Now).unwrap();
         let check = node.extensions.get::<LogCheck>();
         // The engine remembers in each thread what it has read last.

@@ -10,7 +10,6 @@ use ebla_kernel::ids::TabletId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
-use tokio::sync::oneshot;
 use tracing::{info, warn};
 
 impl TabletServer {
@@ -39,8 +38,7 @@ impl TabletServer {
     pub async fn drain(&mut self) {
         hand_over(&self.node).await;
         self.node.stopping.store(true, Ordering::Relaxed);
-        let (done, finished) = oneshot::channel();
-        let _ = self.node.sequencer.control.send(Control::Finish(done));
+        let finished = self.node.sequencers.ask_all(Control::Finish);
         if tokio::time::timeout(limits::STOP_TIMEOUT, finished).await.is_err() {
             warn!("in-flight writes did not finish in time; the next start replays them");
         }
@@ -80,7 +78,7 @@ impl TabletServer {
 
     /// Ends the pipeline and waits for all threads. Calls `flushed` after the last flush. False if one panicked.
     fn join_threads(self, flushed: impl FnOnce(&Resumption)) -> bool {
-        let _ = self.node.sequencer.control.send(Control::Stop);
+        self.node.sequencers.send_all(|| Control::Stop);
         self.node.stop_waiting();
         self.node.journals.end(&self.node);
         let are_well = self.threads.into_iter().map(JoinHandle::join).all(|joined| joined.is_ok());
@@ -98,9 +96,7 @@ impl TabletServer {
 /// Hands leaderships over to in-sync copies elsewhere, and waits until the map says so: a server that stops
 /// cleanly costs its tablets a moment, not an election.
 pub(super) async fn hand_over(node: &Node) {
-    let (done, handed) = oneshot::channel();
-    let _ = node.sequencer.control.send(Control::HandOver(done));
-    let handed = handed.await.unwrap_or_default();
+    let handed = node.sequencers.ask_all(Control::HandOver).await.unwrap_or_default().concat();
     if handed.is_empty() {
         return;
     }

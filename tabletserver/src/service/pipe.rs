@@ -8,7 +8,7 @@
 //! The stream of answers reads the calls itself. So the task that takes a frame from the connection also
 //! answers it, and no other task has to wake up: gets of newest rows and short scans, if what they need is in
 //! memory. Everything that waits is answered when it is done, together with whatever else is done by
-//! then. The sequencer takes the plain writes of a frame together, so that they share a sync.
+//! then. A sequencer takes its plain writes of a frame together, so that they share a sync.
 //!
 //! A stream holds a bounded number of calls, and of bytes of long answers. Past it, no further call is
 //! taken. The connection asks for a frame of answers once the one before has space to leave, so none of them
@@ -458,7 +458,7 @@ impl Pipe {
         None
     }
 
-    /// Sends the gathered writes: one wake-up of the sequencer, and one group of the log.
+    /// Sends the gathered writes: one wake-up and one group for each sequencer.
     fn submit_gathered(&mut self) {
         let Gathered { requests, bytes: _ } = std::mem::take(&mut self.gathered);
         if requests.is_empty() {

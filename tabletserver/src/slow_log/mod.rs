@@ -25,7 +25,7 @@ pub struct SlowLog {
     after: Option<Duration>,
     /// Syncs of the log on disk.
     pub syncs: Rounds,
-    /// Rounds of the thread that puts rows into the stores.
+    /// Rounds of the threads that put rows into the stores.
     pub applies: Rounds,
     lines: Mutex<Lines>,
 }

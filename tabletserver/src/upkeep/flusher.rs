@@ -466,7 +466,7 @@ mod tests {
         for _ in 0..40 {
             let entry = Arc::new(Logged::from(end.follow(Epoch(1), end.ts.next(), write())));
             end = entry.entry.end();
-            let append = Append { tablet: TABLET, tail: Tail::Continue, entries: vec![&entry] };
+            let append = Append::new(TABLET, Tail::Continue, vec![&entry]);
             oplog.append_group(&[append], Fsync::Now).unwrap();
         }
         oplog.compact_to(&[(TABLET, end.pos.seq)]).unwrap();

@@ -343,7 +343,7 @@ impl Planning<'_> {
             if asked.is_none_or(|at| at.elapsed() >= limits::REPLICA_READ_PATIENCE / 4) {
                 asked = Some(Instant::now());
                 let wanted = ts.max(self.tablet.applied_ts().next());
-                let _ = node.sequencer.control.send(Control::CloseWanted(self.tablet.id, wanted));
+                node.sequencers.send(self.tablet.id, Control::CloseWanted(self.tablet.id, wanted));
             }
             tokio::time::sleep(limits::REPLICA_READ_LOOK_EVERY).await;
         }

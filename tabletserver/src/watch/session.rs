@@ -268,7 +268,7 @@ impl Session {
             let beat_ms = whole_ms(limits::WATCH_BEAT);
             let node = &self.pages.watches.node;
             let wanted = Hlc::new(node.clock.now_ms().saturating_sub(beat_ms / 2), 0);
-            let _ = node.sequencer.control.send(Control::CloseWanted(self.pages.tablet.id, wanted));
+            node.sequencers.send(self.pages.tablet.id, Control::CloseWanted(self.pages.tablet.id, wanted));
         }
         Ok(self.messages.send().await?)
     }
