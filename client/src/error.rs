@@ -39,6 +39,12 @@ impl Error {
         self
     }
 
+    /// Adds a fact.
+    pub(crate) fn with_fact(mut self, name: &str, value: impl fmt::Display) -> Self {
+        self.metadata.insert(name.to_owned(), value.to_string());
+        self
+    }
+
     /// Puts `context` in front of the message.
     #[must_use]
     pub fn context(mut self, context: impl fmt::Display) -> Self {

@@ -214,6 +214,9 @@ pub const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 /// See [`BACKOFF_FIRST`].
 pub const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
+/// Time that a try after `OVERLOADED` must have left. With less, a refusal could become an unknown outcome.
+pub const OVERLOADED_TRY_MIN: Duration = Duration::from_millis(100);
+
 /// How long a lost stream of routes waits at most before it is opened again: servers serve
 /// from their cached map meanwhile, and a wrong route corrects itself.
 pub const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(5);

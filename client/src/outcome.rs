@@ -46,7 +46,7 @@ impl Outcome {
     /// The place of the write, or an error if the write had no effect or may have had none.
     ///
     /// # Errors
-    /// `REVERTED`, which is definite, or `TIMED_OUT`, which is not.
+    /// `REVERTED`, which is definite, or `TIMED_OUT`, which is not and has the fact `ticket`.
     pub fn committed(self) -> Result<Committed, Error> {
         match self {
             Self::Committed(committed) => Ok(committed),
@@ -56,7 +56,7 @@ impl Outcome {
             Self::Unknown(ticket) => {
                 let hint =
                     format!("the outcome of the write is not known yet: ask with `ebla outcome {ticket}`");
-                Err(Error::new(Reason::TimedOut, hint).indefinite())
+                Err(Error::new(Reason::TimedOut, hint).indefinite().with_fact("ticket", ticket))
             }
         }
     }
@@ -136,7 +136,9 @@ mod tests {
         let token = Token { issued_ms: 1_700_000_000_000, client: 7, seq: u64::MAX };
         for key in [&b""[..], b"k", b"\xff\0"] {
             let ticket = Ticket { token, table: "tafel ä".into(), key: Bytes::copy_from_slice(key) };
-            assert_eq!(ticket.to_string().parse(), Ok(ticket));
+            assert_eq!(ticket.to_string().parse(), Ok(ticket.clone()));
+            let unknown = Outcome::Unknown(ticket.clone()).committed().unwrap_err();
+            assert_eq!(unknown.fact("ticket").map(str::parse), Some(Ok(ticket)));
         }
     }
 

@@ -61,7 +61,8 @@ impl SeriesPoints {
 pub struct UnwrittenPoints {
     /// Which.
     pub points: SeriesPoints,
-    /// Why. If it is definite, they are not written.
+    /// Why. If it is definite, they are not written. After a timeout, its fact `ticket` may name the write for
+    /// [`Client::outcome`].
     pub error: Error,
 }
 

@@ -1,7 +1,7 @@
 //! When to try again: a deadline and a pause with full jitter below a doubling bound.
 
 use crate::error::Error;
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, OVERLOADED_TRY_MIN};
 use ebla_proto::error::Reason;
 use rand::Rng as _;
 use std::time::Duration;
@@ -58,12 +58,12 @@ impl Backoff {
     }
 
     /// Sleeps as long as `error` asks for or as the bound says, not past the deadline.
-    /// False when the deadline has passed.
+    /// False when the deadline has passed. It sleeps until then if too little time would be left for a try.
     pub(crate) async fn pause(&mut self, deadline: Deadline, error: &Error) -> bool {
         let asked = error.retry_after().unwrap_or_default();
         let pause = asked.max(self.next_pause());
-        // An overloaded server may answer late. The caller is better off with a refusal than with an unknown outcome.
-        let for_answer = if error.reason() == Reason::Overloaded { asked } else { Duration::ZERO };
+        let for_answer =
+            if error.reason() == Reason::Overloaded { asked.min(OVERLOADED_TRY_MIN) } else { Duration::ZERO };
         if pause + for_answer >= deadline.left() {
             tokio::time::sleep_until(deadline.at).await;
             return false;

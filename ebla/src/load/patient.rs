@@ -33,9 +33,17 @@ impl Destination {
         write(self, self.waits, rows, action).await
     }
 
-    /// Pauses after a write of `key` has timed out. False if the load must end instead.
-    pub async fn wait_for(&self, key: Bytes) -> bool {
-        self.waits && wait_for(self, key).await
+    /// Waits for the end of a write that has failed with `error`; none if it must be repeated. `key` names its server
+    /// if the error does not.
+    pub async fn settle(&mut self, key: Bytes, error: Error) -> Option<Result<Outcome, Error>> {
+        let (key, result) = match error.fact("ticket").and_then(|ticket| ticket.parse::<Ticket>().ok()) {
+            Some(ticket) => (ticket.key.clone(), Ok(Outcome::Unknown(ticket))),
+            None => (key, Err(error)),
+        };
+        let mut waits = self.waits;
+        let settled = settle(self, &mut waits, &key, result).await;
+        self.waits = waits;
+        settled
     }
 }
 
@@ -80,33 +88,39 @@ async fn write(
                 break;
             }
         };
-        for Part { ops, mut result, .. } in parts {
+        for Part { ops, result, .. } in parts {
             let part: Vec<usize> = ops.into_iter().map(|op| sent[op]).collect();
-            let mut is_repeated = false;
-            while waits && !is_repeated && has_timed_out(&result) {
-                waits = wait_for(table, action(part[0]).route_key().clone()).await;
-                if !waits {
-                    break;
-                }
-                let Ok(Outcome::Unknown(ticket)) = &result else {
-                    is_repeated = true;
-                    break;
-                };
-                let asked = table.outcome(ticket).await;
-                match asked {
-                    Ok(Outcome::Reverted) => is_repeated = true,
-                    Ok(outcome @ (Outcome::Committed(_) | Outcome::Unknown(_))) => result = Ok(outcome),
-                    Err(error) => waits = error.reason() == Reason::TimedOut,
-                }
-            }
-            if is_repeated {
-                rows.extend(part);
-            } else {
-                ended.push((part, result));
+            match settle(table, &mut waits, action(part[0]).route_key(), result).await {
+                Some(result) => ended.push((part, result)),
+                None => rows.extend(part),
             }
         }
     }
     ended
+}
+
+/// Waits for the end of a write of `key` that has timed out; none if it must be repeated. Clears `waits` if the
+/// server does not answer.
+async fn settle(
+    table: &impl Table,
+    waits: &mut bool,
+    key: &Bytes,
+    mut result: Result<Outcome, Error>,
+) -> Option<Result<Outcome, Error>> {
+    while *waits && has_timed_out(&result) {
+        *waits = wait_for(table, key.clone()).await;
+        if !*waits {
+            break;
+        }
+        let Ok(Outcome::Unknown(ticket)) = &result else { return None };
+        let asked = table.outcome(ticket).await;
+        match asked {
+            Ok(Outcome::Reverted) => return None,
+            Ok(outcome @ (Outcome::Committed(_) | Outcome::Unknown(_))) => result = Ok(outcome),
+            Err(error) => *waits = error.reason() == Reason::TimedOut,
+        }
+    }
+    Some(result)
 }
 
 /// Whether the time ran out, either with nothing written or with an unknown outcome.

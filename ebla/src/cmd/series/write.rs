@@ -8,7 +8,7 @@ use crate::load::{Destination, Source, json_lines, open};
 use crate::operations::points::read_line;
 use crate::output::{counted, optional_bytes};
 use anyhow::Context as _;
-use ebla_client::{Bytes, Error, Points, Reason, SeriesPoints, UnwrittenPoints, WriteOptions};
+use ebla_client::{Bytes, Error, Outcome, Points, Reason, SeriesPoints, UnwrittenPoints, WriteOptions};
 use ebla_kernel::shape::series::home_slot;
 use ebla_proto::clock::wall_us;
 use serde_json::json;
@@ -86,24 +86,33 @@ impl Writing {
         Ok(())
     }
 
-    /// Writes points, and retries those that were refused until their timeout. A write with an unknown outcome is not
-    /// retried: it could still run, and replace a later line.
-    async fn write_patiently(&self, mut points: Vec<SeriesPoints>) -> Result<Vec<UnwrittenPoints>, Error> {
-        let Destination { client, table, options, .. } = &self.to;
+    /// Writes points, and repeats those that have timed out once it is certain that their write never runs.
+    async fn write_patiently(
+        &mut self,
+        mut points: Vec<SeriesPoints>,
+    ) -> Result<Vec<UnwrittenPoints>, Error> {
         let mut unwritten = Vec::new();
-        loop {
-            let (late, refused): (Vec<_>, Vec<_>) = (client.write_points(table, points, *options).await?)
-                .into_iter()
-                .partition(|points| points.error.reason() == Reason::TimedOut && points.error.is_definite());
-            unwritten.extend(refused);
-            let Some(first) = late.first() else { return Ok(unwritten) };
-            // The key only shows that the cluster answers.
-            if !self.to.wait_for(vec![home_slot(&first.points.series)].into()).await {
-                unwritten.extend(late);
-                return Ok(unwritten);
+        while !points.is_empty() {
+            let Destination { client, table, options, .. } = &self.to;
+            // The points of one write have the same error.
+            let mut by_error = BTreeMap::<String, Vec<UnwrittenPoints>>::new();
+            for failed in client.write_points(table, std::mem::take(&mut points), *options).await? {
+                if failed.error.reason() == Reason::TimedOut {
+                    by_error.entry(failed.error.to_string()).or_default().push(failed);
+                } else {
+                    unwritten.push(failed);
+                }
             }
-            points = late.into_iter().map(|late| late.points).collect();
+            for late in by_error.into_values() {
+                let slot = vec![home_slot(&late[0].points.series)].into();
+                match self.to.settle(slot, late[0].error.clone()).await {
+                    None => points.extend(late.into_iter().map(|late| late.points)),
+                    Some(Ok(Outcome::Committed(_))) => {}
+                    Some(Ok(Outcome::Reverted | Outcome::Unknown(_)) | Err(_)) => unwritten.extend(late),
+                }
+            }
         }
+        Ok(unwritten)
     }
 
     async fn write_file(&mut self, path: &Path) -> anyhow::Result<()> {
