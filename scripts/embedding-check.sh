@@ -24,14 +24,13 @@ ebla-embedded = { path = "$checkout/embedded" }
 tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 END
 if [ "${2:-}" != --alone ]; then
-    cat >>"$place/Cargo.toml" <<END
-ebla-features = { path = "$checkout/libs/features" }
-
-END
     # The program and our own crates are compiled in any case, which is quickest without optimization.
-    sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/p' Cargo.toml |
-        sed -e '$d' -e 's/^\(ebla[a-z0-9-]*\) = .*/\1 = { opt-level = 0 }/' >>"$place/Cargo.toml"
-    printf '[profile.dev.package.visits-outside]\nopt-level = 0\n' >>"$place/Cargo.toml"
+    {
+        printf 'ebla-features = { path = "%s/libs/features" }\n\n' "$checkout"
+        sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/p' Cargo.toml |
+            sed -e '$d' -e 's/^\(ebla[a-z0-9-]*\) = .*/\1 = { opt-level = 0 }/'
+        echo 'visits-outside = { opt-level = 0 }'
+    } >>"$place/Cargo.toml"
     export CXX="${CXX:-$checkout/scripts/compile-rocksdb.sh}"
 fi
 
