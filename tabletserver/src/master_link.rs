@@ -638,7 +638,7 @@ pub async fn forward_outward(
                 sequencers.send_each(staged, Control::Staged);
             }
             Outward::PersistPromises(mut promises) => {
-                // An election makes all sequencers promise at once. They share one sync.
+                // An election makes all sequencers promise at once. Those that wait together share a sync.
                 while let Some(Outward::PersistPromises(more)) = waiting.front_mut() {
                     promises.append(more);
                     waiting.pop_front();

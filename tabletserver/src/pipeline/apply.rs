@@ -349,7 +349,8 @@ impl Apply {
 
     /// Lets held entries go from memory when there are too many; the log has them.
     fn spill(&mut self) {
-        if self.unsummed < self.held.share() {
+        // A thread above its share counts in every round, so that the others soon see what it has applied.
+        if self.unsummed < self.held.share() && self.held.used <= self.held.share() {
             return;
         }
         self.unsummed = 0;

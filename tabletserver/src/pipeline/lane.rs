@@ -126,9 +126,10 @@ impl Lane {
 
     fn add_to_offer(&mut self) {
         let Some(mut offer) = self.offer.as_ref().map(Offer::lock) else { return };
+        let is_new = |part: &&TabletEntries| !self.offered_parts.contains_key(&part.handle.id);
         let fits = |offered: &&mut Group| {
             offered.bytes + self.group.bytes <= self.bytes_max
-                && offered.parts.len() + self.group.parts.len() <= GROUP_TABLETS_MAX
+                && offered.parts.len() + self.group.parts.iter().filter(is_new).count() <= GROUP_TABLETS_MAX
         };
         let Some(offered) = offer.as_mut().filter(fits) else { return };
         offered.bytes += std::mem::take(&mut self.group.bytes);

@@ -16,7 +16,8 @@ pub const DEADLINES_SEEN_MS: u64 = 5;
 pub const SEQUENCER_IDLE_MS: u64 = 5_000;
 
 /// Tablets of one group. To read one entry, the log reads and unpacks its whole group. So a start after an election
-/// of all tablets would take time in the square of their number.
+/// of all tablets would take time in the square of their number. The joined groups of several sequencers have
+/// fewer than twice as many.
 pub const GROUP_TABLETS_MAX: usize = 512;
 
 /// Bytes of keys and values up to which the sequencer encodes an entry itself. Larger ones would delay its round.
