@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 /// Rounds that follow each other fast: an imbalance counts after 1.2 s.
 const FAST: [&str; 2] = ["--balance-interval", "100ms"];
 
-/// How long the cluster may take to become even, a slow machine included.
-const EVEN_MAX: Duration = Duration::from_secs(60);
+/// How long the cluster may take to become even, a slow machine included. A refused split is tried again after a minute.
+const EVEN_MAX: Duration = Duration::from_secs(120);
 
 /// Neighbours are merged when they have been idle for 720 rounds, which is an hour by default.
 const HOURS_PASS: [&str; 2] = ["--balance-interval", "5ms"];

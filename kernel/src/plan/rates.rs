@@ -32,11 +32,16 @@ impl Rates {
         lasts_ms: u64,
     ) {
         let passed = self.at.map_or(0, |at| now.ms_since(at));
-        self.at = Some(now);
+        let has_begun = self.at.replace(now).is_some();
         let long = lasts_ms.saturating_mul(RATE_SMOOTHING_TIMES).max(1);
         let short = (lasts_ms / RECENT_SMOOTHING_PART).max(1);
         let samples = requests.values().map(|requests| requests.saturating_mul(1_000));
-        let mean = samples.fold(0, u64::saturating_add) / (picture.tablet_count() as u64).max(1);
+        let mut all = samples.fold(0, u64::saturating_add);
+        if has_begun {
+            // A burst must not count more for a new tablet than for those that served it.
+            all = all.min(self.rates.values().map(|rate| rate.lasting).fold(0, u64::saturating_add));
+        }
+        let mean = all / (picture.tablet_count() as u64).max(1);
         for id in picture.take_new() {
             self.rates.insert(id, Rate { lasting: mean, recent: 0 });
         }
@@ -77,6 +82,19 @@ mod tests {
         (0..1_200).for_each(|_| rate = towards(rate, 1_000_000, 5_000, 600_000));
         assert!(rate > 990_000, "{rate}");
         assert_eq!(towards(u64::MAX, u64::MAX, u64::MAX, u64::MAX), u64::MAX);
+    }
+
+    #[test]
+    fn a_tablet_that_is_made_during_a_burst_does_not_inherit_it() {
+        let mut cluster = Cluster::new(&["a"]);
+        cluster.add(1, &[1], 0);
+        let mut rates = Rates::default();
+        rates.smooth(Tick(0), &mut cluster.picture(), &BTreeMap::from([(TabletId(1), 100)]), 60_000);
+        cluster.add(2, &[1], 0);
+        let mut picture = cluster.picture();
+        rates.smooth(Tick(1), &mut picture, &BTreeMap::from([(TabletId(1), 100_000)]), 60_000);
+        let requests = picture.tablet(TabletId(2)).unwrap().requests;
+        assert!((49..=50).contains(&requests), "{requests}");
     }
 
     #[test]
