@@ -33,10 +33,10 @@ const ATTEMPTS: usize = 3;
 
 /// Least pause between two looks at what is waited for. Most of them are commands, which take their time from
 /// tests beside this one.
-const LOOK_PAUSE: Duration = Duration::from_millis(25);
+const LOOK_PAUSE: Duration = Duration::from_millis(40);
 
 /// The pause grows with the wait, of which it is one in so many parts.
-const LOOK_PAUSE_PART: u32 = 20;
+const LOOK_PAUSE_PART: u32 = 12;
 
 /// How long a page may take that costs its server nothing.
 const PAGE_MAX: Duration = Duration::from_secs(5);

@@ -27,8 +27,7 @@ fn all_sequencers_take_writes_and_the_rows_outlive_another_number_of_them() -> R
 
     server.add_flags(&["--sequencers", "2"]);
     server.kill_and_restart()?;
-    cluster.wait_until_serving()?;
+    assert_eq!(cli.list(&["range", "t", "--timeout", "60s"]).map(|rows| rows.len()), Some(keys.len()));
     assert_eq!(cluster.servers[0].process().sleeps_of_each("ebla-apply")?.len(), 2);
-    assert_eq!(cli.list(&["range", "t"]).map(|rows| rows.len()), Some(keys.len()));
     Ok(())
 }

@@ -560,7 +560,9 @@ mod tests {
         for seq in 10_000..11_000 {
             let before = table.clone();
             table.note(token(seq, seq), write(seq));
-            let is_new = |shared: &&Shared| !before.layers().any(|known| Arc::ptr_eq(known, &shared.layer));
+            let mut known: Vec<_> = before.layers().map(Arc::as_ptr).collect();
+            known.sort_unstable();
+            let is_new = |shared: &&Shared| known.binary_search(&Arc::as_ptr(&shared.layer)).is_err();
             copied +=
                 table.shared.iter().filter(is_new).map(|shared| shared.layer.records.len()).sum::<usize>();
         }
