@@ -57,7 +57,7 @@ quick: ## check format, house rules and manual in seconds; compiles no dependenc
 
 # Cheapest first, as far as they need no build. Each part also runs alone. Parts before a + use the CPU time that those
 # behind it leave.
-PARTS = quick check-files build check-lint check-sim,check-embedding+check-package,check-clients check-doc+test
+PARTS = quick check-files check-lint build check-sim,check-embedding+check-package,check-clients check-doc+test
 
 check: ## run all checks of CI, part by part, and print their times; changes no file of the tree
 	@MAKE="$(MAKE)" sh scripts/check.sh $(PARTS)
@@ -72,14 +72,14 @@ check-files: check-deps ## part of check: protos and shell scripts
 
 LINT = sh scripts/lint-rust.sh "$(TARGET_DIR)"
 
-check-lint: build ## part of check: compiles the tests and the seeded bugs, and fails on a warning of clippy
-	$(LINT) build --workspace --bins
+# The tests come first, so that they compile while the last programs are linked.
+check-lint: deps ## part of check: compiles everything, also the seeded bugs, and fails on a warning of clippy
 	$(LINT) test --no-run --workspace
-	$(LINT) test --no-run -p ebla-kernel --features mutations --config profile.dev.package.ebla-kernel.opt-level=0
+	$(LINT) build --workspace --bins
+	TESTS_UNLINKED=1 $(LINT) test --no-run -p ebla-kernel --features mutations --config profile.dev.package.ebla-kernel.opt-level=0
 
 check-doc: build ## part of check: the API documentation
-	DOC_DIR="$(TARGET_DIR)/checked-doc" RUSTDOC="$(CURDIR)/scripts/rustdoc-wrapper.sh" \
-		cargo test --locked --workspace --doc
+	RUSTDOC="$(CURDIR)/scripts/rustdoc-wrapper.sh" cargo test --locked --workspace --doc
 
 check-sim: build ## part of check: 500 seeds of the simulator
 	"$(TARGET_DIR)/debug/sim" --seeds $(SEEDS_IN_CHECK)

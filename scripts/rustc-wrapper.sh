@@ -1,7 +1,7 @@
 #!/bin/sh
 # Cargo's wrapper of rustc for the crates of this workspace (.cargo/config.toml): rustc-wrapper.sh rustc ...
 #
-# It changes development builds in three ways for which Cargo has no setting. Release builds stay as they are.
+# It changes development builds in several ways for which Cargo has no setting. Release builds stay as they are.
 case " $* " in
     *" opt-level=3 "* | *" --print"* | *" -vV "*) exec "$@" ;;
 esac
@@ -11,6 +11,17 @@ esac
 case " $* " in
     *" --test "* | *"/examples/"*) set -- "$@" -C opt-level=0 ;;
     *" --crate-name ebla "*" --crate-type bin "*) set -- "$@" -C relocation-model=static ;;
+esac
+
+# With TESTS_UNLINKED set, test programs are only checked.
+case "${TESTS_UNLINKED:-} $* " in
+    1*" --test "*)
+        for argument; do
+            shift
+            [ "$argument" != --emit=dep-info,link ] || argument=--emit=dep-info,metadata
+            set -- "$@" "$argument"
+        done
+        ;;
 esac
 
 # Clippy compiles as fast as rustc, so a separate pass would check every crate twice. Lints never fail a build:

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Stands in for rustdoc in `cargo test --doc`, and writes a library's documentation instead of running its examples.
+# Stands in for rustdoc in `cargo test --doc`, and checks a library's documentation instead of running its examples.
 #
 # `cargo doc` would check every dependency again. `cargo test --doc` passes the libraries that are already built.
 set -eu
@@ -11,4 +11,5 @@ for argument; do
     shift
     [ "$argument" = --test ] || set -- "$@" "$argument"
 done
-exec rustdoc "$@" --document-private-items --deny warnings --out-dir "$DOC_DIR"
+# `--check` writes no pages, which halves the time. The flag is not stable yet.
+RUSTC_BOOTSTRAP=1 exec rustdoc "$@" --document-private-items --deny warnings -Zunstable-options --check
