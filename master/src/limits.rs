@@ -280,6 +280,10 @@ pub const PROBED_MANIFEST_BYTES_MAX: u64 = 1024 * 1024;
 /// How long a tablet server may take to find a probe at a target.
 pub const BACKUP_PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long a job waits for the first tablet server. After a restart of the cluster, servers may count as down while
+/// they replay their logs.
+pub const BACKUP_SERVERS_PATIENCE: Duration = Duration::from_secs(30);
+
 /// How long the master waits after a failed probe, to learn whether the connection to that server has ended.
 pub const BACKUP_PROBE_GRACE: Duration = Duration::from_millis(300);
 

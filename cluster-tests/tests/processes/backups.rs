@@ -184,6 +184,23 @@ fn a_server_that_dies_while_the_target_is_probed_is_left_out() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_backup_waits_for_a_server_that_restarts_later_than_its_master() -> Result<()> {
+    let mut cluster = Cluster::start(1, 1)?;
+    let (cli, place) = (Cli::new(&cluster.master_endpoints()), tempfile::tempdir()?);
+    let _ = cli.run(&["table", "create", "t"]).expect(exit::OK);
+    cluster.servers[0].process().signal(Signal::Stop)?;
+    let begun = json(&cli, &["backup", "create", "--to", &url(place.path())]);
+    cluster.kill_all()?;
+    cluster.masters[0].start()?;
+    let is_missed = || cli.list(&["server", "list"]).is_some_and(|servers| servers[0]["state"] != "up");
+    eventually("the master misses the server", DONE_MAX, is_missed)?;
+    cluster.servers[0].start()?;
+    let done = wait_for_job(&cli, &begun["job"])?;
+    ensure!(done["state"] == "done", "{done}");
+    Ok(())
+}
+
 /// As `fill`, one by one, for tables of several tablets.
 async fn fill_wide(client: &Client, table: &str, rows: u64) -> Result<()> {
     let sets = (0..rows).map(|row| async move {

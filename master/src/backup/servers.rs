@@ -1,8 +1,8 @@
 //! Calls to tablet servers for backups.
 
 use crate::limits::{
-    BACKUP_CONNECT_TIMEOUT, BACKUP_FOLD_PATIENCE, BACKUP_PROBE_GRACE, BACKUP_PROBE_TIMEOUT, BACKUP_SILENCE,
-    PROBED_MANIFEST_BYTES_MAX,
+    BACKUP_CONNECT_TIMEOUT, BACKUP_FOLD_PATIENCE, BACKUP_PROBE_GRACE, BACKUP_PROBE_TIMEOUT,
+    BACKUP_SERVERS_PATIENCE, BACKUP_SILENCE, PROBED_MANIFEST_BYTES_MAX, SETTLE_POLL,
 };
 use crate::raft::transport::endpoint;
 use crate::service::Shared;
@@ -61,6 +61,12 @@ pub(super) async fn probe(
     key_id: &str,
     sight: Sight<'_>,
 ) -> Result<(), String> {
+    let first_server = async {
+        while connected(shared).is_empty() {
+            sleep(SETTLE_POLL).await;
+        }
+    };
+    let _ = timeout(BACKUP_SERVERS_PATIENCE, first_server).await;
     shared.settle().await;
     let servers = connected(shared);
     if servers.is_empty() {
