@@ -42,10 +42,10 @@ run: deps ## start a cluster on ./ebla-data, load real data, run a demo; DEMO=on
 build: deps ## build all programs for development
 	cargo build --locked --workspace --bins
 
-# Three tests more at a time than there are cores, as many tests wait most of the time.
+# Two tests more at a time than there are cores, as many tests wait most of the time.
 test: build ## run all tests, including those with real processes
 	@if cargo nextest --version >/dev/null 2>&1; then \
-		cargo nextest run --locked --workspace --test-threads $$(($$(nproc) + 3)); \
+		cargo nextest run --locked --workspace --test-threads $$(($$(nproc) + 2)); \
 	else \
 		cargo test --locked --workspace --tests; \
 	fi

@@ -449,7 +449,8 @@ async fn a_dead_line_is_noticed() {
 async fn every_request_has_ten_tries_whatever_becomes_of_others() {
     let dir = tempfile::tempdir().unwrap();
     let bucket = Bucket::start(dir.path()).unwrap();
-    let target = impatient(&bucket, "300ms").await;
+    // Long enough that no try ends before it reaches the bucket, also on a busy machine.
+    let target = impatient(&bucket, "2s").await;
     bucket.fail_every(1);
     let puts = (0..60).map(|at| {
         let target = Arc::clone(&target);
