@@ -85,7 +85,7 @@ use crate::raft::node::Raft;
 use crate::raft::transport::Outbox;
 use crate::raft::view::Role;
 use crate::roster::{Known, Roster};
-use ebla_kernel::meta::{ClusterVersion, Duty, Server};
+use ebla_kernel::meta::{ClusterVersion, Duty, Server, State};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_tls::Transport;
@@ -203,7 +203,11 @@ impl Shared {
 
     /// Servers that are up and not stopping.
     pub fn candidates(&self) -> Vec<Candidate> {
-        let state = self.raft.view().state();
+        self.candidates_in(&self.raft.view().state())
+    }
+
+    /// The same for a caller that holds the state. A second read lock would deadlock with a waiting command.
+    pub fn candidates_in(&self, state: &State) -> Vec<Candidate> {
         let up = state.servers().filter(|server| {
             let health = self.liveness.health(server.id);
             health.connected && health.state == v1::ServerState::Up && server.duty == Duty::Serves

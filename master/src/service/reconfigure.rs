@@ -98,7 +98,7 @@ pub(super) fn progress(shared: &Shared, state: &State, job: &Job) -> Option<(u16
     let Some(tablet) = remaining.tablet.and_then(|id| state.tablet(id)) else {
         return Some((before + share, String::new()));
     };
-    let (id, up) = (tablet.id.0, shared.candidates().len());
+    let (id, up) = (tablet.id.0, shared.candidates_in(state).len());
     let is_offline = |replica: &Replica| !shared.liveness.health(replica.server).connected;
     let waits_for = if !work.committed && up < usize::from(work.to.replicas) {
         format!("{} tablet servers that take copies; `ebla server list` shows {up}", work.to.replicas)
