@@ -198,7 +198,7 @@ pub enum Heir {
 }
 
 impl Heir {
-    /// Tells that the copy has ended. A server that ends no longer waits.
+    /// Notifies the waiting task that the copy has ended. During shutdown that task may be gone.
     pub(super) fn tell(self) {
         match self {
             Self::Removal(done) => drop(done.send(())),
