@@ -217,7 +217,11 @@ async fn write_all<W: AsyncWrite + Unpin>(
 
 /// Writes a part of the slices; gives its length. When it was the last one, all have left.
 async fn write_some<W: AsyncWrite + Unpin>(to: &mut W, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    let written = to.write_vectored(slices).await?;
+    let written = match slices {
+        // `send` is cheaper than `writev`, which passes the kernel's file layer.
+        [slice] => to.write(slice).await?,
+        _ => to.write_vectored(slices).await?,
+    };
     if written == 0 {
         return Err(ErrorKind::WriteZero.into());
     }

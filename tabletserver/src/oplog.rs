@@ -166,6 +166,12 @@ impl<'a> Append<'a> {
     pub fn new(tablet: TabletId, tail: Tail, entries: Vec<&'a Arc<Logged>>) -> Self {
         Self { tablet, tail, entries, records: &[] }
     }
+
+    /// The numbers of the entries. They come from the records where possible, because the log reads those anyway.
+    fn seqs(&self) -> impl Iterator<Item = Seq> {
+        let encoded = self.records.iter().map(|record| Seq(Records::index(record)));
+        encoded.chain(self.entries.iter().skip(self.records.len()).map(|logged| logged.entry.seq()))
+    }
 }
 
 /// An entry as the files of the log hold it.
@@ -207,8 +213,9 @@ pub struct Oplog {
     engine: Log,
     /// The logs of tablets that live in memory.
     memory: MemoryLog,
-    /// One writer at a time: the records behind a record were written after its fsync.
-    writer: Mutex<()>,
+    /// One writer at a time: the records behind a record were written after its fsync. It holds an empty batch
+    /// for the next append, because a new buffer costs page faults and copies.
+    writer: Mutex<Option<LogBatch>>,
     /// Held by a purge, a cut and a removal, before `writer`. The engine would put entries that it moves into a log
     /// that was removed meanwhile, and it panics if the log was cut below them.
     purging: Mutex<Removed>,
@@ -339,8 +346,8 @@ impl Oplog {
 
     fn append_to_disk(&self, group: &[&Append<'_>], fsync: Fsync) -> Result<usize, OplogError> {
         let _no_purge = group.iter().any(|append| self.replaces_tail(append)).then(|| self.exclude_purges());
-        let writing = self.begin_write()?;
-        let mut batch = LogBatch::with_capacity(group.len());
+        let mut writing = self.begin_write()?;
+        let mut batch = writing.take().unwrap_or_default();
         let (mut bytes, mut begins_log) = (0, false);
         for append in group {
             self.check_contiguous(append)?;
@@ -554,7 +561,7 @@ impl Oplog {
         self.entries.store(entries, Ordering::Relaxed);
     }
 
-    fn begin_write(&self) -> Result<MutexGuard<'_, ()>, OplogError> {
+    fn begin_write(&self) -> Result<MutexGuard<'_, Option<LogBatch>>, OplogError> {
         let writing = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         if self.failed.load(Ordering::Acquire) {
             return Err(OplogError::SyncFailed { what: "an earlier write failed".into() });
@@ -564,7 +571,7 @@ impl Oplog {
 
     fn write(
         &self,
-        writing: MutexGuard<'_, ()>,
+        mut writing: MutexGuard<'_, Option<LogBatch>>,
         mut batch: LogBatch,
         fsync: Fsync,
         tried: &'static str,
@@ -574,7 +581,10 @@ impl Oplog {
         if let (Ok(1..), Fsync::Now) = (&written, fsync) {
             *self.synced.lock().unwrap_or_else(PoisonError::into_inner) = self.written.reach();
         }
-        drop(writing);
+        if written.is_ok() {
+            // The engine has emptied it.
+            writing.get_or_insert(batch);
+        }
         written
     }
 
@@ -589,7 +599,8 @@ impl Oplog {
     fn check_contiguous(&self, append: &Append<'_>) -> Result<(), OplogError> {
         let tablet = append.tablet;
         let refuse = |got, want| Err(OplogError::NotContiguous { tablet, got, want });
-        let Some(first) = append.entries.first().map(|logged| logged.entry.seq()) else { return Ok(()) };
+        let mut seqs = append.seqs();
+        let Some(first) = seqs.next() else { return Ok(()) };
         if let Some(log_last) = self.last(tablet) {
             let fits = match append.tail {
                 Tail::Continue => first == log_last.next(),
@@ -601,11 +612,12 @@ impl Oplog {
                 return refuse(first, log_last.next());
             }
         }
-        for pair in append.entries.windows(2) {
-            let (before, after) = (pair[0].entry.seq(), pair[1].entry.seq());
-            if after != before.next() {
-                return refuse(after, before.next());
+        let mut want = first.next();
+        for got in seqs {
+            if got != want {
+                return refuse(got, want);
             }
+            want = want.next();
         }
         Ok(())
     }

@@ -47,13 +47,13 @@ impl Count {
         mut spec: ScanSpec,
         work_max: usize,
     ) -> Result<usize, StoreError> {
+        let Some(rest) = &self.rest else { return Ok(0) };
+        spec.range = rest.clone();
+        // One cursor for all pages: each new one would read ahead again.
+        let mut scanner = Scanner::begin(store.cold_cursor(spec.table, &spec.range)?, tombstones, &spec);
         let mut work = 0;
-        while work < work_max
-            && let Some(rest) = self.rest.take()
-        {
-            spec.range = rest;
+        while work < work_max && self.rest.is_some() {
             let work_max = limits::SCAN_PAGE_WORK.min(work_max - work);
-            let mut scanner = Scanner::begin(store.cold_cursor(spec.table, &spec.range)?, tombstones, &spec);
             let page = scanner.next_page(&PageLimits { work_max, ..crate::request::SCAN_PAGE })?;
             self.rows += page.count;
             self.bytes += page.rows.iter().map(row_bytes).sum::<u64>();

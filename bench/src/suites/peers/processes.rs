@@ -4,6 +4,7 @@ use crate::brokers::Server;
 use crate::dev::{cpu_time, scratch};
 use anyhow::{Context as _, Result, bail};
 use std::fs::{self, File};
+use std::io::{self, BufReader};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -83,8 +84,26 @@ impl Processes {
         Ok(())
     }
 
+    /// Reads all their files into the page cache. Some machines evict pages that are unused for a minute, which would
+    /// favor the database that was loaded last.
+    pub fn warm_files(&self) {
+        read_all(self.dir.path());
+    }
+
     /// Time that all have worked.
     pub fn cpu_time(&self) -> Result<Duration> {
         self.servers.iter().map(|(Server(process), _)| cpu_time(process.id())).sum()
+    }
+}
+
+/// Reads a file, or all files below a directory. Errors do not matter: a compaction may delete a file meanwhile.
+fn read_all(path: &Path) {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().for_each(|entry| read_all(&entry.path())),
+        Err(_) => {
+            File::open(path)
+                .and_then(|file| io::copy(&mut BufReader::with_capacity(1 << 20, file), &mut io::sink()))
+                .ok();
+        }
     }
 }

@@ -58,6 +58,7 @@ pub async fn take_turns(
         for (at, (links, turns)) in all.iter_mut().enumerate() {
             rest(databases, REST_BEFORE_TURN).await?;
             let (database, name) = (&mut databases[at], workload.name());
+            database.processes.warm_files();
             let turn =
                 timeout(time + SILENCE_MAX, take(database, links, workload.call, time, seed.finish())).await;
             database.processes.check()?;
