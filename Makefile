@@ -26,7 +26,7 @@ KILLS ?= 6
 CASES ?= 60
 MINUTES ?= 10
 
-.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-series bench-watch bench-web bench-zones instructions sim sim-mutants backups chaos chaos-bin matrix storm partitions released deb doc
+.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-series bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants backups chaos chaos-bin matrix storm partitions released deb doc
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -67,7 +67,7 @@ check-deps:
 
 check-files: check-deps ## part of check: protos and shell scripts
 	sh scripts/lint-protos.sh
-	shellcheck scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh scripts/lint-rust.sh \
+	shellcheck scripts/bigtable-check.sh scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh scripts/lint-rust.sh \
 		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh
 
 LINT = sh scripts/lint-rust.sh "$(TARGET_DIR)"
@@ -91,8 +91,9 @@ check-package: check-deps build ## part of check: the demo of `make run`, and th
 check-embedding: build ## part of check: a program outside the checkout embeds Ebla; ARGS=--alone shares no build
 	sh scripts/embedding-check.sh "$(TARGET_DIR)" $(ARGS)
 
-check-clients: check-deps build ## part of check: Python, the OpenAPI document, Prometheus and its alerts, the console in a browser
+check-clients: check-deps build ## part of check: Python, a Bigtable client, the OpenAPI document, Prometheus and its alerts, the console in a browser
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/python-client.sh
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/bigtable-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/openapi-check.sh
 	sh scripts/check-alerts.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/prometheus-check.sh
@@ -134,6 +135,10 @@ bench-peers: deps ## measure gets and sets beside redis-server, kvrocks and etcd
 bench-rooms: deps ## measure rooms beside nats-server and redis-server, if installed; ARGS="--rooms 100000"
 	cargo build --locked --release --bin ebla --bin ebla-bench
 	"$(TARGET_DIR)/release/ebla-bench" rooms --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+
+bench-wide: deps ## measure wide rows and the Bigtable port beside ordinary rows; ARGS="--rows 1000000"
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" wide --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-series: deps ## measure series beside Prometheus, if installed; ARGS="--days 1"
 	cargo build --locked --release --bin ebla --bin ebla-bench

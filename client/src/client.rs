@@ -155,6 +155,7 @@ pub(crate) struct Shared {
     endpoints: Vec<String>,
     pub(crate) channels: Channels,
     pub(crate) pipes: Pipes,
+    pub(crate) edit_pipes: Pipes,
     pub(crate) routes: RouteCache,
     pub(crate) spreads: SpreadCache,
     pub(crate) distances: Distances,
@@ -180,6 +181,7 @@ impl Shared {
             endpoints,
             channels: Channels::new(transport),
             pipes: Pipes::default(),
+            edit_pipes: Pipes::for_edits(),
             routes: RouteCache::default(),
             spreads: SpreadCache::default(),
             distances: Distances::default(),
@@ -664,7 +666,7 @@ impl Client {
     ///
     /// # Errors
     /// For the caller, if no further try follows.
-    async fn before_next_try(
+    pub(crate) async fn before_next_try(
         &self,
         table: &str,
         tries: &mut Tries,

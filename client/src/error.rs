@@ -3,6 +3,7 @@
 
 use ebla_kernel::op::BadRequest;
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1;
 use ebla_tls::innermost;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -130,6 +131,7 @@ impl Error {
             | Reason::BackupNotFound
             | Reason::BackupTarget
             | Reason::KeyDestroyed
+            | Reason::TableProtected
             | Reason::NotFinalized
             | Reason::Corrupt
             | Reason::Unauthenticated
@@ -221,6 +223,12 @@ impl std::error::Error for Error {}
 impl From<Status> for Error {
     fn from(status: Status) -> Self {
         Self::from_status(&status)
+    }
+}
+
+impl From<v1::CallError> for Error {
+    fn from(error: v1::CallError) -> Self {
+        Self::from_api(error.into())
     }
 }
 

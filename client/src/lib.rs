@@ -25,6 +25,7 @@
 // - `write.rs`, `split.rs`, `outcome.rs`: writes, batches cut by tablet, how they ended
 // - `joined.rs`, `held.rs`: writes of several callers that leave as one batch, and wait for each other
 // - `undated.rs`: writes under names of the caller
+// - `edit.rs`: edits, on which layers such as wide rows stand
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
 // - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
 // - `route.rs`, `route_source.rs`, `survey.rs`: the map of tablets, its sources, what they agree on
@@ -41,6 +42,7 @@ mod channel;
 mod client;
 mod consumer;
 mod copies;
+mod edit;
 mod error;
 mod first_page;
 mod held;

@@ -287,3 +287,9 @@ pub const CONSUMER_REQUESTS_AHEAD: usize = 64;
 
 /// How often a consumer says that it lives: servers take one for gone after 30 seconds of silence.
 pub const CONSUMER_BEAT: Duration = Duration::from_secs(10);
+
+/// How long a change of a definition waits for tablet servers to know it. One that takes longer is probably down.
+pub(crate) const DEFINITION_SPREADS_WITHIN: Duration = Duration::from_secs(3);
+
+/// How often it asks them. A master's push takes about as long.
+pub(crate) const DEFINITION_LOOK_EVERY: Duration = Duration::from_millis(5);

@@ -194,7 +194,7 @@ impl Client {
         log::check_topic(topic.as_ref())?;
         let lanes = match self.log_shape(table).await? {
             Shape::Log { lanes, .. } => lanes,
-            Shape::Rows | Shape::Series { .. } | Shape::Crdt { .. } => 1,
+            Shape::Rows | Shape::Series { .. } | Shape::Crdt { .. } | Shape::Dialect => 1,
         };
         let lane = log::lane_of(routing_key.as_ref(), lanes);
         let (routing_key, name) = (routing_key.as_ref(), key.as_ref());
@@ -451,7 +451,7 @@ impl Client {
     async fn log_shape(&self, table: &str) -> Result<Shape, Error> {
         match self.shape(table).await? {
             log @ Shape::Log { .. } => Ok(log),
-            shape @ (Shape::Rows | Shape::Series { .. } | Shape::Crdt { .. }) => {
+            shape @ (Shape::Rows | Shape::Series { .. } | Shape::Crdt { .. } | Shape::Dialect) => {
                 let hint =
                     format!("table {table:?} has the shape {} and no topics: name a log", shape.name());
                 Err(Error::new(Reason::WrongShape, hint))

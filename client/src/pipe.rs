@@ -87,12 +87,18 @@ pub(crate) type Told = Result<Answer, Failure>;
 pub(crate) struct Pipes {
     open: Arc<Open>,
     is_crowded: Arc<AtomicBool>,
+    /// They carry edits, which `KvService.Pipe` does not take.
+    are_for_edits: bool,
 }
 
 /// Those that take calls, by address.
 type Open = RwLock<HashMap<String, Arc<Entrance>>>;
 
 impl Pipes {
+    pub(crate) fn for_edits() -> Self {
+        Self { are_for_edits: true, ..Self::default() }
+    }
+
     /// Prepares a call at `address`. A write that is joinable may leave together with others, and then has the
     /// answer of their batch.
     ///
@@ -142,7 +148,8 @@ impl Pipes {
         let opening = line::Opening { client: KvServiceClient::new(channel.clone()), transport, uri };
         let places = (Arc::downgrade(&self.open), Arc::downgrade(&entrance));
         tokio::spawn(change_to_line(places, address.to_owned(), opening));
-        tokio::spawn(run(channel, Answers::new(&pipe, address)));
+        let path = if self.are_for_edits { "/ebla.v1.EditService/Edit" } else { "/ebla.v1.KvService/Pipe" };
+        tokio::spawn(run(channel, path, Answers::new(&pipe, address)));
         open.insert(address.to_owned(), Arc::clone(&entrance));
         Ok(entrance)
     }
@@ -332,8 +339,8 @@ async fn change_to_line(
 }
 
 /// Drives one stream from its opening to its end.
-async fn run(channel: Line, mut answers: Answers) {
-    let end = match open_stream(channel, frames::Frames::new(&answers.pipe)).await {
+async fn run(channel: Line, path: &'static str, mut answers: Answers) {
+    let end = match open_stream(channel, path, frames::Frames::new(&answers.pipe)).await {
         Ok(stream) => answers.deliver(stream).await,
         Err(status) => {
             answers.refusal = Some(Error::from_status(&status)).filter(Error::is_definite);
@@ -344,13 +351,17 @@ async fn run(channel: Line, mut answers: Answers) {
     answers.lost_by = ebla_tls::innermost(&end);
 }
 
-/// Calls `KvService.Pipe` as the generated client does. That one takes no calls that are encoded already.
-async fn open_stream(channel: Line, frames: frames::Frames) -> Result<Streaming<v1::PipeResponse>, Status> {
+/// Opens the stream as the generated client does. That one takes no calls that are encoded already.
+async fn open_stream(
+    channel: Line,
+    path: &'static str,
+    frames: frames::Frames,
+) -> Result<Streaming<v1::PipeResponse>, Status> {
     let mut grpc = Grpc::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     grpc.ready().await.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-    let path = PathAndQuery::from_static("/ebla.v1.KvService/Pipe");
+    let path = PathAndQuery::from_static(path);
     Ok(grpc.streaming(Request::new(frames), path, Whole::default()).await?.into_inner())
 }
 
@@ -406,7 +417,7 @@ pub(crate) fn expect_get(told: Told) -> Result<v1::GetResponse, Error> {
     match told.map_err(Failure::of_read)? {
         Answer::Get(get) => Ok(get),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
-        Answer::Write(_) | Answer::Scan(_) => Err(mismatch()),
+        Answer::Write(_) | Answer::Scan(_) | Answer::Edit(_) => Err(mismatch()),
     }
 }
 
@@ -415,7 +426,7 @@ pub(crate) fn expect_write(answer: Answer) -> Result<v1::WriteResponse, Error> {
     match answer {
         Answer::Write(write) => Ok(write),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
-        Answer::Get(_) | Answer::Scan(_) => Err(mismatch().indefinite()),
+        Answer::Get(_) | Answer::Scan(_) | Answer::Edit(_) => Err(mismatch().indefinite()),
     }
 }
 
@@ -427,10 +438,10 @@ fn expect_scan(told: Told) -> Result<v1::ScanResponse, Error> {
             Error::new(Reason::Internal, hint)
         }),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
-        Answer::Get(_) | Answer::Write(_) => Err(mismatch()),
+        Answer::Get(_) | Answer::Write(_) | Answer::Edit(_) => Err(mismatch()),
     }
 }
 
-fn mismatch() -> Error {
+pub(crate) fn mismatch() -> Error {
     Error::new(Reason::Internal, "the server answered a different kind of call: report this as a bug")
 }

@@ -10,6 +10,8 @@ use crate::limits::TABLES_CACHED_MAX;
 use crate::nearest::Holder;
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::row_groups::RowGroups;
+use ebla_proto::definition::definitions;
 use ebla_proto::v1;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -43,6 +45,8 @@ struct TableRoutes {
     id: u32,
     /// What the table promises; none when the map does not say.
     spec: Option<v1::TableSpec>,
+    /// The encoded rule of its row groups.
+    groups: Option<Bytes>,
     version: u64,
     by_start: BTreeMap<Start, v1::Tablet>,
     start_of: HashMap<u64, Start>,
@@ -52,7 +56,15 @@ struct TableRoutes {
 
 impl TableRoutes {
     fn new(id: u32, version: u64) -> Self {
-        Self { id, spec: None, version, by_start: BTreeMap::new(), start_of: HashMap::default(), used: 0 }
+        Self {
+            id,
+            spec: None,
+            groups: None,
+            version,
+            by_start: BTreeMap::new(),
+            start_of: HashMap::default(),
+            used: 0,
+        }
     }
 
     fn put(&mut self, tablet: v1::Tablet) {
@@ -272,6 +284,7 @@ impl RouteCache {
         let mut routes = known.cloned().unwrap_or_else(|| TableRoutes::new(table.id, fetched.version));
         routes.used = uses;
         routes.spec.clone_from(&table.spec);
+        routes.groups = definitions(table).groups().map(RowGroups::encode);
         for tablet in fetched.tablets.into_iter().filter(|tablet| tablet.table_id == table.id) {
             // An older map may only confirm tablets that are still known.
             if routes.version <= fetched.version || routes.start_of.contains_key(&tablet.id) {
@@ -315,6 +328,11 @@ impl RouteCache {
             .filter(|tablet| tablet.table_id == id)
             .for_each(|tablet| table.put(tablet));
         true
+    }
+
+    /// The encoded rule of a known table's row groups.
+    pub(crate) fn groups(&self, table: &str) -> Option<Bytes> {
+        self.map.read().unwrap_or_else(PoisonError::into_inner).tables.get(table)?.groups.clone()
     }
 
     /// Forgets a table, so that its next use fetches its routes.

@@ -175,7 +175,7 @@ impl Client {
         let told = match self.known_shape(table) {
             Shape::Series { .. } => self.series_time(table, &key).await,
             // Scans of what copies have taken locally have no common time.
-            Shape::Log { .. } | Shape::Crdt { .. } => self.log_time(table, &key).await,
+            Shape::Log { .. } | Shape::Crdt { .. } | Shape::Dialect => self.log_time(table, &key).await,
             Shape::Rows => {
                 let end = successor(&key);
                 self.count(table, Scan::range(key, end)).await.map(|counted| counted.ts)

@@ -47,7 +47,8 @@ impl Client {
         deadline: Deadline,
         call: Call,
     ) -> Result<Told, Unanswered> {
-        let mut pending = match self.shared.pipes.call((&self.shared.channels, &sent.address), call) {
+        let pipes = if matches!(call, Call::Edit(_)) { &self.shared.edit_pipes } else { &self.shared.pipes };
+        let mut pending = match pipes.call((&self.shared.channels, &sent.address), call) {
             Ok(pending) => pending,
             Err(error) => return Ok(Err(Failure::NotSent(error))),
         };

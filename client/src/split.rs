@@ -16,6 +16,7 @@ use bytes::Bytes;
 use ebla_kernel::key::successor;
 use ebla_kernel::op::{Action, BadRequest, Op, check_batch};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::convert::non_empty;
 use ebla_proto::error::Reason;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -64,7 +65,7 @@ fn add_cut<'a>(cuts: &'a mut BTreeMap<Bytes, Cut>, route: TabletRoute, key: &[u8
 
 /// Whether the tablet of a part was split after the batch was cut; nothing of it was written.
 fn was_split_meanwhile(part: &Part) -> bool {
-    matches!(&part.result, Err(error) if error.reason() == Reason::BatchSpansTablets)
+    matches!(&part.result, Err(error) if error.reason() == Reason::BatchSpansTablets && error.fact("groups").is_none())
 }
 
 /// The pieces of a delete range before and behind the `end` of the tablet in which it begins; none for what lies in
@@ -78,6 +79,28 @@ fn cut_range(action: &Action, end: &Bytes) -> Option<[Op; 2]> {
         let action = Action::DeleteRange { from: piece.start().clone(), to: piece.end().cloned() };
         Op { condition: None, action }
     }))
+}
+
+/// Divides parts by the table's row `groups`. A part with a range over several groups stays whole, because its order
+/// matters.
+fn by_group(cuts: BTreeMap<Bytes, Cut>, groups: &[u8]) -> BTreeMap<Bytes, Cut> {
+    let Some(groups) = RowGroups::decode(groups) else { return cuts };
+    let mut parts = BTreeMap::new();
+    for (start, cut) in cuts {
+        if cut.ops.iter().any(|op| groups.is_spanned_by(op)) {
+            parts.insert(start, cut);
+            continue;
+        }
+        for (op, place) in cut.ops.into_iter().zip(cut.places) {
+            let group = op.action.route_key().slice_ref(groups.group_of(op.action.route_key()));
+            let empty =
+                || Cut { tablet_id: cut.tablet_id, end: Bytes::new(), ops: Vec::new(), places: Vec::new() };
+            let part = parts.entry(group).or_insert_with(empty);
+            part.ops.push(op);
+            part.places.push(place);
+        }
+    }
+    parts
 }
 
 impl Client {
@@ -99,6 +122,7 @@ impl Client {
         let mut done = BTreeMap::new();
         while !left.is_empty() {
             let cut = self.cut(table, std::mem::take(&mut left), deadline).await?;
+            let cut = by_group(cut, &self.shared.routes.groups(table).unwrap_or_default());
             let writes = cut.into_iter().map(|(start, Cut { tablet_id, ops, places, .. })| async move {
                 let result = self.write(table, Batch { ops: ops.clone() }, options).await;
                 (start, Part { tablet_id, ops: places, result }, ops)

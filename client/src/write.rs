@@ -19,8 +19,10 @@ use crate::silence::Unanswered;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op, Token, check_batch};
+use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
+use ebla_proto::definition::spans_groups;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use std::sync::Arc;
@@ -235,6 +237,13 @@ impl Client {
         (token, named): (Token, Named),
     ) -> Result<Outcome, Error> {
         check_batch(&batch.ops)?;
+        if batch.ops.len() > 1 {
+            // A server cannot tell exactly once other writes have joined this one.
+            let groups = self.shared.routes.groups(table).unwrap_or_default();
+            if RowGroups::decode(&groups).is_some_and(|groups| groups.runs_in(&batch.ops) > 1) {
+                return Err(Error::from_api(spans_groups(table)));
+            }
+        }
         let key = convert::route_key(&batch.ops).clone();
         let ticket = Ticket { token, table: table.to_owned(), key };
         let write = EncodedWrite::new(table, options.ack, batch.ops.into_iter().map(convert::op_to_wire))?;

@@ -1,6 +1,7 @@
 // What the tables hold: rows, messages or measurements.
 
 import { get } from '/console/api.js'
+import { openCells } from '/console/cells.js'
 import { attempt, choice, field, make, show } from '/console/dom.js'
 import { openLog } from '/console/log.js'
 import { openRows } from '/console/rows.js'
@@ -9,7 +10,7 @@ import { noTable } from '/console/tables.js'
 
 export const title = 'Data'
 
-const PARTS = { log: openLog, series: openSeries }
+const PARTS = { log: openLog, series: openSeries, wide: openCells }
 
 export function open(place, _, fields) {
   const only = choice('table', [], '', () => turn(new URLSearchParams()))

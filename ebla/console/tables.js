@@ -8,6 +8,7 @@ import { bytes, count, duration, exactly, some } from '/console/words.js'
 /** What the rows of a table mean, by the name of its shape. */
 const SHAPES = {
   rows: 'rows: key-value',
+  wide: 'wide: column families',
   log: 'log: messages in topics',
   series: 'series: time series',
   crdt: 'crdt: every copy accepts writes, even when partitioned',

@@ -27,6 +27,7 @@ mod tablet;
 mod tls;
 mod upgrade;
 mod web;
+mod wide;
 
 pub use crate::operations::flags::{Ack, Patience, Wait};
 pub use access::{Audit, Auth, AuthMode, TailAudit, Token};
@@ -53,6 +54,7 @@ pub use tablet::{RecoverTablets, Tablet, VerifyTablet};
 pub use tls::Tls;
 pub use upgrade::{FinalizeUpgrade, Upgrade};
 pub use web::Web;
+pub use wide::{Bigtable, Cells, Family, OneCell};
 
 use crate::operations::balancer::BalancerStatus;
 use crate::operations::heat::Top;
@@ -131,11 +133,16 @@ pub enum Command {
     Master(Master),
     /// Run a tablet server
     Tabletserver(Tabletserver),
+    /// Serve Google Cloud Bigtable's API to programs on this machine, adding TLS and a token
+    Bigtable(Bigtable),
     /// Show the cluster's health and warnings
     Status(Wait),
     /// Create, list, describe, change and drop tables
     #[command(subcommand)]
     Table(Table),
+    /// Create, list, change and drop the column families of a wide table
+    #[command(subcommand)]
+    Family(Family),
     /// List, describe, split, merge, move, verify and recover tablets, and transfer leadership
     #[command(subcommand)]
     Tablet(Tablet),
@@ -241,6 +248,9 @@ pub struct Dev {
     pub http: Option<String>,
     #[command(flatten)]
     pub web: Web,
+    /// Serve Google Cloud Bigtable's API on this address; default: off
+    #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
+    pub bigtable: Option<String>,
     /// Start even if a write-ahead log is damaged and no other copy has the rows. This loses acknowledged
     /// writes
     #[arg(long)]
@@ -369,6 +379,9 @@ pub struct Tabletserver {
     pub http: Option<String>,
     #[command(flatten)]
     pub web: Web,
+    /// Serve Google Cloud Bigtable's API on this address; default: off
+    #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
+    pub bigtable: Option<String>,
 }
 
 #[derive(Subcommand, Debug)]
@@ -396,6 +409,8 @@ pub struct RowAt {
 pub struct Get {
     #[command(flatten)]
     pub row: RowAt,
+    #[command(flatten)]
+    pub cells: Cells,
     /// Read as of a timestamp: a version's ts, an RFC 3339 or Unix time, or a duration ago such as -5m
     #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
     pub at: Option<parse::At>,
@@ -438,6 +453,8 @@ pub struct Set {
     pub row: RowAt,
     #[command(flatten)]
     pub content: Content,
+    #[command(flatten)]
+    pub cell: OneCell,
     /// Write only if the row does not exist
     #[arg(long, group = "condition")]
     pub if_absent: bool,
@@ -460,6 +477,9 @@ pub struct Set {
 pub struct Delete {
     #[command(flatten)]
     pub row: RowAt,
+    /// Delete only this column, or a family without `:QUALIFIER`; may be repeated (wide tables only)
+    #[arg(long, value_name = "FAMILY[:QUALIFIER]")]
+    pub column: Vec<OsString>,
     #[command(flatten)]
     pub ack: Ack,
     #[command(flatten)]
@@ -491,6 +511,8 @@ pub struct Add {
     #[arg(allow_hyphen_values = true, value_parser = dashes::delta)]
     pub delta: i64,
     #[command(flatten)]
+    pub cell: OneCell,
+    #[command(flatten)]
     pub ack: Ack,
     #[command(flatten)]
     pub wait: Wait,
@@ -516,6 +538,8 @@ pub struct Range {
     pub table: String,
     #[command(flatten)]
     pub keys: Keys,
+    #[command(flatten)]
+    pub cells: Cells,
     /// Maximum number of rows to read
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,

@@ -205,6 +205,7 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::MetadataBehind
         | Reason::BackupTarget
         | Reason::KeyDestroyed
+        | Reason::TableProtected
         | Reason::NotFinalized
         | Reason::Corrupt
         | Reason::Unauthenticated

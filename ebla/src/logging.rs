@@ -25,6 +25,8 @@ pub fn start(cli: &Cli) {
     let default = match cli.command {
         Command::Master(_) | Command::Tabletserver(_) => "info",
         Command::Dev(_)
+        | Command::Bigtable(_)
+        | Command::Family(_)
         | Command::Status(_)
         | Command::Table(_)
         | Command::Tablet(_)

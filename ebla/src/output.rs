@@ -87,7 +87,23 @@ pub struct RowObject {
     /// A counter's value as a string, for JSON parsers without 64-bit integers.
     #[serde(skip_serializing_if = "Option::is_none")]
     counter: Option<String>,
+    /// The cells of a row of a wide table, in place of a value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cells: Option<Vec<CellObject>>,
     ts: String,
+    #[serde(flatten)]
+    marks: Marks,
+}
+
+/// A cell of a wide table.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Cell")]
+pub struct CellObject {
+    /// `FAMILY:QUALIFIER`.
+    column: String,
+    /// Microseconds since 1970.
+    time_us: String,
+    value: String,
     #[serde(flatten)]
     marks: Marks,
 }
@@ -248,7 +264,15 @@ impl Notation {
         self.version(key, Some(&cell.value), cell.ts)
     }
 
-    fn version(&self, key: &[u8], value: Option<&Value>, ts: Hlc) -> RowObject {
+    /// A cell of a wide table as an object.
+    pub fn wide_cell(&self, cell: &ebla_wide::Cell) -> CellObject {
+        let column = [cell.family.as_bytes(), b":", &cell.qualifier].concat();
+        let ([column, value], marks) = self.texts([("column", &column), ("value", &cell.value)]);
+        CellObject { column, time_us: cell.time_us.to_string(), value, marks }
+    }
+
+    /// A version of a row as an object.
+    pub fn version(&self, key: &[u8], value: Option<&Value>, ts: Hlc) -> RowObject {
         let (bytes, count) = match value {
             Some(Value::Bytes(bytes)) => (&bytes[..], None),
             Some(Value::Counter(count)) => (&[][..], Some(*count)),
@@ -256,7 +280,14 @@ impl Notation {
         };
         let ([key, text], marks) = self.texts([("key", key), ("value", bytes)]);
         let value = value.map(|_| count.map_or(RowValue::Text(text), RowValue::Counter));
-        RowObject { key, value, counter: count.map(|count| count.to_string()), ts: ts.0.to_string(), marks }
+        RowObject {
+            key,
+            value,
+            cells: None,
+            counter: count.map(|count| count.to_string()),
+            ts: ts.0.to_string(),
+            marks,
+        }
     }
 
     /// The byte fields of a typed object as strings, with its marks. The rules are those of [`Self::object`].

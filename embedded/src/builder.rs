@@ -5,6 +5,7 @@ use crate::database::Database;
 use crate::directory::Directory;
 use crate::error::Error;
 use crate::settings::{Addresses, Protection, Settings};
+use ebla_kernel::edit::Dialect;
 use ebla_keys::KeySource;
 use ebla_proto::access::{AdminSecrets, Credential, Mode};
 use ebla_proto::address::{is_wildcard, memory};
@@ -25,6 +26,7 @@ pub struct Builder {
     auth: Option<Mode>,
     key_file: Option<PathBuf>,
     accepts_loss: bool,
+    dialects: Vec<Dialect>,
 }
 
 impl Builder {
@@ -39,6 +41,7 @@ impl Builder {
             auth,
             key_file,
             accepts_loss: false,
+            dialects: Vec::new(),
         }
     }
 
@@ -81,6 +84,12 @@ impl Builder {
         Self { accepts_loss: true, ..self }
     }
 
+    /// Serves the tables of a layer, such as `ebla_wide::DIALECT`. A program compiles only the layers that it names.
+    pub fn with(mut self, dialect: Dialect) -> Self {
+        self.dialects.push(dialect);
+        self
+    }
+
     /// Starts the database on the caller's tokio runtime, and waits until every table serves. After 30 s it goes
     /// on with a warning: tablets may lie on servers of other processes that are down.
     ///
@@ -116,6 +125,7 @@ impl Builder {
             protection,
             keys: self.key_file.map(KeySource::File),
             accepts_loss: self.accepts_loss,
+            dialects: self.dialects,
             network: Some(if self.listen.is_some() { Network::with_tcp() } else { Network::isolated() }),
         })
     }

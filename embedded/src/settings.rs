@@ -67,6 +67,8 @@ pub struct Settings {
     pub keys: Option<KeySource>,
     /// Whether a tablet server serves what is left when its files have lost their end.
     pub accepts_loss: bool,
+    /// The dialects whose tables the servers can serve.
+    pub dialects: Vec<ebla_kernel::edit::Dialect>,
     /// The network of an embedded database; none: the roles own the process, and use TCP.
     pub network: Option<Network>,
 }
@@ -109,6 +111,7 @@ impl Settings {
                 advertise: Some(advertise.clone()),
                 memory,
                 sequencers,
+                dialects: self.dialects.clone(),
                 keys: self.keys.clone(),
                 accepts_loss: self.accepts_loss,
                 tls: protection.tls.clone(),

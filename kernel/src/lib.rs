@@ -12,6 +12,7 @@
 //! |---|---|
 //! | [`meta`] | the masters' replicated state, its commands and their guards |
 //! | `meta/control/` | which command the leading master proposes next: elections, repairs, seals |
+//! | [`definition`] | the settings that features keep with a table |
 //! | [`plan`] | which tablets the cluster splits, merges and moves automatically |
 //! | [`heat`], [`latency`] | which keys are busy, and how long requests took, in bounded memory |
 //! | [`backup`] | which copy exports or imports which rows, which backup is due, which may be deleted |
@@ -26,6 +27,7 @@
 //! | [`lease`] | promises between servers, and whether a leader holds its lease |
 //! | [`sequence`] | conditions, adds and delete ranges against writes in flight |
 //! | [`op`], [`entry`] | a client's operation; the log record that it becomes |
+//! | [`edit`] | code that reads rows and changes one row group at the leader |
 //! | [`sealing`] | what the log of an encrypted table says in place of values |
 //! | [`room`] | which servers have subscribers of a room |
 //! | [`journal`] | writes that every copy takes locally, and how they come into one log |
@@ -48,6 +50,8 @@ pub mod access;
 pub mod ancestry;
 pub mod backup;
 pub mod clocks;
+pub mod definition;
+pub mod edit;
 pub mod entry;
 pub mod garbage;
 pub mod heat;

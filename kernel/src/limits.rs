@@ -17,6 +17,21 @@ pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Longest table name in bytes: it stands in every request.
 pub const TABLE_NAME_BYTES_MAX: usize = 128;
 
+/// Longest definition in bytes: each change sends all definitions of its table to every server.
+pub const DEFINITION_BYTES_MAX: usize = 1024 * 1024;
+
+/// Most bytes of all definitions of a cluster: every master and tablet server keeps them in memory.
+pub const DEFINITIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Longest kind or name of a definition in bytes, as long as the name of a table.
+pub const DEFINITION_NAME_BYTES_MAX: usize = TABLE_NAME_BYTES_MAX;
+
+/// Longest separator of row groups in bytes: 255 of them leave room in a key.
+pub const GROUP_SEPARATOR_BYTES_MAX: usize = 8;
+
+/// Retention of a new table with a dialect: its rows have versions of their own, and each edit rewrites a row.
+pub const DIALECT_RETENTION_MS_DEFAULT: u64 = 5 * 60 * 1_000;
+
 /// Most tablets that one `CreateTable` may pre-split into: one metadata entry of some MiB.
 pub const PRE_SPLIT_TABLETS_MAX: usize = 20_000;
 

@@ -12,7 +12,7 @@ mod recent;
 pub use recent::Recent;
 
 use crate::hlc::Hlc;
-use crate::ids::Seq;
+use crate::ids::{Pos, Seq};
 use crate::limits::{CHANGE_FRAMING_BYTES, DELETE_RANGE_EXPANDED_BYTES_MAX, DELETE_RANGE_EXPANDED_ROWS_MAX};
 use crate::mutated;
 use crate::op::{Action, Body, Cause, Change, Condition, Op, OpResult, Version};
@@ -36,6 +36,8 @@ pub struct Evidence {
     pub rows: BTreeMap<Bytes, Option<Version>>,
     /// For each delete range of the batch, in order, the live keys in it.
     pub ranges: Vec<RangeEvidence>,
+    /// The last position that an editor has seen. Its batch runs only if no other write or revert lies above.
+    pub follows: Option<Pos>,
 }
 
 /// The live keys of a range.
@@ -73,6 +75,8 @@ pub enum Reject {
     },
     /// An append whose message would lie in another tablet than the end of its lane.
     OutsideOfTablet,
+    /// The batch of an editor does not follow the last write ([`Evidence::follows`]).
+    Overtaken,
 }
 
 /// The changes of a batch and what each operation gave.

@@ -273,6 +273,11 @@ impl Balancer {
                 self.memory().hot_keys.insert(tablet, hot);
                 Err(NotBegun { refusal: Refusal::HotKey, why })
             }
+            SplitFinding::OneGroup => {
+                let why =
+                    format!("its rows are the row group {}, which is never split", shown(&found.hot_key));
+                refuse(Refusal::Failed, &why)
+            }
             SplitFinding::Wandering => refuse(Refusal::Wandering, "its keys are accessed sequentially"),
             SplitFinding::TooFewSamples => refuse(Refusal::TooEarly, "it had too few requests so far"),
             SplitFinding::TooFewRows | SplitFinding::Unspecified => {

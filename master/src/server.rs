@@ -9,6 +9,7 @@ use crate::limits::{
 };
 use crate::service::access::Tokens;
 use crate::service::admin::Admin;
+use crate::service::definitions::Definitions;
 use crate::service::meta_raft::MetaRaft;
 use crate::service::route::Route;
 use crate::service::sessions::ServerControl;
@@ -21,6 +22,7 @@ use ebla_proto::v1::access_service_server::AccessServiceServer;
 use ebla_proto::v1::admin_service_server::AdminServiceServer;
 use ebla_proto::v1::audit_service_server::AuditServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
+use ebla_proto::v1::definition_service_server::DefinitionServiceServer;
 use ebla_proto::v1::meta_raft_service_server::MetaRaftServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::server_control_service_server::ServerControlServiceServer;
@@ -87,6 +89,8 @@ pub(crate) async fn serve(
     let (health, health_service) = tonic_health::server::health_reporter();
     let admin = AdminServiceServer::new(Admin { shared: shared.clone(), events: events.clone() })
         .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
+    let definitions = DefinitionServiceServer::new(Definitions { shared: shared.clone() })
+        .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
     let tokens = AccessServiceServer::new(Tokens { shared: shared.clone() });
     let upgrade = UpgradeServiceServer::new(Upgrade { shared: shared.clone() });
     let audit = AuditServiceServer::new(AuditLog { audit: gate.audit().clone() });
@@ -109,6 +113,7 @@ pub(crate) async fn serve(
         .add_service(reflection()?.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX))
         .add_service(reflection_alpha()?.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX))
         .add_service(admin)
+        .add_service(definitions)
         .add_service(tokens)
         .add_service(audit)
         .add_service(upgrade)

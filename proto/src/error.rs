@@ -163,6 +163,8 @@ reasons! {
     PermissionDenied = "PERMISSION_DENIED", PermissionDenied;
     /// A bug or a failed disk.
     Internal = "INTERNAL", Internal;
+    /// The table is protected against deletion.
+    TableProtected = "TABLE_PROTECTED", FailedPrecondition;
 }
 
 /// An error of the API.

@@ -8,7 +8,7 @@
 //! | `convert.rs` | rows, writes and ranges: wire to kernel types and back |
 //! | `meta.rs`, `split.rs`, `backup.rs`, `history.rs`, `clock.rs` | the same of metadata, jobs, backups, versions of metadata, time |
 //! | `replication.rs`, `keys.rs`, `masters.rs`, `shape.rs` | the same of messages between copies, of keys of encrypted tables, of masters, of the shapes of tables |
-//! | `reconfigure.rs` | the same of the settings that a job changes |
+//! | `reconfigure.rs`, `definition.rs` | the same of the settings that a job changes, and of those that features keep |
 //! | `error.rs`, `header.rs` | the one shape of errors; errors short enough for headers |
 //! | `message.rs`, `listing.rs` | how large a message may become; long lists in several |
 //! | `codec.rs` | how messages become bytes |
@@ -24,6 +24,7 @@ pub mod backup;
 pub mod clock;
 pub mod codec;
 pub mod convert;
+pub mod definition;
 pub mod error;
 mod header;
 pub mod hex;

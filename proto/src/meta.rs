@@ -1,6 +1,7 @@
 //! Metadata records for the wire, and table specifications from it.
 
 use crate::convert;
+use crate::definition;
 use crate::error::{ApiError, Reason};
 use crate::masters;
 use crate::shape;
@@ -9,6 +10,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{
     ConfigVersion, DiskGeneration, Epoch, Generation, Incarnation, Pos, ReplicaId, Seq, ServerId, TabletId,
 };
+use ebla_kernel::limits::DIALECT_RETENTION_MS_DEFAULT;
 use ebla_kernel::meta::{
     AutoMerge, BadTable, Duty, Eviction, Fence, FenceAnswer, GaveUp, InSyncChange, Owed, Policy, Rejection,
     Replica, Server, State, Table, TableChange, TableKind, TableSpec, Tablet, TransferRefusal,
@@ -33,7 +35,11 @@ impl From<Rejection> for ApiError {
             Rejection::WrongCluster { .. } => Reason::WrongCluster,
             Rejection::UnknownServer(_) => Reason::WrongCluster,
             Rejection::Superseded(_) | Rejection::ServerRemoved(_) => Reason::Superseded,
-            Rejection::TextTooLong | Rejection::BadTable(_) => Reason::BadRequest,
+            Rejection::TextTooLong | Rejection::BadTable(_) | Rejection::BadDefinition(_) => {
+                Reason::BadRequest
+            }
+            Rejection::StaleDefinition => Reason::ConditionFailed,
+            Rejection::TableProtected(_) => Reason::TableProtected,
             Rejection::LimitReached(_) | Rejection::KeysFull(_) => Reason::LimitReached,
             Rejection::TableExists(_) => Reason::TableExists,
             Rejection::BadPlacement => Reason::Unavailable,
@@ -152,6 +158,8 @@ pub fn table_spec(wire: Option<&v1::TableSpec>, servers_up: usize) -> Result<Tab
     let replicas = copies(wire.replicas)?.unwrap_or_else(|| TableSpec::default_replicas(servers_up));
     let min_in_sync = copies(wire.min_in_sync)?.unwrap_or_else(|| TableSpec::default_min_in_sync(replicas));
     let (kind, shape) = (table_kind(wire.kind)?, shape::new_shape(&wire)?);
+    let retention_ms =
+        if shape == Shape::Dialect { DIALECT_RETENTION_MS_DEFAULT } else { default.retention_ms };
     let spec = TableSpec {
         kind,
         replicas,
@@ -160,10 +168,12 @@ pub fn table_spec(wire: Option<&v1::TableSpec>, servers_up: usize) -> Result<Tab
         ack: convert::ack(wire.ack.as_ref())?.unwrap_or(match shape {
             // What fewer copies have, no reader of a log sees yet.
             Shape::Log { .. } => AckLevel::Copies(min_in_sync),
+            // Edits have no token, so a client cannot ask whether a failover has dropped one.
+            Shape::Dialect => AckLevel::Copies(min_in_sync),
             Shape::Crdt { .. } => AckLevel::Local,
             Shape::Rows | Shape::Series { .. } => default.ack,
         }),
-        retention_ms: non_zero(wire.retention_ms).unwrap_or(default.retention_ms),
+        retention_ms: non_zero(wire.retention_ms).unwrap_or(retention_ms),
         split_bytes: non_zero(wire.split_bytes).unwrap_or(default.split_bytes),
         split_load: wire.split_load.unwrap_or(default.split_load),
         auto_merge: auto_merge(wire.auto_merge)?.unwrap_or_default(),
@@ -312,6 +322,7 @@ pub fn table_to_wire(table: &Table) -> v1::Table {
         restoring_job_id: table.restoring.map_or(0, |job| job.0),
         leader_zone: table.leader_zone.clone(),
         first_retention_ms: table.first_retention_ms,
+        definitions: table.definitions.iter().map(definition::to_wire).collect(),
     }
 }
 

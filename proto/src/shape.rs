@@ -6,8 +6,13 @@ use ebla_kernel::limits::{LOG_LANES_DEFAULT, REJOIN_MS_DEFAULT, SERIES_BLOCK_MS_
 use ebla_kernel::shape::{BadShape, KeepChange, Shape};
 
 /// The shapes that this release serves. A table of another one cannot be created.
-const SERVED: [v1::TableShape; 4] =
-    [v1::TableShape::Rows, v1::TableShape::Log, v1::TableShape::Series, v1::TableShape::Crdt];
+const SERVED: [v1::TableShape; 5] = [
+    v1::TableShape::Rows,
+    v1::TableShape::Log,
+    v1::TableShape::Series,
+    v1::TableShape::Crdt,
+    v1::TableShape::Dialect,
+];
 
 /// The shape that a new table is to have.
 ///
@@ -46,6 +51,7 @@ pub fn shape(wire: &v1::TableSpec) -> Shape {
     let keep_ms = wire.keep_ms.filter(|keep_ms| *keep_ms > 0);
     match word(wire.shape).unwrap_or_default() {
         v1::TableShape::Unspecified | v1::TableShape::Rows => Shape::Rows,
+        v1::TableShape::Dialect => Shape::Dialect,
         v1::TableShape::Log => Shape::Log {
             lanes: if wire.lanes == 0 {
                 LOG_LANES_DEFAULT
@@ -70,6 +76,7 @@ pub fn shape(wire: &v1::TableSpec) -> Shape {
 pub fn with_shape(spec: v1::TableSpec, shape: Shape) -> v1::TableSpec {
     match shape {
         Shape::Rows => v1::TableSpec { shape: v1::TableShape::Rows as i32, ..spec },
+        Shape::Dialect => v1::TableSpec { shape: v1::TableShape::Dialect as i32, ..spec },
         Shape::Log { lanes, keep_ms, keep_bytes, once_ms } => v1::TableSpec {
             shape: v1::TableShape::Log as i32,
             lanes: u32::from(lanes),
@@ -96,7 +103,11 @@ pub fn keep_change(wire: &v1::ChangeTableRequest) -> KeepChange {
 fn word(wire: i32) -> Option<v1::TableShape> {
     v1::TableShape::try_from(wire).ok().map(|word| match word {
         v1::TableShape::Unspecified => v1::TableShape::Rows,
-        v1::TableShape::Rows | v1::TableShape::Log | v1::TableShape::Series | v1::TableShape::Crdt => word,
+        v1::TableShape::Rows
+        | v1::TableShape::Log
+        | v1::TableShape::Series
+        | v1::TableShape::Crdt
+        | v1::TableShape::Dialect => word,
     })
 }
 

@@ -4,6 +4,7 @@ use crate::budget::MemoryShares;
 use crate::limits;
 use crate::machine;
 use crate::slow_log::limits::SLOW_AFTER_DEFAULT;
+use ebla_kernel::edit::Dialect;
 use ebla_keys::KeySource;
 use ebla_proto::access::{Credential, LOBBY_PLACES_DEFAULT, Mode};
 use ebla_tls::TlsSettings;
@@ -61,6 +62,8 @@ pub struct Config {
     pub keys: Option<KeySource>,
     /// Whether it serves what is left when log or registry have lost their end and some tablet needs them.
     pub accepts_loss: bool,
+    /// The dialects whose tables it can serve.
+    pub dialects: Vec<Dialect>,
 }
 
 impl Config {
@@ -91,6 +94,7 @@ impl Config {
             unauthenticated_connections: LOBBY_PLACES_DEFAULT,
             keys: None,
             accepts_loss: false,
+            dialects: Vec::new(),
         }
     }
 

@@ -30,6 +30,7 @@
 //! | `retention.rs` | the retentions that the server has collected garbage by |
 //! | `scrub/` | compares copies, and finds damage |
 //! | `journals/`, `journal_state/` | tables whose every copy takes writes: requests and folds; the data of journals |
+//! | `edits/` | reads and writes of tables with a dialect |
 //! | `series/` | queries of series where the points lie, and packing |
 //! | `tablets.rs`, `routes.rs` | the tablets here as readers see them; the cached map of the cluster |
 //! | `extensions.rs` | state that a feature keeps for a tablet or for the server |
@@ -65,6 +66,7 @@ mod disk;
 #[cfg(test)]
 mod documented;
 mod durable_file;
+mod edits;
 mod elapsed;
 mod error;
 mod extensions;

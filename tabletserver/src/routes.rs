@@ -6,6 +6,8 @@
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
+use ebla_kernel::definition::Definitions;
+use ebla_kernel::edit::TableDialect;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
 use ebla_kernel::meta::Eviction;
@@ -16,7 +18,7 @@ use ebla_proto::convert;
 use ebla_proto::v1;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{broadcast, watch};
 
@@ -50,6 +52,10 @@ pub struct TableInfo {
     pub eviction: Eviction,
     /// What its rows mean.
     pub shape: Shape,
+    /// Its definitions.
+    pub definitions: Definitions,
+    /// Its dialect, once an edit has needed it.
+    pub dialect: OnceLock<Arc<dyn TableDialect>>,
 }
 
 /// The map at one version.
@@ -211,6 +217,8 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
         // A word of a newer version: the safe one of those that are known.
         eviction: ebla_proto::meta::eviction(spec.eviction).unwrap_or_default(),
         shape: ebla_proto::shape::shape(&spec),
+        definitions: ebla_proto::definition::definitions(table),
+        dialect: OnceLock::new(),
         table: table.clone(),
     }
 }

@@ -11,6 +11,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::damage;
 use crate::disk::{DiskGauge, SyncWatch};
+use crate::edits::{Dialects, keep_tidy};
 use crate::error::Error;
 use crate::extensions::Extensions;
 use crate::front_door::{self, MainConnections};
@@ -246,6 +247,7 @@ impl TabletServer {
         self.keep(replication.serve_lines(incoming.peer_lines));
         self.keep(keep_connected(links));
         self.keep(keeping_rooms);
+        self.keep(keep_tidy(Arc::clone(&node)));
         self.keep(Rounds::new(Arc::clone(&scrub), config.scrub_rate).run());
         self.spawn(end_when_damaged(scrub, Arc::clone(&opened.dir), Arc::clone(&masters)));
         if let Err(error) = begin_alone(&node, &opened, &config.data_dir) {
@@ -376,6 +378,7 @@ fn start_pipeline(
     let clock = Arc::new(clock);
     let wiring = Wiring::new(config.sequencers);
     let node = Arc::new(make_node(config, opened, Arc::clone(&clock), transport, wiring.sequencers()));
+    node.extensions.get::<Dialects>().set(&config.dialects);
     node.extensions.get::<GarbageNotes>().load(&config.data_dir);
     let (outward, messages) = mpsc::unbounded_channel();
     let mut threads = start_stages(config, &node, opened, (wiring, outward), syncs, failed);

@@ -3,6 +3,7 @@
 //! | File | What it measures |
 //! |---|---|
 //! | `rows.rs`, `memory.rs` | a table beside raw RocksDB; a table in memory beside one on disk |
+//! | `wide.rs` | wide rows and the Bigtable port beside ordinary rows |
 //! | `peers/` | gets and sets beside Redis, Kvrocks and etcd |
 //! | `logs.rs`, `rooms.rs`, `series.rs` | logs, rooms and series beside their peers |
 //! | `watch.rs`, `web.rs` | the lag of watches; idle WebSockets |
@@ -20,3 +21,4 @@ pub mod rows;
 pub mod series;
 pub mod watch;
 pub mod web;
+pub mod wide;

@@ -3,6 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `job.rs`, `merge.rs`, `moves.rs`, `balancer.rs` | jobs and splits; merges; moves; the balancer |
+//! | `definitions.rs` | tables with definitions: row groups, protection, the settings of layers |
 //! | `masters.rs`, `upgrade.rs` | the masters' group; restarts and upgrades |
 //! | `backup.rs`, `verify.rs`, `recover.rs` | backups; comparison of copies; unclean recovery |
 //! | `access.rs`, `audit.rs` | access tokens; the audit logs of all servers |
@@ -15,6 +16,7 @@ mod access;
 pub(crate) mod audit;
 mod backup;
 mod balancer;
+mod definitions;
 pub(crate) mod heat;
 pub(crate) mod inspect;
 pub mod job;

@@ -109,6 +109,13 @@ impl Client {
                 let runs = runs.filter_map(|(key, run)| SeriesPoints::of_row(key, run, shape)).collect();
                 self.write_lost_points(&table.name, (runs, now), force, &mut replayed).await?;
             }
+            Shape::Dialect => {
+                let hint = format!(
+                    "lost writes of table {:?} are the results of edits, which cannot be replayed: write the rows again",
+                    table.name
+                );
+                return Err(Error::new(Reason::WrongShape, hint));
+            }
         }
         Ok(replayed)
     }

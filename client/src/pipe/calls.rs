@@ -24,8 +24,10 @@ use smallvec::{SmallVec, smallvec};
 use std::hash::BuildHasher as _;
 use std::sync::{Arc, LazyLock};
 
-// Fields of `PipeRequest` and `PipeCall`.
+// Fields of `EditFrame`, `EditCall` and `PipeCall`.
 const CALLS: u32 = 1;
+const EDITS: u32 = 3;
+const REQUEST: u32 = 2;
 const ID: u32 = 1;
 const GET: u32 = 2;
 const WRITE: u32 = 3;
@@ -57,6 +59,7 @@ pub(crate) enum Call {
     Get(SmallVec<[u8; GET_INLINE_BYTES]>, KeyHash),
     Write(WriteCall),
     Scan(Vec<u8>),
+    Edit(Vec<u8>),
 }
 
 /// One try of a write.
@@ -184,13 +187,13 @@ impl Call {
         match self {
             Self::Get(get, _) => get.len(),
             Self::Write(call) => call.write.bytes.len() + WRITE_END_BYTES_MAX,
-            Self::Scan(scan) => scan.len(),
+            Self::Scan(request) | Self::Edit(request) => request.len(),
         }
     }
 
     fn request_bytes(&self) -> usize {
         match self {
-            Self::Get(..) | Self::Scan(_) => self.bytes_max(),
+            Self::Get(..) | Self::Scan(_) | Self::Edit(_) => self.bytes_max(),
             Self::Write(call) => call.pieces().map(<[u8]>::len).sum::<usize>() + call.end().encoded_len(),
         }
     }
@@ -198,11 +201,16 @@ impl Call {
     /// Writes it as one of the calls of a frame.
     fn put(&self, id: u64, frame: &mut impl BufMut) {
         let request_bytes = self.request_bytes();
-        put_head(CALLS, call_bytes(id, request_bytes), frame);
+        put_head(
+            if matches!(self, Self::Edit(_)) { EDITS } else { CALLS },
+            call_bytes(id, request_bytes),
+            frame,
+        );
         encoding::uint64::encode(ID, &id, frame);
         match self {
             Self::Get(get, _) => put_field(GET, get, frame),
             Self::Scan(scan) => put_field(SCAN, scan, frame),
+            Self::Edit(edit) => put_field(REQUEST, edit, frame),
             Self::Write(call) => {
                 put_head(WRITE, request_bytes, frame);
                 call.pieces().for_each(|piece| frame.put_slice(piece));
@@ -212,7 +220,7 @@ impl Call {
     }
 }
 
-/// Calls with their numbers. They travel as a `PipeRequest`.
+/// Calls with their numbers. They travel as a `PipeRequest`, or with edits as an `EditFrame`.
 #[derive(Default, Debug)]
 pub(super) struct Frame(pub(super) Vec<(u64, Call)>);
 

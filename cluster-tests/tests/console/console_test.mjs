@@ -208,6 +208,19 @@ const steps = {
     await page.getByText('in steps of 1 s').waitFor()
     await look(page, 'series')
   },
+  async 'the cells of a wide table are shown as text'(page) {
+    await call('POST', 'tables', { name: 'wide', shape: 'wide' })
+    await call('POST', 'tables/wide/families', { name: 'info' })
+    await call('PUT', 'tables/wide/rows/ada?column=info:city&time_us=0', '<b>Uruk</b>')
+    await call('PUT', 'tables/wide/rows/ada?column=info:name', 'Ada')
+    await page.goto(`${web}/#/data?table=wide`)
+    await page.getByText('info:name').waitFor()
+    await look(page, 'cells')
+    await page.getByLabel('Column').fill('info:city')
+    await page.getByRole('button', { name: 'Show', exact: true }).click()
+    await page.getByText('info:name').waitFor({ state: 'detached' })
+    await page.getByText('<b>Uruk</b>').waitFor()
+  },
   async 'a high load average is explained, and is not shown as a failure'(page) {
     let load = '9.00 1.00 0.50 9/200 1'
     await alter(page, 'processes', processes => processes.map(each => ({ ...each, load, processors: 2 })))

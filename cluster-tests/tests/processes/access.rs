@@ -215,6 +215,16 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         "VerifyService.VerifyTablet" => {
             v1::VerifyTabletRequest { tablet_id, ..Default::default() }.encode_to_vec()
         }
+        "DefinitionService.CreateDefinedTable" => {
+            let table = v1::CreateTableRequest { name: "forbidden-2".to_owned(), ..Default::default() };
+            v1::CreateDefinedTableRequest { table: Some(table), ..Default::default() }.encode_to_vec()
+        }
+        "DefinitionService.Define" => v1::DefineRequest { table: name, ..Default::default() }.encode_to_vec(),
+        "EditService.Edit" => {
+            let request = Some(v1::EditRequest { table: name, edits: vec![key], ..Default::default() });
+            v1::EditFrame { edits: vec![v1::EditCall { id: 1, request }], ..Default::default() }
+                .encode_to_vec()
+        }
         "WatchService.Watch" => v1::WatchRequest { table: name, ..Default::default() }.encode_to_vec(),
         _ => Vec::new(),
     }

@@ -100,6 +100,7 @@ fn a_cluster_is_used_by_http() -> Result<()> {
     let web = Web::new(&address);
     the_session_of_the_manual_runs(&address)?;
     rows_have_versions_and_ranges_have_pages(&web)?;
+    wide_rows_have_cells(&web)?;
     events_go_on_where_a_browser_was(&web)?;
     sockets_share_their_rooms(&dev, &web)?;
     a_consumer_acknowledges_by_socket(&web)?;
@@ -120,6 +121,46 @@ fn the_session_of_the_manual_runs(address: &str) -> Result<()> {
     ensure!(ran.status.success(), "{script}\n{out}\n{errors}");
     ensure!(out.contains(r#"{"key":"greeting","value":"hello","#), "{out}");
     Ok(())
+}
+
+fn wide_rows_have_cells(web: &Web) -> Result<()> {
+    web.json("POST /v1/tables", &json!({ "name": "wide", "shape": "wide" }))?;
+    web.json("POST /v1/tables/wide/families", &json!({ "name": "f", "keep": "versions=2" }))?;
+    web.json("POST /v1/tables/wide/families", &json!({ "name": "sum", "aggregate": "sum" }))?;
+    let ask = |web: &Web, method: &str, rest: &str, body: &str| {
+        web.ask(&format!("{method} /v1/tables/wide/rows{rest}"), body)
+    };
+    for (row, time_us, value) in [("a", 1_000, "old"), ("a", 2_000, "new"), ("b", 0, "other")] {
+        ask(web, "PUT", &format!("/{row}?column=f:%ff&time_us={time_us}"), value)?.expect(200)?;
+    }
+    assert_eq!(ask(web, "GET", "/a?column=f:%ff", "")?.body, b"new");
+    let cell = json!({ "column": r"f:\xff", "time_us": "2000", "value": "new", "escaped": true, "encoded": ["column"] });
+    assert_eq!(ask(web, "GET", "/a?versions=1", "")?.json()?, json!({ "key": "a", "cells": [cell] }));
+
+    let page = |path: &str| -> Result<Vec<Json>> {
+        let body = String::from_utf8(web.ask(&format!("GET {path}"), "")?.expect(200)?.body)?;
+        Ok(body
+            .lines()
+            .filter(|line| line.starts_with('{'))
+            .map(serde_json::from_str)
+            .collect::<Result<_, _>>()?)
+    };
+    let first = page("/v1/tables/wide/rows?limit=1&versions=1&column=f")?;
+    assert_eq!(first[0]["cells"], json!([cell]));
+    ask(web, "DELETE", "/b?column=f", "")?.expect(200)?;
+    assert_eq!(page(first[1]["next"].as_str().context("a second page follows")?)?[0]["key"], "b");
+    ask(web, "GET", "/b", "")?.expect(404)?;
+
+    let named = web.with("idempotency-key: once");
+    for _ in 0..2 {
+        ask(&named, "POST", "/c:add?column=sum:n&time_us=0", "5")?.expect(200)?;
+    }
+    assert_eq!(ask(web, "GET", "/c?column=sum:n", "")?.body, 5_i64.to_be_bytes());
+    assert_eq!(ask(web, "POST", "/c:add?column=f:n", "-2")?.json()?["value"], -2);
+    ask(&named, "POST", "/c:add?column=f:n", "1")?.expect(400)?;
+    ask(&web.with("if-none-match: *"), "PUT", "/c?column=f:n", "v")?.expect(400)?;
+    ask(web, "PUT", "/c", "v")?.expect(400)?;
+    web.json("DELETE /v1/tables/wide", &Json::Null).map(drop)
 }
 
 fn rows_have_versions_and_ranges_have_pages(web: &Web) -> Result<()> {

@@ -20,6 +20,10 @@ pub enum Table {
     RotateKey(TableName),
     /// Destroy the keys of an encrypted table; its values become permanently unreadable
     DestroyKey(DestroyKey),
+    /// Refuse to drop a table until it is unprotected
+    Protect(TableName),
+    /// Allow a protected table to be dropped
+    Unprotect(TableName),
     /// Drop a table and all its rows
     Drop(DropTable),
 }

@@ -1,6 +1,6 @@
 //! `ebla add`: adds to a counter and prints its new value.
 
-use super::{connect, output, written};
+use super::{connect, output, wide, written};
 use crate::cli::{Add, Global};
 use crate::operations::rows::Added;
 use crate::output::argument_bytes;
@@ -10,6 +10,9 @@ use std::process::ExitCode;
 /// Adds and prints the new value; an outcome without one is reported like that of any write.
 pub async fn run(global: &Global, args: Add) -> anyhow::Result<ExitCode> {
     let client = connect(global, args.wait).await?;
+    if let Some(table) = wide::table(&client, &args.row.table, args.cell.column.is_some()).await? {
+        return wide::add(global, &table, &args).await;
+    }
     let batch = Batch::new().add(argument_bytes(&args.row.key, global.hex), args.delta);
     let outcome = client.write(&args.row.table, batch, WriteOptions { ack: args.ack.ack }).await?;
     let mut out = output(global);

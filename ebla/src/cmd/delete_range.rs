@@ -1,6 +1,6 @@
 //! `ebla delete-range`: deletes every row of a range, tablet by tablet.
 
-use super::{confirm, connect, output, written};
+use super::{confirm, connect, output, wide, written};
 use crate::cli::{DeleteRange, Global};
 use crate::exit::{UNAVAILABLE, code_of};
 use crate::output::argument_bytes;
@@ -15,6 +15,9 @@ pub async fn run(global: &Global, args: DeleteRange) -> anyhow::Result<ExitCode>
     let what = format!("deleting {:?} up to {:?} of table {:?}", out.text(&from), out.text(&to), args.table);
     confirm(args.yes, &what)?;
     let client = connect(global, args.wait).await?;
+    if let Some(table) = wide::table(&client, &args.table, false).await? {
+        return wide::delete_range(global, &client, &table, &args).await;
+    }
     let parts = client.delete_range(&args.table, from, to, WriteOptions { ack: args.ack.ack }).await?;
     written::report(&mut out, &combine(parts)?)
 }

@@ -1,13 +1,14 @@
 //! `ebla export`: all rows of a table at one timestamp, a line each, as `ebla load` takes them back.
 
 use super::log::print_topic;
-use super::{connect, key_bounds, note, series};
+use super::{connect, key_bounds, note, series, wide};
 use crate::cli::{Export, ExportFormat, Global};
 use crate::exit::Failure;
 use crate::load::export::{csv_header, csv_line, json_line, tsv_line};
 use crate::operations::rows::timestamp;
 use crate::output::{Format, Output, counted};
 use ebla_client::{Client, Hlc, Offset, ReadLog, Scan, Shape, Value};
+use ebla_wide::WideClient as _;
 use futures::StreamExt as _;
 use std::io::{self, BufWriter, Write as _};
 use std::process::ExitCode;
@@ -27,6 +28,7 @@ pub async fn run(global: &Global, args: Export) -> anyhow::Result<ExitCode> {
     }
     match shape {
         Shape::Rows | Shape::Crdt { .. } => {}
+        Shape::Dialect => return wide::export(global, &client.wide(&args.table), &args, at).await,
         Shape::Log { .. } => return export_log(&client, &args, at).await,
         Shape::Series { .. } => {
             if !from.is_empty() || !to.is_empty() {

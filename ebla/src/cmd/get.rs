@@ -1,6 +1,6 @@
 //! `ebla get`: one row.
 
-use super::{connect, output};
+use super::{connect, output, wide};
 use crate::cli::{Get, Global};
 use crate::exit::Failure;
 use crate::operations::rows::timestamp;
@@ -13,6 +13,12 @@ use std::process::ExitCode;
 /// Prints the row, or says that there is none.
 pub async fn run(global: &Global, args: Get) -> anyhow::Result<ExitCode> {
     let client = connect(global, args.wait).await?;
+    if let Some(table) =
+        wide::table(&client, &args.row.table, !args.cells.column.is_empty() || args.cells.versions.is_some())
+            .await?
+    {
+        return wide::get(global, &client, &table, &args).await;
+    }
     let key = argument_bytes(&args.row.key, global.hex);
     let consistency = match (args.bounded, args.session) {
         (_, Some(session)) => Consistency::Session(session),

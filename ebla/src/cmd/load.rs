@@ -1,6 +1,6 @@
 //! `ebla load`: loads a file, or with `--dry-run` shows how it would be read. `crate::load` does the work.
 
-use super::{connect, output};
+use super::{connect, load_wide, output, wide};
 use crate::cli::{Global, Load};
 use crate::exit::FAILED;
 use crate::load::{Account, Chunks, Loaded, Shape, load, open, progress, read};
@@ -24,6 +24,9 @@ pub async fn run(global: &Global, args: Load) -> anyhow::Result<ExitCode> {
         return dry_run(&mut output(global), account, chunks).await;
     }
     let client = connect(global, args.wait).await?;
+    if let Some(table) = wide::table(&client, &args.table, false).await? {
+        return load_wide::run(global, &table, &args).await;
+    }
     let (account, result) = load(client, args, shape, file, account, true).await?;
     output(global).one(&account.report(), || account.summary("loaded"))?;
     result?;

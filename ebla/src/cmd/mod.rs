@@ -8,6 +8,7 @@
 //! | `declare_dead.rs` | `ebla server declare-dead` |
 //! | `restart_check.rs`, `rebuild.rs` | `ebla server restart-check`, `ebla masters rebuild` |
 //! | `rebuild_start.rs` | the command that starts a rebuilt master |
+//! | `wide.rs`, `load_wide.rs` | what the commands for rows do on a wide table |
 //! | `written.rs`, `watched.rs` | how writes report their outcome; the wait for a job |
 
 mod add;
@@ -23,10 +24,12 @@ mod delete;
 mod delete_range;
 mod discard_copies;
 mod export;
+mod family;
 mod get;
 mod job;
 mod load;
 mod load_log;
+mod load_wide;
 mod log;
 mod lost;
 mod masters;
@@ -53,6 +56,7 @@ mod upgrade;
 mod verify;
 mod watch;
 mod watched;
+mod wide;
 mod written;
 
 use crate::cli::{Cli, Command, Global, Keys, Wait};
@@ -75,6 +79,10 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Dev(args) => Box::pin(roles::run_dev(&global, args)),
         Command::Master(args) => Box::pin(roles::run_master(&global, args)),
         Command::Tabletserver(args) => Box::pin(roles::run_tabletserver(&global, args)),
+        Command::Bigtable(ref args) => {
+            Box::pin(roles::run_bigtable(&args.listen, connect(&global, args.wait)))
+        }
+        Command::Family(command) => Box::pin(family::run(&global, command)),
         Command::Status(wait) => Box::pin(status::run(&global, wait)),
         Command::Table(command) => Box::pin(table::run(&global, command)),
         Command::Tablet(command) => Box::pin(tablet::run(&global, command)),

@@ -1,6 +1,6 @@
 //! `ebla range`: rows in key order, as they arrive.
 
-use super::{connect, key_bounds, output};
+use super::{connect, key_bounds, output, wide};
 use crate::cli::{Global, Range};
 use crate::operations::rows::timestamp;
 use crate::output::Output;
@@ -13,6 +13,12 @@ use std::process::ExitCode;
 pub async fn run(global: &Global, args: Range) -> anyhow::Result<ExitCode> {
     let (from, to, prefix) = key_bounds(&args.keys, global);
     let client = connect(global, args.wait).await?;
+    if let Some(table) =
+        wide::table(&client, &args.table, !args.cells.column.is_empty() || args.cells.versions.is_some())
+            .await?
+    {
+        return wide::range(global, &client, &table, &args).await;
+    }
     let scan = Scan {
         from,
         to,

@@ -1,6 +1,6 @@
 //! `ebla set`: writes one row, on a condition if wanted.
 
-use super::{connect, output, written};
+use super::{connect, output, wide, written};
 use crate::cli::{Global, Set};
 use crate::output::argument_bytes;
 use ebla_client::{Batch, Hlc, WriteOptions};
@@ -17,13 +17,13 @@ pub async fn run(global: &Global, args: Set) -> anyhow::Result<ExitCode> {
     } else {
         args.if_value.as_ref().map(|value| Condition::ValueIs(argument_bytes(value, global.hex)))
     };
-    let ttl_ms = args.ttl.map(whole_ms);
-    let action = Action::Set {
-        key: argument_bytes(&args.row.key, global.hex),
-        value: args.content.read(global.hex)?,
-        ttl_ms,
-    };
+    let value = args.content.read(global.hex)?;
     let client = connect(global, args.wait).await?;
+    if let Some(table) = wide::table(&client, &args.row.table, args.cell.column.is_some()).await? {
+        return wide::set(global, &table, &args, value).await;
+    }
+    let action =
+        Action::Set { key: argument_bytes(&args.row.key, global.hex), value, ttl_ms: args.ttl.map(whole_ms) };
     let batch = Batch::new().op(condition, action);
     let outcome = client.write(&args.row.table, batch, WriteOptions { ack: args.ack.ack }).await?;
     written::report(&mut output(global), &outcome)

@@ -42,6 +42,8 @@ pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
         Table::Set(args) => set(global, args, &mut out).await?,
         Table::RotateKey(args) => rotate_key(global, args, &mut out).await?,
         Table::DestroyKey(args) => destroy_key(global, args, &mut out).await?,
+        Table::Protect(args) => protect(global, args, true, &mut out).await?,
+        Table::Unprotect(args) => protect(global, args, false, &mut out).await?,
         Table::Drop(args) => drop_table(global, args, &mut out).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -148,7 +150,7 @@ fn settings_line(args: &SetTable, table: &table::Table) -> String {
     if args.keep.is_some() {
         let kept =
             table.keep_ms.map_or("for ever".to_owned(), |keep_ms| format!("for {}", duration_text(keep_ms)));
-        let what = match table.shape {
+        let what = match &table.shape[..] {
             "log" => "new messages",
             "series" => "points",
             _ => "rows",
@@ -192,6 +194,17 @@ async fn destroy_key(global: &Global, args: DestroyKey, out: &mut Output) -> any
     }
     let line = format!("destroyed the keys of table {:?}", args.name);
     out.one(&json!({ "name": args.name, "key": null }), || line)
+}
+
+async fn protect(
+    global: &Global,
+    args: TableName,
+    is_protected: bool,
+    out: &mut Output,
+) -> anyhow::Result<()> {
+    connect(global, args.wait).await?.admin().protect_table(&args.name, is_protected).await?;
+    let line = format!("table {:?} {} be dropped", args.name, if is_protected { "cannot" } else { "can" });
+    out.one(&json!({ "name": args.name, "protected": is_protected }), || line)
 }
 
 async fn drop_table(global: &Global, args: DropTable, out: &mut Output) -> anyhow::Result<()> {

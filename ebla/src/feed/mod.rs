@@ -42,7 +42,7 @@ impl Feed {
     /// When the watch is for something that series do not have.
     pub fn of(shape: Shape, watch: &mut Watch) -> Result<Option<Self>, Failure> {
         match shape {
-            Shape::Rows | Shape::Crdt { .. } => Ok(None),
+            Shape::Rows | Shape::Crdt { .. } | Shape::Dialect => Ok(None),
             Shape::Log { .. } => {
                 if watch.prefix.is_empty()
                     && let Some(topic) = watch.key.take()

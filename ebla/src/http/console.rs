@@ -34,6 +34,7 @@ static FILES: &[(&str, &str)] = &[
     ("backups.js", include_str!("../../console/backups.js")),
     ("balancer.js", include_str!("../../console/balancer.js")),
     ("bytes.js", include_str!("../../console/bytes.js")),
+    ("cells.js", include_str!("../../console/cells.js")),
     ("chart.js", include_str!("../../console/chart.js")),
     ("cluster.js", include_str!("../../console/cluster.js")),
     ("data.js", include_str!("../../console/data.js")),

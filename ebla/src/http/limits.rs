@@ -146,3 +146,9 @@ pub const HEAT_MAP_ROWS_MAX: usize = 96;
 
 /// Shortest time of which a rate is told, in milliseconds: a minute that has just begun has none.
 pub const HEAT_WATCHED_MS_MIN: u64 = 1_000;
+
+/// Cells of a wide row that is answered as one object. A scan streams longer rows.
+pub const ROW_CELLS_MAX: usize = 10_000;
+
+/// Their bytes: the longest value fits.
+pub const ROW_BYTES_MAX: usize = 16 << 20;

@@ -27,6 +27,7 @@
 //! | `headers.rs`, `digest.rs` | headers that change the meaning of a request; checksums of bodies |
 //! | `answers.rs`, `lines.rs` | typed answers; answers of any length |
 //! | `trouble.rs` | errors as responses |
+//! | `cells.rs` | what the routes for rows do on a wide table |
 //! | `rows.rs`, `scan.rs` | single rows; rows of a range |
 //! | `batch.rs`, `load.rs` | writes that belong together; files of rows |
 //! | `messages.rs`, `consumer.rs` | topics and messages of logs; one consumer |
@@ -44,6 +45,7 @@ mod answers;
 mod api;
 mod batch;
 mod body;
+mod cells;
 mod conditions;
 mod console;
 mod consumer;

@@ -2,13 +2,14 @@
 
 use super::answers::{Answer, json};
 use super::api::Call;
+use super::cells::Cells;
 use super::conditions::tag;
 use super::limits::{DELTA_BODY_BYTES_MAX, VALUE_BODY_BYTES_MAX};
 use super::trouble::Trouble;
-use super::writes::committed;
+use super::writes::{self, committed};
 use crate::exit::Failure;
 use crate::operations::Returns;
-use crate::operations::rows::{Added, timestamp};
+use crate::operations::rows::{Added, Written, timestamp};
 use crate::output::Notation;
 use crate::parse;
 use axum::body::Body;
@@ -23,9 +24,14 @@ use ebla_proto::clock::whole_ms;
 pub async fn get(mut call: Call) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let at = call.query.take("at", parse::at)?;
+    let cells = Cells::to_read(&mut call.query)?;
     call.query.end()?;
     let client = call.client().await?;
-    let cell = match timestamp(&client, &table, at).await? {
+    let at = timestamp(&client, &table, at).await?;
+    if let Some(table) = cells.table(&client, &table).await? {
+        return cells.get(&table, key, at).await;
+    }
+    let cell = match at {
         Some(at) => client.get_at(&table, key.clone(), at).await?,
         None => client.get(&table, key.clone()).await?,
     };
@@ -42,34 +48,46 @@ pub async fn get(mut call: Call) -> Answer {
 }
 
 /// `ebla set`.
-pub async fn set(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
+pub async fn set(returns: Returns<Written>, mut call: Call, body: Body) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let (ack, ttl) = (call.query.take("ack", parse::ack)?, call.query.take("ttl", parse::duration)?);
+    let cells = Cells::to_write(&mut call.query)?;
     call.query.end()?;
     let value = call.site.bodies().take(body, VALUE_BODY_BYTES_MAX).await?;
+    if let Some(table) = cells.table_to_write(&call, &table, ack.is_some() || ttl.is_some()).await? {
+        return Ok(json(returns, &cells.set(&call, &table, key, value.bytes.clone()).await?.into()));
+    }
     let ttl_ms = ttl.map(whole_ms);
     let action = Action::Set { key: key.clone(), value: value.bytes.clone(), ttl_ms };
-    call.write_row(&table, &key, action, ack, &value.bytes).await
+    writes::answer(returns, call.write_row(&table, &key, action, ack, &value.bytes).await?)
 }
 
 /// `ebla delete`.
-pub async fn delete(mut call: Call) -> Result<Outcome, Trouble> {
+pub async fn delete(returns: Returns<Written>, mut call: Call) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let ack = call.query.take("ack", parse::ack)?;
+    let cells = Cells::to_delete(&mut call.query);
     call.query.end()?;
+    if let Some(table) = cells.table_to_write(&call, &table, ack.is_some()).await? {
+        return Ok(json(returns, &cells.delete(&call, &table, key).await?.into()));
+    }
     let action = Action::Delete { key: key.clone(), cause: Cause::Deleted };
-    call.write_row(&table, &key, action, ack, b"").await
+    writes::answer(returns, call.write_row(&table, &key, action, ack, b"").await?)
 }
 
 /// `ebla add`: the body is the number to add.
 pub async fn add(returns: Returns<Added>, mut call: Call, body: Body) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let ack = call.query.take("ack", parse::ack)?;
+    let cells = Cells::to_write(&mut call.query)?;
     call.query.end()?;
     let body = call.site.bodies().take(body, DELTA_BODY_BYTES_MAX).await?;
     let delta = std::str::from_utf8(&body.bytes).ok().and_then(|text| text.trim().parse().ok());
     let hint = "the body is not a signed 64-bit integer: send what to add, such as 5 or -1";
     let delta = delta.ok_or_else(|| Trouble::bad_request(hint))?;
+    if let Some(table) = cells.table_to_write(&call, &table, ack.is_some()).await? {
+        return Ok(json(returns, &cells.add(&call, &table, key, delta).await?));
+    }
     let action = Action::Add { key: key.clone(), delta };
     let committed = committed(call.write_row(&table, &key, action, ack, &body.bytes).await?)?;
     let added = Added::from(&committed);

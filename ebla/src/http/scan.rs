@@ -3,6 +3,7 @@
 
 use super::answers::Answer;
 use super::api::Call;
+use super::cells::Cells;
 use super::lines::{self, Listing, address};
 use super::percent::encode;
 use crate::operations::Returns;
@@ -10,7 +11,7 @@ use crate::operations::rows::timestamp;
 use crate::output::{Notation, RowObject};
 use crate::parse;
 use bytes::Bytes;
-use ebla_client::{Row, Scan, ScanStream};
+use ebla_client::{Hlc, Row, Scan, ScanStream};
 use ebla_kernel::key::successor;
 
 /// `ebla range`.
@@ -21,13 +22,16 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     let limit = call.query.take("limit", lines::limit)?;
     let (reverse, keys_only) = (call.query.take_switch("reverse")?, call.query.take_switch("keys_only")?);
     let at = call.query.take("at", parse::at)?;
+    let cells = Cells::to_read(&mut call.query)?;
     call.query.end()?;
     let place = call.site.place_for_stream()?;
     let client = call.client().await?;
     let at = timestamp(&client, &table, at).await?;
     let scan = Scan { from, to, prefix, limit, reverse, keys_only, at };
     // Asked first, so that a missing table is an error even of an empty range.
-    client.route(&table, &scan.from).await?;
+    if let Some(table) = cells.table(&client, &table).await? {
+        return cells.scan(returns, &table, scan, place).await;
+    }
     let rows = client.scan(&table, scan.clone())?;
     lines::answer(returns, Rows { table, scan, last: None }, rows, place).await
 }
@@ -54,24 +58,27 @@ impl Listing for Rows {
         object
     }
 
-    /// The same scan behind the last row, at the same time.
     fn rest(&self, rows: &ScanStream) -> Option<String> {
-        let Scan { from, to, prefix, limit, reverse, keys_only, at } = &self.scan;
-        let last = self.last.as_ref()?;
-        let (from, to) = if *reverse { (from.clone(), last.clone()) } else { (successor(last), to.clone()) };
-        let at = at.or(rows.ts());
-        let path = format!("/v1/tables/{}/rows", encode(self.table.as_bytes()));
-        Some(address(
-            &path,
-            [
-                ("prefix", (!prefix.is_empty()).then(|| encode(prefix))),
-                ("from", (!from.is_empty()).then(|| encode(&from))),
-                ("to", (!to.is_empty()).then(|| encode(&to))),
-                ("limit", limit.map(|limit| limit.to_string())),
-                ("reverse", reverse.then(|| true.to_string())),
-                ("keys_only", keys_only.then(|| true.to_string())),
-                ("at", at.map(|at| at.0.to_string())),
-            ],
-        ))
+        Some(rest(&self.table, &self.scan, self.last.as_ref()?, rows.ts()))
     }
+}
+
+/// The address of the same scan behind its `last` row, at the same time.
+pub fn rest(table: &str, scan: &Scan, last: &Bytes, ts: Option<Hlc>) -> String {
+    let Scan { from, to, prefix, limit, reverse, keys_only, at } = scan;
+    let (from, to) = if *reverse { (from.clone(), last.clone()) } else { (successor(last), to.clone()) };
+    let at = at.or(ts);
+    let path = format!("/v1/tables/{}/rows", encode(table.as_bytes()));
+    address(
+        &path,
+        [
+            ("prefix", (!prefix.is_empty()).then(|| encode(prefix))),
+            ("from", (!from.is_empty()).then(|| encode(&from))),
+            ("to", (!to.is_empty()).then(|| encode(&to))),
+            ("limit", limit.map(|limit| limit.to_string())),
+            ("reverse", reverse.then(|| true.to_string())),
+            ("keys_only", keys_only.then(|| true.to_string())),
+            ("at", at.map(|at| at.0.to_string())),
+        ],
+    )
 }

@@ -147,6 +147,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::NotTransferable
         | Reason::TooFewServers
         | Reason::KeyDestroyed
+        | Reason::TableProtected
         | Reason::BackupTarget
         | Reason::NotFinalized => StatusCode::CONFLICT,
         Reason::TimestampOutOfRange | Reason::WatchTooOld => StatusCode::GONE,

@@ -60,6 +60,12 @@ fn hash_of<'a, const N: usize>(parts: impl Iterator<Item = &'a [u8]>) -> [u8; N]
 }
 
 impl Call {
+    /// The token of a write to a wide table: the hash of its `Idempotency-Key`, its address and what it `said`.
+    pub fn idempotency_token(&self, said: &[&[u8]]) -> Option<Bytes> {
+        let named = [self.headers.get(IDEMPOTENCY_KEY)?.as_bytes(), self.target.as_bytes()];
+        Some(Bytes::copy_from_slice(&hash_of::<16>(named.into_iter().chain(said.iter().copied()))))
+    }
+
     /// Writes a batch in the name of the caller. `said` is what the request says of the batch behind its
     /// path: a request that says something else is no retry.
     ///

@@ -117,6 +117,10 @@ pub async fn load(
 async fn check_keys(client: &Client, table: &str) -> anyhow::Result<()> {
     let (shape, command) = match client.shape(table).await? {
         Meaning::Rows | Meaning::Crdt { .. } => return Ok(()),
+        Meaning::Dialect => {
+            let hint = format!("table {table:?} is wide: load it with `ebla load {table} FILE`");
+            return Err(Error::new(Reason::WrongShape, hint).into());
+        }
         Meaning::Log { .. } => ("log", format!("ebla log load {table} FILE")),
         Meaning::Series { .. } => ("series", format!("ebla series write {table} --file FILE")),
     };

@@ -21,6 +21,7 @@
 //! | `flags.rs`, `wire.rs` | flags that many commands share; wire values as nullable fields |
 //! | `cluster.rs`, `server.rs`, `heat.rs` | status, masters and processes; tablet servers; load |
 //! | `table.rs`, `table_create.rs`, `table_set.rs` | tables; their creation; changes of their settings |
+//! | `family.rs`, `cells.rs` | the column families of wide tables; their cells |
 //! | `tablet.rs`, `split.rs`, `balancer.rs`, `job.rs` | tablets; splits; the balancer; jobs |
 //! | `backup.rs`, `backup_list.rs`, `schedule.rs` | backups and restores; the backups at a target; schedules |
 //! | `token.rs` | access tokens and browser sessions |
@@ -31,8 +32,10 @@ pub mod backup;
 pub mod backup_list;
 pub mod balancer;
 pub mod batch;
+pub mod cells;
 pub mod cluster;
 pub mod document;
+pub mod family;
 mod fields;
 pub mod flags;
 mod handler;
@@ -71,6 +74,7 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         table::routes,
         table_create::routes,
         table_set::routes,
+        family::routes,
         tablet::routes,
         split::routes,
         balancer::routes,

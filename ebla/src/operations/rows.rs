@@ -1,11 +1,12 @@
 //! Rows: reads, writes, scans and watches. HTTP carries values as raw bodies, so the handlers are in `http/`.
 
+use super::cells::WideRow;
 use super::route::{Body, Content};
 use super::{Handler, Location, Parameter, Route};
 use crate::parse::At;
 use ebla_client::{Client, Committed, Hlc};
 use ebla_proto::clock::whole_ms;
-use schemars::JsonSchema;
+use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::json;
 
@@ -34,10 +35,11 @@ fn reads() -> [Route; 2] {
         Route::http("GET /v1/tables/{table}/rows/{key}", "getRow", Handler::Row)
             .about("rows", "Read the raw value of a row")
             .takes([at(), if_match(), header("If-None-Match", "The ETag of a version that the caller has.")])
+            .takes([column(), versions()])
             .responds(
                 200,
-                "The value. A counter is returned as text.",
-                &[Content::Bytes(BYTES), Content::Text],
+                "The value. A counter is returned as text. A wide row is JSON, unless one column and no versions are named.",
+                &[Content::Bytes(BYTES), Content::Text, Content::Json(SchemaGenerator::subschema_for::<WideRow>)],
             )
             .header("ETag", ETAG)
             .responds(304, "The row still has this version.", &[])
@@ -50,6 +52,8 @@ fn reads() -> [Route; 2] {
                 Parameter::switch("reverse", "Read in descending key order."),
                 Parameter::switch("keys_only", "Return keys without values."),
                 at(),
+                column(),
+                versions(),
             ])
             .errors(&[410]),
     ]
@@ -59,7 +63,7 @@ fn writes() -> [Route; 4] {
     let conditional = |route: Route| {
         let if_none_match =
             header("If-None-Match", "ETags that the row must not have, or `*`: it must not exist.");
-        route.takes([ack(), if_match(), if_none_match, idempotency_key()]).errors(&[409, 412])
+        route.takes([column(), ack(), if_match(), if_none_match, idempotency_key()]).errors(&[409, 412])
     };
     let delta = json!({ "type": "string", "pattern": "^-?[0-9]{1,9}$" });
     let token = Parameter::new(Location::Path, "token", "The field `token` of the answer to a write.");
@@ -67,6 +71,7 @@ fn writes() -> [Route; 4] {
         conditional(Route::json("PUT /v1/tables/{table}/rows/{key}", "setRow", Handler::SetRow))
             .about("rows", "Write a row")
             .takes([Parameter::query("ttl", "Time to live of the row, such as `10s`.").pattern(TTL_PATTERN)])
+            .takes([time_us()])
             .body(Body::bytes(BYTES, "The value, up to 8 MiB."))
             .header("ETag", ETAG),
         conditional(Route::json("DELETE /v1/tables/{table}/rows/{key}", "deleteRow", Handler::DeleteRow))
@@ -74,6 +79,7 @@ fn writes() -> [Route; 4] {
             .header("ETag", ETAG),
         conditional(Route::json("POST /v1/tables/{table}/rows/{key}:add", "addToRow", Handler::AddToRow))
             .about("rows", "Add to a counter, as `ebla add`")
+            .takes([time_us()])
             .body(Body::required("text/plain", "The signed 64-bit integer to add.", delta)),
         Route::json("GET /v1/outcomes/{token}", "outcome", Handler::Outcome)
             .about("rows", "Look up the outcome of a write, as `ebla outcome`")
@@ -106,6 +112,20 @@ fn key_range() -> [Parameter; 3] {
         Parameter::query("from", "Start key, inclusive."),
         Parameter::query("to", "End key, exclusive."),
     ]
+}
+
+fn column() -> Parameter {
+    Parameter::query("column", "`FAMILY:QUALIFIER`, or `FAMILY` for all its columns. Only for wide tables.")
+}
+
+fn versions() -> Parameter {
+    Parameter::query("versions", "Only the newest so many cells of each column. Only for wide tables.")
+        .pattern("^[1-9][0-9]{0,8}$")
+}
+
+fn time_us() -> Parameter {
+    Parameter::query("time_us", "Time of the cell in microseconds since 1970. Only for wide tables.")
+        .pattern("^[0-9]{1,18}$")
 }
 
 fn header(name: &str, description: &str) -> Parameter {
@@ -143,6 +163,20 @@ pub struct Written {
     outcome: &'static str,
     /// The token with which any copy can read this write.
     session: Option<String>,
+}
+
+impl From<Hlc> for Written {
+    /// Writes to wide tables tell only their timestamp.
+    fn from(ts: Hlc) -> Self {
+        Self { ts: ts.0.to_string(), level: None, outcome: "committed", session: None }
+    }
+}
+
+impl Added {
+    /// An increment of a cell, or an addition to an aggregate, which tells no sum.
+    pub fn to_cell(sum: Option<i64>, ts: Hlc) -> Self {
+        Self { sum: sum.map(|value| Sum { value, counter: value.to_string() }), written: ts.into() }
+    }
 }
 
 impl From<&Committed> for Written {

@@ -96,7 +96,9 @@ async fn found(
     } else {
         let keys = admin.suggest_split(id, parts).await?;
         if keys.is_empty() {
-            let hint = format!("tablet {id} has too few rows to be split by size: give --at KEY");
+            let hint = format!(
+                "tablet {id} has too few rows to be split by size, or is one row group: give --at KEY"
+            );
             return Err(Failure::refused(hint).into());
         }
         (keys, "it has too few rows, or too large ones, for more parts of about the same size")
@@ -114,6 +116,9 @@ fn no_cut(id: u64, found: &v1::SuggestSplitResponse, out: &Notation) -> Option<S
             "the key {} has {} % of the requests of tablet {id}, so no split would balance the load: spread them over more keys",
             out.text(&found.hot_key),
             found.hot_key_percent
+        )),
+        v1::SplitFinding::OneGroup => Some(format!(
+            "tablet {id} is one row group, which no split divides: spread the rows over more groups"
         )),
         v1::SplitFinding::Wandering => Some(format!(
             "the load of tablet {id} moves across its keys, so no split would balance it: give --at KEY"

@@ -6,7 +6,8 @@ use super::{Context, Route};
 use clap::Args;
 use ebla_client::v1;
 use ebla_proto::convert::{self, time_text};
-use ebla_proto::shape::shape;
+use ebla_proto::definition::{definitions, shape_name};
+use ebla_wide::Families;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -102,8 +103,14 @@ pub struct Table {
     pub max_memory: Option<u64>,
     /// `none`, `lru` or `lfu`; null for a durable table.
     pub eviction: Option<&'static str>,
-    /// `rows`, `log`, `series` or `crdt`.
-    pub shape: &'static str,
+    /// `rows`, `wide`, `log`, `series` or `crdt`.
+    pub shape: String,
+    /// Keys that agree up to this many slashes stay in one tablet; null without row groups.
+    together: Option<u8>,
+    /// Whether the times of cells may lie between milliseconds; null unless the table is wide.
+    micros: Option<bool>,
+    /// Whether dropping the table is refused.
+    protected: bool,
     lanes: Option<u32>,
     pub keep_ms: Option<u64>,
     pub keep_lane_bytes: Option<u64>,
@@ -137,6 +144,8 @@ impl From<&v1::TableSummary> for Table {
             v1::Policy::Strict | v1::Policy::Unspecified => "strict",
             v1::Policy::Degraded => "degraded",
         };
+        let micros = Families::of(&table).ok().map(|families| families.has_micros());
+        let (shape, definitions) = (shape_name(&table), definitions(&table));
         Self {
             name: table.name,
             id: table.id,
@@ -155,7 +164,13 @@ impl From<&v1::TableSummary> for Table {
             encrypted: spec.encrypted,
             max_memory: spec.memory_bytes_max,
             eviction: eviction_name(&spec),
-            shape: shape(&spec).name(),
+            shape,
+            together: definitions
+                .groups()
+                .filter(|_| definitions.dialect().is_none())
+                .map(|groups| groups.count),
+            micros,
+            protected: definitions.is_protected(),
             lanes: (spec.shape() == v1::TableShape::Log).then_some(spec.lanes),
             keep_ms: spec.keep_ms,
             keep_lane_bytes: spec.keep_lane_bytes,

@@ -13,6 +13,7 @@ use ebla_kernel::meta::{BadTable, TableKind, TableSpec};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
 use ebla_proto::shape::shape;
+use ebla_wide::{Families, WideClient as _};
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ pub fn routes() -> Vec<Route> {
             .about("operations", "Create a table, as `ebla table create`")
             .range("replicas", 1, 7)
             .range("min_in_sync", 1, 7)
+            .range("together", 0, 16)
             .range("lanes", 1, 1_024)
             .range("split_load", 0, JSON_INTEGER_MAX),
     ]
@@ -67,6 +69,9 @@ pub struct CreateTable {
     /// Pre-split the table at this key; may be repeated
     #[arg(long, allow_hyphen_values = true, value_name = "KEY")]
     pub split_at: Vec<OsString>,
+    /// Keep rows whose keys agree up to the Nth `/` in one tablet, so that batches over them always work; 0 for all rows
+    #[arg(long, value_parser = clap::value_parser!(u8).range(..=16), value_name = "N")]
+    pub together: Option<u8>,
     /// Publish every committed change of key K to the room TABLE/K
     #[arg(long)]
     pub publish_changes: bool,
@@ -101,6 +106,9 @@ pub struct ShapeFlags {
     /// Place each copy of a crdt table in a different zone; the cluster waits for an offline copy to return
     #[arg(long, value_enum, value_name = "zone")]
     pub spread: Option<Spread>,
+    /// Let the cells of a wide table have times between milliseconds
+    #[arg(long)]
+    pub micros: bool,
     /// Preferred zone for the table's leaders; applies while a copy there is in sync
     #[arg(long, value_name = "ZONE")]
     pub leader_zone: Option<String>,
@@ -118,6 +126,8 @@ pub enum Spread {
 pub enum Shape {
     /// Key-value rows in key order.
     Rows,
+    /// Rows with column families and versions of cells, as in Bigtable.
+    Wide,
     /// A message log with topics and consumer groups.
     Log,
     /// Time series.
@@ -160,9 +170,15 @@ pub async fn create(context: &Context, args: &CreateTable) -> anyhow::Result<Des
     check(args)?;
     let (admin, request) = (context.admin(), request(args, context.notation));
     let wanted = request.spec.unwrap_or_default();
-    let table = match &args.shape.leader_zone {
-        Some(zone) => admin.create_table_in_zone(request, zone).await?,
-        None => admin.create_table(request).await?,
+    let zone = args.shape.leader_zone.as_deref();
+    let table = match (args.together, zone) {
+        _ if args.shape.shape == Shape::Wide => {
+            let families = Families::new(args.shape.micros);
+            context.client.wide(&args.name).create(request, &families, zone.unwrap_or_default()).await?
+        }
+        (Some(slashes), _) => admin.create_table_together(request, slashes, zone.unwrap_or_default()).await?,
+        (None, Some(zone)) => admin.create_table_in_zone(request, zone).await?,
+        (None, None) => admin.create_table(request).await?,
     };
     let described = admin.describe_table(&table.name).await?;
     check_created(&wanted, &table)?;
@@ -204,12 +220,18 @@ fn request(args: &CreateTable, notation: Notation) -> v1::CreateTableRequest {
 
 /// What no number of servers would allow needs no cluster to be refused.
 pub fn check(args: &CreateTable) -> anyhow::Result<()> {
+    if args.together.is_some() && args.shape.shape != Shape::Rows {
+        return Err(Failure::usage("--together is for tables with the shape rows: leave it out").into());
+    }
+    if args.shape.micros && args.shape.shape != Shape::Wide {
+        return Err(Failure::usage("--micros is for wide tables: give --shape wide, or leave it out").into());
+    }
     let default = match args.shape.shape {
         Shape::Crdt => {
             let shape = ebla_kernel::shape::Shape::CRDT;
             TableSpec { shape, ack: AckLevel::Local, ..TableSpec::default() }
         }
-        Shape::Rows | Shape::Log | Shape::Series => TableSpec::default(),
+        Shape::Rows | Shape::Wide | Shape::Log | Shape::Series => TableSpec::default(),
     };
     let kind = match args.kind {
         Kind::Durable => TableKind::Durable,
@@ -266,6 +288,7 @@ fn check_created(asked: &v1::TableSpec, table: &v1::Table) -> anyhow::Result<()>
 fn shape_to_wire(flags: &ShapeFlags) -> v1::TableSpec {
     let shape = match flags.shape {
         Shape::Rows => v1::TableShape::Rows,
+        Shape::Wide => v1::TableShape::Dialect,
         Shape::Log => v1::TableShape::Log,
         Shape::Series => v1::TableShape::Series,
         Shape::Crdt => v1::TableShape::Crdt,

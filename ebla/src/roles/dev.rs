@@ -11,13 +11,14 @@
 //! The roles are those of `ebla master` and `ebla tabletserver` and talk over loopback, or by the host of
 //! `--advertise`. The crate `ebla-embedded` starts and stops them.
 
+use super::bigtable::Gateway;
 use super::dev_http::{self, Door};
 use super::dev_plan::{self, Plan};
 use super::dev_protection::Protection;
 use super::role::{warn_if_open, warn_if_wildcard};
 use crate::cli::{Dev, Global};
 use crate::credential::master_keys;
-use crate::http::Pages;
+use crate::http::{self, Pages};
 use crate::signals::Signals;
 use crate::stderr;
 use ebla_embedded::roles::{Cluster, READY_TIMEOUT, Settings};
@@ -56,8 +57,12 @@ async fn run_plan(
         protection: protection.of_roles(),
         keys: master_keys(&args.master_keys),
         accepts_loss: args.accept_loss,
+        dialects: vec![ebla_wide::DIALECT],
         network: None,
     };
+    let endpoints = [&settings.advertised.masters[..], &settings.advertised.servers].concat();
+    let reach = http::Settings { endpoints, tls: protection.tls.clone(), origins: Vec::new(), zone: None };
+    let gateway = Gateway::start(args.bigtable.as_deref(), &reach).await?;
     let cluster = tokio::select! {
         started = Cluster::start(settings) => started?,
         () = signals.next() => return Ok(ExitCode::SUCCESS),
@@ -87,6 +92,7 @@ async fn run_plan(
     };
     // Requests in flight need the cluster.
     let stopping = async {
+        gateway.stop().await;
         if let Some(web) = web {
             web.stop().await;
         }

@@ -254,6 +254,7 @@ mod tests {
             advertise: None,
             http: None,
             web: Web::default(),
+            bigtable: None,
             accept_loss: false,
             secure: false,
             restarts: Restarts { restarts_max: 0 },

@@ -2,15 +2,18 @@
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `bigtable.rs` | the Bigtable gateway, within a server or alone |
 //! | `role.rs` | `ebla master` and `ebla tabletserver` |
 //! | `dev.rs`, `dev_http.rs` | `ebla dev`; its HTTP port |
 //! | `dev_plan.rs`, `dev_protection.rs` | its roles and their ports; its certificates and tokens |
 
+mod bigtable;
 mod dev;
 mod dev_http;
 mod dev_plan;
 mod dev_protection;
 mod role;
 
+pub use bigtable::run as run_bigtable;
 pub use dev::run as run_dev;
 pub use role::{master_address, run_master, run_tabletserver};

@@ -1,5 +1,6 @@
 //! `ebla master` and `ebla tabletserver`: one role until a signal or its death.
 
+use super::bigtable::Gateway;
 use crate::again::Died;
 use crate::cli::{Advertised, Global, Master as MasterArgs, Tabletserver};
 use crate::credential::{Secrets, credential, master_keys};
@@ -165,7 +166,7 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
     };
     let (origins, zone) = (args.web.origins(args.http.as_deref()), std::env::var("EBLA_ZONE").ok());
     let http = http::Settings { endpoints, tls: config.tls.clone(), origins, zone };
-    run(async { Ok(Master::start(config).await?) }, args.http.as_deref(), http).await
+    run(async { Ok(Master::start(config).await?) }, (args.http.as_deref(), None), http).await
 }
 
 /// By default a tablet server takes one in so many bytes of the memory. The rest is for the page cache, which holds
@@ -200,6 +201,7 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         subscriptions_max: args.subscriptions_max,
         tls,
         keys: master_keys(&args.master_keys),
+        dialects: vec![ebla_wide::DIALECT],
         ..ebla_tabletserver::Config::new(args.masters, args.listen, args.data_dir)
     };
     let given = args.auth.auth.map(Mode::from);
@@ -210,7 +212,12 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         let hint = if given.is_some() { hint.to_owned() } else { format!("{STAYS_CLOSED}; {hint}") };
         return Err(Failure::usage(hint).into());
     }
-    run(async { Ok(TabletServer::start(config).await?) }, args.http.as_deref(), http).await
+    run(
+        async { Ok(TabletServer::start(config).await?) },
+        (args.http.as_deref(), args.bigtable.as_deref()),
+        http,
+    )
+    .await
 }
 
 /// Says that other machines cannot use the address that they are told.
@@ -235,7 +242,7 @@ pub fn warn_if_open(address: SocketAddr) {
 
 async fn run<R: Role>(
     start: impl Future<Output = anyhow::Result<R>>,
-    address: Option<&str>,
+    (address, bigtable): (Option<&str>, Option<&str>),
     http: http::Settings,
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
@@ -243,6 +250,7 @@ async fn run<R: Role>(
     if let Some(own) = http.endpoints.first() {
         warn_if_wildcard(own);
     }
+    let gateway = Gateway::start(bigtable, &http).await?;
     let web = match address {
         Some(address) => Some(http::start(http::bind(address).await?, pages.clone(), http)?),
         None => None,
@@ -278,6 +286,7 @@ async fn run<R: Role>(
     // Probes get answers while the role hands its work over. Requests in flight then end at other servers.
     let stopping = async {
         let stopped = role.stop().await;
+        gateway.stop().await;
         if let Some(web) = web {
             web.stop().await;
         }

@@ -38,12 +38,20 @@ impl Incoming {
     /// # Errors
     /// When the handshake fails or times out, or the port stops.
     pub async fn handshake(self, transport: &Transport) -> io::Result<Connection> {
+        self.handshake_for(transport, None).await
+    }
+
+    /// The same for a protocol that TLS names `alpn`, such as `h2`. With none it is HTTP/1.1.
+    ///
+    /// # Errors
+    /// As [`Self::handshake`].
+    pub async fn handshake_for(self, transport: &Transport, alpn: Option<&[u8]>) -> io::Result<Connection> {
         let Self { stream, slot, mut stop, .. } = self;
         // Nagle's algorithm would delay small messages.
         stream.set_nodelay(true)?;
         let inner = tokio::select! {
             biased;
-            inner = transport.welcome_web(stream) => inner?,
+            inner = transport.welcome_stranger(stream, alpn) => inner?,
             () = stop.requested() => return Err(stopped()),
         };
         let port_closed: PortClosed = Box::pin(stop.completed());

@@ -9,6 +9,7 @@ use super::backup;
 use super::cluster_version::ClusterVersion;
 use super::command::Command;
 use super::dead_servers;
+use super::define;
 use super::duty::{forget_server, set_duty};
 use super::history::begin_reign;
 use super::in_sync::alter;
@@ -145,6 +146,16 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
                 None => create_table(state, named, spec, tablets, &mut changes),
                 Some(key) => keys::create_table(state, named, spec, tablets, key, &mut changes),
             }
+        }
+        Command::CreateDefinedTable { name, spec, shape, tablets, time_ms, key, definitions } => {
+            let (named, spec) = ((name, time_ms), TableSpec { shape, ..*spec });
+            define::create_table(state, shape, &definitions, |state| match key {
+                None => create_table(state, named, spec, tablets, &mut changes),
+                Some(key) => keys::create_table(state, named, spec, tablets, key, &mut changes),
+            })
+        }
+        Command::Define { table, definition, removes } => {
+            define::define(state, table, (definition, removes), &mut changes)
         }
         Command::ChangeKeep { table, change } => change_keep(state, table, change, &mut changes),
         Command::SetLeaderZone { table, zone } => set_leader_zone(state, table, zone, &mut changes),

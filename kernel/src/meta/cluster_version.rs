@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | 1 | release 0.1.0 | |
 //! | 2 | release 0.2.0 | reigns, runs, debts of deposed leaders, unclean recovery, tokens, keys, new masters, shapes |
-//! | 3 | release 0.3.0 | reconfigured tables, dead servers, undelivered journals, tries of groups, long series names |
+//! | 3 | release 0.3.0 | reconfigured tables, dead servers, undelivered journals, tries of groups, long series names, definitions |
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;

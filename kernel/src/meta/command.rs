@@ -20,6 +20,7 @@ use super::state::{ClusterId, Duty, State};
 use super::succession::SuccessionCommit;
 use super::tablet_changes::{Appointment, InSyncChange, NewBeginning, NewTablet, ReplicaChange};
 use super::unclean::UncleanRecovery;
+use crate::definition::{Definition, Definitions};
 use crate::ids::{Attempt, DiskGeneration, Epoch, Incarnation, JobId, ServerId, TableId, TabletId};
 use crate::mutated;
 use crate::shape::{KeepChange, Shape};
@@ -358,6 +359,32 @@ pub enum Command {
     },
     /// A server has delivered the journals of copies that left it, except those that it names. Since format 14.
     ReportJournals(JournalReport),
+    /// Creates a table that has definitions from the start, with its tablets. Since format 14.
+    CreateDefinedTable {
+        /// Its name.
+        name: String,
+        /// Its promises.
+        spec: Box<TableSpec>,
+        /// Its shape, which the promises do not say when they are stored.
+        shape: Shape,
+        /// Its tablets in key order, placed.
+        tablets: Vec<NewTablet>,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+        /// Its first key, if it is encrypted.
+        key: Option<WrappedKey>,
+        /// Its first definitions.
+        definitions: Definitions,
+    },
+    /// Sets or removes a definition: a compare-and-set on its version. Since format 14.
+    Define {
+        /// Whose.
+        table: TableId,
+        /// The new content, with the version that it replaces; 0 for none.
+        definition: Definition,
+        /// Whether to remove it instead.
+        removes: bool,
+    },
 }
 
 /// How a server process presents itself.
@@ -450,6 +477,12 @@ impl Command {
             Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
             Self::StartReconfiguration { .. } | Self::AdvanceReconfiguration { .. } => ClusterVersion::THIRD,
             Self::DeclareDead { .. } | Self::ReportJournals(_) => ClusterVersion::THIRD,
+            Self::CreateDefinedTable { .. } | Self::Define { .. } => ClusterVersion::THIRD,
+            Self::ChangeRestore { step: RestoreStep::CreateShaped { shapes, .. }, .. }
+                if shapes.contains(&Shape::Dialect) =>
+            {
+                ClusterVersion::THIRD
+            }
             Self::RecoverUnclean { tablets, .. } if tablets.iter().any(|tablet| tablet.keeps.is_empty()) => {
                 ClusterVersion::THIRD
             }

@@ -29,6 +29,7 @@
 //! | `cluster_version.rs`, `command_12.rs` | which members may take part; commands of release 0.1.0 |
 //! | `apply.rs`, `rejection.rs`, `reply.rs` | guards and their application; why a command is refused; what it gave |
 //! | `tables.rs`, `spec.rs` | tables that come and go; what a table may promise |
+//! | `define.rs` | the definitions of tables |
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
 //! | `dead_servers.rs`, `left_journals.rs` | servers that are declared dead; servers that may hold undelivered `crdt` writes |
 //! | `in_sync.rs`, `replicas.rs` | who joins and leaves an in-sync set; copies that come and go |
@@ -59,6 +60,7 @@ mod command;
 mod command_12;
 mod control;
 mod dead_servers;
+mod define;
 mod duty;
 mod guarantees;
 mod history;
@@ -103,6 +105,7 @@ pub use control::{
     Control, Effect, Fence, FenceAnswer, GaveUp, Input, SealOrder, Settings, TransferRefusal, UncleanRefusal,
 };
 pub use dead_servers::{Cost, Costs};
+pub use define::check_first as check_first_definitions;
 pub use guarantees::{GuaranteeChange, Guarantees, ReconfigureJob};
 pub use history::{HeldReplica, MetaVersion, Seen};
 pub use in_sync::PROGRESS_IN_SYNC;

@@ -160,6 +160,12 @@ pub enum Rejection {
     ServerRemoved(ServerId),
     /// The server may hold acknowledged writes to the `crdt` table of this name, and to so many others.
     JournalsAwaited(ServerId, String, usize),
+    /// A definition breaks a rule, which the text names.
+    BadDefinition(&'static str),
+    /// The definition has another version than the command expects.
+    StaleDefinition,
+    /// The table of this name must not be dropped.
+    TableProtected(String),
 }
 
 impl fmt::Display for Rejection {
@@ -430,6 +436,12 @@ impl fmt::Display for Rejection {
             ),
             Self::BadKeys => f.write_str("the keys of the table have changed meanwhile: try again"),
             Self::Masters(refusal) => refusal.fmt(f),
+            Self::BadDefinition(why) => f.write_str(why),
+            Self::StaleDefinition => f.write_str("the definition has changed meanwhile: read it again"),
+            Self::TableProtected(name) => write!(
+                f,
+                "table {name} is protected against deletion: run `ebla table unprotect {name}` first"
+            ),
             Self::NotGathered(job) => write!(f, "the copies of job {} are not on the same servers", job.id),
             Self::NeedsVersion(version) => write!(
                 f,

@@ -3,7 +3,7 @@
 //! The body begins with the state of the first release (format 9). Records that later releases added follow
 //! it. A master writes format 9 while it has none of these records. Access tokens and keys of tables stand at
 //! the end, since format 11: a cluster that never had one stays at format 10. A cluster of version 3 writes
-//! format 12, which has all of these and then the records of that version.
+//! format 12, which has all of these and then the records of that version. The definitions of tables come last.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -126,6 +126,12 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         state.set_first_retentions(&BTreeMap::deserialize(&mut body)?);
         state.dead = BorshDeserialize::deserialize(&mut body)?;
         state.left_journals = BTreeMap::deserialize(&mut body)?;
+        while !body.is_empty() {
+            let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
+            let table =
+                state.tables.get_mut(&id).ok_or_else(|| std::io::Error::other("a table is missing"))?;
+            table.definitions = definitions;
+        }
     }
     match body {
         [] => Ok(state),
@@ -163,6 +169,9 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         put(&state.first_retentions(), &mut body);
         put(&state.dead, &mut body);
         put(&state.left_journals, &mut body);
+        for table in state.tables().filter(|table| !table.definitions.is_empty()) {
+            put(&(table.id, &table.definitions), &mut body);
+        }
     }
     body
 }

@@ -8,7 +8,7 @@ use crate::ids::{ReplicaId, TabletId};
 use crate::limits::{KEY_BYTES_MAX, SPLIT_CHILDREN_MAX, TABLETS_MAX};
 use crate::range::KeyRange;
 use crate::shape::Shape;
-use crate::shape::cut::{cut_at, cut_within};
+use crate::shape::cut::{CutRule, cut_at, cut_within};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,8 +32,8 @@ impl fmt::Display for BadSplitPoint {
         if *is_within {
             return write!(
                 f,
-                "tablet {} cannot be split at the key \"{}\": its rows there belong together, such as a lane of \
-                 a log: name another key",
+                "tablet {} cannot be split at the key \"{}\": its rows there belong together, such as a row \
+                 group or a lane of a log: name another key",
                 tablet.0,
                 key.escape_ascii()
             );
@@ -76,12 +76,12 @@ pub(super) fn fitting(state: &State, wish: Wish) -> Wish {
     match wish {
         Wish::Split { tablet, at } => {
             let Some(known) = state.tablet(tablet) else { return Wish::Split { tablet, at } };
-            let shape = shape_of(state, known);
+            let rule = rule_of(state, known);
             // Rows are cut where the caller says, or not at all.
-            if shape.is_rows() {
+            if rule.is_free() {
                 return Wish::Split { tablet, at };
             }
-            let fitted = |key: &Bytes| cut_within(shape, &known.range, key).unwrap_or_else(|| key.clone());
+            let fitted = |key: &Bytes| cut_within(rule, &known.range, key).unwrap_or_else(|| key.clone());
             let mut at: Vec<Bytes> = at.iter().map(fitted).collect();
             at.dedup();
             Wish::Split { tablet, at }
@@ -90,8 +90,9 @@ pub(super) fn fitting(state: &State, wish: Wish) -> Wish {
     }
 }
 
-fn shape_of(state: &State, tablet: &Tablet) -> Shape {
-    state.table(tablet.table).map_or(Shape::Rows, |table| table.spec.shape)
+fn rule_of<'a>(state: &'a State, tablet: &Tablet) -> CutRule<'a> {
+    let table = state.table(tablet.table);
+    table.map_or(Shape::Rows.into(), |table| CutRule::of(table.spec.shape, &table.definitions))
 }
 
 /// Whether a split of the tablet makes sense.
@@ -101,8 +102,8 @@ pub(super) fn check(state: &State, id: TabletId, at: &[Bytes]) -> Result<(), Rej
         return Err(Rejection::BadSplitCount);
     }
     check_split_keys(id, &tablet.range, at).map_err(|bad| Rejection::BadSplitPoint(Box::new(bad)))?;
-    let shape = shape_of(state, tablet);
-    if let Some(key) = at.iter().find(|key| cut_at(shape, key) != **key) {
+    let rule = rule_of(state, tablet);
+    if let Some(key) = at.iter().find(|key| cut_at(rule, key) != **key) {
         let (range, key) = (tablet.range.clone(), key.clone());
         let bad = BadSplitPoint { tablet: id, range, key, is_within: true };
         return Err(Rejection::BadSplitPoint(Box::new(bad)));

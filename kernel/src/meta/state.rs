@@ -17,6 +17,7 @@ use super::past::{History, Owed, Unclean};
 use super::schedule::Schedule;
 use super::spec::{TableKind, TableSpec};
 use crate::ancestry::Ancestry;
+use crate::definition::Definitions;
 use crate::entry::LogEnd;
 use crate::hlc::Hlc;
 use crate::ids::{
@@ -139,6 +140,9 @@ pub struct Table {
     /// one may have collected garbage by it. Snapshots name it beside the rest.
     #[borsh(skip)]
     pub first_retention_ms: Option<u64>,
+    /// The settings of features. Snapshots name them beside the rest.
+    #[borsh(skip)]
+    pub definitions: Definitions,
 }
 
 /// One copy of a tablet.

@@ -6,6 +6,7 @@ use super::reply::{Changes, Reply};
 use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name};
 use super::state::{Replica, State, Table, Tablet};
 use super::tablet_changes::NewTablet;
+use crate::definition::Definitions;
 use crate::hlc::Hlc;
 use crate::ids::{Attempt, ConfigVersion, Epoch, JobId, ReplicaId, ServerId, TableId, TabletId};
 use crate::limits::{SERVER_TEXT_BYTES_MAX, TABLES_MAX, TABLETS_MAX};
@@ -72,8 +73,18 @@ pub(super) fn insert_new(
         Opens::After(job) => (Some(job), 0),
     };
     let (id, leader_zone, first_retention_ms) = (state.next.table, String::new(), None);
-    let table =
-        Table { id, name, spec, restoring, created_ms, encrypted: false, leader_zone, first_retention_ms };
+    let (encrypted, definitions) = (false, Definitions::default());
+    let table = Table {
+        id,
+        name,
+        spec,
+        restoring,
+        created_ms,
+        encrypted,
+        leader_zone,
+        first_retention_ms,
+        definitions,
+    };
     state.next.table = table.id.next();
     changes.tables.insert(table.id);
     state.insert_table(table.clone());
@@ -178,7 +189,7 @@ pub(super) fn create_replica(state: &mut State, kind: TableKind, server: ServerI
     Replica { id, server, generation, lost: false }
 }
 
-/// Drops a table that is not being restored.
+/// Drops a table that is neither being restored nor protected.
 pub(super) fn drop_table(
     state: &mut State,
     id: TableId,
@@ -188,6 +199,9 @@ pub(super) fn drop_table(
     let table = state.table(id).cloned().ok_or(Rejection::NoTable(id))?;
     if table.restoring.is_some() {
         return Err(Rejection::TableRestoring(Box::new(table)));
+    }
+    if table.definitions.is_protected() {
+        return Err(Rejection::TableProtected(table.name));
     }
     drop_tables(state, &[id], changes);
     state.table_dropped_ms = state.table_dropped_ms.max(time_ms);

@@ -3,20 +3,59 @@
 //! - A log is cut between lanes. So the leader of a tablet has whole lanes, with the places of consumer
 //!   groups in them.
 //! - A series table is cut between chunks ([`super::series_cut`]).
+//! - A table with row groups is cut between them ([`super::row_groups`]). With a dialect, each cut is the prefix of a
+//!   group.
 
+use super::row_groups::RowGroups;
 use super::{Shape, series_cut};
+use crate::definition::Definitions;
+use crate::edit::bug::{Bug, is_seeded};
 use crate::range::KeyRange;
 use bytes::{BufMut as _, Bytes, BytesMut};
 
 /// Bytes between a topic and the kind of a row: the end of the topic, and the lane.
 const LANE_BYTES: usize = 3;
 
+/// Which rows of a table belong together.
+#[derive(Clone, Copy, Debug)]
+pub struct CutRule<'a> {
+    /// Its shape.
+    pub shape: Shape,
+    /// Its row groups.
+    pub groups: Option<RowGroups<'a>>,
+}
+
+impl<'a> CutRule<'a> {
+    /// The rule of a table.
+    #[must_use]
+    pub fn of(shape: Shape, definitions: &'a Definitions) -> Self {
+        Self { shape, groups: definitions.groups() }
+    }
+
+    /// Whether the table can be cut at any key, so that a wrong key is an error and is not moved.
+    #[must_use]
+    pub fn is_free(self) -> bool {
+        self.shape.is_rows() && self.groups.is_none()
+    }
+}
+
+impl From<Shape> for CutRule<'_> {
+    fn from(shape: Shape) -> Self {
+        Self { shape, groups: None }
+    }
+}
+
 /// Where a table of this shape is cut that is to be cut at `wanted`: there, or at the first of the rows that
 /// belong together.
 #[must_use]
-pub fn cut_at(shape: Shape, wanted: &Bytes) -> Bytes {
+pub fn cut_at<'a>(rule: impl Into<CutRule<'a>>, wanted: &Bytes) -> Bytes {
+    let CutRule { shape, groups } = rule.into();
     match shape {
-        Shape::Rows | Shape::Crdt { .. } => wanted.clone(),
+        _ if is_seeded(Bug::SplitInsideGroup) => wanted.clone(),
+        Shape::Rows | Shape::Crdt { .. } => {
+            wanted.slice(..groups.and_then(|groups| groups.prefix_len(wanted)).unwrap_or(wanted.len()))
+        }
+        Shape::Dialect => groups.map_or_else(|| wanted.clone(), |groups| groups.prefix_near(wanted)),
         Shape::Log { .. } => lane_at(wanted).map_or_else(|| wanted.clone(), |end| wanted.slice(..end)),
         Shape::Series { .. } => series_cut::fitting(wanted),
     }
@@ -25,25 +64,30 @@ pub fn cut_at(shape: Shape, wanted: &Bytes) -> Bytes {
 /// The same strictly inside of a tablet: a cut in the first rows that belong together moves behind them. None
 /// when there is no such place.
 #[must_use]
-pub fn cut_within(shape: Shape, range: &KeyRange, wanted: &Bytes) -> Option<Bytes> {
+pub fn cut_within<'a>(rule: impl Into<CutRule<'a>>, range: &KeyRange, wanted: &Bytes) -> Option<Bytes> {
+    let rule = rule.into();
     let is_inside = |key: &Bytes| range.contains(key) && key != range.start();
-    let cut = cut_at(shape, wanted);
-    if is_inside(&cut) { Some(cut) } else { next_cut(shape, wanted).filter(is_inside) }
+    let cut = cut_at(rule, wanted);
+    if is_inside(&cut) { Some(cut) } else { next_cut(rule, wanted).filter(is_inside) }
 }
 
 /// The cuts of a tablet that come nearest to the wanted ones: rising, and strictly inside of its range.
 #[must_use]
-pub fn cuts(shape: Shape, range: &KeyRange, wanted: &[Bytes]) -> Vec<Bytes> {
-    let mut cuts: Vec<Bytes> = wanted.iter().filter_map(|key| cut_within(shape, range, key)).collect();
+pub fn cuts<'a>(rule: impl Into<CutRule<'a>>, range: &KeyRange, wanted: &[Bytes]) -> Vec<Bytes> {
+    let rule = rule.into();
+    let mut cuts: Vec<Bytes> = wanted.iter().filter_map(|key| cut_within(rule, range, key)).collect();
     cuts.sort_unstable();
     cuts.dedup();
     cuts
 }
 
 /// The least cut above `key`, where it lies in something that stays together.
-fn next_cut(shape: Shape, key: &Bytes) -> Option<Bytes> {
-    match shape {
-        Shape::Rows | Shape::Crdt { .. } => None,
+fn next_cut(rule: CutRule<'_>, key: &Bytes) -> Option<Bytes> {
+    match rule.shape {
+        Shape::Rows | Shape::Crdt { .. } | Shape::Dialect => {
+            let group = KeyRange::prefix(key.slice(..rule.groups?.prefix_len(key)?));
+            Some(cut_at(rule, group.end()?))
+        }
         Shape::Log { .. } => {
             let end = lane_at(key)?;
             let lane = u16::from_be_bytes([key[end - 2], key[end - 1]]);

@@ -366,7 +366,7 @@ impl Message {
         let value = self.encode()?;
         let (lanes, ttl_ms) = match shape {
             Shape::Log { lanes, keep_ms, .. } => (lanes, keep_ms),
-            Shape::Rows | Shape::Series { .. } | Shape::Crdt { .. } => (1, None),
+            Shape::Rows | Shape::Series { .. } | Shape::Crdt { .. } | Shape::Dialect => (1, None),
         };
         let lane = lane_of(&self.routing_key, lanes);
         Ok(Action::Append { route: route(topic, lane), value, ttl_ms })

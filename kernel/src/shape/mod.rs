@@ -8,7 +8,7 @@
 //! - Release 0.1.0 knows rows only. So a shape is no part of the stored
 //!   [`TableSpec`](crate::meta::TableSpec): commands and snapshots name the tables of other shapes beside it.
 //!
-//! Where tablets can be cut: [`cut`].
+//! Where tablets can be cut: [`cut`]. Which rows stay in one tablet: [`row_groups`].
 //!
 //! Of logs: [`log`] names their rows, [`group`] says which consumer of a group has which lane.
 //!
@@ -22,6 +22,7 @@ pub mod log;
 
 mod bits;
 pub mod pack;
+pub mod row_groups;
 pub mod run;
 pub mod series;
 pub mod series_cut;
@@ -67,6 +68,8 @@ pub enum Shape {
         /// Whether a zone never gets a second copy of a tablet: one that is offline is waited for.
         apart: bool,
     },
+    /// Row groups that only edits read and write ([`crate::edit`]). A definition of the table names their dialect.
+    Dialect,
 }
 
 /// Changes of how long a table keeps its data. A field that is none stays as it is.
@@ -150,6 +153,7 @@ impl Shape {
             Self::Log { .. } => "log",
             Self::Series { .. } => "series",
             Self::Crdt { .. } => "crdt",
+            Self::Dialect => "dialect",
         }
     }
 
@@ -164,7 +168,7 @@ impl Shape {
     pub fn has_keys(self) -> bool {
         match self {
             Self::Rows | Self::Crdt { .. } => true,
-            Self::Log { .. } | Self::Series { .. } => false,
+            Self::Log { .. } | Self::Series { .. } | Self::Dialect => false,
         }
     }
 
@@ -173,7 +177,7 @@ impl Shape {
     pub fn least_keep_ms(self) -> Option<u64> {
         match self {
             Self::Log { keep_ms, once_ms, .. } => shorter(keep_ms, once_ms),
-            Self::Rows | Self::Series { .. } | Self::Crdt { .. } => None,
+            Self::Rows | Self::Series { .. } | Self::Crdt { .. } | Self::Dialect => None,
         }
     }
 
@@ -183,7 +187,7 @@ impl Shape {
         let name = match self {
             Self::Log { .. } => log::LogKey::of(key).map(|row| row.topic),
             Self::Series { .. } => series::RunKey::of(key).map(|run| run.series),
-            Self::Rows | Self::Crdt { .. } => None,
+            Self::Rows | Self::Crdt { .. } | Self::Dialect => None,
         };
         name.unwrap_or_else(|| key.clone())
     }
@@ -223,7 +227,7 @@ impl Shape {
                 Err(BadShape::Lanes(u32::from(lanes)))
             }
             Self::Series { block_ms: 0..SERIES_BLOCK_MS_MIN, .. } => Err(BadShape::BlockLength),
-            Self::Rows | Self::Log { .. } | Self::Series { .. } | Self::Crdt { .. } => Ok(()),
+            Self::Rows | Self::Log { .. } | Self::Series { .. } | Self::Crdt { .. } | Self::Dialect => Ok(()),
         }
     }
 
@@ -248,10 +252,14 @@ impl Shape {
             Self::Series { block_ms, keep_ms } if bytes.is_none() => {
                 Ok(Self::Series { block_ms, keep_ms: limit(time, keep_ms) })
             }
-            Self::Rows | Self::Series { .. } | Self::Crdt { .. } if change == KeepChange::default() => {
+            Self::Rows | Self::Series { .. } | Self::Crdt { .. } | Self::Dialect
+                if change == KeepChange::default() =>
+            {
                 Ok(self)
             }
-            Self::Rows | Self::Series { .. } | Self::Crdt { .. } => Err(BadShape::NothingToKeep),
+            Self::Rows | Self::Series { .. } | Self::Crdt { .. } | Self::Dialect => {
+                Err(BadShape::NothingToKeep)
+            }
         }
     }
 }

@@ -87,7 +87,7 @@ impl Blocks {
     pub fn of(shape: Shape) -> Option<Self> {
         match shape {
             Shape::Series { block_ms, keep_ms } => Some(Self { block_ms: block_ms.max(1), keep_ms }),
-            Shape::Rows | Shape::Log { .. } | Shape::Crdt { .. } => None,
+            Shape::Rows | Shape::Log { .. } | Shape::Crdt { .. } | Shape::Dialect => None,
         }
     }
 

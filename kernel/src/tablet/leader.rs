@@ -53,6 +53,8 @@ pub(super) struct Leader {
     pub epoch: Epoch,
     /// Position of its EpochStart.
     pub start: Seq,
+    /// Its last write or revert; 0 for none.
+    pub last_write: Seq,
     pub serving: bool,
     pub progress: Progress,
     /// The highest Q that was sent to a copy or that made a write visible.
@@ -380,6 +382,7 @@ impl Tablet {
         self.leader = Some(Box::new(Leader {
             epoch,
             start: entry.as_ref().map_or(end.pos.seq, |entry| entry.seq()),
+            last_write: Seq(0),
             serving: false,
             progress: Progress::new(epoch, own, in_sync, version, quorum.min_in_sync),
             published: Pos::ZERO,

@@ -167,6 +167,7 @@ impl Tablet {
         let entry = self.log.end().follow(leader.epoch, ts, Payload::Revert { targets });
         let revert = entry.seq();
         leader.window = Some(Window { first, revert });
+        leader.last_write = revert;
         let told = leader.redirect(seqs, revert);
         for request in told {
             effects.push(Effect::Reply { request, answer: Answer::Reverted });

@@ -2,9 +2,10 @@
 
 use super::leader::{Leader, Wait, Waiter};
 use super::{Answer, ApplyWhen, Context, Effect, Refusal, Tablet, WriteRequest};
+use crate::edit::is_overtaken;
 use crate::entry::{Entry, Payload, RevertTarget, RevertedRow, WriteRecord};
 use crate::hlc::Hlc;
-use crate::ids::{Epoch, Seq, Tick};
+use crate::ids::{Epoch, Pos, Seq, Tick};
 use crate::limits::{LARGE_ENTRY_BYTES, PARKED_WRITES_MAX, PENDING_WRITES_MAX, REVERT_MARGIN_MS_MAX};
 use crate::mutated;
 use crate::op::{AckLevel, Change, Committed, Token, fits};
@@ -69,6 +70,10 @@ impl Tablet {
         if self.holds_writes() {
             return Err(self.park(write));
         }
+        let last_write = Pos::new(epoch, self.leader.as_ref().map_or(Seq(0), |leader| leader.last_write));
+        if write.evidence.follows.is_some_and(|follows| is_overtaken(follows, last_write)) {
+            return Err(Refusal::Rejected(Reject::Overtaken).into());
+        }
         // A write that waited for another has an old timestamp, and clients may have read since.
         let floor = if mutated!(ReadFloorForgotten) { Hlc::MIN } else { self.read_floor.next() };
         let ts = write.ts.max(self.log.end().ts.next()).max(floor);
@@ -110,6 +115,7 @@ impl Tablet {
         if let Some(leader) = &mut self.leader {
             let bytes = entry.changes().iter().map(Change::bytes).sum::<usize>();
             leader.bytes += bytes as u64;
+            leader.last_write = seq;
             if bytes > LARGE_ENTRY_BYTES {
                 leader.large = seq;
             }

@@ -132,6 +132,8 @@ pub fn command_text(command: &Command) -> String {
         | Command::CreateShapedTable { .. }
         | Command::ChangeKeep { .. }
         | Command::SetLeaderZone { .. }
+        | Command::CreateDefinedTable { .. }
+        | Command::Define { .. }
         | Command::StartReconfiguration { .. }
         | Command::CreateTable { .. }
         | Command::ChangeTable { .. }

@@ -74,7 +74,7 @@ pub use prune::{Garbage, Kept, KeptWhy, PruneWish, Spared};
 pub use rate::Rate;
 pub use repository::Repository;
 pub use scratch::Scratch;
-pub use settings::{ShapeSettings, TableSettings, UnknownWord};
+pub use settings::{DefinitionEntry, ShapeSettings, TableSettings, UnknownWord};
 pub use sign::Sign;
 pub use sst::{FileReader, FileVersion, FileWriter, TABLE_ID_BYTES, Written, split_key};
 pub use target::{Content, Listed, Target, TargetError, Unfinished, open as open_target};

@@ -13,6 +13,9 @@ pub const MANIFEST_FORMAT: u32 = 1;
 /// not know these refuse them.
 pub const ENCRYPTED_FORMAT: u32 = 2;
 
+/// Version of manifests whose tables have definitions. An older release would restore the tables without them.
+pub const DEFINED_FORMAT: u32 = 3;
+
 /// Everything of one backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Manifest {
@@ -189,6 +192,9 @@ impl Sum for Totals {
 /// The version of a manifest of these tables.
 #[must_use]
 pub fn format_of(tables: &[TableEntry]) -> u32 {
+    if tables.iter().any(|table| !table.settings.definitions.is_empty()) {
+        return DEFINED_FORMAT;
+    }
     let is_newer = |table: &TableEntry| table.encrypted || table.settings.shape.is_some();
     if tables.iter().any(is_newer) { ENCRYPTED_FORMAT } else { MANIFEST_FORMAT }
 }

@@ -1,5 +1,6 @@
 //! The promises of a table in the words of the CLI, and back.
 
+use ebla_kernel::definition::{Definition, Definitions};
 use ebla_kernel::meta::{AutoMerge, Eviction, Policy, Table, TableKind, TableSpec};
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::shape::Shape;
@@ -39,6 +40,21 @@ pub struct TableSettings {
     /// [`Repository::complete_settings`](crate::Repository::complete_settings).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_zone: Option<String>,
+    /// The settings of features, such as the families of a wide table.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub definitions: Vec<DefinitionEntry>,
+}
+
+/// A definition of a table.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DefinitionEntry {
+    /// The feature that reads it.
+    pub kind: String,
+    /// Its name.
+    pub name: String,
+    /// Its content.
+    #[serde(with = "hex")]
+    pub content: Vec<u8>,
 }
 
 /// A shape with its settings. Releases that know rows only refuse a manifest with one.
@@ -72,12 +88,15 @@ pub enum ShapeSettings {
         #[serde(default)]
         zones_apart: bool,
     },
+    /// Row groups of the dialect that a definition names.
+    Dialect,
 }
 
 impl ShapeSettings {
     fn of(shape: Shape) -> Option<Self> {
         match shape {
             Shape::Rows => None,
+            Shape::Dialect => Some(Self::Dialect),
             Shape::Log { lanes, keep_ms, keep_bytes, once_ms } => {
                 Some(Self::Log { lanes, keep_ms, keep_lane_bytes: keep_bytes, kept_once_ms: once_ms })
             }
@@ -93,6 +112,7 @@ impl ShapeSettings {
             }
             Self::Series { block_ms, keep_ms } => Shape::Series { block_ms, keep_ms },
             Self::Crdt { rejoin_ms, zones_apart } => Shape::Crdt { rejoin_ms, apart: zones_apart },
+            Self::Dialect => Shape::Dialect,
         }
     }
 }
@@ -122,6 +142,7 @@ impl TableSettings {
         let Table {
             spec,
             leader_zone,
+            definitions,
             id: _,
             name: _,
             encrypted: _,
@@ -129,7 +150,20 @@ impl TableSettings {
             created_ms: _,
             first_retention_ms: _,
         } = table;
-        Self { leader_zone: Some(leader_zone.clone()), ..Self::of(spec) }
+        let entry = |Definition { kind, name, bytes, version: _ }| DefinitionEntry {
+            kind,
+            name,
+            content: bytes.into(),
+        };
+        let definitions = definitions.iter().cloned().map(entry).collect();
+        Self { leader_zone: Some(leader_zone.clone()), definitions, ..Self::of(spec) }
+    }
+
+    /// The definitions for a new table.
+    #[must_use]
+    pub fn definitions(&self) -> Definitions {
+        let entries = self.definitions.iter();
+        entries.map(|entry| Definition::new(&entry.kind, &entry.name, entry.content.clone())).collect()
     }
 
     /// The settings that a spec holds.
@@ -150,6 +184,7 @@ impl TableSettings {
             publish_changes: spec.publish_changes,
             shape: ShapeSettings::of(spec.shape),
             leader_zone: None,
+            definitions: Vec::new(),
         }
     }
 

@@ -28,7 +28,7 @@ mod parser;
 mod tests;
 
 use regex_automata::meta::Regex;
-use regex_syntax::hir::{Hir, Look};
+use regex_syntax::hir::{Hir, HirKind, Look};
 
 /// How a pattern is compiled.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +65,11 @@ pub enum Error {
 
 /// A compiled pattern.
 #[derive(Clone, Debug)]
-pub struct Pattern(Regex);
+pub struct Pattern {
+    prefix: Box<[u8]>,
+    /// None if the prefix is all that matches.
+    regex: Option<Regex>,
+}
 
 impl Pattern {
     /// Compiles a pattern for UTF-8 text, as Go's package `regexp` does. `.` matches one character.
@@ -89,11 +93,35 @@ impl Pattern {
     /// Whether the pattern matches all of `input`.
     #[must_use]
     pub fn matches(&self, input: impl AsRef<[u8]>) -> bool {
-        self.0.is_match(input.as_ref())
+        self.regex
+            .as_ref()
+            .map_or_else(|| *self.prefix == *input.as_ref(), |regex| regex.is_match(input.as_ref()))
+    }
+
+    /// Bytes with which every match begins.
+    #[must_use]
+    pub fn prefix(&self) -> &[u8] {
+        &self.prefix
+    }
+
+    /// Whether it matches only its prefix. Such a pattern needs no automaton.
+    #[must_use]
+    pub fn is_literal(&self) -> bool {
+        self.regex.is_none()
+    }
+
+    /// Bytes of its automaton.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.regex.as_ref().map_or(0, Regex::memory_usage)
     }
 
     fn compile(pattern: &str, alphabet: Alphabet, options: Options) -> Result<Self, Error> {
         let body = parser::parse(pattern, alphabet, options)?;
+        let (prefix, is_literal) = prefix_of(&body);
+        if is_literal {
+            return Ok(Self { prefix, regex: None });
+        }
         let whole = Hir::concat(vec![Hir::look(Look::Start), body, Hir::look(Look::End)]);
         let config = Regex::config()
             .utf8_empty(false)
@@ -101,7 +129,20 @@ impl Pattern {
             .hybrid_cache_capacity(options.memory_bytes_max / limits::CACHE_PART);
         // Only its size can keep a parsed pattern from compiling.
         let regex = Regex::builder().configure(config).build_from_hir(&whole);
-        regex.map(Self).map_err(|_| Error::TooLarge(options.memory_bytes_max))
+        regex
+            .map(|regex| Self { prefix, regex: Some(regex) })
+            .map_err(|_| Error::TooLarge(options.memory_bytes_max))
+    }
+}
+
+/// The literal with which a pattern begins, and whether that is all of it. Anchors at its ends change nothing.
+fn prefix_of(body: &Hir) -> (Box<[u8]>, bool) {
+    let parts = if let HirKind::Concat(parts) = body.kind() { parts } else { std::slice::from_ref(body) };
+    let parts = parts.strip_prefix(&[Hir::look(Look::Start)]).unwrap_or(parts);
+    let parts = parts.strip_suffix(&[Hir::look(Look::End)]).unwrap_or(parts);
+    match parts.first().map(Hir::kind) {
+        Some(HirKind::Literal(literal)) => (literal.0.clone(), parts.len() == 1),
+        first => (Box::default(), first.is_none() || *parts == [Hir::empty()]),
     }
 }
 

@@ -79,8 +79,16 @@ impl Transport {
     /// # Errors
     /// When the hand-shake fails or takes too long.
     pub async fn welcome_web(&self, stream: TcpStream) -> io::Result<Connection> {
+        self.welcome_stranger(stream, None).await
+    }
+
+    /// The same for a client of a gateway with another protocol, which TLS names `alpn`.
+    ///
+    /// # Errors
+    /// As [`Self::welcome_web`].
+    pub async fn welcome_stranger(&self, stream: TcpStream, alpn: Option<&[u8]>) -> io::Result<Connection> {
         let Some(live) = &self.live else { return Ok(Connection::plain(stream)) };
-        match timeout(HANDSHAKE_TIMEOUT, live.shake_web(stream.into())).await {
+        match timeout(HANDSHAKE_TIMEOUT, live.shake_web(stream.into(), alpn)).await {
             Ok(shaken) => shaken,
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         }
@@ -167,13 +175,17 @@ impl Live {
         None
     }
 
-    async fn shake_web(&self, mut stream: Socket) -> io::Result<Connection> {
+    async fn shake_web(&self, mut stream: Socket, alpn: Option<&[u8]>) -> io::Result<Connection> {
         let material = self.material.load_full();
         let Some(server) = &material.server else { return Ok(Connection::plain(stream)) };
         if !begins_with_tls(&mut stream).await? {
             return Ok(Connection::plain(stream));
         }
-        let stream = TlsAcceptor::from(Arc::clone(&server.web)).accept(stream).await?;
+        let mut config = Arc::clone(&server.web);
+        if let Some(alpn) = alpn {
+            Arc::make_mut(&mut config).alpn_protocols = vec![alpn.to_vec()];
+        }
+        let stream = TlsAcceptor::from(config).accept(stream).await?;
         Ok(Connection::encrypted(stream.into(), Standing::Anonymous))
     }
 

@@ -20,9 +20,11 @@ use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
-    Command, Duty, Job, JobKind, NewTable, NewTablet, Reply, RestoreJob, RestoreStep, RestoredReplica,
-    WrappedKey, cut_ranges,
+    Command, Duty, Job, JobKind, NewTable, NewTablet, Rejection, Reply, RestoreJob, RestoreStep,
+    RestoredReplica, WrappedKey, cut_ranges,
 };
+use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::cut::{CutRule, cuts};
 use ebla_proto::v1::ImportRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,6 +54,7 @@ pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Res
         restore.clone()
     };
     set_leader_zones(shared, &created, newest).await?;
+    set_definitions(shared, &created, newest).await?;
     import_all(shared, job, &created, totals(&chain)).await?;
     failpoint!("restore.activate");
     change(shared, job, RestoreStep::Activate { time_ms: shared.now_ms() }).await?;
@@ -186,6 +189,22 @@ async fn set_leader_zones(shared: &Shared, restore: &RestoreJob, newest: &Manife
     Ok(())
 }
 
+/// Gives the new tables the definitions that they lack yet.
+async fn set_definitions(shared: &Shared, restore: &RestoreJob, newest: &Manifest) -> Result<(), Stop> {
+    for (table, (source, _)) in restore.tables.iter().zip(&restore.wish.tables) {
+        let Some(entry) = newest.tables.iter().find(|entry| entry.id == source.0) else { continue };
+        for definition in entry.settings.definitions().iter().cloned() {
+            match shared.raft.propose(Command::Define { table: *table, definition, removes: false }).await {
+                // An earlier attempt has set it.
+                Ok(Reply::Changed(_) | Reply::Rejected(Rejection::StaleDefinition)) => {}
+                Ok(Reply::Rejected(rejection)) => return Err(Stop::Failed(rejection.to_string())),
+                Ok(_) | Err(_) => return Err(Stop::Elsewhere),
+            }
+        }
+    }
+    Ok(())
+}
+
 /// As `new_table`; servers that are known and away for a moment are waited for.
 async fn placed_table(
     shared: &Shared,
@@ -213,6 +232,10 @@ fn new_table(
 ) -> Result<NewTable, String> {
     let spec = spec(entry, restore.wish.replicas)?;
     let mut keys = boundaries(&entry.parts);
+    let definitions = entry.settings.definitions();
+    if definitions.groups().is_some() {
+        keys = cuts(CutRule::of(spec.shape, &definitions), &KeyRange::all(), &keys);
+    }
     keys.truncate(PRE_SPLIT_TABLETS_MAX - 1);
     let ranges = cut_ranges(&keys).map_err(|error| error.to_string())?;
     let mut candidates = shared.candidates();

@@ -4,6 +4,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `admin.rs` | `AdminService`: all calls of operators; lists and status itself |
+//! | `definitions.rs` | `DefinitionService`: the settings that features keep with a table |
 //! | `tables.rs`, `reconfigure.rs` | creates, changes and drops tables; gives them other copies, levels and retentions |
 //! | `rights.rs` | what a caller must be allowed, where that depends on what it names |
 //! | `job.rs`, `check_job.rs` | starts, lists and ends jobs for operators; whether one would begin |
@@ -44,6 +45,7 @@ pub(crate) mod clock_warnings;
 mod copy_warnings;
 mod damaged_servers;
 mod dead_servers;
+pub(crate) mod definitions;
 mod disk_warnings;
 mod job;
 mod journal;

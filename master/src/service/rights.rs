@@ -138,6 +138,27 @@ impl Named for v1::CreateTableInZoneRequest {
     }
 }
 
+impl Named for v1::CreateDefinedTableRequest {
+    fn object(&self) -> String {
+        self.table.as_ref().map_or_else(String::new, Named::object)
+    }
+
+    fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
+        self.table.as_ref().map_or_else(|| change_of_table("", false), |table| table.needs(state))
+    }
+}
+
+impl Named for v1::DefineRequest {
+    fn object(&self) -> String {
+        format!("table {}", self.table)
+    }
+
+    /// A definition can hide or remove rows.
+    fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
+        vec![(Action::Operate, whole(&self.table)), (Action::Write, whole(&self.table))]
+    }
+}
+
 impl Named for v1::ChangeTableRequest {
     fn object(&self) -> String {
         format!("table {}", self.name)

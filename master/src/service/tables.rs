@@ -4,15 +4,16 @@ use super::answers::{no_table, unexpected};
 use super::{Shared, keys};
 use crate::limits::{ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX};
 use crate::placement::{place, too_few_zones};
+use ebla_kernel::definition::Definitions;
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::REPLICAS_DEFAULT;
 use ebla_kernel::meta::{
-    Command, NewTablet, Rejection, Reply, Table, TableChange, TableSpec, WrappedKey, check_table_name,
-    cut_ranges, is_system_name,
+    Command, NewTablet, Rejection, Reply, Table, TableChange, TableSpec, WrappedKey, check_first_definitions,
+    check_table_name, cut_ranges, is_system_name,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::KeepChange;
-use ebla_kernel::shape::cut::cuts;
+use ebla_kernel::shape::cut::{CutRule, cuts};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::meta::{table_change, table_spec, table_to_wire};
 use ebla_proto::shape::keep_change;
@@ -28,7 +29,7 @@ pub(super) async fn create(
     shared: &Shared,
     request: CreateTableRequest,
 ) -> Result<CreateTableResponse, ApiError> {
-    Ok(CreateTableResponse { table: Some(create_table(shared, request, "").await?) })
+    Ok(CreateTableResponse { table: Some(create_table(shared, request, "", Definitions::default()).await?) })
 }
 
 /// The same for a table whose leaders are wanted in a zone.
@@ -36,7 +37,8 @@ pub(super) async fn create_in_zone(
     shared: &Shared,
     request: v1::CreateTableInZoneRequest,
 ) -> Result<v1::CreateTableInZoneResponse, ApiError> {
-    let table = create_table(shared, request.table.unwrap_or_default(), &request.leader_zone).await?;
+    let table = request.table.unwrap_or_default();
+    let table = create_table(shared, table, &request.leader_zone, Definitions::default()).await?;
     Ok(v1::CreateTableInZoneResponse { table: Some(table) })
 }
 
@@ -47,17 +49,20 @@ pub(super) fn create_limit(tablets: usize) -> Duration {
 }
 
 /// Creates a table whose leaders are wanted in `zone`; empty: anywhere.
-async fn create_table(
+pub(super) async fn create_table(
     shared: &Shared,
     request: CreateTableRequest,
     zone: &str,
+    definitions: Definitions,
 ) -> Result<v1::Table, ApiError> {
     check_table_name(&request.name)?;
     // Settings that no number of servers would allow are refused at once.
     let shape = table_spec(request.spec.as_ref(), usize::from(REPLICAS_DEFAULT))?.shape;
     let mut ranges = cut_ranges(&request.split_keys)?;
-    if !shape.is_rows() {
-        ranges = cut_ranges(&cuts(shape, &KeyRange::all(), &request.split_keys))?;
+    check_first_definitions(shape, &definitions)?;
+    let rule = CutRule::of(shape, &definitions);
+    if !rule.is_free() {
+        ranges = cut_ranges(&cuts(rule, &KeyRange::all(), &request.split_keys))?;
     }
     shared.confirm_leading().await?;
     if !zone.is_empty() {
@@ -73,7 +78,7 @@ async fn create_table(
     let placed = place_copies(shared, &request.name, &spec, ranges.len(), zone)?;
     let tablets = ranges.into_iter().zip(placed);
     let tablets = tablets.map(|(range, servers)| NewTablet { range, servers }).collect();
-    let (mut table, tablets) = propose(shared, request.name, spec, tablets, key).await?;
+    let (mut table, tablets) = propose(shared, request.name, spec, tablets, key, definitions).await?;
     if !zone.is_empty() {
         // The first election takes longer than this.
         let home = Command::SetLeaderZone { table: table.id, zone: zone.to_owned() };
@@ -89,9 +94,22 @@ async fn propose(
     spec: TableSpec,
     tablets: Vec<NewTablet>,
     key: Option<WrappedKey>,
+    definitions: Definitions,
 ) -> Result<(Table, Vec<TabletId>), ApiError> {
     let time_ms = shared.now_ms();
-    let command = Command::create_table((name, time_ms), spec, tablets, key);
+    let command = if definitions.is_empty() {
+        Command::create_table((name, time_ms), spec, tablets, key)
+    } else {
+        Command::CreateDefinedTable {
+            name,
+            shape: spec.shape,
+            spec: Box::new(spec),
+            tablets,
+            time_ms,
+            key,
+            definitions,
+        }
+    };
     match shared.propose(command).await? {
         Reply::Created(table, tablets) => Ok((table, tablets)),
         other => Err(unexpected(&other)),
@@ -217,7 +235,7 @@ fn check_zone(shared: &Shared, zone: &str) -> Result<(), ApiError> {
     if zone.is_empty() || is_known { Ok(()) } else { Err(no_server_in(zone)) }
 }
 
-async fn propose_change(shared: &Shared, name: &str, command: Command) -> Result<Table, ApiError> {
+pub(super) async fn propose_change(shared: &Shared, name: &str, command: Command) -> Result<Table, ApiError> {
     match shared.raft.propose(command).await.map_err(|why| shared.no_answer(why))? {
         Reply::Changed(table) => Ok(table),
         Reply::Rejected(Rejection::NoTable(_)) => Err(no_table(name)),

@@ -167,8 +167,17 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.BootstrapService/Bootstrap").streaming(),
     Call::between_servers("/ebla.v1.BootstrapService/HandOver"),
     Call::new("/ebla.v1.DebugService/Inspect", Cluster(Admin), CLUSTER).streaming().act(),
+    Call::new("/ebla.v1.DefinitionService/CreateDefinedTable", Named(Operate), "as `CreateTable`").act(),
+    Call::new("/ebla.v1.DefinitionService/Define", Named(Operate), "the table; `write`, too").act(),
     Call::between_servers("/ebla.v1.DigestService/CompareSoon"),
     Call::between_servers("/ebla.v1.DigestService/DigestRange"),
+    Call::new(
+        "/ebla.v1.EditService/Edit",
+        EachNamed(Read),
+        "the row keys of each edit; `write` to change them",
+    )
+    .streaming()
+    .carrying_calls(),
     Call::new("/ebla.v1.HeatService/GetHeat", Named(Operate), "lists the tables and keys that it has"),
     Call::new("/ebla.v1.HeatService/GetHeatHistory", Named(Operate), "lists the keys that it has"),
     Call::new("/ebla.v1.KvService/Get", Named(Read), "the key"),

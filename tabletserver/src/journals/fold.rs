@@ -263,7 +263,9 @@ impl CopyJournal {
     pub(super) fn rejoin_ms(&self, node: &Node) -> u64 {
         match node.routes.now().table_of(self.table).map(|table| table.shape) {
             Some(Shape::Crdt { rejoin_ms, .. }) => rejoin_ms,
-            Some(Shape::Rows | Shape::Log { .. } | Shape::Series { .. }) | None => REJOIN_MS_DEFAULT,
+            Some(Shape::Rows | Shape::Log { .. } | Shape::Series { .. } | Shape::Dialect) | None => {
+                REJOIN_MS_DEFAULT
+            }
         }
     }
 

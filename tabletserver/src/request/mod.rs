@@ -37,5 +37,5 @@ pub use meters::Meters;
 pub use node::{LogTable, Node, TokenMaker};
 pub use read::{body_to_wire, folded, row_to_wire, shown_event};
 pub use reader::{FRAME_PAGE, Reader, SCAN_PAGE};
-pub use refusal::{not_merged, store_error};
+pub use refusal::{not_merged, stopping, store_error, wrong_shape};
 pub use write::{CheckedWrite, Place, PlacedWrite, SubmittedWrite, calls_in, undecided};

@@ -232,7 +232,7 @@ impl Node {
         let fits = match table.shape {
             Shape::Rows | Shape::Crdt { .. } => true,
             Shape::Log { .. } => is_result(),
-            Shape::Series { .. } => false,
+            Shape::Series { .. } | Shape::Dialect => false,
         };
         if fits { Ok(table) } else { Err(wrong_shape(&table)) }
     }
@@ -248,7 +248,7 @@ impl Node {
                 Ok(LogTable { table, lanes, keep_ms: log.least_keep_ms(), new_keep_ms })
             }
             // A client asks for the time so of tables whose scans do not tell one.
-            Shape::Rows | Shape::Series { .. } | Shape::Crdt { .. } => {
+            Shape::Rows | Shape::Series { .. } | Shape::Crdt { .. } | Shape::Dialect => {
                 Err(wrong_shape(&table).with("time_ms", self.clock.now_ms()))
             }
         }

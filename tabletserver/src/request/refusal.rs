@@ -138,7 +138,7 @@ impl From<SubmitError> for ApiError {
 }
 
 /// The request is for a table of another shape. Names the commands that the table has instead.
-pub(super) fn wrong_shape(table: &TableInfo) -> ApiError {
+pub fn wrong_shape(table: &TableInfo) -> ApiError {
     let name = &table.table.name;
     let instead = match table.shape {
         Shape::Rows | Shape::Crdt { .. } => {
@@ -148,8 +148,11 @@ pub(super) fn wrong_shape(table: &TableInfo) -> ApiError {
         Shape::Series { .. } => {
             format!("use `ebla series query {name} SERIES` and `ebla series write {name} SERIES VALUE`")
         }
+        Shape::Dialect => {
+            format!("use `ebla get {name} KEY` and `ebla set {name} KEY VALUE --column FAMILY:NAME`")
+        }
     };
-    let shape = table.shape.name();
+    let shape = table.definitions.dialect().unwrap_or(table.shape.name());
     let hint =
         format!("table {name:?} has the shape {shape}, which does not support this request: {instead}");
     ApiError::new(Reason::WrongShape, hint).with("shape", shape)
@@ -173,7 +176,7 @@ pub fn not_merged() -> ApiError {
 }
 
 /// The server stops; the route will name another one.
-pub(super) fn stopping() -> ApiError {
+pub fn stopping() -> ApiError {
     ApiError::new(Reason::Draining, "this server is stopping: fetch the route again")
 }
 
@@ -188,7 +191,7 @@ pub(super) fn no_lease(tablet: &TabletHandle) -> ApiError {
 
 fn rejected(reject: Reject) -> ApiError {
     match reject {
-        Reject::ReadAgain | Reject::Pending => {
+        Reject::ReadAgain | Reject::Pending | Reject::Overtaken => {
             ApiError::new(Reason::Overloaded, "the row changes faster than it can be read: try again")
         }
         Reject::ConditionFailed { op, actual } => {

@@ -51,6 +51,14 @@ impl Node {
         if self.has_reached(tablet, at)? {
             return Ok(());
         }
+        self.barrier(tablet).await
+    }
+
+    /// Waits until every write that the tablet has accepted is in the store, or reverted.
+    ///
+    /// # Errors
+    /// As the sequencer says.
+    pub async fn barrier(&self, tablet: &TabletHandle) -> Result<(), ApiError> {
         let answer = self.ask(tablet.id, Ask::Barrier, self.deadline(0)).await?;
         match answer {
             Answer::Reached => Ok(()),

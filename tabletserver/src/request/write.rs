@@ -130,8 +130,11 @@ impl Node {
         check_shape(&request.ops, &table)?;
         let ops = match table.shape {
             Shape::Series { .. } => self.point_ops(request.ops, &table)?,
-            Shape::Rows | Shape::Log { .. } | Shape::Crdt { .. } => convert::ops(request.ops, table.shape)?,
+            Shape::Rows | Shape::Log { .. } | Shape::Crdt { .. } | Shape::Dialect => {
+                convert::ops(request.ops, table.shape)?
+            }
         };
+        check_groups(&ops, calls, &table)?;
         let level = check_level(convert::ack(request.ack.as_ref())?.unwrap_or(table.ack), &table)?;
         if table.shape.is_crdt() && ops.iter().any(|op| op.condition.is_some()) {
             return Err(refusal::needs_order(&table));
@@ -241,7 +244,11 @@ impl Node {
     }
 
     /// The same as [`Self::evidence`]. Another thread waits for rows in files.
-    async fn evidence_anywhere(&self, tablet: &Arc<TabletHandle>, ops: &[Op]) -> Result<Evidence, ApiError> {
+    pub(crate) async fn evidence_anywhere(
+        &self,
+        tablet: &Arc<TabletHandle>,
+        ops: &[Op],
+    ) -> Result<Evidence, ApiError> {
         let read = or_from_file(self.reader.evidence_in_memory(tablet, ops), || {
             let (reader, tablet, ops) = (self.reader.clone(), Arc::clone(tablet), ops.to_vec());
             move || reader.evidence(&tablet, &ops)
@@ -365,8 +372,18 @@ fn check_shape(ops: &[v1::WriteOp], table: &TableInfo) -> Result<(), ApiError> {
         Shape::Rows | Shape::Crdt { .. } => !ops.iter().any(|op| is_append(op) || is_points(op)),
         Shape::Log { .. } => ops.iter().all(is_append),
         Shape::Series { .. } => ops.iter().all(is_points),
+        Shape::Dialect => false,
     };
     if fits { Ok(()) } else { Err(refusal::wrong_shape(table)) }
+}
+
+/// Each of the `calls` in a write stays within one row group, wherever tablets lie now.
+fn check_groups(ops: &[Op], calls: u32, table: &TableInfo) -> Result<(), ApiError> {
+    if ops.len() == 1 || table.definitions.groups().is_none_or(|groups| groups.runs_in(ops) <= calls as usize)
+    {
+        return Ok(());
+    }
+    Err(ebla_proto::definition::spans_groups(&table.table.name))
 }
 
 fn check_level(level: AckLevel, table: &TableInfo) -> Result<AckLevel, ApiError> {

@@ -1,5 +1,6 @@
 //! The gRPC server of a tablet server: all services behind one gate.
 
+use super::edit::Edit;
 use super::{
     Digest, HeatReport, Kv, Lost, Metadata, Room, RoomPeer, Route, Series, Split, Topics, Verify, Watch,
 };
@@ -24,6 +25,7 @@ use ebla_proto::v1::backup_service_server::BackupServiceServer;
 use ebla_proto::v1::bootstrap_service_server::BootstrapServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
 use ebla_proto::v1::digest_service_server::DigestServiceServer;
+use ebla_proto::v1::edit_service_server::EditServiceServer;
 use ebla_proto::v1::heat_service_server::HeatServiceServer;
 use ebla_proto::v1::kv_service_server::KvServiceServer;
 use ebla_proto::v1::log_service_server::LogServiceServer;
@@ -102,6 +104,9 @@ impl Services {
         let kv = KvServiceServer::new(Kv { node: Arc::clone(&node), tickets })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
+        let edit = EditServiceServer::new(Edit { node: Arc::clone(&node) })
+            .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let watch = WatchServiceServer::new(Watch { node: Arc::clone(&node), watches })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
@@ -136,6 +141,7 @@ impl Services {
             .layer(transport.guard())
             .layer(gate.layer())
             .add_service(kv)
+            .add_service(edit)
             .add_service(route)
             .add_service(watch)
             .add_service(log)

@@ -16,7 +16,7 @@ use crate::tickets::Tickets;
 use ebla_proto::access::Caller;
 use ebla_proto::line::{self, Incoming, Outgoing};
 use ebla_proto::page;
-use ebla_proto::v1::{PipeRequest, PipeResponse};
+use ebla_proto::v1::{EditFrame, PipeResponse};
 use ebla_tls::Connection;
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
@@ -53,7 +53,7 @@ impl Lines {
         let incoming = Incoming::new(from, limits::MESSAGE_BYTES_MAX, LINE_SILENCE_MAX);
         let mut outgoing = Outgoing::new(to, LINE_SILENCE_MAX);
         let calls = stream::try_unfold((incoming, caller.clone()), next_frame);
-        let mut answers = Pipe::new(Arc::clone(&self.node), caller.clone(), calls);
+        let mut answers = Pipe::with_edits(Arc::clone(&self.node), caller.clone(), calls);
         let mut ended = pin!(caller.clone().line_ended());
         let mut beat = line::beat();
         loop {
@@ -85,10 +85,10 @@ impl Lines {
 }
 
 /// The next frame of calls; none when the client sends no more.
-async fn next_frame((mut incoming, caller): Calls) -> Result<Option<(PipeRequest, Calls)>, Status> {
+async fn next_frame((mut incoming, caller): Calls) -> Result<Option<(EditFrame, Calls)>, Status> {
     let Some(frame) = incoming.next().await.map_err(broken)? else { return Ok(None) };
     caller.count_bytes(frame.len());
-    let frame = PipeRequest::decode(frame)
+    let frame = EditFrame::decode(frame)
         .map_err(|error| Status::invalid_argument(format!("a frame is malformed: {error}")))?;
     Ok(Some((frame, (incoming, caller))))
 }
@@ -198,7 +198,7 @@ mod tests {
             let get = GetRequest { table: table.to_owned(), key: "k".into(), ..GetRequest::default() };
             PipeCall { id: table.len() as u64, call: Some(Call::Get(get)) }
         };
-        let frame = PipeRequest { calls: vec![get("own"), get("other")], message_bytes_max: 0 };
+        let frame = EditFrame { calls: vec![get("own"), get("other")], ..EditFrame::default() };
         Outgoing::new(to, PATIENCE).send(&frame).await.unwrap();
         let mut reasons = Vec::new();
         while reasons.len() < 2 {

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `all.rs` | the gRPC server with all of them |
 //! | `kv.rs` | `KvService`: reads, writes, outcomes; the work is in `request/` |
+//! | `edit.rs` | edits, in frames as `pipe.rs` serves them |
 //! | `pipe.rs`, `pipe_frames.rs`, `pipe_delays.rs` | its fast path: many calls in a frame, frames that their client takes, delayed writes |
 //! | `line.rs` | the same without gRPC |
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
@@ -22,6 +23,7 @@
 //! | `verify.rs` | `VerifyService`, `DigestService`: whether copies are equal; the work is in `scrub/` |
 
 mod all;
+mod edit;
 mod heat;
 mod kv;
 mod limits;

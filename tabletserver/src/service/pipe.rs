@@ -17,6 +17,7 @@
 use super::pipe_delays::{Delays, PipedWrite};
 use super::pipe_frames::Frame;
 use super::scan_call::{self, AtOnce, Prepared, Taken};
+use crate::edits::CheckedEdits;
 use crate::id_map::IdMap;
 use crate::limits;
 use crate::pipeline::{Answered, Reply, Request};
@@ -30,7 +31,8 @@ use ebla_proto::message::ReaderLimit;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::pipe_call::Call;
 use ebla_proto::v1::{
-    Consistency, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse, ScanRequest, WriteRequest,
+    Consistency, EditCall, EditFrame, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse,
+    ScanRequest, WriteRequest,
 };
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
@@ -45,13 +47,14 @@ use tonic::Status;
 pub struct Pipe {
     node: Arc<Node>,
     caller: Caller,
-    frames: BoxStream<'static, Result<PipeRequest, Status>>,
+    frames: BoxStream<'static, Result<EditFrame, Status>>,
     /// No frame follows.
     has_ended: bool,
     /// Why there will be no more answers.
     failed: Option<Status>,
     /// Calls of the last frame that are still to be taken.
     calls: std::vec::IntoIter<PipeCall>,
+    edits: std::vec::IntoIter<EditCall>,
     /// What scans may still do here, before a frame comes or leaves.
     at_once: AtOnce,
     /// How many calls wait for an answer.
@@ -106,6 +109,7 @@ enum Read {
     /// A get whose row is not in memory.
     GetFromFile(GetRequest),
     Scan(ScanRequest, Option<Box<Prepared>>),
+    Edits(Arc<CheckedEdits>),
 }
 
 impl Read {
@@ -114,6 +118,7 @@ impl Read {
         let read = match self {
             Self::Get(get) => node.get_fitting(get).await.map(WireAnswer::Get),
             Self::GetFromFile(get) => node.get_fitting_from_file(get).await.map(WireAnswer::Get),
+            Self::Edits(edits) => edits.run(node).await.map(WireAnswer::Edit),
             Self::Scan(scan, prepared) => {
                 scan_call::page(node, scan, prepared.take()).await.map(WireAnswer::Scan)
             }
@@ -160,8 +165,7 @@ impl Stream for Pipe {
         }
         pipe.take_calls(&mut frame, context);
         if !frame.is_empty() {
-            pipe.gives_way =
-                pipe.is_full(&frame) && !(pipe.calls.as_slice().is_empty() && pipe.done.from.is_empty());
+            pipe.gives_way = pipe.is_full(&frame) && (pipe.has_calls() || !pipe.done.from.is_empty());
             return Poll::Ready(Some(Ok(frame.into_response())));
         }
         match pipe.failed.take() {
@@ -179,6 +183,20 @@ impl Pipe {
         caller: Caller,
         frames: impl Stream<Item = Result<PipeRequest, Status>> + Send + 'static,
     ) -> Self {
+        let widen = |PipeRequest { calls, message_bytes_max }| EditFrame {
+            calls,
+            message_bytes_max,
+            edits: Vec::new(),
+        };
+        Self::with_edits(node, caller, frames.map(move |frame| frame.map(widen)))
+    }
+
+    /// The same for frames that can carry edits.
+    pub fn with_edits(
+        node: Arc<Node>,
+        caller: Caller,
+        frames: impl Stream<Item = Result<EditFrame, Status>> + Send + 'static,
+    ) -> Self {
         Self {
             node,
             caller,
@@ -186,6 +204,7 @@ impl Pipe {
             has_ended: false,
             failed: None,
             calls: Vec::new().into_iter(),
+            edits: Vec::new().into_iter(),
             at_once: AtOnce::default(),
             waiting: 0,
             sequenced: IdMap::default(),
@@ -201,6 +220,10 @@ impl Pipe {
             left_over: None,
             gives_way: false,
         }
+    }
+
+    fn has_calls(&self) -> bool {
+        self.calls.len() + self.edits.len() > 0
     }
 
     fn is_full(&self, frame: &Frame) -> bool {
@@ -237,11 +260,14 @@ impl Pipe {
     fn take_calls(&mut self, answered: &mut Frame, context: &mut Context<'_>) {
         let mut taken = 0;
         loop {
-            while !self.is_full(answered)
-                && self.waiting < limits::PIPE_CALLS_WAITING
-                && let Some(call) = self.calls.next()
-            {
-                let answer = self.take(call);
+            while !self.is_full(answered) && self.waiting < limits::PIPE_CALLS_WAITING {
+                let answer = if let Some(call) = self.calls.next() {
+                    self.take(call)
+                } else if let Some(call) = self.edits.next() {
+                    self.take_edits(call)
+                } else {
+                    break;
+                };
                 taken += 1;
                 answered.limit(self.frame_bytes_max);
                 if answer.is_some() && answered.is_empty() {
@@ -256,7 +282,7 @@ impl Pipe {
                 self.submit_gathered();
             }
             let leaves = self.is_full(answered) || are_many && !answered.is_empty();
-            if leaves || self.has_ended || !self.calls.as_slice().is_empty() {
+            if leaves || self.has_ended || self.has_calls() {
                 break;
             }
             match self.frames.poll_next_unpin(context) {
@@ -276,7 +302,7 @@ impl Pipe {
         self.submit_gathered();
     }
 
-    fn begin(&mut self, frame: PipeRequest) -> Result<(), Status> {
+    fn begin(&mut self, frame: EditFrame) -> Result<(), Status> {
         if frame.message_bytes_max != 0 {
             self.frame_bytes_max = ReaderLimit::new(frame.message_bytes_max)?.together;
             self.message_bytes_max = frame.message_bytes_max;
@@ -287,7 +313,7 @@ impl Pipe {
                 Some(Call::Write(_) | Call::Scan(_)) | None => None,
             }));
         }
-        self.calls = frame.calls.into_iter();
+        (self.calls, self.edits) = (frame.calls.into_iter(), frame.edits.into_iter());
         self.at_once = AtOnce::default();
         Ok(())
     }
@@ -382,6 +408,26 @@ impl Pipe {
             Ok(Place::Awaited(write)) => self.write_later(id, write),
             Ok(Place::Alone(write)) => self.write_alone(id, write),
             Err(error) => Some(answer(id, Err(error))),
+        }
+    }
+
+    fn take_edits(&mut self, EditCall { id, request }: EditCall) -> Option<PipeAnswer> {
+        let edits = match CheckedEdits::new(&self.node, &self.caller, request.unwrap_or_default()) {
+            Ok(edits) => edits,
+            Err(error) => return Some(answer(id, self.node.meters.count_refusal(Err(error)))),
+        };
+        match edits.at_once(&self.node) {
+            Ok(read) => Some(answer(id, Ok(WireAnswer::Edit(read)))),
+            Err(Unread::Failed(error)) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
+            Err(Unread::InFile) if edits.is_read() => self.read_later(id, Read::Edits(Arc::new(edits))),
+            Err(Unread::InFile) => {
+                let (node, edits) = (Arc::clone(&self.node), Arc::new(edits));
+                self.spawn(async move {
+                    let ran = node.meters.count_refusal(edits.run(&node).await);
+                    Done::Answer(answer(id, ran.map(WireAnswer::Edit)), None)
+                });
+                None
+            }
         }
     }
 

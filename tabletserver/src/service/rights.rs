@@ -16,11 +16,11 @@ pub(super) fn table_name(routes: &Routes, id: TableId) -> &str {
     routes.table_of(id).map_or("", |info| info.table.name.as_str())
 }
 
-/// The keys for which a right is needed to see some of a table. Those of a series table begin with a hash, so
-/// rights to it hold for all of it.
+/// The keys for which a right is needed to see some of a table. Those of a series table begin with a hash, and a
+/// dialect encodes its keys. So rights to these hold for all of the table.
 pub(super) fn needed<'a>(routes: &Routes, table: &str, keys: Keys<'a>) -> Keys<'a> {
     match routes.table(table).map(|info| info.shape) {
-        Some(Shape::Series { .. }) => Keys::All,
+        Some(Shape::Series { .. } | Shape::Dialect) => Keys::All,
         Some(Shape::Rows | Shape::Log { .. } | Shape::Crdt { .. }) | None => keys,
     }
 }

@@ -7,7 +7,7 @@ use ebla_kernel::ids::TabletId;
 use ebla_kernel::limits::SPLIT_CHILDREN_MAX;
 use ebla_kernel::plan::{LoadCut, cut_load};
 use ebla_kernel::shape::Shape;
-use ebla_kernel::shape::cut::cuts;
+use ebla_kernel::shape::cut::{CutRule, cuts};
 use ebla_kernel::shape::series_cut::cut_load_by_slot;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
@@ -42,18 +42,25 @@ impl SplitService for Split {
         };
         let routes = self.node.routes.now();
         let shape = routes.table_of(tablet.table).map(|info| info.shape).unwrap_or_default();
+        let definitions =
+            routes.table_of(tablet.table).map(|info| info.definitions.clone()).unwrap_or_default();
         let table = Object::Table(table_name(&routes, tablet.table), Keys::Range(&tablet.range));
         caller.check(Action::Operate, table)?;
         if by_load {
-            let sample = tablet.load.sampler().map(|sampler| sampler.sample()).unwrap_or_default();
+            let mut sample = tablet.load.sampler().map(|sampler| sampler.sample()).unwrap_or_default();
+            if let Some(groups) = definitions.groups() {
+                for key in sample.older.iter_mut().chain(&mut sample.younger) {
+                    key.truncate(groups.group_of(key).len());
+                }
+            }
             let cut = match shape {
                 Shape::Series { .. } => cut_load_by_slot(sample, &tablet.range, parts),
-                Shape::Rows | Shape::Log { .. } | Shape::Crdt { .. } => {
+                Shape::Rows | Shape::Log { .. } | Shape::Crdt { .. } | Shape::Dialect => {
                     cut_load(sample, &tablet.range, parts)
                 }
             };
             let cut = match cut {
-                LoadCut::At(keys) => match cuts(shape, &tablet.range, &keys) {
+                LoadCut::At(keys) => match cuts(CutRule::of(shape, &definitions), &tablet.range, &keys) {
                     // All of them lie in what stays together.
                     keys if keys.is_empty() => LoadCut::Wandering,
                     keys => LoadCut::At(keys),
@@ -64,16 +71,21 @@ impl SplitService for Split {
             return Ok(Response::new(load_cut_to_wire(cut)));
         }
         let store = Arc::clone(&self.node.reader.store);
+        let has_groups = definitions.groups().is_some();
         let find = move || {
             let points = split_points(&*store, tablet.table, &tablet.range, parts);
-            points.map(|points| cuts(shape, &tablet.range, &points))
+            points.map(|points| (cuts(CutRule::of(shape, &definitions), &tablet.range, &points), points))
         };
         let found = tokio::task::spawn_blocking(find).await;
         let found = found.map_err(|error| {
             ApiError::new(Reason::Internal, format!("the search for split points failed: {error}"))
         })?;
-        let split_keys = found.map_err(store_error)?;
-        let finding = if split_keys.is_empty() { SplitFinding::TooFewRows } else { SplitFinding::Cut };
+        let (split_keys, wanted) = found.map_err(store_error)?;
+        let finding = match split_keys[..] {
+            [] if has_groups && !wanted.is_empty() => SplitFinding::OneGroup,
+            [] => SplitFinding::TooFewRows,
+            _ => SplitFinding::Cut,
+        };
         Ok(Response::new(SuggestSplitResponse { split_keys, ..found_nothing(finding) }))
     }
 }

@@ -101,6 +101,9 @@ pub(super) async fn plan(watches: &Arc<Watches>, request: &v1::WatchRequest) -> 
     let asked = asked_range(request)?;
     let token = token(request)?;
     let table = node.table(&request.table)?;
+    if table.definitions.dialect().is_some() {
+        return Err(crate::request::wrong_shape(&table));
+    }
     let slot = Slot::take(watches)?;
     let tablet = node.locate(&table, asked.start())?;
     node.check_serving(&table, &tablet, asked.start())?;

@@ -28,6 +28,7 @@ const PLACES: &[(&str, &[&str])] = &[
             "proto/",
             "libs/inspect/",
             "libs/tls/",
+            "gateways/bigtable/",
             "client/",
             "master/src/backup/servers.rs",
             "master/src/service",

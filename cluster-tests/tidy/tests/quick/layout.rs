@@ -13,7 +13,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("cluster-tests/bucket", &[]),
     ("cluster-tests/partitions", &["client", "kernel", "proto"]),
     ("cluster-tests/tidy", &[]),
-    ("embedded", &["client", "durable", "keys", "master", "proto", "tabletserver", "tls"]),
+    ("embedded", &["client", "durable", "kernel", "keys", "master", "proto", "tabletserver", "tls"]),
     ("kernel", &[]),
     ("libs/backup", &["durable", "kernel", "keys", "proto"]),
     ("libs/durable", &[]),

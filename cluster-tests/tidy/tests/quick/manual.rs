@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 49] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 71] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
     ("BACKUP_KEEP_MAX", "a schedule"),
@@ -140,6 +140,29 @@ const LIMITS_IN_ERRORS: [(&str, &str); 49] = [
     ("TABLE_NAME_BYTES_MAX", "table name"),
     ("TOKEN_BYTES_MAX", "secret in `--admin-token-file`"),
     ("VALUE_BYTES_MAX", "value"),
+    // Wide tables.
+    ("CALL_EDITS_MAX", "edits in one call"),
+    ("COPIES_BYTES_MAX", "what a filter makes of one cell"),
+    ("COPIES_OF_CELL_MAX", "what a filter makes of one cell"),
+    ("DEFINITIONS_BYTES_MAX", "definitions of tables"),
+    ("DEFINITION_BYTES_MAX", "definitions of tables"),
+    ("DEFINITION_NAME_BYTES_MAX", "definitions of tables"),
+    ("DEPTH_MAX", "a filter"),
+    ("EDIT_BYTES_MAX", "one write to a wide row"),
+    ("FAMILIES_MAX", "families"),
+    ("FAMILY_NAME_BYTES_MAX", "families"),
+    ("FILTER_BYTES_MAX", "a filter"),
+    ("FILTER_PARTS_MAX", "a filter"),
+    ("LABEL_BYTES_MAX", "what a filter makes of one cell"),
+    ("MUTATIONS_MAX", "one write to a wide row"),
+    ("PATTERN_BYTES_MAX", "a filter"),
+    ("QUALIFIER_BYTES_MAX", "row key, qualifier and value of a cell"),
+    ("ROW_BYTES_MAX", "a wide row as one JSON object in HTTP"),
+    ("ROW_CELLS_MAX", "a wide row as one JSON object in HTTP"),
+    ("ROW_KEY_BYTES_MAX", "row key, qualifier and value of a cell"),
+    ("RULE_PARTS_MAX", "families"),
+    ("STORED_VALUE_BYTES_MAX", "row key, qualifier and value of a cell"),
+    ("TABLE_ID_BYTES_MAX", "id of a table at the Bigtable port"),
     // Users cannot exceed these.
     ("EPOCHS_PER_REPLICA_MAX", ""),
     ("OPLOG_GROUP_BYTES_MAX", ""),

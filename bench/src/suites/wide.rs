@@ -1,0 +1,336 @@
+//! `ebla-bench wide`: rows of ten cells of 100 bytes beside ordinary rows of 1,000 bytes, in one server.
+//!
+//! The callers share one client. Both sides of a pair take turns, and the median turn counts.
+
+use crate::dev::{Dev, scratch};
+use crate::report::machine;
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use ebla_client::{Batch, Client, Scan, WriteOptions, v1};
+use ebla_wide::{Families, Filter, Mutation, ReadRows, RowWrite, Rule, WideClient as _, WideTable};
+use futures::future::{BoxFuture, try_join_all};
+use futures::{FutureExt as _, TryStreamExt as _};
+use prost::encoding;
+use rand::Rng as _;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::transport::Channel;
+use tonic_prost::ProstCodec;
+
+const PLAIN: &str = "plain";
+const WIDE: &str = "wide";
+const NAME_AT_PORT: &str = "projects/p/instances/ebla/tables/wide";
+const CELLS: usize = 10;
+const CELL_BYTES: usize = 100;
+
+/// Rows of a batch, and of a scan.
+const BATCH_ROWS: usize = 100;
+const SCAN_ROWS: usize = 1_000;
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The `ebla` binary, built with --release
+    #[arg(long, default_value = "target/release/ebla")]
+    ebla: PathBuf,
+    /// Rows of each table
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(2_000..))]
+    rows: u32,
+    /// Seconds of a turn
+    #[arg(long, default_value_t = 2)]
+    seconds: u64,
+    /// Turns of each side
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    turns: u8,
+    /// Where to put the temporary directory
+    #[arg(long, default_value = "target")]
+    dir: PathBuf,
+}
+
+struct Tables {
+    client: Client,
+    wide: WideTable,
+    port: Channel,
+    rows: usize,
+}
+
+/// One call.
+type Work = for<'a> fn(&'a Tables) -> BoxFuture<'a, Result<()>>;
+
+/// What is measured, its number of callers, the work on wide rows, and the work beside it.
+const PAIRS: [(&str, usize, Work, Work); 8] = [
+    ("read a row; get", 256, |all| all.read(all.key(), Filter::Pass).boxed(), |all| all.get().boxed()),
+    (
+        "one cell among 100,000; among 1,000",
+        256,
+        |all| all.one_among(100_000).boxed(),
+        |all| all.one_among(1_000).boxed(),
+    ),
+    (
+        "scan with a filter on columns; plain scan",
+        4,
+        |all| all.scan_cells().boxed(),
+        |all| all.scan().boxed(),
+    ),
+    (
+        "`ReadRows` of one row; unary `Get`",
+        256,
+        |all| all.read_at_port().boxed(),
+        |all| all.get_unary().boxed(),
+    ),
+    ("write a row; set", 256, |all| all.write(CELLS).boxed(), |all| all.set(1).boxed()),
+    ("write one cell of a row; set", 256, |all| all.write(1).boxed(), |all| all.set(1).boxed()),
+    ("increment one cell; `add` of one key", 256, |all| all.increment().boxed(), |all| all.add().boxed()),
+    (
+        "`MutateRows` of 100 rows; batch of 100",
+        16,
+        |all| all.write_at_port().boxed(),
+        |all| all.set(BATCH_ROWS).boxed(),
+    ),
+];
+
+pub async fn run(args: Args) -> Result<()> {
+    let (place, port) = (scratch(&args.dir)?, TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string());
+    let dev =
+        Dev::start_with(&args.ebla, &place.path().join("cluster"), &["--servers", "1", "--bigtable", &port])
+            .await?;
+    let port = Channel::from_shared(format!("http://{port}"))?.connect().await?;
+    let tables = Arc::new(Tables {
+        client: dev.client.clone(),
+        wide: dev.client.wide(WIDE),
+        port,
+        rows: args.rows as usize,
+    });
+    tables.load().await?;
+    dev.settle().await?;
+    println!("{} rows, one copy, {}\n", args.rows, machine(place.path())?);
+    println!("| Wide; beside it | Callers | Calls/s | Beside it | Ratio |\n|---|---:|---:|---:|---:|");
+    for (name, callers, wide, plain) in PAIRS {
+        let mut rates = [Vec::new(), Vec::new()];
+        for _ in 0..args.turns {
+            for (rates, work) in rates.iter_mut().zip([wide, plain]) {
+                rates.push(
+                    turn(&tables, work, callers, Duration::from_secs(args.seconds)).await.context(name)?,
+                );
+            }
+        }
+        let [wide, plain] = rates.map(|mut rates| {
+            rates.sort_by(f64::total_cmp);
+            rates[rates.len() / 2]
+        });
+        println!("| {name} | {callers} | {wide:.0} | {plain:.0} | {:.2} |", wide / plain);
+    }
+    Ok(())
+}
+
+/// Calls per second.
+async fn turn(tables: &Arc<Tables>, work: Work, callers: usize, time: Duration) -> Result<f64> {
+    let began = Instant::now();
+    let caller = |tables: Arc<Tables>| async move {
+        let mut calls = 0_u32;
+        while began.elapsed() < time {
+            work(&tables).await?;
+            calls += 1;
+        }
+        anyhow::Ok(calls)
+    };
+    let calls = try_join_all((0..callers).map(|_| tokio::spawn(caller(Arc::clone(tables))))).await?;
+    Ok(f64::from(calls.into_iter().sum::<Result<u32>>()?) / began.elapsed().as_secs_f64())
+}
+
+fn key(row: usize) -> Bytes {
+    format!("row{row:09}").into()
+}
+
+fn value(bytes: usize) -> Bytes {
+    let mut value = vec![0; bytes];
+    rand::rng().fill(&mut value[..]);
+    value.into()
+}
+
+fn cells(count: usize) -> Vec<Mutation> {
+    let values = value(count * CELL_BYTES);
+    (0..count)
+        .map(|at| Mutation::set("f", format!("c{at}"), values.slice(at * CELL_BYTES..(at + 1) * CELL_BYTES)))
+        .collect()
+}
+
+impl Tables {
+    async fn load(&self) -> Result<()> {
+        let spec = Some(v1::TableSpec { split_load: Some(0), ..v1::TableSpec::default() });
+        let (request, mut families) = (
+            v1::CreateTableRequest { name: PLAIN.to_owned(), spec, ..Default::default() },
+            Families::default(),
+        );
+        families.create("f", Rule::Versions(1), None)?;
+        self.wide.create(request.clone(), &families, "").await?;
+        self.client.admin().create_table(request).await?;
+        for first in (0..self.rows).step_by(SCAN_ROWS) {
+            let rows = first..self.rows.min(first + SCAN_ROWS);
+            let batch =
+                rows.clone().fold(Batch::new(), |batch, row| batch.set(key(row), value(CELLS * CELL_BYTES)));
+            self.client.write_split(PLAIN, batch, WriteOptions::default()).await?;
+            let writes = rows.map(|row| RowWrite::new(key(row), cells(CELLS))).collect();
+            self.wide.write_all(writes).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        for count in [1_000, 100_000] {
+            for some in cells(count).chunks(10_000) {
+                self.wide.mutate(format!("long{count}"), some.to_vec()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The first of so many rows in a run.
+    fn first(&self, rows: usize) -> usize {
+        rand::rng().random_range(0..=self.rows - rows)
+    }
+
+    fn key(&self) -> Bytes {
+        key(self.first(1))
+    }
+
+    async fn read(&self, key: Bytes, filter: Filter) -> Result<()> {
+        ensure!(!self.wide.get(key, filter).await?.is_empty(), "a row is missing");
+        Ok(())
+    }
+
+    async fn one_among(&self, count: usize) -> Result<()> {
+        let column = Filter::column("f", format!("c{}", rand::rng().random_range(0..count)));
+        self.read(format!("long{count}").into(), column).await
+    }
+
+    async fn get(&self) -> Result<()> {
+        self.client.get(PLAIN, self.key()).await?.map(drop).context("a row is missing")
+    }
+
+    async fn get_unary(&self) -> Result<()> {
+        self.client.get_unary(PLAIN, self.key()).await?.map(drop).context("a row is missing")
+    }
+
+    async fn scan_cells(&self) -> Result<()> {
+        let (first, some) = (
+            self.first(SCAN_ROWS),
+            Filter::Columns { family: "f".into(), from: "c2".into(), to: Some("c7".into()) },
+        );
+        let mut scan = self
+            .wide
+            .scan(ReadRows::default().range(key(first), Some(key(first + SCAN_ROWS))).filter(some))?;
+        while scan.next_row().await?.is_some() {}
+        ensure!(scan.stats().rows_returned == SCAN_ROWS as u64, "rows are missing");
+        Ok(())
+    }
+
+    async fn scan(&self) -> Result<()> {
+        let first = self.first(SCAN_ROWS);
+        let (mut scan, mut rows) =
+            (self.client.scan(PLAIN, Scan::range(key(first), key(first + SCAN_ROWS)))?, 0);
+        while scan.try_next().await?.is_some() {
+            rows += 1;
+        }
+        ensure!(rows == SCAN_ROWS, "rows are missing");
+        Ok(())
+    }
+
+    async fn write(&self, count: usize) -> Result<()> {
+        Ok(self.wide.mutate(self.key(), cells(count)).await.map(drop)?)
+    }
+
+    async fn set(&self, rows: usize) -> Result<()> {
+        let first = self.first(rows);
+        let batch = (first..first + rows)
+            .fold(Batch::new(), |batch, row| batch.set(key(row), value(CELLS * CELL_BYTES)));
+        if rows == 1 {
+            return Ok(self
+                .client
+                .write(PLAIN, batch, WriteOptions::default())
+                .await?
+                .committed()
+                .map(drop)?);
+        }
+        let parts = self.client.write_split(PLAIN, batch, WriteOptions::default()).await?;
+        Ok(parts.into_iter().try_for_each(|part| part.result?.committed().map(drop))?)
+    }
+
+    async fn increment(&self) -> Result<()> {
+        Ok(self.wide.increment("counter", "f", "n", 1).await.map(drop)?)
+    }
+
+    async fn add(&self) -> Result<()> {
+        Ok(self
+            .client
+            .write(PLAIN, Batch::new().add("counter", 1), WriteOptions::default())
+            .await?
+            .committed()
+            .map(drop)?)
+    }
+
+    async fn read_at_port(&self) -> Result<()> {
+        let chunks =
+            self.at_port("/google.bigtable.v2.Bigtable/ReadRows", vec![field(1, &self.key())]).await?;
+        ensure!(chunks.len() == CELLS, "cells are missing");
+        Ok(())
+    }
+
+    async fn write_at_port(&self) -> Result<()> {
+        let mutation = |(at, value): (usize, &[u8])| {
+            let mut set = [field(1, b"f"), field(2, format!("c{at}").as_bytes()), field(4, value)].concat();
+            encoding::int64::encode(3, &-1, &mut set);
+            field(2, &field(1, &set))
+        };
+        let entry = |row| {
+            let mutations: Vec<_> =
+                value(CELLS * CELL_BYTES).chunks(CELL_BYTES).enumerate().map(mutation).collect();
+            [field(1, &key(row)), mutations.concat()].concat()
+        };
+        let first = self.first(BATCH_ROWS);
+        let results = self
+            .at_port(
+                "/google.bigtable.v2.Bigtable/MutateRows",
+                (first..first + BATCH_ROWS).map(entry).collect(),
+            )
+            .await?;
+        let has_succeeded = |result: &&Bytes| result.ends_with(&field(2, b""));
+        ensure!(results.iter().filter(has_succeeded).count() == BATCH_ROWS, "rows were not written");
+        Ok(())
+    }
+
+    async fn at_port(&self, path: &'static str, parts: Vec<Vec<u8>>) -> Result<Vec<Bytes>> {
+        let (mut grpc, request) = (
+            Grpc::new(self.port.clone()),
+            tonic::Request::new(Request { table: NAME_AT_PORT.to_owned(), parts }),
+        );
+        grpc.ready().await?;
+        let responses =
+            grpc.server_streaming(request, PathAndQuery::from_static(path), ProstCodec::default()).await?;
+        Ok(responses.into_inner().map_ok(|response: Response| response.parts).try_concat().await?)
+    }
+}
+
+/// A field of a protobuf message that holds bytes or a message.
+fn field(number: u32, content: &[u8]) -> Vec<u8> {
+    let mut field = Vec::with_capacity(content.len() + 4);
+    encoding::encode_key(number, encoding::WireType::LengthDelimited, &mut field);
+    encoding::encode_varint(content.len() as u64, &mut field);
+    field.extend_from_slice(content);
+    field
+}
+
+/// `ReadRowsRequest` with its set of rows, or `MutateRowsRequest` with its entries.
+#[derive(prost::Message)]
+struct Request {
+    #[prost(string, tag = "1")]
+    table: String,
+    #[prost(bytes, repeated, tag = "2")]
+    parts: Vec<Vec<u8>>,
+}
+
+/// The chunks or the results of their responses.
+#[derive(prost::Message)]
+struct Response {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    parts: Vec<Bytes>,
+}

@@ -1,0 +1,124 @@
+//! Definitions: named, versioned bytes that belong to a table. Layers keep their settings there.
+
+use super::{Admin, Kind, incomplete};
+use crate::channel::Lane;
+use crate::error::Error;
+use crate::limits::{CREATE_TABLE_TIMEOUT, DEFINITION_LOOK_EVERY, DEFINITION_SPREADS_WITHIN};
+use ebla_kernel::definition::{Definition, GROUPS, PROTECTED, TABLE};
+use ebla_kernel::shape::row_groups::RowGroups;
+use ebla_proto::definition::{definitions, to_wire};
+use ebla_proto::error::Reason;
+use ebla_proto::v1;
+use ebla_proto::v1::definition_service_client::DefinitionServiceClient;
+use ebla_proto::v1::route_service_client::RouteServiceClient;
+use futures::future::join_all;
+
+impl Admin {
+    /// As [`Self::create_table`], for a table that has definitions from the start.
+    ///
+    /// # Errors
+    /// As [`Self::create_table_in_zone`]. It is refused until an upgrade is finalized.
+    pub async fn create_defined_table(
+        &self,
+        request: v1::CreateDefinedTableRequest,
+    ) -> Result<v1::Table, Error> {
+        let name = request.table.as_ref().map(|table| table.name.clone()).unwrap_or_default();
+        let mut lost = false;
+        let call = |line| {
+            let request = request.clone();
+            async move { DefinitionServiceClient::new(line).create_defined_table(request).await }
+        };
+        match self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await {
+            Ok(created) => created.table.ok_or_else(|| incomplete("table")),
+            Err(error) => self.made_before(&name, lost, error).await,
+        }
+    }
+
+    /// Creates a table with row groups: keys that agree up to their `slashes`-th `/` stay in one tablet. With 0, the
+    /// whole table does. An empty `zone` leaves the place of leaders open.
+    ///
+    /// # Errors
+    /// As [`Self::create_defined_table`].
+    pub async fn create_table_together(
+        &self,
+        request: v1::CreateTableRequest,
+        slashes: u8,
+        zone: &str,
+    ) -> Result<v1::Table, Error> {
+        let groups = Definition::new(TABLE, GROUPS, RowGroups { count: slashes, separator: b"/" }.encode());
+        let (leader_zone, definitions) = (zone.to_owned(), vec![to_wire(&groups)]);
+        self.create_defined_table(v1::CreateDefinedTableRequest {
+            table: Some(request),
+            leader_zone,
+            definitions,
+        })
+        .await
+    }
+
+    /// A table with its definitions, from the leading master.
+    ///
+    /// # Errors
+    /// As [`Self::describe_table`].
+    pub async fn table(&self, name: &str) -> Result<v1::Table, Error> {
+        self.describe_table(name)
+            .await?
+            .table
+            .and_then(|summary| summary.table)
+            .ok_or_else(|| incomplete("table"))
+    }
+
+    /// Sets or removes a definition. Returns when the tablet servers that answer know the change.
+    ///
+    /// # Errors
+    /// `CONDITION_FAILED` if the definition has another version than the request names. It is indefinite if a try
+    /// whose answer was lost may have caused that.
+    pub async fn define(&self, request: v1::DefineRequest) -> Result<v1::Table, Error> {
+        let mut lost = false;
+        let call = |line| {
+            let request = request.clone();
+            async move { DefinitionServiceClient::new(line).define(request).await }
+        };
+        let defined = self.call_leader(Kind::Change(self.client.timeout), &mut lost, call).await;
+        let defined = defined.map_err(|error| if lost { error.indefinite() } else { error })?;
+        let spread = self.spread(&request.table, defined.version);
+        tokio::time::timeout(DEFINITION_SPREADS_WITHIN, spread).await.ok();
+        defined.table.ok_or_else(|| incomplete("table"))
+    }
+
+    /// Says whether dropping the table is refused.
+    ///
+    /// # Errors
+    /// `TABLE_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
+    pub async fn protect_table(&self, name: &str, is_protected: bool) -> Result<v1::Table, Error> {
+        loop {
+            let table = self.table(name).await?;
+            let known = definitions(&table).get(TABLE, PROTECTED).cloned();
+            if known.is_some() == is_protected {
+                return Ok(table);
+            }
+            let definition = to_wire(&known.unwrap_or_else(|| Definition::new(TABLE, PROTECTED, "")));
+            let request =
+                v1::DefineRequest { table: table.name, definition: Some(definition), remove: !is_protected };
+            match self.define(request).await {
+                Err(error) if error.reason() == Reason::ConditionFailed => {}
+                defined => return defined,
+            }
+        }
+    }
+
+    /// Waits until each tablet server has a map of `version`, or fails to answer.
+    pub(super) async fn spread(&self, table: &str, version: u64) {
+        let shared = &self.client.shared;
+        self.client.route(table, &bytes::Bytes::new()).await.ok();
+        let has_it = |address: String| async move {
+            let mut routes = RouteServiceClient::new(shared.channels.get(&address, Lane::Calls).ok()?);
+            let request =
+                v1::GetRoutesRequest { newer_than: u64::MAX, reads_old_ms: true, ..Default::default() };
+            while routes.get_routes(request.clone()).await.ok()?.into_inner().routes?.version < version {
+                tokio::time::sleep(DEFINITION_LOOK_EVERY).await;
+            }
+            Some(())
+        };
+        join_all(shared.routes.servers().into_iter().map(has_it)).await;
+    }
+}

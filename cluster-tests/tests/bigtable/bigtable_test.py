@@ -1,0 +1,300 @@
+"""Google's client for Bigtable against a master, three tablet servers and `ebla bigtable`.
+
+Run by scripts/bigtable-check.sh. With BIGTABLE_EMULATOR_HOST and anonymous credentials the client
+looks for no metadata server and exports no metrics.
+"""
+
+import json
+import os
+import socket
+import subprocess
+import tempfile
+import threading
+import time
+import unittest
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+
+import grpc
+from google.api_core import exceptions
+from google.auth.credentials import AnonymousCredentials
+from google.cloud import bigtable, bigtable_v2
+from google.cloud import bigtable_admin_v2 as admin_v2
+from google.cloud.bigtable import data
+from google.cloud.bigtable.data import row_filters as filters
+from google.cloud.bigtable.data.read_modify_write_rules import (
+    AppendValueRule,
+    IncrementRule,
+)
+
+EBLA = os.environ["EBLA_BIN"]
+INSTANCE = "projects/p/instances/shop"
+
+
+def free_addresses(count):
+    listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+    addresses = [f"127.0.0.1:{listener.getsockname()[1]}" for listener in listeners]
+    for listener in listeners:
+        listener.close()
+    return addresses
+
+
+class Cluster:
+    def __init__(self, place):
+        self.master, self.gateway, self.own_port, *self.servers = free_addresses(6)
+        self.place, self.processes = place, {}
+        unittest.addModuleCleanup(lambda: [self.kill(address) for address in self.processes])
+        self.start(self.master, "master", "--id", "1", "--peers", f"1={self.master}", "--data-dir", f"{place}/m")
+        for address in self.servers:
+            self.start_server(address)
+        self.wait(lambda: len(self.ebla("server", "list")) == 3)
+        self.start(self.gateway, "bigtable", "--listen", self.gateway, "--endpoints", self.master)
+
+    def start(self, address, *arguments):
+        with open(f"{self.place}/{address}.log", "ab") as log:
+            self.processes[address] = subprocess.Popen([EBLA, *arguments], stdout=log, stderr=log)
+
+    def start_server(self, address):
+        port = ["--bigtable", self.own_port] if address == self.servers[0] else []
+        place = ["--data-dir", f"{self.place}/{address}", "--memory", "256MiB"]
+        self.start(address, "tabletserver", "--masters", self.master, "--listen", address, *place, *port)
+
+    def kill(self, address):
+        self.processes[address].kill()
+        self.processes[address].wait()
+
+    def ebla(self, *arguments):
+        command = [EBLA, "--endpoints", self.master, "-o", "json", *arguments]
+        return json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
+
+    def wait(self, is_done):
+        deadline = time.monotonic() + 60
+        while time.monotonic() < deadline:
+            try:
+                if is_done():
+                    return
+            except subprocess.CalledProcessError:
+                pass
+            time.sleep(0.1)
+        raise TimeoutError("the cluster did not get there")
+
+
+def setUpModule():
+    global CLUSTER, CLIENT, ADMIN, RAW
+    place = tempfile.TemporaryDirectory()
+    unittest.addModuleCleanup(place.cleanup)
+    CLUSTER = Cluster(place.name)
+    os.environ["BIGTABLE_EMULATOR_HOST"] = CLUSTER.gateway
+    channel = grpc.insecure_channel(CLUSTER.gateway)
+    grpc.channel_ready_future(channel).result(timeout=60)
+    warnings.simplefilter("ignore")
+    CLIENT = data.BigtableDataClient(project="p", credentials=AnonymousCredentials())
+    unittest.addModuleCleanup(CLIENT.close)
+    ADMIN = admin_client(channel)
+    RAW = bigtable_v2.BigtableClient(transport=bigtable_v2.BigtableClient.get_transport_class("grpc")(channel=channel))
+
+
+def admin_client(channel):
+    client = admin_v2.BigtableTableAdminClient
+    return client(transport=client.get_transport_class("grpc")(channel=channel))
+
+
+def create(name, splits=(), **families):
+    table = {"column_families": families or {"f": {}}}
+    splits = [{"key": key} for key in splits]
+    ADMIN.create_table({"parent": INSTANCE, "table_id": name, "table": table, "initial_splits": splits})
+    return CLIENT.get_table("shop", name)
+
+
+def cells(row):
+    return [(cell.family, cell.qualifier, cell.timestamp_micros, cell.value) for cell in row or []]
+
+
+def keys(rows):
+    return [row.row_key for row in rows]
+
+
+class Data(unittest.TestCase):
+    def test_sets_of_rows_are_sorted_and_joined(self):
+        table = create("sets", splits=[b"c", b"e"])
+        table.bulk_mutate_rows([data.RowMutationEntry(key, data.SetCell("f", "q", "v")) for key in "gfedcba"])
+        ranges = [data.RowRange("e", None, start_is_inclusive=False), data.RowRange("b", "c", end_is_inclusive=True)]
+        query = data.ReadRowsQuery(row_keys=["f", "a", "a", "none"], row_ranges=ranges)
+        self.assertEqual(keys(table.read_rows(query)), [b"a", b"b", b"c", b"f", b"g"])
+        request = {"table_name": table.table_name, "reversed": True, "rows_limit": 4, "request_stats_view": 2}
+        *responses, last = RAW.read_rows(request)
+        self.assertEqual([chunk.row_key for one in responses for chunk in one.chunks], [b"g", b"f", b"e", b"d"])
+        self.assertEqual(last.request_stats.full_read_stats_view.read_iteration_stats.rows_returned_count, 4)
+        self.assertEqual([key for key, _ in table.sample_row_keys()], [b"c", b"e", b""])
+
+    def test_a_sink_passes_later_filters(self):
+        table = create("sink", A={}, B={})
+        columns = [("A", "A"), ("A", "B"), ("B", "B")]
+        table.mutate_row("r", [data.SetCell(family, name, "v", timestamp_micros=1000) for family, name in columns])
+        sunk = filters.RowFilterChain([filters.ApplyLabelFilter("foo"), filters.SinkFilter(True)])
+        both = filters.RowFilterUnion([filters.PassAllFilter(True), sunk])
+        chain = [filters.FamilyNameRegexFilter("A"), both, filters.ColumnQualifierRegexFilter("B")]
+        row = table.read_row("r", row_filter=filters.RowFilterChain(chain))
+        self.assertEqual(sorted((cell.qualifier, cell.labels) for cell in row), [(b"A", ["foo"]), (b"B", []), (b"B", ["foo"])])
+
+    def test_long_values_and_rows_fit_the_messages_of_the_client(self):
+        table = create("long")
+        value = os.urandom(9 << 20)
+        table.mutate_row("a", data.SetCell("f", "q", value))
+        table.mutate_row("b", [data.SetCell("f", f"{number:04}", bytes(2000)) for number in range(3000)])
+        # A client compares the keys of later rows with that of this one.
+        table.mutate_row("0", data.SetCell("f", "q", "v"))
+        _, first, second = table.read_rows(data.ReadRowsQuery())
+        self.assertTrue(first[0].value == value)
+        self.assertEqual(len(second), 3000)
+        older = bigtable.Client(project="p", credentials=AnonymousCredentials()).instance("shop").table("long")
+        _, first, second = older.read_rows()
+        self.assertTrue(first.cell_value("f", b"q") == value)
+        self.assertEqual(len(second.cells["f"]), 3000)
+        # The first page has the only cell that passes, and the row ends in a later one.
+        early = filters.RowFilterChain([filters.CellsRowOffsetFilter(0), filters.ColumnQualifierRegexFilter("0001")])
+        self.assertEqual(len(table.read_row("b", row_filter=early)), 1)
+
+    def test_checks_increments_rules_and_aggregates(self):
+        total = {"aggregate_type": {"input_type": {"int64_type": {}}, "sum": {}}}
+        table = create("writes", f={"gc_rule": {"max_num_versions": 1}}, total={"value_type": total})
+        then, otherwise = data.SetCell("f", "q", "again", 2000), data.SetCell("f", "q", "first", 1000)
+        check = {"true_case_mutations": then, "false_case_mutations": otherwise}
+        self.assertEqual([table.check_and_mutate_row("r", None, **check) for _ in range(2)], [False, True])
+        self.assertEqual(cells(table.read_row("r")), [("f", b"q", 2000, b"again")])
+        changed = table.read_modify_write_row("r", [IncrementRule("f", "n", -3), AppendValueRule("f", "q", "!")])
+        self.assertEqual((int(changed[0]), changed[1].value), (-3, b"again!"))
+        with self.assertRaises(exceptions.FailedPrecondition):
+            table.read_modify_write_row("r", IncrementRule("f", "q", 1))
+
+        add = data.AddToCell("total", "n", 5, timestamp_micros=0)._to_dict()
+        for token in [b"one token", b"one token", b"another"]:
+            RAW.mutate_row({"table_name": table.table_name, "row_key": b"s", "mutations": [add], "idempotency": {"token": token}})
+        self.assertEqual(int(table.read_row("s")[0]), 10)
+
+    def test_bad_requests_get_the_codes_of_bigtable(self):
+        table = create("bad")
+        good = data.SetCell("f", "q", "v")
+        with self.assertRaises(exceptions.NotFound):
+            table.mutate_row("r", [good, data.SetCell("none", "q", "v")])
+        with self.assertRaisesRegex(exceptions.InvalidArgument, "Row keys must be non-empty"):
+            table.mutate_row("", good)
+        with self.assertRaises(exceptions.InvalidArgument):
+            table.read_row("r", row_filter=filters.ValueRegexFilter("(a"))
+        with self.assertRaises(exceptions.NotFound):
+            CLIENT.get_table("shop", "none").read_row("r")
+        with self.assertRaises(exceptions.MethodNotImplemented):
+            RAW.prepare_query({"instance_name": INSTANCE, "query": "SELECT 1"})
+        entries = [{"row_key": key, "mutations": [good._to_dict()]} for key in [b"z", b"", b"a"]]
+        results = [entry for one in RAW.mutate_rows(table_name=table.table_name, entries=entries) for entry in one.entries]
+        self.assertEqual([(entry.index, entry.status.code) for entry in results], [(0, 0), (1, 3), (2, 0)])
+        self.assertEqual(keys(table.read_rows(data.ReadRowsQuery())), [b"a", b"z"])
+
+
+class Admin(unittest.TestCase):
+    def test_families_ranges_and_protection(self):
+        rule = {"union": {"rules": [{"max_num_versions": 2}, {"max_age": {"seconds": 3600}}]}}
+        table = create("admin", splits=[b"a2"], f={"gc_rule": rule}, g={})
+        name = table.table_name
+        self.assertEqual(ADMIN.get_table(name=name).column_families["f"].gc_rule, admin_v2.GcRule(rule))
+        self.assertEqual(CLUSTER.ebla("family", "list", "shop.admin")[0]["keep"], "versions=2 or age=1h")
+        at_server = admin_client(grpc.insecure_channel(CLUSTER.own_port))
+        self.assertIn(name, [one.name for one in at_server.list_tables({"parent": INSTANCE, "page_size": 1})])
+        self.assertEqual(list(ADMIN.list_tables(parent="projects/p/instances/other")), [])
+
+        for key in ["a1", "a3", "b"]:
+            table.mutate_row(key, [data.SetCell("f", "q", "v"), data.SetCell("g", "q", "v")])
+        ADMIN.drop_row_range({"name": name, "row_key_prefix": b"a"})
+        ADMIN.modify_column_families(name=name, modifications=[{"id": "g", "drop": True}, {"id": "g", "create": {}}])
+        self.assertEqual([(row.row_key, len(row)) for row in table.read_rows(data.ReadRowsQuery())], [(b"b", 1)])
+        with self.assertRaises(exceptions.AlreadyExists):
+            ADMIN.modify_column_families(name=name, modifications=[{"id": "h", "create": {}}, {"id": "f", "create": {}}])
+        self.assertEqual(sorted(ADMIN.get_table(name=name).column_families), ["f", "g"])
+
+        def protect(is_protected):
+            wanted = {"name": name, "deletion_protection": is_protected}
+            return ADMIN.update_table(table=wanted, update_mask={"paths": ["deletion_protection"]}).result()
+
+        self.assertTrue(protect(True).deletion_protection)
+        with self.assertRaises(exceptions.FailedPrecondition):
+            ADMIN.delete_table(name=name)
+        protect(False)
+        ADMIN.delete_table(name=name)
+        with self.assertRaises(exceptions.NotFound):
+            ADMIN.get_table(name=name)
+
+
+class Faults(unittest.TestCase):
+    """Leaders are killed and tablets split and merged under increments, checks and scans."""
+
+    def setUp(self):
+        self.table, self.stop = create("faults"), threading.Event()
+        self.rows = [f"row{number:03}".encode() for number in range(100)]
+        wide = [data.SetCell("f", f"{number:02}", bytes(500)) for number in range(60)]
+        self.table.bulk_mutate_rows([data.RowMutationEntry(key, wide) for key in self.rows])
+
+    def increment(self):
+        """Gives the sums that were confirmed, and the number of increments without a known outcome."""
+        sums, unknown = [], 0
+        while not self.stop.is_set():
+            try:
+                sums.append(int(self.table.read_modify_write_row("sum", IncrementRule("f", "n", 1))[0]))
+            except exceptions.ServiceUnavailable:
+                unknown += 1
+        return sums, unknown
+
+    def claim(self, name):
+        """Gives the numbers that this caller has won. Each can be won once."""
+        won, number = [], 0
+        while not self.stop.is_set():
+            number += 1
+            try:
+                if not self.table.check_and_mutate_row(f"claim{number}", None, false_case_mutations=data.SetCell("f", "by", name)):
+                    won.append((f"claim{number}".encode(), name.encode()))
+            except exceptions.ServiceUnavailable:
+                pass
+        return won
+
+    def scan(self):
+        scans = 0
+        while not self.stop.is_set():
+            rows = self.table.read_rows(data.ReadRowsQuery(row_ranges=[data.RowRange("row", "rox")]))
+            self.assertEqual([(row.row_key, len(row)) for row in rows], [(key, 60) for key in self.rows])
+            scans += 1
+        return scans
+
+    def tablets(self):
+        return CLUSTER.ebla("tablet", "list", "shop.faults")
+
+    def disturb(self):
+        for key in ["row030", "row060"]:
+            CLUSTER.wait(lambda key=key: CLUSTER.ebla("tablet", "split", str(self.tablets()[-1]["id"]), "--at", key))
+            leader = self.tablets()[-1]["leader"]
+            address = next(server["address"] for server in CLUSTER.ebla("server", "list") if server["id"] == leader)
+            CLUSTER.kill(address)
+            CLUSTER.wait(lambda leader=leader: all(tablet["leader"] not in (leader, None) for tablet in self.tablets()))
+            CLUSTER.start_server(address)
+            CLUSTER.wait(lambda: all(len(tablet["in_sync"]) == 3 for tablet in self.tablets()))
+        CLUSTER.wait(lambda: CLUSTER.ebla("tablet", "merge", *[str(tablet["id"]) for tablet in self.tablets()[-2:]]))
+
+    def test_counters_are_exact_and_scans_whole(self):
+        with ThreadPoolExecutor(6) as pool:
+            counters = [pool.submit(self.increment) for _ in range(3)]
+            claims, scans = [pool.submit(self.claim, name) for name in "ab"], pool.submit(self.scan)
+            try:
+                self.disturb()
+            finally:
+                self.stop.set()
+        sums = [one for counter in counters for one in counter.result()[0]]
+        unknown = sum(counter.result()[1] for counter in counters)
+        total = int(self.table.read_row("sum")[0])
+        self.assertEqual(len(set(sums)), len(sums))
+        self.assertTrue(20 < len(sums) <= max(sums) <= total <= len(sums) + unknown, (len(sums), total, unknown))
+        owners = self.table.read_rows(data.ReadRowsQuery(row_ranges=[data.RowRange("claim", "clain")]))
+        self.assertLessEqual({one for claim in claims for one in claim.result()}, {(row.row_key, row[0].value) for row in owners})
+        self.assertEqual({len(row) for row in owners}, {1})
+        self.assertGreater(scans.result(), 0)
+
+
+if __name__ == "__main__":
+    unittest.main()

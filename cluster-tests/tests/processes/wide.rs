@@ -1,0 +1,190 @@
+//! Wide tables through commands and the Rust client. `tests/bigtable/` has the gateway, and failovers.
+
+use anyhow::{Context as _, Result};
+use ebla_client::{Client, Reason, v1};
+use ebla_cluster_tests::backups::url;
+use ebla_cluster_tests::cli::{Cli, exit};
+use ebla_cluster_tests::cluster::{Dev, eventually};
+use ebla_embedded::Database;
+use ebla_wide::limits::{QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use ebla_wide::{Families, Filter, Mutation, ReadRows, RowWrite, Rule, WideClient as _};
+use serde_json::json;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Runs a command whose arguments have no spaces, and gives its output.
+fn run(cli: &Cli, command: &str) -> String {
+    cli.run(&command.split(' ').collect::<Vec<_>>()).expect(exit::OK).text()
+}
+
+fn create(cli: &Cli, flags: &str) {
+    run(cli, format!("table create t --shape wide {flags}").trim_end());
+    run(cli, "family create t f");
+}
+
+#[test]
+fn commands_read_and_write_cells() -> Result<()> {
+    let dev = Dev::with_servers(3)?;
+    let cli = dev.cli();
+    create(&cli, "--split-at b");
+    run(&cli, "family create t last --keep versions=1");
+    run(&cli, "family create t max --aggregate max");
+    let described = cli.json(&["table", "describe", "t"]);
+    assert_eq!((&described["shape"], &described["ack"]), (&json!("wide"), &json!("copies=2")));
+
+    for (column, time_us, value) in
+        [("f:x", 1_000, "old"), ("f:x", 2_000, "new"), ("last:", 1_000, "1"), ("last:", 2_000, "2")]
+    {
+        run(&cli, &format!("set t a {value} --column {column} --time-us {time_us}"));
+    }
+    let before = cli.json(&["add", "t", "b", "7", "--column", "max:n", "--time-us", "0"]);
+    assert_eq!(run(&cli, "get t a"), "f:x\t2000\tnew\nf:x\t1000\told\nlast:\t2000\t2\n");
+    assert_eq!(run(&cli, "get t a --column f:x --raw"), "new");
+    let newest = json!({ "key": "a", "cells": [{ "column": "f:x", "time_us": "2000", "value": "new" }] });
+    assert_eq!(cli.json(&["get", "t", "a", "--column", "f", "--column", "f:x", "--versions", "1"]), newest);
+    assert_eq!([run(&cli, "add t c 5 --column f:n"), run(&cli, "add t c -7 --column f:n")], ["5\n", "-2\n"]);
+    assert_eq!(run(&cli, "range t --keys-only --reverse"), "c\nb\na\n");
+    assert_eq!(run(&cli, "range t --count --column f"), "2\n");
+
+    run(&cli, "delete t a --column f:x");
+    run(&cli, "delete-range t b c --yes");
+    run(&cli, "family drop t last --yes");
+    run(&cli, "family create t last");
+    assert_eq!(run(&cli, "range t --keys-only"), "c\n");
+    let at = before["ts"].as_str().context("a write has a timestamp")?;
+    assert_eq!(run(&cli, &format!("range t --keys-only --at {at}")), "a\nb\n");
+
+    let refusals = [
+        (&["get", "t", "a"][..], exit::NOT_FOUND, "no key"),
+        (&["set", "t", "a", "v"], exit::USAGE, "--column"),
+        (&["set", "t", "a", "v", "--column", "f:x", "--ttl", "1s"], exit::USAGE, "--ttl"),
+        (&["set", "t", "a", "v", "--column", "none:x"], exit::NOT_FOUND, "ebla family list"),
+        (&["family", "create", "t", "g", "--keep", "versions=0"], exit::USAGE, "at least one"),
+    ];
+    for (command, code, words) in refusals {
+        let _ = cli.run(command).expect(code).saying(&[words]);
+    }
+    Ok(())
+}
+
+#[test]
+fn rows_at_the_limits_outlive_export_backup_and_a_crash() -> Result<()> {
+    let (place, runtime) = (tempfile::tempdir()?, Runtime::new()?);
+    let key_file = place.path().join("key");
+    std::fs::write(&key_file, "0123456789abcdef".repeat(4))?;
+    let mut dev = Dev::start(&["--servers", "1", "--key-file", &key_file.to_string_lossy()])?;
+    let cli = dev.cli().with_patience(PATIENCE);
+    create(&cli, "--encrypt");
+    let client = runtime.block_on(dev.connect(PATIENCE))?;
+    let table = client.wide("t");
+    let many =
+        (0..5_000).map(|number| Mutation::set("f", format!("c{number}"), vec![0xFF, b'\\', 0])).collect();
+    let writes = vec![
+        RowWrite::new(
+            vec![0; ROW_KEY_BYTES_MAX],
+            vec![Mutation::set("f", vec![0; QUALIFIER_BYTES_MAX], vec![b'v'; 70_000])],
+        ),
+        RowWrite::new("many", many),
+        RowWrite::new("small", vec![Mutation::set("f", "q", "v")]),
+    ];
+    runtime.block_on(table.write_all(writes)).into_iter().collect::<Result<(), _>>()?;
+    let exported = run(&cli, "export t");
+
+    let target = url(&place.path().join("backups"));
+    run(&cli, &format!("backup create --to {target} --wait"));
+    run(&cli, &format!("backup restore --from {target} --table t --as restored"));
+    assert!(run(&cli, "export restored") == exported, "the restored table differs");
+    run(&cli, "table create loaded --shape wide");
+    run(&cli, "family create loaded f");
+    let _ = cli
+        .run_with_input(&["load", "loaded", "-", "--format", "jsonl"], exported.as_bytes())
+        .expect(exit::OK);
+    assert!(run(&cli, "export loaded") == exported, "the loaded table differs");
+
+    // One range tombstone hides the old cells, but not the one of the same write.
+    let largest = vec![Mutation::DeleteRow, Mutation::set("f", "c1", vec![7; VALUE_BYTES_MAX])];
+    runtime.block_on(table.mutate("many", largest))?;
+    dev.node.kill_and_restart()?;
+    dev.node.wait_for_ready_line()?;
+    let cells = runtime.block_on(table.get("many", Filter::Pass))?;
+    assert_eq!(cells.iter().map(|cell| cell.value.len()).collect::<Vec<_>>(), [VALUE_BYTES_MAX]);
+    assert_eq!(run(&cli, "range t --count"), "3\n");
+    let plain = runtime.block_on(client.get("t", "small"));
+    assert_eq!(plain.err().map(|error| error.reason()), Some(Reason::WrongShape));
+    Ok(())
+}
+
+#[test]
+fn a_stricter_rule_removes_cells_from_the_store() -> Result<()> {
+    let dev = Dev::with_servers(1)?;
+    let cli = dev.cli();
+    create(&cli, "--micros");
+    for time_us in 1..=3 {
+        run(&cli, &format!("set t a v --column f:x --time-us {time_us}"));
+    }
+    // A looser rule shows whatever is still stored.
+    eventually("the old cells are removed", PATIENCE, || {
+        run(&cli, "family set t f --keep versions=1");
+        std::thread::sleep(Duration::from_millis(1_500));
+        run(&cli, "family set t f --keep all");
+        run(&cli, "get t a") == "f:x\t3\tv\n"
+    })?;
+    Ok(())
+}
+
+#[test]
+fn rights_apply_to_prefixes_of_row_keys() -> Result<()> {
+    let (dev, runtime) = (Dev::start_asking()?, Runtime::new()?);
+    let admin = dev.cli();
+    create(&admin, "--split-at ada/5");
+    for row in ["ada/1", "ada/9", "ada0", "drop/1"] {
+        run(&admin, &format!("set t {row} v --column f:x"));
+    }
+    let token =
+        admin.json(&["token", "create", "ada", "--allow", "read,write t/ada/", "--allow", "write t/drop/"]);
+    let builder =
+        Client::builder().endpoints([&dev.node.address]).token(token["secret"].as_str().context("a secret")?);
+    runtime.block_on(async {
+        let (table, set) = (builder.connect().await?.wide("t"), || vec![Mutation::set("f", "x", "w")]);
+        for read in [ReadRows::default().prefix("ada/"), ReadRows::default().prefix("ada/").reversed()] {
+            let mut scan = table.scan(read)?;
+            while scan.next_row().await?.is_some() {}
+            assert_eq!(scan.stats().rows_returned, 2);
+        }
+        table.mutate("drop/1", set()).await?;
+        let refused = [
+            table.get("ada0", Filter::Pass).await.err(),
+            table.get("drop/1", Filter::Pass).await.err(),
+            table.mutate("ada0", set()).await.err(),
+            table.check_and_mutate("drop/1", Filter::Pass, set(), set()).await.err(),
+            table.scan(ReadRows::default().prefix("ada"))?.next_row().await.err(),
+            table.delete_prefix("ada").await.err(),
+            table.tablets("ada/", None).await.err(),
+            table.change_families(|families| families.remove("f")).await.err(),
+        ];
+        assert_eq!(
+            refused.map(|error| error.map(|error| error.reason())),
+            [Some(Reason::PermissionDenied); 8]
+        );
+        Ok(())
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_embedded_database_serves_the_dialects_that_it_was_given() -> Result<()> {
+    let (place, mut families) = (tempfile::tempdir()?, Families::default());
+    families.create("f", Rule::Never, None)?;
+    let database = Database::builder(place.path()).with(ebla_wide::DIALECT).open().await?;
+    let table = database.client().wide("t");
+    table.create(v1::CreateTableRequest::default(), &families, "").await?;
+    assert_eq!(table.increment("r", "f", "n", 2).await?.0, 2);
+    database.close().await?;
+
+    let database = Database::builder(place.path()).open().await?;
+    let refused =
+        database.client().wide("t").get("r", Filter::Pass).await.err().context("it lacks the dialect")?;
+    assert!(refused.message().contains("Builder::with"), "{refused}");
+    Ok(database.close().await?)
+}

@@ -1,0 +1,137 @@
+//! `ebla load` into a wide table: lines of JSON as `ebla export` prints them. A line is one write.
+
+use super::{note, output};
+use crate::cli::{Global, Load, LoadFormat};
+use crate::exit::FAILED;
+use crate::load::{json_lines, open};
+use crate::operations::cells::{Columns, refuse};
+use crate::output::counted;
+use anyhow::Context as _;
+use bytes::Bytes;
+use ebla_client::Reason;
+use ebla_kernel::text::unescape;
+use ebla_proto::hex::from_hex;
+use ebla_wide::limits::VALUE_BYTES_MAX;
+use ebla_wide::{Mutation, RowWrite, Time, WideTable};
+use serde_json::{Value as Json, json};
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::process::ExitCode;
+
+/// Longest line: the longest value with each byte as a JSON escape, and the rest of its row.
+const LINE_BYTES_MAX: u64 = 7 * VALUE_BYTES_MAX as u64;
+
+/// Lines that are written at once, and their bytes.
+const BATCH_LINES: usize = 10_000;
+const BATCH_BYTES: usize = 8 << 20;
+
+/// Rejected lines that are named.
+const REJECTIONS_SHOWN: u64 = 10;
+
+#[derive(Default)]
+struct Account {
+    loaded: u64,
+    rejected: u64,
+}
+
+impl Account {
+    fn reject(&mut self, line: u64, why: &str) {
+        self.rejected += 1;
+        if self.rejected <= REJECTIONS_SHOWN {
+            note(&format!("line {line} is rejected: {why}"));
+        }
+    }
+
+    async fn write(&mut self, table: &WideTable, batch: Vec<(u64, RowWrite)>) -> anyhow::Result<()> {
+        let (lines, writes): (Vec<_>, _) = batch.into_iter().unzip();
+        for (line, result) in lines.into_iter().zip(table.write_all(writes).await) {
+            match result {
+                Ok(()) => self.loaded += 1,
+                Err(error) if error.reason() == Reason::BadRequest => self.reject(line, error.message()),
+                Err(error) => {
+                    return Err(error)
+                        .context(format!("the load ended early at line {line}: load the file again"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Loads the file and prints the account.
+pub async fn run(global: &Global, table: &WideTable, args: &Load) -> anyhow::Result<ExitCode> {
+    refuse("other formats than jsonl", args.format.is_some_and(|format| format != LoadFormat::Jsonl))?;
+    let names_fields = args.key_field.is_some() || args.value_field.is_some();
+    refuse(
+        "--key-field, --value-field, --encoding or --ack",
+        names_fields || args.encoding.is_some() || args.ack.ack.is_some(),
+    )?;
+    let unreadable = || format!("cannot read {}", args.file.display());
+    let mut input = BufReader::new(json_lines(open(&args.file)?.0).with_context(unreadable)?);
+    let (mut account, mut batch, mut bytes, mut line) = (Account::default(), Vec::new(), 0, Vec::new());
+    for number in 1.. {
+        line.clear();
+        if input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line).with_context(unreadable)? == 0 {
+            break;
+        }
+        anyhow::ensure!(
+            (line.len() as u64) < LINE_BYTES_MAX,
+            "line {number} has more than {LINE_BYTES_MAX} bytes: split it"
+        );
+        match row_write(line.trim_ascii()) {
+            Ok(write) => batch.extend(write.map(|write| (number, write))),
+            Err(why) => account.reject(number, &why),
+        }
+        bytes += line.len();
+        if batch.len() >= BATCH_LINES || bytes >= BATCH_BYTES {
+            account.write(table, std::mem::take(&mut batch)).await?;
+            bytes = 0;
+        }
+    }
+    account.write(table, batch).await?;
+    let Account { loaded, rejected } = account;
+    let summary = format!("loaded {}, rejected {rejected}", counted(loaded, "line", "lines"));
+    output(global).one(&json!({ "loaded": loaded, "rejected": rejected }), || summary)?;
+    Ok(if rejected == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+}
+
+/// None for an empty line.
+fn row_write(line: &[u8]) -> Result<Option<RowWrite>, String> {
+    if line.is_empty() {
+        return Ok(None);
+    }
+    let form = r#"give lines such as {"key":"ada","cells":[{"column":"info:city","value":"Uruk"}]}"#;
+    let row: Json =
+        serde_json::from_slice(line).map_err(|error| format!("it is not JSON ({error}): {form}"))?;
+    let cells = row["cells"].as_array().ok_or_else(|| format!("it has no list \"cells\": {form}"))?;
+    Ok(Some(RowWrite::new(bytes(&row, "key")?, cells.iter().map(set).collect::<Result<_, _>>()?)))
+}
+
+fn set(cell: &Json) -> Result<Mutation, String> {
+    let Columns { family, qualifier } = Columns::parse(&bytes(cell, "column")?);
+    let qualifier = qualifier.ok_or("a column has no colon: give FAMILY:QUALIFIER")?;
+    let time = match &cell["time_us"] {
+        Json::Null => Time::Server,
+        time => {
+            let time_us = time.as_i64().or_else(|| time.as_str()?.parse().ok());
+            Time::Exact(time_us.ok_or("a time_us is no whole number: give microseconds since 1970")?)
+        }
+    };
+    Ok(Mutation::Set { family, qualifier, time, value: bytes(cell, "value")? })
+}
+
+/// The bytes of a field, by the marks of its object.
+fn bytes(object: &Json, field: &str) -> Result<Bytes, String> {
+    let text = object[field]
+        .as_str()
+        .ok_or_else(|| format!("the field {field:?} is missing or no string: give one"))?;
+    let is_hex = object["hex"] == true
+        && object["encoded"].as_array().is_some_and(|names| names.contains(&field.into()));
+    let bytes = match (object["escaped"] == true, is_hex) {
+        (true, _) => unescape(text),
+        (false, true) => from_hex(text),
+        (false, false) => Some(text.into()),
+    };
+    bytes
+        .map(Bytes::from)
+        .ok_or_else(|| format!("the field {field:?} is not encoded as its object says: correct it"))
+}

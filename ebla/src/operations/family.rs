@@ -1,0 +1,141 @@
+//! The column families of wide tables.
+
+use super::flags::Wait;
+use super::{Context, Route};
+use clap::{Args, ValueEnum};
+use ebla_wide::{Families, Rule, WideClient as _};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// The routes of this file.
+pub fn routes() -> Vec<Route> {
+    vec![
+        Route::call("GET /v1/tables/{table}/families", "listFamilies", list)
+            .about("operations", "List the families of a wide table, as `ebla family list`"),
+        Route::call("POST /v1/tables/{table}/families", "createFamily", create)
+            .about("operations", "Add a family, as `ebla family create`"),
+        Route::call("POST /v1/tables/{table}/families/{name}:set", "setFamily", set)
+            .about("operations", "Change which cells a family keeps, as `ebla family set`"),
+        Route::call("DELETE /v1/tables/{table}/families/{name}", "dropFamily", drop)
+            .about("operations", "Drop a family and all its cells, as `ebla family drop`"),
+    ]
+}
+
+#[derive(Args, Debug)]
+pub struct ListFamilies {
+    /// Name of the table
+    pub table: String,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+#[derive(Args, Debug)]
+pub struct CreateFamily {
+    /// Name of the table
+    pub table: String,
+    /// Name of the family
+    pub name: String,
+    /// Rule beyond which cells are dropped, such as `versions=3 or age=30d`; default: keep all
+    #[arg(long, value_name = "RULE")]
+    pub keep: Option<Rule>,
+    /// Combine the numbers that are added to a cell
+    #[arg(long, value_enum, value_name = "FUNCTION")]
+    pub aggregate: Option<Aggregate>,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+#[derive(Args, Debug)]
+pub struct SetFamily {
+    /// Name of the table
+    pub table: String,
+    /// Name of the family
+    pub name: String,
+    /// Rule beyond which cells are dropped, such as `versions=3 or age=30d`, or `all` to keep all
+    #[arg(long, value_name = "RULE")]
+    pub keep: Rule,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+#[derive(Args, Debug)]
+pub struct DropFamily {
+    /// Name of the table
+    pub table: String,
+    /// Name of the family
+    pub name: String,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// How the numbers of a cell are combined.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Aggregate {
+    /// Their sum.
+    Sum,
+    /// The least.
+    Min,
+    /// The greatest.
+    Max,
+}
+
+/// A column family.
+#[derive(Serialize, JsonSchema)]
+pub struct Family {
+    pub name: String,
+    /// The rule beyond which cells are dropped, or `all`.
+    pub keep: String,
+    /// `sum`, `min` or `max`; null for ordinary cells.
+    aggregate: Option<String>,
+}
+
+/// A family that was dropped.
+#[derive(Serialize, JsonSchema)]
+pub struct DroppedFamily {
+    name: String,
+}
+
+impl From<&ebla_wide::Family> for Family {
+    fn from(family: &ebla_wide::Family) -> Self {
+        let aggregate = family.aggregate.map(|aggregate| format!("{aggregate:?}").to_lowercase());
+        Self { name: family.name.clone(), keep: family.rule.to_string(), aggregate }
+    }
+}
+
+/// `ebla family list`.
+pub async fn list(context: &Context, args: &ListFamilies) -> anyhow::Result<Vec<Family>> {
+    Ok(context.client.wide(&args.table).families().await?.iter().map(Family::from).collect())
+}
+
+/// `ebla family create`.
+pub async fn create(context: &Context, args: &CreateFamily) -> anyhow::Result<Family> {
+    let aggregate = args.aggregate.map(|aggregate| match aggregate {
+        Aggregate::Sum => ebla_wide::Aggregate::Sum,
+        Aggregate::Min => ebla_wide::Aggregate::Min,
+        Aggregate::Max => ebla_wide::Aggregate::Max,
+    });
+    let create = |families: &mut Families| {
+        families.create(&args.name, args.keep.clone().unwrap_or_default(), aggregate)
+    };
+    changed(&context.client.wide(&args.table).change_families(create).await?, &args.name)
+}
+
+/// `ebla family set`.
+pub async fn set(context: &Context, args: &SetFamily) -> anyhow::Result<Family> {
+    let set = |families: &mut Families| families.set_rule(&args.name, args.keep.clone());
+    changed(&context.client.wide(&args.table).change_families(set).await?, &args.name)
+}
+
+/// `ebla family drop`.
+pub async fn drop(context: &Context, args: &DropFamily) -> anyhow::Result<DroppedFamily> {
+    context.client.wide(&args.table).change_families(|families| families.remove(&args.name)).await?;
+    Ok(DroppedFamily { name: args.name.clone() })
+}
+
+fn changed(table: &ebla_client::v1::Table, name: &str) -> anyhow::Result<Family> {
+    let family = Families::of(table)?.get(name).map(Family::from);
+    family.ok_or_else(|| anyhow::anyhow!("family {name:?} was dropped meanwhile: see `ebla family list`"))
+}

@@ -1,0 +1,105 @@
+//! What every call needs: a client with its caller's rights and deadline, and the table that it names.
+
+use crate::limits::{TABLE_ID_BYTES_MAX, TIMEOUT_MAX};
+use ebla_client::{Client, Error, Reason};
+use ebla_gateway::Accounts;
+use ebla_wide::{WideClient as _, WideTable};
+use std::time::Duration;
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Status};
+
+/// The instance that sees every wide table under its full name.
+const ALL_TABLES: &str = "ebla";
+
+/// How the gateway reaches the cluster.
+pub enum Cluster {
+    /// With the bearer token of each call.
+    AsCaller(Accounts),
+    /// With one client, whoever calls.
+    AsClient(Client),
+}
+
+impl Cluster {
+    pub(crate) async fn client(&self, headers: &MetadataMap) -> Result<Client, Status> {
+        let client = match self {
+            Self::AsCaller(accounts) => accounts.of(bearer_token(headers)).get().await.map_err(status)?,
+            Self::AsClient(client) => client.clone(),
+        };
+        // The caller should get the reason, and not only its own timeout.
+        Ok(timeout(headers)
+            .map_or(client.clone(), |timeout| client.with_timeout((timeout * 9 / 10).min(TIMEOUT_MAX))))
+    }
+
+    /// The table of a call. `views` are the fields that name a view in its place.
+    pub(crate) async fn table(
+        &self,
+        headers: &MetadataMap,
+        name: &str,
+        views: &[&str],
+    ) -> Result<WideTable, Status> {
+        if views.iter().any(|view| !view.is_empty()) {
+            return Err(Status::unimplemented("Ebla does not serve Bigtable's views: name the table"));
+        }
+        Ok(self.client(headers).await?.wide(&table_name(name)?))
+    }
+}
+
+fn bearer_token(headers: &MetadataMap) -> Option<String> {
+    let (scheme, token) = headers.get("authorization")?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().to_owned())
+}
+
+fn timeout(headers: &MetadataMap) -> Option<Duration> {
+    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (count, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let unit = match unit {
+        "H" => Duration::from_secs(3_600),
+        "M" => Duration::from_secs(60),
+        "S" => Duration::from_secs(1),
+        "m" => Duration::from_millis(1),
+        "u" => Duration::from_micros(1),
+        "n" => Duration::from_nanos(1),
+        _ => return None,
+    };
+    unit.checked_mul(count.parse().ok()?)
+}
+
+/// What the names of an instance's tables begin with in Ebla.
+pub(crate) fn table_prefix(parent: &str) -> Result<String, Status> {
+    match parent.split('/').collect::<Vec<_>>()[..] {
+        ["projects", _, "instances", ALL_TABLES] => Ok(String::new()),
+        // With a dot, two instances could share a table.
+        ["projects", _, "instances", instance] if !instance.is_empty() && !instance.contains('.') => {
+            Ok(format!("{instance}."))
+        }
+        _ => Err(Status::invalid_argument(
+            "give an instance as projects/PROJECT/instances/INSTANCE, without a dot in INSTANCE",
+        )),
+    }
+}
+
+/// The name in Ebla of `projects/P/instances/I/tables/T`.
+pub(crate) fn table_name(name: &str) -> Result<String, Status> {
+    let hint = "give a table as projects/PROJECT/instances/INSTANCE/tables/TABLE";
+    let (parent, id) = name.rsplit_once("/tables/").ok_or_else(|| Status::invalid_argument(hint))?;
+    let prefix = table_prefix(parent)?;
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let is_too_long = id.len() > TABLE_ID_BYTES_MAX && !prefix.is_empty();
+    if id.is_empty() || is_too_long || id.starts_with(['-', '.']) || !id.bytes().all(is_allowed) {
+        return Err(Status::invalid_argument(format!(
+            "the id of a table has 1 to {TABLE_ID_BYTES_MAX} letters, digits, '_', '-' or '.', and does not begin with the last two"
+        )));
+    }
+    Ok(prefix + id)
+}
+
+/// The status that Bigtable gives in the same case. Clients repeat only `UNAVAILABLE`.
+pub(crate) fn status(error: Error) -> Status {
+    let is_transient = error.is_retryable() || !error.is_definite() || error.reason() == Reason::TimedOut;
+    let code = if is_transient && error.reason() != Reason::RateLimited {
+        Code::Unavailable
+    } else {
+        error.reason().code()
+    };
+    Status::new(code, error.message())
+}

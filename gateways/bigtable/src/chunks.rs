@@ -1,0 +1,90 @@
+//! Rows as the chunks of `ReadRows`. A chunk names only what differs from the one before it.
+
+use crate::limits::RESPONSE_BYTES;
+use crate::wire::data::{BytesValue, CellChunk, StringValue};
+use bytes::Bytes;
+use ebla_wide::{Cell, Row};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// What a chunk takes beside its texts, or a little more.
+const CHUNK_OVERHEAD_BYTES: usize = 48;
+
+#[derive(Default)]
+pub(crate) struct Chunks {
+    /// Each with the row key that it repeats if it begins a response. Python's data client needs that.
+    waiting: VecDeque<(CellChunk, Bytes)>,
+    /// That client also needs the key within a split value, where all other clients refuse it.
+    repeats_key_in_values: bool,
+    /// Rows that were sent. A response has at most one more, so the first rows arrive early.
+    rows_sent: usize,
+    /// The column of the last cell of an unfinished row. That cell waits, because it may have to commit the row.
+    open: Option<(Arc<str>, Bytes)>,
+}
+
+impl Chunks {
+    /// For a client that has sent this header `x-goog-api-client`.
+    pub(crate) fn for_client(client: &str) -> Self {
+        Self {
+            repeats_key_in_values: client.contains("gl-python/") && client.contains("-data"),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn add(&mut self, Row { key, cells, .. }: Row, is_last: bool) {
+        for Cell { family, qualifier, time_us, mut value, label, .. } in cells {
+            let before = self.open.replace((Arc::clone(&family), qualifier.clone()));
+            let is_new_family = before.as_ref().is_none_or(|before| before.0 != family);
+            let is_new_column = is_new_family || before.as_ref().is_none_or(|before| before.1 != qualifier);
+            let mut chunk = CellChunk {
+                row_key: if before.is_none() { key.clone() } else { Bytes::new() },
+                family_name: is_new_family.then(|| StringValue { value: family.to_string() }),
+                qualifier: is_new_column.then_some(BytesValue { value: qualifier }),
+                timestamp_micros: time_us,
+                labels: label.iter().map(ToString::to_string).collect(),
+                ..CellChunk::default()
+            };
+            let mut repeated = key.clone();
+            let value_size = i32::try_from(value.len()).unwrap_or(i32::MAX);
+            while value.len() > RESPONSE_BYTES {
+                let part = CellChunk {
+                    value: value.split_to(RESPONSE_BYTES),
+                    value_size,
+                    ..std::mem::take(&mut chunk)
+                };
+                let later = if self.repeats_key_in_values { key.clone() } else { Bytes::new() };
+                self.waiting.push_back((part, std::mem::replace(&mut repeated, later)));
+            }
+            self.waiting.push_back((CellChunk { value, ..chunk }, repeated));
+        }
+        if let Some((last, _)) = self.waiting.back_mut().filter(|_| is_last && self.open.take().is_some()) {
+            last.commit_row = true;
+        }
+    }
+
+    /// Voids the unfinished row.
+    pub(crate) fn reset(&mut self) {
+        if self.open.take().is_some() {
+            self.waiting.push_back((CellChunk { reset_row: true, ..CellChunk::default() }, Bytes::new()));
+        }
+    }
+
+    /// The chunks of the next response.
+    pub(crate) fn take(&mut self) -> Vec<CellChunk> {
+        let (mut bytes, mut rows) = (0, 0);
+        let fits = |(chunk, _): &&(CellChunk, Bytes)| {
+            // A reset must have no key, so it cannot begin a response.
+            let had_space = bytes < RESPONSE_BYTES && rows <= self.rows_sent || chunk.reset_row;
+            rows += usize::from(had_space && chunk.commit_row);
+            let qualifier = chunk.qualifier.as_ref().map_or(0, |qualifier| qualifier.value.len());
+            let family = chunk.family_name.as_ref().map_or(0, |family| family.value.len());
+            bytes += CHUNK_OVERHEAD_BYTES + chunk.row_key.len() + family + qualifier + chunk.value.len();
+            had_space
+        };
+        let ready = self.waiting.len().saturating_sub(self.open.is_some().into());
+        let count = self.waiting.iter().take(ready).take_while(fits).count();
+        self.rows_sent += rows;
+        let chunk = |(at, (chunk, row_key))| if at == 0 { CellChunk { row_key, ..chunk } } else { chunk };
+        self.waiting.drain(..count).enumerate().map(chunk).collect()
+    }
+}

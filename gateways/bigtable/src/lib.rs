@@ -1,0 +1,28 @@
+//! A gateway that serves Google Cloud Bigtable's data API and table admin API on wide tables. It is a client of the
+//! cluster, and keeps no state.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `port.rs` | connections, and the answer to calls that are not served |
+//! | `caller.rs` | the client, the deadline and the table of a call; errors as status codes |
+//! | `data.rs`, `chunks.rs` | the data API; rows as the chunks of `ReadRows` |
+//! | `filter.rs`, `mutation.rs` | filters, ranges and mutations from the wire |
+//! | `admin.rs`, `families.rs` | the table admin API; families to and from the wire |
+//! | `wire.rs` | the code that is generated from `proto/` |
+//! | `limits.rs` | every bound with its reason |
+
+mod admin;
+mod caller;
+mod chunks;
+mod data;
+mod families;
+mod filter;
+mod limits;
+mod mutation;
+mod port;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub use caller::Cluster;
+pub use port::start;

@@ -1,0 +1,34 @@
+//! Every bound of the gateway, with its reason.
+
+use std::time::Duration;
+
+/// Longest request. It holds the largest write to one row twice.
+pub const REQUEST_BYTES_MAX: usize = 32 << 20;
+
+/// Longest filter, as in Bigtable.
+pub const FILTER_BYTES_MAX: usize = 20_480;
+
+/// Longest id of a table, as in Bigtable.
+pub const TABLE_ID_BYTES_MAX: usize = 50;
+
+/// Bytes at which a response of `ReadRows` ends, and the longest part of a value. With the emulator's variable,
+/// clients take messages of only 4 MiB.
+pub const RESPONSE_BYTES: usize = 1 << 20;
+
+/// Results in one response of `MutateRows`. With their error messages they stay below 4 MiB.
+pub const RESULTS_PER_RESPONSE: usize = 2_000;
+
+/// How often a scan whose filter drops all rows tells how far it is.
+pub const SCANNED_EVERY: Duration = Duration::from_secs(1);
+
+/// The longest time for which a call is repeated within the cluster, whatever deadline its client has.
+pub const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
+/// Calls in flight on one connection. Google's clients expect at least 100.
+pub const STREAMS_MAX: u32 = 1_024;
+
+/// Bytes that a client may send ahead, for one call and for its connection.
+pub const WINDOW_BYTES: u32 = 2 << 20;
+
+/// How often an idle connection is checked. A dead peer would otherwise keep its slot.
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,0 +1,79 @@
+//! Tests of what the gateway decides itself. `scripts/bigtable-check.sh` runs Google's client against it.
+
+use crate::caller::table_name;
+use crate::chunks::Chunks;
+use crate::filter::{filter, row_bounds};
+use crate::mutation::mutations;
+use crate::wire::data::row_filter::Filter as Wire;
+use crate::wire::data::row_range::{End, Start};
+use crate::wire::data::{Filters, RowFilter, RowRange};
+use bytes::Bytes;
+use ebla_wide::Filter;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use prost::Message as _;
+use tonic::Code;
+
+fn encoded(wire: Wire) -> Bytes {
+    RowFilter { filter: Some(wire) }.encode_to_vec().into()
+}
+
+fn nested(levels: usize, inner: Bytes) -> Bytes {
+    (0..levels).fold(inner, |inner, _| encoded(Wire::Chain(Filters { filters: vec![inner] })))
+}
+
+#[test]
+fn unknown_fields_and_deep_filters_are_refused() {
+    // Field 21, with the value 1.
+    let unknown = Bytes::from_static(&[0xA8, 0x01, 0x01]);
+    let beside_known = Bytes::from([encoded(Wire::PassAll(true)), unknown.clone()].concat());
+    let too_long = encoded(Wire::ValueRegex(vec![b'a'; 20_480].into()));
+    for bad in [unknown.clone(), beside_known, nested(3, unknown.clone()), nested(21, Bytes::new()), too_long]
+    {
+        assert_eq!(filter(&bad).unwrap_err().code(), Code::InvalidArgument);
+    }
+    assert_eq!(mutations(&[unknown]).unwrap_err().code(), Code::InvalidArgument);
+    assert!(filter(&nested(20, encoded(Wire::PassAll(true)))).is_ok());
+    assert_eq!(filter(&Bytes::new()).unwrap(), Filter::Pass);
+}
+
+#[test]
+fn ranges_of_rows_become_half_open() {
+    let bounds = |start, end| row_bounds(RowRange { start: Some(start), end: Some(end) }).ok();
+    assert_eq!(
+        bounds(Start::StartOpen("a".into()), End::EndClosed("b".into())),
+        Some(("a\0".into(), Some("b\0".into())))
+    );
+    assert_eq!(bounds(Start::StartClosed("a".into()), End::EndOpen(Bytes::new())), Some(("a".into(), None)));
+    assert_eq!(bounds(Start::StartClosed("b".into()), End::EndOpen("a".into())), None);
+}
+
+#[test]
+fn no_two_instances_share_a_table() {
+    let name = |instance: &str, table: &str| {
+        table_name(&format!("projects/p/instances/{instance}/tables/{table}")).ok()
+    };
+    assert_eq!(name("shop", "a.b").as_deref(), Some("shop.a.b"));
+    assert_eq!(name("ebla", "shop.a.b").as_deref(), Some("shop.a.b"));
+    for (instance, table) in
+        [("shop.a", "b"), ("", "b"), ("shop", ""), ("shop", "a/b"), ("shop", &"t".repeat(51))]
+    {
+        assert_eq!(name(instance, table), None);
+    }
+}
+
+#[test]
+fn a_reset_between_rows_sends_nothing() {
+    let mut chunks = Chunks::default();
+    chunks.reset();
+    assert!(chunks.take().is_empty());
+}
+
+proptest! {
+    #[test]
+    fn random_bytes_are_decoded_or_refused(bytes in vec(prop_oneof![0..32_u8, any::<u8>()], 0..24), levels in 0..3_usize) {
+        let bytes = Bytes::from(bytes);
+        let codes = [filter(&nested(levels, bytes.clone())).err(), mutations(&[bytes]).err()];
+        prop_assert!(codes.iter().flatten().all(|status| status.code() == Code::InvalidArgument));
+    }
+}

@@ -1,0 +1,119 @@
+//! Definitions: named, versioned bytes that belong to a table.
+//!
+//! A feature keeps its settings here, so it needs no command of the metadata and no snapshot format of its own. The
+//! core reads only the definitions of the kind [`TABLE`].
+
+use crate::shape::row_groups::RowGroups;
+use borsh::{BorshDeserialize, BorshSerialize};
+use bytes::Bytes;
+
+/// The kind of the definitions that the core reads.
+pub const TABLE: &str = "table";
+
+/// The rule of the table's row groups ([`RowGroups::encode`]). It is fixed when the table is created.
+pub const GROUPS: &str = "groups";
+
+/// The name of the table's dialect, in UTF-8. It is fixed when the table is created.
+pub const DIALECT: &str = "dialect";
+
+/// While this definition exists, the table cannot be dropped.
+pub const PROTECTED: &str = "protected";
+
+/// What a definition takes beside its names and its bytes, or a little more.
+const OVERHEAD_BYTES: usize = 64;
+
+/// One definition.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Definition {
+    /// The feature that reads it.
+    pub kind: String,
+    /// Unique within the table and the kind.
+    pub name: String,
+    /// The version of the metadata at which it was last set.
+    pub version: u64,
+    /// Its content.
+    pub bytes: Bytes,
+}
+
+impl Definition {
+    /// A definition that the metadata does not have yet.
+    #[must_use]
+    pub fn new(kind: &str, name: &str, bytes: impl Into<Bytes>) -> Self {
+        Self { kind: kind.to_owned(), name: name.to_owned(), version: 0, bytes: bytes.into() }
+    }
+
+    /// What it counts against the limit of all definitions.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        OVERHEAD_BYTES + self.kind.len() + self.name.len() + self.bytes.len()
+    }
+}
+
+/// The definitions of a table, sorted by kind and name.
+#[derive(Clone, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
+pub struct Definitions(Vec<Definition>);
+
+impl Definitions {
+    /// The definition of this kind and name.
+    #[must_use]
+    pub fn get(&self, kind: &str, name: &str) -> Option<&Definition> {
+        self.place(kind, name).ok().map(|at| &self.0[at])
+    }
+
+    /// All of them.
+    pub fn iter(&self) -> impl Iterator<Item = &Definition> {
+        self.0.iter()
+    }
+
+    /// Whether there is none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds a definition, or replaces the one of its kind and name.
+    pub fn set(&mut self, definition: Definition) {
+        match self.place(&definition.kind, &definition.name) {
+            Ok(at) => self.0[at] = definition,
+            Err(at) => self.0.insert(at, definition),
+        }
+    }
+
+    /// Removes a definition, if it exists.
+    pub fn remove(&mut self, kind: &str, name: &str) {
+        if let Ok(at) = self.place(kind, name) {
+            self.0.remove(at);
+        }
+    }
+
+    /// The rule of the row groups; none if every row stands alone.
+    #[must_use]
+    pub fn groups(&self) -> Option<RowGroups<'_>> {
+        RowGroups::decode(&self.get(TABLE, GROUPS)?.bytes)
+    }
+
+    /// The name of the dialect whose edits write the table.
+    #[must_use]
+    pub fn dialect(&self) -> Option<&str> {
+        std::str::from_utf8(&self.get(TABLE, DIALECT)?.bytes).ok()
+    }
+
+    /// Whether the table must not be dropped.
+    #[must_use]
+    pub fn is_protected(&self) -> bool {
+        self.get(TABLE, PROTECTED).is_some()
+    }
+
+    fn place(&self, kind: &str, name: &str) -> Result<usize, usize> {
+        self.0.binary_search_by(|known| (known.kind.as_str(), known.name.as_str()).cmp(&(kind, name)))
+    }
+}
+
+impl FromIterator<Definition> for Definitions {
+    fn from_iter<I: IntoIterator<Item = Definition>>(definitions: I) -> Self {
+        let mut all: Vec<Definition> = definitions.into_iter().collect();
+        all.sort_by(|a, b| (&a.kind, &a.name).cmp(&(&b.kind, &b.name)));
+        all.dedup_by(|a, b| (&a.kind, &a.name) == (&b.kind, &b.name));
+        Self(all)
+    }
+}

@@ -1,0 +1,94 @@
+//! What a dialect provides. It lives in a crate of its own, and the program hands it to the tablet server.
+
+use super::rows::Rows;
+use crate::access::{Action, Keys};
+use crate::definition::Definitions;
+use bytes::Bytes;
+use std::fmt;
+use std::sync::Arc;
+
+/// A dialect that a server knows.
+#[derive(Clone, Copy, Debug)]
+pub struct Dialect {
+    /// Tables name it in a definition, and users see it as their shape.
+    pub name: &'static str,
+    /// Prepares it for a table. The server does so again whenever the table changes.
+    pub open: fn(&Definitions) -> Result<Arc<dyn TableDialect>, Stop>,
+}
+
+/// A dialect with the definitions of one table.
+pub trait TableDialect: Send + Sync + fmt::Debug {
+    /// The edit that a client has sent.
+    ///
+    /// # Errors
+    /// When the bytes are malformed, or the edit breaks a limit.
+    fn decode(self: Arc<Self>, edit: &Bytes) -> Result<Box<dyn RowEdit>, Stop>;
+
+    /// Takes one bounded step of a walk through a tablet, and looks for garbage. `place` is empty at first.
+    ///
+    /// # Errors
+    /// When rows cannot be read.
+    fn tidy(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop>;
+}
+
+/// What a step of a walk has found.
+#[derive(Default)]
+pub struct Tidied {
+    /// Edits that remove the garbage.
+    pub edits: Vec<Box<dyn RowEdit>>,
+    /// Where the walk continues; none at its end.
+    pub next: Option<Bytes>,
+    /// When a row of this step becomes garbage without a write, milliseconds since 1970.
+    pub due_ms: Option<u64>,
+}
+
+/// One edit.
+pub trait RowEdit: Send + Sync {
+    /// A stored key of the group that it changes. It also finds the tablet.
+    fn key(&self) -> &Bytes;
+
+    /// Whether it changes nothing. Such an edit needs no editor, and may read the whole tablet.
+    fn is_read(&self) -> bool;
+
+    /// The rights that its caller needs, on keys as users name them.
+    fn needs(&self) -> Vec<(Action, Keys<'_>)>;
+
+    /// Gives the answer. It touches only `rows`, and may run again.
+    ///
+    /// # Errors
+    /// Any [`Stop`] drops its changes.
+    fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop>;
+}
+
+/// Why an edit has no answer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Stop {
+    /// It needs a file or much time, and its thread must not wait. Another thread runs it again.
+    WouldWait,
+    /// It has failed. The text is for the caller, and names the next step.
+    Failed(Fault, String),
+}
+
+impl Stop {
+    /// A failure that the caller has caused.
+    pub fn bad_request(text: impl Into<String>) -> Self {
+        Self::Failed(Fault::BadRequest, text.into())
+    }
+}
+
+/// The kind of a failure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fault {
+    /// The edit is malformed, or past a limit.
+    BadRequest,
+    /// It names something that the table does not have.
+    NotFound,
+    /// It adds to something that is no number.
+    NotANumber,
+    /// The tablet has too many range tombstones.
+    LimitReached,
+    /// A stored row or a definition is damaged.
+    Corrupt,
+    /// The store cannot be read now.
+    Unavailable,
+}

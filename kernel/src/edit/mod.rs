@@ -1,0 +1,33 @@
+//! Edits: code at the leader that reads rows and changes one row group atomically.
+//!
+//! A *dialect* turns the bytes of a call into edits. The core knows it only by its name. The *editor* of a tablet runs
+//! edits in order, and collects their changes into ordinary writes. Copies never run an edit.
+//!
+//! ```text
+//!   an edit sees:  its own changes, those of its call, the open batch, the batch in flight, the store
+//! ```
+//!
+//! - (e1) No boundary of a tablet lies inside a row group.
+//! - (e2) Rows and answers are those of running the committed edits in order.
+//! - (e3) No answer rests on a change that is not committed.
+//! - (e4) An edit takes effect wholly or not at all, also for readers.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `dialect.rs` | what a dialect provides |
+//! | `rows.rs`, `changes.rs` | the rows as one edit sees them; changes that are not in the store |
+//! | `editor.rs` | the open batch, the batch in flight, and the answers that wait for them |
+//! | `bug.rs` | the bugs that `tests.rs` seeds |
+
+pub(crate) mod bug;
+mod changes;
+mod dialect;
+mod editor;
+pub mod limits;
+mod rows;
+#[cfg(test)]
+mod tests;
+
+pub use dialect::{Dialect, Fault, RowEdit, Stop, TableDialect, Tidied};
+pub use editor::{Answers, Editor, Ended, Submission, WouldWait, is_overtaken, read};
+pub use rows::{Chunk, Order, Rows, Scope, Stored};

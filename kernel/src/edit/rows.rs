@@ -1,0 +1,205 @@
+//! The rows of a tablet as one edit sees them: the store, and above it the changes that it does not have yet.
+
+use super::changes::{Changes, Put};
+use super::dialect::{Fault, Stop};
+use super::limits::{EDIT_BYTES_MAX, STORED_KEY_BYTES_MAX, STORED_VALUE_BYTES_MAX};
+use crate::limits::RANGE_TOMBSTONES_PER_TABLET_MAX;
+use crate::range::KeyRange;
+use crate::shape::row_groups::RowGroups;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The direction of a scan.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Order {
+    /// By rising keys.
+    Forward,
+    /// By falling keys.
+    Reverse,
+}
+
+/// The first rows of a range. It may have none although some follow.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Chunk {
+    /// Keys and values, in the order of the scan.
+    pub rows: Vec<(Bytes, Bytes)>,
+    /// The part of the range that was not read.
+    pub rest: Option<KeyRange>,
+}
+
+/// The live rows in the store, with their values in the clear.
+pub trait Stored {
+    /// The value of a row.
+    ///
+    /// # Errors
+    /// When the store cannot be read, or not at once.
+    fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop>;
+
+    /// Up to `rows_max` rows of a range, which is at least one.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    fn scan(&mut self, range: &KeyRange, order: Order, rows_max: usize) -> Result<Chunk, Stop>;
+}
+
+/// Where and when edits run.
+#[derive(Clone, Copy, Debug)]
+pub struct Scope<'a> {
+    /// The keys of the tablet.
+    pub tablet: &'a KeyRange,
+    /// An estimate of its bytes.
+    pub tablet_bytes: u64,
+    /// Its range tombstones.
+    pub range_tombstones: usize,
+    /// The rule of its table.
+    pub groups: RowGroups<'a>,
+    /// Milliseconds since 1970. A read at a timestamp gets that time.
+    pub now_ms: u64,
+}
+
+/// What an edit reads and changes.
+pub struct Rows<'a> {
+    scope: Scope<'a>,
+    stored: &'a mut dyn Stored,
+    /// Changes of earlier edits, oldest first.
+    earlier: &'a [&'a Changes],
+    /// A key of the group that may change; none for a read.
+    writable: Option<&'a [u8]>,
+    own: Changes,
+}
+
+impl<'a> Rows<'a> {
+    /// The rows of the store, which cannot be changed.
+    pub fn reading(scope: Scope<'a>, stored: &'a mut dyn Stored) -> Self {
+        Self::above(scope, stored, &[], None)
+    }
+
+    pub(super) fn above(
+        scope: Scope<'a>,
+        stored: &'a mut dyn Stored,
+        earlier: &'a [&'a Changes],
+        writable: Option<&'a [u8]>,
+    ) -> Self {
+        Self { scope, stored, earlier, writable, own: Changes::default() }
+    }
+
+    pub(super) fn into_changes(self) -> Changes {
+        self.own
+    }
+
+    /// Where and when the edit runs.
+    #[must_use]
+    pub fn scope(&self) -> Scope<'a> {
+        self.scope
+    }
+
+    /// The value of a row of the tablet.
+    ///
+    /// # Errors
+    /// As [`Stored::get`].
+    pub fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
+        if let Some(value) = self.changes().rev().find_map(|changes| changes.get(key)) {
+            return Ok(value.cloned());
+        }
+        if self.scope.tablet.contains(key) { self.stored.get(key) } else { Ok(None) }
+    }
+
+    /// The first rows of a range within the tablet: about `rows_max`, or fewer if they are large.
+    ///
+    /// # Errors
+    /// As [`Stored::scan`].
+    pub fn scan(&mut self, range: &KeyRange, order: Order, rows_max: usize) -> Result<Chunk, Stop> {
+        let Some(range) = range.intersect(self.scope.tablet) else { return Ok(Chunk::default()) };
+        let chunk = self.stored.scan(&range, order, rows_max)?;
+        let read = match &chunk.rest {
+            Some(rest) => range.without(rest).next(),
+            None => Some(range),
+        };
+        let Some(read) = read.filter(|read| self.changes().any(|changes| changes.touch(read))) else {
+            return Ok(chunk);
+        };
+        let mut rows: BTreeMap<Bytes, Bytes> = chunk.rows.into_iter().collect();
+        self.changes().for_each(|changes| changes.apply_to(&read, &mut rows));
+        let rows = match order {
+            Order::Forward => rows.into_iter().collect(),
+            Order::Reverse => rows.into_iter().rev().collect(),
+        };
+        Ok(Chunk { rows, rest: chunk.rest })
+    }
+
+    /// Writes a row of the group. It expires after `ttl_ms`, which is not zero.
+    ///
+    /// # Errors
+    /// For a row outside of the group, and past a limit.
+    pub fn put(&mut self, key: Bytes, value: Bytes, ttl_ms: Option<u64>) -> Result<(), Stop> {
+        if value.len() > STORED_VALUE_BYTES_MAX {
+            let bytes = value.len();
+            let hint =
+                format!("a value of {bytes} bytes is above the limit of {STORED_VALUE_BYTES_MAX}: split it");
+            return Err(Stop::bad_request(hint));
+        }
+        self.change(key, Some(Put { value, ttl_ms }))
+    }
+
+    /// Deletes a row of the group.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    pub fn delete(&mut self, key: Bytes) -> Result<(), Stop> {
+        self.change(key, None)
+    }
+
+    /// Deletes a range within the group, or the part of a range of whole groups that lies in the tablet.
+    ///
+    /// # Errors
+    /// As [`Self::put`], and when the tablet has too many range tombstones.
+    pub fn delete_range(&mut self, range: &KeyRange) -> Result<(), Stop> {
+        let groups = self.scope.groups;
+        let is_inside = self.may_change(range.start()) && groups.has_range_in_one(range);
+        let is_cut = |key: &Bytes| groups.group_of(key).len() == key.len();
+        let is_whole = self.writable.is_some() && is_cut(range.start()) && range.end().is_none_or(is_cut);
+        if !is_inside && !is_whole {
+            return Err(outside());
+        }
+        if self.scope.range_tombstones >= RANGE_TOMBSTONES_PER_TABLET_MAX {
+            let hint = format!(
+                "the tablet already has {RANGE_TOMBSTONES_PER_TABLET_MAX} range tombstones: wait for the table's \
+                 retention to pass"
+            );
+            return Err(Stop::Failed(Fault::LimitReached, hint));
+        }
+        if let Some(range) = range.intersect(self.scope.tablet) {
+            self.own.delete_range(range);
+        }
+        self.check_size()
+    }
+
+    fn change(&mut self, key: Bytes, put: Option<Put>) -> Result<(), Stop> {
+        if !self.may_change(&key) || key.len() > STORED_KEY_BYTES_MAX {
+            return Err(outside());
+        }
+        self.own.change(key, put);
+        self.check_size()
+    }
+
+    fn may_change(&self, key: &[u8]) -> bool {
+        let groups = self.scope.groups;
+        self.writable.is_some_and(|writable| groups.group_of(writable) == groups.group_of(key))
+    }
+
+    fn check_size(&self) -> Result<(), Stop> {
+        if self.own.bytes() <= EDIT_BYTES_MAX {
+            return Ok(());
+        }
+        Err(Stop::bad_request(format!("one write may change at most {EDIT_BYTES_MAX} bytes: split it")))
+    }
+
+    /// All changes above the store, oldest first.
+    fn changes(&self) -> impl DoubleEndedIterator<Item = &Changes> {
+        self.earlier.iter().copied().chain([&self.own])
+    }
+}
+
+fn outside() -> Stop {
+    Stop::bad_request("the edit changes a row outside of its row group: report this as a bug")
+}

@@ -1,0 +1,133 @@
+//! Scans. All pages are read at one timestamp, whichever servers lead the tablets meanwhile (w2, w6).
+
+use super::cursor::{Cursor, Piece, ReadRows};
+use super::{WideTable, answer, check_filter, malformed};
+use crate::cell::Row;
+use crate::codec::encode;
+use crate::page::{Page, ReadStats};
+use crate::request::Request;
+use bytes::Bytes;
+use ebla_client::{Error, Hlc, Reason, v1};
+use std::collections::VecDeque;
+
+/// A scan. It reads a page when its caller has used the one before. After an error, calling it again continues it.
+pub struct RowScan {
+    table: WideTable,
+    cursor: Cursor,
+    /// Its timestamp; 0 before the first page.
+    at_ts: u64,
+    /// The caller has named the timestamp.
+    is_fixed: bool,
+    needs_timestamp: bool,
+    pieces: VecDeque<Piece>,
+    /// What [`Self::next_row`] has collected of a long row.
+    collected: Option<Row>,
+}
+
+impl WideTable {
+    /// Begins a scan. If it outlasts the table's retention, it continues at a new timestamp between two rows, unless
+    /// the caller has named one.
+    ///
+    /// # Errors
+    /// `BAD_REQUEST` for a filter with too many levels.
+    pub fn scan(&self, read: ReadRows) -> Result<RowScan, Error> {
+        check_filter(&read.filter)?;
+        let at = read.at;
+        let cursor = Cursor::new(read, rand::random());
+        Ok(RowScan {
+            table: self.clone(),
+            at_ts: at.map_or(0, |at| at.0),
+            is_fixed: at.is_some(),
+            needs_timestamp: at.is_some() || !cursor.is_one_row(),
+            cursor,
+            pieces: VecDeque::new(),
+            collected: None,
+        })
+    }
+}
+
+impl RowScan {
+    /// The next row, whole. Use [`Self::next_piece`] if rows may be too large for that.
+    ///
+    /// # Errors
+    /// `TABLE_NOT_FOUND`, `WRONG_SHAPE`, `BAD_REQUEST` for a bad filter, `UNAVAILABLE` and what a server reports.
+    pub async fn next_row(&mut self) -> Result<Option<Row>, Error> {
+        while let Some(piece) = self.next_piece().await? {
+            match (piece, &mut self.collected) {
+                (Piece::Cells(row, true), None) => return Ok(Some(row)),
+                (Piece::Cells(row, false), None) => self.collected = Some(row),
+                (Piece::Cells(row, is_last), Some(collected)) => {
+                    collected.cells.extend(row.cells);
+                    if is_last {
+                        return Ok(self.collected.take());
+                    }
+                }
+                (Piece::Reset | Piece::Scanned(_), _) => self.collected = None,
+            }
+        }
+        Ok(None)
+    }
+
+    /// The next piece.
+    ///
+    /// # Errors
+    /// As [`Self::next_row`].
+    pub async fn next_piece(&mut self) -> Result<Option<Piece>, Error> {
+        while self.pieces.is_empty() && self.cursor.span().is_some() {
+            self.fetch().await?;
+        }
+        Ok(self.pieces.pop_front())
+    }
+
+    /// The next piece, if it needs no further page.
+    pub fn ready_piece(&mut self) -> Option<Piece> {
+        self.pieces.pop_front()
+    }
+
+    /// The timestamp at which it reads. A read of one small row has none.
+    #[must_use]
+    pub fn timestamp(&self) -> Option<Hlc> {
+        (self.at_ts != 0).then_some(Hlc(self.at_ts))
+    }
+
+    /// What it has read so far.
+    #[must_use]
+    pub fn stats(&self) -> ReadStats {
+        self.cursor.stats
+    }
+
+    async fn fetch(&mut self) -> Result<(), Error> {
+        let key = self.key().await?;
+        let read = encode(&Request::Read(self.cursor.read(key.clone())));
+        let (snapshot, at_ts) = (self.needs_timestamp, self.at_ts);
+        let request =
+            v1::EditRequest { reads_only: true, snapshot, at_ts, ..self.table.request(key, vec![read]) };
+        let mut response = match self.table.client.edit(request).await {
+            Err(error) if error.reason() == Reason::TimestampOutOfRange && !self.is_fixed && at_ts != 0 => {
+                self.at_ts = 0;
+                self.cursor.restart_row(&mut self.pieces);
+                return Ok(());
+            }
+            response => response?,
+        };
+        let page = Page::decode(answer(response.results.pop().unwrap_or_default())?).ok_or_else(malformed)?;
+        if !snapshot && page.next.rest.is_some() {
+            self.needs_timestamp = true;
+        } else {
+            self.at_ts = response.ts;
+            self.cursor.take(page, &mut self.pieces);
+        }
+        Ok(())
+    }
+
+    /// A stored key of the tablet at which the scan continues.
+    async fn key(&self) -> Result<Bytes, Error> {
+        let span = self.cursor.span().ok_or_else(malformed)?;
+        if !self.cursor.begins_at_end() {
+            return Ok(span.start().clone());
+        }
+        let end = span.end().cloned().unwrap_or_default();
+        let route = self.table.client.route_below(&self.table.name, &end).await?;
+        Ok(route.start.max(span.start().clone()).max(self.cursor.elsewhere.clone().unwrap_or_default()))
+    }
+}

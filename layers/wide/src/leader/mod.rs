@@ -1,0 +1,69 @@
+//! The dialect, which runs at the leader of a tablet. It does no I/O.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `sieve.rs`, `seek.rs` | a compiled filter, which takes cells one by one; the cells that it can do without |
+//! | `walk.rs`, `ahead.rs` | passes one row through a filter; reads stored rows ahead |
+//! | `read.rs` | a page of rows |
+//! | `write.rs`, `row.rs` | the edits that change rows; a row while it is changed |
+//! | `tidy.rs` | finds and removes garbage |
+
+mod ahead;
+mod read;
+mod row;
+mod seek;
+mod sieve;
+mod tidy;
+mod walk;
+mod write;
+
+use crate::family::{Families, WIDE};
+use crate::limits::{SIZES, Sizes};
+use crate::request::Request;
+use bytes::Bytes;
+use ebla_kernel::definition::Definitions;
+use ebla_kernel::edit::{Dialect, Fault, RowEdit, Rows, Stop, TableDialect, Tidied};
+use std::sync::Arc;
+
+/// Lets a tablet server serve wide tables.
+pub const DIALECT: Dialect = Dialect { name: WIDE, open };
+
+/// A wide table as its leader knows it.
+#[derive(Debug)]
+pub(crate) struct Table {
+    pub families: Families,
+    pub sizes: Sizes,
+}
+
+fn open(definitions: &Definitions) -> Result<Arc<dyn TableDialect>, Stop> {
+    let hint = "the families of the table have a format that this server does not know: upgrade the server";
+    let (families, _) =
+        Families::within(definitions).ok_or_else(|| Stop::Failed(Fault::Corrupt, hint.to_owned()))?;
+    Ok(Arc::new(Table { families, sizes: SIZES }))
+}
+
+impl TableDialect for Table {
+    fn decode(self: Arc<Self>, edit: &Bytes) -> Result<Box<dyn RowEdit>, Stop> {
+        let malformed =
+            |error| Stop::bad_request(format!("the request is malformed ({error}): correct the client"));
+        match borsh::from_slice(edit).map_err(malformed)? {
+            Request::Read(read) => Ok(Box::new(read::ReadEdit::new(self, read)?)),
+            Request::Describe { row } => Ok(Box::new(read::Describe::new(&row))),
+            Request::DropRows { rows } => Ok(Box::new(write::DropRows::new(rows)?)),
+            Request::Mutate { row, mutations, token } => write::mutate(self, row, mutations, token),
+            Request::Check { row, predicate, then, otherwise } => {
+                write::check(self, row, &predicate, [then, otherwise])
+            }
+            Request::Modify { row, rules } => write::modify(self, row, rules),
+        }
+    }
+
+    fn tidy(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop> {
+        tidy::step(&self, rows, place)
+    }
+}
+
+/// The time of an edit, in the unit of cells.
+fn now_us(rows: &Rows<'_>) -> i64 {
+    i64::try_from(rows.scope().now_ms).unwrap_or(i64::MAX).saturating_mul(1_000)
+}

@@ -1,0 +1,353 @@
+//! The edits that change rows. Everything that does not depend on the row is checked when an edit is decoded.
+
+use super::Table;
+use super::row::OpenRow;
+use super::sieve::Sieve;
+use super::walk::Walker;
+use crate::bug::{Bug, is_seeded};
+use crate::codec::encode;
+use crate::family::{Aggregate, Family, no_family};
+use crate::filter::Filter;
+use crate::key::{Column, HeadKey, row_from};
+use crate::limits::{
+    MUTATIONS_MAX, PREDICATE_WORK_MAX, QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, TOKEN_KEPT_MS, VALUE_BYTES_MAX,
+};
+use crate::mutation::{Modify, Mutation, Time};
+use crate::page::PageWriter;
+use crate::request::{Next, Tablet};
+use bytes::Bytes;
+use ebla_kernel::access::{Action, Keys};
+use ebla_kernel::edit::limits::EDIT_BYTES_MAX;
+use ebla_kernel::edit::{Fault, RowEdit, Rows, Stop};
+use ebla_kernel::range::KeyRange;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A mutation that was checked. A time of none is that of the leader.
+enum Change {
+    Set(Column, Option<i64>, Bytes),
+    Aggregate(Column, Option<i64>, Aggregate, i64),
+    /// The first and the last time.
+    DeleteCells(Column, i64, i64),
+    DeleteFamily(u32),
+    DeleteRow,
+}
+
+enum What {
+    Mutate { changes: Vec<Change>, token: Option<Bytes> },
+    Check { predicate: Box<Sieve>, then: Vec<Change>, otherwise: Vec<Change> },
+    Modify(Vec<(Column, Modify)>),
+}
+
+struct WriteEdit {
+    table: Arc<Table>,
+    row: Bytes,
+    head: HeadKey,
+    what: What,
+}
+
+type Decoded = Result<Box<dyn RowEdit>, Stop>;
+
+pub(super) fn mutate(
+    table: Arc<Table>,
+    row: Bytes,
+    mutations: Vec<Mutation>,
+    token: Option<Bytes>,
+) -> Decoded {
+    check_request(&row, mutations.len())?;
+    let changes = changes(&table, mutations)?;
+    Ok(edit(table, row, What::Mutate { changes, token }))
+}
+
+pub(super) fn check(
+    table: Arc<Table>,
+    row: Bytes,
+    predicate: &Filter,
+    [then, otherwise]: [Vec<Mutation>; 2],
+) -> Decoded {
+    check_request(&row, then.len().max(otherwise.len()))?;
+    let predicate = Box::new(Sieve::compile(predicate, &table.families)?);
+    let what =
+        What::Check { predicate, then: changes(&table, then)?, otherwise: changes(&table, otherwise)? };
+    Ok(edit(table, row, what))
+}
+
+pub(super) fn modify(table: Arc<Table>, row: Bytes, rules: Vec<Modify>) -> Decoded {
+    check_request(&row, rules.len())?;
+    let with_column = |rule: Modify| {
+        let (Modify::Append { family, qualifier, .. } | Modify::Increment { family, qualifier, .. }) = &rule;
+        match column(&table, family, qualifier.clone())? {
+            (column, Family { aggregate: None, .. }) => Ok((column, rule)),
+            _ => Err(Stop::bad_request(format!(
+                "family {family:?} has aggregates: add to a cell with a time instead"
+            ))),
+        }
+    };
+    let rules = rules.into_iter().map(with_column).collect::<Result<_, _>>()?;
+    Ok(edit(table, row, What::Modify(rules)))
+}
+
+fn edit(table: Arc<Table>, row: Bytes, what: What) -> Box<dyn RowEdit> {
+    Box::new(WriteEdit { table, head: HeadKey::of(&row), row, what })
+}
+
+/// The first two texts are those of Bigtable, because programs compare them.
+fn check_request(row: &[u8], mutations: usize) -> Result<(), Stop> {
+    let hint = match (row.len(), mutations) {
+        (0, _) => "Row keys must be non-empty".to_owned(),
+        (_, 0) => "No mutations provided".to_owned(),
+        (bytes, _) if bytes > ROW_KEY_BYTES_MAX => {
+            format!("a row key of {bytes} bytes is above the limit of {ROW_KEY_BYTES_MAX}: shorten it")
+        }
+        (_, count) if count > MUTATIONS_MAX => {
+            format!("a write has at most {MUTATIONS_MAX} mutations: split it")
+        }
+        _ => return Ok(()),
+    };
+    Err(Stop::bad_request(hint))
+}
+
+fn changes(table: &Table, mutations: Vec<Mutation>) -> Result<Vec<Change>, Stop> {
+    mutations.into_iter().map(|mutation| change(table, mutation)).collect()
+}
+
+fn change(table: &Table, mutation: Mutation) -> Result<Change, Stop> {
+    Ok(match mutation {
+        Mutation::Set { family, qualifier, time, value } => {
+            let (column, Family { aggregate, .. }) = column(table, &family, qualifier)?;
+            if aggregate.is_some() && value.len() != size_of::<i64>() {
+                return Err(Stop::bad_request(format!(
+                    "family {family:?} has aggregates: give a number of eight bytes"
+                )));
+            }
+            check_value(value.len())?;
+            Change::Set(column, time_us(table, time)?, value)
+        }
+        Mutation::Aggregate { family, qualifier, time, input } => {
+            let (column, Family { aggregate, .. }) = column(table, &family, qualifier)?;
+            let hint =
+                || format!("family {family:?} has no aggregates: increment the cell, or use another family");
+            Change::Aggregate(
+                column,
+                time_us(table, time)?,
+                aggregate.ok_or_else(|| Stop::bad_request(hint()))?,
+                input,
+            )
+        }
+        Mutation::DeleteColumn { family, qualifier, from_us, to_us } => {
+            [from_us]
+                .into_iter()
+                .chain(to_us)
+                .try_for_each(|bound| time_us(table, Time::Exact(bound)).map(drop))?;
+            if to_us.is_some_and(|to_us| to_us < from_us) {
+                return Err(Stop::bad_request("the range of times ends before it starts: swap its bounds"));
+            }
+            Change::DeleteCells(
+                column(table, &family, qualifier)?.0,
+                from_us,
+                to_us.map_or(i64::MAX, |to_us| to_us - 1),
+            )
+        }
+        Mutation::DeleteFamily(family) => {
+            Change::DeleteFamily(column(table, &family, Bytes::new())?.0.family)
+        }
+        Mutation::DeleteRow => Change::DeleteRow,
+    })
+}
+
+fn column<'a>(table: &'a Table, family: &str, qualifier: Bytes) -> Result<(Column, &'a Family), Stop> {
+    let (id, family) =
+        table.families.named(family).ok_or_else(|| Stop::Failed(Fault::NotFound, no_family(family)))?;
+    if qualifier.len() > QUALIFIER_BYTES_MAX {
+        let bytes = qualifier.len();
+        let hint =
+            format!("a qualifier of {bytes} bytes is above the limit of {QUALIFIER_BYTES_MAX}: shorten it");
+        return Err(Stop::bad_request(hint));
+    }
+    Ok((Column { family: id, qualifier }, family))
+}
+
+fn check_value(bytes: usize) -> Result<(), Stop> {
+    if bytes <= VALUE_BYTES_MAX {
+        return Ok(());
+    }
+    Err(Stop::bad_request(format!(
+        "a value of {bytes} bytes is above the limit of {VALUE_BYTES_MAX}: split it"
+    )))
+}
+
+fn time_us(table: &Table, time: Time) -> Result<Option<i64>, Stop> {
+    let unit_us = if table.families.has_micros() { 1 } else { 1_000 };
+    match time {
+        Time::Server => Ok(None),
+        Time::Exact(time_us @ ..0) | Time::About(time_us @ ..0) => {
+            Err(Stop::bad_request(format!("the time {time_us} is negative: give microseconds since 1970")))
+        }
+        Time::Exact(time_us) if time_us % unit_us != 0 => Err(Stop::bad_request(format!(
+            "Timestamp granularity mismatch: the table keeps milliseconds, so give a multiple of 1000, not {time_us}"
+        ))),
+        Time::Exact(time_us) | Time::About(time_us) => Ok(Some(time_us - time_us % unit_us)),
+    }
+}
+
+impl RowEdit for WriteEdit {
+    fn key(&self) -> &Bytes {
+        &self.head.0
+    }
+
+    fn is_read(&self) -> bool {
+        false
+    }
+
+    fn needs(&self) -> Vec<(Action, Keys<'_>)> {
+        let reads = (!matches!(self.what, What::Mutate { .. })).then_some(Action::Read);
+        reads.into_iter().chain([Action::Write]).map(|action| (action, Keys::One(&self.row))).collect()
+    }
+
+    fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
+        match &self.what {
+            What::Mutate { changes, token } => {
+                if let Some(token) = token.as_ref().map(|token| self.head.token(token)) {
+                    if rows.get(&token)?.is_some() {
+                        return Ok(Bytes::new());
+                    }
+                    if !is_seeded(Bug::TokenNotStored) {
+                        rows.put(token, Bytes::new(), Some(TOKEN_KEPT_MS))?;
+                    }
+                }
+                self.apply(rows, changes).map(|()| Bytes::new())
+            }
+            What::Check { predicate, then, otherwise } => {
+                let holds = self.holds(rows, predicate)?;
+                self.apply(rows, if holds { then } else { otherwise }).map(|()| encode(&holds))
+            }
+            What::Modify(rules) => self.modify(rows, rules),
+        }
+    }
+}
+
+impl WriteEdit {
+    fn holds(&self, rows: &mut Rows<'_>, predicate: &Sieve) -> Result<bool, Stop> {
+        let Some(value) = rows.get(&self.head.0)? else { return Ok(false) };
+        let (mut walker, mut progress) =
+            (Walker::new(&self.table, predicate, rows, rows.scope().now_ms), predicate.fresh());
+        walker.work_left = PREDICATE_WORK_MAX;
+        if walker.walk(rows, (&self.head, &self.row, &value), &mut progress)? {
+            return Ok(progress.has_cells);
+        }
+        Err(Stop::bad_request(
+            "the predicate needs too much work on this row: begin it with a filter on columns",
+        ))
+    }
+
+    fn apply(&self, rows: &mut Rows<'_>, changes: &[Change]) -> Result<(), Stop> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let mut row = OpenRow::open(&self.table, rows, &self.head)?;
+        for change in changes {
+            match change {
+                Change::Set(column, time_us, value) => {
+                    row.set(column.at(time_us.unwrap_or(row.now_us)), value.clone())?
+                }
+                Change::Aggregate(column, time_us, aggregate, input) => {
+                    let name = column.at(time_us.unwrap_or(row.now_us));
+                    let combined = match (row.get(&name)?.map(|value| number(&value)).transpose()?, aggregate)
+                    {
+                        (None, _) => *input,
+                        (Some(present), Aggregate::Sum) => present.wrapping_add(*input),
+                        (Some(present), Aggregate::Min) => present.min(*input),
+                        (Some(present), Aggregate::Max) => present.max(*input),
+                    };
+                    row.set(name, Bytes::copy_from_slice(&combined.to_be_bytes()))?;
+                }
+                Change::DeleteCells(column, from_us, last_us) => {
+                    row.delete_cells(column, *from_us, *last_us)?
+                }
+                Change::DeleteFamily(family) => row.delete_family(*family)?,
+                Change::DeleteRow => row.delete_all()?,
+            }
+        }
+        row.close()
+    }
+
+    fn modify(&self, rows: &mut Rows<'_>, rules: &[(Column, Modify)]) -> Result<Bytes, Stop> {
+        let (mut row, mut cells, mut bytes) =
+            (OpenRow::open(&self.table, rows, &self.head)?, BTreeMap::new(), 0);
+        for (column, rule) in rules {
+            let (time_us, present) = row.newest(column)?.unzip();
+            let (family, value): (_, Bytes) = match rule {
+                Modify::Append { family, value, .. } => {
+                    (family, [&present.unwrap_or_default()[..], value].concat().into())
+                }
+                Modify::Increment { family, amount, .. } => {
+                    let sum = present.map_or(Ok(0), |value| number(&value))?.wrapping_add(*amount);
+                    (family, Bytes::copy_from_slice(&sum.to_be_bytes()))
+                }
+            };
+            // Many appends to one long value would copy it each time.
+            bytes += value.len();
+            if bytes > EDIT_BYTES_MAX {
+                return Err(Stop::bad_request(format!(
+                    "one write may change at most {EDIT_BYTES_MAX} bytes: split it"
+                )));
+            }
+            check_value(value.len())?;
+            let name = column.at(row.now_us.max(time_us.unwrap_or(0)));
+            row.set(name.clone(), value.clone())?;
+            cells.insert(name, (family, value));
+        }
+        row.close()?;
+        let mut page = PageWriter::default();
+        page.begin_row(self.row.clone(), 0);
+        cells.iter().for_each(|(name, (family, value))| page.put((family, name), value, None));
+        Ok(page.finish(&Next::default()))
+    }
+}
+
+fn number(value: &[u8]) -> Result<i64, Stop> {
+    let hint = || {
+        format!(
+            "the cell has {} bytes and is no number of eight: delete it, or use another column",
+            value.len()
+        )
+    };
+    value.try_into().map(i64::from_be_bytes).map_err(|_| Stop::Failed(Fault::NotANumber, hint()))
+}
+
+/// Deletes the rows of a range within one tablet.
+pub(super) struct DropRows {
+    rows: KeyRange,
+    stored: KeyRange,
+}
+
+impl DropRows {
+    pub(super) fn new(rows: KeyRange) -> Result<Self, Stop> {
+        let is_short = |key: &Bytes| key.len() <= ROW_KEY_BYTES_MAX + 1;
+        let stored = KeyRange::new(HeadKey::of(rows.start()).0, rows.end().map(|end| HeadKey::of(end).0));
+        let stored = stored.ok().filter(|_| is_short(rows.start()) && rows.end().is_none_or(is_short));
+        let hint =
+            || format!("the range is empty, or a bound has more than {ROW_KEY_BYTES_MAX} bytes: correct it");
+        Ok(Self { stored: stored.ok_or_else(|| Stop::bad_request(hint()))?, rows })
+    }
+}
+
+impl RowEdit for DropRows {
+    fn key(&self) -> &Bytes {
+        self.stored.start()
+    }
+
+    fn is_read(&self) -> bool {
+        false
+    }
+
+    fn needs(&self) -> Vec<(Action, Keys<'_>)> {
+        vec![(Action::Write, Keys::Range(&self.rows))]
+    }
+
+    fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
+        rows.delete_range(&self.stored)?;
+        let end = rows.scope().tablet.end().filter(|end| self.stored.contains(end));
+        Ok(encode(&Tablet { end: end.map(|end| row_from(end)), bytes: 0 }))
+    }
+}

@@ -1,0 +1,59 @@
+//! Wide rows: a row has *cells*, each with a family, a qualifier, a time and a value.
+//!
+//! ```no_run
+//! use ebla_wide::{Filter, Mutation, WideClient as _};
+//!
+//! # async fn example(client: ebla_client::Client) -> Result<(), ebla_client::Error> {
+//! let users = client.wide("users");
+//! users.mutate("ada", vec![Mutation::set("info", "city", "Uruk")]).await?;
+//! let cells = users.get("ada", Filter::CellsPerColumn(1)).await?;
+//! assert_eq!(cells[0].value, "Uruk");
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The crate has two halves. [`DIALECT`] runs at the leader of a tablet and does no I/O. [`WideTable`] sends it edits.
+//!
+//! - (w1) A read shows the cells of the committed edits, packed or spilled.
+//! - (w2) Head and cell rows of a row come from one timestamp.
+//! - (w3) Under one rule, a dropped cell never returns, and tidying changes no read.
+//! - (w4) Only cells of a dropped family go with it, and none returns.
+//! - (w5) A filter that seeks gives what a filter over all cells gives.
+//! - (w6) A scan shows each row once and whole.
+//! - (w7) A write with an idempotency token takes effect once.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `cell.rs`, `mutation.rs`, `filter.rs` | what programs read, write and ask for |
+//! | `family.rs`, `rule.rs` | the families of a table; their rules for garbage |
+//! | `key.rs`, `head.rs` | stored keys; the value that holds the cells of a small row |
+//! | `request.rs`, `page.rs`, `codec.rs` | edits and their answers as bytes |
+//! | `leader/` | the dialect: reads, writes and tidying |
+//! | `client/` | the client: rows, scans and families |
+//! | `limits.rs`, `bug.rs` | every bound with its reason; the bugs that `tests/` seeds |
+
+mod bug;
+mod cell;
+mod client;
+mod codec;
+mod family;
+mod filter;
+mod head;
+mod key;
+mod leader;
+pub mod limits;
+mod mutation;
+mod page;
+mod request;
+mod rule;
+#[cfg(test)]
+mod tests;
+
+pub use cell::{Cell, Row};
+pub use client::{Piece, ReadRows, RowScan, RowWrite, WideClient, WideTable};
+pub use family::{Aggregate, Families, Family};
+pub use filter::Filter;
+pub use leader::DIALECT;
+pub use mutation::{Modify, Mutation, Time};
+pub use page::ReadStats;
+pub use rule::Rule;

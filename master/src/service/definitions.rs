@@ -1,0 +1,56 @@
+//! `DefinitionService`: creates tables with definitions, and changes these.
+
+use super::Shared;
+use super::answers::{no_table, within};
+use super::rights::admitted;
+use super::tables::{create_limit, create_table, propose_change, refuse_system_table};
+use crate::limits::ADMIN_TIMEOUT;
+use ebla_kernel::meta::{Command, Rejection};
+use ebla_proto::definition::from_wire;
+use ebla_proto::meta::table_to_wire;
+use ebla_proto::v1::definition_service_server::DefinitionService;
+use ebla_proto::v1::{CreateDefinedTableRequest, CreateDefinedTableResponse, DefineRequest, DefineResponse};
+use tonic::{Request, Response, Status};
+
+/// The service.
+pub(crate) struct Definitions {
+    pub shared: Shared,
+}
+
+#[tonic::async_trait]
+impl DefinitionService for Definitions {
+    async fn create_defined_table(
+        &self,
+        request: Request<CreateDefinedTableRequest>,
+    ) -> Result<Response<CreateDefinedTableResponse>, Status> {
+        let tablets = request.get_ref().table.as_ref().map_or(0, |table| table.split_keys.len());
+        let create = async {
+            let CreateDefinedTableRequest { table, leader_zone, definitions } =
+                admitted(&self.shared, request).await?;
+            let definitions = definitions.iter().map(from_wire).collect();
+            let table =
+                create_table(&self.shared, table.unwrap_or_default(), &leader_zone, definitions).await?;
+            Ok(CreateDefinedTableResponse { table: Some(table) })
+        };
+        within(create_limit(tablets), create).await
+    }
+
+    async fn define(&self, request: Request<DefineRequest>) -> Result<Response<DefineResponse>, Status> {
+        let shared = &self.shared;
+        let define = async {
+            let DefineRequest { table: name, definition, remove } = admitted(shared, request).await?;
+            refuse_system_table(&name)?;
+            shared.confirm_leading().await?;
+            let known =
+                shared.raft.view().state().table_named(&name).cloned().ok_or_else(|| no_table(&name))?;
+            if known.restoring.is_some() {
+                return Err(Rejection::TableRestoring(Box::new(known)).into());
+            }
+            let definition = from_wire(&definition.unwrap_or_default());
+            let command = Command::Define { table: known.id, definition, removes: remove };
+            let table = table_to_wire(&propose_change(shared, &name, command).await?);
+            Ok(DefineResponse { table: Some(table), version: shared.raft.view().state().version() })
+        };
+        within(ADMIN_TIMEOUT, define).await
+    }
+}

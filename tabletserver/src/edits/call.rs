@@ -1,0 +1,191 @@
+//! The way of a call of edits: check it, find its tablet, and then read or queue it.
+
+use super::dialects::{dialect_of, stopped};
+use super::limits::CALL_EDITS_MAX;
+use super::queue::{self, Call, Edits};
+use super::stored::{TabletRows, scope};
+use crate::request::{Node, from_file, stopping, wrong_shape};
+use crate::routes::TableInfo;
+use crate::store::Unread;
+use crate::store::short_scan::Files;
+use crate::tablets::TabletHandle;
+use bytes::Bytes;
+use ebla_kernel::edit::{self, Answers, RowEdit, Rows, Stop};
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::Tick;
+use ebla_proto::access::{Action, Caller, Keys, Object};
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1::{EditRequest, EditResponse, EditResult};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// A call that its caller may make, at a tablet that this server leads.
+pub struct CheckedEdits {
+    table: Arc<TableInfo>,
+    tablet: Arc<TabletHandle>,
+    key: Bytes,
+    edits: Edits,
+    bytes: usize,
+    /// It only reads, at this timestamp or else the newest rows.
+    reads: Option<Option<Hlc>>,
+    deadline: Tick,
+}
+
+/// An edit that could not be decoded. It fails in its turn, and the others of its call run.
+struct Malformed {
+    key: Bytes,
+    stop: Stop,
+}
+
+impl RowEdit for Malformed {
+    fn key(&self) -> &Bytes {
+        &self.key
+    }
+
+    fn is_read(&self) -> bool {
+        true
+    }
+
+    fn needs(&self) -> Vec<(Action, Keys<'_>)> {
+        Vec::new()
+    }
+
+    fn run(&self, _: &mut Rows<'_>) -> Result<Bytes, Stop> {
+        Err(self.stop.clone())
+    }
+}
+
+impl CheckedEdits {
+    /// Decodes the edits, checks their rights, and finds their tablet.
+    ///
+    /// # Errors
+    /// As the API says of `EditRequest`; no edit has run.
+    pub fn new(node: &Node, caller: &Caller, request: EditRequest) -> Result<Self, ApiError> {
+        let EditRequest { table: name, dialect, key, edits, reads_only, snapshot, at_ts, timeout_ms } =
+            request;
+        if node.stopping.load(Ordering::Relaxed) {
+            return Err(stopping());
+        }
+        let count = u32::try_from(edits.len()).ok().filter(|_| (1..=CALL_EDITS_MAX).contains(&edits.len()));
+        let count =
+            count.ok_or_else(|| bad_request(format!("a call has 1 to {CALL_EDITS_MAX} edits: split it")))?;
+        caller.count_calls(count)?;
+        caller.check_knows(&name)?;
+        let table = node.table(&name)?;
+        if table.definitions.dialect() != Some(&dialect) {
+            return Err(wrong_shape(&table));
+        }
+        let (dialect, bytes) = (dialect_of(node, &table)?, edits.iter().map(Bytes::len).sum());
+        let decode = |edit| {
+            Arc::clone(&dialect)
+                .decode(edit)
+                .unwrap_or_else(|stop| Box::new(Malformed { key: key.clone(), stop }))
+        };
+        let edits: Edits = edits.iter().map(decode).collect();
+        if !caller.is_free() {
+            for (action, keys) in edits.iter().flat_map(|edit| edit.needs()) {
+                caller.check(action, Object::Table(&name, keys))?;
+            }
+        }
+        let are_reads = edits.iter().all(|edit| edit.is_read());
+        if (reads_only || snapshot) && !are_reads || *edits[0].key() != key {
+            return Err(bad_request(
+                "the key or the flags of the call do not fit its edits: correct the client",
+            ));
+        }
+        let tablet = node.locate(&table, &key)?;
+        node.keys.check(&table)?;
+        let at = snapshot.then(|| if at_ts == 0 { node.clock.now() } else { Hlc(at_ts) });
+        match (are_reads, snapshot) {
+            (true, true) => node.meters.scan(),
+            (true, false) => node.meters.get(),
+            (false, _) => node.meters.write(count),
+        }
+        let (reads, deadline) = (are_reads.then_some(at), node.deadline(timeout_ms));
+        Ok(Self { table, tablet, key, edits, bytes, reads, deadline })
+    }
+
+    /// Whether the call changes nothing, so that it may run twice.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        self.reads.is_some()
+    }
+
+    /// Answers reads of the newest rows without waiting for anything.
+    ///
+    /// # Errors
+    /// `InFile` if the call has to wait: [`Self::run`] follows.
+    pub fn at_once(&self, node: &Node) -> Result<EditResponse, Unread<ApiError>> {
+        if self.reads != Some(None) {
+            return Err(Unread::InFile);
+        }
+        self.read_newest(node, Files::NotRead).map_err(Unread::Failed)?.ok_or(Unread::InFile)
+    }
+
+    /// Runs the call to its end.
+    ///
+    /// # Errors
+    /// As the API says of `EditRequest`; no edit has run.
+    pub async fn run(self: &Arc<Self>, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
+        let Some(at) = self.reads else {
+            let call = Call { edits: Arc::clone(&self.edits), bytes: self.bytes, deadline: self.deadline };
+            return Ok(match queue::run(node, (&self.table, &self.tablet), call).await? {
+                (answers, Some(ts)) => response(answers, ts),
+                (answers, None) => {
+                    let results = vec![EditResult::default(); answers.len()];
+                    EditResponse { results, ts: 0, unknown: true }
+                }
+            });
+        };
+        let _pin = at.map(|at| node.pin(&self.table, at)).transpose()?;
+        if let Some(at) = at {
+            node.reach(&self.tablet, at).await?;
+        }
+        let (call, node) = (Arc::clone(self), Arc::clone(node));
+        let read = from_file(move || match at {
+            Some(at) => call.read_at(&node, at),
+            None => call.read_newest(&node, Files::Read),
+        });
+        read.await??
+            .ok_or_else(|| ApiError::new(Reason::Overloaded, "the row changed during the read: try again"))
+    }
+
+    /// Reads at the tablet's applied timestamp. None if the read has to be repeated.
+    fn read_newest(&self, node: &Node, files: Files) -> Result<Option<EditResponse>, ApiError> {
+        let at = self.tablet.applied_ts();
+        let answers = self.read(node, (at, node.clock.now_ms()), files)?;
+        // Below the floor, garbage collection removes only what a later write has replaced.
+        let is_whole = self.tablet.applied_ts() == at || node.floors.can_read(self.table.id, at);
+        Ok(answers.filter(|_| is_whole).map(|answers| response(answers, Hlc(0))))
+    }
+
+    fn read_at(&self, node: &Node, at: Hlc) -> Result<Option<EditResponse>, ApiError> {
+        let answers = self.read(node, (at, at.ms()), Files::Read)?;
+        node.check_floor(&self.table, at)?;
+        Ok(answers.map(|answers| response(answers, at)))
+    }
+
+    fn read(&self, node: &Node, (at, now_ms): (Hlc, u64), files: Files) -> Result<Option<Answers>, ApiError> {
+        let mut rows = TabletRows::new(node, &self.tablet, at, files);
+        let Ok(answers) = edit::read(&self.edits, scope(&self.table, &self.tablet, now_ms), &mut rows) else {
+            return Ok(None);
+        };
+        rows.note_read(&self.key);
+        node.check_serving(&self.table, &self.tablet, &self.key)?;
+        Ok(Some(answers))
+    }
+}
+
+fn response(answers: Answers, ts: Hlc) -> EditResponse {
+    let results = answers.into_iter().map(|answer| match answer {
+        Ok(answer) => EditResult { answer, error: None },
+        Err((fault, text)) => {
+            EditResult { answer: Bytes::new(), error: Some(stopped(Stop::Failed(fault, text)).into()) }
+        }
+    });
+    EditResponse { results: results.collect(), ts: ts.0, unknown: false }
+}
+
+fn bad_request(hint: impl Into<String>) -> ApiError {
+    ApiError::new(Reason::BadRequest, hint.into())
+}

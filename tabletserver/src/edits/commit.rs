@@ -1,0 +1,65 @@
+//! Writes one batch of an editor as an ordinary write, at the table's level and without a token.
+
+use crate::pipeline::Ask;
+use crate::request::{CheckedWrite, Node};
+use crate::tablets::TabletHandle;
+use ebla_kernel::edit::Submission;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::Pos;
+use ebla_kernel::sequence::{Evidence, Reject};
+use ebla_kernel::tablet::{Answer, Refusal};
+use ebla_proto::error::{ApiError, Reason};
+use std::sync::Arc;
+use std::time::Instant;
+
+/// How a batch has ended.
+pub(super) enum Outcome {
+    Committed(Pos, Hlc),
+    /// It has not run, because the editor had not seen the last write.
+    Overtaken,
+    /// It has not run, or was reverted.
+    Refused(ApiError),
+    Unknown,
+}
+
+pub(super) async fn commit(node: &Node, tablet: &Arc<TabletHandle>, submission: Submission) -> Outcome {
+    let began = Instant::now();
+    let written = write(node, tablet, submission).await;
+    node.meters.write_ended(began.elapsed(), None);
+    node.heat.history.note_write(began.elapsed());
+    written.unwrap_or_else(Outcome::Refused)
+}
+
+async fn write(node: &Node, tablet: &Arc<TabletHandle>, submission: Submission) -> Result<Outcome, ApiError> {
+    let Submission { ops, follows } = submission;
+    let table = node.routes.now().table_of(tablet.table).cloned();
+    let table = table.ok_or_else(|| node.refusal(tablet, Refusal::NotLeader))?;
+    if ops.is_empty() {
+        node.check_serving(&table, tablet, tablet.range.start())?;
+        let is_same = tablet.serving() == Some(follows.epoch);
+        return Ok(if is_same {
+            Outcome::Committed(follows, tablet.applied_ts())
+        } else {
+            Outcome::Overtaken
+        });
+    }
+    let (level, sealer, deadline) = (table.ack, node.keys.sealer(&table)?, node.deadline(0));
+    let write = CheckedWrite { table, ops, level, token: node.tokens.make(&node.clock), deadline, calls: 1 };
+    let _memory = node.admit(tablet, &write)?;
+    if let Some(delay) = node.delay_of(tablet, &write)? {
+        delay.pass().await;
+    }
+    node.note_writes(tablet, &write.ops);
+    let evidence = Evidence { follows: Some(follows), ..node.evidence_anywhere(tablet, &write.ops).await? };
+    let ask = Ask::Write { ops: write.ops, level, token: None, evidence, sealer };
+    match node.ask(tablet.id, ask, deadline).await? {
+        Answer::Committed(committed) => Ok(Outcome::Committed(committed.pos, committed.ts)),
+        Answer::Unknown | Answer::Reached => Ok(Outcome::Unknown),
+        Answer::Refused(Refusal::Rejected(Reject::Overtaken | Reject::ReadAgain)) => Ok(Outcome::Overtaken),
+        Answer::Refused(refusal) => Err(node.refusal(tablet, refusal)),
+        Answer::Reverted => {
+            let hint = "too few copies confirmed the write in time, so it was reverted: try again";
+            Err(ApiError::new(Reason::Unavailable, hint))
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Bounds of edits at a server, each with its reason.
+
+use std::time::Duration;
+
+/// Calls that wait at one tablet. More would not be answered in time.
+pub const QUEUE_CALLS_MAX: usize = 16_384;
+
+/// Bytes of those calls: a few of the largest.
+pub const QUEUE_BYTES_MAX: usize = 64 << 20;
+
+/// Edits in one call. All are decoded before the first one runs.
+pub const CALL_EDITS_MAX: usize = 10_000;
+
+/// Rows that a call reads on the runtime's thread: about half a millisecond.
+pub const AT_ONCE_ROWS_MAX: usize = 512;
+
+/// Bytes at which a chunk of a scan ends. An edit may need only its first row.
+pub const CHUNK_BYTES_MAX: usize = 256 << 10;
+
+/// Stored versions at which a chunk ends, so that a field of tombstones has an end.
+pub const CHUNK_WORK_MAX: usize = 4_096;
+
+/// The pause between two looks for tablets to tidy.
+pub const TIDY_EVERY: Duration = Duration::from_secs(1);
+
+/// A walk rests so many times as long as it has worked, and so takes 5 % of a core.
+pub const TIDY_REST_FACTOR: u32 = 19;
+
+/// The least time between two walks of a tablet. Readers do not see garbage, so it only costs space.
+pub const TIDY_WALKS_APART_MS: u64 = 10 * 60 * 1_000;

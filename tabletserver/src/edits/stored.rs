@@ -1,0 +1,127 @@
+//! The store as edits read it: live rows with their values in the clear.
+
+use super::limits::{AT_ONCE_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_WORK_MAX};
+use crate::heat::Counts;
+use crate::request::{Node, body_to_wire, store_error};
+use crate::routes::TableInfo;
+use crate::store::Unread;
+use crate::store::scan::{self, PageLimits, Projection, ScanSpec};
+use crate::store::short_scan::{Files, ShortScan};
+use crate::tablets::TabletHandle;
+use bytes::Bytes;
+use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored};
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::op::{Body, Version};
+use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::row_groups::RowGroups;
+use ebla_proto::error::{ApiError, Reason};
+
+/// The rows of a tablet at one timestamp. Every version up to it is in the store, or above it in an editor.
+pub(super) struct TabletRows<'a> {
+    node: &'a Node,
+    tablet: &'a TabletHandle,
+    at: Hlc,
+    files: Files,
+    rows_read: usize,
+    bytes_read: usize,
+}
+
+impl<'a> TabletRows<'a> {
+    pub(super) fn new(node: &'a Node, tablet: &'a TabletHandle, at: Hlc, files: Files) -> Self {
+        Self { node, tablet, at, files, rows_read: 0, bytes_read: 0 }
+    }
+
+    /// Counts what was read for reports of busy tablets and keys.
+    pub(super) fn note_read(&self, key: &[u8]) {
+        self.node.heat.note(self.tablet, key, Counts::read(key.len() + self.bytes_read));
+    }
+
+    fn spend(&mut self, rows: usize) -> Result<(), Stop> {
+        self.rows_read += rows;
+        if self.files == Files::NotRead && self.rows_read > AT_ONCE_ROWS_MAX {
+            Err(Stop::WouldWait)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn version(&self, key: &[u8]) -> Result<Option<Version>, Unread<crate::store::StoreError>> {
+        let Self { node: Node { reader, .. }, tablet, at, .. } = *self;
+        let may_wait = self.files != Files::NotRead;
+        // The row cache has only newest versions.
+        let newest =
+            if may_wait { reader.newest(tablet, key)? } else { reader.newest_in_memory(tablet, key)? };
+        match newest {
+            Some(version) if version.ts <= at => Ok(Some(version)),
+            None if tablet.tombstones.load().is_empty() => Ok(None),
+            Some(_) | None if may_wait => Ok(reader.at(tablet, key, at)?),
+            Some(_) | None => reader.at_in_memory(tablet, key, at),
+        }
+    }
+
+    fn open(&mut self, key: &[u8], body: Body) -> Result<Bytes, Stop> {
+        let (value, _) = body_to_wire(self.node.keys.open(self.tablet.table, key, body).map_err(failed)?);
+        self.bytes_read += value.len();
+        Ok(value)
+    }
+}
+
+impl Stored for TabletRows<'_> {
+    fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
+        self.spend(1)?;
+        let version = self.version(key).map_err(|unread| match unread {
+            Unread::InFile => Stop::WouldWait,
+            Unread::Failed(error) => failed(store_error(error)),
+        })?;
+        let live = version.filter(|version| version.is_live(self.at));
+        live.map(|version| self.open(key, version.body)).transpose()
+    }
+
+    fn scan(&mut self, range: &KeyRange, order: Order, rows_max: usize) -> Result<Chunk, Stop> {
+        self.spend(rows_max)?;
+        let order = match order {
+            Order::Forward => scan::Order::Forward,
+            Order::Reverse => scan::Order::Reverse,
+        };
+        let (table, tombstones) = (self.tablet.table, self.tablet.tombstones.load());
+        let spec = ScanSpec { table, range: range.clone(), at: self.at, order, projection: Projection::Rows };
+        let scan = ShortScan {
+            store: &*self.node.reader.store,
+            tombstones: &tombstones,
+            spec: &spec,
+            files: self.files,
+        };
+        let page =
+            match scan.page(&PageLimits { rows_max, bytes_max: CHUNK_BYTES_MAX, work_max: CHUNK_WORK_MAX }) {
+                Ok(page) => page,
+                Err(_) if self.files == Files::NotRead => return Err(Stop::WouldWait),
+                Err(error) => return Err(failed(store_error(error))),
+            };
+        self.rows_read += page.work.saturating_sub(rows_max);
+        let mut rows = Vec::with_capacity(page.rows.len());
+        for scan::Row { key, body, .. } in page.rows {
+            let value = body.map(|body| self.open(&key, body)).transpose()?;
+            rows.push((key, value.unwrap_or_default()));
+        }
+        Ok(Chunk { rows, rest: page.next.and_then(|next| spec.resume(&next)).map(|rest| rest.range) })
+    }
+}
+
+/// Where and when edits of a tablet run.
+pub(super) fn scope<'a>(table: &'a TableInfo, tablet: &'a TabletHandle, now_ms: u64) -> Scope<'a> {
+    Scope {
+        tablet: &tablet.range,
+        tablet_bytes: tablet.size.get().1,
+        range_tombstones: tablet.tombstones.load().len(),
+        // The metadata accepts no dialect without groups.
+        groups: table.definitions.groups().unwrap_or(RowGroups { count: 0, separator: b"/" }),
+        now_ms,
+    }
+}
+
+fn failed(error: ApiError) -> Stop {
+    Stop::Failed(
+        if error.reason == Reason::Corrupt { Fault::Corrupt } else { Fault::Unavailable },
+        error.message,
+    )
+}

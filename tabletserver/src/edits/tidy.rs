@@ -1,0 +1,106 @@
+//! Lets dialects remove their garbage. The leader walks a tablet after it was written or its table was changed, and
+//! when a row becomes garbage by its age. An idle tablet costs nothing.
+
+use super::dialects::{dialect_of, stopped};
+use super::limits::{TIDY_EVERY, TIDY_REST_FACTOR, TIDY_WALKS_APART_MS};
+use super::queue::{self, Call};
+use super::stored::{TabletRows, scope};
+use crate::request::{Node, from_file};
+use crate::routes::TableInfo;
+use crate::store::short_scan::Files;
+use crate::tablets::TabletHandle;
+use bytes::Bytes;
+use ebla_kernel::edit::{Rows, Tidied};
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::shape::Shape;
+use ebla_proto::error::ApiError;
+use futures::future::try_join_all;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+/// An extension of a tablet: its last walk.
+#[derive(Default)]
+struct Walks(Mutex<Option<Walk>>);
+
+#[derive(Clone, Copy)]
+struct Walk {
+    ended_ms: u64,
+    /// The applied timestamp and the newest version of a definition at its start. None if it did not finish.
+    seen: Option<(Hlc, u64)>,
+    due_ms: Option<u64>,
+}
+
+impl Walks {
+    fn last(&self) -> MutexGuard<'_, Option<Walk>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Walks the tablets that are due, one at a time, for ever.
+pub async fn keep_tidy(node: Arc<Node>) {
+    loop {
+        tokio::time::sleep(TIDY_EVERY).await;
+        let tables: Vec<_> =
+            node.routes.now().tables().filter(|table| table.shape == Shape::Dialect).cloned().collect();
+        for table in tables.iter().filter(|table| table.table.restoring_job_id == 0) {
+            let directory = node.directory.load_full();
+            let here = directory.table(table.id).into_iter().flat_map(|tablets| tablets.iter());
+            let led: Vec<_> = here.filter(|tablet| tablet.serving().is_some()).map(Arc::downgrade).collect();
+            drop(directory);
+            for tablet in led.iter().filter_map(std::sync::Weak::upgrade) {
+                walk_if_due(&node, table, &tablet).await;
+            }
+        }
+    }
+}
+
+async fn walk_if_due(node: &Arc<Node>, table: &Arc<TableInfo>, tablet: &Arc<TabletHandle>) {
+    let (walks, now_ms) = (tablet.extensions.get::<Walks>(), node.clock.now_ms());
+    let defined = table.definitions.iter().map(|definition| definition.version).max().unwrap_or(0);
+    let seen = (tablet.applied_ts(), defined);
+    let last = *walks.last().get_or_insert(Walk { ended_ms: 0, seen: None, due_ms: None });
+    let has_news = last.seen != Some(seen) || last.due_ms.is_some_and(|due_ms| due_ms <= now_ms);
+    // A dropped family or a stricter rule frees its space at once.
+    let is_redefined = last.seen.is_some_and(|(_, before)| before != defined);
+    let has_rested = is_redefined || now_ms >= last.ended_ms + TIDY_WALKS_APART_MS;
+    if !has_news || !has_rested {
+        return;
+    }
+    let walked = walk(node, table, tablet).await;
+    let walked =
+        walked.inspect_err(|error| tracing::debug!(tablet = %tablet.id, %error, "a tidy walk ended early"));
+    let (seen, due_ms) = walked.map_or((None, None), |due_ms| (Some(seen), due_ms));
+    *walks.last() = Some(Walk { ended_ms: node.clock.now_ms(), seen, due_ms });
+}
+
+/// Gives the time at which the next row becomes garbage.
+async fn walk(
+    node: &Arc<Node>,
+    table: &Arc<TableInfo>,
+    tablet: &Arc<TabletHandle>,
+) -> Result<Option<u64>, ApiError> {
+    let (mut place, mut due_ms) = (Some(Bytes::new()), None);
+    while let Some(from) = place {
+        node.check_serving(table, tablet, tablet.range.start())?;
+        // Garbage is defined by the present rules, which may change during a long walk.
+        let table = node.table(&table.table.name)?;
+        let (began, parts) = (Instant::now(), (Arc::clone(node), Arc::clone(&table), Arc::clone(tablet)));
+        let tidied = from_file(move || step(&parts.0, &parts.1, &parts.2, &from)).await??;
+        let rest = began.elapsed() * TIDY_REST_FACTOR;
+        let calls = tidied.edits.into_iter().map(|edit| {
+            let call = Call { edits: Arc::new([edit]), bytes: 0, deadline: node.deadline(0) };
+            queue::run(node, (&table, tablet), call)
+        });
+        try_join_all(calls).await?;
+        (place, due_ms) = (tidied.next, due_ms.into_iter().chain(tidied.due_ms).min());
+        tokio::time::sleep(rest).await;
+    }
+    Ok(due_ms)
+}
+
+fn step(node: &Node, table: &TableInfo, tablet: &TabletHandle, place: &Bytes) -> Result<Tidied, ApiError> {
+    let now = node.clock.now();
+    let mut stored = TabletRows::new(node, tablet, now, Files::Read);
+    let mut rows = Rows::reading(scope(table, tablet, now.ms()), &mut stored);
+    dialect_of(node, table)?.tidy(&mut rows, place).map_err(stopped)
+}
