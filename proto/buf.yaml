@@ -4,9 +4,10 @@ modules:
 lint:
   use:
     - STANDARD
-  # `Edit` and `Pipe` answer with the same frames, because a line carries the calls of both.
+  # `Edit` and `Pipe` answer with the same frames, because a line carries the calls of both. The two
+  # watches share their responses, too.
   ignore_only:
-    RPC_REQUEST_RESPONSE_UNIQUE: [proto/ebla/v1/edit.proto, proto/ebla/v1/kv.proto]
+    RPC_REQUEST_RESPONSE_UNIQUE: [proto/ebla/v1/edit.proto, proto/ebla/v1/kv.proto, proto/ebla/v1/watch.proto]
     RPC_REQUEST_STANDARD_NAME: [proto/ebla/v1/edit.proto]
     RPC_RESPONSE_STANDARD_NAME: [proto/ebla/v1/edit.proto]
 breaking:

@@ -100,7 +100,10 @@ impl Watch {
     }
 
     /// The keys that it covers.
-    fn bounds(&self) -> Result<KeyRange, Error> {
+    ///
+    /// # Errors
+    /// `BAD_REQUEST` if there are none, or a key is too long.
+    pub fn bounds(&self) -> Result<KeyRange, Error> {
         let Some(key) = &self.key else {
             let range = scan_range(&self.from, &self.to, &self.prefix).map_err(Error::from_api)?;
             let nothing = "prefix and range have no key in common: give ones that overlap";
@@ -213,8 +216,32 @@ impl Client {
     /// `BAD_REQUEST` for an inverted range or a token of another watch; everything else comes
     /// through the stream: `TABLE_NOT_FOUND`, `WATCH_TOO_OLD`, `WATCH_TOO_SLOW`.
     pub fn watch(&self, table: &str, watch: Watch) -> Result<WatchStream, Error> {
-        let range = watch.bounds()?;
-        let begin = match &watch.since {
+        self.begin_watch(table, None, watch.bounds()?, watch.since)
+    }
+
+    /// The same for a layer: watches a range of stored keys in a table with a dialect. Each changed row group is one
+    /// `Set`, whose value has the format of the dialect.
+    ///
+    /// # Errors
+    /// As [`Self::watch`].
+    pub fn watch_edits(
+        &self,
+        table: &str,
+        dialect: &'static str,
+        range: KeyRange,
+        since: Since,
+    ) -> Result<WatchStream, Error> {
+        self.begin_watch(table, Some(dialect), range, since)
+    }
+
+    fn begin_watch(
+        &self,
+        table: &str,
+        dialect: Option<&'static str>,
+        range: KeyRange,
+        since: Since,
+    ) -> Result<WatchStream, Error> {
+        let begin = match &since {
             Since::Now => None,
             Since::Ts(ts) => Some(Begin::SinceTs(ts.0)),
             Since::Snapshot => Some(Begin::SnapshotTs(0)),
@@ -227,7 +254,8 @@ impl Client {
             }
         };
         let (out, events) = mpsc::channel(WATCH_MESSAGES_AHEAD);
-        let coordinator = Coordinator::new(self.clone(), table.to_owned(), range, watch.since);
+        let coordinator =
+            Coordinator { dialect, ..Coordinator::new(self.clone(), table.to_owned(), range, since) };
         let mut tasks = JoinSet::new();
         tasks.spawn(coordinator.run(begin, out));
         Ok(WatchStream { events, ready: VecDeque::new(), ended: false, _tasks: tasks })
@@ -272,6 +300,7 @@ impl futures::Stream for WatchStream {
 struct Coordinator {
     client: Client,
     table: String,
+    dialect: Option<&'static str>,
     range: KeyRange,
     since: Since,
     /// How far the whole watch is; none before its first piece has begun.
@@ -297,6 +326,7 @@ impl Coordinator {
         Self {
             client,
             table,
+            dialect: None,
             range,
             since,
             token,
@@ -329,6 +359,7 @@ impl Coordinator {
         let piece = Piece {
             client: self.client.clone(),
             table: self.table.clone(),
+            dialect: self.dialect,
             range,
             begin,
             out: self.told.clone(),

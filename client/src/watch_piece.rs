@@ -11,10 +11,10 @@ use crate::limits::{MESSAGE_BYTES_MAX, WATCH_SILENCE};
 use crate::retry::Deadline;
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
-use ebla_proto::access::Line;
 use ebla_proto::convert::non_empty;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use ebla_proto::v1::edit_service_client::EditServiceClient;
 use ebla_proto::v1::watch_request::Begin;
 use ebla_proto::v1::watch_service_client::WatchServiceClient;
 use tokio::sync::{mpsc, watch};
@@ -41,6 +41,7 @@ pub(crate) enum Told {
 pub(crate) struct Piece {
     pub(crate) client: Client,
     pub(crate) table: String,
+    pub(crate) dialect: Option<&'static str>,
     pub(crate) range: KeyRange,
     /// Where to begin; none for now.
     pub(crate) begin: Option<Begin>,
@@ -86,8 +87,21 @@ impl Piece {
 
     async fn stream(&mut self, tries: &mut Tries) -> Result<Enough, Error> {
         let address = self.client.leader(&self.table, self.range.start(), tries).await?.address;
-        let mut client = self.service(&address)?;
-        let opening = tokio::time::timeout(WATCH_SILENCE, client.watch(self.request()));
+        let (channel, request) = (self.client.shared.channels.get(&address, Lane::Watches)?, self.request());
+        let dialect = self.dialect;
+        let opening = tokio::time::timeout(WATCH_SILENCE, async move {
+            let Some(dialect) = dialect.map(str::to_owned) else {
+                return WatchServiceClient::new(channel)
+                    .max_decoding_message_size(MESSAGE_BYTES_MAX)
+                    .watch(request)
+                    .await;
+            };
+            let request = v1::WatchEditsRequest { dialect, watch: Some(request) };
+            EditServiceClient::new(channel)
+                .max_decoding_message_size(MESSAGE_BYTES_MAX)
+                .watch_edits(request)
+                .await
+        });
         let mut messages = heard(opening.await)?.into_inner();
         loop {
             let message = heard(tokio::time::timeout(WATCH_SILENCE, messages.message()).await)?;
@@ -99,11 +113,6 @@ impl Piece {
                 return Ok(Enough);
             }
         }
-    }
-
-    fn service(&self, address: &str) -> Result<WatchServiceClient<Line>, Error> {
-        let client = WatchServiceClient::new(self.client.shared.channels.get(address, Lane::Watches)?);
-        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     fn request(&self) -> v1::WatchRequest {

@@ -683,6 +683,9 @@ pub const WATCHES_MAX: usize = 10_000;
 /// Bytes of entries that a watch reads at once, but for the last one.
 pub const WATCH_READ_BYTES: usize = 512 * 1024;
 
+/// Old versions of one row group that a watch holds to sort them by time. For more, it reads the group again.
+pub const WATCH_SORTED_BYTES: usize = 4 * 1024 * 1024;
+
 /// Bytes of events in one message of a watch, but for the last one.
 pub const WATCH_MESSAGE_BYTES: usize = 256 * 1024;
 

@@ -10,7 +10,7 @@ use ebla_client::{Batch, Client, Scan, WriteOptions, v1};
 use ebla_wide::{Families, Filter, Mutation, ReadRows, RowWrite, Rule, WideClient as _, WideTable};
 use futures::future::{BoxFuture, try_join_all};
 use futures::{FutureExt as _, TryStreamExt as _};
-use prost::encoding;
+use prost::Message as _;
 use rand::Rng as _;
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -25,6 +25,9 @@ const PLAIN: &str = "plain";
 const WIDE: &str = "wide";
 const NAME_AT_PORT: &str = "projects/p/instances/ebla/tables/wide";
 const CELLS: usize = 10;
+const QUALIFIERS: [&str; CELLS] = ["c0", "c1", "c2", "c3", "c4", "c5", "c6", "c7", "c8", "c9"];
+/// How the result of a successful entry ends.
+const EMPTY_STATUS: [u8; 2] = [0x12, 0];
 const CELL_BYTES: usize = 100;
 
 /// Rows of a batch, and of a scan.
@@ -45,6 +48,9 @@ pub struct Args {
     /// Turns of each side
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     turns: u8,
+    /// Measure only the pairs whose name contains this
+    #[arg(long, default_value = "")]
+    only: String,
     /// Where to put the temporary directory
     #[arg(long, default_value = "target")]
     dir: PathBuf,
@@ -108,7 +114,7 @@ pub async fn run(args: Args) -> Result<()> {
     dev.settle().await?;
     println!("{} rows, one copy, {}\n", args.rows, machine(place.path())?);
     println!("| Wide; beside it | Callers | Calls/s | Beside it | Ratio |\n|---|---:|---:|---:|---:|");
-    for (name, callers, wide, plain) in PAIRS {
+    for (name, callers, wide, plain) in PAIRS.into_iter().filter(|(name, ..)| name.contains(&args.only)) {
         let mut rates = [Vec::new(), Vec::new()];
         for _ in 0..args.turns {
             for (rates, work) in rates.iter_mut().zip([wide, plain]) {
@@ -180,6 +186,8 @@ impl Tables {
             for some in cells(count).chunks(10_000) {
                 self.wide.mutate(format!("long{count}"), some.to_vec()).await?;
             }
+            // Writes fill the cache of rows, but only reads fill the cache of ranges.
+            self.read(format!("long{count}").into(), Filter::Pass).await?;
         }
         Ok(())
     }
@@ -269,22 +277,27 @@ impl Tables {
     }
 
     async fn read_at_port(&self) -> Result<()> {
-        let chunks =
-            self.at_port("/google.bigtable.v2.Bigtable/ReadRows", vec![field(1, &self.key())]).await?;
+        let chunks = self
+            .at_port(
+                "/google.bigtable.v2.Bigtable/ReadRows",
+                vec![RowSet { key: self.key() }.encode_to_vec()],
+            )
+            .await?;
         ensure!(chunks.len() == CELLS, "cells are missing");
         Ok(())
     }
 
     async fn write_at_port(&self) -> Result<()> {
-        let mutation = |(at, value): (usize, &[u8])| {
-            let mut set = [field(1, b"f"), field(2, format!("c{at}").as_bytes()), field(4, value)].concat();
-            encoding::int64::encode(3, &-1, &mut set);
-            field(2, &field(1, &set))
-        };
         let entry = |row| {
-            let mutations: Vec<_> =
-                value(CELLS * CELL_BYTES).chunks(CELL_BYTES).enumerate().map(mutation).collect();
-            [field(1, &key(row)), mutations.concat()].concat()
+            let values = value(CELLS * CELL_BYTES);
+            let set = |at: usize| SetCell {
+                family: Bytes::from_static(b"f"),
+                qualifier: QUALIFIERS[at].into(),
+                time_us: -1,
+                value: values.slice(at * CELL_BYTES..(at + 1) * CELL_BYTES),
+            };
+            let mutations = (0..CELLS).map(|at| WireMutation { set: Some(set(at)) }).collect();
+            Entry { key: key(row), mutations }.encode_to_vec()
         };
         let first = self.first(BATCH_ROWS);
         let results = self
@@ -293,7 +306,7 @@ impl Tables {
                 (first..first + BATCH_ROWS).map(entry).collect(),
             )
             .await?;
-        let has_succeeded = |result: &&Bytes| result.ends_with(&field(2, b""));
+        let has_succeeded = |result: &&Bytes| result.ends_with(&EMPTY_STATUS);
         ensure!(results.iter().filter(has_succeeded).count() == BATCH_ROWS, "rows were not written");
         Ok(())
     }
@@ -310,13 +323,36 @@ impl Tables {
     }
 }
 
-/// A field of a protobuf message that holds bytes or a message.
-fn field(number: u32, content: &[u8]) -> Vec<u8> {
-    let mut field = Vec::with_capacity(content.len() + 4);
-    encoding::encode_key(number, encoding::WireType::LengthDelimited, &mut field);
-    encoding::encode_varint(content.len() as u64, &mut field);
-    field.extend_from_slice(content);
-    field
+#[derive(prost::Message)]
+struct RowSet {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+}
+
+#[derive(prost::Message)]
+struct Entry {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(message, repeated, tag = "2")]
+    mutations: Vec<WireMutation>,
+}
+
+#[derive(prost::Message)]
+struct WireMutation {
+    #[prost(message, optional, tag = "1")]
+    set: Option<SetCell>,
+}
+
+#[derive(prost::Message)]
+struct SetCell {
+    #[prost(bytes = "bytes", tag = "1")]
+    family: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    qualifier: Bytes,
+    #[prost(int64, tag = "3")]
+    time_us: i64,
+    #[prost(bytes = "bytes", tag = "4")]
+    value: Bytes,
 }
 
 /// `ReadRowsRequest` with its set of rows, or `MutateRowsRequest` with its entries.

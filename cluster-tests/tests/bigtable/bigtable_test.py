@@ -14,6 +14,7 @@ import time
 import unittest
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import grpc
 from google.api_core import exceptions
@@ -91,7 +92,12 @@ def setUpModule():
     CLIENT = data.BigtableDataClient(project="p", credentials=AnonymousCredentials())
     unittest.addModuleCleanup(CLIENT.close)
     ADMIN = admin_client(channel)
-    RAW = bigtable_v2.BigtableClient(transport=bigtable_v2.BigtableClient.get_transport_class("grpc")(channel=channel))
+    RAW = data_client(channel)
+
+
+def data_client(channel):
+    client = bigtable_v2.BigtableClient
+    return client(transport=client.get_transport_class("grpc")(channel=channel))
 
 
 def admin_client(channel):
@@ -189,6 +195,89 @@ class Data(unittest.TestCase):
         results = [entry for one in RAW.mutate_rows(table_name=table.table_name, entries=entries) for entry in one.entries]
         self.assertEqual([(entry.index, entry.status.code) for entry in results], [(0, 0), (1, 3), (2, 0)])
         self.assertEqual(keys(table.read_rows(data.ReadRowsQuery())), [b"a", b"z"])
+
+
+class Filters(unittest.TestCase):
+    """Cases in which Google's emulator has differed from its service."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.table = create("filters", splits=[b"r2"])
+        cls.values = {b"r1": b"", b"r2": b"a", b"r3": b"\x1a", b"s\xff\n": b"ab"}
+        for key, value in cls.values.items():
+            cls.table.mutate_row(key, [data.SetCell("f", "q", "old", 1000), data.SetCell("f", "q", value, 2000)])
+
+    def matching(self, *chain, **query):
+        row_filter = filters.RowFilterChain([filters.CellsColumnLimitFilter(1), *chain])
+        return keys(self.table.read_rows(data.ReadRowsQuery(row_filter=row_filter, **query)))
+
+    def test_patterns_match_whole_texts_of_bytes(self):
+        self.assertEqual(self.matching(filters.ValueRegexFilter("|a")), [b"r1", b"r2"])
+        self.assertEqual(self.matching(filters.ValueRegexFilter(b"\\\x1a")), [b"r3"])
+        self.assertEqual(self.matching(filters.RowKeyRegexFilter(".+3")), [b"r3"])
+        self.assertEqual(self.matching(filters.RowKeyRegexFilter("r")), [])
+        self.assertEqual(self.matching(filters.RowKeyRegexFilter("s..")), [])
+        for pattern in [b"s\xff\\C*", rb"s\377\C*"]:
+            self.assertEqual(self.matching(filters.RowKeyRegexFilter(pattern)), [b"s\xff\n"])
+
+    def test_a_predicate_without_cells_is_false(self):
+        newest = filters.RowFilterChain([filters.CellsColumnLimitFilter(1), filters.ValueRegexFilter("a")])
+        condition = filters.ConditionalRowFilter(newest, true_filter=filters.PassAllFilter(True))
+        self.assertEqual(keys(self.table.read_rows(data.ReadRowsQuery(row_filter=condition))), [b"r2"])
+        change = {"true_case_mutations": data.DeleteAllFromRow()}
+        self.assertFalse(self.table.check_and_mutate_row("r1", newest, **change))
+        self.assertFalse(self.table.check_and_mutate_row("r1", filters.CellsRowOffsetFilter(2), **change))
+
+    def test_a_limit_counts_rows_that_pass(self):
+        self.assertEqual(self.matching(filters.ValueRegexFilter("a.*"), limit=1), [b"r2"])
+
+    def test_incomplete_requests_are_refused(self):
+        inverted = {"row_ranges": [{"start_key_closed": b"3", "end_key_open": b"1"}]}
+        for request in [{"rows": inverted}, {"filter": {"block_all_filter": False}}, {"filter": {"row_sample_filter": 1}}]:
+            with self.assertRaises(exceptions.InvalidArgument):
+                list(RAW.read_rows({"table_name": self.table.table_name, **request}))
+        with self.assertRaises(exceptions.InvalidArgument):
+            RAW.check_and_mutate_row({"table_name": self.table.table_name, "row_key": b"r1"})
+
+    def test_dropped_rows_can_be_written_again_with_their_old_times(self):
+        table = create("again")
+        rows = [data.RowMutationEntry(f"row{number:04}", data.SetCell("f", "q", "v", 0)) for number in range(1500)]
+        table.bulk_mutate_rows(rows)
+        ADMIN.drop_row_range({"name": table.table_name, "delete_all_data_from_table": True})
+        table.bulk_mutate_rows(rows[:100])
+        self.assertEqual(len(table.read_rows(data.ReadRowsQuery())), 100)
+
+
+class Secure(unittest.TestCase):
+    def test_the_port_takes_tls_and_tokens_and_the_command_adds_them(self):
+        place, (master, port, beside) = f"{CLUSTER.place}/secure", free_addresses(3)
+        options = ["--servers", "1", "--data-dir", place, "--memory", "256MiB"]
+        CLUSTER.start(master, "dev", "--secure", "--listen", master, "--bigtable", port, *options)
+        CLUSTER.wait(lambda: "export EBLA_TOKEN" in Path(f"{CLUSTER.place}/{master}.log").read_text())
+        authority = Path(f"{place}/certificates/ca.crt")
+        access = ["--endpoints", master, "--tls-ca", authority, "--token-file", f"{place}/admin.token"]
+        CLUSTER.start(beside, "bigtable", "--listen", beside, *access)
+        plain = grpc.insecure_channel(beside)
+        grpc.channel_ready_future(plain).result(timeout=60)
+        table = admin_client(plain).create_table(parent=INSTANCE, table_id="t", table={"column_families": {"f": {}}})
+
+        command = [EBLA, *access, "token", "create", "ada", "--allow", "read,write shop.t/ada/"]
+        secret = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+        channel = grpc.secure_channel(port, grpc.ssl_channel_credentials(authority.read_bytes()))
+        client, mutations = data_client(channel), [data.SetCell("f", "q", "v")._to_dict()]
+
+        def write(key, token):
+            headers = [("authorization", f"Bearer {token}")] if token else []
+            client.mutate_row(table_name=table.name, row_key=key, mutations=mutations, metadata=headers)
+
+        write(b"ada/1", secret)
+        with self.assertRaises(exceptions.PermissionDenied):
+            write(b"bob/1", secret)
+        for token in [None, secret[:-1]]:
+            with self.assertRaises(exceptions.Unauthenticated):
+                write(b"ada/2", token)
+        responses = data_client(plain).read_rows(table_name=table.name)
+        self.assertEqual([chunk.row_key for one in responses for chunk in one.chunks], [b"ada/1"])
 
 
 class Admin(unittest.TestCase):

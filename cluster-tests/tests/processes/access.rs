@@ -225,6 +225,10 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             v1::EditFrame { edits: vec![v1::EditCall { id: 1, request }], ..Default::default() }
                 .encode_to_vec()
         }
+        "EditService.WatchEdits" => {
+            let watch = Some(v1::WatchRequest { table: name, ..Default::default() });
+            v1::WatchEditsRequest { watch, ..Default::default() }.encode_to_vec()
+        }
         "WatchService.Watch" => v1::WatchRequest { table: name, ..Default::default() }.encode_to_vec(),
         _ => Vec::new(),
     }

@@ -70,4 +70,5 @@ mod tls;
 mod upgrade;
 mod watch;
 mod wide;
+mod wide_watch;
 mod without_masters;

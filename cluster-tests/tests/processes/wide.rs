@@ -1,13 +1,14 @@
 //! Wide tables through commands and the Rust client. `tests/bigtable/` has the gateway, and failovers.
 
 use anyhow::{Context as _, Result};
-use ebla_client::{Client, Reason, v1};
+use ebla_client::{Client, Reason, Watch, v1};
 use ebla_cluster_tests::backups::url;
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Dev, eventually};
 use ebla_embedded::Database;
 use ebla_wide::limits::{QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use ebla_wide::{Families, Filter, Mutation, ReadRows, RowWrite, Rule, WideClient as _};
+use ebla_wide::{Families, Filter, Mutation, ReadRows, RowWrite, Rule, Time, WideClient as _};
+use futures::TryStreamExt as _;
 use serde_json::json;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -15,11 +16,11 @@ use tokio::runtime::Runtime;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Runs a command whose arguments have no spaces, and gives its output.
-fn run(cli: &Cli, command: &str) -> String {
+pub fn run(cli: &Cli, command: &str) -> String {
     cli.run(&command.split(' ').collect::<Vec<_>>()).expect(exit::OK).text()
 }
 
-fn create(cli: &Cli, flags: &str) {
+pub fn create(cli: &Cli, flags: &str) {
     run(cli, format!("table create t --shape wide {flags}").trim_end());
     run(cli, "family create t f");
 }
@@ -111,8 +112,59 @@ fn rows_at_the_limits_outlive_export_backup_and_a_crash() -> Result<()> {
     let cells = runtime.block_on(table.get("many", Filter::Pass))?;
     assert_eq!(cells.iter().map(|cell| cell.value.len()).collect::<Vec<_>>(), [VALUE_BYTES_MAX]);
     assert_eq!(run(&cli, "range t --count"), "3\n");
+    assert_eq!(cli.json(&["get", "restored", "many"])["cells"].as_array().map(Vec::len), Some(5_000));
     let plain = runtime.block_on(client.get("t", "small"));
     assert_eq!(plain.err().map(|error| error.reason()), Some(Reason::WrongShape));
+    Ok(())
+}
+
+#[test]
+fn readers_see_whole_writes_of_a_spilled_row_while_its_tablet_moves() -> Result<()> {
+    let (dev, runtime) = (Dev::with_servers(2)?, Runtime::new()?);
+    let cli = dev.cli().with_patience(PATIENCE);
+    create(&cli, "--replicas 1");
+    let table = runtime.block_on(dev.connect(PATIENCE))?.wide("t");
+    let set = |name: &'static str, value: Vec<u8>| Mutation::Set {
+        family: "f".into(),
+        qualifier: name.into(),
+        time: Time::Exact(0),
+        value: value.into(),
+    };
+    let tablet = cli.json(&["tablet", "list", "t"])[0].clone();
+    let to = dev
+        .cli()
+        .json(&["server", "list"])
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|server| server["id"].clone())
+        .find(|id| *id != tablet["leader"]);
+    let command = format!(
+        "tablet move {} --from {} --to {}",
+        tablet["id"],
+        tablet["leader"],
+        to.context("a second server")?
+    )
+    .replace('"', "");
+    runtime
+        .block_on(table.mutate("r", vec![set("a", vec![0]), set("m", vec![0; 70_000]), set("z", vec![0])]))?;
+    let moving = std::thread::spawn(move || run(&cli, &command));
+    runtime.block_on(async {
+        for round in
+            (1..=u8::MAX).cycle().enumerate().take_while(|(count, _)| *count < 50 || !moving.is_finished())
+        {
+            let write = table.mutate("r", vec![set("a", vec![round.1]), set("z", vec![round.1])]);
+            let reads = futures::future::try_join_all((0..4).map(|_| table.get("r", Filter::Pass)));
+            let (written, rows) = tokio::join!(write, reads);
+            assert!(rows?.iter().all(|cells| cells.len() == 3 && cells[0].value == cells[2].value));
+            assert!(written.is_err() || table.get("r", Filter::Pass).await?[0].value == [round.1][..]);
+        }
+        anyhow::Ok(())
+    })?;
+    assert!(
+        moving.join().is_ok() && dev.cli().json(&["tablet", "list", "t"])[0]["leader"] != tablet["leader"]
+    );
+    run(&dev.cli(), "table verify t");
     Ok(())
 }
 
@@ -124,7 +176,7 @@ fn a_stricter_rule_removes_cells_from_the_store() -> Result<()> {
     for time_us in 1..=3 {
         run(&cli, &format!("set t a v --column f:x --time-us {time_us}"));
     }
-    // A looser rule shows whatever is still stored.
+    // A looser rule shows the cells that are still stored.
     eventually("the old cells are removed", PATIENCE, || {
         run(&cli, "family set t f --keep versions=1");
         std::thread::sleep(Duration::from_millis(1_500));
@@ -154,19 +206,22 @@ fn rights_apply_to_prefixes_of_row_keys() -> Result<()> {
             assert_eq!(scan.stats().rows_returned, 2);
         }
         table.mutate("drop/1", set()).await?;
+        table.watch(Watch::prefix("ada/"))?.try_next().await?.context("the watch begins")?;
         let refused = [
             table.get("ada0", Filter::Pass).await.err(),
             table.get("drop/1", Filter::Pass).await.err(),
             table.mutate("ada0", set()).await.err(),
             table.check_and_mutate("drop/1", Filter::Pass, set(), set()).await.err(),
             table.scan(ReadRows::default().prefix("ada"))?.next_row().await.err(),
+            table.watch(Watch::prefix("ada"))?.try_next().await.err(),
+            table.watch(Watch::key("drop/1"))?.try_next().await.err(),
             table.delete_prefix("ada").await.err(),
             table.tablets("ada/", None).await.err(),
             table.change_families(|families| families.remove("f")).await.err(),
         ];
         assert_eq!(
             refused.map(|error| error.map(|error| error.reason())),
-            [Some(Reason::PermissionDenied); 8]
+            [Some(Reason::PermissionDenied); 10]
         );
         Ok(())
     })

@@ -3,17 +3,14 @@
 use super::{note, output};
 use crate::cli::{Global, Load, LoadFormat};
 use crate::exit::FAILED;
-use crate::load::{json_lines, open};
+use crate::load::{Object, json_lines, open};
 use crate::operations::cells::{Columns, refuse};
 use crate::output::counted;
 use anyhow::Context as _;
-use bytes::Bytes;
 use ebla_client::Reason;
-use ebla_kernel::text::unescape;
-use ebla_proto::hex::from_hex;
 use ebla_wide::limits::VALUE_BYTES_MAX;
 use ebla_wide::{Mutation, RowWrite, Time, WideTable};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::ExitCode;
 
@@ -100,38 +97,21 @@ fn row_write(line: &[u8]) -> Result<Option<RowWrite>, String> {
         return Ok(None);
     }
     let form = r#"give lines such as {"key":"ada","cells":[{"column":"info:city","value":"Uruk"}]}"#;
-    let row: Json =
-        serde_json::from_slice(line).map_err(|error| format!("it is not JSON ({error}): {form}"))?;
-    let cells = row["cells"].as_array().ok_or_else(|| format!("it has no list \"cells\": {form}"))?;
-    Ok(Some(RowWrite::new(bytes(&row, "key")?, cells.iter().map(set).collect::<Result<_, _>>()?)))
+    let row: Object<'_> =
+        serde_json::from_slice(line).map_err(|error| format!("it is no JSON object ({error}): {form}"))?;
+    let cells = row.get("cells").and_then(|cells| serde_json::from_str::<Vec<Object<'_>>>(cells).ok());
+    let cells = cells.ok_or_else(|| format!("it has no list of objects \"cells\": {form}"))?;
+    Ok(Some(RowWrite::new(row.bytes("key")?, cells.iter().map(set).collect::<Result<_, _>>()?)))
 }
 
-fn set(cell: &Json) -> Result<Mutation, String> {
-    let Columns { family, qualifier } = Columns::parse(&bytes(cell, "column")?);
+fn set(cell: &Object<'_>) -> Result<Mutation, String> {
+    let Columns { family, qualifier } = Columns::parse(&cell.bytes("column")?);
     let qualifier = qualifier.ok_or("a column has no colon: give FAMILY:QUALIFIER")?;
-    let time = match &cell["time_us"] {
-        Json::Null => Time::Server,
-        time => {
-            let time_us = time.as_i64().or_else(|| time.as_str()?.parse().ok());
-            Time::Exact(time_us.ok_or("a time_us is no whole number: give microseconds since 1970")?)
-        }
+    let time = match cell.get("time_us").map(|time| time.trim_matches('"')) {
+        None | Some("null") => Time::Server,
+        Some(time) => Time::Exact(
+            time.parse().map_err(|_| "a time_us is no whole number: give microseconds since 1970")?,
+        ),
     };
-    Ok(Mutation::Set { family, qualifier, time, value: bytes(cell, "value")? })
-}
-
-/// The bytes of a field, by the marks of its object.
-fn bytes(object: &Json, field: &str) -> Result<Bytes, String> {
-    let text = object[field]
-        .as_str()
-        .ok_or_else(|| format!("the field {field:?} is missing or no string: give one"))?;
-    let is_hex = object["hex"] == true
-        && object["encoded"].as_array().is_some_and(|names| names.contains(&field.into()));
-    let bytes = match (object["escaped"] == true, is_hex) {
-        (true, _) => unescape(text),
-        (false, true) => from_hex(text),
-        (false, false) => Some(text.into()),
-    };
-    bytes
-        .map(Bytes::from)
-        .ok_or_else(|| format!("the field {field:?} is not encoded as its object says: correct it"))
+    Ok(Mutation::Set { family, qualifier, time, value: cell.bytes("value")?.into() })
 }

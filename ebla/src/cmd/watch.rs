@@ -37,6 +37,10 @@ pub async fn run(global: &Global, args: Watch) -> anyhow::Result<ExitCode> {
                 print(&mut out, &news, offset)?;
                 continue;
             }
+            Some(FeedEvent::Cells(news, token)) => {
+                print(&mut out, &news, Some(token))?;
+                continue;
+            }
             None => break,
         };
         let is_resolved = matches!(event.change, WatchChange::Resolved { .. });

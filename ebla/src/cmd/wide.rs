@@ -10,11 +10,11 @@ use crate::operations::rows::{Added, Written, timestamp};
 use crate::output::{Field, Format, Output, argument_bytes};
 use anyhow::Context as _;
 use bytes::Bytes;
-use ebla_client::{Client, Hlc};
+use ebla_client::{Client, Error, Hlc};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::non_empty;
 use ebla_wide::{Cell, Mutation, ReadRows, RowScan, Time, WideTable};
-use futures::TryStreamExt as _;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -42,8 +42,9 @@ pub async fn get(
         if is_raw { Some(1) } else { args.cells.versions },
         false,
     ));
-    let row = scan(table, read, timestamp(client, table.name(), args.at).await?)?.next_row().await?;
-    let row = row.ok_or_else(|| no_row(*out, table, &key, !args.cells.column.is_empty()))?;
+    let mut lines = lines(scan(table, read, timestamp(client, table.name(), args.at).await?)?);
+    let row =
+        lines.try_next().await?.ok_or_else(|| no_row(*out, table, &key, !args.cells.column.is_empty()))?;
     let value = &row.cells[0].value;
     if args.prints_bytes() {
         out.bytes(value)?;
@@ -52,13 +53,37 @@ pub async fn get(
         out.one_of_programs(
             &out.object(vec![("key", Field::Bytes(&key)), ("bytes", Field::Other(value.len().into()))]),
         )?;
-    } else if out.is_table() {
-        let lines: Vec<_> = row.cells.iter().map(|cell| cell_line(&out, cell)).collect();
-        out.one(&(), || lines.join("\n"))?;
     } else {
-        out.one_of_programs(&WideRow::new(*out, &key, &row.cells))?;
+        print_row(row, lines, out).await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints one row while it arrives. In JSON it is one object of any length.
+async fn print_row(
+    first: Line,
+    rest: impl Stream<Item = Result<Line, Error>> + Unpin,
+    mut out: Output,
+) -> anyhow::Result<()> {
+    const CELLS: &str = "\"cells\":[";
+    let empty = serde_json::to_string(&WideRow::new(*out, &first.key, &[]))?;
+    let (before, after) = empty.split_once(CELLS).context("a row is printed with its cells")?;
+    let (mut between, separator, end) = match out.is_table() {
+        true => (String::new(), "\n", "\n".to_owned()),
+        false => (format!("{before}{CELLS}"), ",", format!("{after}\n")),
+    };
+    let mut lines = stream::iter([Ok(first)]).chain(rest);
+    while let Some(Line { cells, .. }) = lines.try_next().await? {
+        let text = |cell| match out.is_table() {
+            true => Ok(cell_line(&out, cell)),
+            false => serde_json::to_string(&out.wide_cell(cell)),
+        };
+        let texts: Vec<_> = cells.iter().map(text).collect::<Result<_, _>>()?;
+        out.bytes(
+            (std::mem::replace(&mut between, separator.to_owned()) + &texts.join(separator)).as_bytes(),
+        )?;
+    }
+    out.bytes(end.as_bytes())
 }
 
 pub async fn range(

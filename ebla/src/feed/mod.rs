@@ -1,6 +1,8 @@
-//! Watches of tables whose rows are not what people write: they show messages of logs and points of series.
+//! Watches of tables whose rows are not what people write: they show messages of logs, points of series, and cells
+//! of wide rows (`cells.rs`).
 //! `resume.rs` opens a watch, also behind a message of a log.
 
+mod cells;
 mod resume;
 
 pub use resume::{FeedEvent, FeedEvents, open_watch};
@@ -32,6 +34,8 @@ pub enum News {
     Message(Bytes, LogMessage),
     /// Points, which may be none.
     Points(SeriesPoints),
+    /// Cells that were set or deleted.
+    Cells(cells::ChangedRow),
 }
 
 impl Feed {
@@ -101,6 +105,7 @@ impl News {
                 let object = |(time_us, values)| json!(Point::new(notation, series, time_us, values));
                 points.iter().map(object).collect()
             }
+            Self::Cells(row) => vec![row.object(*notation)],
         }
     }
 
@@ -114,6 +119,7 @@ impl News {
                 let line = |(time_us, values)| point_text(notation, series, time_us, values);
                 points.iter().map(line).collect()
             }
+            Self::Cells(row) => row.lines(*notation),
         }
     }
 }

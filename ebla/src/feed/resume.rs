@@ -3,6 +3,7 @@
 //! A watch reaches back for the retention of its table only, and a log keeps its messages for longer. So the
 //! stored messages of a topic are read as of one timestamp, and the watch begins there.
 
+use super::cells::ChangedRow;
 use super::{Feed, News};
 use crate::cli::WatchSince;
 use crate::exit::Failure;
@@ -10,9 +11,11 @@ use crate::operations::rows::timestamp;
 use crate::parse::Begin;
 use bytes::Bytes;
 use ebla_client::{
-    Client, Error, LogMessage, LogStream, Offset, ReadLog, Since, Watch, WatchChange, WatchEvent,
+    Client, Error, LogMessage, LogStream, Offset, ReadLog, Shape, Since, Watch, WatchChange, WatchEvent,
+    WatchToken,
 };
 use ebla_kernel::shape::log::LogKey;
+use ebla_wide::{WideChange, WideClient as _, WideEvent};
 use futures::future::ready;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
@@ -23,6 +26,8 @@ pub enum FeedEvent {
     /// A message that was there before the watch began. A later watch can continue behind the offset. It is none
     /// if the next message has the same one.
     Stored(News, Option<Offset>),
+    /// Changed cells of a wide row.
+    Cells(News, WatchToken),
     /// An event of the cluster.
     Live(WatchEvent),
 }
@@ -44,7 +49,11 @@ pub async fn open_watch(
         WatchSince::Offset(offset) => offset,
         WatchSince::Other(begin) => {
             watch.since = since(client, table, begin).await?;
-            let feed = Feed::of(client.shape(table).await?, &mut watch)?;
+            let shape = client.shape(table).await?;
+            if shape == Shape::Dialect {
+                return Ok((None, client.wide(table).watch(watch)?.map_ok(of_wide_row).boxed()));
+            }
+            let feed = Feed::of(shape, &mut watch)?;
             return Ok((feed, client.watch(table, watch)?.map_ok(FeedEvent::Live).boxed()));
         }
     };
@@ -70,6 +79,15 @@ pub async fn open_watch(
     let live = stream::once(async move { client.watch(&table, watch.since(Since::Ts(begin))) }).try_flatten();
     let live = live.try_filter(move |event| ready(!is_message_upto(&event.change, after)));
     Ok((feed, stored.chain(live.map_ok(FeedEvent::Live)).boxed()))
+}
+
+fn of_wide_row(WideEvent { change, token, .. }: WideEvent) -> FeedEvent {
+    match change {
+        WideChange::Cells { key, mutations, ts } => {
+            FeedEvent::Cells(News::Cells(ChangedRow { key, mutations, ts }), token)
+        }
+        WideChange::Other(change) => FeedEvent::Live(WatchEvent { change, token }),
+    }
 }
 
 /// Where a watch begins, as the cluster takes it.

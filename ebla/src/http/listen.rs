@@ -17,8 +17,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
@@ -44,9 +44,15 @@ impl Server {
     }
 }
 
+/// The limit that all ports for foreign clients share in this process.
+pub fn connection_limit() -> ConnectionLimit {
+    static LIMIT: LazyLock<ConnectionLimit> = LazyLock::new(ConnectionLimit::default);
+    LIMIT.clone()
+}
+
 /// Serves `routes` at a port.
 pub fn serve(listener: TcpListener, transport: Transport, routes: Router) -> Server {
-    Server(Port::start(listener, "http", ConnectionLimit::default(), move |incoming| {
+    Server(Port::start(listener, "http", connection_limit(), move |incoming| {
         attend(incoming, transport.clone(), routes.clone())
     }))
 }

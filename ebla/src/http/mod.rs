@@ -76,7 +76,7 @@ mod trouble;
 mod websocket;
 mod writes;
 
-pub use listen::Server;
+pub use listen::{Server, connection_limit};
 pub use pages::Pages;
 
 use accounts::{Account, Accounts, Cluster};

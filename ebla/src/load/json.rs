@@ -176,12 +176,19 @@ fn on_one_line(json: &str) -> Cow<'_, str> {
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// The fields of an object in their order, each with its value as it stands in the file.
-struct Object<'a>(Vec<(Cow<'a, str>, &'a str)>);
+pub struct Object<'a>(Vec<(Cow<'a, str>, &'a str)>);
 
 impl Object<'_> {
     /// The value of a field; of one that stands twice the last, as everywhere.
-    fn get(&self, field: &str) -> Option<&str> {
+    pub fn get(&self, field: &str) -> Option<&str> {
         self.0.iter().rev().find(|(name, _)| name == field).map(|(_, value)| *value)
+    }
+
+    /// The bytes of a field as Ebla prints them.
+    pub fn bytes(&self, field: &str) -> Result<Vec<u8>, String> {
+        let value = self.get(field).filter(|value| value.starts_with('"'));
+        let value = value.ok_or_else(|| format!("the field {field:?} is missing or no string: give one"))?;
+        marked_bytes(self, field, &text_of(value)?)
     }
 
     fn lacks(&self, field: &str, role: &str) -> String {

@@ -42,6 +42,7 @@ mod tsv;
 pub use account::{Account, progress};
 pub use chunk::Loaded;
 pub use input::{Source, json_lines, open};
+pub use json::Object;
 pub use patient::Destination;
 pub use shape::Shape;
 

@@ -2,12 +2,12 @@
 
 use super::role::warn_if_open;
 use crate::exit::Failure;
-use crate::http::Settings;
+use crate::http::{Settings, connection_limit};
 use crate::signals::Signals;
 use anyhow::Context as _;
 use ebla_bigtable::Cluster;
 use ebla_client::{Client, TlsSettings};
-use ebla_gateway::{Accounts, ConnectionLimit, Port};
+use ebla_gateway::{Accounts, Port};
 use ebla_tls::Transport;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -33,13 +33,7 @@ impl Gateway {
         let needs_tls = tls.as_ref().is_some_and(TlsSettings::proves_servers);
         let cluster = Cluster::AsCaller(Accounts::new(endpoints, tls, zone));
         crate::stderr::print(&format!("Bigtable's API at {bound}"));
-        Ok(Self(Some(ebla_bigtable::start(
-            listener,
-            ConnectionLimit::default(),
-            cluster,
-            transport,
-            needs_tls,
-        ))))
+        Ok(Self(Some(ebla_bigtable::start(listener, connection_limit(), cluster, transport, needs_tls))))
     }
 
     /// Closes the port, and lets calls in flight end.
@@ -50,7 +44,7 @@ impl Gateway {
     }
 }
 
-/// `ebla bigtable`. Whoever connects has the rights of `client`, so only this machine may.
+/// `ebla bigtable`. Every caller gets the rights of `client`, so only this machine may connect.
 pub async fn run(
     listen: &str,
     client: impl Future<Output = anyhow::Result<Client>>,
@@ -64,8 +58,7 @@ pub async fn run(
         return Err(Failure::usage(hint).into());
     }
     let cluster = Cluster::AsClient(client.await?);
-    let port =
-        ebla_bigtable::start(listener, ConnectionLimit::default(), cluster, Transport::default(), false);
+    let port = ebla_bigtable::start(listener, connection_limit(), cluster, Transport::default(), false);
     crate::output::Output::new(crate::output::Format::Table, false)
         .bytes(format!("export BIGTABLE_EMULATOR_HOST={bound}\n").as_bytes())?;
     signals.next().await;

@@ -15,7 +15,7 @@ const ALL_TABLES: &str = "ebla";
 pub enum Cluster {
     /// With the bearer token of each call.
     AsCaller(Accounts),
-    /// With one client, whoever calls.
+    /// With one client for all callers.
     AsClient(Client),
 }
 

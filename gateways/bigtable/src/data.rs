@@ -3,8 +3,9 @@
 use crate::caller::{Cluster, status};
 use crate::chunks::Chunks;
 use crate::filter::{filter, row_bounds};
-use crate::limits::{RESULTS_PER_RESPONSE, SCANNED_EVERY};
+use crate::limits::{LONG_SCANS_MAX, RESULTS_PER_RESPONSE};
 use crate::mutation::{modify, mutations, row_write};
+use crate::reading::Reading;
 use crate::wire::data::bigtable_server::Bigtable;
 use crate::wire::data::row_range::End;
 use crate::wire::data::{
@@ -16,19 +17,29 @@ use crate::wire::data::{
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use ebla_wide::ReadRows;
 use ebla_wide::limits::MUTATIONS_MAX;
-use ebla_wide::{Piece, ReadRows, RowScan};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Instant;
+use tokio::sync::Semaphore;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 /// The `request_stats_view` that asks for statistics.
 const REQUEST_STATS_FULL: i32 = 2;
 
-pub(crate) struct Data(pub Arc<Cluster>);
+pub(crate) struct Data {
+    cluster: Arc<Cluster>,
+    long_scans: Arc<Semaphore>,
+}
+
+impl Data {
+    pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
+        Self { cluster, long_scans: Arc::new(Semaphore::new(LONG_SCANS_MAX)) }
+    }
+}
 
 type Answer<T> = Result<Response<T>, Status>;
 type Responses<T> = BoxStream<'static, Result<T, Status>>;
@@ -42,7 +53,7 @@ impl Bigtable for Data {
     async fn read_rows(&self, request: Request<ReadRowsRequest>) -> Answer<Self::ReadRowsStream> {
         let (began, (headers, _, request)) = (Instant::now(), request.into_parts());
         let views = [&request.authorized_view_name[..], &request.materialized_view_name];
-        let table = self.0.table(&headers, &request.table_name, &views).await?;
+        let table = self.cluster.table(&headers, &request.table_name, &views).await?;
         let read = rows(request.rows.unwrap_or_default())?.filter(filter(&request.filter)?);
         let read = if request.reversed { read.reversed() } else { read };
         let read = match u64::try_from(request.rows_limit) {
@@ -56,9 +67,7 @@ impl Bigtable for Data {
             scanned_at: features(&headers).last_scanned_row_responses.then_some(began),
             stats_since: (request.request_stats_view == REQUEST_STATS_FULL).then_some(began),
         };
-        let next =
-            |mut reading: Reading| async { Ok(reading.next().await?.map(|response| (response, reading))) };
-        Ok(Response::new(stream::try_unfold(reading, next).boxed()))
+        Ok(Response::new(reading.responses(&self.long_scans).await?))
     }
 
     async fn sample_row_keys(
@@ -68,7 +77,7 @@ impl Bigtable for Data {
         let (headers, _, request) = request.into_parts();
         let views = [&request.authorized_view_name[..], &request.materialized_view_name];
         let (table, range) = (
-            self.0.table(&headers, &request.table_name, &views).await?,
+            self.cluster.table(&headers, &request.table_name, &views).await?,
             request.row_range.unwrap_or_default(),
         );
         let last = range.end.clone().map(|(End::EndOpen(key) | End::EndClosed(key))| key).unwrap_or_default();
@@ -90,7 +99,7 @@ impl Bigtable for Data {
     async fn mutate_row(&self, request: Request<MutateRowRequest>) -> Answer<Empty> {
         let (headers, _, request) = request.into_parts();
         let MutateRowRequest { table_name, row_key, mutations, authorized_view_name, idempotency } = request;
-        let table = self.0.table(&headers, &table_name, &[&authorized_view_name]).await?;
+        let table = self.cluster.table(&headers, &table_name, &[&authorized_view_name]).await?;
         table.write(row_write(Entry { row_key, mutations, idempotency })?).await.map_err(status)?;
         Ok(Response::new(Empty {}))
     }
@@ -98,7 +107,7 @@ impl Bigtable for Data {
     async fn mutate_rows(&self, request: Request<MutateRowsRequest>) -> Answer<Self::MutateRowsStream> {
         let (headers, _, MutateRowsRequest { table_name, entries, authorized_view_name }) =
             request.into_parts();
-        let table = self.0.table(&headers, &table_name, &[&authorized_view_name]).await?;
+        let table = self.cluster.table(&headers, &table_name, &[&authorized_view_name]).await?;
         if entries.is_empty() {
             return Err(Status::invalid_argument("No mutations provided"));
         }
@@ -108,7 +117,7 @@ impl Bigtable for Data {
             )));
         }
         // A missing table fails the call, and a missing family only its entry.
-        self.0.client(&headers).await?.route(table.name(), &Bytes::new()).await.map_err(status)?;
+        self.cluster.client(&headers).await?.route(table.name(), &Bytes::new()).await.map_err(status)?;
         let mut writes = Vec::new();
         let decoded: Vec<_> =
             entries.into_iter().map(|entry| row_write(entry).map(|write| writes.push(write))).collect();
@@ -132,7 +141,8 @@ impl Bigtable for Data {
         request: Request<CheckAndMutateRowRequest>,
     ) -> Answer<CheckAndMutateRowResponse> {
         let (headers, _, request) = request.into_parts();
-        let table = self.0.table(&headers, &request.table_name, &[&request.authorized_view_name]).await?;
+        let table =
+            self.cluster.table(&headers, &request.table_name, &[&request.authorized_view_name]).await?;
         let (then, otherwise) = (mutations(&request.true_mutations)?, mutations(&request.false_mutations)?);
         let matched = table
             .check_and_mutate(request.row_key, filter(&request.predicate_filter)?, then, otherwise)
@@ -145,7 +155,8 @@ impl Bigtable for Data {
         request: Request<ReadModifyWriteRowRequest>,
     ) -> Answer<ReadModifyWriteRowResponse> {
         let (headers, _, request) = request.into_parts();
-        let table = self.0.table(&headers, &request.table_name, &[&request.authorized_view_name]).await?;
+        let table =
+            self.cluster.table(&headers, &request.table_name, &[&request.authorized_view_name]).await?;
         let rules = request.rules.into_iter().map(modify).collect::<Result<_, _>>()?;
         let (cells, _) = table.modify(request.row_key.clone(), rules).await.map_err(status)?;
         // Each column has one new cell.
@@ -163,7 +174,7 @@ impl Bigtable for Data {
     }
 
     async fn ping_and_warm(&self, request: Request<Empty>) -> Answer<Empty> {
-        self.0.client(request.metadata()).await.map(|_| Response::new(Empty {}))
+        self.cluster.client(request.metadata()).await.map(|_| Response::new(Empty {}))
     }
 }
 
@@ -189,62 +200,4 @@ fn features(headers: &MetadataMap) -> FeatureFlags {
     let encoded =
         URL_SAFE_NO_PAD.decode(text(headers, "bigtable-features").trim_end_matches('=')).unwrap_or_default();
     FeatureFlags::decode(&encoded[..]).unwrap_or_default()
-}
-
-/// A call of `ReadRows`. It reads a page only when its client takes responses.
-struct Reading {
-    scan: RowScan,
-    chunks: Chunks,
-    /// When it last told how far it is, if its client wants to know.
-    scanned_at: Option<Instant>,
-    /// When it began, as long as it owes statistics.
-    stats_since: Option<Instant>,
-}
-
-impl Reading {
-    async fn next(&mut self) -> Result<Option<ReadRowsResponse>, Status> {
-        loop {
-            let chunks = self.chunks.take();
-            if !chunks.is_empty() {
-                return Ok(Some(ReadRowsResponse { chunks, ..ReadRowsResponse::default() }));
-            }
-            let Some(first) = self.scan.next_piece().await.map_err(status)? else { return Ok(self.stats()) };
-            if let Piece::Scanned(key) = &first
-                && let Some(at) = self.scanned_at.as_mut().filter(|at| at.elapsed() >= SCANNED_EVERY)
-            {
-                *at = Instant::now();
-                return Ok(Some(ReadRowsResponse {
-                    last_scanned_row_key: key.clone(),
-                    ..ReadRowsResponse::default()
-                }));
-            }
-            for piece in [first].into_iter().chain(std::iter::from_fn(|| self.scan.ready_piece())) {
-                match piece {
-                    Piece::Cells(row, is_last) => self.chunks.add(row, is_last),
-                    Piece::Reset => self.chunks.reset(),
-                    _ => {}
-                }
-            }
-        }
-    }
-
-    fn stats(&mut self) -> Option<ReadRowsResponse> {
-        let (took, stats) = (self.stats_since.take()?.elapsed(), self.scan.stats());
-        let took = data::Duration {
-            seconds: took.as_secs().cast_signed(),
-            nanos: took.subsec_nanos().cast_signed(),
-        };
-        let iteration = data::IterationStats {
-            rows_seen: stats.rows_seen,
-            rows_returned: stats.rows_returned,
-            cells_seen: stats.cells_seen,
-            cells_returned: stats.cells_returned,
-        };
-        let latency = data::LatencyStats { frontend_server_latency: Some(took) };
-        let full = data::FullReadStats { iteration: Some(iteration), latency: Some(latency) };
-        Some(ReadRowsResponse {
-            request_stats: Some(data::RequestStats { full: Some(full) }),
-            ..ReadRowsResponse::default()
-        })
-    }
 }

@@ -110,7 +110,7 @@ pub(crate) fn times(range: TimestampRange) -> (i64, Option<i64>) {
 
 /// The first key of a range, and the first one above it.
 fn bounds([start_closed, start_open, end_closed, end_open]: [Option<Bytes>; 4]) -> (Bytes, Option<Bytes>) {
-    let successor = |key: Bytes| Bytes::from([&key[..], &[0]].concat());
+    let successor = |key: Bytes| ebla_kernel::key::successor(&key);
     (start_closed.or(start_open.map(successor)).unwrap_or_default(), end_open.or(end_closed.map(successor)))
 }
 

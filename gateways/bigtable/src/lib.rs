@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `port.rs` | connections, and the answer to calls that are not served |
 //! | `caller.rs` | the client, the deadline and the table of a call; errors as status codes |
-//! | `data.rs`, `chunks.rs` | the data API; rows as the chunks of `ReadRows` |
+//! | `data.rs`, `reading.rs`, `chunks.rs` | the data API; the responses of a scan; rows as the chunks of `ReadRows` |
 //! | `filter.rs`, `mutation.rs` | filters, ranges and mutations from the wire |
 //! | `admin.rs`, `families.rs` | the table admin API; families to and from the wire |
 //! | `wire.rs` | the code that is generated from `proto/` |
@@ -20,6 +20,7 @@ mod filter;
 mod limits;
 mod mutation;
 mod port;
+mod reading;
 #[cfg(test)]
 mod tests;
 mod wire;

@@ -21,7 +21,7 @@ pub const RESULTS_PER_RESPONSE: usize = 2_000;
 /// How often a scan whose filter drops all rows tells how far it is.
 pub const SCANNED_EVERY: Duration = Duration::from_secs(1);
 
-/// The longest time for which a call is repeated within the cluster, whatever deadline its client has.
+/// The longest time for which a call is repeated within the cluster, even if its client has a later deadline.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 /// Calls in flight on one connection. Google's clients expect at least 100.
@@ -32,3 +32,15 @@ pub const WINDOW_BYTES: u32 = 2 << 20;
 
 /// How often an idle connection is checked. A dead peer would otherwise keep its slot.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Bytes of all long requests in flight. Decoded, they take about three times as much.
+pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
+
+/// A shorter request is never refused for the sake of long ones.
+pub const SHORT_REQUEST_BYTES: usize = 64 << 10;
+
+/// Scans of more than one page in flight. Each holds about 3 MiB.
+pub const LONG_SCANS_MAX: usize = 512;
+
+/// How long such a scan waits for its client to take a response.
+pub const READER_PATIENCE: Duration = Duration::from_secs(60);

@@ -3,19 +3,23 @@
 use crate::admin::Admin;
 use crate::caller::Cluster;
 use crate::data::Data;
-use crate::limits::{KEEPALIVE_INTERVAL, REQUEST_BYTES_MAX, STREAMS_MAX, WINDOW_BYTES};
+use crate::limits::{
+    KEEPALIVE_INTERVAL, REQUEST_BYTES_MAX, REQUESTS_BYTES_MAX, SHORT_REQUEST_BYTES, STREAMS_MAX, WINDOW_BYTES,
+};
 use crate::wire::admin::bigtable_table_admin_server::BigtableTableAdminServer;
 use crate::wire::data::bigtable_server::BigtableServer;
-use ebla_gateway::{ConnectionLimit, Incoming, Port};
+use ebla_gateway::{Budget, ConnectionLimit, Incoming, Port, Reservation};
 use ebla_tls::Transport;
-use futures::FutureExt as _;
 use futures::future::{Either, ready};
+use futures::{FutureExt as _, StreamExt as _};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Frame;
 use hyper::server::conn::http2::Builder;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::net::TcpListener;
 use tonic::Status;
 use tonic::service::Routes;
@@ -33,17 +37,19 @@ pub fn start(
     needs_tls: bool,
 ) -> Port {
     let cluster = Arc::new(cluster);
-    let data = BigtableServer::new(Data(Arc::clone(&cluster))).max_decoding_message_size(REQUEST_BYTES_MAX);
+    let data =
+        BigtableServer::new(Data::new(Arc::clone(&cluster))).max_decoding_message_size(REQUEST_BYTES_MAX);
     let routes = Routes::new(data).add_service(BigtableTableAdminServer::new(Admin(cluster))).prepare();
+    let budget = Budget::new(REQUESTS_BYTES_MAX);
     Port::start(listener, "bigtable", limit, move |incoming| {
-        attend(incoming, transport.clone(), routes.clone(), needs_tls)
+        attend(incoming, transport.clone(), (routes.clone(), budget.clone()), needs_tls)
     })
 }
 
 async fn attend(
     incoming: Incoming,
     transport: Transport,
-    routes: Routes,
+    (routes, budget): (Routes, Budget),
     needs_tls: bool,
 ) -> Result<(), BoxError> {
     let (is_local, mut stop) = (incoming.address.ip().to_canonical().is_loopback(), incoming.stop_signal());
@@ -57,7 +63,12 @@ async fn attend(
         };
         match refusal {
             Some(status) => Either::Left(ready(Ok(status.into_http()))),
-            None => Either::Right(routes.call(request).boxed()),
+            None => {
+                // The memory stays reserved until the call has its answer.
+                let reservation = Arc::new(Mutex::new(None));
+                let request = request.map(|body| within(budget.clone(), Arc::clone(&reservation), body));
+                Either::Right(routes.call(request).inspect(move |_| drop(reservation)).boxed())
+            }
         }
     });
     let mut http = Builder::new(TokioExecutor::new());
@@ -71,12 +82,31 @@ async fn attend(
     Ok(serving.await?)
 }
 
+/// A request's body that fails when it does not fit the budget.
+fn within(
+    budget: Budget,
+    reservation: Arc<Mutex<Reservation>>,
+    body: hyper::body::Incoming,
+) -> tonic::body::Body {
+    let mut bytes = 0;
+    let frames = body.into_data_stream().map(move |data| {
+        let data = data.map_err(|error| Status::from_error(error.into()))?;
+        bytes += data.len();
+        if bytes > SHORT_REQUEST_BYTES {
+            let reservation = &mut reservation.lock().unwrap_or_else(PoisonError::into_inner);
+            budget.reserve(reservation, bytes).map_err(|error| Status::unavailable(error.to_string()))?;
+        }
+        Ok::<_, Status>(Frame::data(data))
+    });
+    tonic::body::Body::new(StreamBody::new(frames))
+}
+
 /// The refusal of a call for which Ebla has something else. All other unknown calls are `UNIMPLEMENTED`, too.
 fn unserved(path: &str) -> Option<Status> {
     let hint = if ["Backup", "Snapshot", "RestoreTable"].iter().any(|word| path.contains(word)) {
         "Ebla does not serve Bigtable's backups: use `ebla backup`"
     } else if path.contains("ChangeStream") {
-        "Ebla does not serve Bigtable's change streams: read the rows instead"
+        "Ebla does not serve Bigtable's change streams: use `ebla watch`"
     } else if path.contains("InstanceAdmin") {
         "Ebla has no instance admin API: instances need no creation, so create tables in any instance"
     } else {

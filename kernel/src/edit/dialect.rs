@@ -3,7 +3,9 @@
 use super::rows::Rows;
 use crate::access::{Action, Keys};
 use crate::definition::Definitions;
+use crate::range::KeyRange;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -29,6 +31,36 @@ pub trait TableDialect: Send + Sync + fmt::Debug {
     /// # Errors
     /// When rows cannot be read.
     fn tidy(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop>;
+
+    /// The keys, as users name them, that have a stored key in a range. Rights to the range are rights to these.
+    fn keys_of(&self, stored: &KeyRange) -> Option<KeyRange>;
+
+    /// What a watch shows of a change; none if users see no difference.
+    ///
+    /// # Errors
+    /// When rows cannot be read.
+    fn event(&self, change: &GroupChange, context: Context<'_, '_>) -> Result<Option<Bytes>, Stop>;
+}
+
+/// What one commit has changed in one group, or some rows of the group in a snapshot.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct GroupChange {
+    /// The name of the group.
+    pub group: Bytes,
+    /// Ranges that were deleted first.
+    pub ranges: Vec<KeyRange>,
+    /// New values; none for a deleted row.
+    pub rows: BTreeMap<Bytes, Option<Bytes>>,
+}
+
+/// What the consumer of an event has of its group.
+pub enum Context<'a, 'r> {
+    /// These rows, which are those just before the change.
+    Before(&'a mut Rows<'r>),
+    /// Rows that cannot be read.
+    Unknown,
+    /// Only earlier events of a snapshot of these rows.
+    Snapshot(&'a mut Rows<'r>),
 }
 
 /// What a step of a walk has found.

@@ -17,17 +17,20 @@
 //! | `dialect.rs` | what a dialect provides |
 //! | `rows.rs`, `changes.rs` | the rows as one edit sees them; changes that are not in the store |
 //! | `editor.rs` | the open batch, the batch in flight, and the answers that wait for them |
+//! | `events.rs` | brings the events of stored rows together by group and by time, for watches |
 //! | `bug.rs` | the bugs that `tests.rs` seeds |
 
 pub(crate) mod bug;
 mod changes;
 mod dialect;
 mod editor;
+mod events;
 pub mod limits;
 mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use dialect::{Dialect, Fault, RowEdit, Stop, TableDialect, Tidied};
+pub use dialect::{Context, Dialect, Fault, GroupChange, RowEdit, Stop, TableDialect, Tidied};
 pub use editor::{Answers, Editor, Ended, Submission, WouldWait, is_overtaken, read};
+pub use events::{InOrder, Part, parts};
 pub use rows::{Chunk, Order, Rows, Scope, Stored};

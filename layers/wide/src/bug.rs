@@ -23,6 +23,12 @@ pub(crate) enum Bug {
     ResumedWithinRow,
     /// A write does not store its token (w7).
     TokenNotStored,
+    /// A scan takes a new timestamp within a row (w2).
+    HeadReadEarlier,
+    /// An event lacks the cells that a packed row has lost (w8).
+    EventLacksDeletes,
+    /// An event does not replace a row whose previous version is unknown (w8).
+    UnknownPastIsEmpty,
 }
 
 #[cfg(test)]

@@ -2,34 +2,43 @@
 
 use crate::limits::DEPTH_MAX;
 use borsh::BorshDeserialize;
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
+use prost::encoding::{decode_varint, encode_varint};
 use std::cell::Cell;
 use std::io::{self, Read};
 
-pub(crate) fn put_varint(mut number: u64, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number.to_le_bytes()[0] | 0x80);
-        number >>= 7;
+/// Most numbers are lengths of one byte, so that case is inlined.
+#[inline]
+pub(crate) fn put_varint(number: u64, out: &mut Vec<u8>) {
+    match u8::try_from(number) {
+        Ok(byte @ ..0x80) => out.push(byte),
+        _ => encode_varint(number, out),
     }
-    out.push(number.to_le_bytes()[0]);
 }
 
-pub(crate) fn take_varint(from: &mut Bytes) -> Option<u64> {
-    let length = from.iter().take(10).position(|byte| *byte < 0x80)? + 1;
-    let number = from[..length].iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7F));
-    from.advance(length);
-    Some(number)
+#[inline]
+pub(crate) fn take_varint(from: &mut &[u8]) -> Option<u64> {
+    match from.first()? {
+        ..0x80 => from.split_off_first().map(|byte| u64::from(*byte)),
+        _ => decode_varint(from).ok(),
+    }
 }
 
 /// Writes the length, then the bytes.
+#[inline]
 pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     put_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
 
-pub(crate) fn take_bytes(from: &mut Bytes) -> Option<Bytes> {
+#[inline]
+pub(crate) fn take_bytes<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(take_varint(from)?).ok()?;
-    (length <= from.len()).then(|| from.split_to(length))
+    from.split_off(..length)
+}
+
+pub(crate) fn take_text<'a>(from: &mut &'a [u8]) -> Option<&'a str> {
+    std::str::from_utf8(take_bytes(from)?).ok()
 }
 
 /// Reads bytes at once. `borsh` reads [`Bytes`] one by one.
@@ -50,6 +59,12 @@ pub(crate) fn nested<R: Read, T: BorshDeserialize>(reader: &mut R) -> io::Result
     part
 }
 
+pub(crate) fn put(value: &impl borsh::BorshSerialize, out: &mut Vec<u8>) {
+    value.serialize(out).expect("a vector takes everything, and no float here is NaN");
+}
+
 pub(crate) fn encode(value: &impl borsh::BorshSerialize) -> Bytes {
-    borsh::to_vec(value).expect("a vector takes everything, and no float here is NaN").into()
+    let mut bytes = Vec::new();
+    put(value, &mut bytes);
+    bytes.into()
 }

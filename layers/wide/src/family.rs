@@ -76,6 +76,11 @@ impl Families {
         self.has_micros
     }
 
+    /// The least distance between two times of cells.
+    pub(crate) fn unit_us(&self) -> i64 {
+        if self.has_micros { 1 } else { 1_000 }
+    }
+
     /// All of them, in the order of their creation.
     pub fn iter(&self) -> impl Iterator<Item = &Family> {
         self.by_id.values()

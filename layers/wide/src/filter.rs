@@ -73,7 +73,7 @@ impl Filter {
     /// The cells of one column.
     pub fn column(family: impl Into<String>, qualifier: impl Into<Bytes>) -> Self {
         let from = qualifier.into();
-        Self::Columns { family: family.into(), to: Some(crate::key::successor(&from)), from }
+        Self::Columns { family: family.into(), to: Some(ebla_kernel::key::successor(&from)), from }
     }
 
     /// The cells of one family.

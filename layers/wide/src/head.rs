@@ -6,39 +6,38 @@
 //! ```
 
 use crate::codec::{put_bytes, put_varint, take_bytes, take_varint};
-use crate::key::{Column, Name};
+use crate::key::{Column, NameRef};
 use bytes::Bytes;
 use ebla_kernel::edit::{Fault, Stop};
-use std::cmp::Reverse;
 
 const PACKED: u8 = 1;
 
 /// The head of a spilled row.
 pub(crate) const SPILLED: Bytes = Bytes::from_static(&[2]);
 
-pub(crate) enum Head {
-    Packed(Cells),
+pub(crate) enum Head<'a> {
+    Packed(Cells<'a>),
     Spilled,
 }
 
 /// The cells of a packed row, in order.
 #[derive(Clone, Default)]
-pub(crate) struct Cells(Bytes);
+pub(crate) struct Cells<'a>(&'a [u8]);
 
-impl Head {
+impl<'a> Head<'a> {
     /// A row without a head has no cell.
-    pub(crate) fn decode(value: Option<&Bytes>) -> Result<Self, Stop> {
+    pub(crate) fn decode(value: Option<&'a Bytes>) -> Result<Self, Stop> {
         match value {
             None => Ok(Self::Packed(Cells::default())),
-            Some(value) if value.first() == Some(&PACKED) => Ok(Self::Packed(Cells(value.slice(1..)))),
+            Some(value) if value.first() == Some(&PACKED) => Ok(Self::Packed(Cells(&value[1..]))),
             Some(value) if *value == SPILLED => Ok(Self::Spilled),
             Some(_) => Err(damaged()),
         }
     }
 }
 
-impl Iterator for Cells {
-    type Item = Result<(Name, Bytes), Stop>;
+impl<'a> Iterator for Cells<'a> {
+    type Item = Result<(NameRef<'a>, &'a [u8]), Stop>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.0.is_empty() {
@@ -46,33 +45,32 @@ impl Iterator for Cells {
         }
         let cell = take_cell(&mut self.0);
         if cell.is_none() {
-            self.0.clear();
+            self.0 = &[];
         }
         Some(cell.ok_or_else(damaged))
     }
 }
 
-fn take_cell(from: &mut Bytes) -> Option<(Name, Bytes)> {
+fn take_cell<'a>(from: &mut &'a [u8]) -> Option<(NameRef<'a>, &'a [u8])> {
     let column = Column { family: take_varint(from)?.try_into().ok()?, qualifier: take_bytes(from)? };
-    Some((Name { column, time_us: Reverse(take_varint(from)?.try_into().ok()?) }, take_bytes(from)?))
+    Some((column.at(take_varint(from)?.try_into().ok()?), take_bytes(from)?))
 }
 
-/// The head of a packed row.
-pub(crate) fn pack<'a>(cells: impl Iterator<Item = (&'a Name, &'a Bytes)> + Clone) -> Bytes {
-    let mut head =
-        Vec::with_capacity(1 + cells.clone().map(|(name, value)| cell_bytes(name, value)).sum::<usize>());
+/// The head of a packed row whose cells have about so many `bytes`.
+pub(crate) fn pack<'a>(cells: impl Iterator<Item = (NameRef<'a>, &'a [u8])>, bytes: usize) -> Bytes {
+    let mut head = Vec::with_capacity(1 + bytes + bytes / 8);
     head.push(PACKED);
-    for (Name { column, time_us }, value) in cells {
-        put_varint(column.family.into(), &mut head);
-        put_bytes(&column.qualifier, &mut head);
-        put_varint(time_us.0.cast_unsigned(), &mut head);
+    for (name, value) in cells {
+        put_varint(name.column.family.into(), &mut head);
+        put_bytes(name.column.qualifier, &mut head);
+        put_varint(name.time_us.0.cast_unsigned(), &mut head);
         put_bytes(value, &mut head);
     }
     head.into()
 }
 
 /// About what a cell takes in a head.
-pub(crate) fn cell_bytes(name: &Name, value: &[u8]) -> usize {
+pub(crate) fn cell_bytes(name: NameRef<'_>, value: &[u8]) -> usize {
     12 + name.column.qualifier.len() + value.len()
 }
 

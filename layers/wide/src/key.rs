@@ -8,7 +8,9 @@
 //!   esc      := every 00 as 00 FF
 //! ```
 
+use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
+use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
 use std::cmp::Reverse;
@@ -20,31 +22,47 @@ const TOKENS: u8 = 2;
 pub(crate) const GROUPS: RowGroups<'static> = RowGroups { count: 1, separator: &END };
 
 /// What tells the cells of a row apart. It has the order of their stored keys.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Name {
-    pub column: Column,
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Name<Q = Bytes> {
+    pub column: Column<Q>,
     pub time_us: Reverse<i64>,
 }
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, borsh::BorshSerialize, borsh::BorshDeserialize)]
-pub(crate) struct Column {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Column<Q = Bytes> {
     pub family: u32,
-    pub qualifier: Bytes,
+    pub qualifier: Q,
 }
 
-impl Column {
-    pub(crate) fn at(&self, time_us: i64) -> Name {
-        Name { column: self.clone(), time_us: Reverse(time_us) }
+/// Names within a head or a request are borrowed, so a cell costs no allocation.
+pub(crate) type NameRef<'a> = Name<&'a [u8]>;
+pub(crate) type ColumnRef<'a> = Column<&'a [u8]>;
+
+impl Name {
+    pub(crate) fn borrowed(&self) -> NameRef<'_> {
+        self.column.borrowed().at(self.time_us.0)
+    }
+}
+
+impl<Q: AsRef<[u8]> + Default> Column<Q> {
+    pub(crate) fn at(self, time_us: i64) -> Name<Q> {
+        Name { column: self, time_us: Reverse(time_us) }
     }
 
-    /// The least column above this one.
-    pub(crate) fn successor(&self) -> Self {
-        Self { family: self.family, qualifier: successor(&self.qualifier) }
+    pub(crate) fn borrowed(&self) -> ColumnRef<'_> {
+        Column { family: self.family, qualifier: self.qualifier.as_ref() }
     }
 
     /// The least column of a family.
     pub(crate) fn first_of(family: u32) -> Self {
-        Self { family, qualifier: Bytes::new() }
+        Self { family, qualifier: Q::default() }
+    }
+}
+
+impl Column {
+    /// The least column above this one.
+    pub(crate) fn successor(&self) -> Self {
+        Self { family: self.family, qualifier: successor(&self.qualifier) }
     }
 }
 
@@ -86,12 +104,12 @@ impl HeadKey {
     }
 
     /// What the cell rows of a column begin with.
-    pub(crate) fn column(&self, column: &Column) -> Bytes {
+    pub(crate) fn column(&self, column: ColumnRef<'_>) -> Bytes {
         self.column_key(column).into()
     }
 
-    pub(crate) fn cell(&self, name: &Name) -> Bytes {
-        let mut key = self.column_key(&name.column);
+    pub(crate) fn cell(&self, name: NameRef<'_>) -> Bytes {
+        let mut key = self.column_key(name.column);
         key.extend((!name.time_us.0.cast_unsigned()).to_be_bytes());
         key.into()
     }
@@ -114,19 +132,14 @@ impl HeadKey {
         (length == rest.len()).then_some(Column { family: u32::from_be_bytes(*family), qualifier })
     }
 
-    fn column_key(&self, column: &Column) -> Vec<u8> {
+    fn column_key(&self, column: ColumnRef<'_>) -> Vec<u8> {
         let mut key = Vec::with_capacity(self.0.len() + column.qualifier.len() + 15);
         key.extend_from_slice(&self.0);
         key.push(CELLS);
         key.extend(column.family.to_be_bytes());
-        put_escaped(&column.qualifier, &mut key);
+        put_escaped(column.qualifier, &mut key);
         key
     }
-}
-
-/// The least key above `key`.
-pub(crate) fn successor(key: &[u8]) -> Bytes {
-    [key, &[0]].concat().into()
 }
 
 /// The stored keys of a range of rows.
@@ -138,7 +151,7 @@ pub(crate) fn stored_range(rows: &KeyRange) -> KeyRange {
     range.expect("escaping keeps the order")
 }
 
-/// The rows that have a stored key in a range, whatever its bounds are.
+/// The rows that have a stored key in a range with any bounds.
 pub(crate) fn rows_in(stored: &KeyRange) -> Option<KeyRange> {
     let start = HeadKey::within(stored.start()).map_or_else(|| row_from(stored.start()), |(_, row)| row);
     KeyRange::new(start, stored.end().map(|end| row_from(end))).ok()

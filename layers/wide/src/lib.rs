@@ -21,15 +21,16 @@
 //! - (w5) A filter that seeks gives what a filter over all cells gives.
 //! - (w6) A scan shows each row once and whole.
 //! - (w7) A write with an idempotency token takes effect once.
+//! - (w8) The events of a watch, applied in order, give the cells of its rows.
 //!
 //! | File | What it holds |
 //! |---|---|
 //! | `cell.rs`, `mutation.rs`, `filter.rs` | what programs read, write and ask for |
-//! | `family.rs`, `rule.rs` | the families of a table; their rules for garbage |
+//! | `family.rs`, `rule.rs`, `versions.rs` | the families of a table; their rules for garbage; the count of versions |
 //! | `key.rs`, `head.rs` | stored keys; the value that holds the cells of a small row |
-//! | `request.rs`, `page.rs`, `codec.rs` | edits and their answers as bytes |
-//! | `leader/` | the dialect: reads, writes and tidying |
-//! | `client/` | the client: rows, scans and families |
+//! | `request.rs`, `mutations.rs`, `page.rs`, `codec.rs` | edits and their answers as bytes |
+//! | `leader/` | the dialect: reads, writes, events and tidying |
+//! | `client/` | the client: rows, scans, watches and families |
 //! | `limits.rs`, `bug.rs` | every bound with its reason; the bugs that `tests/` seeds |
 
 mod bug;
@@ -43,14 +44,16 @@ mod key;
 mod leader;
 pub mod limits;
 mod mutation;
+mod mutations;
 mod page;
 mod request;
 mod rule;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 pub use cell::{Cell, Row};
-pub use client::{Piece, ReadRows, RowScan, RowWrite, WideClient, WideTable};
+pub use client::{Piece, ReadRows, RowScan, RowWrite, WideChange, WideClient, WideEvent, WideTable};
 pub use family::{Aggregate, Families, Family};
 pub use filter::Filter;
 pub use leader::DIALECT;

@@ -5,7 +5,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 
 /// The time of a new cell, in microseconds since 1970.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Time {
     /// The present time of the leader.
@@ -17,7 +17,7 @@ pub enum Time {
 }
 
 /// One change. The mutations of a write run in order, and take effect together.
-#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Mutation {
     /// Writes a cell. It replaces one of the same column and time.
@@ -25,12 +25,10 @@ pub enum Mutation {
         /// Its family.
         family: String,
         /// Its qualifier.
-        #[borsh(deserialize_with = "bytes")]
         qualifier: Bytes,
         /// Its time.
         time: Time,
         /// Its value.
-        #[borsh(deserialize_with = "bytes")]
         value: Bytes,
     },
     /// Combines a number with a cell of an aggregate family.

@@ -1,7 +1,7 @@
 //! The answer to a read.
 //!
 //! ```text
-//!   page   := item* · 00 · borsh(stats, next)
+//!   page   := borsh(stats) · item* · 00 · borsh(next)
 //!   item   := 01 · row key                                  the following cells belong to this row
 //!           | flags · [family] · [qualifier] · [label] · time · value
 //! ```
@@ -10,13 +10,15 @@
 //! length in front, and numbers are varints.
 
 use crate::cell::{Cell, Row};
-use crate::codec::{put_bytes, put_varint, take_bytes, take_varint};
-use crate::key::{Column, Name};
+use crate::codec::{put, put_bytes, put_varint, take_bytes, take_text, take_varint};
+use crate::key::NameRef;
 use crate::request::Next;
 use borsh::{BorshDeserialize, BorshSerialize};
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
+use std::ops::Range;
 use std::sync::Arc;
 
+const STATS_BYTES: usize = size_of::<ReadStats>();
 const END: u8 = 0;
 const ROW: u8 = 1;
 const CELL: u8 = 2;
@@ -50,49 +52,62 @@ impl std::ops::AddAssign for ReadStats {
 #[derive(Default)]
 pub(crate) struct PageWriter {
     bytes: Vec<u8>,
-    /// The row whose key comes before the next cell.
-    row: Option<Bytes>,
-    column: Option<Column>,
+    /// Where the present row begins, until it has a cell.
+    empty_row_at: Option<usize>,
+    /// The family of the last cell, and where its qualifier lies.
+    column: Option<(u32, Range<usize>)>,
     pub stats: ReadStats,
 }
 
 impl PageWriter {
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.len()
+        self.empty_row_at.unwrap_or(self.bytes.len()).saturating_sub(STATS_BYTES)
     }
 
-    /// Begins a row. It takes no space unless a cell follows.
-    pub(crate) fn begin_row(&mut self, key: Bytes, bytes: usize) {
-        self.row = Some(key);
-        self.bytes.reserve(bytes + 128);
+    /// Begins a row of about so many bytes. It takes no space unless a cell follows.
+    pub(crate) fn begin_row(&mut self, key: &[u8], bytes: usize) {
+        self.bytes.reserve(key.len() + bytes + 128);
+        self.end_row();
+        self.empty_row_at = Some(self.bytes.len());
+        self.bytes.push(ROW);
+        put_bytes(key, &mut self.bytes);
     }
 
-    pub(crate) fn put(&mut self, (family, name): (&str, &Name), value: &[u8], label: Option<&str>) {
+    fn end_row(&mut self) {
+        self.bytes.resize(STATS_BYTES + self.bytes(), 0);
+    }
+
+    pub(crate) fn put(&mut self, (family, name): (&str, NameRef<'_>), value: &[u8], label: Option<&str>) {
         let out = &mut self.bytes;
-        if let Some(key) = self.row.take() {
-            out.push(ROW);
-            put_bytes(&key, out);
+        let before = self.column.as_ref().filter(|(before, _)| *before == name.column.family);
+        let has_family = before.is_none();
+        let has_qualifier = before.is_none_or(|(_, at)| out[at.clone()] != *name.column.qualifier);
+        let flag = |flag, is_set: bool| flag * u8::from(is_set);
+        out.push(
+            CELL | flag(HAS_FAMILY, has_family)
+                | flag(HAS_QUALIFIER, has_qualifier)
+                | flag(HAS_LABEL, label.is_some()),
+        );
+        if has_family {
+            put_bytes(family.as_bytes(), out);
         }
-        let before = self.column.as_ref();
-        let family = before.is_none_or(|before| before.family != name.column.family).then_some(family);
-        let qualifier = (before != Some(&name.column)).then_some(&name.column.qualifier[..]);
-        let parts = [
-            (HAS_FAMILY, family.map(str::as_bytes)),
-            (HAS_QUALIFIER, qualifier),
-            (HAS_LABEL, label.map(str::as_bytes)),
-        ];
-        out.push(parts.iter().filter(|(_, part)| part.is_some()).fold(CELL, |flags, (flag, _)| flags | flag));
-        parts.iter().filter_map(|(_, part)| *part).for_each(|part| put_bytes(part, out));
+        if has_qualifier {
+            put_bytes(name.column.qualifier, out);
+            self.column = Some((name.column.family, out.len() - name.column.qualifier.len()..out.len()));
+        }
+        if let Some(label) = label {
+            put_bytes(label.as_bytes(), out);
+        }
         put_varint(name.time_us.0.cast_unsigned(), out);
         put_bytes(value, out);
-        if qualifier.is_some() {
-            self.column = Some(name.column.clone());
-        }
+        self.empty_row_at = None;
         self.stats.cells_returned += 1;
     }
 
     pub(crate) fn finish(mut self, next: &Next) -> Bytes {
-        (END, self.stats, next).serialize(&mut self.bytes).expect("a vector takes everything");
+        self.end_row();
+        self.stats.serialize(&mut &mut self.bytes[..STATS_BYTES]).expect("the page has space for them");
+        put(&(END, next), &mut self.bytes);
         self.bytes.into()
     }
 }
@@ -106,33 +121,35 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub(crate) fn decode(mut from: Bytes) -> Option<Self> {
-        let (mut rows, mut family, mut qualifier) = (Vec::<Row>::new(), None, None);
+    pub(crate) fn decode(page: &Bytes) -> Option<Self> {
+        let from = &mut &page[..];
+        let stats = ReadStats::deserialize(from).ok()?;
+        // Every cell has some bytes, so wrong counts cannot cause large allocations.
+        let at_most =
+            |count: u64, bound: usize| usize::try_from(count).map_or(bound, |count| count.min(bound));
+        let mut rows = Vec::<Row>::with_capacity(at_most(stats.rows_returned, page.len() / 4));
+        let row_cells = at_most(stats.cells_returned / stats.rows_returned.max(1), page.len() / 4);
+        let (mut family, mut qualifier) = (None::<Arc<str>>, None);
         loop {
-            let flags = from.try_get_u8().ok()?;
+            let flags = *from.split_off_first()?;
             if flags == END {
-                let (stats, next) = borsh::from_slice(&from).ok()?;
-                return Some(Self { rows, stats, next });
+                return Some(Self { rows, stats, next: borsh::from_slice(from).ok()? });
             }
             if flags == ROW {
-                let cells = Vec::with_capacity(rows.last().map_or(8, |row| row.cells.len()));
-                rows.push(Row { key: take_bytes(&mut from)?, cells });
+                let cells = Vec::with_capacity(rows.last().map_or(row_cells, |row| row.cells.len()));
+                rows.push(Row { key: page.slice_ref(take_bytes(from)?), cells });
                 continue;
             }
             if flags & HAS_FAMILY != 0 {
-                family = Some(take_text(&mut from)?);
+                family = Some(take_text(from)?.into());
             }
             if flags & HAS_QUALIFIER != 0 {
-                qualifier = Some(take_bytes(&mut from)?);
+                qualifier = Some(take_bytes(from)?);
             }
-            let label = if flags & HAS_LABEL == 0 { None } else { Some(take_text(&mut from)?) };
-            let (time_us, value) = (take_varint(&mut from)?.cast_signed(), take_bytes(&mut from)?);
-            let cell = Cell { family: family.clone()?, qualifier: qualifier.clone()?, time_us, value, label };
-            rows.last_mut()?.cells.push(cell);
+            let label = if flags & HAS_LABEL == 0 { None } else { Some(take_text(from)?.into()) };
+            let (time_us, value) = (take_varint(from)?.cast_signed(), page.slice_ref(take_bytes(from)?));
+            let (family, qualifier) = (family.clone()?, page.slice_ref(qualifier?));
+            rows.last_mut()?.cells.push(Cell { family, qualifier, time_us, value, label });
         }
     }
-}
-
-fn take_text(from: &mut Bytes) -> Option<Arc<str>> {
-    Some(std::str::from_utf8(&take_bytes(from)?).ok()?.into())
 }

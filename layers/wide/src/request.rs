@@ -1,26 +1,97 @@
-//! Edits as the client sends them, encoded by `borsh`. They are never stored.
+//! Edits as the client sends them. They are never stored.
+//!
+//! An edit begins with its kind and its row. Lists of mutations follow as `mutations.rs` says, and other parts are
+//! encoded by `borsh`.
 
+use crate::codec::{put, put_bytes, take_bytes};
 use crate::filter::Filter;
-use crate::key::Column;
 use crate::mutation::{Modify, Mutation};
+use crate::mutations::MutationRef;
+use crate::versions::Versions;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
+use std::io;
 
-#[derive(Clone, Debug, BorshSerialize, BorshDeserialize)]
-pub(crate) enum Request {
+/// An edit. At the leader, a list of mutations `M` is still bytes.
+#[derive(Clone, Debug)]
+pub(crate) enum Request<M = Vec<Mutation>> {
     /// Answered by a page.
-    Read(Read),
-    /// Answered by nothing.
-    Mutate { row: Bytes, mutations: Vec<Mutation>, token: Option<Bytes> },
+    Read(Box<Read>),
+    /// Reads one row. Answered by a page, or by nothing if the row needs several.
+    Get { row: Bytes, filter: Filter },
+    /// Answered by nothing. An empty token is none.
+    Mutate { row: Bytes, mutations: M, token: Option<Bytes> },
     /// Answered by one byte: 1 if the predicate gave a cell.
-    Check { row: Bytes, predicate: Filter, then: Vec<Mutation>, otherwise: Vec<Mutation> },
+    Check { row: Bytes, predicate: Filter, then: M, otherwise: M },
     /// Answered by a page with the new cells.
     Modify { row: Bytes, rules: Vec<Modify> },
     /// Deletes the rows of a range that lie in the tablet of its start. Answered as `Describe` is.
     DropRows { rows: KeyRange },
     /// Answered by a [`Tablet`]: the one of this row.
     Describe { row: Bytes },
+}
+
+impl Request {
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut out = Vec::new();
+        let put_all =
+            |list: &[Mutation], out: &mut Vec<u8>| list.iter().for_each(|one| MutationRef::of(one).put(out));
+        match self {
+            Self::Read(read) => put(read, begin(0, &[], 128, &mut out)),
+            Self::Get { row, filter } => put(filter, begin(1, row, 64, &mut out)),
+            Self::Mutate { row, mutations, token } => {
+                let bytes = mutations.iter().map(|one| MutationRef::of(one).bytes()).sum();
+                put_bytes(token.as_deref().unwrap_or_default(), begin(2, row, bytes, &mut out));
+                put_all(mutations, &mut out);
+            }
+            Self::Check { row, predicate, then, otherwise } => {
+                let mut first = Vec::new();
+                put_all(then, &mut first);
+                put(predicate, begin(3, row, 128 + first.len(), &mut out));
+                put_bytes(&first, &mut out);
+                put_all(otherwise, &mut out);
+            }
+            Self::Modify { row, rules } => put(rules, begin(4, row, 64, &mut out)),
+            Self::DropRows { rows } => put(rows, begin(5, &[], 64, &mut out)),
+            Self::Describe { row } => drop(begin(6, row, 0, &mut out)),
+        }
+        out.into()
+    }
+}
+
+/// Begins an edit whose other parts have about so many bytes.
+fn begin<'a>(kind: u8, row: &[u8], bytes: usize, out: &'a mut Vec<u8>) -> &'a mut Vec<u8> {
+    out.reserve(4 + row.len() + bytes);
+    out.push(kind);
+    put_bytes(row, out);
+    out
+}
+
+impl Request<Bytes> {
+    pub(crate) fn decode(edit: &Bytes) -> io::Result<Self> {
+        let from = &mut &edit[..];
+        let part = |from: &mut &[u8]| {
+            take_bytes(from).map(|part| edit.slice_ref(part)).ok_or_else(|| io::Error::other("it ends early"))
+        };
+        let (kind, row) = (u8::deserialize(from)?, part(from)?);
+        Ok(match kind {
+            0 => Self::Read(borsh::from_slice(from)?),
+            1 => Self::Get { row, filter: borsh::from_slice(from)? },
+            2 => {
+                let token = Some(part(from)?).filter(|token| !token.is_empty());
+                Self::Mutate { row, token, mutations: edit.slice_ref(from) }
+            }
+            3 => {
+                let (predicate, then) = (BorshDeserialize::deserialize(from)?, part(from)?);
+                Self::Check { row, predicate, then, otherwise: edit.slice_ref(from) }
+            }
+            4 => Self::Modify { row, rules: borsh::from_slice(from)? },
+            5 => Self::DropRows { rows: borsh::from_slice(from)? },
+            6 => Self::Describe { row },
+            _ => return Err(io::Error::other("its kind is unknown")),
+        })
+    }
 }
 
 #[derive(Clone, Debug, BorshSerialize, BorshDeserialize)]
@@ -50,7 +121,7 @@ pub(crate) struct Progress {
     /// Where it continues in a spilled row.
     pub next: Option<Bytes>,
     /// The column of its last cell, and how many versions of it were seen.
-    pub column: Option<(Column, u32)>,
+    pub versions: Versions,
     /// Whether the result has a cell yet.
     pub has_cells: bool,
 }

@@ -178,6 +178,7 @@ pub static CALLS: &[Call] = &[
     )
     .streaming()
     .carrying_calls(),
+    Call::new("/ebla.v1.EditService/WatchEdits", Named(Read), "the row keys of the range").streaming(),
     Call::new("/ebla.v1.HeatService/GetHeat", Named(Operate), "lists the tables and keys that it has"),
     Call::new("/ebla.v1.HeatService/GetHeatHistory", Named(Operate), "lists the keys that it has"),
     Call::new("/ebla.v1.KvService/Get", Named(Read), "the key"),

@@ -10,7 +10,7 @@ use ebla_kernel::sequence::{Evidence, Reject};
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// How a batch has ended.
 pub(super) enum Outcome {
@@ -25,8 +25,9 @@ pub(super) enum Outcome {
 pub(super) async fn commit(node: &Node, tablet: &Arc<TabletHandle>, submission: Submission) -> Outcome {
     let began = Instant::now();
     let written = write(node, tablet, submission).await;
-    node.meters.write_ended(began.elapsed(), None);
-    node.heat.history.note_write(began.elapsed());
+    // A refusal is counted for each of its calls.
+    let ts = if let Ok(Outcome::Committed(_, ts)) = &written { ts.0 } else { 0 };
+    node.note_write_ended(tablet, (began, Duration::ZERO), Ok(ts));
     written.unwrap_or_else(Outcome::Refused)
 }
 

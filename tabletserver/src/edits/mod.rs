@@ -14,12 +14,14 @@
 //! | `stored.rs` | the store as edits read it |
 //! | `queue.rs` | the calls that wait at a tablet, and the task of its editor |
 //! | `commit.rs` | writes one batch |
+//! | `events.rs` | what a watch shows |
 //! | `tidy.rs` | lets dialects remove their garbage |
 //! | `limits.rs` | bounds, each with its reason |
 
 mod call;
 mod commit;
 mod dialects;
+mod events;
 mod limits;
 mod queue;
 mod stored;
@@ -27,4 +29,5 @@ mod tidy;
 
 pub use call::CheckedEdits;
 pub use dialects::Dialects;
+pub use events::{check_watch, group_events};
 pub use tidy::keep_tidy;

@@ -1,5 +1,5 @@
 //! Lets dialects remove their garbage. The leader walks a tablet after it was written or its table was changed, and
-//! when a row becomes garbage by its age. An idle tablet costs nothing.
+//! when a row becomes garbage by its age. A new leader walks once. After that, an idle tablet is not read.
 
 use super::dialects::{dialect_of, stopped};
 use super::limits::{TIDY_EVERY, TIDY_REST_FACTOR, TIDY_WALKS_APART_MS};
@@ -20,9 +20,9 @@ use std::time::Instant;
 
 /// An extension of a tablet: its last walk.
 #[derive(Default)]
-struct Walks(Mutex<Option<Walk>>);
+struct Walks(Mutex<Walk>);
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Walk {
     ended_ms: u64,
     /// The applied timestamp and the newest version of a definition at its start. None if it did not finish.
@@ -31,7 +31,7 @@ struct Walk {
 }
 
 impl Walks {
-    fn last(&self) -> MutexGuard<'_, Option<Walk>> {
+    fn last(&self) -> MutexGuard<'_, Walk> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -58,7 +58,7 @@ async fn walk_if_due(node: &Arc<Node>, table: &Arc<TableInfo>, tablet: &Arc<Tabl
     let (walks, now_ms) = (tablet.extensions.get::<Walks>(), node.clock.now_ms());
     let defined = table.definitions.iter().map(|definition| definition.version).max().unwrap_or(0);
     let seen = (tablet.applied_ts(), defined);
-    let last = *walks.last().get_or_insert(Walk { ended_ms: 0, seen: None, due_ms: None });
+    let last = *walks.last();
     let has_news = last.seen != Some(seen) || last.due_ms.is_some_and(|due_ms| due_ms <= now_ms);
     // A dropped family or a stricter rule frees its space at once.
     let is_redefined = last.seen.is_some_and(|(_, before)| before != defined);
@@ -70,7 +70,7 @@ async fn walk_if_due(node: &Arc<Node>, table: &Arc<TableInfo>, tablet: &Arc<Tabl
     let walked =
         walked.inspect_err(|error| tracing::debug!(tablet = %tablet.id, %error, "a tidy walk ended early"));
     let (seen, due_ms) = walked.map_or((None, None), |due_ms| (Some(seen), due_ms));
-    *walks.last() = Some(Walk { ended_ms: node.clock.now_ms(), seen, due_ms });
+    *walks.last() = Walk { ended_ms: node.clock.now_ms(), seen, due_ms };
 }
 
 /// Gives the time at which the next row becomes garbage.

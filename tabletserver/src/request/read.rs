@@ -109,9 +109,9 @@ impl Node {
     }
 
     /// Lets the processor fetch the cached rows of gets that are about to run.
-    pub fn prefetch<'a>(&self, gets: impl Iterator<Item = &'a v1::GetRequest>) {
+    pub fn prefetch<'a>(&self, rows: impl Iterator<Item = (&'a str, &'a [u8])>) {
         let routes = self.routes.look();
-        self.reader.cache.prefetch(gets.filter_map(|get| Some((routes.table(&get.table)?.id, &get.key[..]))));
+        self.reader.cache.prefetch(rows.filter_map(|(table, key)| Some((routes.table(table)?.id, key))));
     }
 
     /// Reads the newest version of a row. Another thread waits if it is in a file: the calls of all other

@@ -1,7 +1,6 @@
 //! Reports of requests to the slow log and to the history of latencies.
 
 use super::node::Node;
-use super::write::SubmittedWrite;
 use crate::slow_log::SlowRequest;
 use crate::store::scan::Page;
 use crate::tablets::TabletHandle;
@@ -52,23 +51,29 @@ impl Node {
     }
 
     /// Tells of a write that took too long. `ts` is its timestamp, 0 if it has none.
-    pub(super) fn tell_slow_write(&self, write: &SubmittedWrite, took: Duration, ts: u64) {
+    pub(super) fn tell_slow_write(
+        &self,
+        tablet: &TabletHandle,
+        (began, read): (Instant, Duration),
+        took: Duration,
+        ts: u64,
+    ) {
         // It got its timestamp when it got its place among all writes.
         let queue = (ts > 0).then(|| {
             let now_ms = self.clock.now_ms();
             let since = Duration::from_millis(now_ms.saturating_sub(Hlc(ts).ms()));
-            took.saturating_sub(since).saturating_sub(write.read)
+            took.saturating_sub(since).saturating_sub(read)
         });
         let request = SlowRequest {
             call: "write",
             took,
-            read: Some(write.read),
+            read: Some(read),
             queue,
-            sync: Some(self.slow.syncs.longest_since(write.began)),
-            apply: Some(self.slow.applies.longest_since(write.began)),
+            sync: Some(self.slow.syncs.longest_since(began)),
+            apply: Some(self.slow.applies.longest_since(began)),
             ..SlowRequest::default()
         };
-        self.tell_slow(&write.tablet, request);
+        self.tell_slow(tablet, request);
     }
 
     fn tell_slow(&self, tablet: &TabletHandle, request: SlowRequest<'_>) {

@@ -286,13 +286,24 @@ impl Node {
         answer: Result<Answer, ApiError>,
     ) -> Result<v1::WriteResponse, ApiError> {
         let response = answer.and_then(|answer| self.write_response(&write.tablet, answer, write.token));
-        let took = write.began.elapsed();
-        self.meters.write_ended(took, response.as_ref().err().map(|error| error.reason));
+        let ended = response.as_ref().map(|response| response.ts).map_err(|error| error.reason);
+        self.note_write_ended(&write.tablet, (write.began, write.read), ended);
+        response
+    }
+
+    /// Tells the metrics and the slow log of a write: when it began, how long it read, and its timestamp or failure.
+    pub fn note_write_ended(
+        &self,
+        tablet: &TabletHandle,
+        (began, read): (Instant, Duration),
+        ended: Result<u64, Reason>,
+    ) {
+        let took = began.elapsed();
+        self.meters.write_ended(took, ended.err());
         self.heat.history.note_write(took);
         if self.slow.is_slow(took) {
-            self.tell_slow_write(write, took, response.as_ref().map_or(0, |response| response.ts));
+            self.tell_slow_write(tablet, (began, read), took, ended.unwrap_or(0));
         }
-        response
     }
 
     /// What the core said of a write, for the wire.

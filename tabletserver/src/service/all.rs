@@ -104,7 +104,7 @@ impl Services {
         let kv = KvServiceServer::new(Kv { node: Arc::clone(&node), tickets })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
-        let edit = EditServiceServer::new(Edit { node: Arc::clone(&node) })
+        let edit = EditServiceServer::new(Edit { node: Arc::clone(&node), watches: Arc::clone(&watches) })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let watch = WatchServiceServer::new(Watch { node: Arc::clone(&node), watches })

@@ -1,10 +1,14 @@
-//! `EditService`: a pipe whose frames can carry edits.
+//! `EditService`: a pipe whose frames can carry edits, and watches of tables with a dialect.
 
 use super::pipe::Pipe;
+use crate::edits::check_watch;
 use crate::request::Node;
+use crate::watch::{Watches, watch_edits};
 use ebla_proto::access::Caller;
-use ebla_proto::v1::EditFrame;
 use ebla_proto::v1::edit_service_server::EditService;
+use ebla_proto::v1::{EditFrame, WatchEditsRequest, WatchResponse};
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -12,14 +16,28 @@ use tonic::{Request, Response, Status, Streaming};
 pub struct Edit {
     /// The server behind it.
     pub node: Arc<Node>,
+    /// The watches of the server.
+    pub watches: Arc<Watches>,
 }
 
 #[tonic::async_trait]
 impl EditService for Edit {
     type EditStream = Pipe;
+    type WatchEditsStream = BoxStream<'static, Result<WatchResponse, Status>>;
 
     async fn edit(&self, request: Request<Streaming<EditFrame>>) -> Result<Response<Pipe>, Status> {
         let caller = Caller::of(&request)?;
         Ok(Response::new(Pipe::with_edits(Arc::clone(&self.node), caller, request.into_inner())))
+    }
+
+    async fn watch_edits(
+        &self,
+        request: Request<WatchEditsRequest>,
+    ) -> Result<Response<Self::WatchEditsStream>, Status> {
+        let (caller, WatchEditsRequest { dialect, watch }) = (Caller::of(&request)?, request.into_inner());
+        let watch = watch.unwrap_or_default();
+        let range = check_watch(&self.node, &caller, &dialect, &watch)?;
+        let responses = watch_edits(&self.watches, &watch, range).await?;
+        Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
     }
 }

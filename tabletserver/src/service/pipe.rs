@@ -309,9 +309,13 @@ impl Pipe {
         }
         if frame.calls.len() > 1 {
             self.node.prefetch(frame.calls.iter().filter_map(|call| match &call.call {
-                Some(Call::Get(get)) => Some(get),
+                Some(Call::Get(get)) => Some((&get.table[..], &get.key[..])),
                 Some(Call::Write(_) | Call::Scan(_)) | None => None,
             }));
+        }
+        if frame.edits.len() > 1 {
+            let requests = frame.edits.iter().filter_map(|call| call.request.as_ref());
+            self.node.prefetch(requests.map(|request| (&request.table[..], &request.key[..])));
         }
         (self.calls, self.edits) = (frame.calls.into_iter(), frame.edits.into_iter());
         self.at_once = AtOnce::default();

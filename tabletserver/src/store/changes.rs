@@ -120,7 +120,7 @@ impl Reader<'_> {
         while let Some(ts) = ts_of(&*self.cursor, prefix)?.filter(|ts| *ts <= self.spec.upto) {
             self.work += 1;
             let version = value::decode(ts, &self.cursor.stored_value_owned())?;
-            while let Some(tombstone) = covering.pop_if(|tombstone| *tombstone < ts) {
+            while let Some(tombstone) = covering.pop_if(|tombstone| *tombstone <= ts) {
                 self.take_away(key, tombstone, &mut is_live);
             }
             is_live = !matches!(version.body, Body::Tombstone(_));

@@ -92,16 +92,20 @@ pub(super) struct Plan {
     pub(super) log_after: Seq,
 }
 
-/// Checks a request and finds out where it begins.
+/// Checks a request and finds out where it begins. For a table with a dialect, `stored` is its range.
 ///
 /// # Errors
 /// As the API says of `Watch`, for everything that can be known before the first event.
-pub(super) async fn plan(watches: &Arc<Watches>, request: &v1::WatchRequest) -> Result<Plan, ApiError> {
-    let node = &watches.node;
-    let asked = asked_range(request)?;
+pub(super) async fn plan(
+    watches: &Arc<Watches>,
+    request: &v1::WatchRequest,
+    stored: Option<KeyRange>,
+) -> Result<Plan, ApiError> {
+    let (node, is_of_edits) = (&watches.node, stored.is_some());
+    let asked = stored.map_or_else(|| asked_range(request), Ok)?;
     let token = token(request)?;
     let table = node.table(&request.table)?;
-    if table.definitions.dialect().is_some() {
+    if table.definitions.dialect().is_some() != is_of_edits {
         return Err(crate::request::wrong_shape(&table));
     }
     let slot = Slot::take(watches)?;

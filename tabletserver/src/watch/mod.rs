@@ -27,4 +27,4 @@ mod past;
 mod session;
 
 pub use begin::Watches;
-pub use session::watch;
+pub use session::{watch, watch_edits};

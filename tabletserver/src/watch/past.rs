@@ -1,14 +1,16 @@
 //! Rows and versions that a watch shows before the log: rows as of a time, versions between two times.
 
 use super::begin::{Watches, too_old};
+use crate::edits::group_events;
 use crate::limits;
-use crate::request::{SCAN_PAGE, shown_event, store_error};
+use crate::request::{SCAN_PAGE, from_file, shown_event, store_error};
 use crate::routes::TableInfo;
 use crate::store::StoreError;
 use crate::store::changes::{ChangesLimits, ChangesSpec, changes_page};
 use crate::store::scan::{Order, Projection, ScanSpec, scan_page};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
+use ebla_kernel::edit::InOrder;
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::successor;
@@ -67,8 +69,13 @@ impl Pages {
     /// The next page of `past`, which was read up to `begun`.
     ///
     /// # Errors
-    /// `WATCH_TOO_OLD` when some of it may be gone; when the store cannot be read.
-    pub(super) async fn read(&self, past: &Past, begun: Option<(Bytes, Hlc)>) -> Result<Page, ApiError> {
+    /// `WATCH_TOO_OLD` when some of it may be gone; when the store cannot be read, or a value does not open.
+    pub(super) async fn read(
+        &self,
+        past: &Past,
+        begun: Option<(Bytes, Hlc)>,
+        order: &mut InOrder,
+    ) -> Result<Page, ApiError> {
         let permit = self.watches.pages.acquire().await;
         permit.as_ref().expect("the semaphore is never closed");
         let (watches, tablet, work) = (Arc::clone(&self.watches), Arc::clone(&self.tablet), past.clone());
@@ -76,7 +83,10 @@ impl Pages {
         let read = read.await;
         let page =
             read.map_err(|error| ApiError::new(Reason::Internal, format!("a read failed: {error}")))?;
-        let page = page.map_err(store_error)?;
+        let mut page = page.map_err(store_error)?;
+        self.keep_groups_whole(past, &mut page, order);
+        let snapshot = if let Past::Rows { at, .. } = past { Some(*at) } else { None };
+        page.events = self.shown(page.events, snapshot).await?;
         // What was read counts only if it was all still there.
         let oldest = match past {
             Past::Break { .. } => return Ok(page),
@@ -87,21 +97,47 @@ impl Pages {
         if is_whole { Ok(page) } else { Err(too_old(&self.table, oldest)) }
     }
 
-    /// An event as its consumer gets it.
+    /// For a table with a dialect, sorts the versions of each row group by time, and lets places end between groups.
+    fn keep_groups_whole(&self, past: &Past, page: &mut Page, order: &mut InOrder) {
+        let Some(groups) = self.table.definitions.groups().filter(|_| self.has_dialect()) else { return };
+        let (range, place) = match past {
+            Past::Break { .. } => return,
+            Past::Rows { range, at } => (range, Place::Time(*at)),
+            Past::Versions { range, upto, .. } => {
+                let (events, tombstones) = (std::mem::take(&mut page.events), self.tablet.tombstones.load());
+                (page.events, page.next) = order.take((groups, &tombstones), events, page.next.take());
+                (range, place_after(&self.tablet, *upto))
+            }
+        };
+        let end = page.next.as_ref().map(|(key, _)| key.slice(..groups.group_of(key).len()));
+        let done = KeyRange::new(range.start().clone(), end.or(range.end().cloned()));
+        page.places = done.into_iter().map(|range| Piece { range, place }).collect();
+    }
+
+    fn has_dialect(&self) -> bool {
+        self.table.definitions.dialect().is_some()
+    }
+
+    /// Events as their consumer gets them. They are rows of a snapshot, or else changes.
     ///
     /// # Errors
     /// When a value is sealed and cannot be opened, or a row is damaged.
-    pub(super) fn open(&self, event: Event) -> Result<Event, ApiError> {
+    pub(super) async fn shown(
+        &self,
+        events: Vec<(Hlc, Event)>,
+        snapshot: Option<Hlc>,
+    ) -> Result<Vec<(Hlc, Event)>, ApiError> {
         let node = &self.watches.node;
-        shown_event(&self.table, node.keys.open_event(self.tablet.table, event)?, node.clock.now())
-    }
-
-    /// The same of a page.
-    ///
-    /// # Errors
-    /// As [`Self::open`].
-    pub(super) fn open_all(&self, events: Vec<(Hlc, Event)>) -> Result<Vec<(Hlc, Event)>, ApiError> {
-        events.into_iter().map(|(ts, event)| Ok((ts, self.open(event)?))).collect()
+        let open = |(ts, event)| {
+            let event = node.keys.open_event(self.tablet.table, event)?;
+            Ok((ts, shown_event(&self.table, event, node.clock.now())?))
+        };
+        let events = events.into_iter().map(open).collect::<Result<Vec<_>, ApiError>>()?;
+        if events.is_empty() || !self.has_dialect() {
+            return Ok(events);
+        }
+        let (node, table, tablet) = (Arc::clone(node), Arc::clone(&self.table), Arc::clone(&self.tablet));
+        from_file(move || group_events(&node, (&table, &tablet), &events, snapshot)).await?
     }
 }
 
@@ -149,6 +185,16 @@ fn read_rows(
     })
 }
 
+/// How far a watch is when it has shown the versions up to an entry.
+fn place_after(tablet: &TabletHandle, upto: LogEnd) -> Place {
+    if tablet.is_sealed() {
+        // The end may be the beginning of an epoch behind the seal, which no child knows.
+        Place::Time(upto.ts)
+    } else {
+        Place::Entry { lineage: tablet.ancestry.lineage, pos: upto.pos, ts: upto.ts }
+    }
+}
+
 fn read_versions(
     watches: &Watches,
     tablet: &TabletHandle,
@@ -164,12 +210,7 @@ fn read_versions(
     let store = &*watches.node.reader.store;
     let page = changes_page(store, &tablet.tombstones.load(), &spec, begun.as_ref(), &limits)?;
     let from = begun.map_or_else(|| range.start().clone(), |(key, _)| key);
-    let done = if tablet.is_sealed() {
-        // The end may be the beginning of an epoch behind the seal, which no child knows.
-        Place::Time(upto.ts)
-    } else {
-        Place::Entry { lineage: tablet.ancestry.lineage, pos: upto.pos, ts: upto.ts }
-    };
+    let done = place_after(tablet, upto);
     let mut places = Vec::new();
     match &page.next {
         None => {

@@ -9,6 +9,7 @@ use crate::limits;
 use crate::oplog::Logged;
 use crate::pipeline::Control;
 use crate::store::gc::ReadPin;
+use ebla_kernel::edit::InOrder;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Seq;
@@ -27,8 +28,28 @@ use std::time::{Duration, Instant};
 /// # Errors
 /// As the API says of `Watch`, for everything that can be known before the first event.
 pub async fn watch(watches: &Arc<Watches>, request: &WatchRequest) -> Result<Responses, ApiError> {
+    begin(watches, request, None).await
+}
+
+/// The same for a range of stored keys in a table with a dialect.
+///
+/// # Errors
+/// As [`watch`].
+pub async fn watch_edits(
+    watches: &Arc<Watches>,
+    request: &WatchRequest,
+    range: KeyRange,
+) -> Result<Responses, ApiError> {
+    begin(watches, request, Some(range)).await
+}
+
+async fn begin(
+    watches: &Arc<Watches>,
+    request: &WatchRequest,
+    stored: Option<KeyRange>,
+) -> Result<Responses, ApiError> {
     let reader = ReaderLimit::new(request.message_bytes_max)?;
-    let plan = plan(watches, request).await?;
+    let plan = plan(watches, request, stored).await?;
     let (messages, responses) = messages::channel(reader);
     watches.node.spawn(Session::run(plan, messages));
     Ok(responses)
@@ -147,9 +168,9 @@ impl Session {
                 self.messages.add(event).await?;
                 continue;
             }
-            let mut begun = None;
+            let (mut begun, mut order) = (None, InOrder::new(limits::WATCH_SORTED_BYTES));
             loop {
-                let page = self.pages.read(&past, begun).await?;
+                let page = self.pages.read(&past, begun, &mut order).await?;
                 begun = page.next.clone();
                 self.show_page(page).await?;
                 if self.beat.elapsed() >= limits::WATCH_BEAT {
@@ -170,8 +191,6 @@ impl Session {
     /// The last event of a page has the token behind the page. The events before it have the one from before.
     async fn show_page(&mut self, page: Page) -> Result<(), End> {
         let Page { events, places, .. } = page;
-        // First: a watch that ends because a value does not open continues before the page.
-        let events = self.pages.open_all(events)?;
         let before = self.token.clone();
         places.into_iter().for_each(|piece| self.token.put(piece));
         let last = events.len().saturating_sub(1);
@@ -207,7 +226,7 @@ impl Session {
         parts: &[Part],
     ) -> Result<(), End> {
         // First: a watch that ends because a value does not open continues before all of these entries.
-        let opened = self.open_entries(entries, parts)?;
+        let opened = self.open_entries(entries, parts).await?;
         let mut is_shown = false;
         for (logged, events) in entries.iter().zip(opened) {
             let entry = &logged.entry;
@@ -234,12 +253,21 @@ impl Session {
     }
 
     /// What each entry says, as the consumer gets it.
-    fn open_entries(&self, entries: &[Arc<Logged>], parts: &[Part]) -> Result<Vec<Vec<Event>>, ApiError> {
-        let open = |logged: &Arc<Logged>| {
-            let events = unseen_events(&logged.entry, parts).into_iter();
-            events.map(|event| self.pages.open(event)).collect::<Result<Vec<Event>, ApiError>>()
+    async fn open_entries(
+        &self,
+        entries: &[Arc<Logged>],
+        parts: &[Part],
+    ) -> Result<Vec<Vec<Event>>, ApiError> {
+        let unseen = entries.iter().flat_map(|logged| {
+            unseen_events(&logged.entry, parts).into_iter().map(|event| (logged.entry.ts, event))
+        });
+        let mut shown = self.pages.shown(unseen.collect(), None).await?.into_iter().peekable();
+        let of_entry = |logged: &Arc<Logged>| {
+            std::iter::from_fn(|| shown.next_if(|(ts, _)| *ts == logged.entry.ts))
+                .map(|(_, event)| event)
+                .collect()
         };
-        entries.iter().map(open).collect()
+        Ok(entries.iter().map(of_entry).collect())
     }
 
     fn move_to(&mut self, end: LogEnd, parts: &[Part]) {

@@ -1,13 +1,15 @@
 //! What is left of a scan. It makes the next read and takes its page, and does no I/O.
 
+use crate::bug::{Bug, is_seeded};
 use crate::cell::Row;
 use crate::filter::Filter;
-use crate::key::{HeadKey, stored_range, successor};
+use crate::key::{HeadKey, stored_range};
 use crate::limits::SPANS_MAX;
 use crate::page::{Page, ReadStats};
 use crate::request::{Progress, Read};
 use bytes::Bytes;
 use ebla_client::Hlc;
+use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
 use std::collections::VecDeque;
 
@@ -171,6 +173,9 @@ impl Cursor {
 
     /// Begins the unfinished row again, because the scan continues at another timestamp.
     pub(crate) fn restart_row(&mut self, pieces: &mut VecDeque<Piece>) {
+        if is_seeded(Bug::HeadReadEarlier) {
+            return;
+        }
         self.within = None;
         pieces.extend(self.open_row.take().map(|_| Piece::Reset));
     }

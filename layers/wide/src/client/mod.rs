@@ -4,24 +4,27 @@
 //! |---|---|
 //! | `rows.rs` | reads and writes of single rows, batches, and ranges |
 //! | `scan.rs`, `cursor.rs` | scans; what is left of one, without I/O |
+//! | `watch.rs` | watches |
 //! | `families.rs` | creates a table, and changes its families |
 
 pub(crate) mod cursor;
 mod families;
 mod rows;
 mod scan;
+mod watch;
 
 pub use cursor::{Piece, ReadRows};
 pub use rows::RowWrite;
 pub use scan::RowScan;
+pub use watch::{WideChange, WideEvent};
 
-use crate::codec::encode;
 use crate::family::WIDE;
 use crate::filter::Filter;
 use crate::limits::DEPTH_MAX;
 use crate::request::Request;
 use bytes::Bytes;
 use ebla_client::{Client, Error, Hlc, Reason, v1};
+use futures::FutureExt as _;
 
 /// Gives a [`Client`] wide tables.
 pub trait WideClient {
@@ -62,12 +65,16 @@ impl WideTable {
         }
     }
 
-    /// Runs one edit at the tablet of a stored key. Gives its answer, and the timestamp of its commit.
-    async fn call(&self, key: Bytes, edit: &Request) -> Result<(Bytes, Hlc), Error> {
-        let reads_only = matches!(edit, Request::Read(_) | Request::Describe { .. });
-        let request = v1::EditRequest { reads_only, ..self.request(key, vec![encode(edit)]) };
-        let mut response = self.client.edit(request).await?;
-        Ok((answer(response.results.pop().unwrap_or_default())?, Hlc(response.ts)))
+    /// Runs one edit at the tablet of a stored key. Gives its answer, and the timestamp of its commit. The edit is
+    /// encoded and freed at once.
+    fn call(&self, key: Bytes, edit: Request) -> impl Future<Output = Result<(Bytes, Hlc), Error>> {
+        let reads_only = matches!(edit, Request::Get { .. } | Request::Describe { .. });
+        self.client.edit(v1::EditRequest { reads_only, ..self.request(key, vec![edit.encode()]) }).map(
+            |response| {
+                let mut response = response?;
+                Ok((answer(response.results.pop().unwrap_or_default())?, Hlc(response.ts)))
+            },
+        )
     }
 }
 

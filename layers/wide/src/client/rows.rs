@@ -2,7 +2,6 @@
 
 use super::{ReadRows, WideTable, answer, check_filter, malformed};
 use crate::cell::Cell;
-use crate::codec::encode;
 use crate::filter::Filter;
 use crate::key::HeadKey;
 use crate::limits::{CALL_BYTES, CALL_EDITS, TABLETS_IN_FLIGHT};
@@ -48,7 +47,17 @@ impl WideTable {
     /// # Errors
     /// As [`super::RowScan::next_row`].
     pub async fn get(&self, row: impl Into<Bytes>, filter: Filter) -> Result<Vec<Cell>, Error> {
-        let row = self.scan(ReadRows::default().key(row).filter(filter))?.next_row().await?;
+        check_filter(&filter)?;
+        let row = row.into();
+        let (page, _) =
+            self.call(HeadKey::of(&row).0, Request::Get { row: row.clone(), filter: filter.clone() }).await?;
+        let row = if page.is_empty() {
+            // Boxed, so that the futures of short reads stay small.
+            Box::pin(async { self.scan(ReadRows::default().key(row).filter(filter))?.next_row().await })
+                .await?
+        } else {
+            Page::decode(&page).ok_or_else(malformed)?.rows.pop()
+        };
         Ok(row.map(|row| row.cells).unwrap_or_default())
     }
 
@@ -65,7 +74,8 @@ impl WideTable {
     /// # Errors
     /// As [`Self::mutate`].
     pub async fn write(&self, RowWrite { row, mutations, token }: RowWrite) -> Result<Hlc, Error> {
-        self.call(HeadKey::of(&row).0, &Request::Mutate { row, mutations, token }).await.map(|(_, ts)| ts)
+        let (key, request) = (HeadKey::of(&row).0, Request::Mutate { row, mutations, token });
+        self.call(key, request).await.map(|(_, ts)| ts)
     }
 
     /// Changes many rows. Each write is atomic and has its own result. Those of one row run in order.
@@ -75,7 +85,7 @@ impl WideTable {
             writes.into_iter().enumerate().map(|(place, RowWrite { row, mutations, token })| Entry {
                 place,
                 key: HeadKey::of(&row).0,
-                edit: encode(&Request::Mutate { row, mutations, token }),
+                edit: Request::Mutate { row, mutations, token }.encode(),
             });
         let mut entries: Vec<Entry> = entries.collect();
         entries.sort_by(|a, b| a.key.cmp(&b.key));
@@ -136,7 +146,7 @@ impl WideTable {
         check_filter(&predicate)?;
         let row = row.into();
         let (answer, _) =
-            self.call(HeadKey::of(&row).0, &Request::Check { row, predicate, then, otherwise }).await?;
+            self.call(HeadKey::of(&row).0, Request::Check { row, predicate, then, otherwise }).await?;
         borsh::from_slice(&answer).map_err(|_| malformed())
     }
 
@@ -146,8 +156,8 @@ impl WideTable {
     /// As [`Self::mutate`], and `NOT_A_COUNTER`.
     pub async fn modify(&self, row: impl Into<Bytes>, rules: Vec<Modify>) -> Result<(Vec<Cell>, Hlc), Error> {
         let row = row.into();
-        let (answer, ts) = self.call(HeadKey::of(&row).0, &Request::Modify { row, rules }).await?;
-        Page::decode(answer)
+        let (answer, ts) = self.call(HeadKey::of(&row).0, Request::Modify { row, rules }).await?;
+        Page::decode(&answer)
             .and_then(|mut page| page.rows.pop())
             .map(|row| (row.cells, ts))
             .ok_or_else(malformed)
@@ -177,7 +187,7 @@ impl WideTable {
     pub async fn delete_range(&self, from: impl Into<Bytes>, to: Option<Bytes>) -> Result<(), Error> {
         let mut rest = KeyRange::new(from.into(), to.clone()).ok();
         while let Some(rows) = rest {
-            let tablet = self.tablet(HeadKey::of(rows.start()), &Request::DropRows { rows }).await?;
+            let tablet = self.tablet(HeadKey::of(rows.start()), Request::DropRows { rows }).await?;
             rest = tablet.end.and_then(|from| KeyRange::new(from, to.clone()).ok());
         }
         Ok(())
@@ -204,14 +214,14 @@ impl WideTable {
     ) -> Result<Vec<(Option<Bytes>, u64)>, Error> {
         let (mut tablets, mut next) = (Vec::new(), Some(from.into()));
         while let Some(row) = next {
-            let Tablet { end, bytes } = self.tablet(HeadKey::of(&row), &Request::Describe { row }).await?;
+            let Tablet { end, bytes } = self.tablet(HeadKey::of(&row), Request::Describe { row }).await?;
             next = end.clone().filter(|end| to.as_ref().is_none_or(|to| end < to));
             tablets.push((end, bytes));
         }
         Ok(tablets)
     }
 
-    async fn tablet(&self, head: HeadKey, edit: &Request) -> Result<Tablet, Error> {
+    async fn tablet(&self, head: HeadKey, edit: Request) -> Result<Tablet, Error> {
         borsh::from_slice(&self.call(head.0, edit).await?.0).map_err(|_| malformed())
     }
 }

@@ -3,7 +3,6 @@
 use super::cursor::{Cursor, Piece, ReadRows};
 use super::{WideTable, answer, check_filter, malformed};
 use crate::cell::Row;
-use crate::codec::encode;
 use crate::page::{Page, ReadStats};
 use crate::request::Request;
 use bytes::Bytes;
@@ -84,6 +83,12 @@ impl RowScan {
         self.pieces.pop_front()
     }
 
+    /// Whether it needs no further page.
+    #[must_use]
+    pub fn has_all_pages(&self) -> bool {
+        self.cursor.span().is_none()
+    }
+
     /// The timestamp at which it reads. A read of one small row has none.
     #[must_use]
     pub fn timestamp(&self) -> Option<Hlc> {
@@ -98,7 +103,7 @@ impl RowScan {
 
     async fn fetch(&mut self) -> Result<(), Error> {
         let key = self.key().await?;
-        let read = encode(&Request::Read(self.cursor.read(key.clone())));
+        let read = Request::Read(Box::new(self.cursor.read(key.clone()))).encode();
         let (snapshot, at_ts) = (self.needs_timestamp, self.at_ts);
         let request =
             v1::EditRequest { reads_only: true, snapshot, at_ts, ..self.table.request(key, vec![read]) };
@@ -110,7 +115,8 @@ impl RowScan {
             }
             response => response?,
         };
-        let page = Page::decode(answer(response.results.pop().unwrap_or_default())?).ok_or_else(malformed)?;
+        let page =
+            Page::decode(&answer(response.results.pop().unwrap_or_default())?).ok_or_else(malformed)?;
         if !snapshot && page.next.rest.is_some() {
             self.needs_timestamp = true;
         } else {

@@ -1,9 +1,9 @@
 //! Reads stored rows in rising order, a chunk at a time. Chunks grow while all their rows are used.
 
-use crate::key::successor;
 use crate::limits::{CHUNK_ROWS_MAX, CHUNK_ROWS_MIN};
 use bytes::Bytes;
 use ebla_kernel::edit::{Order, Rows, Stop};
+use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
 
 /// What follows a key.

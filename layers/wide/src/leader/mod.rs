@@ -6,9 +6,11 @@
 //! | `walk.rs`, `ahead.rs` | passes one row through a filter; reads stored rows ahead |
 //! | `read.rs` | a page of rows |
 //! | `write.rs`, `row.rs` | the edits that change rows; a row while it is changed |
+//! | `event.rs` | what a watch shows of changed stored rows |
 //! | `tidy.rs` | finds and removes garbage |
 
 mod ahead;
+mod event;
 mod read;
 mod row;
 mod seek;
@@ -18,11 +20,13 @@ mod walk;
 mod write;
 
 use crate::family::{Families, WIDE};
+use crate::key::rows_in;
 use crate::limits::{SIZES, Sizes};
 use crate::request::Request;
 use bytes::Bytes;
 use ebla_kernel::definition::Definitions;
-use ebla_kernel::edit::{Dialect, Fault, RowEdit, Rows, Stop, TableDialect, Tidied};
+use ebla_kernel::edit::{Context, Dialect, Fault, GroupChange, RowEdit, Rows, Stop, TableDialect, Tidied};
+use ebla_kernel::range::KeyRange;
 use std::sync::Arc;
 
 /// Lets a tablet server serve wide tables.
@@ -46,8 +50,9 @@ impl TableDialect for Table {
     fn decode(self: Arc<Self>, edit: &Bytes) -> Result<Box<dyn RowEdit>, Stop> {
         let malformed =
             |error| Stop::bad_request(format!("the request is malformed ({error}): correct the client"));
-        match borsh::from_slice(edit).map_err(malformed)? {
-            Request::Read(read) => Ok(Box::new(read::ReadEdit::new(self, read)?)),
+        match Request::decode(edit).map_err(malformed)? {
+            Request::Read(read) => Ok(Box::new(read::ReadEdit::new(self, *read)?)),
+            Request::Get { row, filter } => Ok(Box::new(read::Get::new(self, row, &filter)?)),
             Request::Describe { row } => Ok(Box::new(read::Describe::new(&row))),
             Request::DropRows { rows } => Ok(Box::new(write::DropRows::new(rows)?)),
             Request::Mutate { row, mutations, token } => write::mutate(self, row, mutations, token),
@@ -60,6 +65,14 @@ impl TableDialect for Table {
 
     fn tidy(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop> {
         tidy::step(&self, rows, place)
+    }
+
+    fn keys_of(&self, stored: &KeyRange) -> Option<KeyRange> {
+        rows_in(stored)
+    }
+
+    fn event(&self, change: &GroupChange, context: Context<'_, '_>) -> Result<Option<Bytes>, Stop> {
+        event::of(self, change, context)
     }
 }
 

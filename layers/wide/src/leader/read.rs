@@ -1,4 +1,4 @@
-//! Reads: a page of rows, and the size of a tablet.
+//! Reads: a page of rows, one row, and the size of a tablet.
 
 use super::Table;
 use super::ahead::{Found, range_from};
@@ -6,6 +6,7 @@ use super::sieve::Sieve;
 use super::walk::Walker;
 use crate::bug::{Bug, is_seeded};
 use crate::codec::encode;
+use crate::filter::Filter;
 use crate::head::damaged;
 use crate::key::{HeadKey, row_from, rows_in};
 use crate::limits::{CHUNK_ROWS_MAX, CHUNK_ROWS_MIN, SPANS_MAX};
@@ -181,6 +182,45 @@ impl Reader<'_> {
             page.stats.rows_returned += u64::from(progress.has_cells);
         }
         Ok(true)
+    }
+}
+
+/// Reads one row, if a page holds it.
+pub(super) struct Get {
+    table: Arc<Table>,
+    row: Bytes,
+    head: HeadKey,
+    sieve: Sieve,
+}
+
+impl Get {
+    pub(super) fn new(table: Arc<Table>, row: Bytes, filter: &Filter) -> Result<Self, Stop> {
+        Ok(Self { sieve: Sieve::compile(filter, &table.families)?, head: HeadKey::of(&row), table, row })
+    }
+}
+
+impl RowEdit for Get {
+    fn key(&self) -> &Bytes {
+        &self.head.0
+    }
+
+    fn is_read(&self) -> bool {
+        true
+    }
+
+    fn needs(&self) -> Vec<(Action, Keys<'_>)> {
+        vec![(Action::Read, Keys::One(&self.row))]
+    }
+
+    fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
+        let mut walker = Walker::new(&self.table, &self.sieve, rows, rows.scope().now_ms);
+        walker.page = Some(PageWriter::default());
+        if let Some(value) = rows.get(&self.head.0)?
+            && !walker.walk(rows, (&self.head, &self.row, &value), &mut self.sieve.fresh())?
+        {
+            return Ok(Bytes::new());
+        }
+        Ok(walker.page.unwrap_or_default().finish(&Next::default()))
     }
 }
 

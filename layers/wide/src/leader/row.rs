@@ -4,52 +4,66 @@ use super::ahead::{each_row, first_rows, range_from};
 use super::{Table, now_us};
 use crate::bug::{Bug, is_seeded};
 use crate::head::{Head, SPILLED, cell_bytes, damaged, pack};
-use crate::key::{Column, HeadKey, Name};
+use crate::key::{Column, ColumnRef, HeadKey, Name, NameRef};
 use crate::limits::POINT_DELETES_MAX;
+use crate::versions::Versions;
 use bytes::Bytes;
 use ebla_kernel::edit::{Rows, Stop};
 use ebla_kernel::range::KeyRange;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+
+type Value<'a> = Cow<'a, [u8]>;
 
 pub(super) struct OpenRow<'a, 'r> {
     table: &'a Table,
     rows: &'a mut Rows<'r>,
     head: &'a HeadKey,
     /// The value of the head before the edit.
-    before: Option<Bytes>,
+    before: Option<&'a Bytes>,
     /// The cells of a packed row.
-    packed: Option<BTreeMap<Name, Bytes>>,
+    packed: Option<BTreeMap<NameRef<'a>, Value<'a>>>,
     /// Bytes of the cells that the edit has written.
     written: usize,
     pub now_us: i64,
 }
 
 impl<'a, 'r> OpenRow<'a, 'r> {
-    pub(super) fn open(table: &'a Table, rows: &'a mut Rows<'r>, head: &'a HeadKey) -> Result<Self, Stop> {
-        let before = rows.get(&head.0)?;
-        let packed = match Head::decode(before.as_ref())? {
-            Head::Packed(cells) => Some(cells.collect::<Result<_, _>>()?),
-            Head::Spilled => None,
-        };
+    /// Opens a row whose head has the value `before`.
+    pub(super) fn open(
+        table: &'a Table,
+        rows: &'a mut Rows<'r>,
+        head: &'a HeadKey,
+        before: Option<&'a Bytes>,
+    ) -> Result<Self, Stop> {
+        let mut packed = None;
+        if let Head::Packed(cells) = Head::decode(before)? {
+            let packed = packed.insert(BTreeMap::new());
+            for cell in cells {
+                let (name, value) = cell?;
+                packed.insert(name, value.into());
+            }
+        }
         Ok(Self { table, now_us: now_us(rows), rows, head, before, packed, written: 0 })
     }
 
-    pub(super) fn get(&mut self, name: &Name) -> Result<Option<Bytes>, Stop> {
+    pub(super) fn get(&mut self, name: NameRef<'a>) -> Result<Option<Value<'a>>, Stop> {
         match &self.packed {
-            Some(cells) => Ok(cells.get(name).cloned()),
-            None => self.rows.get(&self.head.cell(name)),
+            Some(cells) => Ok(cells.get(&name).cloned()),
+            None => Ok(self.rows.get(&self.head.cell(name))?.map(|value| Vec::from(value).into())),
         }
     }
 
     /// Time and value of the newest cell of a column, unless it is garbage.
-    pub(super) fn newest(&mut self, column: &Column) -> Result<Option<(i64, Bytes)>, Stop> {
+    pub(super) fn newest(&mut self, column: ColumnRef<'a>) -> Result<Option<(i64, Value<'a>)>, Stop> {
         let mut newest = None;
         if let Some(cells) = &self.packed {
             let first = cells.range(column.at(i64::MAX)..=column.at(0)).next();
             newest = first.map(|(name, value)| (name.time_us.0, value.clone()));
         } else {
             each_row(self.rows, &KeyRange::prefix(self.head.column(column)), 1, |key, value| {
-                newest = Some((self.head.name_in(&key).ok_or_else(damaged)?.time_us.0, value));
+                newest =
+                    Some((self.head.name_in(&key).ok_or_else(damaged)?.time_us.0, Vec::from(value).into()));
                 Ok(false)
             })?;
         }
@@ -58,15 +72,22 @@ impl<'a, 'r> OpenRow<'a, 'r> {
             .filter(|(time_us, _)| family.is_some_and(|family| !family.rule.drops(0, *time_us, self.now_us))))
     }
 
-    pub(super) fn set(&mut self, name: Name, value: Bytes) -> Result<(), Stop> {
-        self.written += cell_bytes(&name, &value);
-        let Some(cells) = &mut self.packed else { return self.rows.put(self.head.cell(&name), value, None) };
+    pub(super) fn set(&mut self, name: NameRef<'a>, value: Value<'a>) -> Result<(), Stop> {
+        self.written += cell_bytes(name, &value);
+        let Some(cells) = &mut self.packed else {
+            return self.rows.put(self.head.cell(name), value.into_owned().into(), None);
+        };
         cells.insert(name, value);
         Ok(())
     }
 
     /// Deletes the cells of a column from `from_us` up to and including `last_us`.
-    pub(super) fn delete_cells(&mut self, column: &Column, from_us: i64, last_us: i64) -> Result<(), Stop> {
+    pub(super) fn delete_cells(
+        &mut self,
+        column: ColumnRef<'a>,
+        from_us: i64,
+        last_us: i64,
+    ) -> Result<(), Stop> {
         // Otherwise older versions would move up, and be visible again (w3).
         if from_us > 0 && !is_seeded(Bug::DroppedCellReturns) {
             self.purge(column)?;
@@ -90,7 +111,7 @@ impl<'a, 'r> OpenRow<'a, 'r> {
     }
 
     /// Removes the cells of a column that its rule drops.
-    pub(super) fn purge(&mut self, column: &Column) -> Result<(), Stop> {
+    pub(super) fn purge(&mut self, column: ColumnRef<'a>) -> Result<(), Stop> {
         let Some(family) = self.table.families.with_id(column.family) else { return Ok(()) };
         // Beyond so many versions only the age decides.
         let counted = family.rule.versions_named();
@@ -111,55 +132,32 @@ impl<'a, 'r> OpenRow<'a, 'r> {
         self.remove_cells(column, 0, last_us)
     }
 
-    /// Packs a spilled row again, if it is small.
-    pub(super) fn pack_if_small(&mut self) -> Result<(), Stop> {
-        if self.packed.is_some() {
-            return Ok(());
-        }
-        let (mut cells, mut bytes, bytes_max) = (BTreeMap::new(), 0, self.table.sizes.packed_bytes / 2);
-        each_row(self.rows, &self.head.cells(), POINT_DELETES_MAX, |key, value| {
-            let name = self.head.name_in(&key).ok_or_else(damaged)?;
-            bytes += cell_bytes(&name, &value);
-            cells.insert(name, value);
-            Ok(bytes <= bytes_max)
-        })?;
-        if bytes <= bytes_max {
-            for name in cells.keys().filter(|_| !is_seeded(Bug::PackLeavesCellRows)) {
-                self.rows.delete(self.head.cell(name))?;
-            }
-            self.packed = Some(cells);
-        }
-        Ok(())
-    }
-
     /// Writes the head. A packed row loses its garbage, and spills if it is too large.
     pub(super) fn close(self) -> Result<(), Stop> {
         let Self { table, rows, head, before, packed, written, now_us } = self;
         let Some(mut cells) = packed else { return Ok(()) };
         let mut versions = Versions::default();
-        cells.retain(|name, _| versions.due_us(table, name) > now_us);
+        cells.retain(|name, _| versions.due_us(&table.families, *name) > now_us);
         if cells.is_empty() {
             return if before.is_some() { rows.delete(head.0.clone()) } else { Ok(()) };
         }
-        let bytes: usize = cells.iter().map(|(name, value)| cell_bytes(name, value)).sum();
+        let bytes: usize = cells.iter().map(|(name, value)| cell_bytes(*name, value)).sum();
         let is_whole = (written == 0 || 2 * written >= bytes) && bytes <= table.sizes.whole_packed_bytes;
         if bytes <= table.sizes.packed_bytes || is_whole {
-            let value = pack(cells.iter());
-            return if before.as_ref() == Some(&value) {
-                Ok(())
-            } else {
-                rows.put(head.0.clone(), value, None)
-            };
+            let value = pack(cells.iter().map(|(name, value)| (*name, &value[..])), bytes);
+            return if before == Some(&value) { Ok(()) } else { rows.put(head.0.clone(), value, None) };
         }
         if is_seeded(Bug::SpillLosesCell) {
             cells.pop_last();
         }
         rows.put(head.0.clone(), SPILLED, None)?;
-        cells.into_iter().try_for_each(|(name, value)| rows.put(head.cell(&name), value, None))
+        cells
+            .into_iter()
+            .try_for_each(|(name, value)| rows.put(head.cell(name), value.into_owned().into(), None))
     }
 
     /// The times of the newest `count` cells of a column.
-    fn times(&mut self, column: &Column, count: usize) -> Result<Vec<i64>, Stop> {
+    fn times(&mut self, column: ColumnRef<'a>, count: usize) -> Result<Vec<i64>, Stop> {
         match &self.packed {
             _ if count == 0 => Ok(Vec::new()),
             Some(cells) => Ok(cells
@@ -174,7 +172,7 @@ impl<'a, 'r> OpenRow<'a, 'r> {
         }
     }
 
-    fn remove_cells(&mut self, column: &Column, from_us: i64, last_us: i64) -> Result<(), Stop> {
+    fn remove_cells(&mut self, column: ColumnRef<'a>, from_us: i64, last_us: i64) -> Result<(), Stop> {
         if last_us < from_us {
             return Ok(());
         }
@@ -182,8 +180,8 @@ impl<'a, 'r> OpenRow<'a, 'r> {
             cells.extract_if(column.at(last_us)..=column.at(from_us), |_, _| true).for_each(drop);
             return Ok(());
         }
-        let to = crate::key::successor(&self.head.cell(&column.at(from_us)));
-        KeyRange::new(self.head.cell(&column.at(last_us)), Some(to))
+        let to = ebla_kernel::key::successor(&self.head.cell(column.at(from_us)));
+        KeyRange::new(self.head.cell(column.at(last_us)), Some(to))
             .map_or(Ok(()), |range| self.remove(&range))
     }
 
@@ -201,29 +199,35 @@ impl<'a, 'r> OpenRow<'a, 'r> {
     }
 }
 
-/// Counts the versions of columns, while it is given the cells of a row in order.
-#[derive(Default, borsh::BorshSerialize, borsh::BorshDeserialize)]
-pub(super) struct Versions {
-    column: Option<Column>,
-    newer: u32,
+/// Packs a row that is spilled and small.
+pub(super) fn pack_if_small(table: &Table, rows: &mut Rows<'_>, head: &HeadKey) -> Result<(), Stop> {
+    if rows.get(&head.0)? != Some(SPILLED) {
+        return Ok(());
+    }
+    let bytes_max = table.sizes.packed_bytes / 2;
+    let Some(cells) = few_cells(rows, head, bytes_max)? else { return Ok(()) };
+    for (name, _) in cells.iter().filter(|_| !is_seeded(Bug::PackLeavesCellRows)) {
+        rows.delete(head.cell(name.borrowed()))?;
+    }
+    rows.put(
+        head.0.clone(),
+        pack(cells.iter().map(|(name, value)| (name.borrowed(), &value[..])), bytes_max),
+        None,
+    )
 }
 
-impl Versions {
-    /// When the next cell becomes garbage.
-    pub(super) fn due_us(&mut self, table: &Table, name: &Name) -> i64 {
-        let continues = self
-            .column
-            .as_ref()
-            .is_some_and(|column| *column == name.column || is_seeded(Bug::TidyCountsAcrossColumns));
-        if continues {
-            self.newer = self.newer.saturating_add(1);
-        } else {
-            *self = Self { column: Some(name.column.clone()), newer: 0 };
-        }
-        match table.families.with_id(name.column.family) {
-            Some(family) => family.rule.due_us(self.newer, name.time_us.0),
-            None if table.families.is_dropped(name.column.family) => i64::MIN,
-            None => i64::MAX,
-        }
-    }
+/// The cells of a spilled row, unless they have more than `bytes_max`.
+pub(super) fn few_cells(
+    rows: &mut Rows<'_>,
+    head: &HeadKey,
+    bytes_max: usize,
+) -> Result<Option<Vec<(Name, Bytes)>>, Stop> {
+    let (mut cells, mut bytes) = (Vec::new(), 0);
+    each_row(rows, &head.cells(), POINT_DELETES_MAX, |key, value| {
+        let name = head.name_in(&key).ok_or_else(damaged)?;
+        bytes += cell_bytes(name.borrowed(), &value);
+        cells.push((name, value));
+        Ok(bytes <= bytes_max)
+    })?;
+    Ok((bytes <= bytes_max).then_some(cells))
 }

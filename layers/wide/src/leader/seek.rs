@@ -99,7 +99,7 @@ impl Analysis<'_> {
             Step::Qualifier(pattern) => {
                 let from = Bytes::copy_from_slice(pattern.prefix());
                 let to = match pattern.is_literal() {
-                    true => Some(crate::key::successor(&from)),
+                    true => Some(ebla_kernel::key::successor(&from)),
                     false => KeyRange::prefix(from.clone()).end().cloned(),
                 };
                 after.within(

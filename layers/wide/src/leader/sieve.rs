@@ -5,7 +5,7 @@
 
 use crate::family::Families;
 use crate::filter::Filter;
-use crate::key::Name;
+use crate::key::NameRef;
 use crate::limits::{
     BYTES_PER_STEP, COPIES_OF_CELL_MAX, DEPTH_MAX, FILTER_PARTS_MAX, LABEL_BYTES_MAX, PATTERN_BYTES_MAX,
     PATTERN_MEMORY_BYTES_MAX,
@@ -158,12 +158,14 @@ impl<'a> Sifting<'a> {
     }
 
     /// Passes a cell through the filter, into [`Self::outputs`].
-    pub(super) fn sift(&mut self, cell: (&Name, &[u8]), progress: &mut Progress) -> Result<(), Stop> {
+    pub(super) fn sift(&mut self, cell: (NameRef<'_>, &[u8]), progress: &mut Progress) -> Result<(), Stop> {
         let mut outputs = std::mem::take(&mut self.outputs);
         outputs.clear();
         outputs.push(Output::default());
         self.apply(&self.sieve.root, cell, &mut outputs, progress)?;
-        outputs.splice(..0, self.sunk.drain(..));
+        if !self.sunk.is_empty() {
+            outputs.splice(..0, self.sunk.drain(..));
+        }
         self.outputs = outputs;
         Ok(())
     }
@@ -172,7 +174,7 @@ impl<'a> Sifting<'a> {
     fn apply(
         &mut self,
         step: &'a Step,
-        cell @ (name, value): (&Name, &[u8]),
+        cell @ (name, value): (NameRef<'_>, &[u8]),
         copies: &mut Vec<Output<'a>>,
         progress: &mut Progress,
     ) -> Result<(), Stop> {
@@ -180,7 +182,7 @@ impl<'a> Sifting<'a> {
             return Ok(());
         }
         self.work += copies.len();
-        let (family, qualifier, time_us) = (name.column.family, &name.column.qualifier, name.time_us.0);
+        let (family, qualifier, time_us) = (name.column.family, name.column.qualifier, name.time_us.0);
         let mut by_value = |passes: &dyn Fn(&[u8]) -> bool| {
             let (whole, stripped) =
                 (passes(value), copies.iter().any(|copy| copy.is_stripped) && passes(&[]));
@@ -247,7 +249,7 @@ impl<'a> Sifting<'a> {
     fn interleave(
         &mut self,
         steps: &'a [Step],
-        cell: (&Name, &[u8]),
+        cell: (NameRef<'_>, &[u8]),
         copies: &mut Vec<Output<'a>>,
         progress: &mut Progress,
     ) -> Result<(), Stop> {

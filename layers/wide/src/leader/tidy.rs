@@ -1,11 +1,12 @@
 //! Finds and removes garbage. The walk only proposes edits, and each edit looks at its row again.
 
 use super::ahead::{range_above, range_from};
-use super::row::{OpenRow, Versions};
+use super::row::{OpenRow, pack_if_small};
 use super::{Table, now_us};
 use crate::codec::encode;
 use crate::head::{Head, cell_bytes};
 use crate::key::{Column, HeadKey};
+use crate::versions::Versions;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::access::{Action, Keys};
@@ -77,7 +78,7 @@ impl Step<'_> {
                 Head::Packed(cells) => {
                     let due_us = cells
                         .flatten()
-                        .map(|(name, _)| self.place.versions.due_us(self.table, &name))
+                        .map(|(name, _)| self.place.versions.due_us(&self.table.families, name))
                         .min()?;
                     if self.is_due(due_us) {
                         self.propose(head, Task::Pack);
@@ -87,14 +88,14 @@ impl Step<'_> {
             return None;
         }
         let name = head.name_in(key)?;
-        let due_us = self.place.versions.due_us(self.table, &name);
+        let due_us = self.place.versions.due_us(&self.table.families, name.borrowed());
         if !self.is_due(due_us) {
-            self.place.spilled.as_mut()?.1 += cell_bytes(&name, value);
+            self.place.spilled.as_mut()?.1 += cell_bytes(name.borrowed(), value);
             return None;
         }
         let is_dropped = self.table.families.is_dropped(name.column.family);
         let column = if is_dropped { Column::first_of(name.column.family) } else { name.column };
-        let last = head.cell(&column.at(0));
+        let last = head.cell(column.borrowed().at(0));
         if self.purged.replace((head.clone(), column.clone())) != self.purged {
             self.propose(head, Task::Purge(column));
         }
@@ -138,13 +139,17 @@ impl RowEdit for TidyEdit {
     }
 
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
-        let mut row = OpenRow::open(&self.table, rows, &self.head)?;
+        if matches!(self.task, Task::Pack) {
+            pack_if_small(&self.table, rows, &self.head)?;
+        }
+        let before = rows.get(&self.head.0)?;
+        let mut row = OpenRow::open(&self.table, rows, &self.head, before.as_ref())?;
         match &self.task {
-            Task::Pack => row.pack_if_small()?,
+            Task::Pack => {}
             Task::Purge(column) if self.table.families.is_dropped(column.family) => {
                 row.delete_family(column.family)?
             }
-            Task::Purge(column) => row.purge(column)?,
+            Task::Purge(column) => row.purge(column.borrowed())?,
         }
         row.close().map(|()| Bytes::new())
     }

@@ -5,12 +5,13 @@ use super::seek::Wanted;
 use super::sieve::{Sieve, Sifting};
 use super::{Table, now_us};
 use crate::head::{Cells, Head, damaged};
-use crate::key::{Column, HeadKey, Name, successor};
+use crate::key::{Column, HeadKey, NameRef};
 use crate::limits::COPIES_BYTES_MAX;
 use crate::page::PageWriter;
 use crate::request::Progress;
 use bytes::Bytes;
 use ebla_kernel::edit::{Rows, Stop};
+use ebla_kernel::key::successor;
 
 /// Walks rows, one after the other.
 pub(super) struct Walker<'a> {
@@ -56,7 +57,7 @@ impl<'a> Walker<'a> {
     ) -> Result<bool, Stop> {
         let (form, mut sifting) = (Head::decode(Some(value))?, self.sieve.begin_row(row, self.seed));
         if let Some(page) = &mut self.page {
-            page.begin_row(row.clone(), value.len());
+            page.begin_row(row, value.len());
         }
         loop {
             let pass = match &form {
@@ -78,7 +79,7 @@ impl<'a> Walker<'a> {
 
     fn pass_packed(
         &mut self,
-        cells: Cells,
+        cells: Cells<'_>,
         sifting: &mut Sifting<'a>,
         progress: &mut Progress,
     ) -> Result<Pass, Stop> {
@@ -90,9 +91,8 @@ impl<'a> Walker<'a> {
             if progress.cells > begins_at && self.is_full() {
                 return Ok(Pass::Paused);
             }
-            let (name, value) = cell?;
             progress.cells += 1;
-            self.take((&name, &value), sifting, progress)?;
+            self.take(cell?, sifting, progress)?;
         }
         Ok(Pass::Ended)
     }
@@ -107,7 +107,7 @@ impl<'a> Walker<'a> {
         let wanted = self.wanted.take().unwrap_or_else(|| Wanted::by(&self.sieve.root, &self.table.families));
         let seek = |column: &Column| {
             let column = wanted.first_from(column)?;
-            Some((head.column(column), head.column(wanted.end_of(column)?)))
+            Some((head.column(column.borrowed()), head.column(wanted.end_of(column)?.borrowed())))
         };
         let cells = head.cells();
         // Where to read next, and how far ahead. A client's progress must not lead out of the row.
@@ -123,7 +123,7 @@ impl<'a> Walker<'a> {
                     if wanted.first_from(&name.column) != Some(&name.column) {
                         seek(&name.column)
                     } else if self
-                        .take((&name, &value), sifting, progress)?
+                        .take((name.borrowed(), &value), sifting, progress)?
                         .is_some_and(|seen| seen < wanted.versions)
                     {
                         // The row may have been read ahead for an earlier range of columns.
@@ -153,18 +153,14 @@ impl<'a> Walker<'a> {
     /// Takes one stored cell. Gives the number of versions of its column so far; none if the cell is garbage.
     fn take(
         &mut self,
-        (name, value): (&Name, &Bytes),
+        (name, value): (NameRef<'_>, &[u8]),
         sifting: &mut Sifting<'a>,
         progress: &mut Progress,
     ) -> Result<Option<u32>, Stop> {
-        let newer = match &mut progress.column {
-            Some((column, seen)) if *column == name.column => std::mem::replace(seen, seen.saturating_add(1)),
-            other => {
-                *other = Some((name.column.clone(), 1));
-                sifting.begin_column(progress);
-                0
-            }
-        };
+        let newer = progress.versions.count(name.column);
+        if newer == 0 {
+            sifting.begin_column(progress);
+        }
         let family = self.table.families.with_id(name.column.family);
         let Some(family) = family.filter(|family| !family.rule.drops(newer, name.time_us.0, self.now_us))
         else {

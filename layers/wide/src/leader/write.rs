@@ -1,4 +1,4 @@
-//! The edits that change rows. Everything that does not depend on the row is checked when an edit is decoded.
+//! The edits that change rows. Mutations stay bytes until their edit runs, so a cell costs no allocation.
 
 use super::Table;
 use super::row::OpenRow;
@@ -8,11 +8,12 @@ use crate::bug::{Bug, is_seeded};
 use crate::codec::encode;
 use crate::family::{Aggregate, Family, no_family};
 use crate::filter::Filter;
-use crate::key::{Column, HeadKey, row_from};
+use crate::key::{Column, ColumnRef, HeadKey, row_from};
 use crate::limits::{
     MUTATIONS_MAX, PREDICATE_WORK_MAX, QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, TOKEN_KEPT_MS, VALUE_BYTES_MAX,
 };
-use crate::mutation::{Modify, Mutation, Time};
+use crate::mutation::{Modify, Time};
+use crate::mutations::{self, MutationRef};
 use crate::page::PageWriter;
 use crate::request::{Next, Tablet};
 use bytes::Bytes;
@@ -24,19 +25,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A mutation that was checked. A time of none is that of the leader.
-enum Change {
-    Set(Column, Option<i64>, Bytes),
-    Aggregate(Column, Option<i64>, Aggregate, i64),
+enum Change<'a> {
+    Set(ColumnRef<'a>, Option<i64>, &'a [u8]),
+    Aggregate(ColumnRef<'a>, Option<i64>, Aggregate, i64),
     /// The first and the last time.
-    DeleteCells(Column, i64, i64),
+    DeleteCells(ColumnRef<'a>, i64, i64),
     DeleteFamily(u32),
     DeleteRow,
 }
 
 enum What {
-    Mutate { changes: Vec<Change>, token: Option<Bytes> },
-    Check { predicate: Box<Sieve>, then: Vec<Change>, otherwise: Vec<Change> },
-    Modify(Vec<(Column, Modify)>),
+    Mutate { mutations: Bytes, token: Option<Bytes> },
+    Check { predicate: Box<Sieve>, then: Bytes, otherwise: Bytes },
+    Modify(Vec<Modify>),
 }
 
 struct WriteEdit {
@@ -48,42 +49,27 @@ struct WriteEdit {
 
 type Decoded = Result<Box<dyn RowEdit>, Stop>;
 
-pub(super) fn mutate(
-    table: Arc<Table>,
-    row: Bytes,
-    mutations: Vec<Mutation>,
-    token: Option<Bytes>,
-) -> Decoded {
-    check_request(&row, mutations.len())?;
-    let changes = changes(&table, mutations)?;
-    Ok(edit(table, row, What::Mutate { changes, token }))
+pub(super) fn mutate(table: Arc<Table>, row: Bytes, mutations: Bytes, token: Option<Bytes>) -> Decoded {
+    check_request(&row, mutations.is_empty())?;
+    Ok(edit(table, row, What::Mutate { mutations, token }))
 }
 
 pub(super) fn check(
     table: Arc<Table>,
     row: Bytes,
     predicate: &Filter,
-    [then, otherwise]: [Vec<Mutation>; 2],
+    [then, otherwise]: [Bytes; 2],
 ) -> Decoded {
-    check_request(&row, then.len().max(otherwise.len()))?;
+    check_request(&row, then.is_empty() && otherwise.is_empty())?;
     let predicate = Box::new(Sieve::compile(predicate, &table.families)?);
-    let what =
-        What::Check { predicate, then: changes(&table, then)?, otherwise: changes(&table, otherwise)? };
-    Ok(edit(table, row, what))
+    // A bad mutation is an error also in the branch that does not run.
+    changes(&table, &then).chain(changes(&table, &otherwise)).try_for_each(|change| change.map(drop))?;
+    Ok(edit(table, row, What::Check { predicate, then, otherwise }))
 }
 
 pub(super) fn modify(table: Arc<Table>, row: Bytes, rules: Vec<Modify>) -> Decoded {
-    check_request(&row, rules.len())?;
-    let with_column = |rule: Modify| {
-        let (Modify::Append { family, qualifier, .. } | Modify::Increment { family, qualifier, .. }) = &rule;
-        match column(&table, family, qualifier.clone())? {
-            (column, Family { aggregate: None, .. }) => Ok((column, rule)),
-            _ => Err(Stop::bad_request(format!(
-                "family {family:?} has aggregates: add to a cell with a time instead"
-            ))),
-        }
-    };
-    let rules = rules.into_iter().map(with_column).collect::<Result<_, _>>()?;
+    check_request(&row, rules.is_empty())?;
+    check_count(rules.len())?;
     Ok(edit(table, row, What::Modify(rules)))
 }
 
@@ -92,70 +78,72 @@ fn edit(table: Arc<Table>, row: Bytes, what: What) -> Box<dyn RowEdit> {
 }
 
 /// The first two texts are those of Bigtable, because programs compare them.
-fn check_request(row: &[u8], mutations: usize) -> Result<(), Stop> {
-    let hint = match (row.len(), mutations) {
-        (0, _) => "Row keys must be non-empty".to_owned(),
-        (_, 0) => "No mutations provided".to_owned(),
-        (bytes, _) if bytes > ROW_KEY_BYTES_MAX => {
+fn check_request(row: &[u8], lacks_mutations: bool) -> Result<(), Stop> {
+    let hint = match row.len() {
+        0 => "Row keys must be non-empty".to_owned(),
+        _ if lacks_mutations => "No mutations provided".to_owned(),
+        bytes if bytes > ROW_KEY_BYTES_MAX => {
             format!("a row key of {bytes} bytes is above the limit of {ROW_KEY_BYTES_MAX}: shorten it")
-        }
-        (_, count) if count > MUTATIONS_MAX => {
-            format!("a write has at most {MUTATIONS_MAX} mutations: split it")
         }
         _ => return Ok(()),
     };
     Err(Stop::bad_request(hint))
 }
 
-fn changes(table: &Table, mutations: Vec<Mutation>) -> Result<Vec<Change>, Stop> {
-    mutations.into_iter().map(|mutation| change(table, mutation)).collect()
+fn check_count(mutations: usize) -> Result<(), Stop> {
+    if mutations <= MUTATIONS_MAX {
+        return Ok(());
+    }
+    Err(Stop::bad_request(format!("a write has at most {MUTATIONS_MAX} mutations: split it")))
 }
 
-fn change(table: &Table, mutation: Mutation) -> Result<Change, Stop> {
+fn changes<'a>(table: &'a Table, list: &'a [u8]) -> impl Iterator<Item = Result<Change<'a>, Stop>> {
+    (1..).zip(mutations::each(list)).map(|(count, mutation)| {
+        check_count(count)?;
+        change(
+            table,
+            mutation.ok_or_else(|| Stop::bad_request("a mutation is malformed: correct the client"))?,
+        )
+    })
+}
+
+fn change<'a>(table: &Table, mutation: MutationRef<'a>) -> Result<Change<'a>, Stop> {
     Ok(match mutation {
-        Mutation::Set { family, qualifier, time, value } => {
-            let (column, Family { aggregate, .. }) = column(table, &family, qualifier)?;
+        MutationRef::Set(named, time, value) => {
+            let (column, Family { name, aggregate, .. }) = column(table, named)?;
             if aggregate.is_some() && value.len() != size_of::<i64>() {
                 return Err(Stop::bad_request(format!(
-                    "family {family:?} has aggregates: give a number of eight bytes"
+                    "family {name:?} has aggregates: give a number of eight bytes"
                 )));
             }
             check_value(value.len())?;
             Change::Set(column, time_us(table, time)?, value)
         }
-        Mutation::Aggregate { family, qualifier, time, input } => {
-            let (column, Family { aggregate, .. }) = column(table, &family, qualifier)?;
+        MutationRef::Aggregate(named, time, input) => {
+            let (column, Family { name, aggregate, .. }) = column(table, named)?;
             let hint =
-                || format!("family {family:?} has no aggregates: increment the cell, or use another family");
-            Change::Aggregate(
-                column,
-                time_us(table, time)?,
-                aggregate.ok_or_else(|| Stop::bad_request(hint()))?,
-                input,
-            )
+                || format!("family {name:?} has no aggregates: increment the cell, or use another family");
+            let aggregate = aggregate.ok_or_else(|| Stop::bad_request(hint()))?;
+            Change::Aggregate(column, time_us(table, time)?, aggregate, input)
         }
-        Mutation::DeleteColumn { family, qualifier, from_us, to_us } => {
-            [from_us]
-                .into_iter()
-                .chain(to_us)
-                .try_for_each(|bound| time_us(table, Time::Exact(bound)).map(drop))?;
+        MutationRef::DeleteColumn(named, from_us, to_us) => {
+            for bound in [from_us].into_iter().chain(to_us) {
+                time_us(table, Time::Exact(bound))?;
+            }
             if to_us.is_some_and(|to_us| to_us < from_us) {
                 return Err(Stop::bad_request("the range of times ends before it starts: swap its bounds"));
             }
-            Change::DeleteCells(
-                column(table, &family, qualifier)?.0,
-                from_us,
-                to_us.map_or(i64::MAX, |to_us| to_us - 1),
-            )
+            Change::DeleteCells(column(table, named)?.0, from_us, to_us.map_or(i64::MAX, |to_us| to_us - 1))
         }
-        Mutation::DeleteFamily(family) => {
-            Change::DeleteFamily(column(table, &family, Bytes::new())?.0.family)
-        }
-        Mutation::DeleteRow => Change::DeleteRow,
+        MutationRef::DeleteFamily(family) => Change::DeleteFamily(column(table, (family, &[]))?.0.family),
+        MutationRef::DeleteRow => Change::DeleteRow,
     })
 }
 
-fn column<'a>(table: &'a Table, family: &str, qualifier: Bytes) -> Result<(Column, &'a Family), Stop> {
+fn column<'t, 'a>(
+    table: &'t Table,
+    (family, qualifier): (&str, &'a [u8]),
+) -> Result<(ColumnRef<'a>, &'t Family), Stop> {
     let (id, family) =
         table.families.named(family).ok_or_else(|| Stop::Failed(Fault::NotFound, no_family(family)))?;
     if qualifier.len() > QUALIFIER_BYTES_MAX {
@@ -177,7 +165,7 @@ fn check_value(bytes: usize) -> Result<(), Stop> {
 }
 
 fn time_us(table: &Table, time: Time) -> Result<Option<i64>, Stop> {
-    let unit_us = if table.families.has_micros() { 1 } else { 1_000 };
+    let unit_us = table.families.unit_us();
     match time {
         Time::Server => Ok(None),
         Time::Exact(time_us @ ..0) | Time::About(time_us @ ..0) => {
@@ -206,7 +194,7 @@ impl RowEdit for WriteEdit {
 
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
         match &self.what {
-            What::Mutate { changes, token } => {
+            What::Mutate { mutations, token } => {
                 if let Some(token) = token.as_ref().map(|token| self.head.token(token)) {
                     if rows.get(&token)?.is_some() {
                         return Ok(Bytes::new());
@@ -215,7 +203,7 @@ impl RowEdit for WriteEdit {
                         rows.put(token, Bytes::new(), Some(TOKEN_KEPT_MS))?;
                     }
                 }
-                self.apply(rows, changes).map(|()| Bytes::new())
+                self.apply(rows, mutations).map(|()| Bytes::new())
             }
             What::Check { predicate, then, otherwise } => {
                 let holds = self.holds(rows, predicate)?;
@@ -240,50 +228,57 @@ impl WriteEdit {
         ))
     }
 
-    fn apply(&self, rows: &mut Rows<'_>, changes: &[Change]) -> Result<(), Stop> {
-        if changes.is_empty() {
+    fn apply(&self, rows: &mut Rows<'_>, mutations: &[u8]) -> Result<(), Stop> {
+        if mutations.is_empty() {
             return Ok(());
         }
-        let mut row = OpenRow::open(&self.table, rows, &self.head)?;
-        for change in changes {
-            match change {
+        let before = rows.get(&self.head.0)?;
+        let mut row = OpenRow::open(&self.table, rows, &self.head, before.as_ref())?;
+        for change in changes(&self.table, mutations) {
+            match change? {
                 Change::Set(column, time_us, value) => {
-                    row.set(column.at(time_us.unwrap_or(row.now_us)), value.clone())?
+                    row.set(column.at(time_us.unwrap_or(row.now_us)), value.into())?
                 }
                 Change::Aggregate(column, time_us, aggregate, input) => {
                     let name = column.at(time_us.unwrap_or(row.now_us));
-                    let combined = match (row.get(&name)?.map(|value| number(&value)).transpose()?, aggregate)
+                    let combined = match (row.get(name)?.map(|value| number(&value)).transpose()?, aggregate)
                     {
-                        (None, _) => *input,
-                        (Some(present), Aggregate::Sum) => present.wrapping_add(*input),
-                        (Some(present), Aggregate::Min) => present.min(*input),
-                        (Some(present), Aggregate::Max) => present.max(*input),
+                        (None, _) => input,
+                        (Some(present), Aggregate::Sum) => present.wrapping_add(input),
+                        (Some(present), Aggregate::Min) => present.min(input),
+                        (Some(present), Aggregate::Max) => present.max(input),
                     };
-                    row.set(name, Bytes::copy_from_slice(&combined.to_be_bytes()))?;
+                    row.set(name, combined.to_be_bytes().to_vec().into())?;
                 }
                 Change::DeleteCells(column, from_us, last_us) => {
-                    row.delete_cells(column, *from_us, *last_us)?
+                    row.delete_cells(column, from_us, last_us)?
                 }
-                Change::DeleteFamily(family) => row.delete_family(*family)?,
+                Change::DeleteFamily(family) => row.delete_family(family)?,
                 Change::DeleteRow => row.delete_all()?,
             }
         }
         row.close()
     }
 
-    fn modify(&self, rows: &mut Rows<'_>, rules: &[(Column, Modify)]) -> Result<Bytes, Stop> {
-        let (mut row, mut cells, mut bytes) =
-            (OpenRow::open(&self.table, rows, &self.head)?, BTreeMap::new(), 0);
-        for (column, rule) in rules {
+    fn modify(&self, rows: &mut Rows<'_>, rules: &[Modify]) -> Result<Bytes, Stop> {
+        let before = rows.get(&self.head.0)?;
+        let mut row = OpenRow::open(&self.table, rows, &self.head, before.as_ref())?;
+        let (mut cells, mut bytes) = (BTreeMap::new(), 0);
+        for rule in rules {
+            let (Modify::Append { family, qualifier, .. } | Modify::Increment { family, qualifier, .. }) =
+                rule;
+            let (column, Family { aggregate: None, .. }) = column(&self.table, (family, qualifier))? else {
+                let hint = format!("family {family:?} has aggregates: add to a cell with a time instead");
+                return Err(Stop::bad_request(hint));
+            };
             let (time_us, present) = row.newest(column)?.unzip();
-            let (family, value): (_, Bytes) = match rule {
-                Modify::Append { family, value, .. } => {
-                    (family, [&present.unwrap_or_default()[..], value].concat().into())
-                }
-                Modify::Increment { family, amount, .. } => {
-                    let sum = present.map_or(Ok(0), |value| number(&value))?.wrapping_add(*amount);
-                    (family, Bytes::copy_from_slice(&sum.to_be_bytes()))
-                }
+            let value = match rule {
+                Modify::Append { value, .. } => [&present.unwrap_or_default()[..], value].concat(),
+                Modify::Increment { amount, .. } => present
+                    .map_or(Ok(0), |value| number(&value))?
+                    .wrapping_add(*amount)
+                    .to_be_bytes()
+                    .to_vec(),
             };
             // Many appends to one long value would copy it each time.
             bytes += value.len();
@@ -294,13 +289,13 @@ impl WriteEdit {
             }
             check_value(value.len())?;
             let name = column.at(row.now_us.max(time_us.unwrap_or(0)));
-            row.set(name.clone(), value.clone())?;
+            row.set(name, value.clone().into())?;
             cells.insert(name, (family, value));
         }
         row.close()?;
         let mut page = PageWriter::default();
-        page.begin_row(self.row.clone(), 0);
-        cells.iter().for_each(|(name, (family, value))| page.put((family, name), value, None));
+        page.begin_row(&self.row, 0);
+        cells.iter().for_each(|(name, (family, value))| page.put((family, *name), value, None));
         Ok(page.finish(&Next::default()))
     }
 }

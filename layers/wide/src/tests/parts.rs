@@ -3,7 +3,6 @@
 use super::simulation::Simulation;
 use super::world::World;
 use crate::client::cursor::Cursor;
-use crate::codec::encode;
 use crate::key::{HeadKey, rows_in, stored_range};
 use crate::limits::{DEPTH_MAX, QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, SIZES, VALUE_BYTES_MAX};
 use crate::page::Page;
@@ -211,12 +210,13 @@ fn fuzz() {
         let mut simulation = Simulation::new(seed);
         (0..40).try_for_each(|_| simulation.step()).unwrap();
         for round in 0..300 {
-            let read = Request::Read(Cursor::new(simulation.read().0, 1).read(HeadKey::of(b"a").0));
+            let read = Request::Read(Box::new(Cursor::new(simulation.read().0, 1).read(HeadKey::of(b"a").0)));
             let request = if round % 2 == 0 { simulation.write() } else { read.clone() };
             let world = &mut simulation.world;
-            refused += usize::from(world.send_bytes(&changed(&encode(&request), &mut random)).is_err());
+            refused += usize::from(world.send_bytes(&changed(&request.encode(), &mut random)).is_err());
             if let Ok(page) = world.send(&read) {
-                Page::decode(changed(&page, &mut random));
+                Page::decode(&changed(&page, &mut random));
+                crate::mutations::owned(&changed(&request.encode(), &mut random));
             }
             let keys: Vec<_> = world.store.rows.keys().cloned().collect();
             if let Some(key) = keys.choose(&mut random).filter(|_| round % 10 == 0) {

@@ -1,8 +1,10 @@
-//! Random edits, scans, splits, changes of families and walks for garbage, on the dialect and on the model.
+//! Random edits, scans, watches, splits, changes of families and walks for garbage, on the dialect and on the model.
 
 use super::model::Model;
+use super::watcher::Watcher;
 use super::world::World;
 use crate::bug::{Bug, SEEDED};
+use crate::client::cursor::Cursor;
 use crate::head::Head;
 use crate::key::HeadKey;
 use crate::limits::Sizes;
@@ -14,6 +16,7 @@ use ebla_kernel::range::KeyRange;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
+use std::collections::VecDeque;
 
 const SEEDS: u64 = 60;
 const STEPS: usize = 150;
@@ -34,6 +37,7 @@ pub struct Simulation {
     random: StdRng,
     pub world: World,
     model: Model,
+    watcher: Watcher,
     tokens: Vec<(Bytes, Bytes)>,
     /// What a server knew before the last family was created.
     earlier: Families,
@@ -48,7 +52,14 @@ impl Simulation {
             Sizes { packed_bytes, whole_packed_bytes: 2 * packed_bytes, page_bytes, page_work, tidy_rows: 5 };
         let (world, model) =
             (World::new(Families::default(), sizes, seed), Model { now_us: 10_000, ..Model::default() });
-        let mut simulation = Self { random, world, model, tokens: Vec::new(), earlier: Families::default() };
+        let mut simulation = Self {
+            random,
+            world,
+            model,
+            watcher: Watcher::default(),
+            tokens: Vec::new(),
+            earlier: Families::default(),
+        };
         simulation.create("sum", Some(Aggregate::Sum));
         for family in FAMILIES {
             simulation.create(family, None);
@@ -193,7 +204,7 @@ impl Simulation {
                 let (time_us, value) = newest.map(|cell| (cell.time_us, cell.value)).unwrap_or_default();
                 let (time_us, value) =
                     (time_us.max(self.model.now_us), Bytes::from([&value[..], b"+"].concat()));
-                let cell = &Page::decode(answer).unwrap().rows[0].cells[0];
+                let cell = &Page::decode(&answer).unwrap().rows[0].cells[0];
                 same(&(cell.time_us, &cell.value), &(time_us, &value), &rules)?;
                 (row, vec![Mutation::Set { family, qualifier, time: Time::Exact(time_us), value }])
             }
@@ -253,7 +264,49 @@ impl Simulation {
             },
         };
         let stored: usize = self.world.store.rows.iter().map(cells).sum();
-        same(&stored, &self.model.rows.values().map(std::collections::BTreeMap::len).sum(), &"stored cells")
+        same(&stored, &self.model.rows.values().map(std::collections::BTreeMap::len).sum(), &"stored cells")?;
+        self.watcher.take(&mut self.world);
+        same(&self.watcher.cells, &self.live_cells().cells, &"the cells of a watch")
+    }
+
+    fn live_cells(&self) -> Watcher {
+        Watcher::of(
+            self.model
+                .rows
+                .keys()
+                .map(|key| Row { key: key.clone(), cells: self.model.read(key, &Filter::Pass) }),
+        )
+    }
+
+    fn check_snapshot(&mut self) -> Result<(), String> {
+        let snapshot = Watcher::of_snapshot(&mut self.world, self.random.random_range(1..9));
+        same(&snapshot.cells, &self.live_cells().cells, &"a snapshot")
+    }
+
+    fn check_get(&mut self) -> Result<(), String> {
+        let (row, filter) = (self.row(), self.filter(2, true, true));
+        let page = self.world.send(&Request::Get { row: row.clone(), filter: filter.clone() }).unwrap();
+        let Some(mut page) = Page::decode(&page) else { return same(&page.len(), &0, &"a long row") };
+        same(
+            &page.rows.pop().map(|row| row.cells).unwrap_or_default(),
+            &self.model.read(&row, &filter),
+            &filter,
+        )
+    }
+
+    /// A row changes after its first page, and the scan continues at a new timestamp.
+    fn check_new_timestamp(&mut self) -> Result<(), String> {
+        let row = self.row();
+        let (mut cursor, mut pieces) =
+            (Cursor::new(ReadRows::default().key(row.clone()), 1), VecDeque::new());
+        self.world.read_page(&mut cursor, &mut pieces).unwrap();
+        if cursor.span().is_some() {
+            self.check_write()?;
+            self.model.collect_garbage();
+            cursor.restart_row(&mut pieces);
+        }
+        let cells = self.world.finish_scan(cursor, pieces).unwrap().0.pop().map(|row| row.cells);
+        same(&cells.unwrap_or_default(), &self.model.read(&row, &Filter::Pass), &"a row at a new timestamp")
     }
 
     pub fn step(&mut self) -> Result<(), String> {
@@ -264,6 +317,7 @@ impl Simulation {
                 let id = self.model.id(name);
                 self.model.families[id] = None;
                 self.world.families.remove(name).unwrap();
+                self.watcher.drop_family(name);
                 self.create(name, None);
             }
             3 | 4 => {
@@ -280,12 +334,16 @@ impl Simulation {
                 (self.world.now_ms, self.model.now_us) = (self.world.now_ms + 1, self.model.now_us + 1_000)
             }
             16..55 => self.check_write()?,
+            55..58 => self.check_snapshot()?,
+            58..62 => self.check_new_timestamp()?,
+            62..68 => self.check_get()?,
             _ => {
                 let (read, wanted) = self.read();
                 same(&self.world.scan(read.clone()).map(|(rows, _)| rows), &Ok(wanted), &read)?;
             }
         }
         self.model.collect_garbage();
+        self.watcher.take(&mut self.world);
         Ok(())
     }
 }
@@ -325,6 +383,9 @@ fn every_seeded_bug_is_found() {
         Bug::LimitBeforeValueFilter,
         Bug::ResumedWithinRow,
         Bug::TokenNotStored,
+        Bug::HeadReadEarlier,
+        Bug::EventLacksDeletes,
+        Bug::UnknownPastIsEmpty,
     ];
     for bug in bugs {
         SEEDED.set(Some(bug));

@@ -1,19 +1,23 @@
 //! Tablets on one map. Edits run through the real editor, and scans through the real cursor.
 
+use crate::bug::{Bug, is_seeded};
 use crate::cell::Row;
 use crate::client::cursor::Cursor;
-use crate::codec::encode;
-use crate::key::{GROUPS, HeadKey};
+use crate::key::{GROUPS, HeadKey, row_from, rows_in};
 use crate::leader::Table;
 use crate::limits::Sizes;
 use crate::page::{Page, ReadStats};
 use crate::request::Request;
-use crate::{Families, Piece, ReadRows};
+use crate::{Families, Mutation, Piece, ReadRows};
 use bytes::Bytes;
-use ebla_kernel::edit::{Chunk, Editor, Fault, Order, RowEdit, Rows, Scope, Stop, Stored, TableDialect as _};
+use ebla_kernel::edit::{
+    Chunk, Context, Editor, Fault, Order, Part, RowEdit, Rows, Scope, Stop, Stored, TableDialect as _, parts,
+};
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Pos, Seq};
-use ebla_kernel::op::Action;
+use ebla_kernel::op::{Action, Body, Cause};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::watch::Event;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use std::collections::{BTreeMap, VecDeque};
@@ -46,7 +50,7 @@ impl Stored for Store {
         let rest = rows.get(count).map(|(next, _)| match order {
             Order::Forward => KeyRange::new(next.clone(), range.end().cloned()).unwrap(),
             Order::Reverse => {
-                KeyRange::new(range.start().clone(), Some(crate::key::successor(next))).unwrap()
+                KeyRange::new(range.start().clone(), Some(ebla_kernel::key::successor(next))).unwrap()
             }
         });
         rows.truncate(count);
@@ -61,6 +65,13 @@ pub struct World {
     pub sizes: Sizes,
     pub now_ms: u64,
     tablets: Vec<KeyRange>,
+    /// What a watch has shown and nobody has taken.
+    pub events: Vec<Shown>,
+}
+
+pub enum Shown {
+    Rows(KeyRange),
+    Row(Bytes, Vec<Mutation>),
 }
 
 pub type Answer = Result<Bytes, (Fault, String)>;
@@ -68,7 +79,7 @@ pub type Answer = Result<Bytes, (Fault, String)>;
 impl World {
     pub fn new(families: Families, sizes: Sizes, seed: u64) -> Self {
         let store = Store { rows: BTreeMap::new(), scanned: 0, random: StdRng::seed_from_u64(seed) };
-        Self { store, families, sizes, now_ms: 10, tablets: vec![KeyRange::all()] }
+        Self { store, families, sizes, now_ms: 10, tablets: vec![KeyRange::all()], events: Vec::new() }
     }
 
     pub fn cut_at(&mut self, mut rows: Vec<Bytes>) {
@@ -83,7 +94,7 @@ impl World {
     }
 
     pub fn send(&mut self, request: &Request) -> Answer {
-        self.send_bytes(&encode(request))
+        self.send_bytes(&request.encode())
     }
 
     pub fn send_bytes(&mut self, edit: &Bytes) -> Answer {
@@ -100,31 +111,79 @@ impl World {
         let mut editor = Editor::new(Pos::new(Epoch(1), Seq(1)));
         let answer = editor.run(&[edit], scope(tablet, self.now_ms), &mut self.store).unwrap().remove(0);
         editor.hold((), Vec::new());
-        for op in editor.submit().unwrap().ops {
-            match op.action {
-                Action::Set { key, value, .. } => drop(self.store.rows.insert(key, value)),
-                Action::Delete { key, .. } => drop(self.store.rows.remove(&key)),
-                Action::DeleteRange { from, to } => {
-                    let range = KeyRange::new(from, to).unwrap();
-                    self.store.rows.retain(|key, _| !range.contains(key));
-                }
-                other => unreachable!("{other:?}"),
+        let event = |action| match action {
+            Action::Set { key, value, .. } => Event::Set { key, body: Body::Value(value), expires_ms: None },
+            Action::Delete { key, .. } => Event::Gone { key, cause: Cause::Deleted },
+            Action::DeleteRange { from, to } => Event::RangeGone { range: KeyRange::new(from, to).unwrap() },
+            other => unreachable!("{other:?}"),
+        };
+        let events: Vec<_> =
+            editor.submit().unwrap().ops.into_iter().map(|op| (Hlc(1), event(op.action))).collect();
+        self.show(&events, false);
+        for (_, event) in events {
+            match event {
+                Event::Set { key, body: Body::Value(value), .. } => drop(self.store.rows.insert(key, value)),
+                Event::Set { key, .. } | Event::Gone { key, .. } => drop(self.store.rows.remove(&key)),
+                Event::RangeGone { range } => self.store.rows.retain(|key, _| !range.contains(key)),
             }
         }
         answer
     }
 
-    pub fn scan(&mut self, read: ReadRows) -> Result<(Vec<Row>, ReadStats), (Fault, String)> {
-        let (mut cursor, mut pieces) = (Cursor::new(read, 1), VecDeque::new());
-        while let Some(span) = cursor.span() {
-            // A reverse scan finds its tablet only by the hints of leaders.
-            let key =
-                cursor.elsewhere.clone().filter(|_| cursor.begins_at_end()).unwrap_or(span.start().clone());
-            let page = self.send(&Request::Read(cursor.read(key)))?;
-            cursor.take(Page::decode(page).unwrap(), &mut pieces);
+    /// Shows a commit that is not in the store yet, or rows of the store.
+    pub fn show(&mut self, events: &[(Hlc, Event)], is_snapshot: bool) {
+        let (table, all) = (self.table(), KeyRange::all());
+        for part in parts(GROUPS, events) {
+            let is_past_gone = self.store.random.random_ratio(1, 8);
+            let mut rows = Rows::reading(scope(&all, self.now_ms), &mut self.store);
+            let (change, context) = match part {
+                Part::Groups(range) => {
+                    self.events.extend(rows_in(&range).map(Shown::Rows));
+                    continue;
+                }
+                Part::Group(_, change, _) if is_snapshot => (change, Context::Snapshot(&mut rows)),
+                Part::Group(_, change, was_deleted) if was_deleted || is_past_gone => {
+                    (change, Context::Unknown)
+                }
+                Part::Group(_, change, _) => (change, Context::Before(&mut rows)),
+            };
+            // The fuzzer damages rows, and a server may lack a family.
+            let list = table.event(&change, context).ok().flatten();
+            self.events.extend(
+                list.map(|list| Shown::Row(row_from(&change.group), crate::mutations::owned(&list).unwrap())),
+            );
         }
+    }
+
+    pub fn scan(&mut self, read: ReadRows) -> Result<(Vec<Row>, ReadStats), (Fault, String)> {
+        self.finish_scan(Cursor::new(read, 1), VecDeque::new())
+    }
+
+    /// Reads the next page. Tells whether there was one.
+    pub fn read_page(
+        &mut self,
+        cursor: &mut Cursor,
+        pieces: &mut VecDeque<Piece>,
+    ) -> Result<bool, (Fault, String)> {
+        let Some(span) = cursor.span() else { return Ok(false) };
+        // A reverse scan finds its tablet only by the hints of leaders.
+        let key = cursor.elsewhere.clone().filter(|_| cursor.begins_at_end()).unwrap_or(span.start().clone());
+        let page = self.send(&Request::Read(Box::new(cursor.read(key))))?;
+        cursor.take(Page::decode(&page).unwrap(), pieces);
+        Ok(true)
+    }
+
+    pub fn finish_scan(
+        &mut self,
+        mut cursor: Cursor,
+        mut pieces: VecDeque<Piece>,
+    ) -> Result<(Vec<Row>, ReadStats), (Fault, String)> {
+        while self.read_page(&mut cursor, &mut pieces)? {}
         let (mut rows, mut is_open) = (Vec::<Row>::new(), false);
         for piece in pieces {
+            if piece == Piece::Reset {
+                (_, is_open) = (rows.pop(), false);
+            }
             let Piece::Cells(row, is_last) = piece else { continue };
             match rows.last_mut().filter(|_| is_open) {
                 Some(open) => {
@@ -135,7 +194,7 @@ impl World {
             }
             is_open = !is_last;
         }
-        assert!(!is_open, "the last row is unfinished");
+        assert!(!is_open || is_seeded(Bug::HeadReadEarlier), "the last row is unfinished");
         Ok((rows, cursor.stats))
     }
 
