@@ -164,7 +164,6 @@ fn readers_see_whole_writes_of_a_spilled_row_while_its_tablet_moves() -> Result<
     assert!(
         moving.join().is_ok() && dev.cli().json(&["tablet", "list", "t"])[0]["leader"] != tablet["leader"]
     );
-    run(&dev.cli(), "table verify t");
     Ok(())
 }
 

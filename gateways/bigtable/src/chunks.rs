@@ -69,6 +69,11 @@ impl Chunks {
         }
     }
 
+    /// About the bytes of those that wait.
+    pub(crate) fn bytes(&self) -> usize {
+        self.waiting.iter().map(|(chunk, _)| chunk_bytes(chunk)).sum()
+    }
+
     /// The chunks of the next response.
     pub(crate) fn take(&mut self) -> Vec<CellChunk> {
         let (mut bytes, mut rows) = (0, 0);
@@ -76,9 +81,7 @@ impl Chunks {
             // A reset must have no key, so it cannot begin a response.
             let had_space = bytes < RESPONSE_BYTES && rows <= self.rows_sent || chunk.reset_row;
             rows += usize::from(had_space && chunk.commit_row);
-            let qualifier = chunk.qualifier.as_ref().map_or(0, |qualifier| qualifier.value.len());
-            let family = chunk.family_name.as_ref().map_or(0, |family| family.value.len());
-            bytes += CHUNK_OVERHEAD_BYTES + chunk.row_key.len() + family + qualifier + chunk.value.len();
+            bytes += chunk_bytes(chunk);
             had_space
         };
         let ready = self.waiting.len().saturating_sub(self.open.is_some().into());
@@ -87,4 +90,10 @@ impl Chunks {
         let chunk = |(at, (chunk, row_key))| if at == 0 { CellChunk { row_key, ..chunk } } else { chunk };
         self.waiting.drain(..count).enumerate().map(chunk).collect()
     }
+}
+
+fn chunk_bytes(chunk: &CellChunk) -> usize {
+    let qualifier = chunk.qualifier.as_ref().map_or(0, |qualifier| qualifier.value.len());
+    let family = chunk.family_name.as_ref().map_or(0, |family| family.value.len());
+    CHUNK_OVERHEAD_BYTES + chunk.row_key.len() + family + qualifier + chunk.value.len()
 }

@@ -36,11 +36,14 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 /// Bytes of all long requests in flight. Decoded, they take about three times as much.
 pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
 
-/// A shorter request is never refused for the sake of long ones.
-pub const SHORT_REQUEST_BYTES: usize = 64 << 10;
+/// A request or a scan that holds no more than this is never refused because of long ones.
+pub const SHORT_BYTES: usize = 64 << 10;
 
-/// Scans of more than one page in flight. Each holds about 3 MiB.
+/// How long the body of a request may take. A stalled one would keep its memory.
+pub const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Long scans in flight. Each holds up to 3 MiB.
 pub const LONG_SCANS_MAX: usize = 512;
 
-/// How long such a scan waits for its client to take a response.
+/// How long a scan waits for its client to take a response.
 pub const READER_PATIENCE: Duration = Duration::from_secs(60);

@@ -4,16 +4,18 @@ use crate::admin::Admin;
 use crate::caller::Cluster;
 use crate::data::Data;
 use crate::limits::{
-    KEEPALIVE_INTERVAL, REQUEST_BYTES_MAX, REQUESTS_BYTES_MAX, SHORT_REQUEST_BYTES, STREAMS_MAX, WINDOW_BYTES,
+    BODY_TIMEOUT, KEEPALIVE_INTERVAL, REQUEST_BYTES_MAX, REQUESTS_BYTES_MAX, SHORT_BYTES, STREAMS_MAX,
+    WINDOW_BYTES,
 };
 use crate::wire::admin::bigtable_table_admin_server::BigtableTableAdminServer;
 use crate::wire::data::bigtable_server::BigtableServer;
+use bytes::Bytes;
 use ebla_gateway::{Budget, ConnectionLimit, Incoming, Port, Reservation};
 use ebla_tls::Transport;
 use futures::future::{Either, ready};
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyExt as _, StreamBody};
-use hyper::body::Frame;
+use hyper::body::{Frame, Incoming as Body};
 use hyper::server::conn::http2::Builder;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -21,6 +23,7 @@ use hyper_util::service::TowerToHyperService;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::net::TcpListener;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::service::Routes;
 
@@ -56,7 +59,7 @@ async fn attend(
     let connection = incoming.handshake_for(&transport, Some(b"h2")).await?;
     let lacks_tls = needs_tls && connection.is_plain() && !is_local;
     let routes = TowerToHyperService::new(routes);
-    let service = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
+    let service = service_fn(move |request: hyper::Request<Body>| {
         let refusal = match lacks_tls {
             true => Some(Status::unauthenticated("this port needs TLS: connect through `ebla bigtable`")),
             false => unserved(request.uri().path()),
@@ -82,21 +85,22 @@ async fn attend(
     Ok(serving.await?)
 }
 
-/// A request's body that fails when it does not fit the budget.
-fn within(
-    budget: Budget,
-    reservation: Arc<Mutex<Reservation>>,
-    body: hyper::body::Incoming,
-) -> tonic::body::Body {
-    let mut bytes = 0;
-    let frames = body.into_data_stream().map(move |data| {
-        let data = data.map_err(|error| Status::from_error(error.into()))?;
-        bytes += data.len();
-        if bytes > SHORT_REQUEST_BYTES {
+/// A request's body that fails when it does not fit the budget, or takes too long.
+fn within(budget: Budget, reservation: Arc<Mutex<Reservation>>, body: Body) -> tonic::body::Body {
+    let (mut bytes, deadline) = (0, Instant::now() + BODY_TIMEOUT);
+    let in_time = stream::try_unfold(body.into_data_stream(), move |mut parts| async move {
+        let late = |_| Status::deadline_exceeded("the request did not arrive in time: send less at once");
+        let part = timeout_at(deadline, parts.try_next()).await.map_err(late)?;
+        Ok(part.map_err(|error| Status::from_error(error.into()))?.map(|part| (part, parts)))
+    });
+    let frames = in_time.map(move |part: Result<Bytes, Status>| {
+        let part = part?;
+        bytes += part.len();
+        if bytes > SHORT_BYTES {
             let reservation = &mut reservation.lock().unwrap_or_else(PoisonError::into_inner);
             budget.reserve(reservation, bytes).map_err(|error| Status::unavailable(error.to_string()))?;
         }
-        Ok::<_, Status>(Frame::data(data))
+        Ok::<_, Status>(Frame::data(part))
     });
     tonic::body::Body::new(StreamBody::new(frames))
 }

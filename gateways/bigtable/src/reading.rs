@@ -2,14 +2,15 @@
 
 use crate::caller::status;
 use crate::chunks::Chunks;
-use crate::limits::{LONG_SCANS_MAX, READER_PATIENCE, SCANNED_EVERY};
+use crate::limits::{LONG_SCANS_MAX, READER_PATIENCE, SCANNED_EVERY, SHORT_BYTES};
 use crate::wire::data::{self, ReadRowsResponse};
 use ebla_wide::{Piece, RowScan};
 use futures::future::ready;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use prost::Message;
 use std::sync::Arc;
 use std::time::Instant;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -25,22 +26,42 @@ pub(crate) struct Reading {
     pub stats_since: Option<Instant>,
 }
 
+/// A scan's place among the long ones, once it needs one.
+struct Permit {
+    long_scans: Arc<Semaphore>,
+    held: Option<OwnedSemaphorePermit>,
+}
+
+impl Permit {
+    fn cover(&mut self, bytes: usize) -> Result<(), Status> {
+        if bytes > SHORT_BYTES && self.held.is_none() {
+            let hint = |_| format!("the port already serves {LONG_SCANS_MAX} long scans: try again later");
+            self.held = Some(
+                Arc::clone(&self.long_scans)
+                    .try_acquire_owned()
+                    .map_err(hint)
+                    .map_err(Status::unavailable)?,
+            );
+        }
+        Ok(())
+    }
+}
+
 impl Reading {
-    /// The responses of the call. A scan of more than one page takes one of the permits.
+    /// The responses of the call. Unless they are short and all here, a task reads ahead and watches the client.
     pub(crate) async fn responses(mut self, long_scans: &Arc<Semaphore>) -> Result<Responses, Status> {
-        let first = stream::iter(self.next().await?.map(Ok));
-        if self.scan.has_all_pages() {
+        let first = self.next().await?;
+        let bytes = first.as_ref().map_or(0, Message::encoded_len) + self.chunks.bytes();
+        let first = stream::iter(first.map(Ok));
+        if self.scan.has_all_pages() && bytes <= SHORT_BYTES {
             let next =
                 |mut reading: Self| async { Ok(reading.next().await?.map(|response| (response, reading))) };
             return Ok(first.chain(stream::try_unfold(self, next)).boxed());
         }
-        let permit = Arc::clone(long_scans).try_acquire_owned().map_err(|_| {
-            Status::unavailable(format!(
-                "the port already serves {LONG_SCANS_MAX} long scans: try again later"
-            ))
-        })?;
+        let mut permit = Permit { long_scans: Arc::clone(long_scans), held: None };
+        permit.cover(bytes)?;
         let (sender, mut receiver) = mpsc::channel(1);
-        let sending = tokio::spawn(async move { self.send_all(&sender).await.inspect(|()| drop(permit)) });
+        let sending = tokio::spawn(self.send_all(sender, permit));
         let failure = stream::once(sending).filter_map(|sent| {
             ready(sent.unwrap_or_else(|error| Err(Status::internal(error.to_string()))).err().map(Err))
         });
@@ -51,7 +72,11 @@ impl Reading {
     }
 
     /// Reads one response ahead of the client, until the scan ends or the client is gone.
-    async fn send_all(&mut self, sender: &mpsc::Sender<ReadRowsResponse>) -> Result<(), Status> {
+    async fn send_all(
+        mut self,
+        sender: mpsc::Sender<ReadRowsResponse>,
+        mut permit: Permit,
+    ) -> Result<(), Status> {
         let too_slow =
             |_| Status::aborted("Response was not consumed in time: resume the scan, and read faster");
         while let Ok(space) = timeout(READER_PATIENCE, sender.reserve()).await.map_err(too_slow)? {
@@ -60,6 +85,7 @@ impl Reading {
                 () = sender.closed() => None,
             };
             let Some(response) = next else { break };
+            permit.cover(response.encoded_len() + self.chunks.bytes())?;
             space.send(response);
         }
         Ok(())

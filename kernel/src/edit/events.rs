@@ -98,6 +98,12 @@ impl InOrder {
         (sorted, next)
     }
 
+    /// The keys of a group that takes several passes, and the time up to which its changes were given out.
+    #[must_use]
+    pub fn given(&self) -> Option<(KeyRange, Hlc)> {
+        (self.given > Hlc::MIN).then(|| (KeyRange::prefix(self.group.clone()), self.given))
+    }
+
     /// Ends the present group, unless it is this one. Tells where to read it again, if that is needed.
     fn come_to(&mut self, group: Bytes, sorted: &mut Vec<(Hlc, Event)>) -> Next {
         if group == self.group {

@@ -116,7 +116,7 @@ impl fmt::Display for BadShape {
             ),
             Self::Evicts => f.write_str(
                 "--eviction removes rows of tables with the shape `rows` only: leave it out, and limit the \
-                 table with --keep",
+                 table or its families with --keep",
             ),
             Self::Publishes => {
                 f.write_str("--publish-changes needs a table with the shape `rows`: leave it out")

@@ -77,6 +77,6 @@ pub(crate) fn cell_bytes(name: NameRef<'_>, value: &[u8]) -> usize {
 pub(crate) fn damaged() -> Stop {
     Stop::Failed(
         Fault::Corrupt,
-        "a wide row is damaged: run `ebla table verify`, or delete the row's range".to_owned(),
+        "a wide row is damaged: run `ebla tablet verify`, or delete the row's range".to_owned(),
     )
 }

@@ -84,7 +84,7 @@ pub fn group_events(
                 if snapshot.is_some() { Context::Snapshot(&mut rows) } else { Context::Before(&mut rows) };
             let mut event = dialect.event(&change, context);
             // The log can reach further back than the store's old versions.
-            if snapshot.is_none() && (was_deleted || !node.floors.can_read(table.id, at)) {
+            if snapshot.is_none() && (was_deleted || at < node.collected_until(&table)) {
                 event = dialect.event(&change, Context::Unknown);
             }
             let set =

@@ -112,9 +112,10 @@ impl Pages {
         let end = page.next.as_ref().map(|(key, _)| key.slice(..groups.group_of(key).len()));
         let done = KeyRange::new(range.start().clone(), end.or(range.end().cloned()));
         page.places = done.into_iter().map(|range| Piece { range, place }).collect();
+        page.places.extend(order.given().map(|(range, ts)| Piece { range, place: Place::Time(ts) }));
     }
 
-    fn has_dialect(&self) -> bool {
+    pub(super) fn has_dialect(&self) -> bool {
         self.table.definitions.dialect().is_some()
     }
 

@@ -227,6 +227,10 @@ impl Session {
     ) -> Result<(), End> {
         // First: a watch that ends because a value does not open continues before all of these entries.
         let opened = self.open_entries(entries, parts).await?;
+        if self.pages.has_dialect() {
+            // Its events rest on earlier versions, which a copy that has left no longer has.
+            self.check_serving()?;
+        }
         let mut is_shown = false;
         for (logged, events) in entries.iter().zip(opened) {
             let entry = &logged.entry;

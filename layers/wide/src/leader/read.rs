@@ -123,7 +123,11 @@ impl Reader<'_> {
                     }
                     head.end()
                 }
-                Found::Gap(next) => next,
+                // Past a head that is not live, the rest of its row is deleted, too.
+                Found::Gap(next) => match HeadKey::within(&next) {
+                    Some((head, _)) if head.0 != next => head.end(),
+                    Some(_) | None => next,
+                },
                 Found::Row(..) | Found::End => return Ok(None),
             };
             if self.is_full() {
