@@ -131,33 +131,20 @@ fn readers_see_whole_writes_of_a_spilled_row_while_its_tablet_moves() -> Result<
         value: value.into(),
     };
     let tablet = cli.json(&["tablet", "list", "t"])[0].clone();
-    let to = dev
-        .cli()
-        .json(&["server", "list"])
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|server| server["id"].clone())
-        .find(|id| *id != tablet["leader"]);
-    let command = format!(
-        "tablet move {} --from {} --to {}",
-        tablet["id"],
-        tablet["leader"],
-        to.context("a second server")?
-    )
-    .replace('"', "");
-    runtime
-        .block_on(table.mutate("r", vec![set("a", vec![0]), set("m", vec![0; 70_000]), set("z", vec![0])]))?;
-    let moving = std::thread::spawn(move || run(&cli, &command));
+    let servers = cli.list(&["server", "list"]).unwrap_or_default();
+    let to = servers.iter().find(|server| server["id"] != tablet["leader"]).context("a second server")?;
+    let command = format!("tablet move {} --from {} --to {}", tablet["id"], tablet["leader"], to["id"]);
+    let row = vec![set("a", Vec::new()), set("m", vec![0; 70_000]), set("z", Vec::new())];
+    runtime.block_on(table.mutate("r", row))?;
+    let moving = std::thread::spawn(move || run(&cli, &command.replace('"', "")));
     runtime.block_on(async {
-        for round in
-            (1..=u8::MAX).cycle().enumerate().take_while(|(count, _)| *count < 50 || !moving.is_finished())
-        {
-            let write = table.mutate("r", vec![set("a", vec![round.1]), set("z", vec![round.1])]);
+        for round in (0_u32..).take_while(|round| *round < 50 || !moving.is_finished()) {
+            let value = round.to_be_bytes();
+            let write = table.mutate("r", vec![set("a", value.into()), set("z", value.into())]);
             let reads = futures::future::try_join_all((0..4).map(|_| table.get("r", Filter::Pass)));
             let (written, rows) = tokio::join!(write, reads);
             assert!(rows?.iter().all(|cells| cells.len() == 3 && cells[0].value == cells[2].value));
-            assert!(written.is_err() || table.get("r", Filter::Pass).await?[0].value == [round.1][..]);
+            assert!(written.is_err() || table.get("r", Filter::Pass).await?[0].value == value[..]);
         }
         anyhow::Ok(())
     })?;

@@ -116,7 +116,6 @@ async fn copy(client: &Client, name: &str, since: Since) -> Result<()> {
     let (source, copy, end) = (client.wide("t"), client.wide(name), client.now("t").await?);
     let (is_snapshot, mut last) = (since == Since::Snapshot, HashMap::<_, Hlc>::new());
     let mut events = source.watch(Watch::all().since(since))?;
-    // Each run of rows is written as one batch.
     let mut writes = Vec::new();
     loop {
         let change =

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 71] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 72] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
     ("BACKUP_KEEP_MAX", "a schedule"),
@@ -154,6 +154,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 71] = [
     ("FILTER_BYTES_MAX", "a filter"),
     ("FILTER_PARTS_MAX", "a filter"),
     ("LABEL_BYTES_MAX", "what a filter makes of one cell"),
+    ("LONG_SCANS_MAX", "long scans at one Bigtable port"),
     ("MUTATIONS_MAX", "one write to a wide row"),
     ("PATTERN_BYTES_MAX", "a filter"),
     ("QUALIFIER_BYTES_MAX", "row key, qualifier and value of a cell"),
