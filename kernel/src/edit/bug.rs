@@ -15,6 +15,8 @@ pub(crate) enum Bug {
     OpenBatchOutlivesRevert,
     /// An edit that fails keeps the changes that it made so far (e4).
     StoppedEditLeavesRows,
+    /// A read takes rows of a batch that was applied after it began (e4).
+    ReadAboveApplied,
 }
 
 #[cfg(test)]

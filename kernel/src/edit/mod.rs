@@ -33,4 +33,4 @@ mod tests;
 pub use dialect::{Context, Dialect, Fault, GroupChange, RowEdit, Stop, TableDialect, Tidied};
 pub use editor::{Answers, Editor, Ended, Submission, WouldWait, is_overtaken, read};
 pub use events::{InOrder, Part, parts};
-pub use rows::{Chunk, Order, Rows, Scope, Stored};
+pub use rows::{Chunk, Order, Rows, Scope, Stored, sees_newest};

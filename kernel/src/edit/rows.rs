@@ -1,8 +1,10 @@
 //! The rows of a tablet as one edit sees them: the store, and above it the changes that it does not have yet.
 
+use super::bug::{Bug, is_seeded};
 use super::changes::{Changes, Put};
 use super::dialect::{Fault, Stop};
 use super::limits::{EDIT_BYTES_MAX, STORED_KEY_BYTES_MAX, STORED_VALUE_BYTES_MAX};
+use crate::hlc::Hlc;
 use crate::limits::RANGE_TOMBSTONES_PER_TABLET_MAX;
 use crate::range::KeyRange;
 use crate::shape::row_groups::RowGroups;
@@ -40,6 +42,12 @@ pub trait Stored {
     /// # Errors
     /// As [`Self::get`].
     fn scan(&mut self, range: &KeyRange, order: Order, rows_max: usize) -> Result<Chunk, Stop>;
+}
+
+/// Whether a read at `at` may take the newest version of a row. A batch can be applied between two of its rows.
+#[must_use]
+pub fn sees_newest(at: Hlc, newest: Hlc) -> bool {
+    newest <= at || is_seeded(Bug::ReadAboveApplied)
 }
 
 /// Where and when edits run.

@@ -5,6 +5,7 @@
 use super::bug::{Bug, SEEDED};
 use super::*;
 use crate::access::{Action as Right, Keys};
+use crate::hlc::Hlc;
 use crate::ids::{Epoch, Pos, Seq};
 use crate::op::{Action, Op};
 use crate::range::KeyRange;
@@ -68,13 +69,16 @@ impl RowEdit for ListEdit {
             What::Push(item) => push(item)?,
             What::Fail => return push(0).and(Err(Stop::bad_request("it fails"))),
             What::Clear => rows.delete_range(&all)?,
+            What::Read(_) if items.len() != usize::from(length) => {
+                return Err(Stop::bad_request("the list is torn"));
+            }
             What::Read(_) => {}
         }
         Ok(items.into())
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Store {
     rows: BTreeMap<Bytes, Bytes>,
     is_cold: bool,
@@ -96,6 +100,24 @@ impl Stored for Store {
         });
         rows.truncate(rows_max);
         Ok(Chunk { rows, rest })
+    }
+}
+
+/// A read during which a batch is applied. As on a server, its gets find the newest version first.
+struct Overtaken<'a> {
+    pinned: Store,
+    newest: &'a Store,
+}
+
+impl Stored for Overtaken<'_> {
+    fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
+        let (pinned, newest) = (self.pinned.rows.get(key), self.newest.rows.get(key));
+        let newest_ts = Hlc(if newest == pinned { 1 } else { 2 });
+        Ok(if sees_newest(Hlc(1), newest_ts) { newest } else { pinned }.cloned())
+    }
+
+    fn scan(&mut self, range: &KeyRange, order: Order, rows_max: usize) -> Result<Chunk, Stop> {
+        self.pinned.scan(range, order, rows_max)
     }
 }
 
@@ -175,7 +197,7 @@ impl World {
 
     fn run_on(editor: &mut Editor<Call>, range: &KeyRange, store: &mut Store, call: Call) {
         let edits: Vec<Box<dyn RowEdit>> = call.iter().map(|edit| Box::new(edit.clone()) as _).collect();
-        let scope = Scope { tablet: range, tablet_bytes: 0, range_tombstones: 0, groups: GROUPS, now_ms: 0 };
+        let scope = scope(range);
         let answers = editor.run(&edits, scope, store).unwrap_or_else(|WouldWait| {
             store.is_cold = false;
             editor.run(&edits, scope, store).unwrap()
@@ -218,8 +240,20 @@ impl World {
         if !has_effect {
             return Ok(());
         }
+        let pinned = self.store.clone();
         self.apply(&ops);
-        self.check(calls)
+        self.check_read(pinned).and(self.check(calls))
+    }
+
+    /// Reads a list from before the batch that was just applied.
+    fn check_read(&mut self, pinned: Store) -> Result<(), String> {
+        let (edit, all) = (ListEdit { what: What::Read(Order::Forward), ..self.edit() }, KeyRange::all());
+        let wanted = Bytes::from(self.lists.get(&edit.list).cloned().unwrap_or_default());
+        match &read(&[Box::new(edit)], scope(&all), &mut Overtaken { pinned, newest: &self.store }).unwrap()[..]
+        {
+            [Ok(items)] if *items == wanted => Ok(()),
+            answers => Err(format!("e4: a reader has seen {answers:?}, not {wanted:?}")),
+        }
     }
 
     fn apply(&mut self, ops: &[Op]) {
@@ -257,6 +291,10 @@ impl World {
     }
 }
 
+fn scope(tablet: &KeyRange) -> Scope<'_> {
+    Scope { tablet, tablet_bytes: 0, range_tombstones: 0, groups: GROUPS, now_ms: 0 }
+}
+
 #[test]
 fn rows_and_answers_are_those_of_the_committed_edits_in_order() {
     let answered = (1..=200).map(|seed| World::run(seed).unwrap_or_else(|why| panic!("seed {seed}: {why}")));
@@ -272,6 +310,7 @@ fn every_bug_of_edits_is_found() {
         (Bug::AnsweredBeforeCommit, "e3"),
         (Bug::OpenBatchOutlivesRevert, "e3"),
         (Bug::StoppedEditLeavesRows, "e4"),
+        (Bug::ReadAboveApplied, "e4"),
     ] {
         SEEDED.set(Some(bug));
         let is_found = (1..=50).any(|seed| World::run(seed).is_err_and(|why| why.contains(invariant)));
@@ -282,7 +321,7 @@ fn every_bug_of_edits_is_found() {
 #[test]
 fn an_edit_changes_only_its_own_group_or_whole_groups() {
     let (all, mut store) = (KeyRange::all(), Store::default());
-    let scope = Scope { tablet: &all, tablet_bytes: 0, range_tombstones: 0, groups: GROUPS, now_ms: 0 };
+    let scope = scope(&all);
     let range = |from: &'static str, to: &'static str| KeyRange::new(from.into(), Some(to.into())).unwrap();
     assert!(Rows::reading(scope, &mut store).delete("a/1".into()).is_err());
     let mut rows = Rows::above(scope, &mut store, &[], Some(b"a/"));

@@ -9,7 +9,7 @@ use crate::store::scan::{self, PageLimits, Projection, ScanSpec};
 use crate::store::short_scan::{Files, ShortScan};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored};
+use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored, sees_newest};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{Body, Version};
 use ebla_kernel::range::KeyRange;
@@ -52,7 +52,7 @@ impl<'a> TabletRows<'a> {
         let newest =
             if may_wait { reader.newest(tablet, key)? } else { reader.newest_in_memory(tablet, key)? };
         match newest {
-            Some(version) if version.ts <= at => Ok(Some(version)),
+            Some(version) if sees_newest(at, version.ts) => Ok(Some(version)),
             None if tablet.tombstones.load().is_empty() => Ok(None),
             Some(_) | None if may_wait => Ok(reader.at(tablet, key, at)?),
             Some(_) | None => reader.at_in_memory(tablet, key, at),
