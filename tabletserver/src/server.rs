@@ -511,6 +511,7 @@ fn start_upkeep(
         spawn_thread("regulator", failed, move || {
             let mut regulator = Regulator::default();
             while !stop.load(Ordering::Relaxed) {
+                node.reader.store.release();
                 rest(&stop, regulator.look(&node.disk.backpressure, &node.reader.store.health()));
             }
             Ok(())

@@ -157,6 +157,10 @@ impl Store for BothStores {
         self.disk.compact_removed()
     }
 
+    fn release(&self) {
+        self.disk.release();
+    }
+
     fn stop_waiting(&self) {
         self.disk.stop_waiting();
     }

@@ -55,6 +55,10 @@ pub const MISSES_IN_A_ROW: u8 = 6;
 /// How many do, before one is tried again.
 pub const MISSES_SKIPPED: u8 = 15;
 
+/// With a full block cache, one in so many gets adds the blocks that it has found in the page cache. An eviction costs
+/// about as much as such a read.
+pub const GETS_PER_CACHE_FILL: usize = 8;
+
 /// Shards of the block cache, each with a lock, as a power of two.
 pub const BLOCK_CACHE_SHARD_BITS: RangeInclusive<i32> = 4..=8;
 

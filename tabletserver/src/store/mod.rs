@@ -396,6 +396,9 @@ pub trait Store: Send + Sync {
     /// Lets writes fail from now on that would wait for space on a full disk.
     fn stop_waiting(&self) {}
 
+    /// Lets go of the memtables and files that earlier gets still pin. The server calls it at least once a second.
+    fn release(&self) {}
+
     /// Ends the background work of the store. Only before it closes: nothing else may follow.
     fn end(&self) {}
 

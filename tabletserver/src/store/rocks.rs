@@ -12,11 +12,13 @@
 //! | `rocks/insert_buffer.rs` | new rows on their way into the memtable |
 //! | `rocks/run.rs` | the versions that enter the memtable together |
 //! | `rocks/drainer.rs` | the thread that writes them to the engine |
+//! | `rocks/lookup.rs` | gets, and the iterators that they reuse |
 //! | `rocks/merged.rs` | a cursor over the engine and the buffer |
 //! | `rocks/options.rs` | how the engine is set up |
 
 mod drainer;
 mod insert_buffer;
+mod lookup;
 mod merged;
 mod options;
 mod run;
@@ -27,7 +29,6 @@ use super::damage::Damage;
 use super::gc::{FloorFilterFactory, Floors};
 use super::leftovers::{Leftovers, Span};
 use super::limits::{BATCH_ROW_BYTES, COLD_READ_BYTES, INSERT_RUN_BYTES, INSERT_SEARCHED_AT_ONCE_BYTES_MAX};
-use super::page_cache::{self, Misses};
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
 use crate::full_disk::Patience;
 use ebla_failpoints::failpoint;
@@ -38,6 +39,7 @@ use ebla_kernel::op::{Change, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use insert_buffer::InsertBuffer;
+use lookup::Lookups;
 use merged::Merged;
 use options::{DebtScale, FirstLevel, block_cache, db_options, file_options};
 use rocksdb::properties;
@@ -45,7 +47,7 @@ use rocksdb::{
     BottommostLevelCompaction, CompactOptions, DB, DBRawIterator, FlushOptions, IngestExternalFileOptions,
     Options, Range, ReadOptions, ReadTier, SstFileWriter, WriteBatch, WriteOptions,
 };
-use run::{Run, Stored, row_of};
+use run::Run;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,7 +62,7 @@ pub struct RocksStore {
     /// Their size.
     file_bytes: u64,
     debt_scale: DebtScale,
-    misses: Misses,
+    lookups: Lookups,
     floors: Arc<Floors>,
     leftovers: Arc<Leftovers>,
     damage: Damage,
@@ -97,12 +99,12 @@ impl RocksStore {
         let buffer = InsertBuffer::start(move |run| put_run(&engine, run))
             .map_err(|e| StoreError::Engine { tried: "start its thread", source: e.into() })?;
         Ok(Self {
+            lookups: Lookups::new(Arc::clone(&db), cache.clone(), config.block_cache_bytes),
             db,
             buffer,
             file_options: file_options(&cache),
             file_bytes: config.file_bytes(),
             debt_scale: DebtScale::of(config),
-            misses: Misses::default(),
             floors,
             leftovers,
             damage,
@@ -121,33 +123,6 @@ impl RocksStore {
             warn!(%error, "cannot stop compactions of damaged files: the server may need a restart");
         }
         error
-    }
-
-    /// The newest version of a key up to a timestamp, if `tier` has it.
-    fn look_up<E: From<StoreError>>(
-        &self,
-        table: TableId,
-        (key, at): (&[u8], Hlc),
-        tier: ReadTier,
-        failed: impl FnOnce(rocksdb::Error) -> E,
-    ) -> Result<Option<Version>, E> {
-        let wanted = key::encode_row(table, key, at);
-        let mut options = ReadOptions::default();
-        options.set_prefix_same_as_start(true);
-        options.set_read_tier(tier);
-        let (buffered, mut rows) =
-            self.buffer.seek(&wanted, read_version, || self.db.raw_iterator_opt(options));
-        let buffered = buffered.transpose()?;
-        rows.seek(&wanted);
-        let Some((stored_key, stored_value)) = rows.item() else {
-            return rows.status().map(|()| buffered).map_err(failed);
-        };
-        let (row, ts) = super::split_stored(stored_key)?;
-        // A write that waited for other copies is applied after later ones.
-        if row != row_of(&wanted) || buffered.as_ref().is_some_and(|buffered| buffered.ts >= ts) {
-            return Ok(buffered);
-        }
-        Ok(Some(value::decode_copied(ts, stored_value)?))
     }
 
     /// A cursor over the rows of a range, with further options.
@@ -236,7 +211,7 @@ impl RocksStore {
 impl Store for RocksStore {
     fn get(&self, table: TableId, key: &[u8], at: Hlc) -> Result<Option<Version>, StoreError> {
         let failed = |error| self.failed("read a row", error);
-        page_cache::waiting(|| self.look_up(table, (key, at), ReadTier::All, failed))
+        self.lookups.waiting(&self.buffer, &key::encode_row(table, key, at), failed)
     }
 
     fn get_in_memory(
@@ -245,11 +220,7 @@ impl Store for RocksStore {
         key: &[u8],
         at: Hlc,
     ) -> Result<Option<Version>, Unread<StoreError>> {
-        let tier = if page_cache::is_intercepted() { ReadTier::All } else { ReadTier::BlockCache };
-        // The read that may wait meets a real error again, and reports it.
-        self.misses
-            .try_at_once(|| self.look_up(table, (key, at), tier, |_| Unread::InFile))
-            .unwrap_or(Err(Unread::InFile))
+        self.lookups.at_once(&self.buffer, &key::encode_row(table, key, at))
     }
 
     fn apply(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
@@ -381,6 +352,7 @@ impl Store for RocksStore {
 
     fn drop_files(&self, table: TableId, range: &KeyRange) -> Result<(), StoreError> {
         let (from, to) = key::row_bounds(table, range);
+        self.release();
         self.db.delete_file_in_range(&from, &to).map_err(|e| engine("delete files", e))
     }
 
@@ -420,6 +392,10 @@ impl Store for RocksStore {
             Err(error) if error.is_disk_full() => Ok(false),
             done => done.map(|()| is_through),
         }
+    }
+
+    fn release(&self) {
+        self.lookups.release();
     }
 
     fn stop_waiting(&self) {
@@ -573,10 +549,6 @@ fn without_log() -> WriteOptions {
     let mut options = WriteOptions::default();
     options.disable_wal(true);
     options
-}
-
-fn read_version((stored_key, stored_value): Stored<'_>) -> Result<Version, StoreError> {
-    value::decode_copied(super::split_stored(stored_key)?.1, stored_value)
 }
 
 fn scan_options(from: Vec<u8>, to: Vec<u8>) -> ReadOptions {

@@ -24,6 +24,10 @@ use std::ops::Range;
 /// What the engine has by default. It means nothing to LZ4 and Zstd.
 const DEFAULT_WINDOW_BITS: i32 = -14;
 
+/// A memtable insert searches from the place of the previous one, which is near in a sorted run. The bindings have no
+/// setter for this.
+const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=fixed:1";
+
 /// Settings of the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RocksConfig {
@@ -134,7 +138,8 @@ pub(super) fn block_cache(config: &RocksConfig) -> Cache {
 }
 
 pub(super) fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilterFactory) -> Options {
-    let mut options = Options::default();
+    let mut options =
+        Options::default().get_options_from_string(INSERT_HINTS).expect("the engine has this option");
     options.create_if_missing(true);
     options.set_paranoid_checks(true);
     options.set_max_open_files(i32::try_from(config.files_open()).unwrap_or(i32::MAX));

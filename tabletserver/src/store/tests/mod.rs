@@ -7,6 +7,7 @@ mod in_memory;
 mod incoming;
 mod insert_buffer;
 mod leftovers;
+mod lookup;
 pub(crate) mod model;
 mod range_cache;
 

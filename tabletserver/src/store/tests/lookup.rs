@@ -1,0 +1,51 @@
+//! Gets that reuse an iterator: they see every change, and pin no file for long.
+
+use super::*;
+use std::time::{Duration, Instant};
+
+fn put(store: &dyn Store, time: u64) {
+    let change = Change::Put { key: "k".into(), body: Body::Counter(1), expires_ms: None };
+    apply_all(store, at(time), &[change]);
+}
+
+/// The time of the newest version. The first get caches the blocks for the second.
+fn newest(store: &dyn Store) -> Option<u64> {
+    store.get(TABLE, b"k", Hlc::MAX).unwrap();
+    store.get_in_memory(TABLE, b"k", Hlc::MAX).unwrap().map(|version| version.ts.ms())
+}
+
+#[test]
+fn a_reused_iterator_sees_writes_flushes_removals_and_cleared_ranges() {
+    let disk = Disk::new();
+    let store = disk.store();
+    assert_eq!(newest(store), None);
+    put(store, 1);
+    store.flush().unwrap();
+    assert_eq!(newest(store), Some(1));
+    (2..=3).for_each(|time| put(store, time));
+    store.remove(&[VersionName::Row { table: TABLE, key: "k".into(), ts: at(3) }]).unwrap();
+    assert_eq!(newest(store), Some(2), "the removal has drained both versions into the memtable");
+    store.clear_range(TABLE, &KeyRange::all()).unwrap();
+    assert_eq!(newest(store), None);
+}
+
+#[test]
+fn a_release_frees_the_files_that_another_thread_has_pinned() {
+    let disk = Disk::new();
+    let store = disk.store();
+    let files = || {
+        let paths = std::fs::read_dir(disk.dir.path()).unwrap().map(|file| file.unwrap().path());
+        paths.filter(|path| path.extension().is_some_and(|end| end == "sst")).count()
+    };
+    put(store, 1);
+    store.flush().unwrap();
+    std::thread::scope(|scope| drop(scope.spawn(|| assert_eq!(newest(store), Some(1)))));
+    store.compact(TABLE, &KeyRange::all());
+    assert!(files() > 1, "the replaced file is pinned");
+    store.release();
+    let until = Instant::now() + Duration::from_secs(20);
+    while files() > 1 {
+        assert!(Instant::now() < until, "the replaced file stays");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
