@@ -97,7 +97,8 @@ fn endpoint(address: &str) -> Result<Endpoint, Error> {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .keep_alive_while_idle(true))
+        // TCP keepalive covers a connection without calls. Pings of thousands of clients would load the server.
+        .keep_alive_while_idle(false))
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@
 //! - `KvService.OpenLine` gives the ticket. The first frame of the server is empty, and says that it has
 //!   taken it.
 //! - With encryption TLS begins behind the preface.
-//! - Both sides send an empty frame every [`BEAT_EVERY`]. So each notices when the other one is gone or hangs,
-//!   also while that one takes no calls.
+//! - Each side sends a frame at least every [`BEAT_EVERY`], if need be an empty one. So each notices when the other one
+//!   is gone or hangs, also while that one takes no calls.
 //! - A client that closes its side still gets the answers to its calls. Then the server closes the line.
 //! - Tablet servers send each other frames in the same way, behind another preface. `ReplicationService.Replicate`
 //!   gives the ticket.
@@ -31,7 +31,7 @@ pub const PREFACE: [u8; 16] = *b"EBLA-KV-LINES 1\n";
 /// Length of a ticket.
 pub const TICKET_BYTES: usize = 16;
 
-/// How often each side sends an empty frame. Either side waits longer before it gives the other one up.
+/// Longest time in which a side sends no frame. Either side waits longer before it gives the other one up.
 pub const BEAT_EVERY: Duration = Duration::from_secs(2);
 
 /// Length of the length before each message.

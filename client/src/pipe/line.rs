@@ -99,6 +99,7 @@ async fn send(outgoing: &mut Outgoing<WriteHalf<Connection>>, mut frames: Frames
         };
         let Some(frame) = frame else { return outgoing.close().await };
         outgoing.send(&frame).await?;
+        beat.reset();
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::connection::Connection;
 use crate::fault::{is_plain, of_handshake};
 use crate::judge::Standing;
+use crate::limits::{TCP_KEEPALIVE_IDLE, TCP_KEEPALIVE_INTERVAL, TCP_KEEPALIVE_PROBES};
 use crate::network::Network;
 use crate::settings::Mode;
 use crate::socket::Socket;
@@ -49,7 +50,7 @@ impl Transport {
         preface: &'static [u8],
     ) -> Result<Line, ConnectError> {
         let connected = if self.is_ordinary(endpoint) && preface.is_empty() {
-            endpoint.connect().await
+            with_keepalive(endpoint).connect().await
         } else {
             endpoint.connect_with_connector(self.connector(preface)).await
         };
@@ -89,7 +90,7 @@ impl Transport {
     #[must_use]
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Line {
         let channel = if self.is_ordinary(endpoint) {
-            endpoint.connect_lazy()
+            with_keepalive(endpoint).connect_lazy()
         } else {
             endpoint.connect_with_connector_lazy(self.connector(&[]))
         };
@@ -104,6 +105,14 @@ impl Transport {
     fn connector(&self, preface: &'static [u8]) -> Connector {
         Connector { live: self.live.clone(), network: self.network.clone(), preface }
     }
+}
+
+fn with_keepalive(endpoint: &Endpoint) -> Endpoint {
+    endpoint
+        .clone()
+        .tcp_keepalive(Some(TCP_KEEPALIVE_IDLE))
+        .tcp_keepalive_interval(Some(TCP_KEEPALIVE_INTERVAL))
+        .tcp_keepalive_retries(Some(TCP_KEEPALIVE_PROBES))
 }
 
 fn authority(uri: &Uri) -> &str {
@@ -192,6 +201,9 @@ impl Connector {
 async fn dial_tcp(uri: &Uri) -> Result<Socket, BoxError> {
     let mut http = HttpConnector::new();
     http.set_nodelay(true);
+    http.set_keepalive(Some(TCP_KEEPALIVE_IDLE));
+    http.set_keepalive_interval(Some(TCP_KEEPALIVE_INTERVAL));
+    http.set_keepalive_retries(Some(TCP_KEEPALIVE_PROBES));
     Ok(http.oneshot(uri.clone()).await?.into_inner().into())
 }
 

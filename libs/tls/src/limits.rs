@@ -16,6 +16,16 @@ pub const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// How long a new connection may take until it can carry requests: two round trips on the slowest line.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Silence after which the kernel probes an outgoing connection. A live server pings every ten seconds, so it is not
+/// probed.
+pub const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(12);
+
+/// Time between two probes.
+pub const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Unanswered probes that close the connection: a few may be lost.
+pub const TCP_KEEPALIVE_PROBES: u32 = 5;
+
 /// How long a connection may make no call before one is allowed on it: clients call right after they have
 /// connected, and health checks come every few seconds. One that is closed connects again with its next call.
 pub const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(30);

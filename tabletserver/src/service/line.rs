@@ -71,6 +71,7 @@ impl Lines {
                 None => outgoing.send(&frame).await,
             };
             caller.count_bytes(sent.map_err(broken)?);
+            beat.reset();
         }
     }
 
