@@ -20,6 +20,10 @@ pub const SEQUENCER_IDLE_MS: u64 = 5_000;
 /// fewer than twice as many.
 pub const GROUP_TABLETS_MAX: usize = 512;
 
+/// Entries in one sync after which the log thread yields. Fewer come from few writers, who would only wait for
+/// unrelated threads.
+pub const LOG_YIELDS_AFTER_ENTRIES: usize = 8;
+
 /// Bytes of keys and values up to which the sequencer encodes an entry itself. Larger ones would delay its round.
 pub const ENCODED_EARLY_BYTES_MAX: usize = 512;
 

@@ -4,7 +4,7 @@
 
 use super::handle::SequencerHandle;
 use super::lane::Offer;
-use super::limits::GROUP_TABLETS_MAX;
+use super::limits::{GROUP_TABLETS_MAX, LOG_YIELDS_AFTER_ENTRIES};
 use super::messages::Control;
 use super::router::index_of;
 use super::{Group, TabletEntries};
@@ -66,7 +66,9 @@ impl Log {
     pub fn run(self) -> Result<(), OplogError> {
         let mut uncertain = HashSet::new();
         while let Some(groups) = self.next_groups() {
-            let tablets = || groups.iter().flat_map(|group| &group.parts).map(|part| part.handle.id);
+            let parts = || groups.iter().flat_map(|group| &group.parts);
+            let tablets = || parts().map(|part| part.handle.id);
+            let entries: usize = parts().map(|part| part.items.len()).sum();
             let goes_on = match self.write(&groups, &uncertain) {
                 Ok(()) => {
                     if !uncertain.is_empty() {
@@ -88,6 +90,10 @@ impl Log {
             };
             if !goes_on {
                 break;
+            }
+            if entries >= LOG_YIELDS_AFTER_ENTRIES && self.disk.is_some() {
+                // On a busy core, ready connections add their writes to the next sync. On a free one nothing waits.
+                std::thread::yield_now();
             }
         }
         Ok(())
