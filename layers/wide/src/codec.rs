@@ -12,16 +12,26 @@ use std::io::{self, Read};
 pub(crate) fn put_varint(number: u64, out: &mut Vec<u8>) {
     match u8::try_from(number) {
         Ok(byte @ ..0x80) => out.push(byte),
-        _ => encode_varint(number, out),
+        _ => put_long_varint(number, out),
     }
+}
+
+#[inline(never)]
+fn put_long_varint(number: u64, out: &mut Vec<u8>) {
+    encode_varint(number, out);
 }
 
 #[inline]
 pub(crate) fn take_varint(from: &mut &[u8]) -> Option<u64> {
     match from.first()? {
         ..0x80 => from.split_off_first().map(|byte| u64::from(*byte)),
-        _ => decode_varint(from).ok(),
+        _ => take_long_varint(from),
     }
+}
+
+#[inline(never)]
+fn take_long_varint(from: &mut &[u8]) -> Option<u64> {
+    decode_varint(from).ok()
 }
 
 /// Writes the length, then the bytes.

@@ -3,10 +3,10 @@
 //! ```text
 //!   page   := borsh(stats) · item* · 00 · borsh(next)
 //!   item   := 01 · row key                                  the following cells belong to this row
-//!           | flags · [family] · [qualifier] · [label] · time · value
+//!           | flags · [family] · [qualifier] · [label] · [time] · value
 //! ```
 //!
-//! Flags have the bit 02. A cell without a family or a qualifier has that of the cell before it. Each text has its
+//! Flags have the bit 02. A cell without a family, qualifier or time has that of the cell before it. Each text has its
 //! length in front, and numbers are varints.
 
 use crate::cell::{Cell, Row};
@@ -25,6 +25,7 @@ const CELL: u8 = 2;
 const HAS_FAMILY: u8 = 4;
 const HAS_QUALIFIER: u8 = 8;
 const HAS_LABEL: u8 = 16;
+const HAS_TIME: u8 = 32;
 
 /// What a read has looked at, and what it has returned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
@@ -56,6 +57,7 @@ pub(crate) struct PageWriter {
     empty_row_at: Option<usize>,
     /// The family of the last cell, and where its qualifier lies.
     column: Option<(u32, Range<usize>)>,
+    time_us: i64,
     pub stats: ReadStats,
 }
 
@@ -82,11 +84,13 @@ impl PageWriter {
         let before = self.column.as_ref().filter(|(before, _)| *before == name.column.family);
         let has_family = before.is_none();
         let has_qualifier = before.is_none_or(|(_, at)| out[at.clone()] != *name.column.qualifier);
+        let has_time = std::mem::replace(&mut self.time_us, name.time_us.0) != name.time_us.0;
         let flag = |flag, is_set: bool| flag * u8::from(is_set);
         out.push(
             CELL | flag(HAS_FAMILY, has_family)
                 | flag(HAS_QUALIFIER, has_qualifier)
-                | flag(HAS_LABEL, label.is_some()),
+                | flag(HAS_LABEL, label.is_some())
+                | flag(HAS_TIME, has_time),
         );
         if has_family {
             put_bytes(family.as_bytes(), out);
@@ -98,7 +102,9 @@ impl PageWriter {
         if let Some(label) = label {
             put_bytes(label.as_bytes(), out);
         }
-        put_varint(name.time_us.0.cast_unsigned(), out);
+        if has_time {
+            put_varint(name.time_us.0.cast_unsigned(), out);
+        }
         put_bytes(value, out);
         self.empty_row_at = None;
         self.stats.cells_returned += 1;
@@ -129,7 +135,7 @@ impl Page {
             |count: u64, bound: usize| usize::try_from(count).map_or(bound, |count| count.min(bound));
         let mut rows = Vec::<Row>::with_capacity(at_most(stats.rows_returned, page.len() / 4));
         let row_cells = at_most(stats.cells_returned / stats.rows_returned.max(1), page.len() / 4);
-        let (mut family, mut qualifier) = (None::<Arc<str>>, None);
+        let (mut family, mut qualifier, mut time_us) = (None::<Arc<str>>, None, 0);
         loop {
             let flags = *from.split_off_first()?;
             if flags == END {
@@ -147,7 +153,10 @@ impl Page {
                 qualifier = Some(take_bytes(from)?);
             }
             let label = if flags & HAS_LABEL == 0 { None } else { Some(take_text(from)?.into()) };
-            let (time_us, value) = (take_varint(from)?.cast_signed(), page.slice_ref(take_bytes(from)?));
+            if flags & HAS_TIME != 0 {
+                time_us = take_varint(from)?.cast_signed();
+            }
+            let value = page.slice_ref(take_bytes(from)?);
             let (family, qualifier) = (family.clone()?, page.slice_ref(qualifier?));
             rows.last_mut()?.cells.push(Cell { family, qualifier, time_us, value, label });
         }
