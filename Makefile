@@ -138,7 +138,7 @@ bench-rooms: deps ## measure rooms beside nats-server and redis-server, if insta
 
 bench-wide: deps ## measure wide rows and the Bigtable port beside ordinary rows; ARGS="--rows 1000000"
 	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" wide --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" wide --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-series: deps ## measure series beside Prometheus, if installed; ARGS="--days 1"
 	cargo build --locked --release --bin ebla --bin ebla-bench

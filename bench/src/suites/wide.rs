@@ -1,6 +1,6 @@
 //! `ebla-bench wide`: rows of ten cells of 100 bytes beside ordinary rows of 1,000 bytes, in one server.
 //!
-//! The callers share one client. Both sides of a pair take turns, and the median turn counts.
+//! The callers share one client, or each has its own. Both sides of a pair take turns, and the median turn counts.
 
 use crate::dev::{Dev, scratch};
 use crate::report::machine;
@@ -48,6 +48,12 @@ pub struct Args {
     /// Turns of each side
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     turns: u8,
+    /// Give each caller its own client and connections, as separate programs have
+    #[arg(long)]
+    separate: bool,
+    /// The server's --memory, such as 128MiB; default: that of `ebla dev`
+    #[arg(long)]
+    memory: Option<String>,
     /// Measure only the pairs whose name contains this
     #[arg(long, default_value = "")]
     only: String,
@@ -100,17 +106,13 @@ const PAIRS: [(&str, usize, Work, Work); 8] = [
 
 pub async fn run(args: Args) -> Result<()> {
     let (place, port) = (scratch(&args.dir)?, TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string());
-    let dev =
-        Dev::start_with(&args.ebla, &place.path().join("cluster"), &["--servers", "1", "--bigtable", &port])
-            .await?;
-    let port = Channel::from_shared(format!("http://{port}"))?.connect().await?;
-    let tables = Arc::new(Tables {
-        client: dev.client.clone(),
-        wide: dev.client.wide(WIDE),
-        port,
-        rows: args.rows as usize,
-    });
-    tables.load().await?;
+    let mut flags = vec!["--servers", "1", "--bigtable", &port];
+    flags.extend(args.memory.iter().flat_map(|memory| ["--memory", memory]));
+    let dev = Dev::start_with(&args.ebla, &place.path().join("cluster"), &flags).await?;
+    let connect = || Tables::connect(&dev, &port, args.rows as usize);
+    connect().await?.load().await?;
+    let count = PAIRS.iter().map(|(_, callers, ..)| *callers).max().filter(|_| args.separate).unwrap_or(1);
+    let clients = try_join_all((0..count).map(|_| connect())).await?;
     dev.settle().await?;
     println!("{} rows, one copy, {}\n", args.rows, machine(place.path())?);
     println!("| Wide; beside it | Callers | Calls/s | Beside it | Ratio |\n|---|---:|---:|---:|---:|");
@@ -119,7 +121,7 @@ pub async fn run(args: Args) -> Result<()> {
         for _ in 0..args.turns {
             for (rates, work) in rates.iter_mut().zip([wide, plain]) {
                 rates.push(
-                    turn(&tables, work, callers, Duration::from_secs(args.seconds)).await.context(name)?,
+                    turn(&clients, work, callers, Duration::from_secs(args.seconds)).await.context(name)?,
                 );
             }
         }
@@ -133,7 +135,7 @@ pub async fn run(args: Args) -> Result<()> {
 }
 
 /// Calls per second.
-async fn turn(tables: &Arc<Tables>, work: Work, callers: usize, time: Duration) -> Result<f64> {
+async fn turn(clients: &[Arc<Tables>], work: Work, callers: usize, time: Duration) -> Result<f64> {
     let began = Instant::now();
     let caller = |tables: Arc<Tables>| async move {
         let mut calls = 0_u32;
@@ -143,7 +145,8 @@ async fn turn(tables: &Arc<Tables>, work: Work, callers: usize, time: Duration) 
         }
         anyhow::Ok(calls)
     };
-    let calls = try_join_all((0..callers).map(|_| tokio::spawn(caller(Arc::clone(tables))))).await?;
+    let calls =
+        try_join_all(clients.iter().cycle().take(callers).cloned().map(caller).map(tokio::spawn)).await?;
     Ok(f64::from(calls.into_iter().sum::<Result<u32>>()?) / began.elapsed().as_secs_f64())
 }
 
@@ -165,6 +168,13 @@ fn cells(count: usize) -> Vec<Mutation> {
 }
 
 impl Tables {
+    async fn connect(dev: &Dev, port: &str, rows: usize) -> Result<Arc<Self>> {
+        let client =
+            Client::builder().endpoints([&dev.address]).timeout(Duration::from_secs(60)).connect().await?;
+        let port = Channel::from_shared(format!("http://{port}"))?.connect_lazy();
+        Ok(Arc::new(Self { wide: client.wide(WIDE), client, port, rows }))
+    }
+
     async fn load(&self) -> Result<()> {
         let spec = Some(v1::TableSpec { split_load: Some(0), ..v1::TableSpec::default() });
         let (request, mut families) = (

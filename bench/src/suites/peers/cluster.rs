@@ -12,11 +12,8 @@ const TABLE: &str = "bench";
 
 const SERVERS: usize = 3;
 
-/// Tablets of the table: two on each server.
-const TABLETS: u64 = 6;
-
 /// Starts the cluster and creates the table. Returns the address of the master.
-pub async fn start(processes: &mut Processes, copies: usize) -> Result<Vec<String>> {
+pub async fn start(processes: &mut Processes, copies: usize, data: Data) -> Result<Vec<String>> {
     let (master, _) = free_port()?;
     processes.start(&["master", "--id", "1", "--peers", &format!("1={master}"), "--data-dir", "data"])?;
     for _ in 0..SERVERS {
@@ -31,8 +28,12 @@ pub async fn start(processes: &mut Processes, copies: usize) -> Result<Vec<Strin
     };
     let client = processes.wait_until(ready).await?;
     let spec = Some(v1::TableSpec { replicas: u32::try_from(copies)?, ..v1::TableSpec::default() });
-    let split_keys = Data::split_keys(TABLETS);
-    client.admin().create_table(v1::CreateTableRequest { name: TABLE.to_owned(), spec, split_keys }).await?;
+    let split_keys = data.split_keys();
+    client
+        .with_timeout(LOAD_TIME_MAX)
+        .admin()
+        .create_table(v1::CreateTableRequest { name: TABLE.to_owned(), spec, split_keys })
+        .await?;
     Ok(vec![master])
 }
 

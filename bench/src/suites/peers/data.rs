@@ -18,6 +18,8 @@ pub struct Data {
     pub rows: u64,
     /// At least 8.
     pub value_bytes: usize,
+    /// Of Ebla's table.
+    pub tablets: u64,
 }
 
 impl Data {
@@ -26,9 +28,9 @@ impl Data {
         key_at(number.wrapping_mul(KEY_STEP))
     }
 
-    /// Keys that cut the rows into equal parts.
-    pub fn split_keys(parts: u64) -> Vec<Bytes> {
-        (1..parts).map(|part| key_at(u64::MAX / parts * part)).collect()
+    /// Keys that cut the rows into equal tablets.
+    pub fn split_keys(self) -> Vec<Bytes> {
+        (1..self.tablets).map(|part| key_at(u64::MAX / self.tablets * part)).collect()
     }
 
     /// A row with a new value: its number, then random bytes.

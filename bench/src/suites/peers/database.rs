@@ -53,7 +53,7 @@ impl Database {
     pub async fn start(kind: Kind, program: &Path, dir: &Path, copies: usize, data: Data) -> Result<Self> {
         let mut processes = Processes::new(program, dir)?;
         let addresses = match kind {
-            Kind::Ebla => cluster::start(&mut processes, copies).await?,
+            Kind::Ebla => cluster::start(&mut processes, copies, data).await?,
             Kind::Redis => resp::start(&mut processes, resp::REDIS, copies).await?,
             Kind::Kvrocks => resp::start(&mut processes, resp::KVROCKS, copies).await?,
             Kind::Etcd => etcd::start(&mut processes, copies).await?,

@@ -71,6 +71,9 @@ pub struct Args {
     /// Rows of 1,000 bytes, for the scenario large
     #[arg(long, default_value = "3000000", default_value_if("quick", "true", "20000"))]
     large_rows: NonZeroU64,
+    /// Tablets of Ebla's table
+    #[arg(long, default_value = "6")]
+    tablets: NonZeroU64,
     /// Only show that everything works: few rows, 256 callers, one short turn
     #[arg(long)]
     quick: bool,
@@ -106,8 +109,8 @@ async fn compare(args: &Args) -> Result<()> {
     println!("{}; servers and callers on one machine.", machine(place.path())?);
     println!("{}.", versions.join("; "));
     println!("Turns of each database: {} of {:?}. The median counts.", args.turns, args.seconds);
-    let small = Data { rows: args.rows.get(), value_bytes: 100 };
-    let large = Data { rows: args.large_rows.get(), value_bytes: 1_000 };
+    let small = Data { rows: args.rows.get(), value_bytes: 100, tablets: args.tablets.get() };
+    let large = Data { rows: args.large_rows.get(), value_bytes: 1_000, ..small };
     let mut lines = Vec::new();
     let mut done = Ok(());
     for group in workloads.chunk_by(|one, other| one.setup() == other.setup()) {
