@@ -172,9 +172,18 @@ async fn of_a_tablet_that_was_split_and_a_copy_that_was_replaced() -> Result<()>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_tablets_that_were_merged() -> Result<()> {
-    let mut lossy = lose_two_rows(Cluster::start(1, 3)?).await?;
-    let [left, right] = lossy.tablets.map(|tablet| tablet.to_string());
-    let _ = lossy.cli().run(&["tablet", "merge", &left, &right, "--timeout", "30s"]).expect(exit::OK);
+    let mut setups_left = 3;
+    let mut lossy = loop {
+        let lossy = lose_two_rows(Cluster::start(1, 3)?).await?;
+        let [left, right] = lossy.tablets.map(|tablet| tablet.to_string());
+        let merge = lossy.cli().run(&["tablet", "merge", &left, &right, "--timeout", "30s"]);
+        if merge.code == exit::OK {
+            break lossy;
+        }
+        // A merge can begin only until the dead leader leaves the in-sync set, about a second after the election.
+        setups_left -= 1;
+        ensure!(setups_left > 0 && merge.to_string().contains("or an in-sync copy"), "{merge}");
+    };
     ensure!(lossy.is_awaited(), "{:#?}", lossy.cli().list(&["lost", "list"]));
     lossy.come_back()
 }

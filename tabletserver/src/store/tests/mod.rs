@@ -61,7 +61,8 @@ impl Disk {
 fn open(dir: &TempDir, floors: &Arc<Floors>) -> RocksStore {
     let config = RocksConfig {
         write_buffer_bytes: 1 << 20,
-        block_cache_bytes: 1 << 20,
+        // Memtables leave space for every block that was read.
+        block_cache_bytes: 64 << 20,
         runs_in_background: false,
         ..RocksConfig::default()
     };
