@@ -1,4 +1,4 @@
-//! Tells the linker to send two of RocksDB's system calls through `src/no_wait.rs`.
+//! Tells the linker to send three of RocksDB's system calls through `src/no_wait.rs`.
 
 use std::env;
 
@@ -9,6 +9,6 @@ fn main() {
     let has_known_abi = is("CARGO_CFG_TARGET_ARCH", "x86_64") || is("CARGO_CFG_TARGET_ARCH", "aarch64");
     if is("CARGO_CFG_TARGET_OS", "linux") && is("CARGO_CFG_TARGET_ENV", "gnu") && has_known_abi {
         println!("cargo::rustc-cfg=wraps_file_calls");
-        println!("cargo::rustc-link-arg-bins=-Wl,--wrap=pread,--wrap=open");
+        println!("cargo::rustc-link-arg-bins=-Wl,--wrap=pread,--wrap=open,--wrap=readahead");
     }
 }

@@ -1,4 +1,4 @@
-//! `pread` and `open` as RocksDB calls them in this program: the linker's `--wrap` puts these functions in their
+//! `pread`, `open` and `readahead` as RocksDB calls them in this program: the linker's `--wrap` puts these functions in their
 //! place (`build.rs`).
 //!
 //! They change nothing, except within a get that must not wait for the disk
@@ -13,6 +13,7 @@ const READ_BYTES_MAX: usize = 128 * 1024;
 unsafe extern "C" {
     fn __real_pread(file: c_int, buffer: *mut c_void, bytes: usize, offset: off_t) -> isize;
     fn __real_open(path: *const c_char, flags: c_int, ...) -> c_int;
+    safe fn __real_readahead(file: c_int, offset: off_t, bytes: usize) -> isize;
 }
 
 /// # Safety
@@ -49,6 +50,12 @@ unsafe extern "C" fn __wrap_open(path: *const c_char, flags: c_int, mode: mode_t
     }
     miss();
     -1
+}
+
+/// Gets in key order look like a scan to RocksDB. Its hint can wait for the disk, so such a get skips it.
+#[unsafe(no_mangle)]
+extern "C" fn __wrap_readahead(file: c_int, offset: off_t, bytes: usize) -> isize {
+    if may_wait() { __real_readahead(file, offset, bytes) } else { 0 }
 }
 
 fn miss() {
