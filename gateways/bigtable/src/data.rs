@@ -51,7 +51,7 @@ impl Bigtable for Data {
     type MutateRowsStream = Responses<MutateRowsResponse>;
 
     async fn read_rows(&self, request: Request<ReadRowsRequest>) -> Answer<Self::ReadRowsStream> {
-        let (began, (headers, _, request)) = (Instant::now(), request.into_parts());
+        let (began, (headers, extensions, request)) = (Instant::now(), request.into_parts());
         let views = [&request.authorized_view_name[..], &request.materialized_view_name];
         let table = self.cluster.table(&headers, &request.table_name, &views).await?;
         let read = rows(request.rows.unwrap_or_default())?.filter(filter(&request.filter)?);
@@ -67,7 +67,7 @@ impl Bigtable for Data {
             scanned_at: features(&headers).last_scanned_row_responses.then_some(began),
             stats_since: (request.request_stats_view == REQUEST_STATS_FULL).then_some(began),
         };
-        Ok(Response::new(reading.responses(&self.long_scans).await?))
+        Ok(Response::new(reading.responses(&self.long_scans, extensions).await?))
     }
 
     async fn sample_row_keys(

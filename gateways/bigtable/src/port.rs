@@ -67,9 +67,10 @@ async fn attend(
         match refusal {
             Some(status) => Either::Left(ready(Ok(status.into_http()))),
             None => {
-                // The memory stays reserved until the call has its answer.
+                // The memory stays reserved until the call has its answer, and while it keeps its extensions.
                 let reservation = Arc::new(Mutex::new(None));
-                let request = request.map(|body| within(budget.clone(), Arc::clone(&reservation), body));
+                let mut request = request.map(|body| within(budget.clone(), Arc::clone(&reservation), body));
+                request.extensions_mut().insert(Arc::clone(&reservation));
                 Either::Right(routes.call(request).inspect(move |_| drop(reservation)).boxed())
             }
         }

@@ -5,6 +5,7 @@ use crate::chunks::Chunks;
 use crate::limits::{LONG_SCANS_MAX, READER_PATIENCE, SCANNED_EVERY, SHORT_BYTES};
 use crate::wire::data::{self, ReadRowsResponse};
 use ebla_wide::{Piece, RowScan};
+use futures::FutureExt as _;
 use futures::future::ready;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use prost::Message;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Extensions, Status};
 
 type Responses = BoxStream<'static, Result<ReadRowsResponse, Status>>;
 
@@ -48,8 +49,13 @@ impl Permit {
 }
 
 impl Reading {
-    /// The responses of the call. Unless they are short and all here, a task reads ahead and watches the client.
-    pub(crate) async fn responses(mut self, long_scans: &Arc<Semaphore>) -> Result<Responses, Status> {
+    /// The responses of the call. Unless they are short and all here, a task reads ahead and watches the client. It
+    /// keeps the `extensions` of the request, which reserve the memory of its keys.
+    pub(crate) async fn responses(
+        mut self,
+        long_scans: &Arc<Semaphore>,
+        extensions: Extensions,
+    ) -> Result<Responses, Status> {
         let first = self.next().await?;
         let bytes = first.as_ref().map_or(0, Message::encoded_len) + self.chunks.bytes();
         let first = stream::iter(first.map(Ok));
@@ -61,7 +67,7 @@ impl Reading {
         let mut permit = Permit { long_scans: Arc::clone(long_scans), held: None };
         permit.cover(bytes)?;
         let (sender, mut receiver) = mpsc::channel(1);
-        let sending = tokio::spawn(self.send_all(sender, permit));
+        let sending = tokio::spawn(self.send_all(sender, permit).inspect(|_| drop(extensions)));
         let failure = stream::once(sending).filter_map(|sent| {
             ready(sent.unwrap_or_else(|error| Err(Status::internal(error.to_string()))).err().map(Err))
         });
