@@ -7,7 +7,7 @@ use super::ahead::first_rows;
 use super::row::few_cells;
 use super::{Table, now_us};
 use crate::bug::{Bug, is_seeded};
-use crate::head::{Head, SPILLED, damaged};
+use crate::head::{Head, SPILLED, cell_bytes, damaged};
 use crate::key::{ColumnRef, HeadKey, Name, NameRef};
 use crate::mutation::Time;
 use crate::mutations::MutationRef;
@@ -72,10 +72,19 @@ impl<'a> Event<'a> {
             Head::Spilled => few_cells(before, head, self.table.sizes.packed_bytes)?,
         };
         let Some(spilled) = spilled else { return self.replace(new) };
-        let old = cells(form, &spilled)?;
+        let mut old = cells(form, &spilled)?;
         for name in old.keys().filter(|name| !new.contains_key(name) && !is_seeded(Bug::EventLacksDeletes)) {
             self.delete(*name)?;
         }
+        // A small write must not cause a large event.
+        let new_bytes = new.iter().map(|(name, value)| cell_bytes(*name, value)).sum();
+        if self.list.len() > self.table.sizes.packed_bytes.max(new_bytes) {
+            self.list.clear();
+            return self.replace(new);
+        }
+        // A snapshot has not shown garbage, so a cell that returns from it is new.
+        let mut versions = Versions::default();
+        old.retain(|name, _| versions.due_us(&self.table.families, *name) > now_us(before));
         let mut changed = new.iter().filter(|(name, value)| old.get(name) != Some(value));
         changed.try_for_each(|(name, value)| self.set(*name, value))
     }

@@ -1,7 +1,9 @@
 //! A copy of the table that knows only the events of a watch.
 
 use super::world::{Shown, World};
-use crate::{Mutation, Row, Time};
+use crate::limits::SIZES;
+use crate::request::Request;
+use crate::{Families, Mutation, Row, Rule, Time};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::Body;
@@ -66,5 +68,49 @@ impl Watcher {
             }
             other => unreachable!("{other:?}"),
         });
+    }
+}
+
+fn families(rule: Rule) -> Families {
+    let mut families = Families::default();
+    families.create("f", rule, None).unwrap();
+    families
+}
+
+fn cell(time_ms: i64) -> Mutation {
+    Mutation::Set {
+        family: "f".into(),
+        qualifier: "q".into(),
+        time: Time::Exact(time_ms * 1_000),
+        value: "v".into(),
+    }
+}
+
+fn write(world: &mut World, mutations: Vec<Mutation>) {
+    world.send(&Request::Mutate { row: "r".into(), mutations, token: None }).unwrap();
+}
+
+#[test]
+fn a_cell_that_a_snapshot_hid_as_garbage_is_shown_when_it_is_written_again() {
+    for seed in 0..4 {
+        let mut world = World::new(families(Rule::Never), SIZES, seed);
+        write(&mut world, vec![cell(1), cell(2)]);
+        (world.families, world.events) = (families(Rule::Versions(1)), Vec::new());
+        let mut watcher = Watcher::of_snapshot(&mut world, 1);
+        write(&mut world, vec![Mutation::DeleteRow, cell(1)]);
+        watcher.take(&mut world);
+        assert_eq!(watcher.cells.keys().map(|(.., time_us)| *time_us).collect::<Vec<_>>(), [1_000]);
+    }
+}
+
+#[test]
+fn a_small_write_that_replaces_many_cells_has_a_small_event() {
+    for seed in 0..4 {
+        let mut world = World::new(families(Rule::Never), SIZES, seed);
+        write(&mut world, (1..1_000).map(cell).collect());
+        write(&mut world, vec![Mutation::DeleteRow, cell(0)]);
+        assert!(
+            matches!(world.events.last(), Some(Shown::Row(_, event)) if *event == [Mutation::DeleteRow, cell(0)])
+        );
     }
 }
