@@ -34,7 +34,7 @@ fn no_split_divides_a_group_and_no_batch_spans_two() -> Result<()> {
     }
 
     let tablet = cli.json(&["tablet", "list", "t"])[0]["id"].to_string();
-    let _ = cli.run(&["tablet", "split", &tablet, "--at", "c3/500"]).expect(exit::OK);
+    assert_eq!(cli.json(&["tablet", "split", &tablet, "--at", "c3/500"])["at"][0], "c3/");
     let last = cli.json(&["tablet", "list", "t"])[1].clone();
     assert_eq!(last["start"], "c3/");
     write(["c3/0", "c3/999"])?;

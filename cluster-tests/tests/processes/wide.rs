@@ -103,6 +103,11 @@ fn rows_at_the_limits_outlive_export_backup_and_a_crash() -> Result<()> {
         .run_with_input(&["load", "loaded", "-", "--format", "jsonl"], exported.as_bytes())
         .expect(exit::OK);
     assert!(run(&cli, "export loaded") == exported, "the loaded table differs");
+    let cells = [r#""f:q","time":"1000""#, r#""unknown:q""#, r#""f:q""#];
+    let lines =
+        cells.map(|cell| format!(r#"{{"key":"k","cells":[{{"value":"v","column":{cell}}}]}}"#)).join("\n");
+    let loaded = cli.run_with_input(&["load", "loaded", "-", "--format", "jsonl"], lines.as_bytes());
+    assert!(loaded.text().contains("loaded 1 line, rejected 2"));
 
     // One range tombstone hides the old cells, but not the one of the same write.
     let largest = vec![Mutation::DeleteRow, Mutation::set("f", "c1", vec![7; VALUE_BYTES_MAX])];

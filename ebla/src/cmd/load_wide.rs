@@ -21,6 +21,9 @@ const LINE_BYTES_MAX: u64 = 7 * VALUE_BYTES_MAX as u64;
 const BATCH_LINES: usize = 10_000;
 const BATCH_BYTES: usize = 8 << 20;
 
+/// The fields of a cell, and those that mark its encoding.
+const CELL_FIELDS: [&str; 6] = ["column", "value", "time_us", "escaped", "hex", "encoded"];
+
 /// Rejected lines that are named.
 const REJECTIONS_SHOWN: u64 = 10;
 
@@ -43,7 +46,10 @@ impl Account {
         for (line, result) in lines.into_iter().zip(table.write_all(writes).await) {
             match result {
                 Ok(()) => self.loaded += 1,
-                Err(error) if error.reason() == Reason::BadRequest => self.reject(line, error.message()),
+                // An unknown family is `TABLE_NOT_FOUND`.
+                Err(error) if matches!(error.reason(), Reason::BadRequest | Reason::TableNotFound) => {
+                    self.reject(line, error.message())
+                }
                 Err(error) => {
                     return Err(error)
                         .context(format!("the load ended early at line {line}: load the file again"));
@@ -105,6 +111,9 @@ fn row_write(line: &[u8]) -> Result<Option<RowWrite>, String> {
 }
 
 fn set(cell: &Object<'_>) -> Result<Mutation, String> {
+    if let Some(name) = cell.names().find(|name| !CELL_FIELDS.contains(name)) {
+        return Err(format!("a cell has the unknown field {name:?}: give column, value and time_us"));
+    }
     let Columns { family, qualifier } = Columns::parse(&cell.bytes("column")?);
     let qualifier = qualifier.ok_or("a column has no colon: give FAMILY:QUALIFIER")?;
     let time = match cell.get("time_us").map(|time| time.trim_matches('"')) {

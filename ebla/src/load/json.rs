@@ -191,8 +191,13 @@ impl Object<'_> {
         marked_bytes(self, field, &text_of(value)?)
     }
 
+    /// The names of its fields.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| &**name)
+    }
+
     fn lacks(&self, field: &str, role: &str) -> String {
-        lacks(field, role, self.0.iter().map(|(name, _)| &**name))
+        lacks(field, role, self.names())
     }
 }
 

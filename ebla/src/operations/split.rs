@@ -12,6 +12,7 @@ use ebla_kernel::ids::TabletId;
 use ebla_kernel::meta::check_split_keys;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::non_empty;
+use futures::future::try_join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::ffi::OsString;
@@ -62,6 +63,11 @@ pub async fn split(context: &Context, args: &SplitTablet) -> anyhow::Result<Spli
         return Ok(Split { job: None, children: Vec::new(), at, hint });
     }
     let done = admin.split_tablet(args.id, keys).await?;
+    // A key within a row group has moved to the group's start.
+    let children =
+        try_join_all(done.child_tablet_ids.iter().skip(1).map(|id| admin.describe_tablet(*id))).await;
+    let start = |child: v1::TabletSummary| notation.text(&child.tablet.unwrap_or_default().start);
+    let at = children.map_or(at, |children| children.into_iter().map(start).collect());
     Ok(Split { job: Some(done.job_id), children: done.child_tablet_ids, at, hint })
 }
 

@@ -143,7 +143,9 @@ fn skipped_or(error: Error) -> anyhow::Result<Compared> {
         return Ok(Compared::Skipped("its timestamp is no longer within the table's retention".to_owned()));
     }
     if error.reason() == Reason::WrongShape {
-        return Ok(Compared::Skipped("its rows have no keys: `ebla export` shows what it holds".to_owned()));
+        return Ok(Compared::Skipped(
+            "it is a log, series or wide table: `ebla export` shows what it holds".to_owned(),
+        ));
     }
     Err(error.into())
 }
