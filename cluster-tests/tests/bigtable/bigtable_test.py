@@ -6,6 +6,7 @@ looks for no metadata server and exports no metrics.
 
 import json
 import os
+import random
 import socket
 import subprocess
 import tempfile
@@ -195,6 +196,17 @@ class Data(unittest.TestCase):
         results = [entry for one in RAW.mutate_rows(table_name=table.table_name, entries=entries) for entry in one.entries]
         self.assertEqual([(entry.index, entry.status.code) for entry in results], [(0, 0), (1, 3), (2, 0)])
         self.assertEqual(keys(table.read_rows(data.ReadRowsQuery())), [b"a", b"z"])
+
+    def test_a_pattern_that_explodes_is_refused_and_a_plain_one_reads_a_long_value(self):
+        table, mark = create("explode"), data.SetCell("f", "mark", "v")
+        table.mutate_row("r", data.SetCell("f", "q", bytes(random.Random(1).choices(b"ab", k=1_000_000))))
+        exploding = filters.ValueRegexFilter("[ab]*a[ab]{999}c")
+        with self.assertRaisesRegex(exceptions.InvalidArgument, "too much work"):
+            table.check_and_mutate_row("r", exploding, false_case_mutations=mark)
+        with self.assertRaisesRegex(exceptions.InvalidArgument, "too much work"):
+            table.read_row("r", row_filter=exploding)
+        self.assertEqual(len(table.read_row("r")), 1)
+        self.assertTrue(table.check_and_mutate_row("r", filters.ValueRegexFilter(".*abba.*"), true_case_mutations=mark))
 
 
 class Filters(unittest.TestCase):

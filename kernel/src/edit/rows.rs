@@ -42,6 +42,11 @@ pub trait Stored {
     /// # Errors
     /// As [`Self::get`].
     fn scan(&mut self, range: &KeyRange, order: Order, rows_max: usize) -> Result<Chunk, Stop>;
+
+    /// Whether this thread may be busy for long. If not, an edit that needs much work ends with [`Stop::WouldWait`].
+    fn may_wait(&self) -> bool {
+        true
+    }
 }
 
 /// Whether a read at `at` may take the newest version of a row. A batch can be applied between two of its rows.
@@ -99,6 +104,12 @@ impl<'a> Rows<'a> {
     #[must_use]
     pub fn scope(&self) -> Scope<'a> {
         self.scope
+    }
+
+    /// As [`Stored::may_wait`].
+    #[must_use]
+    pub fn may_wait(&self) -> bool {
+        self.stored.may_wait()
     }
 
     /// The value of a row of the tablet.

@@ -51,11 +51,17 @@ pub(crate) const SPANS_MAX: usize = 512;
 /// Ranges of columns among which a reader seeks. With more it reads from the first to the last.
 pub(crate) const SEEKS_MAX: usize = 256;
 
-/// Bytes that count as one step of work when a pattern reads them.
-pub(crate) const BYTES_PER_STEP: usize = 16;
+/// Steps of all patterns on one cell or row key: about half a second. Eight patterns can read the longest value.
+pub(crate) const CELL_WORK_MAX: usize = 1 << 23;
+
+/// The same on a thread of the runtime: about a millisecond. Another thread repeats an edit that needs more.
+pub(crate) const AT_ONCE_WORK_MAX: usize = 20_000;
+
+/// Steps of all patterns on the names of the families: tens of milliseconds, while a filter is compiled.
+pub(crate) const FAMILIES_WORK_MAX: usize = 1 << 19;
 
 /// Steps of the predicate of a write: about a second, during which other writes of the tablet wait.
-pub(crate) const PREDICATE_WORK_MAX: usize = 1 << 26;
+pub(crate) const PREDICATE_WORK_MAX: usize = 1 << 24;
 
 /// Stored rows that a reader fetches after a seek. It doubles the number while it uses all of them.
 pub(crate) const CHUNK_ROWS_MIN: usize = 8;

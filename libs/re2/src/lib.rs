@@ -18,8 +18,10 @@
 //! | `parser.rs` | groups, alternations and repetitions |
 //! | `class.rs` | character classes and case folding |
 //! | `escape.rs` | escapes of single characters |
+//! | `automaton.rs` | runs a pattern, and counts the work |
 //! | `limits.rs` | bounds of a pattern |
 
+mod automaton;
 mod class;
 mod escape;
 mod limits;
@@ -27,8 +29,9 @@ mod parser;
 #[cfg(test)]
 mod tests;
 
-use regex_automata::meta::Regex;
+use automaton::Automaton;
 use regex_syntax::hir::{Hir, HirKind, Look};
+use std::sync::Arc;
 
 /// How a pattern is compiled.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +71,7 @@ pub enum Error {
 pub struct Pattern {
     prefix: Box<[u8]>,
     /// None if the prefix is all that matches.
-    regex: Option<Regex>,
+    automaton: Option<Arc<Automaton>>,
 }
 
 impl Pattern {
@@ -93,9 +96,15 @@ impl Pattern {
     /// Whether the pattern matches all of `input`.
     #[must_use]
     pub fn matches(&self, input: impl AsRef<[u8]>) -> bool {
-        self.regex
-            .as_ref()
-            .map_or_else(|| *self.prefix == *input.as_ref(), |regex| regex.is_match(input.as_ref()))
+        self.matches_within(input.as_ref(), &mut 0, usize::MAX) == Some(true)
+    }
+
+    /// The same with bounded work. It adds to `steps`, each of about 50 ns, and gives none once they pass `steps_max`.
+    pub fn matches_within(&self, input: &[u8], steps: &mut usize, steps_max: usize) -> Option<bool> {
+        match &self.automaton {
+            Some(automaton) => automaton.matches(input, steps, steps_max),
+            None => Some(*self.prefix == *input),
+        }
     }
 
     /// Bytes with which every match begins.
@@ -107,31 +116,25 @@ impl Pattern {
     /// Whether it matches only its prefix. Such a pattern needs no automaton.
     #[must_use]
     pub fn is_literal(&self) -> bool {
-        self.regex.is_none()
+        self.automaton.is_none()
     }
 
     /// Bytes of its automaton.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        self.regex.as_ref().map_or(0, Regex::memory_usage)
+        self.automaton.as_deref().map_or(0, Automaton::memory_bytes)
     }
 
     fn compile(pattern: &str, alphabet: Alphabet, options: Options) -> Result<Self, Error> {
         let body = parser::parse(pattern, alphabet, options)?;
         let (prefix, is_literal) = prefix_of(&body);
         if is_literal {
-            return Ok(Self { prefix, regex: None });
+            return Ok(Self { prefix, automaton: None });
         }
-        let whole = Hir::concat(vec![Hir::look(Look::Start), body, Hir::look(Look::End)]);
-        let config = Regex::config()
-            .utf8_empty(false)
-            .nfa_size_limit(Some(options.memory_bytes_max))
-            .hybrid_cache_capacity(options.memory_bytes_max / limits::CACHE_PART);
         // Only its size can keep a parsed pattern from compiling.
-        let regex = Regex::builder().configure(config).build_from_hir(&whole);
-        regex
-            .map(|regex| Self { prefix, regex: Some(regex) })
-            .map_err(|_| Error::TooLarge(options.memory_bytes_max))
+        let automaton = Automaton::new(body, options.memory_bytes_max)
+            .ok_or(Error::TooLarge(options.memory_bytes_max))?;
+        Ok(Self { prefix, automaton: Some(Arc::new(automaton)) })
     }
 }
 

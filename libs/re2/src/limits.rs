@@ -15,3 +15,9 @@ pub const CACHE_PART: usize = 8;
 /// Bytes that the parser counts for a node of the syntax tree. It stops early if the nodes alone exceed the
 /// memory of the pattern.
 pub const NODE_BYTES: usize = 64;
+
+/// Bytes of input that known transitions pass in one step of work, which is about 50 ns.
+pub const INPUT_BYTES_PER_STEP: usize = 16;
+
+/// Bytes of a state that are computed in that time.
+pub const STATE_BYTES_PER_STEP: usize = 4;

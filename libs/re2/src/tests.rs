@@ -103,6 +103,19 @@ proptest! {
         }
     }
 
+    /// Both syntaxes agree on these patterns.
+    #[test]
+    fn the_automaton_agrees_with_the_full_engine(
+        pattern in r"(([ab. ]|\[\^a\]|\(a\|b\*\))[*+?]?|\||\^|\$|\\b|\\B|\(\?m\)){0,6}",
+        inputs in proptest::collection::vec("[ab \n]{0,4}", 30),
+    ) {
+        let ours = text(&pattern).unwrap();
+        let theirs = regex_automata::meta::Regex::new(&format!(r"\A(?:{pattern})\z")).unwrap();
+        for input in inputs {
+            prop_assert_eq!(ours.matches(&input), theirs.is_match(&input), "{:?}", input);
+        }
+    }
+
     /// Clients quote a name by a backslash before every ASCII character that is no letter or digit.
     #[test]
     fn quoted_bytes_match_themselves_only(name: Vec<u8>, other: Vec<u8>) {
@@ -113,4 +126,18 @@ proptest! {
         prop_assert!(pattern.matches(&name));
         prop_assert_eq!(pattern.matches(&other), name == other);
     }
+}
+
+#[test]
+fn the_work_tells_a_pattern_that_explodes_from_a_long_input() {
+    let bits = |number: u32| format!("{:032b}", number.wrapping_mul(0x9E37_79B9));
+    let input: String = (0..10_000).map(bits).collect();
+    let within = |pattern: &str| {
+        Pattern::bytes(pattern.as_bytes(), Options::default()).unwrap().matches_within(
+            input.as_bytes(),
+            &mut 0,
+            50_000,
+        )
+    };
+    assert_eq!([r"\C*0110\C*", r"\C*2\C*", "[01]*1[01]{999}2"].map(within), [Some(true), Some(false), None]);
 }

@@ -47,7 +47,7 @@ impl<'a> TabletRows<'a> {
 
     fn version(&self, key: &[u8]) -> Result<Option<Version>, Unread<crate::store::StoreError>> {
         let Self { node: Node { reader, .. }, tablet, at, .. } = *self;
-        let may_wait = self.files != Files::NotRead;
+        let may_wait = self.may_wait();
         // The row cache has only newest versions.
         let newest =
             if may_wait { reader.newest(tablet, key)? } else { reader.newest_in_memory(tablet, key)? };
@@ -67,6 +67,10 @@ impl<'a> TabletRows<'a> {
 }
 
 impl Stored for TabletRows<'_> {
+    fn may_wait(&self) -> bool {
+        self.files == Files::Read
+    }
+
     fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
         self.spend(1)?;
         let version = self.version(key).map_err(|unread| match unread {

@@ -7,14 +7,17 @@ use crate::family::Families;
 use crate::filter::Filter;
 use crate::key::NameRef;
 use crate::limits::{
-    BYTES_PER_STEP, COPIES_OF_CELL_MAX, DEPTH_MAX, FILTER_PARTS_MAX, LABEL_BYTES_MAX, PATTERN_BYTES_MAX,
-    PATTERN_MEMORY_BYTES_MAX,
+    AT_ONCE_WORK_MAX, CELL_WORK_MAX, COPIES_OF_CELL_MAX, DEPTH_MAX, FAMILIES_WORK_MAX, FILTER_PARTS_MAX,
+    LABEL_BYTES_MAX, PATTERN_BYTES_MAX, PATTERN_MEMORY_BYTES_MAX,
 };
 use crate::request::Progress;
 use bytes::Bytes;
 use ebla_kernel::edit::Stop;
 use ebla_re2::{Options, Pattern};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+const TOO_MUCH_WORK: &str =
+    "the patterns of the filter need too much work on this data: use fewer patterns, or smaller repetitions";
 
 /// One part of a filter.
 #[derive(Debug)]
@@ -77,6 +80,7 @@ struct Parts {
     has_sink: bool,
     pattern_bytes: usize,
     pattern_memory: usize,
+    families_work: usize,
 }
 
 /// What a filter makes of a cell. It keeps the cell's name.
@@ -96,7 +100,9 @@ pub(super) struct Sifting<'a> {
     /// The result for the last cell.
     pub outputs: Vec<Output<'a>>,
     sunk: Vec<Output<'a>>,
+    /// Steps since the caller took this number.
     pub work: usize,
+    may_wait: bool,
 }
 
 impl Sieve {
@@ -121,21 +127,35 @@ impl Sieve {
         progress.decided.len() == self.parts.conditions
     }
 
-    pub(super) fn begin_row(&self, row: &[u8], seed: u64) -> Sifting<'_> {
-        let passes = |(number, test): (u64, &RowTest)| match test {
-            RowTest::Key(pattern) => pattern.matches(row),
-            RowTest::Sample(probability) => {
-                let hash = xxh3_64_with_seed(row, seed.wrapping_add(number));
-                f64::from(u32::try_from(hash >> 32).unwrap_or(u32::MAX)) < probability * f64::from(u32::MAX)
-            }
-        };
-        let passed: Vec<bool> = (0..).zip(&self.parts.row_tests).map(passes).collect();
-        let work = 1 + passed.len() * (1 + row.len() / BYTES_PER_STEP);
-        Sifting { sieve: self, passed, has_matched: false, outputs: Vec::new(), sunk: Vec::new(), work }
+    pub(super) fn begin_row(&self, row: &[u8], seed: u64, may_wait: bool) -> Result<Sifting<'_>, Stop> {
+        let ((passed, outputs, sunk), work) = (Default::default(), 1 + self.parts.row_tests.len());
+        let mut sifting = Sifting { sieve: self, passed, has_matched: false, outputs, sunk, work, may_wait };
+        for (number, test) in (0..).zip(&self.parts.row_tests) {
+            let passes = match test {
+                RowTest::Key(pattern) => sifting.matches(pattern, row)?,
+                RowTest::Sample(probability) => {
+                    let hash = xxh3_64_with_seed(row, seed.wrapping_add(number));
+                    f64::from(u32::try_from(hash >> 32).unwrap_or(u32::MAX))
+                        < probability * f64::from(u32::MAX)
+                }
+            };
+            sifting.passed.push(passes);
+        }
+        Ok(sifting)
     }
 }
 
 impl<'a> Sifting<'a> {
+    fn matches(&mut self, pattern: &Pattern, text: &[u8]) -> Result<bool, Stop> {
+        if self.may_wait {
+            pattern
+                .matches_within(text, &mut self.work, CELL_WORK_MAX)
+                .ok_or_else(|| Stop::bad_request(TOO_MUCH_WORK))
+        } else {
+            pattern.matches_within(text, &mut self.work, AT_ONCE_WORK_MAX).ok_or(Stop::WouldWait)
+        }
+    }
+
     pub(super) fn begin_column(&mut self, progress: &mut Progress) {
         for (count, kind) in progress.counts.iter_mut().zip(&self.sieve.parts.counts) {
             *count = if *kind == Counted::PerColumn { 0 } else { *count };
@@ -208,15 +228,12 @@ impl<'a> Sifting<'a> {
             }
             Step::Row(test) => self.passed[*test],
             Step::Families(ids) => ids.binary_search(&family).is_ok(),
-            Step::Qualifier(pattern) => {
-                self.work += qualifier.len() / BYTES_PER_STEP;
-                pattern.matches(qualifier)
-            }
+            Step::Qualifier(pattern) => self.matches(pattern, qualifier)?,
             Step::Columns(id, from, to) => *id == family && lies_in(qualifier, from, to.as_ref()),
             Step::Times(from_us, to_us) => *from_us <= time_us && to_us.is_none_or(|to_us| time_us < to_us),
             Step::Value(pattern) => {
-                self.work += value.len() / BYTES_PER_STEP;
-                by_value(&|value| pattern.matches(value))
+                let matches = self.matches(pattern, value)?;
+                by_value(&|value| if value.is_empty() { pattern.matches(value) } else { matches })
             }
             Step::Values(from, to) => by_value(&|value| lies_in(value, from, to.as_ref())),
             Step::Bits(mask) => by_value(&|value| {
@@ -327,9 +344,16 @@ impl Parts {
                 return Err("the probability of a sample must lie between 0 and 1".to_owned());
             }
             Filter::Family(pattern) => {
-                let pattern = self.pattern(pattern.as_bytes())?;
-                let matching = families.with_ids().filter(|(_, family)| pattern.matches(&family.name));
-                Step::Families(matching.map(|(id, _)| id).collect())
+                let (pattern, mut ids) = (self.pattern(pattern.as_bytes())?, Vec::new());
+                for (id, family) in families.with_ids() {
+                    let matches = pattern.matches_within(
+                        family.name.as_bytes(),
+                        &mut self.families_work,
+                        FAMILIES_WORK_MAX,
+                    );
+                    ids.extend(matches.ok_or(TOO_MUCH_WORK)?.then_some(id));
+                }
+                Step::Families(ids)
             }
             Filter::Qualifier(pattern) => Step::Qualifier(self.pattern(pattern)?),
             Filter::Columns { family, from, to } => match families.named(family) {

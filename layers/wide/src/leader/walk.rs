@@ -55,7 +55,8 @@ impl<'a> Walker<'a> {
         (head, row, value): (&HeadKey, &Bytes, &Bytes),
         progress: &mut Progress,
     ) -> Result<bool, Stop> {
-        let (form, mut sifting) = (Head::decode(Some(value))?, self.sieve.begin_row(row, self.seed));
+        let (form, mut sifting) =
+            (Head::decode(Some(value))?, self.sieve.begin_row(row, self.seed, rows.may_wait())?);
         if let Some(page) = &mut self.page {
             page.begin_row(row, value.len());
         }

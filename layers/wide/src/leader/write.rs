@@ -10,7 +10,8 @@ use crate::family::{Aggregate, Family, no_family};
 use crate::filter::Filter;
 use crate::key::{Column, ColumnRef, HeadKey, row_from};
 use crate::limits::{
-    MUTATIONS_MAX, PREDICATE_WORK_MAX, QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, TOKEN_KEPT_MS, VALUE_BYTES_MAX,
+    AT_ONCE_WORK_MAX, MUTATIONS_MAX, PREDICATE_WORK_MAX, QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX,
+    TOKEN_KEPT_MS, VALUE_BYTES_MAX,
 };
 use crate::mutation::{Modify, Time};
 use crate::mutations::{self, MutationRef};
@@ -219,9 +220,12 @@ impl WriteEdit {
         let Some(value) = rows.get(&self.head.0)? else { return Ok(false) };
         let (mut walker, mut progress) =
             (Walker::new(&self.table, predicate, rows, rows.scope().now_ms), predicate.fresh());
-        walker.work_left = PREDICATE_WORK_MAX;
+        walker.work_left = if rows.may_wait() { PREDICATE_WORK_MAX } else { AT_ONCE_WORK_MAX };
         if walker.walk(rows, (&self.head, &self.row, &value), &mut progress)? {
             return Ok(progress.has_cells);
+        }
+        if !rows.may_wait() {
+            return Err(Stop::WouldWait);
         }
         Err(Stop::bad_request(
             "the predicate needs too much work on this row: begin it with a filter on columns",
