@@ -48,6 +48,10 @@ pub const COMPACTION_PENDING_DEBT_MAX: u32 = 600;
 /// compress worse, and their index is larger.
 pub const BLOCK_BYTES: usize = 8 * 1024;
 
+/// Entries of a file's index that are delta-encoded together. The block cache then holds the index of more data, and a
+/// get decodes half as many entries on average.
+pub const INDEX_RESTART_INTERVAL: i32 = 8;
+
 /// Gets in a row that need the disk, after which the next ones go to other threads without a try. It seldom happens
 /// while half of the rows are in memory.
 pub const MISSES_IN_A_ROW: u8 = 6;

@@ -107,7 +107,10 @@ impl Lookups {
     pub(super) fn release(&self) {
         for thread in &self.threads {
             // Dropped outside of the lock, because that waits for the engine's mutex.
-            let _iterators = std::mem::take(&mut *lock(thread));
+            let _iterators = {
+                let mut own = lock(thread);
+                [own.filling.take(), own.passing.take()]
+            };
         }
         self.is_cache_full.store(self.cache.get_usage() >= self.cache_bytes / 16 * 15, Ordering::Relaxed);
     }

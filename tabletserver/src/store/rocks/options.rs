@@ -11,8 +11,8 @@ use crate::store::limits::{
     BLOCK_BYTES, BLOCK_CACHE_SHARD_BITS, BLOCK_CACHE_SHARD_BYTES, COMPACTION_PENDING_BYTES,
     COMPACTION_PENDING_DEBT_MAX, DATA_FILE_BYTES, DATA_FILE_BYTES_MAX, DATA_FILE_IN_ZSTD_LEVEL,
     DATA_FILE_OPEN_BYTES, DATA_FILES_OPEN_MIN, DATA_FILES_OPEN_SHARE, DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX,
-    FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN, LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES,
-    MEMTABLE_PARTS_MAX, STORE_THREADS, UPPER_LEVELS_LZ4_ACCELERATION,
+    FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN, INDEX_RESTART_INTERVAL, LAST_LEVEL_ZSTD_LEVEL,
+    MEMTABLE_PART_BYTES, MEMTABLE_PARTS_MAX, STORE_THREADS, UPPER_LEVELS_LZ4_ACCELERATION,
 };
 use ebla_kernel::key;
 use rocksdb::{
@@ -226,6 +226,7 @@ fn table_options(cache: &Cache) -> BlockBasedOptions {
     // them reads kilobytes instead of megabytes.
     options.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     options.set_partition_filters(true);
+    options.set_index_block_restart_interval(INDEX_RESTART_INTERVAL);
     options.set_cache_index_and_filter_blocks(true);
     options.set_cache_index_and_filter_blocks_with_high_priority(true);
     options

@@ -166,7 +166,7 @@ proptest! {
         for store in [&memory as &dyn Store, disk.store()] {
             for (key, time) in &gets {
                 prop_assert_eq!(store.get(TABLE, key, at(*time)).unwrap(), model.get(key, at(*time)));
-                // The get before has cached the blocks. This one reuses the iterator of an earlier step.
+                // The get before has cached the blocks.
                 prop_assert_eq!(store.get_in_memory(TABLE, key, at(*time)).unwrap(), model.get(key, at(*time)));
             }
             for (spec, limits) in &scans {
