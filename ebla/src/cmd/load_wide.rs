@@ -43,10 +43,17 @@ impl Account {
 
     async fn write(&mut self, table: &WideTable, batch: Vec<(u64, RowWrite)>) -> anyhow::Result<()> {
         let (lines, writes): (Vec<_>, _) = batch.into_iter().unzip();
-        for (line, result) in lines.into_iter().zip(table.write_all(writes).await) {
+        let results = table.write_all(writes).await;
+        // An unknown family has the same reason as a dropped table.
+        if results
+            .iter()
+            .any(|result| result.as_ref().is_err_and(|error| error.reason() == Reason::TableNotFound))
+        {
+            table.families().await.context("the load ended early")?;
+        }
+        for (line, result) in lines.into_iter().zip(results) {
             match result {
                 Ok(()) => self.loaded += 1,
-                // An unknown family is `TABLE_NOT_FOUND`.
                 Err(error) if matches!(error.reason(), Reason::BadRequest | Reason::TableNotFound) => {
                     self.reject(line, error.message())
                 }

@@ -9,10 +9,12 @@ use bytes::Bytes;
 use clap::Args;
 use ebla_client::{Admin, v1};
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::meta::check_split_keys;
+use ebla_kernel::meta::{check_split_keys, split_keys};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::Shape;
+use ebla_kernel::shape::cut::CutRule;
 use ebla_proto::convert::non_empty;
-use futures::future::try_join_all;
+use ebla_proto::definition::definitions;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::ffi::OsString;
@@ -54,20 +56,18 @@ pub async fn split(context: &Context, args: &SplitTablet) -> anyhow::Result<Spli
         Some(parts) => found(&admin, args, parts, notation).await?,
         None => (args.at.iter().map(|key| notation.argument(key)).collect(), None),
     };
-    let at = keys.iter().map(|key| notation.text(key)).collect();
+    let summary = admin.describe_tablet(args.id).await?;
+    let (tablet, table) = (summary.tablet.unwrap_or_default(), admin.table(&summary.table).await?);
+    let range = KeyRange::new(tablet.start, non_empty(tablet.end)).ok().context("the tablet has no keys")?;
+    let shape = table.spec.as_ref().map_or(Shape::Rows, ebla_proto::shape::shape);
+    let bounds = split_keys(CutRule::of(shape, &definitions(&table)), &range, keys.clone());
+    let at = bounds.iter().map(|key| notation.text(key)).collect();
     if args.dry_run {
-        let tablet = admin.describe_tablet(args.id).await?.tablet.unwrap_or_default();
-        let range =
-            KeyRange::new(tablet.start, non_empty(tablet.end)).ok().context("the tablet has no keys")?;
-        check_split_keys(TabletId(args.id), &range, &keys).map_err(|bad| Failure::usage(bad.to_string()))?;
+        check_split_keys(TabletId(args.id), &range, &bounds)
+            .map_err(|bad| Failure::usage(bad.to_string()))?;
         return Ok(Split { job: None, children: Vec::new(), at, hint });
     }
     let done = admin.split_tablet(args.id, keys).await?;
-    // A key within a row group has moved to the group's start.
-    let children =
-        try_join_all(done.child_tablet_ids.iter().skip(1).map(|id| admin.describe_tablet(*id))).await;
-    let start = |child: v1::TabletSummary| notation.text(&child.tablet.unwrap_or_default().start);
-    let at = children.map_or(at, |children| children.into_iter().map(start).collect());
     Ok(Split { job: Some(done.job_id), children: done.child_tablet_ids, at, hint })
 }
 

@@ -273,7 +273,7 @@ impl World {
     fn check(&mut self, calls: Vec<(Call, Answers)>) -> Result<(), String> {
         for (edit, answer) in calls.into_iter().flat_map(|(call, answers)| call.into_iter().zip(answers)) {
             let list = self.lists.entry(edit.list.clone()).or_default();
-            if answer.as_ref().is_ok_and(|items| items != list) {
+            if answer.as_ref().map_or(!matches!(edit.what, What::Fail), |items| items != list) {
                 return Err(format!("e2, e3: {edit:?} has seen {answer:?}, not {list:?}"));
             }
             match edit.what {

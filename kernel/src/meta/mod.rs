@@ -131,7 +131,7 @@ pub use spec::{
     AutoMerge, BadTable, Eviction, Policy, SYSTEM_TABLES, TableChange, TableKind, TableSpec,
     check_table_name, cut_ranges, is_system_name,
 };
-pub use split::{BadSplitPoint, check_split_keys};
+pub use split::{BadSplitPoint, check_split_keys, split_keys};
 pub use state::{
     ClusterId, Duty, Emptied, FormerLeader, Leader, Move, Parent, Replica, Server, State, Table, Tablet,
 };

@@ -70,21 +70,24 @@ pub fn check_split_keys(tablet: TabletId, range: &KeyRange, keys: &[Bytes]) -> R
     Ok(())
 }
 
-/// A wish whose cuts are where the shape of the table allows them. A cut that has no such place stays, so
-/// that the check names it.
+/// The keys at which a tablet is split when an operator asks for `wanted`. A key that has no allowed place nearby
+/// stays, so that the check names it.
+#[must_use]
+pub fn split_keys(rule: CutRule<'_>, range: &KeyRange, mut wanted: Vec<Bytes>) -> Vec<Bytes> {
+    // Rows are cut where the caller says, or not at all.
+    if !rule.is_free() {
+        wanted = wanted.into_iter().map(|key| cut_within(rule, range, &key).unwrap_or(key)).collect();
+        wanted.dedup();
+    }
+    wanted
+}
+
+/// A wish whose cuts are where the shape of the table allows them.
 pub(super) fn fitting(state: &State, wish: Wish) -> Wish {
     match wish {
         Wish::Split { tablet, at } => {
             let Some(known) = state.tablet(tablet) else { return Wish::Split { tablet, at } };
-            let rule = rule_of(state, known);
-            // Rows are cut where the caller says, or not at all.
-            if rule.is_free() {
-                return Wish::Split { tablet, at };
-            }
-            let fitted = |key: &Bytes| cut_within(rule, &known.range, key).unwrap_or_else(|| key.clone());
-            let mut at: Vec<Bytes> = at.iter().map(fitted).collect();
-            at.dedup();
-            Wish::Split { tablet, at }
+            Wish::Split { tablet, at: split_keys(rule_of(state, known), &known.range, at) }
         }
         Wish::Backup(_) | Wish::Restore(_) | Wish::Move { .. } | Wish::Merge { .. } => wish,
     }

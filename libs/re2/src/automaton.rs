@@ -3,7 +3,7 @@
 //! A known transition takes nanoseconds. A new one takes time in the size of its states, and a pattern such as
 //! `[ab]*a[ab]{999}` needs a new one for each byte. Only the count can tell such a match from a long, harmless one.
 
-use crate::limits::{CACHE_PART, INPUT_BYTES_PER_STEP, STATE_BYTES_PER_STEP};
+use crate::limits::{CACHE_PART, STATE_BYTES_PER_STEP};
 use regex_automata::hybrid::LazyStateID;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{NFA, WhichCaptures};
@@ -48,25 +48,24 @@ impl Automaton {
             + self.states.lock().unwrap_or_else(PoisonError::into_inner).cache.memory_usage()
     }
 
-    /// As [`crate::Pattern::matches_within`].
+    /// As [`crate::Pattern::matches_within`], but only new transitions count.
     pub(crate) fn matches(&self, input: &[u8], steps: &mut usize, steps_max: usize) -> Option<bool> {
         let states = &mut *self.states.lock().unwrap_or_else(PoisonError::into_inner);
         let anchored = start::Config::new().anchored(Anchored::Yes);
         let mut state = self.dfa.start_state(&mut states.cache, &anchored).expect(NEVER_GIVES_UP);
-        for bytes in input.chunks(INPUT_BYTES_PER_STEP) {
-            *steps += 1;
-            if *steps > steps_max {
-                return None;
+        for &byte in input {
+            // No other state is tagged: a match needs the end of the input.
+            if state.is_dead() {
+                return Some(false);
             }
-            for &byte in bytes {
-                // No other state is tagged: a match needs the end of the input.
-                if state.is_dead() {
-                    return Some(false);
+            let mut next = self.dfa.next_state_untagged(&states.cache, state, byte);
+            if next.is_unknown() {
+                next = self.add_transition(states, state, byte, steps);
+                if *steps > steps_max {
+                    return None;
                 }
-                let next = self.dfa.next_state_untagged(&states.cache, state, byte);
-                state =
-                    if next.is_unknown() { self.add_transition(states, state, byte, steps) } else { next };
             }
+            state = next;
         }
         Some(self.dfa.next_eoi_state(&mut states.cache, state).expect(NEVER_GIVES_UP).is_match())
     }

@@ -100,8 +100,11 @@ impl Pattern {
     }
 
     /// The same with bounded work. It adds to `steps`, each of about 50 ns, and gives none once they pass `steps_max`.
+    /// The whole input counts even if its first byte decides, because the caller had to read it.
     pub fn matches_within(&self, input: &[u8], steps: &mut usize, steps_max: usize) -> Option<bool> {
+        *steps += input.len().div_ceil(limits::INPUT_BYTES_PER_STEP);
         match &self.automaton {
+            _ if *steps > steps_max => None,
             Some(automaton) => automaton.matches(input, steps, steps_max),
             None => Some(*self.prefix == *input),
         }

@@ -141,3 +141,12 @@ fn the_work_tells_a_pattern_that_explodes_from_a_long_input() {
     };
     assert_eq!([r"\C*0110\C*", r"\C*2\C*", "[01]*1[01]{999}2"].map(within), [Some(true), Some(false), None]);
 }
+
+#[test]
+fn the_whole_input_counts_as_work_even_if_its_first_byte_decides() {
+    for pattern in ["a", "a+"] {
+        let (pattern, mut steps) = (Pattern::text(pattern, Options::default()).unwrap(), 0);
+        assert_eq!(pattern.matches_within(&[b'b'; 16_000], &mut steps, 1_500), Some(false));
+        assert_eq!(pattern.matches_within(&[b'b'; 16_000], &mut steps, 1_500), None);
+    }
+}
