@@ -1,11 +1,11 @@
 #!/bin/sh
-# Installs a package, starts both services as their units say, uses them, and removes the package:
+# Installs a package, starts its services as their units say, uses them, and removes the package:
 # smoke.sh PACKAGE. `scripts/deb-check.sh` runs it in a copy of a machine.
 set -eu
 unset EBLA_ENDPOINTS
 
 dpkg --no-triggers --install "$1" >/dev/null
-for service in ebla-master ebla-server; do
+for service in ebla-master ebla-server ebla-worker; do
     # systemd makes the state directory and splits the options into words.
     install -d -o ebla -g ebla -m 750 "/var/lib/$service"
     command=$(sed -n 's/^ExecStart=//p' "/usr/lib/systemd/system/$service.service")
@@ -27,6 +27,8 @@ until ebla table create packed --timeout 1s >/tmp/client.log 2>&1; do
 done
 ebla set packed key value >/dev/null
 [ "$(ebla get packed key)" = value ]
+until ebla worker list | grep -q 7430 || [ $((tries += 1)) -gt 60 ]; do sleep 0.5; done
+ebla sql "SELECT upper(value) FROM packed" | grep -q VALUE
 [ -s /usr/share/man/man1/ebla-server-list.1.gz ]
 completed=$(bash -c '. /usr/share/bash-completion/completions/ebla
     COMP_WORDS=(ebla table cr) COMP_CWORD=2; _ebla; echo "${COMPREPLY[@]}"')

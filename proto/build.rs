@@ -33,6 +33,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "watch",
         "log",
         "debug",
+        "fragment",
+        "query",
     ];
     let files = names.map(|name| format!("ebla/v1/{name}.proto"));
     let mut descriptors = protox::compile(files, ["proto"])?;

@@ -23,4 +23,7 @@ if [ ! -e "$project/ready" ]; then
     npm install --silent --no-audit --no-fund --prefix "$project" >&2
     touch "$project/ready"
 fi
+# The files that have types.
+"$project/node_modules/.bin/tsc" --project "$tests"
+"$project/node_modules/.bin/biome" lint --error-on-warnings ebla/console/sql.js
 NODE_PROJECT="$project" exec node "$tests/console_test.mjs" "${EBLA_BIN:-target/debug/ebla}" "$browser"

@@ -23,7 +23,7 @@ mkdir -p "$control" "$root/usr/bin" "$root/usr/share/man/man1" "$doc" "$out"
 # Names of functions stay, for backtraces.
 strip --strip-debug -o "$root/usr/bin/ebla" "$binary"
 install -m 755 "$root/usr/bin/ebla" "$place/ebla"
-for service in ebla-master ebla-server; do
+for service in ebla-master ebla-server ebla-worker; do
     install -D -m 644 "packaging/$service.service" "$root/usr/lib/systemd/system/$service.service"
     install -D -m 644 "packaging/$service.default" "$root/etc/default/$service"
 done

@@ -148,12 +148,18 @@ show_writes() {
     show server list
 }
 
+show_query() {
+    heading "SQL: the tablet servers count their rows, and a worker adds the counts"
+    show sql "SELECT value ->> 'Section' AS section, count(*) FROM packages GROUP BY 1 ORDER BY 2 DESC LIMIT 5"
+}
+
 farewell() {
     heading "The cluster runs until ^C. From another terminal:"
     [ "$listen" = 127.0.0.1:7400 ] || say "  export EBLA_ENDPOINTS=$listen"
     say "  $bin get packages vim"
     say "  $bin range packages --prefix python3- --limit 20 --keys-only"
     say "  $bin set demo greeting 'hello from over here'"
+    say "  $bin sql"
     say "  $bin --help"
     sed -n 's/^HTTP at /In a browser: /p' "$log"
     say "Rows: $data   Log: $log"
@@ -168,4 +174,5 @@ load_records
 show_reads
 show_split
 show_writes
+show_query
 [ "$once" = yes ] || farewell

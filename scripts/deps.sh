@@ -12,7 +12,7 @@ if [ "${1:-}" = deb ] || [ "${1:-}" = check ]; then
     needed="$needed dpkg-dev help2man"
 fi
 if [ "${1:-}" = check ]; then
-    needed="$needed iproute2 shellcheck"
+    needed="$needed iproute2 postgresql shellcheck"
     # Ubuntu has it only as a snap.
     if grep -qs '^ID=debian' /etc/os-release; then
         needed="$needed chromium"

@@ -45,6 +45,8 @@ enum Suite {
     Rooms(suites::rooms::Args),
     /// Series beside Prometheus
     Series(suites::series::Args),
+    /// SQL beside PostgreSQL
+    Sql(suites::sql::Args),
     /// Wide rows and the Bigtable port beside ordinary rows
     Wide(suites::wide::Args),
     /// The lag of watches
@@ -64,6 +66,7 @@ async fn main() -> anyhow::Result<()> {
         Suite::Ops(args) => suites::ops::run(args).await,
         Suite::Peers(args) => suites::peers::run(args).await,
         Suite::Rooms(args) => suites::rooms::run(args).await,
+        Suite::Sql(args) => suites::sql::run(args).await,
         Suite::Wide(args) => suites::wide::run(args).await,
         Suite::Series(args) => suites::series::run(args).await,
         Suite::Watch(args) => suites::watch::run(args).await,

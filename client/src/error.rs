@@ -41,7 +41,7 @@ impl Error {
     }
 
     /// Adds a fact.
-    pub(crate) fn with_fact(mut self, name: &str, value: impl fmt::Display) -> Self {
+    pub fn with_fact(mut self, name: &str, value: impl fmt::Display) -> Self {
         self.metadata.insert(name.to_owned(), value.to_string());
         self
     }
@@ -132,6 +132,12 @@ impl Error {
             | Reason::BackupTarget
             | Reason::KeyDestroyed
             | Reason::TableProtected
+            | Reason::SchemaMismatch
+            | Reason::SchemaConflict
+            | Reason::BadQuery
+            | Reason::SqlUnsupported
+            | Reason::QueryFailed
+            | Reason::NoWorker
             | Reason::NotFinalized
             | Reason::Corrupt
             | Reason::Unauthenticated
@@ -219,6 +225,18 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+impl From<ApiError> for Error {
+    fn from(error: ApiError) -> Self {
+        Self::from_api(error)
+    }
+}
+
+impl From<Error> for ApiError {
+    fn from(Error { reason, message, metadata, definite, .. }: Error) -> Self {
+        Self { reason, message, metadata }.with("definite", definite)
+    }
+}
 
 impl From<Status> for Error {
     fn from(status: Status) -> Self {

@@ -26,6 +26,7 @@
 // - `joined.rs`, `held.rs`: writes of several callers that leave as one batch, and wait for each other
 // - `undated.rs`: writes under names of the caller
 // - `edit.rs`: edits, on which layers such as wide rows stand
+// - `query.rs`, `fragment.rs`: SQL at a worker; definitions and fragments, for layers
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
 // - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
 // - `route.rs`, `route_source.rs`, `survey.rs`: the map of tablets, its sources, what they agree on
@@ -45,6 +46,7 @@ mod copies;
 mod edit;
 mod error;
 mod first_page;
+mod fragment;
 mod held;
 mod joined;
 pub mod limits;
@@ -54,6 +56,7 @@ mod outcome;
 mod pipe;
 mod points;
 mod publisher;
+mod query;
 mod read;
 mod relay;
 mod remembered;
@@ -100,6 +103,7 @@ pub use log::{GroupPosition, GroupSettings, LogGroup, LogMessage, LogStream, Rea
 pub use outcome::{Committed, MalformedTicket, Outcome, Ticket};
 pub use points::{SeriesPoints, UnwrittenPoints};
 pub use publisher::{RoomPublisher, Sending};
+pub use query::{Query, QueryRows};
 pub use read::Consistency;
 pub use relay::{RelayEvent, RelayRooms, RoomRelay};
 pub use room::{Published, RoomEvent, RoomMessage, RoomSubscriber, Who};

@@ -293,3 +293,9 @@ pub(crate) const DEFINITION_SPREADS_WITHIN: Duration = Duration::from_secs(3);
 
 /// How often it asks them. A master's push takes about as long.
 pub(crate) const DEFINITION_LOOK_EVERY: Duration = Duration::from_millis(5);
+
+/// Longest output of a fragment, and longest message of a worker. Decoded rows can be larger than stored ones.
+pub const FRAGMENT_OUTPUT_BYTES_MAX: usize = 128 << 20;
+
+/// How long a worker waits for one master. The others must hear from it again before they forget it.
+pub const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);

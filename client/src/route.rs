@@ -47,6 +47,8 @@ struct TableRoutes {
     spec: Option<v1::TableSpec>,
     /// The encoded rule of its row groups.
     groups: Option<Bytes>,
+    /// The table with its definitions.
+    table: Arc<v1::Table>,
     version: u64,
     by_start: BTreeMap<Start, v1::Tablet>,
     start_of: HashMap<u64, Start>,
@@ -60,6 +62,7 @@ impl TableRoutes {
             id,
             spec: None,
             groups: None,
+            table: Arc::default(),
             version,
             by_start: BTreeMap::new(),
             start_of: HashMap::default(),
@@ -285,6 +288,9 @@ impl RouteCache {
         routes.used = uses;
         routes.spec.clone_from(&table.spec);
         routes.groups = definitions(table).groups().map(RowGroups::encode);
+        if routes.version <= fetched.version {
+            routes.table = Arc::new(table.clone());
+        }
         for tablet in fetched.tablets.into_iter().filter(|tablet| tablet.table_id == table.id) {
             // An older map may only confirm tablets that are still known.
             if routes.version <= fetched.version || routes.start_of.contains_key(&tablet.id) {
@@ -317,6 +323,10 @@ impl RouteCache {
             map.tables.remove(name);
             return false;
         }
+        let changed = routes.tables.into_iter().find(|changed| changed.id == table.id);
+        if let Some(changed) = changed.filter(|_| routes.version >= table.version) {
+            table.table = Arc::new(changed);
+        }
         table.version = table.version.max(routes.version);
         for tablet_id in push.removed_tablet_ids {
             table.remove(tablet_id);
@@ -328,6 +338,11 @@ impl RouteCache {
             .filter(|tablet| tablet.table_id == id)
             .for_each(|tablet| table.put(tablet));
         true
+    }
+
+    /// A known table with its definitions.
+    pub(crate) fn table(&self, name: &str) -> Option<Arc<v1::Table>> {
+        Some(Arc::clone(&self.map.read().unwrap_or_else(PoisonError::into_inner).tables.get(name)?.table))
     }
 
     /// The encoded rule of a known table's row groups.

@@ -122,7 +122,7 @@ impl Client {
                 let range = Some(query.range(table, at, &left));
                 let all_together = step_us == 0;
                 let request = v1::QueryRequest { range, step_us, all_together, with_classes };
-                let answer = self.query(table, left.start(), request).await?;
+                let answer = self.query_series(table, left.start(), request).await?;
                 sums.join(StepSums { steps: answer.steps.into_iter().map(step).collect() });
                 check_steps(&sums, steps_max)?;
                 rows = rest(&left, answer.next);
@@ -172,7 +172,7 @@ impl Client {
             while let Some(left) = rows {
                 let range = Some(query.range(table, at, &left));
                 let request = v1::QueryRequest { range, ..v1::QueryRequest::default() };
-                let answer = self.query(table, left.start(), request).await?;
+                let answer = self.query_series(table, left.start(), request).await?;
                 for v1::SeriesPoints { series, times_us, values } in answer.points {
                     let width = values.len() / times_us.len().max(1);
                     take(SeriesPoints { series, points: Points { times_us, width, values } })?;
@@ -263,7 +263,7 @@ impl Client {
         self.at_leader(table, key, call).await
     }
 
-    async fn query(
+    async fn query_series(
         &self,
         table: &str,
         key: &Bytes,

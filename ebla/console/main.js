@@ -8,9 +8,10 @@ import * as keys from '/console/keys.js'
 import * as operations from '/console/operations.js'
 import * as overview from '/console/overview.js'
 import * as rooms from '/console/rooms.js'
+import * as sql from '/console/sql.js'
 import * as runbook from '/console/runbook.js'
 
-const PAGES = { __proto__: null, '': overview, keys, data, rooms, operations, runbook }
+const PAGES = { __proto__: null, '': overview, keys, data, sql, rooms, operations, runbook }
 
 const place = document.getElementById('page')
 let close = null

@@ -41,7 +41,7 @@ export async function openRow(place, table, key) {
 /** A version of a row; null when there was none. */
 async function read(path) {
   try {
-    const response = await ask(path)
+    const response = await ask(path, { headers: { accept: 'application/json' } })
     const isCounter = response.headers.get('content-type') === 'text/plain'
     return { ts: response.headers.get('etag').replaceAll('"', ''), isCounter, bytes: new Uint8Array(await response.arrayBuffer()) }
   } catch (error) {
@@ -77,7 +77,7 @@ function edit(place, path, version, done) {
   const known = version ? { 'if-match': `"${version.ts}"` } : { 'if-none-match': '*' }
   const send = async (method, headers) => {
     try {
-      await ask(path, { method, headers, body: method === 'PUT' ? bytesOf(text.value) : undefined })
+      await ask(path, { method, headers: { ...headers, 'content-type': 'application/json' }, body: method === 'PUT' ? bytesOf(text.value) : undefined })
       note(method === 'PUT' ? 'Row saved.' : 'Row deleted.', 'good')
       done()
     } catch (error) {

@@ -28,7 +28,7 @@ export function openRows(place, name, fields, chooser) {
     show(row, quiet('Select a row, or enter its key. Write a non-printable byte as \\xNN.'))
     return attempt(rows, () => page(rows, asked, found => table('Rows', [
       ['Key', each => make('button', { class: 'link key', onclick: () => look(told(each, 'key')) }, told(each, 'key') || '(empty)')],
-      ['Value', each => preview(each), 'main'],
+      ['Value', each => preview(each.row ? { value: JSON.stringify(each.row) } : each), 'main'],
       ['Written', each => moment(timeOf(each.ts)), 'wide'],
     ], found), { none: 'No rows found.', behind: last => ({ from: `${percent(bytesOf(told(last, 'key')))}%00` }) }))
   }

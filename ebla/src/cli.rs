@@ -22,6 +22,7 @@ mod restarts;
 mod room;
 mod series;
 mod server;
+mod sql;
 mod table;
 mod tablet;
 mod tls;
@@ -49,6 +50,7 @@ pub use restarts::Restarts;
 pub use room::{ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
 pub use series::{ListSeries, QuerySeries, Series, WriteSeries};
 pub use server::{CheckRestart, DiscardCopies, Server};
+pub use sql::{Queries, Schema, SetSchemaFrom, Sql, Worker, Workers};
 pub use table::Table;
 pub use tablet::{RecoverTablets, Tablet, VerifyTablet};
 pub use tls::Tls;
@@ -133,6 +135,8 @@ pub enum Command {
     Master(Master),
     /// Run a tablet server
     Tabletserver(Tabletserver),
+    /// Run a worker, which serves SQL, or list the workers
+    Worker(Worker),
     /// Serve Google Cloud Bigtable's API to programs on this machine, adding TLS and a token
     Bigtable(Bigtable),
     /// Show the cluster's health and warnings
@@ -143,6 +147,11 @@ pub enum Command {
     /// Create, list, change and drop the column families of a wide table
     #[command(subcommand)]
     Family(Family),
+    /// Set, show, infer and drop the schema of a table
+    #[command(subcommand)]
+    Schema(Schema),
+    /// Run SQL statements, or open a shell
+    Sql(Sql),
     /// List, describe, split, merge, move, verify and recover tablets, and transfer leadership
     #[command(subcommand)]
     Tablet(Tablet),
@@ -217,7 +226,13 @@ pub enum Command {
 impl Command {
     /// Whether it runs servers in this process.
     pub fn is_server(&self) -> bool {
-        matches!(self, Self::Dev(_) | Self::Master(_) | Self::Tabletserver(_))
+        matches!(
+            self,
+            Self::Dev(_)
+                | Self::Master(_)
+                | Self::Tabletserver(_)
+                | Self::Worker(Worker { command: None, .. })
+        )
     }
 }
 
@@ -251,6 +266,8 @@ pub struct Dev {
     /// Serve Google Cloud Bigtable's API on this address; default: off
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub bigtable: Option<String>,
+    #[command(flatten)]
+    pub queries: Queries,
     /// Start even if a write-ahead log is damaged and no other copy has the rows. This loses acknowledged
     /// writes
     #[arg(long)]
@@ -455,6 +472,9 @@ pub struct Set {
     pub content: Content,
     #[command(flatten)]
     pub cell: OneCell,
+    /// The value is JSON; a table with a protobuf schema stores it as its message
+    #[arg(long)]
+    pub json: bool,
     /// Write only if the row does not exist
     #[arg(long, group = "condition")]
     pub if_absent: bool,

@@ -25,7 +25,8 @@ const INTERRUPTED: u8 = 130;
 
 /// What an error may tell beside its message and programs want to continue with: the token of a watch
 /// that was cut off, the tablets that took another's place, the job that is in the way.
-const FACTS: [&str; 3] = ["token", "successors", "job"];
+const FACTS: [&str; 10] =
+    ["field", "misfits", "sqlstate", "line", "column", "changed", "unknown", "token", "successors", "job"];
 
 /// An error of the binary itself, with its exit code.
 #[derive(Debug)]
@@ -107,7 +108,9 @@ pub fn described(error: &anyhow::Error) -> (u8, Json) {
 fn fact_json(name: &str, fact: &str) -> serde_json::Value {
     match name {
         "successors" => fact.split(',').filter_map(|id| id.parse::<u64>().ok()).collect(),
-        "job" => fact.parse::<u64>().map_or_else(|_| fact.into(), Into::into),
+        "job" | "misfits" | "line" | "column" | "changed" | "unknown" => {
+            fact.parse::<u64>().map_or_else(|_| fact.into(), Into::into)
+        }
         _ => fact.into(),
     }
 }
@@ -156,7 +159,7 @@ fn classify(error: &anyhow::Error) -> (u8, &'static str, bool) {
 /// The exit code of an error of the client.
 pub fn code_of(reason: Reason) -> u8 {
     match reason {
-        Reason::BadRequest => USAGE,
+        Reason::BadQuery | Reason::BadRequest => USAGE,
         Reason::TableNotFound
         | Reason::TabletNotFound
         | Reason::ServerNotFound
@@ -170,6 +173,7 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::CopyBehind
         | Reason::Unavailable
         | Reason::Draining
+        | Reason::NoWorker
         | Reason::Overloaded
         | Reason::RateLimited
         | Reason::TimedOut => UNAVAILABLE,
@@ -206,6 +210,10 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::BackupTarget
         | Reason::KeyDestroyed
         | Reason::TableProtected
+        | Reason::SchemaMismatch
+        | Reason::SchemaConflict
+        | Reason::SqlUnsupported
+        | Reason::QueryFailed
         | Reason::NotFinalized
         | Reason::Corrupt
         | Reason::Unauthenticated

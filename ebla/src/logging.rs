@@ -23,10 +23,12 @@ const SIGNING: [&str; 4] =
 /// Starts logging for the whole process.
 pub fn start(cli: &Cli) {
     let default = match cli.command {
-        Command::Master(_) | Command::Tabletserver(_) => "info",
+        Command::Master(_) | Command::Tabletserver(_) | Command::Worker(_) => "info",
         Command::Dev(_)
         | Command::Bigtable(_)
         | Command::Family(_)
+        | Command::Schema(_)
+        | Command::Sql(_)
         | Command::Status(_)
         | Command::Table(_)
         | Command::Tablet(_)

@@ -90,6 +90,10 @@ pub struct RowObject {
     /// The cells of a row of a wide table, in place of a value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cells: Option<Vec<CellObject>>,
+    /// The columns of a row of a table with a schema, except those that are NULL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<serde_json::Map<String, Json>>", extend("x-user-defined" = true))]
+    pub row: Option<Box<serde_json::value::RawValue>>,
     ts: String,
     #[serde(flatten)]
     marks: Marks,
@@ -284,6 +288,7 @@ impl Notation {
             key,
             value,
             cells: None,
+            row: None,
             counter: count.map(|count| count.to_string()),
             ts: ts.0.to_string(),
             marks,

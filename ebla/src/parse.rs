@@ -74,6 +74,19 @@ pub fn separator(text: &str) -> Result<u8, String> {
     }
 }
 
+/// Whether the decimal sign is a comma.
+pub fn decimal_sign(text: &str) -> Result<bool, String> {
+    ["point", "comma"]
+        .contains(&text)
+        .then_some(text == "comma")
+        .ok_or_else(|| "give point or comma".to_owned())
+}
+
+/// Whether the day stands before the month.
+pub fn date_order(text: &str) -> Result<bool, String> {
+    ["dmy", "mdy"].contains(&text).then_some(text == "dmy").ok_or_else(|| "give dmy or mdy".to_owned())
+}
+
 /// A right, which is sent as it stands.
 pub fn right(text: &str) -> Result<String, String> {
     text.parse::<Grant>().map(|grant| grant.to_string()).map_err(|bad| bad.to_string())

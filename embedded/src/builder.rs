@@ -9,6 +9,7 @@ use ebla_kernel::edit::Dialect;
 use ebla_keys::KeySource;
 use ebla_proto::access::{AdminSecrets, Credential, Mode};
 use ebla_proto::address::{is_wildcard, memory};
+use ebla_proto::hooks::{Hooks, OpenCheck};
 use ebla_tabletserver::{MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN};
 use ebla_tls::{Network, TlsSettings};
 use std::fs;
@@ -27,6 +28,7 @@ pub struct Builder {
     key_file: Option<PathBuf>,
     accepts_loss: bool,
     dialects: Vec<Dialect>,
+    hooks: Hooks,
 }
 
 impl Builder {
@@ -42,6 +44,7 @@ impl Builder {
             key_file,
             accepts_loss: false,
             dialects: Vec::new(),
+            hooks: Hooks::default(),
         }
     }
 
@@ -90,6 +93,12 @@ impl Builder {
         self
     }
 
+    /// Checks writes to tables that have a schema: give `ebla_schema::CHECK`. Without it, such writes are refused.
+    pub fn checking(mut self, check: OpenCheck) -> Self {
+        self.hooks.check = Some(check);
+        self
+    }
+
     /// Starts the database on the caller's tokio runtime, and waits until every table serves. After 30 s it goes
     /// on with a warning: tablets may lie on servers of other processes that are down.
     ///
@@ -126,6 +135,7 @@ impl Builder {
             keys: self.key_file.map(KeySource::File),
             accepts_loss: self.accepts_loss,
             dialects: self.dialects,
+            hooks: self.hooks,
             network: Some(if self.listen.is_some() { Network::with_tcp() } else { Network::isolated() }),
         })
     }

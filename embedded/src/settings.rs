@@ -69,6 +69,8 @@ pub struct Settings {
     pub accepts_loss: bool,
     /// The dialects whose tables the servers can serve.
     pub dialects: Vec<ebla_kernel::edit::Dialect>,
+    /// The check of schemas, and functions over scans.
+    pub hooks: ebla_proto::hooks::Hooks,
     /// The network of an embedded database; none: the roles own the process, and use TCP.
     pub network: Option<Network>,
 }
@@ -112,6 +114,7 @@ impl Settings {
                 memory,
                 sequencers,
                 dialects: self.dialects.clone(),
+                hooks: self.hooks,
                 keys: self.keys.clone(),
                 accepts_loss: self.accepts_loss,
                 tls: protection.tls.clone(),

@@ -314,3 +314,9 @@ pub const UNFOLDED_PATIENCE_MS: u64 = 600_000;
 /// How long a backup waits until leaders have folded what copies have taken locally: the writes of some
 /// minutes without a leader. It names the servers on which something is left.
 pub const BACKUP_FOLD_PATIENCE: Duration = Duration::from_secs(30);
+
+/// A worker leaves the list after this long without an announcement. It makes one each second.
+pub const WORKER_SILENCE: Duration = Duration::from_secs(5);
+
+/// Workers of a cluster. Each statement of a client fetches their list.
+pub const WORKERS_MAX: usize = 256;

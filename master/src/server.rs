@@ -14,6 +14,7 @@ use crate::service::meta_raft::MetaRaft;
 use crate::service::route::Route;
 use crate::service::sessions::ServerControl;
 use crate::service::upgrade::Upgrade;
+use crate::service::workers::Workers;
 use crate::service::{Shared, stopped};
 use ebla_inspect::Inspection;
 use ebla_proto::DESCRIPTORS;
@@ -27,6 +28,7 @@ use ebla_proto::v1::meta_raft_service_server::MetaRaftServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::server_control_service_server::ServerControlServiceServer;
 use ebla_proto::v1::upgrade_service_server::UpgradeServiceServer;
+use ebla_proto::v1::worker_service_server::WorkerServiceServer;
 use ebla_tls::{Listener, Transport, enter};
 use std::io::ErrorKind;
 use std::sync::atomic::AtomicU64;
@@ -115,6 +117,9 @@ pub(crate) async fn serve(
         .add_service(admin)
         .add_service(definitions)
         .add_service(tokens)
+        .add_service(
+            WorkerServiceServer::new(Workers::default()).max_decoding_message_size(OPEN_REQUEST_BYTES_MAX),
+        )
         .add_service(audit)
         .add_service(upgrade)
         .add_service(DebugServiceServer::new(Inspection))

@@ -165,6 +165,18 @@ reasons! {
     Internal = "INTERNAL", Internal;
     /// The table is protected against deletion.
     TableProtected = "TABLE_PROTECTED", FailedPrecondition;
+    /// A value does not fit the schema of its table; nothing was written.
+    SchemaMismatch = "SCHEMA_MISMATCH", InvalidArgument;
+    /// The new schema is not compatible with the current one.
+    SchemaConflict = "SCHEMA_CONFLICT", FailedPrecondition;
+    /// A statement has a wrong syntax, name, type, parameter or page token.
+    BadQuery = "BAD_QUERY", InvalidArgument;
+    /// The statement is valid SQL that Ebla does not run.
+    SqlUnsupported = "SQL_UNSUPPORTED", Unimplemented;
+    /// A statement met an overflow, a division by zero or a failed cast.
+    QueryFailed = "QUERY_FAILED", OutOfRange;
+    /// No worker is running.
+    NoWorker = "NO_WORKER", Unavailable;
 }
 
 /// An error of the API.

@@ -17,6 +17,7 @@
 //! | `access/` | tokens, the right that each call needs, the gate before all services, the audit log |
 //! | `hex.rs` | bytes as hexadecimal digits |
 //! | `address.rs`, `shell.rs` | why an address cannot be bound; words of commands that people paste |
+//! | `hooks.rs` | code of layers that runs at tablet servers |
 
 pub mod access;
 pub mod address;
@@ -29,6 +30,7 @@ pub mod error;
 mod header;
 pub mod hex;
 pub mod history;
+pub mod hooks;
 pub mod keys;
 pub mod line;
 pub mod listing;

@@ -64,6 +64,8 @@ pub struct Config {
     pub accepts_loss: bool,
     /// The dialects whose tables it can serve.
     pub dialects: Vec<Dialect>,
+    /// The check of schemas, and functions over scans.
+    pub hooks: ebla_proto::hooks::Hooks,
 }
 
 impl Config {
@@ -95,6 +97,7 @@ impl Config {
             keys: None,
             accepts_loss: false,
             dialects: Vec::new(),
+            hooks: Default::default(),
         }
     }
 

@@ -50,6 +50,7 @@
 //! | `shared_by_tests.rs` | what tests share: a server without threads |
 //! | `limits.rs`, `error.rs` | every bound with its reason; why a server must end |
 //! | `way_back.rs` | the advice in errors about damaged files |
+//! | `hooks.rs`, `checked.rs` | the check of writes against a schema; writes between their check and the sequencer |
 
 mod access;
 mod assignments;
@@ -58,6 +59,7 @@ mod backup;
 mod bootstrap;
 mod bootstrap_tokens;
 mod budget;
+mod checked;
 mod clock;
 mod config;
 mod copy_record;
@@ -74,6 +76,7 @@ mod front_door;
 mod full_disk;
 mod garbage_notes;
 mod heat;
+mod hooks;
 mod id_map;
 pub mod identity;
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! up in it, redirects are made of it, and clients are served from it, also while every
 //! master is down.
 
+use crate::checked::CheckedWrites;
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use ebla_kernel::definition::Definitions;
@@ -15,6 +16,7 @@ use ebla_kernel::op::AckLevel;
 use ebla_kernel::shape::Shape;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
+use ebla_proto::hooks::WriteCheck;
 use ebla_proto::v1;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,6 +58,8 @@ pub struct TableInfo {
     pub definitions: Definitions,
     /// Its dialect, once an edit has needed it.
     pub dialect: OnceLock<Arc<dyn TableDialect>>,
+    /// The check of its schema, once a call has needed it.
+    pub check: OnceLock<Arc<dyn WriteCheck>>,
 }
 
 /// The map at one version.
@@ -219,6 +223,7 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
         shape: ebla_proto::shape::shape(&spec),
         definitions: ebla_proto::definition::definitions(table),
         dialect: OnceLock::new(),
+        check: OnceLock::new(),
         table: table.clone(),
     }
 }
@@ -234,6 +239,8 @@ struct Contact {
 
 /// The map as it is now, and its changes.
 pub struct RouteCache {
+    /// The writes that were checked against some version of the map.
+    pub checked: CheckedWrites,
     /// The next whole map counts, whatever its version.
     takes_any: AtomicBool,
     now: ArcSwap<Routes>,
@@ -245,6 +252,7 @@ pub struct RouteCache {
 impl Default for RouteCache {
     fn default() -> Self {
         Self {
+            checked: CheckedWrites::default(),
             takes_any: AtomicBool::new(false),
             now: ArcSwap::default(),
             changes: broadcast::channel(CHANGES_KEPT).0,

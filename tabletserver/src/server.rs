@@ -379,6 +379,7 @@ fn start_pipeline(
     let wiring = Wiring::new(config.sequencers);
     let node = Arc::new(make_node(config, opened, Arc::clone(&clock), transport, wiring.sequencers()));
     node.extensions.get::<Dialects>().set(&config.dialects);
+    crate::hooks::install(&node.extensions, config.hooks);
     node.extensions.get::<GarbageNotes>().load(&config.data_dir);
     let (outward, messages) = mpsc::unbounded_channel();
     let mut threads = start_stages(config, &node, opened, (wiring, outward), syncs, failed);

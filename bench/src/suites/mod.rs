@@ -9,6 +9,7 @@
 //! | `watch.rs`, `web.rs` | the lag of watches; idle WebSockets |
 //! | `backup.rs`, `ops.rs` | backups beside `cp`; what splits, drains and drops cost other requests |
 //! | `meta.rs` | the metadata core at the size of a large cluster |
+//! | `sql/` | SQL beside PostgreSQL |
 
 pub mod backup;
 pub mod logs;
@@ -19,6 +20,7 @@ pub mod peers;
 pub mod rooms;
 pub mod rows;
 pub mod series;
+pub mod sql;
 pub mod watch;
 pub mod web;
 pub mod wide;

@@ -398,6 +398,15 @@ const steps = {
     await press(page, 'Publish')
     deepStrictEqual(await page.locator('.json').textContent(), '{\n  "seat": 4\n}')
   },
+  async 'a statement shows its rows as text, page by page'(page) {
+    await page.goto(`${web}/#/sql`)
+    await page.getByLabel('Statement').fill("SELECT 9007199254740992 + n AS big, '<b>' || n AS tag FROM generate_series(1, 203) n ORDER BY 1")
+    await press(page, 'Run')
+    await press(page, 'Next page')
+    await page.getByRole('cell', { name: '9007199254741193' }).waitFor()
+    await page.getByRole('cell', { name: '<b>201' }).waitFor()
+    await look(page, 'sql')
+  },
   async 'a log shows its messages, and takes one'(page) {
     await page.goto(`${web}/#/data?table=shop`)
     await page.getByRole('cell', { name: 'order 12' }).waitFor()

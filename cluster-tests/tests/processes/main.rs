@@ -64,6 +64,7 @@ mod series_formats;
 mod shapes;
 mod sim;
 mod splits;
+mod sql;
 mod stays_closed;
 mod three_zones;
 mod tls;

@@ -34,6 +34,12 @@ pub struct Load {
     /// Accept CSV rows with fewer cells than the header; missing cells are empty
     #[arg(long)]
     pub short_rows: bool,
+    /// The decimal sign of numbers such as 1,234, for a table with a schema; default: point, unless semicolons separate the cells
+    #[arg(long, value_parser = parse::decimal_sign, value_name = "point|comma")]
+    pub decimal: Option<bool>,
+    /// The order of dates such as 01/02/2026, for a table with a schema; default: reject those that could have either
+    #[arg(long, value_parser = parse::date_order, value_name = "dmy|mdy")]
+    pub dates: Option<bool>,
     /// Write nothing; show the detected format, the first rows and any parse errors
     #[arg(long)]
     pub dry_run: bool,

@@ -61,6 +61,9 @@ pub struct AppendLog {
     pub content: Content,
     #[command(flatten)]
     pub topic: Topic,
+    /// The message is JSON; a log with a protobuf schema stores it as its message type
+    #[arg(long)]
+    pub json: bool,
     /// Routing key; messages with the same key stay in order. Default: none
     #[arg(long, allow_hyphen_values = true, value_name = "K")]
     pub key: Option<OsString>,

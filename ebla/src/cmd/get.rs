@@ -4,6 +4,7 @@ use super::{connect, output, wide};
 use crate::cli::{Get, Global};
 use crate::exit::Failure;
 use crate::operations::rows::timestamp;
+use crate::operations::schema::Typed;
 use crate::output::{Field, argument_bytes};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -43,8 +44,10 @@ pub async fn run(global: &Global, args: Get) -> anyhow::Result<ExitCode> {
         let (bytes, ts) = (Field::Other(value.len().into()), Field::Other(cell.ts.0.to_string().into()));
         out.one_of_programs(&out.object(vec![("key", Field::Bytes(&key)), ("bytes", bytes), ("ts", ts)]))?;
     } else {
-        let line = out.value_text(&cell.value);
-        out.one(&out.cell(&key, &cell), || line)?;
+        let typed = Typed::cached(&client, &args.row.table).await?;
+        let object = typed.show(out.cell(&key, &cell), &key, &cell.value);
+        let line = typed.readable(&object).unwrap_or_else(|| out.value_text(&cell.value));
+        out.one(&object, || line)?;
     }
     Ok(ExitCode::SUCCESS)
 }

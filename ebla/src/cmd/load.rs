@@ -4,7 +4,9 @@ use super::{connect, load_wide, output, wide};
 use crate::cli::{Global, Load};
 use crate::exit::FAILED;
 use crate::load::{Account, Chunks, Loaded, Shape, load, open, progress, read};
+use crate::operations::schema::Typed;
 use crate::output::{Field, Output};
+use ebla_client::Reason;
 use serde_json::{Value as Json, json};
 use std::process::ExitCode;
 
@@ -19,7 +21,23 @@ pub async fn run(global: &Global, args: Load) -> anyhow::Result<ExitCode> {
     let file = Box::new(progress.wrap_read(file));
     let mut account = Account::new(progress);
     if args.dry_run {
-        let (read_as, chunks) = read(shape, file).await?;
+        // A dry run needs no cluster, but uses the table's schema if it finds one.
+        let schema =
+            match async { anyhow::Ok(Typed::cached(&connect(global, args.wait).await?, &args.table).await?) }
+                .await
+            {
+                Ok(Typed(schema)) => schema,
+                Err(error) => {
+                    let is_absent = |error: &ebla_client::Error| {
+                        matches!(error.reason(), Reason::Unavailable | Reason::TableNotFound)
+                    };
+                    if !error.downcast_ref().is_some_and(is_absent) {
+                        super::note(&format!("note: the rows are not checked against a schema: {error}"));
+                    }
+                    None
+                }
+            };
+        let (read_as, chunks) = read(shape.of_table(schema), file).await?;
         account.begin(read_as);
         return dry_run(&mut output(global), account, chunks).await;
     }

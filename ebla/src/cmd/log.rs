@@ -6,6 +6,7 @@ use crate::exit::Failure;
 use crate::operations::log::{
     self, Appended, DeleteLogGroup, LogGroups, SetLogGroup, TopicName, message_text, no_group, offset_of,
 };
+use crate::operations::schema::Typed;
 use crate::output::{Output, argument_bytes, optional_bytes};
 use bytes::Bytes;
 use ebla_client::{Batch, Client, LogMessage, Outcome, WriteOptions};
@@ -38,8 +39,10 @@ async fn run_command(global: &Global, command: Log) -> anyhow::Result<ExitCode> 
 
 async fn append(global: &Global, args: AppendLog, out: &mut Output) -> anyhow::Result<ExitCode> {
     let (topic, value) = (args.topic.name(**out), args.content.read(global.hex)?);
-    let message = Message { routing_key: optional_bytes(args.key.as_ref(), global.hex), value };
     let client = connect(global, args.wait).await?;
+    let value =
+        if args.json { Typed::cached(&client, &args.table).await?.encode(None, value)? } else { value };
+    let message = Message { routing_key: optional_bytes(args.key.as_ref(), global.hex), value };
     let action = message.append(&topic, client.shape(&args.table).await?);
     let action = action.map_err(|error| Failure::usage(error.to_string()))?;
     let options = WriteOptions { ack: args.ack.ack };
@@ -67,11 +70,12 @@ pub async fn print_topic(
     read: ebla_client::ReadLog,
     out: &mut Output,
 ) -> anyhow::Result<()> {
+    let typed = Typed::cached(client, table).await?;
     let mut messages = client.read_log(table, topic.clone(), read);
     while let Some(message) = messages.next().await {
         let message = message?;
         let line = if out.is_table() { out.fit(message_text(out, &message)) } else { String::new() };
-        out.stream(&log::Message::new(out, topic, &message), || line)?;
+        out.stream(&log::Message::typed(out, topic, &message, &typed), || line)?;
     }
     Ok(())
 }

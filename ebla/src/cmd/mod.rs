@@ -43,10 +43,12 @@ mod reconfigure;
 mod recover;
 mod restart_check;
 mod room;
+mod schema;
 mod series;
 mod server;
 mod set;
 mod split;
+mod sql;
 mod status;
 mod table;
 mod tablet;
@@ -59,7 +61,7 @@ mod watched;
 mod wide;
 mod written;
 
-use crate::cli::{Cli, Command, Global, Keys, Wait};
+use crate::cli::{Cli, Command, Global, Keys, Wait, Worker, Workers};
 use crate::exit::Failure;
 use crate::operations::Context;
 use crate::output::{Notation, Output, optional_bytes};
@@ -82,6 +84,12 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Bigtable(ref args) => {
             Box::pin(roles::run_bigtable(&args.listen, connect(&global, args.wait)))
         }
+        Command::Worker(Worker { command: Some(Workers::List(wait)), .. }) => {
+            Box::pin(sql::list_workers(&global, wait))
+        }
+        Command::Worker(args) => Box::pin(roles::run_worker(&global, args)),
+        Command::Schema(command) => Box::pin(schema::run(&global, command)),
+        Command::Sql(args) => Box::pin(sql::run(&global, args)),
         Command::Family(command) => Box::pin(family::run(&global, command)),
         Command::Status(wait) => Box::pin(status::run(&global, wait)),
         Command::Table(command) => Box::pin(table::run(&global, command)),

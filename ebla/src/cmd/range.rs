@@ -3,6 +3,7 @@
 use super::{connect, key_bounds, output, wide};
 use crate::cli::{Global, Range};
 use crate::operations::rows::timestamp;
+use crate::operations::schema::Typed;
 use crate::output::Output;
 use ebla_client::{Row, Scan};
 use futures::StreamExt as _;
@@ -37,17 +38,27 @@ pub async fn run(global: &Global, args: Range) -> anyhow::Result<ExitCode> {
     // Asked first, so that a missing table is an error even of an empty range.
     client.route(&args.table, &scan.from).await?;
     let mut rows = client.scan_merged(&args.table, scan, args.merged.map_or(0, u32::from))?;
+    let typed = if args.keys_only { Typed(None) } else { Typed::cached(&client, &args.table).await? };
     while let Some(row) = rows.next().await {
         let row = row?;
-        let line = if out.is_table() { line(&out, &row, args.keys_only) } else { String::new() };
-        out.stream(&out.row(&row, args.keys_only), || line)?;
+        let object = typed.show(out.row(&row, args.keys_only), &row.key, &row.value);
+        let line = if out.is_table() {
+            line(&out, &row, typed.readable(&object), args.keys_only)
+        } else {
+            String::new()
+        };
+        out.stream(&object, || line)?;
     }
     out.end_stream()?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// A row on one line: key, TAB, value.
-fn line(out: &Output, row: &Row, keys_only: bool) -> String {
+fn line(out: &Output, row: &Row, readable: Option<String>, keys_only: bool) -> String {
     let key = out.text(&row.key);
-    if keys_only { key } else { out.fit(format!("{key}\t{}", out.value_text(&row.value))) }
+    if keys_only {
+        key
+    } else {
+        out.fit(format!("{key}\t{}", readable.unwrap_or_else(|| out.value_text(&row.value))))
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::{connect, output, wide, written};
 use crate::cli::{Global, Set};
+use crate::operations::schema::Typed;
 use crate::output::argument_bytes;
 use ebla_client::{Batch, Hlc, WriteOptions};
 use ebla_kernel::op::{Action, Condition};
@@ -22,8 +23,13 @@ pub async fn run(global: &Global, args: Set) -> anyhow::Result<ExitCode> {
     if let Some(table) = wide::table(&client, &args.row.table, args.cell.column.is_some()).await? {
         return wide::set(global, &table, &args, value).await;
     }
-    let action =
-        Action::Set { key: argument_bytes(&args.row.key, global.hex), value, ttl_ms: args.ttl.map(whole_ms) };
+    let key = argument_bytes(&args.row.key, global.hex);
+    let value = if args.json {
+        Typed::cached(&client, &args.row.table).await?.encode(Some(&key), value)?
+    } else {
+        value
+    };
+    let action = Action::Set { key, value, ttl_ms: args.ttl.map(whole_ms) };
     let batch = Batch::new().op(condition, action);
     let outcome = client.write(&args.row.table, batch, WriteOptions { ack: args.ack.ack }).await?;
     written::report(&mut output(global), &outcome)

@@ -11,7 +11,7 @@ use super::query::Query;
 use super::trouble::Trouble;
 use super::{
     Site, batch, consumer, events, flags, heat_map, influx, load, messages, origin, points, rooms, rows,
-    scan, series, session, writes,
+    scan, series, session, sql, writes,
 };
 use crate::operations::document::Document;
 use crate::operations::{Handler, ROUTES, Route, Target};
@@ -144,6 +144,8 @@ async fn run(route: &Route, call: Call, body: Body) -> Answer {
         }
         Handler::RemoteWrite => series::remote_write(call, body).await,
         Handler::RemoteRead => series::remote_read(call, body).await,
+        Handler::Sql(returns) => Ok(json(returns, &sql::statement(call, body).await?)),
+        Handler::View(returns) => Ok(json(returns, &sql::view(call).await?)),
         Handler::Rooms => rooms::open(call).await,
     }
 }

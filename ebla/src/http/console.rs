@@ -26,6 +26,7 @@ const FRAME: &str = "index.html";
 /// The files by name.
 static FILES: &[(&str, &str)] = &[
     (FRAME, include_str!("../../console/index.html")),
+    ("sql.js", include_str!("../../console/sql.js")),
     ("style.css", include_str!("../../console/style.css")),
     ("icon.svg", include_str!("../../console/icon.svg")),
     ("alarm.svg", include_str!("../../console/alarm.svg")),

@@ -119,6 +119,8 @@ fn args_of(table: String, query: &mut Query) -> Result<Load, Trouble> {
         separator: query.take("separator", parse::separator)?,
         header_row: query.take("header_row", number)?,
         short_rows: query.take_switch("short_rows")?,
+        decimal: query.take("decimal", parse::decimal_sign)?,
+        dates: query.take("dates", parse::date_order)?,
         dry_run: false,
         ack: Ack { ack: query.take("ack", parse::ack)? },
         wait: Wait::default(),

@@ -9,9 +9,11 @@ use super::trouble::Trouble;
 use super::writes::committed;
 use crate::operations::Returns;
 use crate::operations::log::{self, Appended, Since, TopicName, offset_of};
+use crate::operations::schema::Typed;
 use crate::output::Notation;
 use crate::parse;
 use axum::body::Body;
+use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
 use ebla_client::{Batch, LogMessage, LogStream, Offset, ReadLog};
 use ebla_kernel::shape::log::Message;
@@ -27,7 +29,10 @@ pub async fn append(mut call: Call, body: Body) -> Result<Appended, Trouble> {
     let ack = call.query.take("ack", parse::ack)?;
     call.query.end()?;
     let body = call.site.bodies().take(body, VALUE_BODY_BYTES_MAX).await?;
-    let message = Message { routing_key, value: body.bytes.clone() };
+    let message = Message {
+        routing_key,
+        value: call.typed_for(CONTENT_TYPE, &table).await?.encode(None, body.bytes.clone())?,
+    };
     let action = message.append(&topic, call.client().await?.shape(&table).await?);
     let action = action.map_err(|bad| Trouble::bad_request(bad.to_string()))?;
     let said = [&topic[..], &message.routing_key[..], &message.value[..]];
@@ -52,7 +57,8 @@ pub async fn read(returns: Returns<log::Message>, mut call: Call) -> Answer {
     let after = offset_of(&client, &table, since).await?;
     let read = ReadLog { after, before, reverse, limit };
     let messages = client.read_log(&table, topic.clone(), read);
-    lines::answer(returns, Messages { table, topic, read, last: None }, messages, place).await
+    let typed = Typed::cached(&client, &table).await?;
+    lines::answer(returns, Messages { typed, table, topic, read, last: None }, messages, place).await
 }
 
 /// `ebla log topics`.
@@ -69,6 +75,7 @@ fn offset(text: &str) -> Result<Offset, String> {
 }
 
 struct Messages {
+    typed: Typed,
     table: String,
     topic: Bytes,
     read: ReadLog,
@@ -87,7 +94,7 @@ impl Listing for Messages {
 
     fn object(&mut self, message: LogMessage) -> log::Message {
         self.last = Some(message.offset);
-        log::Message::new(&Notation::default(), &self.topic, &message)
+        log::Message::typed(&Notation::default(), &self.topic, &message, &self.typed)
     }
 
     fn rest(&self, _: &LogStream) -> Option<String> {
@@ -125,7 +132,7 @@ mod tests {
         let offset = |ms| Offset { ts: Hlc::new(ms, 0), place: 0 };
         let read = ReadLog { after: Some(offset(1)), limit: Some(2), ..ReadLog::default() };
         let (table, topic) = ("shop".to_owned(), Bytes::from_static(b"a b"));
-        let mut messages = Messages { table, topic, read, last: None };
+        let mut messages = Messages { typed: Typed(None), table, topic, read, last: None };
         assert_eq!(messages.following(), None);
         messages.last = Some(offset(5));
         let page = format!("/v1/tables/shop/messages?topic=a%20b&since={}&limit=2", offset(5));

@@ -39,6 +39,7 @@
 //! | `websocket/` | the sockets of rooms and consumers |
 //! | `heat_map.rs` | which keys were busy when |
 //! | `flags.rs` | requests as the arguments of operations |
+//! | `sql.rs` | statements and views |
 
 mod accounts;
 mod answers;
@@ -72,6 +73,7 @@ mod rows;
 mod scan;
 mod series;
 mod session;
+mod sql;
 mod trouble;
 mod websocket;
 mod writes;
@@ -218,6 +220,17 @@ impl Site {
     /// 401 for a caller who shows none or another one where the cluster asks for tokens. Elsewhere 421 for
     /// one whose page may have chosen the name of the server.
     async fn let_in(&self, headers: &HeaderMap, address: SocketAddr) -> Result<Arc<Account>, Trouble> {
+        if self.0.pages.has_no_gate() {
+            // A master checks the token. If it also accepts none, a page of a stranger could call.
+            if self.0.origins.check_name(headers).is_err()
+                && self.stranger().client().await?.authenticate().await.is_ok()
+            {
+                self.0.origins.check_name(headers)?;
+            }
+            let account = self.0.accounts.of(session::token_of(headers).map(str::to_owned));
+            account.client().await?.authenticate().await?;
+            return Ok(account);
+        }
         let hint = "the server has not started yet: try again";
         let starting = || Trouble::new(StatusCode::SERVICE_UNAVAILABLE, Reason::Unavailable, hint);
         let gate = self.0.pages.gate().ok_or_else(starting)?;

@@ -31,9 +31,20 @@ const INSPECT: &str = "/ebla.v1.DebugService/Inspect";
 pub struct Pages {
     is_ready: Arc<AtomicBool>,
     gate: Arc<OnceLock<Gate>>,
+    has_no_gate: bool,
 }
 
 impl Pages {
+    /// The pages of a worker, which knows no tokens.
+    pub fn without_gate() -> Self {
+        Self { has_no_gate: true, ..Self::default() }
+    }
+
+    /// Whether the role will never have a gate.
+    pub fn has_no_gate(&self) -> bool {
+        self.has_no_gate
+    }
+
     /// Says whether the role does its work now.
     pub fn set_ready(&self, ready: bool) {
         self.is_ready.store(ready, Ordering::Relaxed);

@@ -12,6 +12,11 @@ use bytes::Bytes;
 pub struct Query(Vec<(String, Bytes)>);
 
 impl Query {
+    /// The first name in alphabetical order that is not taken yet.
+    pub fn first_name(&self) -> Option<String> {
+        self.0.iter().map(|(name, _)| name).min().cloned()
+    }
+
     /// Reads the text behind the `?`.
     ///
     /// # Errors

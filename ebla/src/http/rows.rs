@@ -10,11 +10,12 @@ use super::writes::{self, committed};
 use crate::exit::Failure;
 use crate::operations::Returns;
 use crate::operations::rows::{Added, Written, timestamp};
+use crate::operations::schema::Typed;
 use crate::output::Notation;
 use crate::parse;
 use axum::body::Body;
 use axum::http::HeaderValue;
-use axum::http::header::{CONTENT_TYPE, ETAG};
+use axum::http::header::{ACCEPT, CONTENT_TYPE, ETAG, HeaderName, VARY};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use ebla_client::{Action, Cause, MalformedTicket, Outcome, Ticket, Value};
@@ -40,11 +41,16 @@ pub async fn get(mut call: Call) -> Answer {
         return Err(anyhow::Error::from(Failure::key_not_found(hint)).into());
     };
     let tag = tag(cell.ts);
+    let typed = call.typed_for(ACCEPT, &table).await?;
     let (kind, value) = match cell.value {
+        Value::Bytes(bytes) if let Some(row) = typed.json(Some(&key), &bytes) => {
+            ("application/json", row.to_string().into())
+        }
         Value::Bytes(bytes) => ("application/octet-stream", bytes),
         Value::Counter(count) => ("text/plain", Bytes::from(count.to_string())),
     };
-    Ok(([(CONTENT_TYPE, HeaderValue::from_static(kind)), (ETAG, tag)], value).into_response())
+    Ok(([(CONTENT_TYPE, HeaderValue::from_static(kind)), (ETAG, tag), (VARY, ACCEPT.into())], value)
+        .into_response())
 }
 
 /// `ebla set`.
@@ -58,7 +64,9 @@ pub async fn set(returns: Returns<Written>, mut call: Call, body: Body) -> Answe
         return Ok(json(returns, &cells.set(&call, &table, key, value.bytes.clone()).await?.into()));
     }
     let ttl_ms = ttl.map(whole_ms);
-    let action = Action::Set { key: key.clone(), value: value.bytes.clone(), ttl_ms };
+    let typed = call.typed_for(CONTENT_TYPE, &table).await?;
+    let action =
+        Action::Set { key: key.clone(), value: typed.encode(Some(&key), value.bytes.clone())?, ttl_ms };
     writes::answer(returns, call.write_row(&table, &key, action, ack, &value.bytes).await?)
 }
 
@@ -101,4 +109,15 @@ pub async fn outcome(mut call: Call) -> Result<Outcome, Trouble> {
     let ticket = ticket.map_err(|error| Trouble::bad_request(error.to_string()))?;
     call.query.end()?;
     Ok(call.client().await?.outcome(&ticket).await?)
+}
+
+impl Call {
+    /// The schema of a table, if `header` names JSON and nothing else.
+    pub async fn typed_for(&self, header: HeaderName, table: &str) -> Result<Typed, Trouble> {
+        let named = self.headers.get(header).and_then(|value| value.to_str().ok()?.split(';').next());
+        if named.is_none_or(|kind| !kind.trim().eq_ignore_ascii_case("application/json")) {
+            return Ok(Typed(None));
+        }
+        Ok(Typed::cached(&self.client().await?, table).await?)
+    }
 }

@@ -8,6 +8,7 @@ use super::lines::{self, Listing, address};
 use super::percent::encode;
 use crate::operations::Returns;
 use crate::operations::rows::timestamp;
+use crate::operations::schema::Typed;
 use crate::output::{Notation, RowObject};
 use crate::parse;
 use bytes::Bytes;
@@ -32,11 +33,13 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     if let Some(table) = cells.table(&client, &table).await? {
         return cells.scan(returns, &table, scan, place).await;
     }
+    let typed = if keys_only { Typed(None) } else { Typed::cached(&client, &table).await? };
     let rows = client.scan(&table, scan.clone())?;
-    lines::answer(returns, Rows { table, scan, last: None }, rows, place).await
+    lines::answer(returns, Rows { typed, table, scan, last: None }, rows, place).await
 }
 
 struct Rows {
+    typed: Typed,
     table: String,
     scan: Scan,
     /// The key of the last row that was sent.
@@ -53,7 +56,8 @@ impl Listing for Rows {
     }
 
     fn object(&mut self, row: Row) -> RowObject {
-        let object = Notation::default().row(&row, self.scan.keys_only);
+        let object =
+            self.typed.show(Notation::default().row(&row, self.scan.keys_only), &row.key, &row.value);
         self.last = Some(row.key);
         object
     }

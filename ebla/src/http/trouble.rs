@@ -119,7 +119,12 @@ impl IntoResponse for Trouble {
 /// The status that fits a reason.
 fn status_of(reason: Reason) -> StatusCode {
     match reason {
-        Reason::BadRequest | Reason::PointTime => StatusCode::BAD_REQUEST,
+        Reason::BadQuery
+        | Reason::SchemaMismatch
+        | Reason::SqlUnsupported
+        | Reason::QueryFailed
+        | Reason::BadRequest
+        | Reason::PointTime => StatusCode::BAD_REQUEST,
         Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
         Reason::PermissionDenied => StatusCode::FORBIDDEN,
         Reason::TableNotFound
@@ -148,6 +153,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::TooFewServers
         | Reason::KeyDestroyed
         | Reason::TableProtected
+        | Reason::SchemaConflict
         | Reason::BackupTarget
         | Reason::NotFinalized => StatusCode::CONFLICT,
         Reason::TimestampOutOfRange | Reason::WatchTooOld => StatusCode::GONE,
@@ -162,6 +168,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::CopyBehind
         | Reason::Unavailable
         | Reason::Draining
+        | Reason::NoWorker
         | Reason::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
         Reason::TimedOut => StatusCode::GATEWAY_TIMEOUT,
         Reason::MemoryLimit | Reason::DiskFull => StatusCode::INSUFFICIENT_STORAGE,

@@ -12,7 +12,8 @@ use std::borrow::Cow;
 use std::fmt;
 
 /// Fields of a row that `ebla export` and `ebla range` print.
-const EXPORTED: [&str; 8] = ["key", "value", "counter", "ts", "escaped", "hex", "encoded", "expires_ms"];
+const EXPORTED: [&str; 9] =
+    ["row", "key", "value", "counter", "ts", "escaped", "hex", "encoded", "expires_ms"];
 
 /// Fields that the rows of `ebla lost show` have beside those.
 const LOST: [&str; 2] = ["epoch", "seq"];
@@ -43,6 +44,11 @@ impl Fields {
         };
         parsed.0.check()?;
         Ok(Some(parsed))
+    }
+
+    /// Whether `ebla export` or `ebla range` wrote this line.
+    pub fn is_exported(&self, line: &[u8]) -> bool {
+        serde_json::from_slice(line).is_ok_and(|object| self.exported(&object).is_some())
     }
 
     fn row(&self, text: &str, object: &Object<'_>) -> Result<Parsed, String> {

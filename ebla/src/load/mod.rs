@@ -18,6 +18,7 @@
 //! | `patient.rs` | writes a group, and waits for an overloaded server |
 //! | `account.rs` | counts and reports every line |
 //! | `export.rs` | the other way: rows as lines that a load reads back |
+//! | `typed.rs` | converts rows for a table with a schema |
 
 mod account;
 mod chunk;
@@ -38,6 +39,7 @@ mod shape;
 #[cfg(test)]
 mod tests;
 mod tsv;
+mod typed;
 
 pub use account::{Account, progress};
 pub use chunk::Loaded;
@@ -48,6 +50,7 @@ pub use shape::Shape;
 
 use crate::cli::Load;
 use crate::operations::load::LoadReport;
+use crate::operations::schema::Typed;
 use anyhow::Context as _;
 use bytes::Bytes;
 use chunk::Chunk;
@@ -96,7 +99,7 @@ pub async fn load(
     if let Some(level) = args.ack.ack {
         client.check_ack(&args.table, level).await?;
     }
-    let (read_as, chunks) = read(shape, file).await?;
+    let (read_as, chunks) = read(shape.of_table(Typed::cached(&client, &args.table).await?.0), file).await?;
     account.begin(read_as);
     let options = WriteOptions { ack: args.ack.ack };
     let to = Destination { client, table: args.table, options, waits };

@@ -1,14 +1,17 @@
 //! The format of a file, by the flags, its name and its first bytes.
 
+use super::export::csv_header;
 use super::input::{HEAD_BYTES, READ_BYTES, Source, Text, has_line};
 use super::json::Fields;
 use super::layout::{self, HEADER_END_MAX, Layout, Wanted};
 use super::line::TextLines;
 use super::row::Lines;
+use super::typed::{Conversion, Values};
 use super::{document, tsv};
 use crate::cli::{Load, LoadFormat};
 use crate::exit::Failure;
 use crate::operations::load::{CsvFormat, FileFormat};
+use ebla_schema::{CellStyle, Schema};
 use encoding_rs::{Encoding, UTF_8};
 use std::fmt;
 use std::io::BufReader;
@@ -21,7 +24,9 @@ pub struct Shape {
     encoding: Option<&'static Encoding>,
     /// Whether the field of key or value was named: then a TSV file has a header.
     names_fields: bool,
+    style: CellStyle,
     wanted: Wanted,
+    schema: Option<Schema>,
 }
 
 /// How a file is read, for people and programs.
@@ -76,15 +81,41 @@ impl Shape {
             takes_short_rows: args.short_rows,
         };
         let names_fields = args.key_field.is_some() || args.value_field.is_some();
-        Ok(Self { format, encoding: args.encoding, names_fields, wanted })
+        let mut style = CellStyle::default();
+        (style.has_decimal_comma, style.has_day_first) = (args.decimal, args.dates);
+        Ok(Self { style, format, encoding: args.encoding, names_fields, wanted, schema: None })
+    }
+
+    /// Converts the rows for a table with this schema.
+    pub fn of_table(self, schema: Option<Schema>) -> Self {
+        Self { schema, ..self }
+    }
+
+    /// Looks for the first column of the schema's key instead of `key`, unless flags or the file say otherwise.
+    fn follow_schema(&mut self, head: &[u8], is_export: bool) {
+        let Some(pattern) =
+            self.schema.as_ref().and_then(Schema::key).filter(|_| !self.names_fields && !is_export)
+        else {
+            return;
+        };
+        let name = &pattern.columns[0].column.name;
+        let mut cells = head.split(|byte| b"\t\r\n".contains(byte));
+        if self.format != LoadFormat::Tsv || cells.any(|cell| cell.eq_ignore_ascii_case(name.as_bytes())) {
+            (self.wanted.fields.key, self.names_fields) = (name.clone(), true);
+        }
     }
 
     /// Looks at the first bytes of a file and reads its rows as they say.
     ///
     /// # Errors
     /// When it cannot be read, or leaves a doubt that a flag would end.
-    pub fn open(self, file: Source) -> anyhow::Result<(ReadAs, Lines)> {
+    pub fn open(mut self, file: Source) -> anyhow::Result<(ReadAs, Lines)> {
         let (head, text) = Text::new(file, self.format, self.encoding)?.peek(HEAD_BYTES, has_line)?;
+        let first_line = head.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
+        let is_export = self.wanted.fields.is_exported(first_line)
+            || first_line == csv_header().trim_start_matches('\u{feff}').trim().as_bytes();
+        self.follow_schema(&head, is_export);
+        let Fields { key: key_field, value: value_field } = self.wanted.fields.clone();
         let format = self.format_of_text(&head);
         let mut read_as = ReadAs { format, encoding: text.encoding, is_packed: text.is_packed, layout: None };
         let by_line = |text: Text| BufReader::with_capacity(READ_BYTES, text.source);
@@ -106,7 +137,18 @@ impl Shape {
                 layout.rows(text.source)?
             }
         };
-        Ok((read_as, lines))
+        let Some(schema) = self.schema else { return Ok((read_as, lines)) };
+        let values = match &read_as.layout {
+            Some(layout) if layout.value.is_none() => {
+                // Spreadsheets that write a decimal comma separate cells by semicolons.
+                self.style.has_decimal_comma =
+                    self.style.has_decimal_comma.or((layout.separator != b';').then_some(false));
+                Values::Cells(self.style)
+            }
+            None if !is_export && value_field.is_none() && format != LoadFormat::Tsv => Values::Objects,
+            Some(_) | None => Values::Final,
+        };
+        Ok((read_as, Conversion { schema, values, key_field }.apply(lines)))
     }
 
     /// The format, unless it is certainly a kindred one: JSON that takes several lines, a TSV file of

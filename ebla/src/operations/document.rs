@@ -161,6 +161,10 @@ mod tests {
         if let Some(cases) = schema["anyOf"].as_array() {
             return cases.iter().for_each(|case| check(document, case, at));
         }
+        // A table's schema or a query gives these their types.
+        if schema["x-user-defined"] == true {
+            return;
+        }
         let types = schema.get("type").unwrap_or_else(|| panic!("{at} has no type")).to_string();
         if types.contains("array") {
             check(document, &schema["items"], at);

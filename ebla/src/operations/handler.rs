@@ -6,6 +6,7 @@ use super::load::LoadReport;
 use super::log::{Appended, Message, TopicName};
 use super::rows::{Added, Written};
 use super::series::{InfluxHealth, Sample, SeriesName};
+use super::sql::SqlResult;
 use crate::output::RowObject;
 use std::marker::PhantomData;
 
@@ -37,6 +38,8 @@ pub enum Handler {
     RemoteWrite,
     RemoteRead,
     Rooms,
+    Sql(Returns<SqlResult>),
+    View(Returns<SqlResult>),
 }
 
 /// The type whose schema the document shows for a route. The handler serializes its answer through this value,

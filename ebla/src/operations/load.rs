@@ -23,6 +23,9 @@ pub fn routes() -> Vec<Route> {
                 Parameter::query("separator", "Field separator of a CSV file.")
                     .with(json!({ "enum": [",", ";", "|", "tab"] })),
                 Parameter::query("header_row", "Line of the CSV header, 0 for none.").range(0, 1_000),
+                Parameter::query("decimal", "The decimal sign in a CSV file, for a table with a schema.")
+                    .pattern("^(point|comma)$"),
+                Parameter::query("dates", "The order of its dates.").pattern("^(dmy|mdy)$"),
                 Parameter::switch("short_rows", "Accept CSV rows that end before the last column."),
                 ack(),
             ])

@@ -3,6 +3,7 @@
 use super::flags::Wait;
 use super::route::Body;
 use super::rows::{BYTES, Written, ack, idempotency_key, timestamp};
+use super::schema::Typed;
 use super::{Context, Handler, Parameter, Route};
 use crate::exit::Failure;
 use crate::output::{Marks, Notation};
@@ -130,6 +131,10 @@ pub struct Message {
     /// The routing key.
     key: String,
     value: String,
+    /// The columns of a message of a log with a schema, except those that are NULL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>", extend("x-user-defined" = true))]
+    row: Option<Box<serde_json::value::RawValue>>,
     lane: u16,
     offset: String,
     #[serde(flatten)]
@@ -141,7 +146,12 @@ impl Message {
     pub fn new(notation: &Notation, topic: &[u8], message: &LogMessage) -> Self {
         let ([topic, key, value], marks) =
             notation.texts([("topic", topic), ("key", &message.routing_key), ("value", &message.value)]);
-        Self { topic, key, value, lane: message.lane, offset: message.offset.to_string(), marks }
+        Self { topic, key, value, row: None, lane: message.lane, offset: message.offset.to_string(), marks }
+    }
+
+    /// The same with the field `row`, if the log has a schema.
+    pub fn typed(notation: &Notation, topic: &[u8], message: &LogMessage, typed: &Typed) -> Self {
+        Self { row: typed.json(None, &message.value), ..Self::new(notation, topic, message) }
     }
 }
 

@@ -27,6 +27,7 @@
 //! | `token.rs` | access tokens and browser sessions |
 //! | `rows.rs`, `batch.rs`, `load.rs` | rows and watches; batches; files of rows |
 //! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
+//! | `schema.rs`, `sql.rs` | schemas and typed values; statements and workers |
 
 pub mod backup;
 pub mod backup_list;
@@ -48,9 +49,11 @@ pub mod rooms;
 mod route;
 pub mod rows;
 pub mod schedule;
+pub mod schema;
 pub mod series;
 pub mod server;
 pub mod split;
+pub mod sql;
 pub mod table;
 pub mod table_create;
 pub mod table_set;
@@ -75,6 +78,8 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         table_create::routes,
         table_set::routes,
         family::routes,
+        schema::routes,
+        sql::routes,
         tablet::routes,
         split::routes,
         balancer::routes,

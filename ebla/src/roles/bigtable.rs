@@ -7,7 +7,7 @@ use crate::signals::Signals;
 use anyhow::Context as _;
 use ebla_bigtable::Cluster;
 use ebla_client::{Client, TlsSettings};
-use ebla_gateway::{Accounts, Port};
+use ebla_gateway::{Accounts, GrpcPort, Port};
 use ebla_tls::Transport;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -33,7 +33,10 @@ impl Gateway {
         let needs_tls = tls.as_ref().is_some_and(TlsSettings::proves_servers);
         let cluster = Cluster::AsCaller(Accounts::new(endpoints, tls, zone));
         crate::stderr::print(&format!("Bigtable's API at {bound}"));
-        Ok(Self(Some(ebla_bigtable::start(listener, connection_limit(), cluster, transport, needs_tls))))
+        Ok(Self(Some(ebla_bigtable::start(
+            GrpcPort::new(listener, connection_limit(), transport, needs_tls),
+            cluster,
+        ))))
     }
 
     /// Closes the port, and lets calls in flight end.
@@ -58,7 +61,10 @@ pub async fn run(
         return Err(Failure::usage(hint).into());
     }
     let cluster = Cluster::AsClient(client.await?);
-    let port = ebla_bigtable::start(listener, connection_limit(), cluster, Transport::default(), false);
+    let port = ebla_bigtable::start(
+        GrpcPort::new(listener, connection_limit(), Transport::default(), false),
+        cluster,
+    );
     crate::output::Output::new(crate::output::Format::Table, false)
         .bytes(format!("export BIGTABLE_EMULATOR_HOST={bound}\n").as_bytes())?;
     signals.next().await;

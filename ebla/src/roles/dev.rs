@@ -4,6 +4,7 @@
 //! DIR/dev.json            addresses of all roles, so that a restart finds them again
 //! DIR/master-1 ..         one directory per master
 //! DIR/server-1 ..         one directory per tablet server
+//! DIR/worker              temporary files of SQL
 //! DIR/certificates        with `--secure`: a CA, and the certificate of all roles
 //! DIR/admin.token         with `--secure` or `--auth`: the secret of the roles, which allows everything
 //! ```
@@ -16,17 +17,22 @@ use super::dev_http::{self, Door};
 use super::dev_plan::{self, Plan};
 use super::dev_protection::Protection;
 use super::role::{warn_if_open, warn_if_wildcard};
+use super::worker::{Worker, bind};
 use crate::cli::{Dev, Global};
-use crate::credential::master_keys;
+use crate::credential::{DEV_FILE, master_keys};
 use crate::http::{self, Pages};
 use crate::signals::Signals;
 use crate::stderr;
 use ebla_embedded::roles::{Cluster, READY_TIMEOUT, Settings};
 use std::io::Write as _;
+use std::net::SocketAddr;
 use std::process::ExitCode;
 
 /// By default the tablet servers together take one in so many bytes of the memory: a developer's machine runs much else.
 const MEMORY_SHARE: u64 = 8;
+
+/// The Postgres port, if it is free and no other is given.
+const POSTGRES_DEFAULT: &str = "127.0.0.1:7432";
 
 /// Runs the cluster until a signal or the death of a role.
 pub async fn run(global: &Global, args: Dev) -> anyhow::Result<ExitCode> {
@@ -58,11 +64,14 @@ async fn run_plan(
         keys: master_keys(&args.master_keys),
         accepts_loss: args.accept_loss,
         dialects: vec![ebla_wide::DIALECT],
+        hooks: super::worker::hooks(),
         network: None,
     };
     let endpoints = [&settings.advertised.masters[..], &settings.advertised.servers].concat();
     let reach = http::Settings { endpoints, tls: protection.tls.clone(), origins: Vec::new(), zone: None };
     let gateway = Gateway::start(args.bigtable.as_deref(), &reach).await?;
+    let postgres =
+        args.queries.postgres.as_deref().map(bind).transpose()?.or_else(|| bind(POSTGRES_DEFAULT).ok());
     let cluster = tokio::select! {
         started = Cluster::start(settings) => started?,
         () = signals.next() => return Ok(ExitCode::SUCCESS),
@@ -72,6 +81,23 @@ async fn run_plan(
     if protection.tls.is_none() {
         warn_if_open(cluster.master().address());
     }
+    let listener = bind(&SocketAddr::new(cluster.master().address().ip(), 0).to_string())?;
+    let worker = Worker::start(super::worker::Plan {
+        advertised: format!(
+            "{}:{}",
+            endpoint.rsplit_once(':').unwrap_or_default().0,
+            listener.local_addr()?.port()
+        ),
+        listener,
+        postgres,
+        data_dir: &args.data_dir.join("worker"),
+        memory: None,
+        queries: &args.queries,
+        cluster: &reach,
+        token: std::fs::read_to_string(args.data_dir.join(DEV_FILE))
+            .ok()
+            .and_then(|text| text.lines().next().map(str::to_owned)),
+    })?;
     pages.set_gate(cluster.master().gate());
     let (web, url) = door.serve(args, &plan.advertised(args)?, &protection, &pages)?.unzip();
     let ended = {
@@ -79,10 +105,15 @@ async fn run_plan(
             if !cluster.until_ready().await {
                 warn_not_ready(&endpoint, &protection);
             }
+            // The next announcement warns if it fails too.
+            worker.announce(false).await.ok();
             pages.set_ready(true);
             dev_http::announce(url.as_deref());
+            if !worker.about.driver_address.is_empty() {
+                stderr::print(&format!("PostgreSQL's protocol at {}", worker.about.driver_address));
+            }
             announce(&endpoint, &protection);
-            std::future::pending::<()>().await;
+            worker.stay_announced().await;
         };
         tokio::select! {
             () = running => Ok(()),
@@ -96,6 +127,7 @@ async fn run_plan(
         if let Some(web) = web {
             web.stop().await;
         }
+        worker.stop().await;
         cluster.stop().await
     };
     tokio::select! {

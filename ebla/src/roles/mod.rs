@@ -6,6 +6,7 @@
 //! | `role.rs` | `ebla master` and `ebla tabletserver` |
 //! | `dev.rs`, `dev_http.rs` | `ebla dev`; its HTTP port |
 //! | `dev_plan.rs`, `dev_protection.rs` | its roles and their ports; its certificates and tokens |
+//! | `worker.rs` | `ebla worker`, and the worker of `ebla dev` |
 
 mod bigtable;
 mod dev;
@@ -13,7 +14,9 @@ mod dev_http;
 mod dev_plan;
 mod dev_protection;
 mod role;
+mod worker;
 
 pub use bigtable::run as run_bigtable;
 pub use dev::run as run_dev;
 pub use role::{master_address, run_master, run_tabletserver};
+pub use worker::run as run_worker;

@@ -202,6 +202,7 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         tls,
         keys: master_keys(&args.master_keys),
         dialects: vec![ebla_wide::DIALECT],
+        hooks: super::worker::hooks(),
         ..ebla_tabletserver::Config::new(args.masters, args.listen, args.data_dir)
     };
     let given = args.auth.auth.map(Mode::from);

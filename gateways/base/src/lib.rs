@@ -7,7 +7,7 @@
 //!
 //! - Connections, the memory of request bodies, and cached clients are bounded.
 //! - A gateway presents its caller's token and no credential of its own. The servers decide rights.
-//! - The crate knows no protocol, and neither masters nor tablet servers.
+//! - The crate knows no API, and neither masters nor tablet servers.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -17,6 +17,7 @@
 //! | `budget.rs` | the memory that requests share |
 //! | `accounts.rs` | a client for each access token |
 //! | `limits.rs` | every bound with its reason |
+//! | `grpc.rs` | a port for gRPC services |
 //!
 //! # Example
 //!
@@ -64,6 +65,7 @@
 mod accounts;
 mod budget;
 mod connection;
+mod grpc;
 mod limits;
 mod port;
 mod slot;
@@ -73,5 +75,6 @@ mod tests;
 pub use accounts::{Accounts, LazyClient};
 pub use budget::{Budget, BudgetError, Reservation};
 pub use connection::{Connection, Incoming, Stalls, StopSignal};
+pub use grpc::{GrpcPort, bearer_token};
 pub use port::Port;
 pub use slot::ConnectionLimit;

@@ -23,3 +23,21 @@ pub const ACCOUNT_IDLE: Duration = Duration::from_secs(5 * 60);
 
 /// Timeout of a call to the cluster.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Calls in flight on one connection. Google's clients expect at least 100.
+pub const STREAMS_MAX: u32 = 1_024;
+
+/// Bytes that a client may send ahead, for one call and for its connection.
+pub const WINDOW_BYTES: u32 = 2 << 20;
+
+/// How often an idle connection is checked. A dead peer would otherwise keep its slot.
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Bytes of all long requests in flight. Decoded, they take about three times as much.
+pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
+
+/// How long the body of a request may take. A stalled one would keep its memory.
+pub const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A gRPC request up to this size needs no part of the budget.
+pub const SHORT_BYTES: usize = 64 << 10;

@@ -2,7 +2,7 @@
 
 use crate::limits::{TABLE_ID_BYTES_MAX, TIMEOUT_MAX};
 use ebla_client::{Client, Error, Reason};
-use ebla_gateway::Accounts;
+use ebla_gateway::{Accounts, bearer_token};
 use ebla_wide::{WideClient as _, WideTable};
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
@@ -42,11 +42,6 @@ impl Cluster {
         }
         Ok(self.client(headers).await?.wide(&table_name(name)?))
     }
-}
-
-fn bearer_token(headers: &MetadataMap) -> Option<String> {
-    let (scheme, token) = headers.get("authorization")?.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().to_owned())
 }
 
 fn timeout(headers: &MetadataMap) -> Option<Duration> {

@@ -24,23 +24,8 @@ pub const SCANNED_EVERY: Duration = Duration::from_secs(1);
 /// The longest time for which a call is repeated within the cluster, even if its client has a later deadline.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// Calls in flight on one connection. Google's clients expect at least 100.
-pub const STREAMS_MAX: u32 = 1_024;
-
-/// Bytes that a client may send ahead, for one call and for its connection.
-pub const WINDOW_BYTES: u32 = 2 << 20;
-
-/// How often an idle connection is checked. A dead peer would otherwise keep its slot.
-pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Bytes of all long requests in flight. Decoded, they take about three times as much.
-pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
-
 /// A request or a scan that holds no more than this is never refused because of long ones.
 pub const SHORT_BYTES: usize = 64 << 10;
-
-/// How long the body of a request may take. A stalled one would keep its memory.
-pub const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Long scans in flight. Each holds up to 3 MiB.
 pub const LONG_SCANS_MAX: usize = 512;

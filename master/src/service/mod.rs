@@ -34,6 +34,7 @@
 //! | `masters.rs` | lists, adds, replaces and removes masters |
 //! | `spread_series.rs` | lets the points of a busy series go to several tablets |
 //! | `suggest_split.rs` | asks a tablet server for keys at which a tablet can be split |
+//! | `workers.rs` | `WorkerService` |
 
 pub(crate) mod access;
 pub(crate) mod admin;
@@ -72,6 +73,7 @@ mod unclean_recovery;
 pub(crate) mod upgrade;
 pub(crate) mod warning;
 pub(crate) mod warning_counts;
+pub(crate) mod workers;
 
 use self::peer_reports::{KnownVersions, PeerProtection};
 use crate::access::Access;

@@ -179,6 +179,8 @@ pub static CALLS: &[Call] = &[
     .streaming()
     .carrying_calls(),
     Call::new("/ebla.v1.EditService/WatchEdits", Named(Read), "the row keys of the range").streaming(),
+    Call::new("/ebla.v1.FragmentService/Confirm", Named(Operate), "the table"),
+    Call::new("/ebla.v1.FragmentService/Run", Named(Read), "the range"),
     Call::new("/ebla.v1.HeatService/GetHeat", Named(Operate), "lists the tables and keys that it has"),
     Call::new("/ebla.v1.HeatService/GetHeatHistory", Named(Operate), "lists the keys that it has"),
     Call::new("/ebla.v1.KvService/Get", Named(Read), "the key"),
@@ -210,6 +212,8 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.MetadataService/GetMetadata", Cluster(Admin), CLUSTER).streaming(),
     Call::new("/ebla.v1.MetadataService/SetMasters", Cluster(Admin), CLUSTER).act(),
     Call::between_servers("/ebla.v1.PromiseService/Promise").streaming(),
+    Call::new("/ebla.v1.QueryService/Query", Token, "the worker makes its calls with the same token")
+        .streaming(),
     Call::between_servers("/ebla.v1.ReplicationService/Replicate").streaming(),
     Call::between_servers("/ebla.v1.RoomPeerService/Talk").streaming(),
     Call::new("/ebla.v1.RoomService/Publish", Named(Room), "the room"),
@@ -235,6 +239,8 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.UpgradeService/FinalizeUpgrade", Cluster(Operate), CLUSTER).act(),
     Call::new("/ebla.v1.VerifyService/VerifyTablet", Named(Operate), TABLETS).streaming().act(),
     Call::new("/ebla.v1.WatchService/Watch", Named(Read), "the range").streaming(),
+    Call::new("/ebla.v1.WorkerService/AnnounceWorker", Cluster(Admin), CLUSTER),
+    Call::new("/ebla.v1.WorkerService/ListWorkers", Token, "lists all workers"),
     Call::new("/grpc.health.v1.Health/Check", Nothing, "anywhere"),
     Call::new("/grpc.health.v1.Health/Watch", Nothing, "anywhere").streaming(),
     Call::new("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Nothing, "anywhere").streaming(),

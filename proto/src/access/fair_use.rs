@@ -16,6 +16,15 @@ use super::usage::{Kind, Reached};
 use crate::error::{ApiError, RETRY_MS, Reason};
 
 impl Caller {
+    /// Counts bytes that were read for the caller and are not sent. Tells whether it is still within its limit.
+    #[must_use]
+    pub fn count_read(&self, bytes: usize) -> bool {
+        self.usage().is_none_or(|usage| {
+            usage.count_bytes(bytes);
+            usage.wait_for_bytes().is_none()
+        })
+    }
+
     /// Counts a call, alone or in a frame.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! Writes one batch of an editor as an ordinary write, at the table's level and without a token.
 
+use crate::checked::Checked;
 use crate::pipeline::Ask;
 use crate::request::{CheckedWrite, Node};
 use crate::tablets::TabletHandle;
@@ -45,7 +46,15 @@ async fn write(node: &Node, tablet: &Arc<TabletHandle>, submission: Submission) 
         });
     }
     let (level, sealer, deadline) = (table.ack, node.keys.sealer(&table)?, node.deadline(0));
-    let write = CheckedWrite { table, ops, level, token: node.tokens.make(&node.clock), deadline, calls: 1 };
+    let write = CheckedWrite {
+        checked: Checked::default(),
+        table,
+        ops,
+        level,
+        token: node.tokens.make(&node.clock),
+        deadline,
+        calls: 1,
+    };
     let _memory = node.admit(tablet, &write)?;
     if let Some(delay) = node.delay_of(tablet, &write)? {
         delay.pass().await;

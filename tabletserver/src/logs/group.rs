@@ -13,6 +13,7 @@ use super::read::{
     Found, LanePage, closed_at, deleted, deleted_in, lane_page, oldest_read, packed, readable,
 };
 use super::recent::Recent;
+use crate::checked::Checked;
 use crate::limits::SCAN_PAGE_WORK;
 use crate::pipeline::Control;
 use crate::request::{CheckedWrite, LogTable, Node};
@@ -627,6 +628,7 @@ impl Task {
         let lanes = batch.iter().map(|commit| commit.lane).collect();
         let dead = batch.iter().map(|commit| commit.dead).sum();
         let write = CheckedWrite {
+            checked: Checked::default(),
             table: Arc::clone(&self.table.table),
             ops: batch.into_iter().flat_map(|commit| commit.ops).collect(),
             level: self.table.table.ack,

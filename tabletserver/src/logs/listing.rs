@@ -4,6 +4,7 @@ use super::groups::{GroupId, Groups};
 use super::known::{newest_row, place, tries_max};
 use super::limits;
 use super::read::{closed_at, next_tablet, scan};
+use crate::checked::Checked;
 use crate::limits::{SCAN_PAGE_ROWS, SCAN_PAGE_WORK};
 use crate::request::{CheckedWrite, Node};
 use crate::store::scan::{Order, PageLimits, Projection, Row};
@@ -130,6 +131,7 @@ impl Groups {
             let letters = log::dead_letters(name, lane, &id.group);
             ops.push(Action::DeleteRange { from: letters.start().clone(), to: letters.end().cloned() });
             let write = CheckedWrite {
+                checked: Checked::default(),
                 table: Arc::clone(&table.table),
                 ops: ops.into_iter().map(|action| Op { condition: None, action }).collect(),
                 level: table.table.ack,

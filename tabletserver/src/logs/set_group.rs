@@ -8,6 +8,7 @@ use super::groups::{GroupId, Groups};
 use super::known::{newest_row, oldest, place_row};
 use super::listing::Listing;
 use super::read::deleted;
+use crate::checked::Checked;
 use crate::request::{CheckedWrite, Node};
 use bytes::Bytes;
 use ebla_kernel::meta::{ClusterVersion, Rejection};
@@ -59,6 +60,7 @@ impl Groups {
             return Ok(v1::SetGroupResponse { next, found });
         }
         let write = CheckedWrite {
+            checked: Checked::default(),
             table: Arc::clone(&table),
             ops: actions.into_iter().map(|action| Op { condition: None, action }).collect(),
             level: table.ack,

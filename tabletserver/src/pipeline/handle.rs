@@ -203,6 +203,7 @@ mod tests {
 
     fn requests(count: usize) -> Vec<Request> {
         let ask = || Request {
+            checked: Default::default(),
             tablet: TabletId(1),
             ask: Ask::Barrier,
             deadline: Tick(0),
@@ -275,7 +276,14 @@ mod tests {
             let (ops, evidence) = (vec![Op { condition: None, action }], Evidence::default());
             let ask = Ask::Write { ops, level: AckLevel::Leader, token: None, evidence, sealer: None };
             let reply = Reply::Once(oneshot::channel().0);
-            node.submit(vec![Request { tablet: TABLET, ask, deadline: node.deadline(0), reply }]).unwrap();
+            node.submit(vec![Request {
+                tablet: TABLET,
+                ask,
+                deadline: node.deadline(0),
+                reply,
+                checked: Default::default(),
+            }])
+            .unwrap();
         }
         assert_eq!(node.sequencers.of(TABLET).requests.channel.len(), 3);
         let rest = node.sequencers.of(TABLET).seat.lock().unwrap().as_mut().unwrap().begin_rest();

@@ -1,5 +1,6 @@
 //! Messages to the sequencer and its answers.
 
+use crate::checked::Checked;
 use crate::copy_record::CopyRecord;
 use crate::limits;
 use ebla_kernel::entry::{LogEnd, SealRecord};
@@ -81,6 +82,8 @@ pub struct Request {
     pub deadline: Tick,
     /// Where the answer goes.
     pub reply: Reply,
+    /// Makes a new schema wait for it.
+    pub checked: Checked,
 }
 
 /// A fence of metadata, for one copy.

@@ -160,7 +160,13 @@ mod tests {
     fn requests(tablets: &[TabletId]) -> Vec<Request> {
         let request = |(number, tablet): (u64, &TabletId)| {
             let reply = Reply::Once(oneshot::channel().0);
-            Request { tablet: *tablet, ask: Ask::Barrier, deadline: Tick(number), reply }
+            Request {
+                tablet: *tablet,
+                ask: Ask::Barrier,
+                deadline: Tick(number),
+                reply,
+                checked: Default::default(),
+            }
         };
         (0..).zip(tablets).map(request).collect()
     }

@@ -577,7 +577,7 @@ impl Sequencer {
     }
 
     fn request(&mut self, request: Request, wall_ms: u64) {
-        let Request { tablet, ask, deadline, reply } = request;
+        let Request { tablet, ask, deadline, reply, checked: _checked } = request;
         let Some(slot) = self.slots.get(&tablet) else {
             return self.answers.add(reply, Answer::Refused(Refusal::NotLeader));
         };

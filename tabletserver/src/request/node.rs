@@ -300,7 +300,13 @@ impl Node {
     /// `OVERLOADED` or `DRAINING`; nothing was done.
     pub(crate) async fn ask(&self, tablet: TabletId, ask: Ask, deadline: Tick) -> Result<Answer, ApiError> {
         let (reply, answer) = oneshot::channel();
-        self.submit(vec![Request { tablet, ask, deadline, reply: Reply::Once(reply) }])?;
+        self.submit(vec![Request {
+            tablet,
+            ask,
+            deadline,
+            reply: Reply::Once(reply),
+            checked: Default::default(),
+        }])?;
         // A pipeline that ends drops its waiters. Their requests may have taken effect.
         Ok(answer.await.unwrap_or(Answer::Unknown))
     }

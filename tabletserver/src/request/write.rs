@@ -11,7 +11,9 @@ use super::file_reads::or_from_file;
 use super::node::Node;
 use super::refusal::{self, store_error};
 use crate::backpressure::Delay;
+use crate::checked::Checked;
 use crate::heat::Counts;
+use crate::hooks::check_values;
 use crate::pipeline::{Ask, Reply, Request};
 use crate::routes::TableInfo;
 use crate::store::StoreError;
@@ -46,6 +48,8 @@ pub struct CheckedWrite {
     pub deadline: Tick,
     /// For how many calls of a client it stands.
     pub calls: u32,
+    /// Makes a new schema wait for it.
+    pub checked: Checked,
 }
 
 /// Where a write goes now.
@@ -76,6 +80,8 @@ pub struct PlacedWrite {
     pub sealer: Option<Sealer>,
     /// How long it waits first, because compaction is behind.
     pub delay: Option<Delay>,
+    /// Makes a new schema wait for it.
+    pub checked: Checked,
 }
 
 /// A write at the sequencer, with the parts that its answer needs.
@@ -126,6 +132,7 @@ impl Node {
             let hint = format!("table {} belongs to the system: write to a table of yours", request.table);
             return Err(ApiError::new(Reason::BadRequest, hint));
         }
+        let checked = self.routes.checked.enter();
         let table = self.table(&request.table)?;
         check_shape(&request.ops, &table)?;
         let ops = match table.shape {
@@ -135,6 +142,7 @@ impl Node {
             }
         };
         check_groups(&ops, calls, &table)?;
+        check_values(&self.extensions, &table, &ops)?;
         let level = check_level(convert::ack(request.ack.as_ref())?.unwrap_or(table.ack), &table)?;
         if table.shape.is_crdt() && ops.iter().any(|op| op.condition.is_some()) {
             return Err(refusal::needs_order(&table));
@@ -144,7 +152,15 @@ impl Node {
             // Before the server has registered, its clock stands still.
             None => Token { issued_ms: self.time_alone().ms(), ..self.tokens.make(&self.clock) },
         };
-        Ok(CheckedWrite { table, ops, level, token, deadline: self.deadline(request.timeout_ms), calls })
+        Ok(CheckedWrite {
+            table,
+            ops,
+            level,
+            token,
+            deadline: self.deadline(request.timeout_ms),
+            calls,
+            checked,
+        })
     }
 
     /// Step 2: finds the tablet of a write and lets the write in.
@@ -167,8 +183,8 @@ impl Node {
         let memory = self.admit(&tablet, &write)?;
         let delay = self.delay_of(&tablet, &write)?;
         self.note_writes(&tablet, &write.ops);
-        let CheckedWrite { table: _, ops, level, token, deadline, calls: _ } = write;
-        Ok(Place::Here(PlacedWrite { tablet, ops, level, token, deadline, memory, sealer, delay }))
+        let CheckedWrite { table: _, ops, level, token, deadline, calls: _, checked } = write;
+        Ok(Place::Here(PlacedWrite { tablet, ops, level, token, deadline, memory, sealer, delay, checked }))
     }
 
     /// Counts the operations of a write for reports of busy tablets and keys.
@@ -218,6 +234,7 @@ impl Node {
             memory: None,
             sealer: self.keys.sealer(table)?,
             delay: None,
+            checked: Checked::default(),
         };
         if self.run_write(write).await?.outcome() == v1::WriteOutcome::Committed {
             return Ok(());
@@ -229,7 +246,8 @@ impl Node {
     /// Asks the sequencer, and reads again as often as it finds the evidence too old. Adds up how long it
     /// `read`.
     async fn sequence(&self, write: &PlacedWrite, read: &mut Duration) -> Result<Answer, ApiError> {
-        let PlacedWrite { tablet, ops, level, token, deadline, memory: _, sealer, delay: _ } = write;
+        let PlacedWrite { tablet, ops, level, token, deadline, memory: _, sealer, delay: _, checked: _ } =
+            write;
         loop {
             let began = Instant::now();
             let evidence = self.evidence_anywhere(tablet, ops).await?;
@@ -362,9 +380,9 @@ impl PlacedWrite {
     /// until `reply` brings the answer.
     #[must_use]
     pub fn into_request(self, reply: Reply) -> (Request, SubmittedWrite) {
-        let Self { tablet, ops, level, token, deadline, memory, sealer, delay: _ } = self;
+        let Self { tablet, ops, level, token, deadline, memory, sealer, delay: _, checked } = self;
         let ask = Ask::Write { ops, level, token: Some(token), evidence: Evidence::default(), sealer };
-        let request = Request { tablet: tablet.id, ask, deadline, reply };
+        let request = Request { tablet: tablet.id, ask, deadline, reply, checked };
         let (began, read) = (Instant::now(), Duration::ZERO);
         (request, SubmittedWrite { tablet, token, began, read, _memory: memory })
     }

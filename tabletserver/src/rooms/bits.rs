@@ -4,6 +4,7 @@
 use super::publish::Leader;
 use super::registry::BitOrder;
 use super::{ROOM_OP_TRIES, Rooms};
+use crate::checked::Checked;
 use crate::limits;
 use crate::request::{CheckedWrite, store_error};
 use crate::routes::TableInfo;
@@ -172,6 +173,7 @@ impl Rooms {
         let copies = u8::try_from(table.min_in_sync).unwrap_or(u8::MAX);
         for _ in 0..ROOM_OP_TRIES {
             let checked = CheckedWrite {
+                checked: Checked::default(),
                 table: Arc::clone(table),
                 ops: ops.clone(),
                 level: AckLevel::Copies(copies),

@@ -3,6 +3,7 @@
 //! A writer of points must know them all, so a row counts only once it is on as many copies as the table
 //! promises: a failover must not revert what a writer has heard.
 
+use crate::checked::Checked;
 use crate::request::{Node, PlacedWrite, SCAN_PAGE, store_error};
 use crate::routes::TableInfo;
 use crate::store::scan::{Order, Projection, ScanSpec, scan_page};
@@ -52,6 +53,7 @@ pub async fn spread(
     };
     let action = Action::Append { route: spread_route(&series, ways), value: Bytes::new(), ttl_ms: None };
     let write = PlacedWrite {
+        checked: Checked::default(),
         tablet,
         ops: vec![Op { condition: None, action }],
         level: AckLevel::Copies(u8::try_from(table.min_in_sync).unwrap_or(u8::MAX)),

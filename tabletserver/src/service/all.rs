@@ -1,6 +1,7 @@
 //! The gRPC server of a tablet server: all services behind one gate.
 
 use super::edit::Edit;
+use super::fragment::Fragments;
 use super::{
     Digest, HeatReport, Kv, Lost, Metadata, Room, RoomPeer, Route, Series, Split, Topics, Verify, Watch,
 };
@@ -26,6 +27,7 @@ use ebla_proto::v1::bootstrap_service_server::BootstrapServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
 use ebla_proto::v1::digest_service_server::DigestServiceServer;
 use ebla_proto::v1::edit_service_server::EditServiceServer;
+use ebla_proto::v1::fragment_service_server::FragmentServiceServer;
 use ebla_proto::v1::heat_service_server::HeatServiceServer;
 use ebla_proto::v1::kv_service_server::KvServiceServer;
 use ebla_proto::v1::log_service_server::LogServiceServer;
@@ -113,6 +115,7 @@ impl Services {
         let log = LogServiceServer::new(Topics { groups })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
+        let fragments = FragmentServiceServer::new(Fragments::new(Arc::clone(&node)));
         let heat = HeatServiceServer::new(HeatReport { node: Arc::clone(&node) });
         let lost = LostServiceServer::new(Lost { node: Arc::clone(&node), ledger });
         let replication = ReplicationServiceServer::new(replication)
@@ -142,6 +145,7 @@ impl Services {
             .layer(gate.layer())
             .add_service(kv)
             .add_service(edit)
+            .add_service(fragments)
             .add_service(route)
             .add_service(watch)
             .add_service(log)

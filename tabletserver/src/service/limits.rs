@@ -1,6 +1,22 @@
 //! Bounds of lines, each with its reason.
 
+use crate::store::scan::PageLimits;
 use std::time::Duration;
 
 /// Silence of a client after which its line counts as lost: as with HTTP/2, which gives an answer 20 seconds.
 pub const LINE_SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// Bytes of rows after which a call of a fragment ends. They bound its memory.
+pub const FRAGMENT_BYTES: usize = 16 << 20;
+
+/// Time after which it ends. So it soon stops if its caller has left, and other queries get their turn.
+pub const FRAGMENT_TIME: Duration = Duration::from_millis(250);
+
+/// The rows that a fragment takes at once: enough for vectorized code, and few enough for the CPU caches.
+pub const FRAGMENT_PAGE: PageLimits = PageLimits { rows_max: 2_048, bytes_max: 1 << 20, work_max: 50_000 };
+
+/// Beside busy request threads, a fragment gets a tenth of a core.
+pub const FRAGMENT_NICENESS: i32 = 10;
+
+/// Stack of its thread, for nested expressions. Only the used part takes memory.
+pub const FRAGMENT_STACK_BYTES: usize = 16 << 20;

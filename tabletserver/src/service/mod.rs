@@ -21,9 +21,11 @@
 //! | `metadata.rs` | `MetadataService`: the masters' metadata as this server keeps it |
 //! | `split.rs` | `SplitService`: keys at which a tablet can be split |
 //! | `verify.rs` | `VerifyService`, `DigestService`: whether copies are equal; the work is in `scrub/` |
+//! | `fragment.rs` | `FragmentService`: functions over scans |
 
 mod all;
 mod edit;
+mod fragment;
 mod heat;
 mod kv;
 mod limits;

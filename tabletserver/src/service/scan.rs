@@ -239,7 +239,7 @@ impl Scan {
         read.await.map_err(|error| ApiError::new(Reason::Internal, format!("the scan failed: {error}")))?
     }
 
-    fn beyond(&self, tablet: &TabletHandle) -> Option<KeyRange> {
+    pub(super) fn beyond(&self, tablet: &TabletHandle) -> Option<KeyRange> {
         match self.order {
             Order::Forward => cut(&self.range, self.order, tablet.range.end()?),
             Order::Reverse if tablet.range.start().is_empty() => None,
@@ -317,7 +317,7 @@ impl Scan {
     }
 
     /// Takes in a page of `tablet`, and makes the answer of it.
-    fn answer(
+    pub(super) fn answer(
         &mut self,
         tablet: &TabletHandle,
         spec: &ScanSpec,

@@ -238,7 +238,11 @@ impl MemoryKeeper {
                 let ask = Ask::Write { ops, level, token, evidence, sealer };
                 let reply = Reply::Stream { call: bytes, to: hand.answer_to.clone() };
                 let deadline = self.node.deadline(0);
-                if self.node.submit(vec![Request { tablet, ask, deadline, reply }]).is_err() {
+                if self
+                    .node
+                    .submit(vec![Request { tablet, ask, deadline, reply, checked: Default::default() }])
+                    .is_err()
+                {
                     refused += bytes;
                 }
             }

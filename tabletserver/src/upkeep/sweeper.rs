@@ -9,6 +9,7 @@
 //! Where every copy takes writes, a row may have several values, and each ends alone. When the latest one has
 //! ended, the sweeper writes the row without it.
 
+use crate::checked::Checked;
 use crate::limits;
 use crate::request::{Node, PlacedWrite, store_error};
 use crate::store::expired::{Expired, ExpiredSpec, expired};
@@ -158,6 +159,7 @@ async fn renew(node: &Node, tablet: &Arc<TabletHandle>, key: Bytes) -> Result<()
 
 async fn run(node: &Node, tablet: &Arc<TabletHandle>, ops: Vec<Op>) -> Result<(), ApiError> {
     let write = PlacedWrite {
+        checked: Checked::default(),
         tablet: Arc::clone(tablet),
         ops,
         level: AckLevel::Leader,

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 72] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 89] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
     ("BACKUP_KEEP_MAX", "a schedule"),
@@ -164,6 +164,23 @@ const LIMITS_IN_ERRORS: [(&str, &str); 72] = [
     ("RULE_PARTS_MAX", "families"),
     ("STORED_VALUE_BYTES_MAX", "row key, qualifier and value of a cell"),
     ("TABLE_ID_BYTES_MAX", "id of a table at the Bigtable port"),
+    ("FIELDS_MAX", "a schema"),
+    ("DIGITS_MAX", "digits of a decimal, and of a number in a key"),
+    ("KEY_DIGITS_MAX", "digits of a decimal, and of a number in a key"),
+    ("ELEMENTS_MAX", "a typed value"),
+    ("STATEMENT_BYTES_MAX", "a statement"),
+    ("COLUMNS_MAX", "a statement"),
+    ("DOUBLINGS_MAX", "a statement"),
+    ("RELATIONS_MAX", "a statement with its views expanded"),
+    ("PLAN_NODES_MAX", "a statement with its views expanded"),
+    ("COPIES_MAX", "a statement with its views expanded"),
+    ("SCRIPT_BYTES_MAX", "a script for `ebla sql`"),
+    ("PAGE_ROWS_MAX", "rows of a page, or of a result over HTTP"),
+    ("GROWTH_BYTES_MAX", "output of `repeat`, `replace` or a padding function"),
+    ("SAVEPOINTS_MAX", "savepoints of a transaction"),
+    ("NAMED_MAX", "prepared statements, and portals, of a connection"),
+    ("QUERIES_MAX", "concurrent statements"),
+    ("WORKERS_MAX", "workers"),
     // Users cannot exceed these.
     ("EPOCHS_PER_REPLICA_MAX", ""),
     ("OPLOG_GROUP_BYTES_MAX", ""),

@@ -1,0 +1,203 @@
+//! `ebla-bench sql`: queries and reads by key beside PostgreSQL, and what schemas and scans cost other requests.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `tpch.rs` | the tables and the queries |
+//! | `postgres.rs` | PostgreSQL's server, `psql` and `pgbench` |
+
+mod postgres;
+mod tpch;
+
+use crate::brokers::free_port;
+use crate::closed_loop::run_tasks;
+use crate::dev::{Dev, scratch};
+use crate::report::{machine, millis};
+use crate::rows::Rows;
+use anyhow::{Context as _, Result, ensure};
+use postgres::{Postgres, output};
+use std::fs::File;
+use std::io::BufWriter;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// The rows of the sets and gets.
+const ROWS: Rows = Rows { count: 100_000, value_bytes: VALUE.len() };
+const VALUE: &str = r#"{"region":"eu","id":1234567,"total":"812.50","placed":"2026-12-27T10:00:00Z","tags":["gift","express"]}"#;
+const COLUMNS: &str = "region text, id bigint, total decimal(12,2) not null, placed timestamp, tags text[]";
+
+const TURN: Duration = Duration::from_secs(2);
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The program to measure
+    #[arg(long, default_value = "target/release/ebla")]
+    ebla: PathBuf,
+    /// Scale factor; 1 has six million line items
+    #[arg(long, default_value_t = 1.0)]
+    scale: f64,
+    /// Store JSON with decimals, instead of protobuf with doubles
+    #[arg(long)]
+    json: bool,
+    /// Runs of each query; the fastest counts
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..))]
+    turns: u8,
+    /// Where Ebla's data lies
+    #[arg(long, default_value = "target")]
+    dir: PathBuf,
+}
+
+struct Bench<'a> {
+    args: &'a Args,
+    place: &'a Path,
+    dev: Dev,
+    /// Ebla's Postgres port.
+    address: String,
+    postgres: Postgres,
+}
+
+/// Loads both databases, and prints the tables. It fails if their answers differ.
+pub async fn run(args: Args) -> Result<()> {
+    let (place, (address, _)) = (scratch(&args.dir)?, free_port()?);
+    let dev = Dev::start_with(
+        &args.ebla,
+        &place.path().join("cluster"),
+        &["--servers", "1", "--postgres", &address],
+    )
+    .await?;
+    let bench = Bench { args: &args, place: place.path(), dev, address, postgres: Postgres::start()? };
+    tpch::tables().iter().try_for_each(|table| bench.load(table).context(table.name))?;
+    // Without it, Q17 and Q20 take hours there.
+    bench.theirs("CREATE INDEX ON lineitem (l_partkey)")?;
+    bench.theirs("VACUUM ANALYZE")?;
+    bench.dev.settle().await?;
+    println!("Scale {}, {}\n", args.scale, machine(place.path())?);
+    bench.queries()?;
+    bench.reads_by_key()?;
+    bench.other_requests().await
+}
+
+impl Bench<'_> {
+    fn ebla(&self, args: &[&str]) -> Result<String> {
+        output(Command::new(&self.args.ebla).args(["--endpoints", &self.dev.address]).args(args))
+    }
+
+    fn theirs(&self, sql: &str) -> Result<String> {
+        self.postgres.psql(&self.postgres.address, sql)
+    }
+
+    fn load(&self, table: &tpch::Table) -> Result<()> {
+        let [csv, proto] = ["rows.csv", "row.proto"].map(|name| self.place.join(name).display().to_string());
+        let (name, columns) =
+            (table.name, table.declaration(if self.args.json { "decimal(15,2)" } else { "float8" }));
+        table.generate(self.args.scale, &mut BufWriter::new(File::create(&csv)?))?;
+        std::fs::write(&proto, table.proto())?;
+        let key = table.key.iter().map(|column| format!("{{{column}:9}}")).collect::<Vec<_>>().join("/");
+        let values = if self.args.json {
+            vec!["--columns", &columns]
+        } else {
+            vec!["--proto", &proto, "--message", "google.type.Row"]
+        };
+        self.ebla(&["table", "create", name])?;
+        self.ebla(&[vec!["schema", "set", name, "--key", &key], values].concat())?;
+        self.ebla(&["load", name, &csv, "--separator", "|"])?;
+        self.theirs(&format!("CREATE UNLOGGED TABLE {name} ({columns})"))?;
+        self.theirs(&format!("\\copy {name} FROM '{}' CSV HEADER DELIMITER '|'", csv.replace('\'', "''")))?;
+        self.theirs(&format!("ALTER TABLE {name} ADD PRIMARY KEY ({})", table.key.join(", "))).map(drop)
+    }
+
+    fn queries(&self) -> Result<()> {
+        println!("| Query | Ebla, s | PostgreSQL, s | Relative speed |\n|---|---:|---:|---:|");
+        let (mut totals, mut wrong) = ([0.0; 2], Vec::new());
+        for (number, sql) in tpch::queries() {
+            let (mut seconds, mut answers) = ([f64::MAX; 2], <[String; 2]>::default());
+            for (side, address) in
+                (0..self.args.turns).flat_map(|_| [(0, &self.address), (1, &self.postgres.address)])
+            {
+                let began = Instant::now();
+                answers[side] =
+                    self.postgres.psql(address, &sql).unwrap_or_else(|error| format!("{address}: {error}"));
+                seconds[side] = seconds[side].min(began.elapsed().as_secs_f64());
+            }
+            wrong.extend((!agree(&answers)).then(|| format!("Q{number}: {:.300}", answers[0])));
+            println!(
+                "| Q{number} | {:.2} | {:.2} | {:.2} |",
+                seconds[0],
+                seconds[1],
+                seconds[1] / seconds[0]
+            );
+            totals = [totals[0] + seconds[0], totals[1] + seconds[1]];
+        }
+        println!("| all | {:.2} | {:.2} | {:.2} |\n", totals[0], totals[1], totals[1] / totals[0]);
+        ensure!(wrong.is_empty(), "these answers differ from PostgreSQL's:\n{}", wrong.join("\n"));
+        Ok(())
+    }
+
+    fn reads_by_key(&self) -> Result<()> {
+        let (script, parts) = (self.place.join("read.sql"), (200_000.0 * self.args.scale) as u64);
+        std::fs::write(
+            &script,
+            format!("\\set key random(1, {parts})\nSELECT * FROM part WHERE p_partkey = :key"),
+        )?;
+        for clients in [1, 64] {
+            let (ours, theirs) = (
+                self.postgres.pgbench(&self.address, &script, clients)?,
+                self.postgres.pgbench(&self.postgres.address, &script, clients)?,
+            );
+            println!(
+                "Prepared reads by key, {clients} connections: {ours:.0}/s, PostgreSQL {theirs:.0}/s, ratio {:.2}",
+                ours / theirs
+            );
+        }
+        Ok(())
+    }
+
+    async fn other_requests(&self) -> Result<()> {
+        self.ebla(&["table", "create", "plain"])?;
+        self.ebla(&["sql", &format!("CREATE TABLE typed ({COLUMNS})")])?;
+        let sets = |table: &'static str| {
+            let client = self.dev.client.clone();
+            run_tasks(256, TURN, move |rng| {
+                let (client, key) = (client.clone(), Rows::key(ROWS.any(rng)));
+                async move { Ok(client.set(table, key, VALUE).await?.committed().map(drop)?) }
+            })
+        };
+        let mut ratios = Vec::new();
+        for _ in 0..5 {
+            ratios.push(sets("typed").await?.per_second() / sets("plain").await?.per_second());
+        }
+        ratios.sort_by(f64::total_cmp);
+        println!("Typed sets beside plain ones, 256 callers: {:.2}", ratios[2]);
+
+        crate::ebla::load(&self.dev.client, "plain", ROWS, ebla_client::AckLevel::Leader).await?;
+        self.dev.settle().await?;
+        let gets = || crate::ebla::get(&self.dev.client, "plain", ROWS, 16, 2 * TURN);
+        let scans = async { while self.dev.client.query("SELECT sum(l_tax) FROM lineitem").await.is_ok() {} };
+        let alone = gets().await?;
+        let beside = tokio::select! {
+            measured = gets() => measured?,
+            () = scans => anyhow::bail!("the scanning query has failed"),
+        };
+        println!(
+            "p99 of gets, 16 callers: {} ms alone, {} ms beside a scan",
+            millis(&alone, 99.0),
+            millis(&beside, 99.0)
+        );
+        Ok(())
+    }
+}
+
+/// Whether two results have the same rows, with numbers equal to nine digits. Rows that tie may have another order.
+fn agree(answers: &[String; 2]) -> bool {
+    let [ours, theirs] = answers.each_ref().map(|answer| {
+        let mut rows: Vec<_> = answer.lines().collect();
+        rows.sort_by_key(|row| row.split('|').filter(|cell| !cell.contains('.')).collect::<Vec<_>>());
+        rows.into_iter().flat_map(|row| row.split('|')).collect::<Vec<_>>()
+    });
+    let is_close = |a: f64, b: f64| (a - b).abs() <= 1e-9 * b.abs();
+    ours.len() == theirs.len()
+        && ours
+            .iter()
+            .zip(theirs)
+            .all(|(a, b)| *a == b || a.parse().is_ok_and(|a| b.parse().is_ok_and(|b| is_close(a, b))))
+}

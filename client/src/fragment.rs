@@ -1,0 +1,92 @@
+//! What layers need beside rows: a table's definitions, and code that runs at its leaders.
+
+use crate::channel::Lane;
+use crate::client::{Client, Place};
+use crate::error::Error;
+use crate::limits::FRAGMENT_OUTPUT_BYTES_MAX;
+use crate::retry::Deadline;
+use bytes::Bytes;
+use ebla_kernel::range::KeyRange;
+use ebla_proto::v1;
+use ebla_proto::v1::fragment_service_client::FragmentServiceClient;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+impl Client {
+    /// A table with its definitions, from the cached routes. It may be some seconds old.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    pub async fn cached_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
+        match self.shared.routes.table(name) {
+            Some(table) => Ok(table),
+            None => Box::pin(self.current_table(name)).await,
+        }
+    }
+
+    /// The same from a master, or from a tablet server while no master answers.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    pub async fn current_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
+        self.shared.refresh(name, Instant::now(), Deadline::after(self.timeout)).await?;
+        let unknown =
+            || Error::new(crate::Reason::StaleRoute, format!("table {name:?} has just changed: try again"));
+        self.shared.routes.table(name).ok_or_else(unknown)
+    }
+
+    /// Cuts `range` at the bounds of tablets, as far as the client knows them.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    pub async fn tablet_ranges(&self, table: &str, range: &KeyRange) -> Result<Vec<KeyRange>, Error> {
+        Ok(self.clips(table, range).await?.into_iter().map(|(_, clip)| clip).collect())
+    }
+
+    /// Runs a fragment over the first rows of a scan, at their leader.
+    ///
+    /// # Errors
+    /// As [`Self::scan`]. `CONDITION_FAILED` if the leader cannot run this fragment.
+    pub async fn run_fragment(
+        &self,
+        scan: v1::ScanRequest,
+        fragment: Bytes,
+    ) -> Result<v1::RunResponse, Error> {
+        let (scan, fragment) = (&scan, &fragment);
+        let call = |address: String| async move {
+            let request = v1::RunRequest { scan: Some(scan.clone()), fragment: fragment.clone() };
+            let service = FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Scans)?);
+            Ok(service.max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX).run(request).await?.into_inner())
+        };
+        let key = match scan.reverse {
+            true => {
+                self.find_route(&scan.table, Place::Below(&scan.to), Deadline::after(self.timeout))
+                    .await?
+                    .start
+            }
+            false => scan.from.clone(),
+        };
+        self.at_leader(&scan.table, &key, call).await
+    }
+
+    /// Waits until every leader of a table has the definition of `version`, and has ended the writes that it checked
+    /// without it.
+    ///
+    /// # Errors
+    /// `TIMED_OUT` if a tablet has no leader, or one that no master reaches.
+    pub async fn confirm_definition(&self, table: &str, version: u64) -> Result<(), Error> {
+        let mut key = Bytes::new();
+        loop {
+            let request = &v1::ConfirmRequest { table: table.to_owned(), key, version };
+            let call = |address: String| async move {
+                let mut service =
+                    FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
+                Ok(service.confirm(request.clone()).await?.into_inner())
+            };
+            key = self.at_leader(table, &request.key, call).await?.end;
+            if key.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! SQL: finds a worker, and sends it a statement.
+
+use crate::admin::Kind;
+use crate::channel::Lane;
+use crate::client::Client;
+use crate::error::Error;
+use crate::limits::{ANNOUNCE_TIMEOUT, FRAGMENT_OUTPUT_BYTES_MAX};
+use ebla_kernel::hlc::Hlc;
+use ebla_proto::clock::whole_ms;
+use ebla_proto::error::Reason;
+use ebla_proto::v1;
+use ebla_proto::v1::query_service_client::QueryServiceClient;
+use ebla_proto::v1::worker_service_client::WorkerServiceClient;
+use futures::future::join_all;
+use rand::seq::SliceRandom as _;
+use std::time::Duration;
+use tonic::Streaming;
+
+/// A statement with its parameters and options.
+#[derive(Clone, PartialEq, Debug)]
+#[must_use]
+pub struct Query(v1::SqlRequest);
+
+impl Query {
+    /// One statement.
+    pub fn new(sql: impl Into<String>) -> Self {
+        Self(v1::SqlRequest { sql: sql.into(), ..Default::default() })
+    }
+
+    /// Gives the next parameter. The statement determines its type.
+    pub fn param(mut self, value: impl ToString) -> Self {
+        self.0.params.push(v1::QueryValue { text: Some(value.to_string()) });
+        self
+    }
+
+    /// Gives NULL as the next parameter.
+    pub fn null_param(mut self) -> Self {
+        self.0.params.push(v1::QueryValue { text: None });
+        self
+    }
+
+    /// Reads as of a timestamp.
+    pub fn at(self, at: Hlc) -> Self {
+        Self(v1::SqlRequest { at_ts: at.0, ..self.0 })
+    }
+
+    /// Returns one page of at most 10,000 rows.
+    pub fn page_size(self, page_size: u32) -> Self {
+        Self(v1::SqlRequest { page_size, ..self.0 })
+    }
+
+    /// Continues with the `next` of the page before.
+    pub fn page(self, token: impl Into<String>) -> Self {
+        Self(v1::SqlRequest { page: token.into(), ..self.0 })
+    }
+
+    /// Permits a write that is not atomic.
+    pub fn partial(self) -> Self {
+        Self(v1::SqlRequest { partial: true, ..self.0 })
+    }
+
+    /// Ends the statement after this time, instead of a minute.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self(v1::SqlRequest { timeout_ms: whole_ms(timeout), ..self.0 })
+    }
+}
+
+impl From<&str> for Query {
+    fn from(sql: &str) -> Self {
+        Self::new(sql)
+    }
+}
+
+impl From<v1::SqlRequest> for Query {
+    fn from(request: v1::SqlRequest) -> Self {
+        Self(request)
+    }
+}
+
+/// The result of a statement. Dropping it cancels the statement.
+#[derive(Debug)]
+pub struct QueryRows {
+    responses: Streaming<v1::SqlResponse>,
+    columns: Vec<v1::QueryColumn>,
+    rows: std::vec::IntoIter<v1::QueryRow>,
+    summary: Option<v1::QuerySummary>,
+}
+
+impl QueryRows {
+    /// The names and types of the columns.
+    #[must_use]
+    pub fn columns(&self) -> &[v1::QueryColumn] {
+        &self.columns
+    }
+
+    /// The next row, with each value as text, or none for NULL.
+    ///
+    /// # Errors
+    /// As [`Client::query`].
+    pub async fn next_row(&mut self) -> Result<Option<Vec<Option<String>>>, Error> {
+        while self.rows.len() == 0 && self.summary.is_none() {
+            self.receive().await?;
+        }
+        Ok(self.rows.next().map(|row| row.values.into_iter().map(|value| value.text).collect()))
+    }
+
+    /// The timestamp, the token of the next page and the statistics. They are known after the last row.
+    #[must_use]
+    pub fn summary(&self) -> Option<&v1::QuerySummary> {
+        self.summary.as_ref()
+    }
+
+    async fn receive(&mut self) -> Result<(), Error> {
+        let cut_short =
+            || Error::new(Reason::Unavailable, "the worker stopped: run the statement again").indefinite();
+        let response = self.responses.message().await.map_err(failure)?.ok_or_else(cut_short)?;
+        self.columns.extend(response.columns);
+        (self.rows, self.summary) = (response.rows.into_iter(), response.summary);
+        Ok(())
+    }
+}
+
+/// Only the worker knows that a statement had no effect.
+fn failure(status: tonic::Status) -> Error {
+    let error = Error::from(status);
+    if error.fact("definite") == Some("true") { error.definite() } else { error.indefinite() }
+}
+
+impl Client {
+    /// Runs a statement on a worker, preferably in the client's zone. A statement that may have begun is not repeated.
+    ///
+    /// # Errors
+    /// `BAD_QUERY`, `SQL_UNSUPPORTED`, `QUERY_FAILED`, `NO_WORKER`, and what reads and writes report.
+    pub async fn query(&self, query: impl Into<Query>) -> Result<QueryRows, Error> {
+        let (Query(request), mut workers) = (query.into(), self.workers().await?);
+        workers.shuffle(&mut rand::rng());
+        workers.sort_by_key(|worker| Some(&worker.zone) != self.shared.zone.as_ref());
+        let mut refusal = Error::new(Reason::NoWorker, "no worker runs SQL: start one with `ebla worker`");
+        for worker in workers {
+            // A new connection tells a dead worker from one that died during the statement.
+            let line = match self.shared.channels.connect(&worker.address).await {
+                Ok(line) => line,
+                Err(error) => {
+                    let hint = format!(
+                        "the worker at {} does not answer ({error}): see `ebla worker list`",
+                        worker.address
+                    );
+                    refusal = Error::new(Reason::NoWorker, hint);
+                    continue;
+                }
+            };
+            let mut service =
+                QueryServiceClient::new(line).max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
+            match service.query(request.clone()).await.map_err(failure) {
+                Err(error) if error.reason() == Reason::Overloaded && error.is_definite() => refusal = error,
+                response => {
+                    let (columns, rows, summary) = Default::default();
+                    let mut rows = QueryRows { responses: response?.into_inner(), columns, rows, summary };
+                    rows.receive().await?;
+                    return Ok(rows);
+                }
+            }
+        }
+        Err(refusal)
+    }
+
+    /// The workers of the cluster.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` if no master answers.
+    pub async fn workers(&self) -> Result<Vec<v1::Worker>, Error> {
+        let call =
+            |line| async { WorkerServiceClient::new(line).list_workers(v1::ListWorkersRequest {}).await };
+        Ok(self.admin().call_leader(Kind::Question, &mut false, call).await?.workers)
+    }
+
+    /// Checks that the cluster accepts the client's token, and learns where the masters are.
+    ///
+    /// # Errors
+    /// `UNAUTHENTICATED`, or `UNAVAILABLE` if no server answers.
+    pub async fn authenticate(&self) -> Result<(), Error> {
+        let mut last = Error::new(Reason::Unavailable, "no server is known: give an endpoint");
+        for address in self.shared.sources() {
+            let line = self.shared.channels.get(&address, Lane::Calls)?;
+            let request =
+                v1::GetRoutesRequest { newer_than: u64::MAX, reads_old_ms: true, ..Default::default() };
+            match self
+                .within(v1::route_service_client::RouteServiceClient::new(line).get_routes(request))
+                .await
+            {
+                Ok(response) => {
+                    self.shared.routes.put_table("", response.into_inner().routes.unwrap_or_default());
+                    self.shared.remember_source(&address);
+                    return Ok(());
+                }
+                Err(error) if error.reason() == Reason::Unauthenticated => return Err(error),
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    /// Announces a worker to all masters.
+    ///
+    /// # Errors
+    /// If none of them accepts it.
+    #[doc(hidden)]
+    pub async fn announce_worker(&self, request: &v1::AnnounceWorkerRequest) -> Result<(), Error> {
+        let client = &self.with_timeout(ANNOUNCE_TIMEOUT);
+        client.authenticate().await?;
+        let announce = |address: String| async move {
+            let mut service = WorkerServiceClient::new(client.shared.channels.get(&address, Lane::Calls)?);
+            client.within(service.announce_worker(request.clone())).await.map(drop)
+        };
+        let answers = join_all(self.shared.master_candidates().into_iter().map(announce)).await;
+        answers.into_iter().rev().reduce(Result::or).unwrap_or(Ok(()))
+    }
+}

@@ -1,0 +1,158 @@
+"""psql, cancellation, limits, and access with TLS and tokens."""
+
+import socket
+import subprocess
+import threading
+import unittest
+from pathlib import Path
+
+import psycopg
+from cluster import EBLA, Client, directory, free_addresses, shared, spawn, wait
+from psycopg import errors
+
+ENDLESS = "SELECT max(n % 7) FROM generate_series(1, 1000000000000) n"
+
+
+class Port(unittest.TestCase):
+    def setUp(self):
+        self.ebla = shared()
+
+    def psql(self, command):
+        done = subprocess.run(
+            ["psql", "-XA", f"postgresql://{self.ebla.postgres}", "-c", command],
+            check=False,
+            capture_output=True,
+            text=True,
+        )
+        return done.stdout + done.stderr
+
+    def test_psql_describes_tables_and_views(self):
+        self.psql(
+            "CREATE TABLE books (id bigint PRIMARY KEY, price numeric(6,2), tags text[]); CREATE VIEW ids AS SELECT id FROM books"
+        )
+        for command, expected in [
+            (r"\d", "public|books|table|ebla"),
+            (r"\dt+ books", "public|books|table|ebla|permanent"),
+            (r"\d books", "id|bigint||not null|\nprice|numeric(6,2)|||\ntags|text[]|||"),
+            (r"\d+ books", '"books_pkey" PRIMARY KEY, btree (id)'),
+            (r"\d+ ids", "SELECT id FROM books"),
+            (r"\l", "ebla|ebla|UTF8"),
+            (r"\dn", "public|ebla"),
+            (r"\di", "books_pkey|index"),
+            (r"\df", "(0 rows)"),
+            ("SELECT 1,\n  nope FROM books", "LINE 2:   nope FROM books\n          ^"),
+        ]:
+            with self.subTest(command):
+                self.assertIn(expected, self.psql(command))
+
+    def test_bad_statements_are_refused(self):
+        doubling = "".join(f", t{n + 1} AS (SELECT a.x FROM t{n} a, t{n} b)" for n in range(40))
+        wide = "(SELECT n, repeat('x', 1000) || n AS pad FROM generate_series(1, 1000000) n)"
+        for reason, statements in {
+            "BAD_QUERY": ["SELEC 1", "SELECT 'a", "SELECT $1", "SELECT * FROM 'x.csv'", "SELECT nope(1)"],
+            "BAD_REQUEST": [f"SELECT {'(' * 60}1{')' * 60}", f"WITH t0 AS (SELECT 1 x){doubling} SELECT * FROM t40"],
+            "SQL_UNSUPPORTED": [
+                "COPY (SELECT 1) TO 'x'",
+                "BEGIN",
+                "SET datafusion.x = 1",
+                "CREATE TABLE u (a int UNIQUE)",
+            ],
+            "LIMIT_REACHED": [
+                "SELECT repeat('x', 2000000000)",
+                f"SELECT count(*) FROM {wide} a JOIN {wide} b USING (pad)",
+            ],
+        }.items():
+            for sql in statements:
+                with self.subTest(sql[:60]):
+                    self.assertEqual(self.ebla.refusal("sql", sql)["reason"], reason)
+        refusal = self.ebla.refusal("sql", "SELECT 1;\nSELECT *\n  FROM nowhere")
+        self.assertEqual((refusal["exit"], refusal["line"], refusal["column"]), (2, 3, 8))
+
+    def test_a_statement_ends_by_timeout_cancellation_or_a_caller_who_leaves(self):
+        def running(count):
+            wait(lambda: sum(worker["queries"] for worker in self.ebla.ebla("worker", "list")) == count)
+
+        self.assertEqual(self.ebla.refusal("sql", ENDLESS, "--timeout", "2s")["reason"], "TIMED_OUT")
+        running(0)
+        with self.ebla.connect(options="-c statement_timeout=0") as db:
+            threading.Thread(target=lambda: (running(1), db.cancel())).start()
+            self.assertRaises(errors.QueryCanceled, db.execute, ENDLESS)
+            self.assertEqual(db.execute("SELECT 1").fetchone(), (1,))
+        commands = [
+            ["psql", f"postgresql://{self.ebla.postgres}", "-c", f"SET statement_timeout = 0; {ENDLESS}"],
+            [EBLA, "--endpoints", self.ebla.master, "sql", "--timeout", "1h", ENDLESS],
+        ]
+        callers = [spawn(command, f"{self.ebla.place}/callers.log") for command in commands]
+        running(2)
+        for caller in callers:
+            caller.kill()
+        running(0)
+
+    def test_truncated_messages_get_errors(self):
+        host, port = self.ebla.postgres.split(":")
+        bodies = {b"P": b"\0SELECT $1\0\0\1\0\0\0\x17", b"B": b"\0\0\0\1\0\1\0\1\0\0\0\4abcd\0\0", b"E": b"\0\0\0\0\0"}
+        with socket.create_connection((host, int(port))) as wire:
+            wire.sendall(b"\0\0\0\x09\0\3\0\0\0")
+            for tag, body in bodies.items():
+                for length in range(len(body) + 1):
+                    wire.sendall(tag + (length + 4).to_bytes(4, "big") + body[:length] + b"S\0\0\0\4")
+            wire.sendall(b"Q\xff\xff\xff\xff")
+            answers = wire.makefile("rb").read()
+        self.assertEqual(answers.count(b"SERROR"), sum(map(len, bodies.values())) + 1)
+        self.assertIn(b"SFATAL", answers)
+
+    def test_a_dead_worker_is_passed_over(self):
+        self.ebla.kill(self.ebla.workers[1])
+        self.assertEqual([self.ebla.rows("SELECT 1") for _ in range(6)], [[[1]]] * 6)
+        self.ebla.start_worker(self.ebla.workers[1])
+
+
+class Access(unittest.TestCase):
+    def test_rights_hold_in_queries_plans_and_catalogs(self):
+        admin, place = Client(), directory()
+        admin.master, admin.postgres = free_addresses(2)
+        Path(place, "key").write_text("ab" * 32)
+        flags = [
+            "--secure",
+            "--servers",
+            "1",
+            "--listen",
+            admin.master,
+            "--postgres",
+            admin.postgres,
+            "--key-file",
+            f"{place}/key",
+        ]
+        spawn(
+            [EBLA, "dev", "--data-dir", f"{place}/d", *flags], f"{place}/log", stdout=subprocess.PIPE
+        ).stdout.readline()
+        tls = {"sslmode": "verify-full", "sslrootcert": f"{place}/d/certificates/ca.crt"}
+        admin.flags = ["--tls-ca", tls["sslrootcert"], "--token-file", f"{place}/d/admin.token"]
+        admin.typed("orders", "region text, id bigint, n int", "{region}/{id:2}", "--encrypt")
+        for sql in [
+            "INSERT INTO orders VALUES ('eu', 1, 5), ('us', 2, 7)",
+            "CREATE VIEW everything AS SELECT * FROM orders",
+            "CREATE TABLE secrets (hidden_name text)",
+            "CREATE VIEW told AS SELECT * FROM secrets",
+        ]:
+            admin.ebla("sql", sql)
+        token = admin.ebla("token", "create", "eu", "--allow", "read orders/eu/")["secret"]
+        self.assertRaises(psycopg.OperationalError, admin.connect, password="wrong", **tls)
+        with admin.connect(password=token, **tls) as db:
+            self.assertEqual(db.execute("SELECT sum(n) FROM everything WHERE region = %s", ["eu"]).fetchone(), (5,))
+            self.assertEqual(
+                {*db.execute("SELECT table_name FROM information_schema.columns")}, {("orders",), ("everything",)}
+            )
+            for sql, *values in [
+                ["SELECT count(*) FROM everything"],
+                ["SELECT n FROM orders WHERE region = 'eu' OR n = 7"],
+                ["SELECT n FROM orders WHERE region = %s AND id = %s", "us", 2],
+                ["EXPLAIN SELECT nope FROM secrets"],
+                ["SELECT * FROM told"],
+                ["DELETE FROM orders WHERE region = 'eu'"],
+                ["DROP VIEW everything"],
+            ]:
+                with self.subTest(sql):
+                    self.assertRaises(errors.InsufficientPrivilege, db.execute, sql, values)
+        admin.flags = admin.flags[:2]
+        self.assertEqual(admin.refusal("sql", "SELECT 1")["reason"], "UNAUTHENTICATED")

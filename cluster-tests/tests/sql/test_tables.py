@@ -1,0 +1,125 @@
+"""Schemas through commands and HTTP, invariant q1 (a valid table has no misfit), and SQL on the other shapes."""
+
+import itertools
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import psycopg
+from cluster import shared
+
+PROTO = """syntax = "proto3"; package shop; import "google/protobuf/timestamp.proto";
+message User { int64 id = 1; string first_name = 2; Address home = 3; google.protobuf.Timestamp seen = 4; %s }
+message Address { string city = 1; }"""
+
+
+class Tables(unittest.TestCase):
+    def setUp(self):
+        self.cluster = shared()
+        self.ebla, self.refusal, self.rows = self.cluster.ebla, self.cluster.refusal, self.cluster.rows
+
+    def test_existing_rows_are_checked_and_misfits_read_as_null(self):
+        self.ebla("table", "create", "old")
+        self.ebla("set", "old", "a", '{"n": 1, "on": "2026-01-02"}')
+        columns = ["schema", "set", "old", "--columns", self.ebla("schema", "infer", "old")["columns"]]
+        self.assertEqual(columns[-1], "n bigint, on date")
+        self.ebla("set", "old", "b", '{"n": "x"}')
+        self.assertIn('b: field "n"', self.refusal(*columns)["message"])
+        self.assertEqual(self.refusal("schema", "show", "old")["exit"], 3)
+        self.assertEqual(self.ebla(*columns, "--allow-misfits")["state"], "misfits")
+        result = self.ebla("sql", "SELECT n FROM old")
+        self.assertEqual((result["rows"], result["stats"]["misfits"]), ([[1], [None]], 1))
+        for write in ["set", "old", "c", '{"m": 1}'], ["set", "old", "c", "text"], ["add", "old", "c", 1]:
+            self.assertEqual(self.refusal(*write)["reason"], "SCHEMA_MISMATCH")
+        self.assertEqual(self.refusal(*columns[:-1], "n text")["reason"], "SCHEMA_CONFLICT")
+        self.ebla("delete", "old", "b")
+        self.assertEqual(
+            self.ebla(*columns), {"table": "old", "version": 1, "state": "valid", "checked": 1, "misfits": 0}
+        )
+        self.ebla("schema", "drop", "old", "--yes")
+        self.ebla("add", "old", "c", 5)
+        self.assertEqual(self.rows("SELECT key, value ->> 'n', counter FROM old"), [["a", "1", None], ["c", None, 5]])
+
+    def test_every_misfit_that_races_with_a_new_schema_is_counted_or_refused(self):
+        self.ebla("table", "create", "race", "--split-at", "2")
+        has_begun = threading.Event()
+
+        def write(caller):
+            for count in itertools.count():
+                answer = self.cluster.http(f"tables/race/rows/{caller}-{count}", "misfit", "PUT")
+                has_begun.set()
+                if "reason" in answer:
+                    return count
+
+        with ThreadPoolExecutor(4) as pool:
+            written = pool.map(write, range(4))
+            has_begun.wait()
+            report = self.ebla("schema", "set", "race", "--columns", "n bigint", "--allow-misfits")
+        self.assertEqual(report["misfits"], sum(written))
+
+    def test_protobuf_values_are_shown_and_taken_as_json(self):
+        proto = Path(self.cluster.place, "user.proto")
+        self.ebla("table", "create", "users")
+        for version, more in enumerate(["", "repeated string tags = 5;"], 1):
+            proto.write_text(PROTO % more)
+            changed = self.ebla(
+                "schema", "set", "users", "--proto", proto, "--message", "shop.User", "--key", "u{id:2}"
+            )
+            self.assertEqual(changed["version"], version)
+        ada = {"id": 1, "first_name": "Ada", "home": {"city": "Uruk"}, "seen": "2026-01-02T03:04:05Z", "tags": ["x"]}
+        self.assertEqual(self.cluster.http("tables/users/rows/u01", ada, "PUT")["outcome"], "committed")
+        self.assertEqual(
+            [self.cluster.http("tables/users/rows/u01"), self.ebla("get", "users", "u01")["row"]], [ada] * 2
+        )
+        self.ebla("set", "users", "u02", "--json", '{"firstName": "Bo"}', "--ttl", "1h")
+        self.assertEqual(self.ebla("get", "users", "u02")["value"], "\x12\x02Bo")
+        self.ebla("load", "users", "-", "--format", "jsonl", input='{"id": "3"}')
+        self.ebla("sql", "UPDATE users SET first_name = upper(first_name)")
+        self.assertEqual(
+            self.ebla("load", "users", "-", "--format", "jsonl", input=self.cluster.run("export", "users").stdout)[
+                "loaded"
+            ],
+            3,
+        )
+        rows = self.rows("SELECT id, first_name, home.city, _expires > now() FROM users")
+        self.assertEqual(rows, [[1, "ADA", "Uruk", None], [2, "BO", None, True], [3, "", None, None]])
+
+    def test_a_csv_file_is_converted_or_its_line_and_column_are_named(self):
+        self.cluster.typed("sheet", "id bigint, total decimal(8,2), day date, note text", "{id:3}")
+        text = "\ufeffSales\r\n\r\nID;total;day;note\r\n1;1.234,50;31.12.2026;007\r\n2;;;\r\n3;1;01/02/2026;\r\n"
+        loaded = self.cluster.run("load", "sheet", "-", "--format", "csv", input=text)
+        self.assertRegex(loaded.stderr, 'line 6.*column "day" could have the day or the month first')
+        self.assertEqual(self.rows("SELECT * FROM sheet"), [[1, "1234.50", "2026-12-31", "007"], [2, None, None, None]])
+
+    def test_a_prepared_statement_notices_a_new_schema(self):
+        with self.cluster.connect() as db:
+            db.execute("CREATE TABLE grows (id int PRIMARY KEY); INSERT INTO grows VALUES (1)")
+            read = ["SELECT * FROM grows WHERE id = %s", [1]]
+            self.assertEqual(db.execute(*read, prepare=True).fetchall(), [(1,)])
+            self.cluster.http("sql", {"sql": "ALTER TABLE grows ADD n int"})
+            self.assertEqual(db.execute(*read, prepare=False).fetchall(), [(1, None)])
+            self.assertRaises(psycopg.NotSupportedError, db.execute, *read, prepare=True)
+
+    def test_logs(self):
+        self.ebla("table", "create", "events", "--shape", "log")
+        for topic, value in ("a", '{"n": 1}'), ("b", '{"n": 2}'):
+            self.ebla("log", "append", "events", "--topic", topic, value)
+        [[value, time]] = self.rows("SELECT value, time FROM events WHERE topic = 'b'")
+        self.assertEqual(self.rows("SELECT value FROM events WHERE time = $1", "--param", time), [[value]])
+        self.assertEqual(self.ebla("schema", "set", "events", "--columns", "n int")["checked"], 2)
+        self.assertEqual(self.refusal("log", "append", "events", "x")["reason"], "SCHEMA_MISMATCH")
+        self.assertEqual(self.ebla("log", "read", "events", "--topic", "a")[0]["row"], {"n": 1})
+        self.assertEqual(self.rows('SELECT topic, n FROM events ORDER BY "offset" DESC'), [["b", 2], ["a", 1]])
+
+    def test_series_and_wide_rows(self):
+        self.ebla("table", "create", "load", "--shape", "series")
+        self.ebla("table", "create", "hosts", "--shape", "wide")
+        self.ebla("family", "create", "hosts", "info")
+        for host, value in ("a", 1), ("a", 2), ("b", 5):
+            self.ebla("series", "write", "load", host, value)
+            self.ebla("set", "hosts", host, f"rack {value}", "--column", "info:place")
+        sql = "SELECT info['place'], avg(value) FROM load JOIN hosts ON key = series WHERE time > '2020-01-01' GROUP BY 1 ORDER BY 1"
+        self.assertEqual(self.rows(sql), [["rack 2", 1.5], ["rack 5", 5]])
+        self.assertEqual(self.rows("SELECT * FROM hosts WHERE key > 'a'"), [["b", {"place": "rack 5"}]])
+        self.assertEqual(self.rows("SELECT count(*) FROM load WHERE series = 'a'"), [[2]])

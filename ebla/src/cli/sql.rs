@@ -1,0 +1,114 @@
+//! Flags of `ebla schema`, `ebla sql` and `ebla worker`.
+
+use super::{Advertised, AuthMode, Wait, Web};
+use crate::operations::schema::{DropSchema, InferSchema, SetSchema, ShowSchema};
+use crate::parse;
+use clap::{Args, Subcommand};
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Subcommand, Debug)]
+pub enum Schema {
+    /// Set or change the schema of a table, and check its rows
+    Set(SetSchemaFrom),
+    /// Show the schema of a table
+    Show(ShowSchema),
+    /// Propose columns from a sample of a table's JSON values
+    Infer(InferSchema),
+    /// Remove the schema of a table; its rows stay
+    Drop(DropSchema),
+}
+
+/// Only a command reads files, so HTTP does not share these flags.
+#[derive(Args, Debug)]
+pub struct SetSchemaFrom {
+    #[command(flatten)]
+    pub schema: SetSchema,
+    /// A .proto file that declares the message
+    #[arg(long, group = "values", requires = "message", value_name = "FILE")]
+    pub proto: Option<PathBuf>,
+    /// Directory of imported files; may be repeated; default: that of --proto
+    #[arg(long, requires = "proto", value_name = "DIR")]
+    pub include: Vec<PathBuf>,
+    /// A descriptor set that declares the message, as `protoc --include_imports -o FILE` writes it
+    #[arg(long, group = "values", requires = "message", value_name = "FILE")]
+    pub descriptor_set: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub struct Sql {
+    /// Statements, separated by semicolons; default: a shell, or standard input if that is no terminal
+    pub statement: Option<String>,
+    /// Read the statements from this file; `-`: standard input
+    #[arg(long, conflicts_with = "statement", value_name = "FILE")]
+    pub file: Option<PathBuf>,
+    /// Value of $1; repeat it for $2 and so on
+    #[arg(long, allow_hyphen_values = true, value_name = "VALUE")]
+    pub param: Vec<String>,
+    /// Read as of a timestamp, a time, or a duration ago such as -5m
+    #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
+    pub at: Option<parse::At>,
+    /// Return one page of at most so many rows, up to 10000
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    pub page_size: Option<u32>,
+    /// Continue with the token of the page before
+    #[arg(long, value_name = "TOKEN")]
+    pub page: Option<String>,
+    /// Permit a write in several batches, which is not atomic
+    #[arg(long)]
+    pub partial: bool,
+    /// Cancel a statement after this time
+    #[arg(long, default_value = "60s", value_parser = parse::duration, value_name = "TIME")]
+    pub timeout: Duration,
+}
+
+#[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct Worker {
+    #[command(subcommand)]
+    pub command: Option<Workers>,
+    /// Comma-separated addresses of the masters
+    #[arg(long, required = true, value_delimiter = ',', value_parser = parse::address, value_name = "HOST:PORT,...")]
+    pub masters: Vec<String>,
+    /// Address to listen on
+    #[arg(long, required = true, value_parser = parse::address, value_name = "HOST:PORT")]
+    pub listen: Option<String>,
+    /// Address to advertise to clients; default: --listen
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub advertise: Option<Advertised>,
+    /// Directory for temporary files
+    #[arg(long, required = true, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Zone of this worker; clients prefer workers of their own
+    #[arg(long, default_value = "default")]
+    pub zone: String,
+    /// Memory for the joins, sorts and groups of all statements; default: a quarter of the memory of the machine or cgroup
+    #[arg(long, value_parser = parse::memory, value_name = "BYTES")]
+    pub memory: Option<u64>,
+    #[command(flatten)]
+    pub queries: Queries,
+    /// With `required`, refuse to work for a cluster that accepts callers without a token
+    #[arg(long, value_enum, value_name = "MODE")]
+    pub auth: Option<AuthMode>,
+    /// Serve HTTP on this address; default: off
+    #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
+    pub http: Option<String>,
+    #[command(flatten)]
+    pub web: Web,
+}
+
+#[derive(Subcommand, Debug)]
+pub enum Workers {
+    /// List the running workers
+    List(Wait),
+}
+
+#[derive(Args, Debug)]
+pub struct Queries {
+    /// Serve PostgreSQL's protocol on this address; default: off, and 127.0.0.1:7432 for `ebla dev` if that is free
+    #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
+    pub postgres: Option<String>,
+    /// Memory for the joins, sorts and groups of one statement; default: a quarter of the worker's
+    #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
+    pub query_memory: Option<u64>,
+}

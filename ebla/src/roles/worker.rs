@@ -1,0 +1,236 @@
+//! A worker: runs SQL and keeps no rows. It is `ebla worker`, or a part of `ebla dev`.
+
+use super::role::{warn_if_open, warn_if_wildcard};
+use crate::cli::{self, AuthMode, Global, Queries};
+use crate::credential::token;
+use crate::exit::Failure;
+use crate::http::{self, Pages, Settings, connection_limit};
+use crate::signals::Signals;
+use anyhow::Context as _;
+use ebla_client::{Client, Error, Reason, TlsSettings, v1};
+use ebla_gateway::{Accounts, GrpcPort, Port};
+use ebla_proto::hooks::Hooks;
+use ebla_sql::Engine;
+use ebla_tabletserver::machine;
+use ebla_tls::Transport;
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+use tokio::sync::OnceCell;
+
+/// By default a worker takes one in so many bytes of the memory, and a statement that share of the worker's.
+const MEMORY_SHARE: u64 = 4;
+
+/// Statements yield the CPU to tablet servers on the same machine.
+const NICENESS: i32 = 5;
+
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
+
+/// How long statements may take at a stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What tablet servers run for schemas and SQL.
+pub fn hooks() -> Hooks {
+    let mut hooks = Hooks::default();
+    (hooks.check, hooks.function) = (Some(ebla_schema::CHECK), Some(ebla_sql::FRAGMENTS));
+    hooks
+}
+
+pub fn bind(address: &str) -> anyhow::Result<TcpListener> {
+    let bound =
+        TcpListener::bind(address).and_then(|listener| listener.set_nonblocking(true).map(|()| listener));
+    bound.with_context(|| format!("cannot serve SQL at {address}: give a free address"))
+}
+
+/// What a worker starts with.
+pub struct Plan<'a> {
+    pub listener: TcpListener,
+    pub advertised: String,
+    pub postgres: Option<TcpListener>,
+    pub data_dir: &'a Path,
+    pub memory: Option<u64>,
+    pub queries: &'a Queries,
+    pub cluster: &'a Settings,
+    /// Only its announcements carry this token, or its certificate.
+    pub token: Option<String>,
+}
+
+/// A running worker.
+pub struct Worker {
+    pub about: v1::Worker,
+    engine: Arc<Engine>,
+    accounts: Arc<Accounts>,
+    ports: Vec<Port>,
+    announcer: (ebla_client::Builder, OnceCell<Client>),
+    _threads: Threads,
+}
+
+/// Statements have their own runtime: they need deep stacks, and must not delay the rest of the process.
+struct Threads(Option<Runtime>);
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+impl Worker {
+    pub fn start(plan: Plan<'_>) -> anyhow::Result<Self> {
+        let Settings { endpoints, tls, zone, .. } = plan.cluster.clone();
+        let spill = plan.data_dir.join("spill");
+        // A worker that was killed has left its files.
+        std::fs::remove_dir_all(&spill).ok();
+        std::fs::create_dir_all(&spill)
+            .with_context(|| format!("cannot create {}: give a writable --data-dir", spill.display()))?;
+        let memory = plan.memory.unwrap_or_else(|| machine::memory_budget(MEMORY_SHARE));
+        let engine = Engine::new(
+            memory.try_into()?,
+            plan.queries.query_memory.unwrap_or(memory / MEMORY_SHARE).try_into()?,
+            spill,
+        );
+        let accounts = Arc::new(Accounts::new(endpoints.clone(), tls.clone(), zone.clone()));
+        let (transport, needs_tls) = (
+            Transport::of_server(tls.as_ref(), &plan.advertised)?,
+            tls.as_ref().is_some_and(TlsSettings::proves_servers),
+        );
+
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        runtime.enable_all().thread_name("sql").thread_stack_size(ebla_sql::limits::STACK_BYTES);
+        let threads = Threads(Some(
+            runtime.on_thread_start(|| _ = rustix::process::setpriority_process(None, NICENESS)).build()?,
+        ));
+        let entered = threads.0.as_ref().map(Runtime::enter);
+        let port = GrpcPort::new(plan.listener.try_into()?, connection_limit(), transport.clone(), needs_tls);
+        let (mut ports, mut driver_address) =
+            (vec![ebla_query::start(port, Arc::clone(&engine), Arc::clone(&accounts))], String::new());
+        if let Some(listener) = plan.postgres {
+            driver_address = listener
+                .local_addr()
+                .inspect(|bound| {
+                    if tls.is_none() {
+                        warn_if_open(*bound)
+                    }
+                })?
+                .to_string();
+            let server = ebla_postgres::Server::new(
+                Arc::clone(&engine),
+                Arc::clone(&accounts),
+                tls.as_ref().map(|_| transport),
+            );
+            ports.push(server.start(listener.try_into()?, connection_limit()));
+        }
+        drop(entered);
+
+        let builder = tls
+            .into_iter()
+            .fold(Client::builder().endpoints(endpoints).timeout(ANNOUNCE_EVERY), ebla_client::Builder::tls);
+        let announcer = (plan.token.into_iter().fold(builder, ebla_client::Builder::token), OnceCell::new());
+        let (zone, version) =
+            (zone.unwrap_or_else(|| "default".to_owned()), env!("CARGO_PKG_VERSION").to_owned());
+        let about = v1::Worker { address: plan.advertised, zone, driver_address, version, queries: 0 };
+        Ok(Self { about, engine, accounts, ports, announcer, _threads: threads })
+    }
+
+    pub async fn announce(&self, leaves: bool) -> Result<(), Error> {
+        let (builder, client) = &self.announcer;
+        let worker = v1::Worker { queries: self.engine.running() as u32, ..self.about.clone() };
+        metrics::gauge!("ebla_sql_running").set(worker.queries);
+        client
+            .get_or_try_init(|| builder.clone().connect())
+            .await?
+            .announce_worker(&v1::AnnounceWorkerRequest { worker: Some(worker), leaves })
+            .await
+    }
+
+    /// Announces it for ever, and warns when that begins to fail.
+    pub async fn stay_announced(&self) {
+        let mut was_heard = true;
+        loop {
+            tokio::time::sleep(ANNOUNCE_EVERY).await;
+            let announced = self.announce(false).await;
+            if let (true, Err(error)) = (std::mem::replace(&mut was_heard, announced.is_ok()), announced) {
+                tracing::warn!(%error, "no master hears this worker, so clients do not find it");
+            }
+        }
+    }
+
+    /// Closes the ports, and lets statements end.
+    pub async fn stop(self) {
+        futures::future::join_all(self.ports.into_iter().map(|port| port.stop(STOP_TIMEOUT))).await;
+    }
+
+    /// Waits until a master knows it.
+    async fn join(&self, auth: Option<AuthMode>) -> anyhow::Result<()> {
+        while let Err(error) = self.announce(false).await {
+            if matches!(error.reason(), Reason::Unauthenticated | Reason::PermissionDenied) {
+                return Err(error)
+                    .context("a worker needs a server's certificate, or an admin token in --token-file");
+            }
+            tracing::warn!(%error, "the worker waits for a master");
+            tokio::time::sleep(ANNOUNCE_EVERY).await;
+        }
+        if auth == Some(AuthMode::Required)
+            && self.accounts.of(None).get().await?.authenticate().await.is_ok()
+        {
+            return Err(Failure::usage(
+                "the cluster accepts callers without a token: start its masters with --auth required",
+            )
+            .into());
+        }
+        Ok(())
+    }
+}
+
+/// `ebla worker`.
+pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode> {
+    let (mut signals, listen, pages) =
+        (Signals::listen()?, args.listen.unwrap_or_default(), Pages::without_gate());
+    let cluster = Settings {
+        endpoints: args.masters,
+        tls: global.tls.settings()?,
+        origins: args.web.origins(args.http.as_deref()),
+        zone: Some(args.zone),
+    };
+    let listener = bind(&listen)?;
+    let listen = if listen.ends_with(":0") { listener.local_addr()?.to_string() } else { listen };
+    if cluster.tls.is_none() {
+        warn_if_open(listener.local_addr()?);
+    }
+    let worker = Worker::start(Plan {
+        listener,
+        advertised: args.advertise.map_or_else(|| listen.clone(), |advertised| advertised.of(&listen)),
+        postgres: args.queries.postgres.as_deref().map(bind).transpose()?,
+        data_dir: &args.data_dir.unwrap_or_default(),
+        memory: args.memory,
+        queries: &args.queries,
+        cluster: &cluster,
+        token: token(global)?,
+    })?;
+    warn_if_wildcard(&worker.about.address);
+    let web = match &args.http {
+        Some(address) => Some(http::start(http::bind(address).await?, pages.clone(), cluster)?),
+        None => None,
+    };
+    let serve = async {
+        worker.join(args.auth).await?;
+        pages.set_ready(true);
+        tracing::info!(address = %worker.about.address, "worker serves");
+        worker.stay_announced().await;
+        Ok(())
+    };
+    let ended = tokio::select! {
+        ended = serve => ended,
+        () = signals.next() => Ok(()),
+    };
+    pages.set_ready(false);
+    // Masters also forget a silent worker.
+    worker.announce(true).await.ok();
+    worker.stop().await;
+    if let Some(web) = web {
+        web.stop().await;
+    }
+    ended.map(|()| ExitCode::SUCCESS)
+}

@@ -1,0 +1,27 @@
+//! Every bound of the gateway, with its reason.
+
+use std::time::Duration;
+
+/// A message before the password is accepted, as in PostgreSQL.
+pub const STARTUP_BYTES_MAX: usize = 10_000;
+
+/// The time from the connection to the accepted password.
+pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A later message. It has room for parameters that fill a batch.
+pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
+
+/// Longer messages count against the budget. Output is sent once it is this long.
+pub const BUFFER_BYTES: usize = 64 << 10;
+
+/// Long messages, prepared statements and portals of all connections.
+pub const BUDGET_BYTES: usize = 1 << 30;
+
+/// About the memory of a syntax tree for each byte of its text.
+pub const TREE_BYTES_PER_BYTE: usize = 100;
+
+/// Named statements of a connection, and also its portals. Drivers keep a few hundred.
+pub const NAMED_MAX: usize = 2_000;
+
+/// How long a statement goes on after its client has closed the connection.
+pub const GRACE: Duration = Duration::from_millis(500);

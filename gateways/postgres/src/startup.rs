@@ -1,0 +1,184 @@
+//! The port, and the start of a connection: TLS, the password, and requests to cancel.
+
+use crate::connection::serve;
+use crate::limits::{BUDGET_BYTES, STARTUP_BYTES_MAX, STARTUP_TIMEOUT};
+use crate::wire::{Body, Wire, lost, malformed, put_text, refusal};
+use bytes::BufMut as _;
+use ebla_client::{Client, Error, Reason};
+use ebla_gateway::{Accounts, Budget, ConnectionLimit, Incoming, Port};
+use ebla_sql::{Engine, Session};
+use ebla_tls::Transport;
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+/// What stands in place of the protocol's version.
+const CANCEL: u32 = 80_877_102;
+const TLS: u32 = 80_877_103;
+const VERSION: u32 = 3 << 16;
+
+/// The settings that a client is told.
+const REPORTED: [&str; 9] = [
+    "application_name",
+    "client_encoding",
+    "DateStyle",
+    "integer_datetimes",
+    "IntervalStyle",
+    "server_encoding",
+    "server_version",
+    "standard_conforming_strings",
+    "TimeZone",
+];
+
+/// The Postgres port of a worker.
+pub struct Server {
+    engine: Arc<Engine>,
+    accounts: Arc<Accounts>,
+    /// None without certificates.
+    tls: Option<Transport>,
+    budget: Budget,
+    /// What cancels the statements of each connection, by its secret key.
+    cancellers: Mutex<HashMap<[u8; 8], Arc<Notify>>>,
+}
+
+impl Server {
+    /// With `tls`, or if the cluster requires tokens, only programs of this machine may connect in plain text.
+    #[must_use]
+    pub fn new(engine: Arc<Engine>, accounts: Arc<Accounts>, tls: Option<Transport>) -> Self {
+        Self { engine, accounts, tls, budget: Budget::new(BUDGET_BYTES), cancellers: Mutex::default() }
+    }
+
+    /// Serves until the port is stopped.
+    #[must_use]
+    pub fn start(self, listener: TcpListener, limit: ConnectionLimit) -> Port {
+        let server = Arc::new(self);
+        Port::start(listener, "postgres", limit, move |incoming| Arc::clone(&server).attend(incoming))
+    }
+
+    async fn attend(self: Arc<Self>, incoming: Incoming) -> Result<(), Error> {
+        let (is_local, stop) = (incoming.address.ip().to_canonical().is_loopback(), incoming.stop_signal());
+        let (deadline, late) = (Instant::now() + STARTUP_TIMEOUT, |_| lost(io::ErrorKind::TimedOut.into()));
+        let mut wire = timeout_at(deadline, self.negotiate(incoming)).await.map_err(late)?.map_err(lost)?;
+        let ended = match timeout_at(deadline, self.log_in(&mut wire, is_local)).await.map_err(late)? {
+            Ok(Some(session)) => {
+                // The first half stands for a process id, which is positive.
+                let key = (rand::random::<u64>() >> 1).to_be_bytes();
+                self.cancellers().insert(key, session.canceller());
+                wire.send(b'K', |out| out.extend(key));
+                let ended = serve(&mut wire, session, stop).await;
+                self.cancellers().remove(&key);
+                ended
+            }
+            other => other.map(drop),
+        };
+        if let Err(error) = &ended {
+            wire.report("FATAL", error);
+        }
+        wire.flush().await?;
+        ended.and(wire.socket.shutdown().await.map_err(lost))
+    }
+
+    fn cancellers(&self) -> MutexGuard<'_, HashMap<[u8; 8], Arc<Notify>>> {
+        self.cancellers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Answers requests for encryption, the only messages of eight bytes. It reads nothing beyond them, so no plain
+    /// text can pass for encrypted text.
+    async fn negotiate(&self, mut incoming: Incoming) -> io::Result<Wire> {
+        let mut length = [0; 4];
+        loop {
+            while (1..4).contains(&incoming.stream.peek(&mut length).await?) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            if u32::from_be_bytes(length) != 8 {
+                break;
+            }
+            let agrees = incoming.stream.read_u64().await? as u32 == TLS && self.tls.is_some();
+            incoming.stream.write_all(if agrees { b"S" } else { b"N" }).await?;
+            if agrees {
+                break;
+            }
+        }
+        let socket =
+            incoming.handshake_for(&self.tls.clone().unwrap_or_default(), Some(b"postgresql")).await?;
+        Ok(Wire::new(socket, self.budget.clone()))
+    }
+
+    /// None after a request to cancel.
+    async fn log_in(&self, wire: &mut Wire, is_local: bool) -> Result<Option<Session>, Error> {
+        let message = wire.receive_untagged(STARTUP_BYTES_MAX).await?;
+        let (mut body, mut settings) = (Body(&message), Vec::new());
+        let version = body.u32()?;
+        if version == CANCEL {
+            self.cancellers().get(body.0).inspect(|canceller| canceller.notify_waiters());
+            return Ok(None);
+        }
+        if version >> 16 != VERSION >> 16 {
+            return Err(malformed());
+        }
+        while body.0.len() > 1 {
+            settings.push((body.text()?, body.text()?));
+        }
+        let extensions: Vec<_> = settings.extract_if(.., |(name, _)| name.starts_with("_pq_.")).collect();
+        if version > VERSION || !extensions.is_empty() {
+            wire.send(b'v', |out| {
+                [VERSION, extensions.len() as u32].into_iter().for_each(|number| out.put_u32(number));
+                extensions.iter().for_each(|(name, _)| put_text(out, name));
+            });
+        }
+        let mut session = Session::new(Arc::clone(&self.engine), self.authenticate(wire, is_local).await?);
+        for (name, value) in settings {
+            match name.to_ascii_lowercase().as_str() {
+                // JDBC always sends the zone of its machine. It is told UTC below.
+                "user" | "database" | "timezone" => {}
+                "options" => {
+                    let mut options = value.split(' ').filter_map(|option| {
+                        option.trim_start_matches("-c").trim_start_matches("--").split_once('=')
+                    });
+                    options.try_for_each(|(name, value)| session.set(name, value))?;
+                }
+                "client_encoding" => session.set(name, value.trim_matches('\''))?,
+                _ => session.set(name, value)?,
+            }
+        }
+        wire.send(b'R', |out| out.put_u32(0));
+        for name in REPORTED {
+            wire.send(b'S', |out| {
+                [name, session.setting(name).unwrap_or_default()]
+                    .into_iter()
+                    .for_each(|text| put_text(out, text))
+            });
+        }
+        Ok(Some(session))
+    }
+
+    /// Asks for a password only if the cluster refuses callers without a token.
+    async fn authenticate(&self, wire: &mut Wire, is_local: bool) -> Result<Client, Error> {
+        let anonymous = self.client(None).await;
+        let needs_token = anonymous.as_ref().is_err_and(|error| error.reason() == Reason::Unauthenticated);
+        if (needs_token || self.tls.is_some()) && wire.socket.is_plain() && !is_local {
+            return Err(refusal(
+                "28000",
+                "other machines need TLS: give the worker certificates, and connect with sslmode=verify-full",
+            ));
+        }
+        if !needs_token {
+            return anonymous;
+        }
+        wire.send(b'R', |out| out.put_u32(3));
+        let (b'p', password) = wire.receive(STARTUP_BYTES_MAX).await? else { return Err(malformed()) };
+        self.client(Some(Body(&password).text()?.to_owned()))
+            .await
+            .map_err(|error| error.context("the password must be an access token"))
+    }
+
+    async fn client(&self, token: Option<String>) -> Result<Client, Error> {
+        let client = self.accounts.of(token).get().await?;
+        client.authenticate().await.map(|()| client)
+    }
+}

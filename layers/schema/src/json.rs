@@ -1,0 +1,136 @@
+//! Decodes JSON objects. Numbers are read from their text, so no digit is lost.
+
+use crate::column::{Fields, Type};
+use crate::datum::Datum;
+use crate::misfit::{Findings, Misfit};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer as _};
+use serde_json::value::RawValue;
+use std::borrow::Cow;
+use std::fmt;
+
+/// A string that borrows unless it has escapes.
+#[derive(Deserialize)]
+struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+struct Members<F>(F);
+
+impl<'a, F: FnMut(Cow<'a, str>, &'a str)> Visitor<'a> for Members<F> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<(), A::Error> {
+        while let Some((Text(name), value)) = map.next_entry::<_, &RawValue>()? {
+            self.0(name, value.get());
+        }
+        Ok(())
+    }
+}
+
+/// Hands over the name and the JSON text of each member of an object. None if `json` turns out to be no object.
+pub fn members<'a>(json: &'a [u8], each: impl FnMut(Cow<'a, str>, &'a str)) -> Option<()> {
+    let mut parser = serde_json::Deserializer::from_str(std::str::from_utf8(json).ok()?);
+    parser.deserialize_map(Members(each)).and_then(|()| parser.end()).ok()
+}
+
+/// The content of a valid JSON text, if that is a string.
+pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
+    let content = json.strip_prefix('"')?.strip_suffix('"')?;
+    if content.contains('\\') {
+        serde_json::from_str(json).ok().map(Cow::Owned)
+    } else {
+        Some(content.into())
+    }
+}
+
+pub(crate) fn no_object() -> Misfit {
+    Misfit::new("", r#"the value is not a JSON object: give one such as {"name":"value"}"#)
+}
+
+/// Decodes the wanted members of an object into `row`, which is all NULL.
+pub(crate) fn read<'a>(
+    fields: &Fields,
+    json: &'a [u8],
+    wanted: Option<&[bool]>,
+    row: &mut [Datum<'a>],
+    findings: &mut Findings,
+) -> Option<()> {
+    // Most writers keep the order of the columns.
+    let mut next = 0;
+    members(json, |name, json| {
+        let is_next = fields.get(next).is_some_and(|column| column.name == name);
+        let Some(place) = is_next.then_some(next).or_else(|| fields.place(&name)) else {
+            if findings.is_closed && !fields.removed.contains(&*name) {
+                findings.note(|| Misfit::undeclared(&name));
+            }
+            return;
+        };
+        next = place + 1;
+        if !row[place].is_null() {
+            findings.note(|| Misfit::new(&name, "appears twice: remove one"));
+        }
+        if wanted.is_none_or(|wanted| wanted[place]) {
+            row[place] = findings.within(&name, |findings| datum(json, &fields[place].kind, findings));
+        }
+    })
+}
+
+/// Notes the wanted columns that must have a value and have none.
+pub(crate) fn note_missing(
+    fields: &Fields,
+    row: &[Datum<'_>],
+    wanted: Option<&[bool]>,
+    findings: &mut Findings,
+) {
+    for (place, (column, value)) in fields.iter().zip(row).enumerate() {
+        if column.not_null && value.is_null() && wanted.is_none_or(|wanted| wanted[place]) {
+            findings.note(|| Misfit::missing(&column.name));
+        }
+    }
+}
+
+fn datum<'a>(json: &'a str, kind: &Type, findings: &mut Findings) -> Datum<'a> {
+    fitting(json, kind, findings).unwrap_or_else(|| findings.note(|| Misfit::new("", kind.expectation())))
+}
+
+fn fitting<'a>(json: &'a str, kind: &Type, findings: &mut Findings) -> Option<Datum<'a>> {
+    match kind {
+        _ if json == "null" => Some(Datum::Null),
+        Type::Json => Some(Datum::Text(json.into())),
+        Type::Text => string(json).map(Datum::Text),
+        Type::Boolean => json.parse().ok().map(Datum::Boolean),
+        Type::Double if matches!(json, r#""NaN""# | r#""Infinity""# | r#""-Infinity""#) => {
+            Datum::parse(json.trim_matches('"'), kind)
+        }
+        Type::Integer | Type::Bigint | Type::Double => Datum::parse(json, kind),
+        Type::Decimal(..) => Datum::parse(json.trim_matches('"'), kind),
+        Type::Date | Type::Time | Type::Timestamp | Type::Timestamptz | Type::Interval | Type::Bytea => {
+            Datum::parse(&string(json)?, kind).map(Datum::into_owned)
+        }
+        Type::Array(element) => {
+            let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+            findings
+                .admits(items.len() * element.width())
+                .then(|| Datum::List(items.iter().map(|item| datum(item.get(), element, findings)).collect()))
+        }
+        Type::Struct(fields) => {
+            let mut row = vec![Datum::Null; fields.len()];
+            read(fields, json.as_bytes(), None, &mut row, findings)?;
+            note_missing(fields, &row, None, findings);
+            Some(Datum::List(row))
+        }
+    }
+}
+
+impl<'a> Datum<'a> {
+    /// Reads what [`Self::json`] writes. None unless all of it fits.
+    #[must_use]
+    pub fn from_json(json: &'a str, kind: &Type) -> Option<Self> {
+        let mut findings = Findings { is_closed: true, ..Findings::default() };
+        let datum = datum(serde_json::from_str::<&RawValue>(json).ok()?.get(), kind, &mut findings);
+        findings.first.is_none().then_some(datum)
+    }
+}

@@ -1,0 +1,176 @@
+//! Columns within the key, by a pattern such as `{region}/{id:8}`.
+//!
+//! Each combination of values has exactly one key. So a condition on these columns is a range of keys.
+
+use crate::column::{Column, Fields, Type};
+use crate::datum::Datum;
+use crate::limits::KEY_DIGITS_MAX;
+use crate::misfit::Misfit;
+use chrono::{DateTime, SecondsFormat};
+
+/// The pattern of a table's keys.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct KeyPattern {
+    /// As it was given.
+    pub text: String,
+    /// What stands before the first column.
+    pub prefix: String,
+    /// Its columns, at least one.
+    pub columns: Vec<KeyColumn>,
+}
+
+/// A column within the key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct KeyColumn {
+    /// Its index among the columns of the table.
+    pub place: usize,
+    /// Its name and type.
+    pub column: Column,
+    /// What follows it.
+    pub suffix: String,
+    /// The digits of a zero-padded number.
+    digits: Option<usize>,
+}
+
+impl KeyColumn {
+    /// Whether keys sort as its values do, if the columns before it are equal.
+    #[must_use]
+    pub fn is_ordered(&self) -> bool {
+        self.width().is_some() || (self.column.kind == Type::Text && self.suffix.is_empty())
+    }
+
+    fn width(&self) -> Option<usize> {
+        match self.column.kind {
+            Type::Date => Some("2026-12-31".len()),
+            Type::Timestamp | Type::Timestamptz => Some("2026-12-31T23:59:00.000000Z".len()),
+            _ => self.digits,
+        }
+    }
+
+    /// Its part of a key, with the suffix. None if no key has this value.
+    #[must_use]
+    pub fn format(&self, value: &Datum<'_>) -> Option<String> {
+        let text = self.text(value)? + &self.suffix;
+        self.take(&text).is_some_and(|(read, rest)| read == *value && rest.is_empty()).then_some(text)
+    }
+
+    fn text(&self, value: &Datum<'_>) -> Option<String> {
+        Some(match (value, self.digits) {
+            (Datum::Integer(number @ 0..), Some(digits)) => format!("{number:0digits$}"),
+            // The complement sorts negative numbers in order, and `-` sorts before the digits.
+            (Datum::Integer(number), Some(digits)) => {
+                format!("-{:0digits$}", modulus(digits) + i128::from(*number))
+            }
+            (Datum::Timestamp(us), _) => {
+                DateTime::from_timestamp_micros(*us)?.to_rfc3339_opts(SecondsFormat::Micros, true)
+            }
+            (value, _) => value.text(&self.column.kind).into_owned(),
+        })
+    }
+
+    /// Reads its value and suffix from the start of `rest`.
+    fn take<'a>(&self, rest: &'a str) -> Option<(Datum<'a>, &'a str)> {
+        let (kind, sign) = (&self.column.kind, usize::from(rest.starts_with('-')));
+        let end = match self.width() {
+            Some(width) => sign + width,
+            None if self.suffix.is_empty() => rest.len(),
+            None => rest.find(&self.suffix)?,
+        };
+        let (text, rest) = rest.split_at_checked(end)?;
+        let value = match self.digits {
+            Some(_) if text[sign..].starts_with('+') => return None,
+            Some(digits) => {
+                let number = i128::from(text[sign..].parse::<u64>().ok()?)
+                    - if sign > 0 { modulus(digits) } else { 0 };
+                let fits = *kind == Type::Bigint || i32::try_from(number).is_ok();
+                Datum::Integer(i64::try_from(number).ok().filter(|_| fits)?)
+            }
+            None => Datum::parse(text, kind)
+                .filter(|value| *kind == Type::Text || self.text(value).as_deref() == Some(text))?,
+        };
+        Some((value, rest.strip_prefix(&self.suffix)?))
+    }
+}
+
+fn modulus(digits: usize) -> i128 {
+    10_i128.pow(digits as u32)
+}
+
+impl KeyPattern {
+    /// Parses a pattern. Columns that only the key has are added to `fields`.
+    pub(crate) fn new(text: &str, fields: &mut Fields) -> Result<Self, String> {
+        let wrong =
+            |why: &str| format!("the key pattern {text:?} {why}: give one such as {{region}}/{{id:8}}");
+        let mut parts = text.split('{');
+        let (prefix, mut columns) = (parts.next().unwrap_or_default().to_owned(), Vec::<KeyColumn>::new());
+        for part in parts {
+            let (name, suffix) = part.split_once('}').ok_or_else(|| wrong("has an unclosed brace"))?;
+            let (name, digits) = name
+                .split_once(':')
+                .map_or((name, None), |(name, digits)| (name, Some(digits.parse().unwrap_or(0))));
+            let place = fields.place(name).unwrap_or_else(|| {
+                fields.push(Column::new(name, if digits.is_some() { Type::Bigint } else { Type::Text }));
+                fields.len() - 1
+            });
+            match (&fields[place].kind, digits) {
+                (Type::Integer | Type::Bigint, Some(1..=KEY_DIGITS_MAX)) => {}
+                (_, Some(_)) => {
+                    return Err(wrong(&format!("can pad only integers, to at most {KEY_DIGITS_MAX} digits")));
+                }
+                (kind @ (Type::Double | Type::Json | Type::Array(_) | Type::Struct(_)), None) => {
+                    return Err(wrong(&format!("cannot hold a column of type {kind}")));
+                }
+                (_, None) => {}
+            }
+            if name.is_empty() || columns.iter().any(|known| known.place == place) {
+                return Err(wrong("must name each of its columns once"));
+            }
+            if columns.last().is_some_and(|last| last.suffix.is_empty() && last.width().is_none()) {
+                return Err(wrong("needs a separator between its columns"));
+            }
+            fields.columns[place].not_null = true;
+            columns.push(KeyColumn {
+                place,
+                column: fields[place].clone(),
+                suffix: suffix.to_owned(),
+                digits,
+            });
+        }
+        if columns.is_empty() {
+            Err(wrong("has no column"))
+        } else {
+            Ok(Self { text: text.to_owned(), prefix, columns })
+        }
+    }
+
+    /// The key of a row, of which only the key's columns count.
+    ///
+    /// # Errors
+    /// If a value is null, has too many digits, or contains the separator.
+    pub fn format(&self, row: &[Datum<'_>]) -> Result<String, Misfit> {
+        self.columns.iter().try_fold(self.prefix.clone(), |key, part| match part.format(&row[part.place]) {
+            Some(text) => Ok(key + &text),
+            None if row[part.place].is_null() => Err(Misfit::missing(&part.column.name)),
+            None => {
+                let why = format!(
+                    "does not fit the key {}: give fewer digits, or text without the separator",
+                    self.text
+                );
+                Err(Misfit::new(&part.column.name, why))
+            }
+        })
+    }
+
+    /// Hands over the values in `key`. None if it turns out not to match.
+    pub(crate) fn read<'a>(&self, key: &'a [u8], mut each: impl FnMut(&KeyColumn, Datum<'a>)) -> Option<()> {
+        let mut rest = std::str::from_utf8(key).ok()?.strip_prefix(&self.prefix)?;
+        for column in &self.columns {
+            let (value, after) = column.take(rest)?;
+            each(column, value);
+            rest = after;
+        }
+        rest.is_empty().then_some(())
+    }
+}

@@ -1,0 +1,55 @@
+//! Typed rows. A [`Schema`] names the fields of a table's values, which are JSON objects or protobuf messages.
+//!
+//! Leaders check each write with [`CHECK`] and store its bytes unchanged. One decoder serves the check and all
+//! readers, so they agree on what fits. The crate knows nothing of SQL or of servers.
+//!
+//! ```
+//! use ebla_schema::Schema;
+//!
+//! let schema = Schema::json("id bigint, total decimal(12,2) not null".parse()?).with_key("{id:4}")?;
+//! assert!(schema.check(Some(b"0007"), br#"{"total": 12.5}"#).is_ok());
+//! assert_eq!(schema.to_json(Some(b"0007"), br#"{"total": 12.5}"#), r#"{"id":7,"total":"12.50"}"#);
+//! assert_eq!(schema.check(Some(b"0007"), b"{}").unwrap_err().field, "total");
+//! # Ok::<(), String>(())
+//! ```
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `schema.rs` | a schema: reads, checks and encodes rows |
+//! | `column.rs`, `declare.rs` | columns and their types; the text that declares them |
+//! | `datum.rs`, `decimal.rs` | one value and its text; exact decimals |
+//! | `key.rs` | columns within the key |
+//! | `json.rs`, `misfit.rs` | JSON values; what does not fit |
+//! | `message.rs`, `protobuf.rs` | the columns of a message type; protobuf values |
+//! | `evolve.rs`, `client.rs` | compatible changes; sets a schema, and checks existing rows |
+//! | `infer.rs`, `cell.rs` | columns from a sample; values from the cells of a spreadsheet |
+//! | `limits.rs` | every bound with its reason |
+
+mod cell;
+mod client;
+mod column;
+mod datum;
+mod decimal;
+mod declare;
+mod evolve;
+mod infer;
+mod json;
+mod key;
+mod limits;
+mod message;
+mod misfit;
+mod protobuf;
+mod schema;
+#[cfg(test)]
+mod tests;
+
+pub use cell::CellStyle;
+pub use client::{Report, SetOptions, drop_schema, set_schema};
+pub use column::{Column, Fields, Type};
+pub use datum::{Datum, object};
+pub use decimal::Decimal;
+pub use infer::infer;
+pub use json::members;
+pub use key::{KeyColumn, KeyPattern};
+pub use misfit::Misfit;
+pub use schema::{CHECK, Schema, State};

@@ -1,0 +1,22 @@
+//! Every bound of the crate, with its reason.
+
+/// Fields of a schema, including nested ones. A decoded row has a value for each.
+pub const FIELDS_MAX: usize = 1_000;
+
+/// Levels of arrays and structs. Decoders are recursive.
+pub const DEPTH_MAX: usize = 16;
+
+/// Elements and nested fields of one value. Decoded, they take about 50 MB.
+pub const ELEMENTS_MAX: usize = 1_000_000;
+
+/// Digits of a decimal: all that fit 128 bits.
+pub const DIGITS_MAX: u8 = 38;
+
+/// Digits of a number in a key: all that a `bigint` has.
+pub const KEY_DIGITS_MAX: usize = 19;
+
+/// Misfits that a report names.
+pub const MISFITS_NAMED: usize = 20;
+
+/// Levels of messages in one value. A recursive type has no bound of its own.
+pub const MESSAGE_LEVELS_MAX: usize = 32;

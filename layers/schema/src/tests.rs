@@ -1,0 +1,212 @@
+//! Checks, keys, changes and cells by example, and the parsers under random input.
+
+use crate::evolve::evolve;
+use crate::{CellStyle, Datum, Decimal, Fields, Schema, Type, infer};
+use proptest::prelude::*;
+use prost::Message as _;
+use prost_reflect::DynamicMessage;
+use std::sync::LazyLock;
+
+fn json(columns: &str) -> Schema {
+    Schema::json(columns.parse().unwrap())
+}
+
+fn message(fields: &str) -> Schema {
+    let place = tempfile::tempdir().unwrap();
+    let source = format!(
+        r#"syntax = "proto3"; import "google/protobuf/timestamp.proto"; import "google/protobuf/any.proto"; enum E {{ A = 0; B = 1; }} message M {{ {fields} }}"#
+    );
+    std::fs::write(place.path().join("m.proto"), source).unwrap();
+    Schema::protobuf(&protox::compile(["m.proto"], [place.path()]).unwrap().encode_to_vec(), "M").unwrap()
+}
+
+static RICH: LazyLock<Schema> = LazyLock::new(|| {
+    message(
+        "sint32 a = 1; string b = 2; repeated int32 c = 3; E d = 4; oneof o { uint64 e = 5; M f = 6; } map<int32, E> g = 7; \
+         google.protobuf.Timestamp h = 8; optional float i = 20;",
+    )
+});
+
+#[test]
+fn a_misfit_names_its_field() {
+    let schema =
+        json("n integer not null, d decimal(4,2), s struct(t timestamp[])").with_key("k{n:2}").unwrap();
+    let field = |key: &str, value: &str| {
+        schema.check(Some(key.as_bytes()), value.as_bytes()).err().map(|misfit| misfit.field)
+    };
+    assert_eq!(field("k07", r#"{"n": 7.0, "d": "99.990", "s": {"t": ["2026-01-01 10:00+02", null]}}"#), None);
+    for (value, expected) in [
+        (r#"{"n": 8}"#, "n"),
+        (r#"{"n": "7"}"#, "n"),
+        (r#"{"d": 100}"#, "d"),
+        (r#"{"d": 0.001}"#, "d"),
+        (r#"{"d": 1, "d": 1}"#, "d"),
+        (r#"{"s": {"t": ["2026-02-30"]}}"#, "s.t"),
+        (r#"{"s": {"u": 1}}"#, "s.u"),
+        ("[]", ""),
+        ("{} {}", ""),
+    ] {
+        assert_eq!(field("k07", value).as_deref(), Some(expected), "{value}");
+    }
+    assert!(["k7", "k+7", "k007", "07"].iter().all(|key| field(key, "{}").is_some()));
+}
+
+#[test]
+fn a_message_reads_back_and_keeps_the_fields_that_are_not_changed() {
+    let text = r#"{"a":-5,"b":"é","c":[1,-1],"d":"B","f":{"a":1},"g":{"3":"B"},"h":"2026-01-02T03:04:05.5Z","i":0.1}"#;
+    let value = RICH.encode_json(text.as_bytes()).unwrap();
+    assert_eq!(RICH.to_json(None, &value), text);
+    let changed =
+        RICH.encode(Some(&value), &[(0, Datum::Integer(0)), (4, Datum::Decimal(Decimal(7, 0)))]).unwrap();
+    assert_eq!(RICH.to_json(None, &changed), text.replace("-5", "0").replace(r#""f":{"a":1}"#, r#""e":"7""#));
+    for (bytes, field) in [
+        (&b"\x48\x01"[..], "9"),
+        (b"\x32\x02\x48\x01", "f.9"),
+        (b"\x20\x02", "d"),
+        (b"\x12\x01\xff", "b"),
+        (b"\x12\x05", ""),
+    ] {
+        assert_eq!(RICH.check(None, bytes).unwrap_err().field, field);
+    }
+}
+
+#[test]
+fn a_displaced_member_of_a_oneof_does_not_return() {
+    let cleared = RICH.encode(Some(b"\x32\x00\x28\x07"), &[(4, Datum::Null)]);
+    assert_eq!(cleared, Ok(Vec::new()));
+}
+
+#[test]
+fn a_value_cannot_decode_to_any_depth_or_size() {
+    let field = |number, content: Vec<u8>| {
+        let mut record = Vec::new();
+        prost::encoding::bytes::encode(number, &content, &mut record);
+        record
+    };
+    let packed =
+        (0..2_500).fold(Vec::new(), |inner, _| field(1, [field(1, b"x/M".into()), field(2, inner)].concat()));
+    assert_eq!(message("google.protobuf.Any x = 1;").check(None, &packed), Ok(()));
+    assert!(RICH.check(None, &(0..40).fold(Vec::new(), |inner, _| field(6, inner))).is_err());
+    assert!(RICH.check(None, &field(3, vec![0; 2 << 20])).unwrap_err().why.contains("elements"));
+    let wide =
+        json(&format!("a struct({})[]", (0..500).map(|n| format!("f{n} int")).collect::<Vec<_>>().join(",")));
+    assert!(wide.check(None, format!(r#"{{"a": [{}null]}}"#, "null,".repeat(2_000)).as_bytes()).is_err());
+}
+
+/// Whether the last version needs a check; none for a conflict. Each version passes through its stored form.
+fn history(versions: impl IntoIterator<Item = Schema>) -> Option<bool> {
+    let mut versions = versions.into_iter();
+    let first = (versions.next().unwrap(), true);
+    let step = |(old, _): (Schema, bool), mut new| {
+        let old = Schema::decode(&ebla_proto::definition::from_wire(&old.definition())).unwrap();
+        evolve(&old, &mut new).ok().map(|needs_check| (new, needs_check))
+    };
+    versions.try_fold(first, step).map(|(_, needs_check)| needs_check)
+}
+
+#[test]
+fn changes_apply_at_once_after_a_check_or_never() {
+    assert_eq!(history(["a text, b text", "c text, a text"].map(json)), Some(false));
+    assert_eq!(history(["s struct(a text)[]", "s struct(a text not null)[]"].map(json)), Some(true));
+    assert_eq!(
+        history(["a text", "a text, b text"].map(|columns| Schema { is_open: true, ..json(columns) })),
+        Some(true)
+    );
+    assert_eq!(history(["a text", "a bigint"].map(json)), None);
+    assert_eq!(history(["a text", "b text", "c text", "a text"].map(json)), None);
+    assert_eq!(history(["{a:2}", "{a:3}"].map(|key| json("a bigint").with_key(key).unwrap())), None);
+    assert_eq!(
+        history(["int32 a = 1; M m = 2;", "int32 b = 1; M m = 2; E e = 3;"].map(message)),
+        Some(false)
+    );
+    assert_eq!(history(["int32 a = 1;", "sint32 a = 1;"].map(message)), None);
+    assert_eq!(history(["int32 a = 1;", "", "int32 b = 1;"].map(message)), None);
+    let mut new = json("b text");
+    evolve(&json("a text"), &mut new).unwrap();
+    assert_eq!((new.version, new.check(None, br#"{"a": "from an old writer"}"#)), (2, Ok(())));
+}
+
+#[test]
+fn cells_are_read_as_people_save_them_unless_they_are_ambiguous() {
+    let read = |cell, kind: &Type| {
+        Datum::from_cell(cell, kind, CellStyle::default()).ok().map(|value| value.text(kind).into_owned())
+    };
+    for (kind, expected, cells) in [
+        ("decimal(8,2)", Some("-1234.50"), "-1,234.5|(1234.50)|-$1,234.50|-1.234,50 €|−1 234,5|-1.2345E+3"),
+        ("bigint", Some("1000"), " 1000 |1000.0|1'000"),
+        ("bigint", None, "1.000|1,000|1,5|1,00,0|1.23457E+15|12%"),
+        (
+            "date",
+            Some("2026-12-31"),
+            "31.12.2026|12/31/2026|31/12/2026|2026/12/31|31-Dec-2026|December 31, 2026|2026-12-31 0:00",
+        ),
+        ("date", None, "01/02/2026|12/31/26|46387|2026-12-31 10:00"),
+        ("timestamp", Some("2026-12-31T13:05:00Z"), "12/31/2026 1:05 PM|2026-12-31T14:05:00+01:00"),
+        ("double", Some("null"), "|NULL|#N/A"),
+    ] {
+        for cell in cells.split('|') {
+            assert_eq!(read(cell, &kind.parse().unwrap()).as_deref(), expected, "{cell}");
+        }
+    }
+}
+
+#[test]
+fn a_style_decides_what_is_ambiguous() {
+    for (is_european, number, date) in [(true, "1.234", "2026-02-01"), (false, "1234", "2026-01-02")] {
+        let style = CellStyle { has_decimal_comma: Some(is_european), has_day_first: Some(is_european) };
+        assert_eq!(Datum::from_cell("1,234", &Type::Double, style).ok(), Datum::parse(number, &Type::Double));
+        assert_eq!(Datum::from_cell("01/02/2026", &Type::Date, style).ok(), Datum::parse(date, &Type::Date));
+    }
+}
+
+fn any_json() -> impl Strategy<Value = serde_json::Value> {
+    let leaves = serde_json::json!([null, true, 1, 1.5, 1e300, "2026-01-02", "2026-01-02T03:04:05Z", "é"]);
+    prop::sample::select(leaves.as_array().unwrap().clone()).prop_recursive(5, 20, 3, |inner| {
+        let object =
+            prop::collection::vec(("[ab \"]", inner.clone()), 0..3).prop_map(serde_json::Value::from_iter);
+        prop_oneof![prop::collection::vec(inner, 0..3).prop_map(Into::into), object]
+    })
+}
+
+proptest! {
+    #[test]
+    fn a_sample_fits_its_inferred_columns(values in prop::collection::vec(any_json(), 1..4)) {
+        let values: Vec<_> = values.iter().map(|value| format!(r#"{{"v": {value}}}"#)).collect();
+        let schema = json(&infer(values.iter().map(String::as_bytes)).to_string());
+        prop_assert!(values.iter().all(|value| schema.check(None, value.as_bytes()).is_ok()));
+    }
+
+    #[test]
+    fn a_declaration_that_parses_reads_back(text in r#"(a |é |"|, |text|int|decimal|struct|\(|\)|\[\]|9| not null){0,9}"#) {
+        if let Ok(fields) = text.parse::<Fields>() {
+            prop_assert_eq!(fields.to_string().parse(), Ok(fields));
+        }
+    }
+
+    #[test]
+    fn a_value_that_parses_reads_back(text in "(2026-01-02)?[T ]?([0-9]{0,3}|[-+:.,eZé]){0,7}") {
+        for kind in [Type::Bigint, Type::Double, Type::Decimal(38, 3), Type::Date, Type::Timestamp] {
+            if let Ok(value) = Datum::from_cell(&text, &kind, CellStyle::default()) {
+                prop_assert_eq!(Datum::from_json(&value.json(&kind), &kind).map(Datum::into_owned), Some(value));
+            }
+        }
+    }
+
+    #[test]
+    fn keys_sort_as_their_numbers(a: i64, b: i64, shift in 0..64_u32) {
+        let schema = json("n bigint").with_key("{n:19}").unwrap();
+        let key = |number| schema.key().unwrap().format(&[Datum::Integer(number)]).unwrap();
+        prop_assert_eq!(key(a >> shift).cmp(&key(b >> shift)), (a >> shift).cmp(&(b >> shift)));
+    }
+
+    #[test]
+    fn bytes_that_fit_mean_what_the_library_decodes(
+        parts in prop::collection::vec((prop::sample::select(&b"\x08\x0b\x12\x18\x1a\x20\x28\x32\x3a\xff"[..]), 0..3_u8), 0..6)
+    ) {
+        let bytes: Vec<u8> = parts.into_iter().flat_map(<[u8; 2]>::from).collect();
+        if let (row, None) = RICH.row(None, &bytes) {
+            let canonical = DynamicMessage::decode(RICH.protobuf.as_ref().unwrap().message.clone(), &bytes[..]).unwrap().encode_to_vec();
+            prop_assert_eq!(RICH.row(None, &canonical), (row, None));
+        }
+    }
+}

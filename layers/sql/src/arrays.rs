@@ -1,0 +1,232 @@
+//! Values as Arrow arrays, and back. `LargeUtf8` stands for `json`, because a type survives where metadata does not.
+
+use crate::error::{Result, unsupported};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray as _, BinaryArray, BooleanArray, LargeStringArray, ListArray, MapArray,
+    PrimitiveArray, RecordBatch, RecordBatchOptions, StringArray, StructArray,
+};
+use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
+use datafusion::arrow::compute::{CastOptions, cast_with_options};
+use datafusion::arrow::datatypes::{
+    ArrowPrimitiveType, DataType, Date32Type, Decimal128Type, Field, Float32Type, Float64Type, Int32Type,
+    Int64Type, IntervalMonthDayNanoType, IntervalUnit, SchemaRef, Time64MicrosecondType, TimeUnit,
+    TimestampMicrosecondType,
+};
+use ebla_schema::{Column, Datum, Decimal, Type};
+use std::sync::Arc;
+
+/// The values of one row.
+pub type Row = Vec<Datum<'static>>;
+
+/// The only time zone.
+pub(crate) const UTC: &str = "+00:00";
+
+/// Every field may be null, because a misfit reads as NULL.
+pub(crate) fn field(column: &Column) -> Field {
+    Field::new(&column.name, data_type(&column.kind), true)
+}
+
+pub(crate) fn data_type(kind: &Type) -> DataType {
+    match kind {
+        Type::Boolean => DataType::Boolean,
+        Type::Integer => DataType::Int32,
+        Type::Bigint => DataType::Int64,
+        Type::Double => DataType::Float64,
+        Type::Decimal(digits, scale) => DataType::Decimal128(*digits, scale.cast_signed()),
+        Type::Date => DataType::Date32,
+        Type::Time => DataType::Time64(TimeUnit::Microsecond),
+        Type::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
+        Type::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())),
+        Type::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
+        Type::Bytea => DataType::Binary,
+        Type::Json => DataType::LargeUtf8,
+        Type::Array(element) => DataType::new_list(data_type(element), true),
+        Type::Struct(fields) => DataType::Struct(fields.iter().map(field).collect()),
+        _ => DataType::Utf8,
+    }
+}
+
+/// The type that callers see for a type of the engine.
+pub(crate) fn kind_of(data_type: &DataType) -> Type {
+    match data_type {
+        DataType::Boolean => Type::Boolean,
+        DataType::Int8 | DataType::Int16 | DataType::Int32 => Type::Integer,
+        integer if integer.is_integer() => Type::Bigint,
+        float if float.is_floating() => Type::Double,
+        DataType::Decimal128(digits, scale @ 0..) => Type::Decimal(*digits, scale.cast_unsigned()),
+        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => {
+            Type::Decimal(38, (*scale).clamp(0, 38).cast_unsigned())
+        }
+        DataType::Date32 | DataType::Date64 => Type::Date,
+        DataType::Time32(_) | DataType::Time64(_) => Type::Time,
+        DataType::Timestamp(_, None) => Type::Timestamp,
+        DataType::Timestamp(_, Some(_)) => Type::Timestamptz,
+        DataType::Interval(_) | DataType::Duration(_) => Type::Interval,
+        DataType::Binary | DataType::LargeBinary | DataType::BinaryView => Type::Bytea,
+        DataType::LargeUtf8 | DataType::Map(..) => Type::Json,
+        DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => {
+            Type::Array(Box::new(kind_of(item.data_type())))
+        }
+        DataType::Struct(fields) => Type::Struct(Box::new(
+            fields.iter().map(|field| Column::new(field.name(), kind_of(field.data_type()))).collect(),
+        )),
+        DataType::Dictionary(_, values) => kind_of(values),
+        _ => Type::Text,
+    }
+}
+
+/// A cast that fails where Arrow's default gives NULL.
+pub(crate) fn cast(array: &dyn Array, to: &DataType) -> Result<ArrayRef> {
+    Ok(cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })?)
+}
+
+/// A batch that may have no columns.
+pub(crate) fn batch(schema: &SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
+    Ok(RecordBatch::try_new_with_options(
+        Arc::clone(schema),
+        columns,
+        &RecordBatchOptions::new().with_row_count(Some(rows)),
+    )?)
+}
+
+/// An array of these values. A map is a list of pairs.
+pub(crate) fn array(values: Vec<Datum<'_>>, to: &DataType) -> Result<ArrayRef> {
+    macro_rules! each {
+        ($case:pat => $native:expr) => {
+            values.iter().map(|value| if let $case = value { Some($native) } else { None })
+        };
+    }
+    fn primitive<T: ArrowPrimitiveType>(
+        to: &DataType,
+        values: impl Iterator<Item = Option<T::Native>> + Clone,
+    ) -> ArrayRef {
+        let nulls = values
+            .clone()
+            .any(|value| value.is_none())
+            .then(|| values.clone().map(|value| value.is_some()).collect());
+        let values: Vec<_> = values.map(Option::unwrap_or_default).collect();
+        Arc::new(PrimitiveArray::<T>::new(values.into(), nulls).with_data_type(to.clone()))
+    }
+    Ok(match to {
+        DataType::Boolean => Arc::new(each!(Datum::Boolean(value) => *value).collect::<BooleanArray>()),
+        DataType::Int32 => primitive::<Int32Type>(to, each!(Datum::Integer(value) => *value as i32)),
+        DataType::Int64 => primitive::<Int64Type>(to, each!(Datum::Integer(value) => *value)),
+        DataType::Float64 => primitive::<Float64Type>(to, each!(Datum::Double(value) => *value)),
+        DataType::Decimal128(..) => primitive::<Decimal128Type>(to, each!(Datum::Decimal(value) => value.0)),
+        DataType::Date32 => primitive::<Date32Type>(to, each!(Datum::Date(days) => *days)),
+        DataType::Time64(_) => primitive::<Time64MicrosecondType>(to, each!(Datum::Time(us) => *us)),
+        DataType::Timestamp(..) => {
+            primitive::<TimestampMicrosecondType>(to, each!(Datum::Timestamp(us) => *us))
+        }
+        DataType::Binary => Arc::new(each!(Datum::Bytes(bytes) => &**bytes).collect::<BinaryArray>()),
+        DataType::Utf8 => Arc::new(each!(Datum::Text(text) => &**text).collect::<StringArray>()),
+        DataType::LargeUtf8 => Arc::new(each!(Datum::Text(text) => &**text).collect::<LargeStringArray>()),
+        nested => nested_array(values, nested)?,
+    })
+}
+
+fn nested_array(values: Vec<Datum<'_>>, to: &DataType) -> Result<ArrayRef> {
+    let nulls = Some(values.iter().map(|value| !value.is_null()).collect::<NullBuffer>());
+    let items = |value| if let Datum::List(items) = value { items.into_iter() } else { Default::default() };
+    let mut lists: Vec<_> = values.into_iter().map(items).collect();
+    let offsets = OffsetBuffer::from_lengths(lists.iter().map(ExactSizeIterator::len));
+    Ok(match to {
+        DataType::Struct(fields) => {
+            let columns = fields.iter().map(|field| {
+                array(
+                    lists.iter_mut().map(|items| items.next().unwrap_or_default()).collect(),
+                    field.data_type(),
+                )
+            });
+            Arc::new(StructArray::try_new(fields.clone(), columns.collect::<Result<_>>()?, nulls)?)
+        }
+        DataType::List(item) => Arc::new(ListArray::try_new(
+            Arc::clone(item),
+            offsets,
+            array(lists.into_iter().flatten().collect(), item.data_type())?,
+            nulls,
+        )?),
+        DataType::Map(entry, is_sorted) => {
+            let entries = array(lists.into_iter().flatten().collect(), entry.data_type())?;
+            Arc::new(MapArray::try_new(
+                Arc::clone(entry),
+                offsets,
+                entries.as_struct().clone(),
+                nulls,
+                *is_sorted,
+            )?)
+        }
+        other => return Err(unsupported(format!("a column of type {other}"))),
+    })
+}
+
+/// The values of an array, in the type that [`kind_of`] names.
+pub(crate) fn datums(array: &dyn Array) -> Result<Vec<Datum<'static>>> {
+    fn each<T>(values: impl IntoIterator<Item = Option<T>>, datum: impl Fn(T) -> Datum<'static>) -> Row {
+        values.into_iter().map(|value| value.map_or(Datum::Null, &datum)).collect()
+    }
+    const DAY_US: i64 = 86_400_000_000;
+    let (own, kind) = (array.data_type(), kind_of(array.data_type()));
+    let usual = data_type(&kind);
+    Ok(match own {
+        DataType::Float32 => each(array.as_primitive::<Float32Type>(), Datum::from),
+        DataType::List(_) => {
+            let lists = array.as_list::<i32>().iter();
+            lists
+                .map(|list| list.map_or(Ok(Datum::Null), |list| datums(&list).map(Datum::List)))
+                .collect::<Result<_>>()?
+        }
+        DataType::Struct(_) => {
+            let rows = rows(array.as_struct().columns(), array.len())?.into_iter().enumerate();
+            each(rows.map(|(place, row)| array.is_valid(place).then_some(row)), Datum::List)
+        }
+        DataType::Map(..) => array
+            .as_map()
+            .iter()
+            .map(|entries| entries.map_or(Ok(Datum::Null), |entries| object(&entries)))
+            .collect::<Result<_>>()?,
+        DataType::Duration(_) => {
+            let us = cast(&cast(array, &DataType::Duration(TimeUnit::Microsecond))?, &DataType::Int64)?;
+            each(us.as_primitive::<Int64Type>(), |us| Datum::Interval(0, (us / DAY_US) as i32, us % DAY_US))
+        }
+        _ if *own != usual => datums(&cast(array, &usual)?)?,
+        DataType::Boolean => each(array.as_boolean(), Datum::Boolean),
+        DataType::Int32 => each(array.as_primitive::<Int32Type>(), |value| Datum::Integer(value.into())),
+        DataType::Int64 => each(array.as_primitive::<Int64Type>(), Datum::Integer),
+        DataType::Float64 => each(array.as_primitive::<Float64Type>(), Datum::Double),
+        DataType::Decimal128(_, scale) => each(array.as_primitive::<Decimal128Type>(), |units| {
+            Datum::Decimal(Decimal(units, scale.cast_unsigned()))
+        }),
+        DataType::Date32 => each(array.as_primitive::<Date32Type>(), Datum::Date),
+        DataType::Time64(_) => each(array.as_primitive::<Time64MicrosecondType>(), Datum::Time),
+        DataType::Timestamp(..) => each(array.as_primitive::<TimestampMicrosecondType>(), Datum::Timestamp),
+        DataType::Interval(_) => each(array.as_primitive::<IntervalMonthDayNanoType>(), |value| {
+            Datum::Interval(value.months, value.days, value.nanoseconds / 1_000)
+        }),
+        DataType::Binary => each(array.as_binary::<i32>(), |bytes| Datum::Bytes(bytes.to_vec().into())),
+        // A string function keeps this type, and its result need not be JSON.
+        DataType::LargeUtf8 => each(array.as_string::<i64>(), |text| {
+            Datum::parse(text, &Type::Json)
+                .map_or_else(|| Datum::Text(serde_json::json!(text).to_string().into()), Datum::into_owned)
+        }),
+        _ => each(array.as_string::<i32>(), |text| Datum::Text(text.to_owned().into())),
+    })
+}
+
+/// The entries of a map as JSON.
+fn object(entries: &StructArray) -> Result<Datum<'static>> {
+    let kind = kind_of(entries.column(1).data_type());
+    let member =
+        |entry: &Row| format!("{}:{}", serde_json::json!(entry[0].text(&Type::Text)), entry[1].json(&kind));
+    let members: Vec<_> = rows(entries.columns(), entries.len())?.iter().map(member).collect();
+    Ok(Datum::Text(format!("{{{}}}", members.join(",")).into()))
+}
+
+/// Columns as rows.
+pub(crate) fn rows(columns: &[ArrayRef], count: usize) -> Result<Vec<Row>> {
+    let mut rows: Vec<_> = (0..count).map(|_| Row::with_capacity(columns.len())).collect();
+    for column in columns {
+        rows.iter_mut().zip(datums(column)?).for_each(|(row, value)| row.push(value));
+    }
+    Ok(rows)
+}

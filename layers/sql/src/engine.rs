@@ -1,0 +1,102 @@
+//! What all statements of a worker share: DataFusion's settings, memory, and the limit of concurrent statements.
+
+use crate::arrays::UTC;
+use crate::error::{Result, failure};
+use crate::functions::operators::Operators;
+use crate::limits::{QUERIES_MAX, SPILL_BYTES_MAX};
+use crate::memory::StatementPool;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool};
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults, TaskContext};
+use datafusion::prelude::SessionConfig;
+use ebla_client::Reason;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Each partition of a plan should have this much of a statement's memory, to sort and merge.
+const PARTITION_BYTES: usize = 64 << 20;
+
+/// The SQL engine of a worker. Its threads need a stack of [`crate::limits::STACK_BYTES`].
+#[derive(Debug)]
+pub struct Engine {
+    memory: Arc<GreedyMemoryPool>,
+    query_bytes: usize,
+    spill_dir: PathBuf,
+    slots: Arc<Semaphore>,
+    /// For serial and for parallel plans. The first statement builds them.
+    states: [OnceLock<SessionState>; 2],
+}
+
+impl Engine {
+    /// An engine whose operators take at most `memory_bytes`, and those of one statement `query_bytes`.
+    #[must_use]
+    pub fn new(memory_bytes: usize, query_bytes: usize, spill_dir: PathBuf) -> Arc<Self> {
+        let (memory, slots) =
+            (Arc::new(GreedyMemoryPool::new(memory_bytes)), Arc::new(Semaphore::new(QUERIES_MAX)));
+        Arc::new(Self { memory, query_bytes, spill_dir, slots, states: Default::default() })
+    }
+
+    /// Statements that are running.
+    #[must_use]
+    pub fn running(&self) -> usize {
+        QUERIES_MAX - self.slots.available_permits()
+    }
+
+    pub(crate) fn slot(&self) -> Result<OwnedSemaphorePermit> {
+        let hint = format!("the worker runs {QUERIES_MAX} statements already: try again, or add a worker");
+        Arc::clone(&self.slots).try_acquire_owned().map_err(|_| failure(Reason::Overloaded, "53000", hint))
+    }
+
+    pub(crate) fn state(&self, is_parallel: bool) -> &SessionState {
+        self.states[usize::from(is_parallel)].get_or_init(|| {
+            let mut config = SessionConfig::new().set_str("datafusion.execution.time_zone", UTC);
+            let options = config.options_mut();
+            options.sql_parser.parse_float_as_decimal = true;
+            options.sql_parser.map_string_types_to_utf8view = false;
+            options.sql_parser.collect_spans = true;
+            options.sql_parser.enable_subquery_sort_elimination = false;
+            options.execution.sort_spill_reservation_bytes = self.query_bytes.min(PARTITION_BYTES) / 8;
+            // The output of a fragment may be null where the plan knows better.
+            options.execution.skip_physical_aggregate_schema_check = true;
+            // These serve file formats, and would keep filters away from our scans.
+            options.optimizer.enable_leaf_expression_pushdown = false;
+            let partitions = if is_parallel {
+                config.target_partitions().min(self.query_bytes / PARTITION_BYTES)
+            } else {
+                1
+            };
+            let mut planners = SessionStateDefaults::default_expr_planners();
+            planners.insert(0, Arc::new(Operators));
+            SessionStateBuilder::new()
+                .with_config(
+                    config
+                        .with_target_partitions(partitions.max(1))
+                        .set_bool("datafusion.optimizer.enable_dynamic_filter_pushdown", false),
+                )
+                .with_expr_planners(planners)
+                .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
+                .with_window_functions(SessionStateDefaults::default_window_functions())
+                .build()
+        })
+    }
+
+    /// The memory and the temporary files of one plan.
+    pub(crate) fn task(&self, state: &SessionState, may_spill: bool) -> Result<Arc<TaskContext>> {
+        let mode = if may_spill {
+            DiskManagerMode::Directories(vec![self.spill_dir.clone()])
+        } else {
+            DiskManagerMode::Disabled
+        };
+        let disk =
+            DiskManagerBuilder::default().with_mode(mode).with_max_temp_directory_size(SPILL_BYTES_MAX);
+        let pool = Arc::new(StatementPool {
+            own: FairSpillPool::new(self.query_bytes),
+            worker: Arc::clone(&self.memory),
+        });
+        let runtime =
+            RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(disk).build_arc()?;
+        Ok(Arc::new(TaskContext::from(state).with_runtime(runtime)))
+    }
+}

@@ -1,0 +1,198 @@
+//! The errors of statements: Ebla's reason, PostgreSQL's SQLSTATE, and the place in the text.
+
+use datafusion::arrow::error::ArrowError;
+use datafusion::common::{DataFusionError, SchemaError};
+use datafusion::sql::sqlparser::parser::ParserError;
+use ebla_client::{Error, Reason};
+use ebla_proto::error::ApiError;
+use std::fmt::Display;
+
+/// The fact of an error that holds its SQLSTATE.
+pub const SQLSTATE: &str = "sqlstate";
+
+/// An error into which those of the client, the parser and the engine convert.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure(pub(crate) Error);
+
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
+
+pub(crate) fn failure(reason: Reason, state: &str, message: impl Display) -> Failure {
+    Failure(Error::new(reason, message.to_string()).with_fact(SQLSTATE, state))
+}
+
+pub(crate) fn bad_query(state: &str, message: impl Display) -> Failure {
+    failure(Reason::BadQuery, state, message)
+}
+
+pub(crate) fn failed(state: &str, message: impl Display) -> Failure {
+    failure(Reason::QueryFailed, state, message)
+}
+
+pub(crate) fn too_complex(what: impl Display) -> Failure {
+    failure(Reason::BadRequest, "54001", format!("a statement has at most {what}: simplify or split it"))
+}
+
+pub(crate) fn unsupported(what: impl Display) -> Failure {
+    failure(Reason::SqlUnsupported, "0A000", format!("{what} is not supported: see docs/sql.md"))
+}
+
+pub(crate) fn refuse_if(is_there: bool, what: &str) -> Result<()> {
+    if is_there { Err(unsupported(what)) } else { Ok(()) }
+}
+
+pub(crate) fn overflow() -> Failure {
+    failed("22003", "overflow: a number is out of range for its type: cast it to decimal or double")
+}
+
+pub(crate) fn division_by_zero() -> Failure {
+    failed("22012", "division by zero: use nullif(divisor, 0)")
+}
+
+pub(crate) fn panicked() -> Failure {
+    failure(
+        Reason::SqlUnsupported,
+        "XX000",
+        "the engine failed on this statement: rewrite it, and report this as a bug",
+    )
+}
+
+/// The SQLSTATE of any error.
+#[must_use]
+pub fn sqlstate(error: &Error) -> &str {
+    error.fact(SQLSTATE).unwrap_or(match error.reason() {
+        Reason::Unauthenticated => "28P01",
+        Reason::PermissionDenied => "42501",
+        Reason::TableNotFound => "42P01",
+        Reason::TableExists => "42P07",
+        Reason::SchemaMismatch => "23514",
+        Reason::ConditionFailed | Reason::Reverted => "40001",
+        Reason::BatchSpansTablets => "0A000",
+        Reason::WrongShape => "42809",
+        Reason::BadRequest => "22023",
+        Reason::LimitReached => "54000",
+        Reason::Overloaded | Reason::RateLimited | Reason::MemoryLimit | Reason::DiskFull => "53000",
+        Reason::TimestampOutOfRange => "72000",
+        Reason::Internal | Reason::Corrupt => "XX000",
+        _ if error.is_retryable() => "58000",
+        _ => "55000",
+    })
+}
+
+impl Failure {
+    pub(crate) fn is(&self, state: &str) -> bool {
+        sqlstate(&self.0) == state
+    }
+
+    /// Gives a wrong statement's error its place, unless it has one.
+    pub(crate) fn at(self, line: u64, column: u64) -> Self {
+        if line == 0 || self.0.reason() != Reason::BadQuery || self.0.fact("line").is_some() {
+            return self;
+        }
+        Self(
+            self.0
+                .context(format!("line {line}, column {column}"))
+                .with_fact("line", line)
+                .with_fact("column", column),
+        )
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self(error)
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        failure.0
+    }
+}
+
+impl From<Failure> for ApiError {
+    fn from(failure: Failure) -> Self {
+        failure.0.into()
+    }
+}
+
+impl From<Failure> for DataFusionError {
+    fn from(failure: Failure) -> Self {
+        Self::External(Box::new(failure.0))
+    }
+}
+
+impl From<ArrowError> for Failure {
+    fn from(error: ArrowError) -> Self {
+        DataFusionError::from(error).into()
+    }
+}
+
+impl From<ParserError> for Failure {
+    fn from(error: ParserError) -> Self {
+        let (ParserError::ParserError(text) | ParserError::TokenizerError(text)) = error else {
+            return too_complex(format!("{} levels", crate::limits::LEVELS_MAX));
+        };
+        let (what, place) = text.rsplit_once(" at Line: ").unwrap_or((&text, ""));
+        let (line, column) = place.split_once(", Column: ").unwrap_or_default();
+        bad_query("42601", format!("syntax error: {what}"))
+            .at(line.parse().unwrap_or(0), column.parse().unwrap_or(0))
+    }
+}
+
+impl From<DataFusionError> for Failure {
+    fn from(error: DataFusionError) -> Self {
+        let error = error.iter().next().unwrap_or(&error);
+        let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |cause| cause.source());
+        let failure = causes
+            .find_map(|cause| cause.downcast_ref().cloned().map(Self))
+            .unwrap_or_else(|| classify(error));
+        match error.diagnostic().and_then(|diagnostic| diagnostic.span) {
+            Some(span) => failure.at(span.start.line, span.start.column),
+            None => failure,
+        }
+    }
+}
+
+/// Words by which the planner says that valid SQL is beyond it.
+const LACKS: [&str; 5] = ["orrelated", "not supported", "nsupported", "subquery can only", "not support"];
+
+/// Characters of an engine's message that are shown. Some contain a whole plan.
+const MESSAGE_CHARS: usize = 400;
+
+fn classify(error: &DataFusionError) -> Failure {
+    let root = error.find_root();
+    let text: String =
+        root.message().lines().next().unwrap_or_default().chars().take(MESSAGE_CHARS).collect();
+    let lacking = || unsupported(format!("this form of statement ({text})"));
+    match root {
+        DataFusionError::SQL(error, _) => (**error).clone().into(),
+        // The optimizer loses a column only where it cannot decorrelate a subquery.
+        DataFusionError::SchemaError(..) if error.to_string().contains("Optimizer rule") => lacking(),
+        DataFusionError::SchemaError(error, _) if matches!(**error, SchemaError::FieldNotFound { .. }) => {
+            bad_query("42703", text)
+        }
+        DataFusionError::SchemaError(..) => bad_query("42702", text),
+        DataFusionError::Plan(_) if LACKS.iter().any(|word| text.contains(word)) => lacking(),
+        DataFusionError::Plan(_) if text.contains("GROUP BY") => bad_query("42803", text),
+        DataFusionError::Plan(_) if text.contains("function") => bad_query("42883", text),
+        DataFusionError::Plan(_) => bad_query("42000", text),
+        DataFusionError::NotImplemented(_) if text.contains("<subquery>") => {
+            unsupported("a subquery that is correlated in this way (use a join or a window)")
+        }
+        DataFusionError::NotImplemented(_) | DataFusionError::Internal(_) => lacking(),
+        DataFusionError::ResourcesExhausted(_) => {
+            let hint = "the statement needs more memory or temporary space than the worker allows: read fewer rows or \
+                        columns, or raise --query-memory";
+            failure(Reason::LimitReached, "53200", hint)
+        }
+        _ if text.contains("by zero") => division_by_zero(),
+        _ if ["verflow", "Can't cast value", "too large", "too small"]
+            .iter()
+            .any(|word| text.contains(word)) =>
+        {
+            overflow()
+        }
+        DataFusionError::ArrowError(..) => failed("22P02", text),
+        _ => failed("22000", text),
+    }
+}

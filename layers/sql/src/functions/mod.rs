@@ -1,0 +1,188 @@
+//! The scalar functions of statements: most of DataFusion's, and ours where PostgreSQL behaves differently.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `arithmetic.rs` | operators and sums that fail on overflow |
+//! | `json.rs` | `->`, `->>` and the like |
+//! | `times.rs` | `to_char` with the patterns of PostgreSQL |
+//! | `growing.rs` | bounds for functions whose output can be far larger than their input |
+//! | `operators.rs` | chooses among them by the types of operands |
+
+mod arithmetic;
+mod growing;
+mod json;
+pub(crate) mod operators;
+mod times;
+
+use crate::arrays::{array, data_type, kind_of, rows};
+use crate::catalog::types::format_type;
+use crate::error::{Result, failed};
+use crate::text::convert;
+use datafusion::arrow::array::{ArrayRef, AsArray as _, StringArray};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{DataFusionError, TableReference};
+use datafusion::execution::SessionStateDefaults;
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use ebla_schema::{Datum, Type};
+use md5::{Digest as _, Md5};
+use std::collections::HashMap;
+use std::hash::{Hash, Hasher};
+use std::sync::{Arc, LazyLock};
+
+/// They expose the engine's types, or allocate as much as an argument says.
+const LEFT_OUT: [&str; 7] =
+    ["arrow_cast", "arrow_try_cast", "array_repeat", "array_resize", "range", "generate_series", "to_char"];
+
+/// All functions, by name and alias.
+pub(crate) static FUNCTIONS: LazyLock<HashMap<String, Arc<ScalarUDF>>> = LazyLock::new(|| {
+    let theirs = SessionStateDefaults::default_scalar_functions()
+        .into_iter()
+        .filter(|function| !LEFT_OUT.contains(&function.name()));
+    let ours = arithmetic::functions().into_iter().chain(json::functions()).chain(others());
+    let mut named = HashMap::new();
+    for function in theirs.map(growing::bounded).chain(ours.map(|function| Arc::new(function.into()))) {
+        named.extend(function.aliases().iter().map(|alias| (alias.clone(), Arc::clone(&function))));
+        named.insert(function.name().to_owned(), function);
+    }
+    named
+});
+
+fn others() -> [Function; 8] {
+    [
+        Function::new(
+            "only_element",
+            1,
+            |args| Ok(if let Type::Array(element) = &args[0] { (**element).clone() } else { Type::Text }),
+            |args, to| {
+                by_row(args, to, |row, _| match &row[0] {
+                    Datum::List(items) if items.len() <= 1 => Ok(items.first().cloned().unwrap_or_default()),
+                    _ => Err(failed("21000", "a scalar subquery has more than one row: aggregate it")),
+                })
+            },
+        ),
+        Function::new(
+            "parse_ident",
+            1,
+            |_| Ok(Type::Array(Box::new(Type::Text))),
+            |args, to| {
+                by_row(args, to, |row, kind| {
+                    Ok(Datum::List(
+                        TableReference::parse_str(&row[0].text(kind))
+                            .to_vec()
+                            .into_iter()
+                            .map(|part| Datum::Text(part.into()))
+                            .collect(),
+                    ))
+                })
+            },
+        ),
+        Function::new("md5", 1, TEXT, |args, _| {
+            let bytes = crate::arrays::cast(&args[0], &DataType::Binary)?;
+            Ok(Arc::new(
+                bytes
+                    .as_binary::<i32>()
+                    .iter()
+                    .map(|bytes| bytes.map(|bytes| hex::encode(Md5::digest(bytes))))
+                    .collect::<StringArray>(),
+            ))
+        }),
+        Function::new("to_text", 1, TEXT, |args, to| match args[0].data_type().is_string() {
+            true => crate::arrays::cast(&args[0], to),
+            false => by_row(args, to, |row, kind| convert(row[0].clone(), kind, &Type::Text)),
+        }),
+        Function::new(
+            "to_bytea",
+            1,
+            |_| Ok(Type::Bytea),
+            |args, to| by_row(args, to, |row, kind| convert(row[0].clone(), kind, &Type::Bytea)),
+        ),
+        Function::new("to_char", 2, TEXT, |args, to| {
+            by_row(args, to, |row, _| times::to_char(&row[0], &row[1].text(&Type::Text)))
+        }),
+        Function::new("format_type", 2, TEXT, |args, to| {
+            by_row(args, to, |row, _| Ok(Datum::Text(format_type(&row[0], &row[1]).into())))
+        }),
+        Function::new("quote_ident", 1, TEXT, |args, to| {
+            by_row(args, to, |row, kind| Ok(Datum::Text(crate::syntax::quote(&row[0].text(kind)).into())))
+        }),
+    ]
+}
+
+type Returns = fn(&[Type]) -> Result<Type>;
+type Body = fn(&[ArrayRef], &DataType) -> Result<ArrayRef>;
+
+const TEXT: Returns = |_| Ok(Type::Text);
+
+/// One of our functions. It takes arguments of any type, and casts them itself.
+#[derive(Debug)]
+struct Function {
+    name: &'static str,
+    signature: Signature,
+    returns: Returns,
+    body: Body,
+}
+
+impl Function {
+    fn new(name: &'static str, arguments: usize, returns: Returns, body: Body) -> Self {
+        Self { name, signature: Signature::any(arguments, Volatility::Immutable), returns, body }
+    }
+}
+
+/// Runs a function for each row whose first argument is not NULL. It gets the type of that argument.
+fn by_row(
+    args: &[ArrayRef],
+    to: &DataType,
+    each: impl Fn(&[Datum<'static>], &Type) -> Result<Datum<'static>>,
+) -> Result<ArrayRef> {
+    let (kind, rows) = (kind_of(args[0].data_type()), rows(args, args[0].len())?);
+    array(
+        rows.iter()
+            .map(|row| if row[0].is_null() { Ok(Datum::Null) } else { each(row, &kind) })
+            .collect::<Result<_>>()?,
+        to,
+    )
+}
+
+/// A bare NULL counts as an integer, which combines with every number.
+fn argument_kind(data_type: &DataType) -> Type {
+    if data_type.is_null() { Type::Integer } else { kind_of(data_type) }
+}
+
+impl PartialEq for Function {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for Function {}
+
+impl Hash for Function {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Function {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, args: &[DataType]) -> Result<DataType, DataFusionError> {
+        Ok(match (self.returns)(&args.iter().map(argument_kind).collect::<Vec<_>>())? {
+            Type::Decimal(digits @ 39.., scale) => DataType::Decimal256(digits, scale.cast_signed()),
+            kind => data_type(&kind),
+        })
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue, DataFusionError> {
+        let args =
+            call.args.iter().map(|arg| arg.to_array(call.number_rows)).collect::<Result<Vec<_>, _>>()?;
+        Ok(ColumnarValue::Array((self.body)(&args, call.return_type())?))
+    }
+}

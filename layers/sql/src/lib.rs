@@ -1,0 +1,59 @@
+//! SQL on Ebla's tables. DataFusion plans and runs queries. This crate gives it tables and PostgreSQL's semantics.
+//!
+//! ```text
+//!   text ─ syntax/ ─▶ planner.rs ─▶ pushdown.rs ─▶ read/ ══ fragments ══▶ leaders: fragment/
+//!                         └─▶ write/ ══ one conditional batch ══▶ a leader
+//! ```
+//!
+//! A [`Session`] reads and writes through its caller's client, so the servers alone decide rights. The engine sees
+//! only queries, and has no source for files or addresses.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `engine.rs`, `memory.rs` | what all statements of a worker share; their memory |
+//! | `session.rs`, `transaction.rs`, `settings.rs` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
+//! | `prepared.rs`, `lookup.rs` | types before execution; a read by key as a get |
+//! | `answer.rs`, `error.rs` | the rows of a statement; its errors |
+//! | `syntax/`, `functions/` | parses and rewrites statements; our functions |
+//! | `run.rs`, `planner.rs` | the tables and timestamp of a statement; its logical plan |
+//! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
+//! | `table.rs`, `view.rs`, `catalog/` | the columns of each shape; views; `pg_catalog` |
+//! | `read/`, `fragment/`, `write/` | scans; what runs at a leader; statements that write |
+//! | `arrays.rs`, `text.rs` | values as Arrow arrays, and as PostgreSQL's text |
+//! | `limits.rs` | every bound with its reason |
+
+mod answer;
+mod arrays;
+mod catalog;
+mod engine;
+mod error;
+mod fragment;
+mod functions;
+pub mod limits;
+mod lookup;
+mod memory;
+mod pages;
+mod planner;
+mod prepared;
+mod pushdown;
+mod read;
+mod run;
+mod session;
+mod settings;
+mod syntax;
+mod table;
+pub mod text;
+mod transaction;
+mod view;
+mod write;
+
+pub use answer::Answer;
+pub use arrays::Row;
+pub use catalog::types::{modifier, oid_of, type_of_oid};
+pub use engine::Engine;
+pub use error::{SQLSTATE, sqlstate};
+pub use fragment::FRAGMENTS;
+pub use prepared::Prepared;
+pub use session::Session;
+pub use syntax::{Statement, parse, split};
+pub use transaction::Status;

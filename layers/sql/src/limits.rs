@@ -1,0 +1,100 @@
+//! Every bound of the crate, with its reason.
+
+use std::time::Duration;
+
+/// The text of a statement. Its syntax tree is some hundred times larger.
+pub const STATEMENT_BYTES_MAX: usize = 1 << 20;
+
+/// Nested parentheses.
+pub(crate) const LEVELS_MAX: usize = 50;
+
+/// Tokens of an expression, with those of the expressions around it. A chain of operators is a tree of that depth.
+pub(crate) const CHAIN_TOKENS_MAX: usize = 2_000;
+
+/// Joins, set operations and tables in a statement. Planning cannot be cancelled, and its time grows faster.
+pub(crate) const RELATIONS_MAX: usize = 200;
+
+/// Nodes of a plan in which each use of a view or a common table expression is expanded.
+pub(crate) const PLAN_NODES_MAX: usize = 2_000;
+
+/// Expressions that rewrites may copy. Nested copies would grow exponentially.
+pub(crate) const COPIES_MAX: usize = 50_000;
+
+/// Nested expressions whose operands the engine copies.
+pub(crate) const DOUBLINGS_MAX: usize = 8;
+
+/// Columns of a result, as in PostgreSQL.
+pub(crate) const COLUMNS_MAX: usize = 1_664;
+
+/// Parameters of a statement, as in PostgreSQL.
+pub(crate) const PARAMETERS_MAX: usize = 65_535;
+
+/// The stack that a thread needs for statements within these bounds. Only the used part takes memory.
+pub const STACK_BYTES: usize = 256 << 20;
+
+/// Statements that a worker runs at once.
+pub(crate) const QUERIES_MAX: usize = 64;
+
+/// The time of a statement, including the time that its caller takes to read the rows.
+pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
+
+/// Temporary files of one statement.
+pub(crate) const SPILL_BYTES_MAX: u64 = 10 << 30;
+
+/// Output of a function such as `repeat` for one batch of rows. The memory pool does not see it.
+pub(crate) const GROWTH_BYTES_MAX: usize = 64 << 20;
+
+/// Rows of a page.
+pub const PAGE_ROWS_MAX: usize = 10_000;
+
+/// Rows of a batch that the worker decodes or writes itself.
+pub(crate) const BATCH_ROWS: usize = 1_000;
+
+/// Bytes after which such a batch ends.
+pub(crate) const BATCH_BYTES: usize = 4 << 20;
+
+/// Ranges of keys into which a condition is turned. Beyond that, the scan reads a wider range.
+pub(crate) const RANGES_MAX: usize = 10_000;
+
+/// Comparisons in all of them, and the bytes of a value in one.
+pub(crate) const COMPARISONS_MAX: usize = 50_000;
+pub(crate) const COMPARED_BYTES_MAX: usize = 2_000;
+
+/// Tablets whose rows one scan fetches at once. Each holds a few batches.
+pub(crate) const TABLETS_AHEAD: usize = 4;
+
+/// Tablets that aggregate at once for one scan. Their output is small.
+pub(crate) const TABLETS_AGGREGATING: usize = 16;
+
+/// Bytes of a fragment that a leader accepts. A worker runs a larger one itself.
+pub(crate) const FRAGMENT_BYTES_MAX: usize = 128 << 10;
+
+/// Its operations and output columns. Each may hold a copy of a batch.
+pub(crate) const FRAGMENT_OPERATIONS_MAX: usize = 200;
+
+/// A literal in it, which an operation may repeat for each row.
+pub(crate) const FRAGMENT_LITERAL_BYTES_MAX: usize = 1_024;
+
+/// Its operations times the bytes of a batch. Beyond that, the worker takes over.
+pub(crate) const FRAGMENT_WORK_BYTES_MAX: usize = 256 << 20;
+
+/// Values within the arrays of a batch. Sparse structs take far more memory than their JSON.
+pub(crate) const BATCH_ELEMENTS_MAX: usize = 4_000_000;
+
+/// Bytes of decoded rows after which a call of a fragment ends.
+pub(crate) const FRAGMENT_HELD_BYTES: usize = 8 << 20;
+
+/// Gets in flight, when a write looks for existing rows.
+pub(crate) const GETS_AT_ONCE: usize = 256;
+
+/// Longest pause before a write runs again, because another one changed its rows.
+pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// How long planning waits for the size of a table, which only masters know.
+pub(crate) const ESTIMATE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Savepoints of a transaction. Each may hold a copy of its writes.
+pub(crate) const SAVEPOINTS_MAX: usize = 32;
+
+/// The value of a setting.
+pub(crate) const SETTING_BYTES_MAX: usize = 256;

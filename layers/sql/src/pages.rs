@@ -1,0 +1,203 @@
+//! Pages. A token holds the timestamp, a hash of the statement and its parameters, and a place. So any worker
+//! continues it. It grants nothing: each page is read with its caller's rights.
+
+use crate::answer::Answer;
+use crate::error::{Result, bad_query, failure};
+use crate::fragment::decoder::KEY_BYTES;
+use crate::limits::PAGE_ROWS_MAX;
+use crate::pushdown::sorted_scan;
+use crate::read::Source;
+use crate::read::ranges::key_order;
+use crate::run::Run;
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use bytes::Buf as _;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder, ident, lit};
+use ebla_client::{Reason, v1};
+use ebla_schema::Datum;
+use std::sync::Arc;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// The column in which a plan in key order carries the key.
+const PLACE: &str = "page place";
+
+/// Where a page begins.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Page {
+    statement_hash: u64,
+    /// 0 for the first page.
+    pub(crate) ts: u64,
+    size: u32,
+    /// Rows of the pages before.
+    skipped: u32,
+    /// The last key before, if rows come in key order.
+    last_key: Vec<u8>,
+}
+
+impl Page {
+    /// None if the request wants all rows.
+    pub(crate) fn of(request: &v1::SqlRequest) -> Result<Option<Self>> {
+        let params: Vec<_> = request.params.iter().map(|param| &param.text).collect();
+        let statement_hash = xxh3_64(serde_json::json!([request.sql.trim(), params]).to_string().as_bytes());
+        let foreign = || {
+            bad_query(
+                "22023",
+                "the page token is not from this statement with these parameters: begin with the first page",
+            )
+        };
+        let mut page = match request.page.as_str() {
+            "" => Self { statement_hash, ..Self::default() },
+            token => Self::decode(token, statement_hash).ok_or_else(foreign)?,
+        };
+        if request.page_size > 0 {
+            page.size = request.page_size;
+        }
+        if page.size as usize > PAGE_ROWS_MAX {
+            return Err(failure(
+                Reason::LimitReached,
+                "54000",
+                format!("a page has at most {PAGE_ROWS_MAX} rows: ask for fewer"),
+            ));
+        }
+        Ok((page.size > 0).then_some(page))
+    }
+
+    fn decode(token: &str, statement_hash: u64) -> Option<Self> {
+        let mut bytes = &BASE64_URL_SAFE_NO_PAD.decode(token).ok()?[..];
+        let (ts, size, skipped) =
+            (bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?, bytes.try_get_u32().ok()?);
+        let page =
+            Self { statement_hash, ts, size, skipped, last_key: bytes.split_last_chunk::<8>()?.0.to_vec() };
+        (page.encode() == token).then_some(page)
+    }
+
+    fn encode(&self) -> String {
+        let mut bytes = [
+            &self.ts.to_be_bytes()[..],
+            &self.size.to_be_bytes(),
+            &self.skipped.to_be_bytes(),
+            &self.last_key,
+        ]
+        .concat();
+        bytes.extend(xxh3_64_with_seed(&bytes, self.statement_hash).to_be_bytes());
+        BASE64_URL_SAFE_NO_PAD.encode(bytes)
+    }
+
+    /// Reads the page, and one more row to learn whether another page follows.
+    pub(crate) async fn read(mut self, run: &Run, plan: LogicalPlan) -> Result<Answer> {
+        let (columns, size) = (crate::planner::columns(&plan), self.size as usize);
+        // A change of the schema between two pages must not change how they are found.
+        let seeking = self.seek(run, &plan).filter(|_| self.skipped == 0 || !self.last_key.is_empty());
+        let (is_ordered, skipped, plan) = match seeking {
+            Some(plan) => (true, 0, plan),
+            None => break_ties(plan).map(|plan| (plan.transformed, self.skipped as usize, plan.data))?,
+        };
+        let mut rows =
+            run.collect(LogicalPlanBuilder::from(plan).limit(skipped, Some(size + 1))?.build()?).await?;
+        if rows.len() > size {
+            if !is_ordered {
+                return Err(bad_query("42P10", "the result has several pages, and no order: add ORDER BY"));
+            }
+            rows.truncate(size);
+            if let Some(Datum::Bytes(key)) = rows[size - 1].get(columns.len()) {
+                self.last_key = key.to_vec();
+            }
+            let next =
+                Self { ts: run.reading.at().0, skipped: self.skipped.saturating_add(self.size), ..self };
+            run.reading.summary().next = next.encode();
+        }
+        rows.iter_mut().for_each(|row| row.truncate(columns.len()));
+        Ok(Answer::of("SELECT", columns, rows).with_statistics(&run.reading))
+    }
+
+    /// The plan from the last key on, if it reads one table in key order.
+    fn seek(&self, run: &Run, plan: &LogicalPlan) -> Option<LogicalPlan> {
+        let (mut rows, mut is_reverse) = (with_place(plan)?, false);
+        if plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(_)))).ok()? {
+            let optimized = run.optimize(plan).ok()?;
+            let mut nodes = std::iter::successors(Some(&optimized), |node| node.inputs().first().copied());
+            let (scan, order) = sorted_scan(
+                nodes.find_map(|node| if let LogicalPlan::Sort(sort) = node { Some(sort) } else { None })?,
+            )?;
+            is_reverse = key_order(&scan.table, &scan.conditions, &order)?;
+        }
+        if !self.last_key.is_empty() {
+            let last = lit(self.last_key.clone());
+            rows =
+                rows.filter(if is_reverse { ident(PLACE).lt(last) } else { ident(PLACE).gt(last) }).ok()?;
+        }
+        rows.sort([ident(PLACE).sort(!is_reverse, false)]).ok()?.build().ok()
+    }
+}
+
+/// The plan without its sorts and with the key as its last column, if each of its rows is a row of one table.
+fn with_place(plan: &LogicalPlan) -> Option<LogicalPlanBuilder> {
+    let rebuilt = match plan {
+        LogicalPlan::Projection(node) => {
+            with_place(&node.input)?.project(node.expr.iter().cloned().chain([ident(PLACE)]))
+        }
+        LogicalPlan::Filter(node) => with_place(&node.input)?.filter(node.predicate.clone()),
+        LogicalPlan::SubqueryAlias(node) => with_place(&node.input)?.alias(node.alias.clone()),
+        LogicalPlan::Sort(node) if node.fetch.is_none() => return with_place(&node.input),
+        LogicalPlan::TableScan(node) => {
+            let Source { table, reading, .. } = Arc::unwrap_or_clone(Source::of_rows(node)?);
+            let scan = LogicalPlanBuilder::scan(
+                node.table_name.clone(),
+                provider_as_source(Arc::new(Source::new(table, reading, true))),
+                None,
+            );
+            scan.ok()?.project(
+                plan.schema().columns().into_iter().map(Expr::Column).chain([ident(KEY_BYTES).alias(PLACE)]),
+            )
+        }
+        _ => return None,
+    };
+    rebuilt.ok()
+}
+
+/// Extends the order of the result by all other columns, so that every run has the same one.
+fn break_ties(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    Ok(plan.transform_down(|node| {
+        Ok(match node {
+            LogicalPlan::Sort(mut sort) => {
+                for column in sort.input.schema().iter() {
+                    let key = match column.1.data_type() {
+                        DataType::Map(..) => crate::functions::FUNCTIONS["to_text"].call(vec![column.into()]),
+                        _ => column.into(),
+                    };
+                    sort.expr.push(key.sort(true, false));
+                }
+                Transformed::new(LogicalPlan::Sort(sort), true, TreeNodeRecursion::Stop)
+            }
+            // Its rows differ in their sort keys.
+            LogicalPlan::Distinct(Distinct::On(ref on)) if on.sort_expr.is_some() => {
+                Transformed::new(node, true, TreeNodeRecursion::Stop)
+            }
+            LogicalPlan::Projection(_)
+            | LogicalPlan::Filter(_)
+            | LogicalPlan::SubqueryAlias(_)
+            | LogicalPlan::Limit(_) => Transformed::no(node),
+            _ => Transformed::new(node, false, TreeNodeRecursion::Stop),
+        })
+    })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn a_token_reads_back_only_whole_and_for_its_statement(ts: u64, last_key: Vec<u8>, cut in 0..32_usize) {
+            let page = Page { statement_hash: 1, ts, size: 10, skipped: 20, last_key };
+            let token = page.encode();
+            prop_assert_eq!(Page::decode(&token, 1), Some(page));
+            prop_assert_eq!(Page::decode(&token, 2), None);
+            prop_assert_eq!(Page::decode(&token[..cut], 1), None);
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Moves partial aggregates and top rows into the fragments of an optimized plan. The engine itself hands filters,
+//! projections and limits to a scan.
+
+use crate::fragment::{Order, Term, aggregate_function};
+use crate::read::ranges::key_order;
+use crate::read::{Scan, Source};
+use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
+use datafusion::common::{Column, Result};
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{
+    Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScan, cast, ident, lit, when,
+};
+use std::sync::Arc;
+
+/// Nodes between an operator and its scan. Each projection can multiply the size of an expression.
+const STEPS_MAX: usize = 6;
+
+pub(crate) fn push_down(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let rewrite = |node: LogicalPlan| {
+        let pushed = match &node {
+            LogicalPlan::Aggregate(aggregate) => partial(aggregate),
+            LogicalPlan::Sort(sort) => top(sort),
+            _ => None,
+        };
+        Ok(pushed.map_or(Transformed::no(node), Transformed::yes))
+    };
+    plan.transform_up_with_subqueries(rewrite).data()
+}
+
+/// The scan whose rows `plan` only renames and computes on, and `exprs` in terms of its columns.
+fn over_scan(mut plan: &LogicalPlan, mut exprs: Vec<Expr>) -> Option<(Scan, Vec<Expr>)> {
+    for _ in 0..STEPS_MAX {
+        let (input, definitions) = match plan {
+            LogicalPlan::TableScan(node @ TableScan { fetch: None, skip: None, .. }) => {
+                return Some((
+                    Source::of_rows(node)?
+                        .plain_scan(node.projection.as_deref(), &node.filters, None)
+                        .ok()?,
+                    exprs,
+                ));
+            }
+            LogicalPlan::Projection(node) => (&node.input, node.expr.clone()),
+            LogicalPlan::SubqueryAlias(node) => {
+                (&node.input, node.input.schema().columns().into_iter().map(Expr::Column).collect())
+            }
+            _ => return None,
+        };
+        let inline = |expr: Expr| match &expr {
+            Expr::Column(column) => {
+                Ok(Transformed::yes(definitions[plan.schema().index_of_column(column)?].clone().unalias()))
+            }
+            _ => Ok(Transformed::no(expr)),
+        };
+        exprs = exprs.into_iter().map(|expr| expr.transform_up(inline).data().ok()).collect::<Option<_>>()?;
+        plan = input;
+    }
+    None
+}
+
+/// The scan below a sort, and the order in terms of its columns.
+pub(crate) fn sorted_scan(sort: &Sort) -> Option<(Scan, Vec<SortExpr>)> {
+    let (scan, exprs) = over_scan(&sort.input, sort.expr.iter().map(|key| key.expr.clone()).collect())?;
+    Some((scan, sort.expr.iter().zip(exprs).map(|(key, expr)| key.with_expr(expr)).collect()))
+}
+
+/// The leaders send only candidates. The sort stays, and chooses among them.
+fn top(sort: &Sort) -> Option<LogicalPlan> {
+    let (limit, (mut scan, order)) = (sort.fetch?, sorted_scan(sort)?);
+    scan.fragment.limit = Some(limit);
+    match key_order(&scan.table, &scan.conditions, &order) {
+        Some(is_reverse) => scan.is_reverse = is_reverse,
+        None => {
+            let key = |key: &SortExpr| {
+                Some(Order { by: Term::of(&key.expr)?, descending: !key.asc, nulls_first: key.nulls_first })
+            };
+            scan.fragment.order = order.iter().map(key).collect::<Option<_>>()?;
+        }
+    }
+    let decide = |node| match node {
+        LogicalPlan::TableScan(node) => {
+            let source = provider_as_source(Arc::new(Source {
+                schema: node.source.schema(),
+                ..decided(scan.clone())
+            }));
+            Ok(Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..node })))
+        }
+        other => Ok(Transformed::no(other)),
+    };
+    LogicalPlan::Sort(sort.clone()).transform_up(decide).data().ok()
+}
+
+fn decided(scan: Scan) -> Source {
+    Source {
+        table: Arc::clone(&scan.table),
+        reading: Arc::clone(&scan.reading),
+        schema: Arc::clone(&scan.output),
+        decided: Some(scan),
+    }
+}
+
+/// The leaders aggregate their rows, and the worker aggregates their results.
+fn partial(node: &Aggregate) -> Option<LogicalPlan> {
+    let (names, arguments): (Vec<_>, Vec<_>) = node.aggr_expr.iter().map(call).collect::<Option<_>>()?;
+    let (keys, (mut scan, exprs)) =
+        (node.group_expr.len(), over_scan(&node.input, [&node.group_expr[..], &arguments].concat())?);
+    scan.fragment.columns = exprs.iter().map(Term::of).collect::<Option<_>>()?;
+    scan.fragment.aggregates =
+        Some(names.iter().cloned().zip(scan.fragment.columns.split_off(keys)).collect());
+    let name = |place: usize| format!("{}{place}", if place < keys { "group" } else { "partial" });
+    let fields = node
+        .schema
+        .fields()
+        .iter()
+        .enumerate()
+        .map(|(place, field)| Field::new(name(place), field.data_type().clone(), true));
+    scan.output = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+
+    let groups: Vec<_> = (0..keys).map(name).map(ident).collect();
+    let (mut merges, mut results) = (Vec::new(), groups.clone());
+    for (function, place) in names.iter().zip(keys..) {
+        let (is_count, merged) = (function == "count", format!("merged{place}"));
+        merges.push(
+            aggregate_function(if is_count { "sum" } else { function })?
+                .call(vec![ident(name(place))])
+                .alias(&merged),
+        );
+        results.push(match is_count {
+            true => when(ident(&merged).is_not_null(), ident(&merged)).otherwise(lit(0_i64)).ok()?,
+            false => cast(ident(merged), node.schema.field(place).data_type().clone()),
+        });
+    }
+    let results = results
+        .into_iter()
+        .zip(node.schema.columns())
+        .map(|(result, Column { relation, name, .. })| result.alias_qualified(relation, name));
+    let plan = LogicalPlanBuilder::scan("tablets", provider_as_source(Arc::new(decided(scan))), None);
+    plan.and_then(|plan| plan.aggregate(groups, merges)?.project(results)?.build()).ok()
+}
+
+/// The name and the argument of an aggregate that can be computed in parts.
+fn call(expr: &Expr) -> Option<(String, Expr)> {
+    let Expr::AggregateFunction(call) = expr.clone().unalias_nested().data else { return None };
+    let ([argument], false) = (&call.params.args[..], call.params.distinct) else { return None };
+    let argument = call
+        .params
+        .filter
+        .map_or(Ok(argument.clone()), |filter| when(*filter, argument.clone()).end())
+        .ok()?;
+    Some((aggregate_function(call.func.name())?.name().to_owned(), argument))
+}

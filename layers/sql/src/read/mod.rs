@@ -1,0 +1,65 @@
+//! Scans of tables for the engine.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `source.rs` | a table and its scan as DataFusion sees them |
+//! | `ranges.rs` | conditions as ranges of keys, and orders that keys have |
+//! | `rows.rs` | runs a fragment over the tablets of a table |
+//! | `shapes.rs` | reads logs, series and wide rows |
+
+pub(crate) mod ranges;
+mod rows;
+mod shapes;
+mod source;
+
+pub(crate) use rows::wire_row;
+pub(crate) use source::Source;
+
+use crate::fragment::Fragment;
+use crate::table::Table;
+use crate::write::changes::Changes;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::logical_expr::Expr;
+use ebla_client::{Client, Hlc, v1};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// What all scans of a statement share.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    pub(crate) client: Client,
+    /// The writes of the transaction so far. Scans show them.
+    pub(crate) uncommitted: Arc<Changes>,
+    /// Whether filters, aggregates and top rows run at the leaders.
+    pub(crate) pushes_down: bool,
+    /// The timestamp, and the counts of rows.
+    pub(crate) summary: Mutex<v1::QuerySummary>,
+}
+
+impl Reading {
+    pub(crate) fn summary(&self) -> MutexGuard<'_, v1::QuerySummary> {
+        self.summary.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn at(&self) -> Hlc {
+        Hlc(self.summary().ts)
+    }
+
+    fn count(&self, read: u64, sent: u64, misfits: u64) {
+        let mut summary = self.summary();
+        summary.rows_read += read;
+        summary.rows_sent += sent;
+        summary.misfits += misfits;
+    }
+}
+
+/// One scan of a plan.
+#[derive(Clone, Debug)]
+pub(crate) struct Scan {
+    pub(crate) table: Arc<Table>,
+    pub(crate) reading: Arc<Reading>,
+    /// They narrow what is read. The fragment, or the plan above, applies them exactly.
+    pub(crate) conditions: Vec<Expr>,
+    pub(crate) fragment: Fragment,
+    pub(crate) is_reverse: bool,
+    pub(crate) output: SchemaRef,
+}

@@ -1,0 +1,313 @@
+//! Runs the statements of one caller.
+
+use crate::answer::Answer;
+use crate::engine::Engine;
+use crate::error::{Failure, Result, bad_query, failure, panicked, refuse_if, unsupported};
+use crate::limits::RETRY_PAUSE_MAX;
+use crate::pages::Page;
+use crate::prepared::{Prepared, explained, plan_column};
+use crate::read::Reading;
+use crate::run::Run;
+use crate::settings::{AT, PARTIAL, PUSHDOWN, READ_ONLY, TIMEOUT};
+use crate::syntax::{Statement, parameters::bind, parse};
+use crate::transaction::{State, Status};
+use crate::write::changes::{CONFLICT, Progress};
+use crate::write::{Write, definitions};
+use datafusion::sql::sqlparser::ast::{self, Query};
+use ebla_client::{Client, Error, Reason, v1};
+use ebla_schema::{Datum, Type};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The settings and the transaction of one caller.
+pub struct Session {
+    engine: Arc<Engine>,
+    client: Client,
+    state: State,
+    cancel: Arc<Notify>,
+    /// What the current statement has written.
+    progress: Progress,
+    page: Option<Page>,
+    ago_ms: u64,
+}
+
+impl Session {
+    /// A session with the rights of `client`.
+    #[must_use]
+    pub fn new(engine: Arc<Engine>, client: Client) -> Self {
+        let (state, cancel, progress) = Default::default();
+        Self { engine, client, state, cancel, progress, page: None, ago_ms: 0 }
+    }
+
+    /// Runs the one statement of a request.
+    ///
+    /// # Errors
+    /// As `docs/sql.md` lists them.
+    pub async fn query(mut self, request: v1::SqlRequest) -> Result<Answer, Error> {
+        let [statement] = parse(&request.sql)?
+            .try_into()
+            .map_err(|_| bad_query("42601", "a request has exactly one statement: send them one by one"))?;
+        let is_control = matches!(*statement.tree, ast::Statement::Commit { .. })
+            || State::default().control(&statement.tree)?.is_some_and(|answer| answer.columns.is_empty());
+        refuse_if(is_control, "a transaction or setting outside of the Postgres port")?;
+        (self.page, self.ago_ms) = (Page::of(&request)?, request.ago_ms);
+        let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
+        for (name, value) in [(AT, at), (TIMEOUT, request.timeout_ms), (PARTIAL, request.partial.into())]
+            .into_iter()
+            .filter(|(_, value)| *value > 0)
+        {
+            self.set(name, &value.to_string())?;
+        }
+        let values: Vec<_> = request.params.into_iter().map(|param| param.text).collect();
+        let prepared = if values.is_empty() {
+            Prepared::direct(statement)?
+        } else {
+            Prepared { lookup: None, columns: Arc::default(), ..self.prepare(statement, Vec::new()).await? }
+        };
+        self.execute(&prepared, &values).await
+    }
+
+    /// Whether it is in a transaction.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.state.status()
+    }
+
+    /// Fails the open transaction. The caller must do that after every error.
+    pub fn fail(&mut self) {
+        if let Some(open) = &mut self.state.transaction {
+            open.has_failed = true;
+        }
+    }
+
+    /// `notify_waiters` on it cancels the statements that are running.
+    #[must_use]
+    pub fn canceller(&self) -> Arc<Notify> {
+        Arc::clone(&self.cancel)
+    }
+
+    /// The value of a setting.
+    #[must_use]
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.state.settings.get(name).ok()
+    }
+
+    /// Changes a setting.
+    ///
+    /// # Errors
+    /// `SQL_UNSUPPORTED` for an unknown name or value.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), Error> {
+        Ok(self.state.settings.set(name, value)?)
+    }
+
+    /// Finds the types of a statement's columns, and of the parameters that `types` leaves open.
+    ///
+    /// # Errors
+    /// `BAD_QUERY` or `SQL_UNSUPPORTED`.
+    pub fn prepare(
+        &mut self,
+        statement: Statement,
+        types: Vec<Option<Type>>,
+    ) -> BoxFuture<'_, Result<Prepared, Error>> {
+        Box::pin(async move {
+            let start = statement.start;
+            let prepared =
+                AssertUnwindSafe(Prepared::new(self.begin(), statement, types)).catch_unwind().await;
+            Ok(prepared.map_err(|_| panicked())?.map_err(|failure| failure.at(start.line, start.column))?)
+        })
+    }
+
+    /// Runs a statement. The `values` of its parameters are text.
+    ///
+    /// # Errors
+    /// As `docs/sql.md` lists them. The error of a write says what it has changed.
+    pub async fn execute(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Answer, Error> {
+        if values.len() != prepared.parameters.len() {
+            let hint = format!(
+                "the statement has {} parameters, and {} are given: give one value for each",
+                prepared.parameters.len(),
+                values.len()
+            );
+            return Err(bad_query("08P01", hint).into());
+        }
+        if let Some(answer) = self.state.control(&prepared.statement.tree)? {
+            return Ok(answer);
+        }
+        metrics::counter!("ebla_sql_statements_total").increment(1);
+        let reads_newest = self.state.settings.at() == 0 && self.state.snapshot().is_none();
+        if let Some(lookup) = prepared.lookup.as_ref().filter(|_| {
+            reads_newest && self.state.transaction.as_ref().is_none_or(|open| open.changes.is_empty())
+        }) && let Some(rows) = lookup.get(&self.client, values).await?
+        {
+            return Ok(Answer::of("SELECT", Arc::clone(&prepared.columns), rows));
+        }
+        Ok(self.until_interrupted(prepared, values).await?)
+    }
+
+    fn until_interrupted<'a>(
+        &'a mut self,
+        prepared: &'a Prepared,
+        values: &'a [Option<String>],
+    ) -> BoxFuture<'a, Result<Answer>> {
+        Box::pin(async move {
+            let (slot, cancelled, timeout) =
+                (self.engine.slot()?, self.canceller().notified_owned(), self.state.settings.timeout());
+            let passed = tokio::time::sleep(timeout);
+            let mut interruption = Box::pin(async move {
+                let _slot = slot;
+                let why = tokio::select! {
+                    () = cancelled => "the statement was cancelled".to_owned(),
+                    () = passed => format!("the statement took longer than {timeout:?}: raise --timeout or statement_timeout"),
+                };
+                failure(Reason::TimedOut, "57014", why)
+            });
+            let Statement { mut tree, start } = prepared.statement.clone();
+            bind(&mut tree, &prepared.parameters, values)?;
+            self.progress = Progress::default();
+            let ended = tokio::select! {
+                ended = AssertUnwindSafe(self.run(*tree, prepared)).catch_unwind() => ended.unwrap_or_else(|_| Err(panicked())),
+                failure = &mut interruption => Err(failure),
+            };
+            Ok(ended
+                .map_err(|failure| self.progress.explain(failure.at(start.line, start.column)))?
+                .start(interruption))
+        })
+    }
+
+    fn begin(&mut self) -> Run {
+        let settings = self.state.settings.clone();
+        let ts = Some(settings.at())
+            .filter(|at| *at > 0)
+            .or(self.state.snapshot().map(|open| open.ts))
+            .unwrap_or(0);
+        let reading = Arc::new(Reading {
+            client: self.client.clone(),
+            uncommitted: self
+                .state
+                .transaction
+                .as_ref()
+                .map(|open| Arc::clone(&open.changes))
+                .unwrap_or_default(),
+            pushes_down: settings.is_on(PUSHDOWN),
+            summary: v1::QuerySummary { ts, ..Default::default() }.into(),
+        });
+        Run {
+            engine: Arc::clone(&self.engine),
+            reading,
+            settings,
+            ago_ms: self.ago_ms,
+            relations: Default::default(),
+            listed: None,
+        }
+    }
+
+    fn keep_time(&mut self, run: &Run) {
+        if let Some(open) = self.state.snapshot().filter(|open| open.ts == 0) {
+            open.ts = run.reading.at().0;
+        }
+    }
+
+    /// Only these statements run. The engine sees nothing but queries.
+    async fn run(&mut self, statement: ast::Statement, prepared: &Prepared) -> Result<Answer> {
+        if let Some((query, analyzes)) = explained(&statement)? {
+            let mut run = self.begin();
+            let plan = run.plan(query).await?;
+            let lines = run
+                .explain(plan, analyzes)
+                .await?
+                .lines()
+                .map(|line| vec![Datum::Text(line.to_owned().into())])
+                .collect();
+            return Ok(Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading));
+        }
+        match statement {
+            ast::Statement::Query(query) => prepared.check_columns(self.select(query).await?),
+            ast::Statement::Commit { .. } => self
+                .state
+                .commit()
+                .commit(&self.client, &mut self.progress)
+                .await
+                .map(|()| Answer::done("COMMIT")),
+            ast::Statement::Insert(_) | ast::Statement::Update(_) | ast::Statement::Delete(_) => {
+                self.write(&statement, prepared).await
+            }
+            ast::Statement::CreateTable(_)
+            | ast::Statement::AlterTable(_)
+            | ast::Statement::CreateView(_)
+            | ast::Statement::Drop { .. } => {
+                self.check_writable()?;
+                if self.state.transaction.is_some() {
+                    let hint = "CREATE, ALTER and DROP cannot be rolled back, so they cannot run in a transaction: use autocommit";
+                    return Err(failure(Reason::SqlUnsupported, "25001", hint));
+                }
+                definitions::run(&mut self.begin(), statement).await.map(Answer::done)
+            }
+            other => {
+                let text = other.to_string();
+                Err(unsupported(
+                    text.split(' ')
+                        .take(3)
+                        .take_while(|word| word.bytes().all(|byte| byte.is_ascii_uppercase()))
+                        .collect::<Vec<_>>()
+                        .join(" "),
+                ))
+            }
+        }
+    }
+
+    async fn select(&mut self, query: Box<Query>) -> Result<Answer> {
+        let mut run = self.begin();
+        let plan = run.plan(query).await?;
+        self.keep_time(&run);
+        match self.page.take() {
+            Some(page) => page.read(&run, plan).await,
+            None => Ok(Answer::streaming(crate::planner::columns(&plan), run.stream(plan).await?)
+                .with_statistics(&run.reading)),
+        }
+    }
+
+    fn check_writable(&self) -> Result<(), Failure> {
+        if self.state.settings.is_on(READ_ONLY) || self.state.settings.at() > 0 || self.ago_ms > 0 {
+            return Err(failure(
+                Reason::BadRequest,
+                "25006",
+                "a read-only transaction or a read of the past cannot write: send the write separately",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, statement: &ast::Statement, prepared: &Prepared) -> Result<Answer> {
+        self.check_writable()?;
+        let (is_partial, mut pause) = (
+            self.state.settings.is_on(PARTIAL) && self.state.transaction.is_none(),
+            Duration::from_millis(2),
+        );
+        loop {
+            let mut run = self.begin();
+            let write = Write::new(&mut run, statement.clone()).await?;
+            if is_partial {
+                return write.in_parts(&mut run, &mut self.progress).await;
+            }
+            let (changes, answer) = write.at_once(&mut run, self.state.transaction.is_some()).await?;
+            let answer = prepared.check_columns(answer)?;
+            self.keep_time(&run);
+            if let Some(open) = &mut self.state.transaction {
+                // The transaction's writes are copied if the run still shares them.
+                drop(run);
+                return Arc::make_mut(&mut open.changes).append(changes).map(|()| answer);
+            }
+            match changes.commit(&self.client, &mut self.progress).await {
+                Err(failure) if failure.is(CONFLICT) => {
+                    tokio::time::sleep(pause.mul_f64(rand::random())).await
+                }
+                committed => return committed.map(|()| answer.with_statistics(&run.reading)),
+            }
+            pause = RETRY_PAUSE_MAX.min(2 * pause);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Refuses a query that planning would expand exponentially. Planning cannot be cancelled.
+
+use super::{ended, flow, folded, unqualified};
+use crate::error::{Failure, Result, too_complex};
+use crate::limits::{DOUBLINGS_MAX, RELATIONS_MAX};
+use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Query, Visit as _, Visitor};
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+
+pub(super) fn check(query: &Query) -> Result<()> {
+    ended(query.visit(&mut Growth::default()))
+}
+
+#[derive(Default)]
+struct Growth {
+    /// The name of each common table expression, by the address of its query.
+    names: HashMap<*const Query, String>,
+    /// The tables that each of them stands for.
+    sizes: HashMap<String, usize>,
+    /// The tables so far of each query around the visitor.
+    open: Vec<usize>,
+    doublings: usize,
+}
+
+impl Growth {
+    fn add(&mut self, tables: usize) -> ControlFlow<Failure> {
+        let Some(count) = self.open.last_mut() else { return flow(Ok(())) };
+        *count += tables;
+        flow(if *count > RELATIONS_MAX {
+            Err(too_complex(format!("{RELATIONS_MAX} tables")))
+        } else {
+            Ok(())
+        })
+    }
+}
+
+/// Whether the engine copies an operand of it.
+fn doubles(expr: &Expr) -> bool {
+    match expr {
+        Expr::Function(function) => {
+            matches!(unqualified(&function.name).as_str(), "coalesce" | "nvl" | "ifnull")
+        }
+        _ => matches!(
+            expr,
+            Expr::Between { .. } | Expr::InList { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. }
+        ),
+    }
+}
+
+impl Visitor for Growth {
+    type Break = Failure;
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Failure> {
+        self.names.extend(
+            query
+                .with
+                .iter()
+                .flat_map(|with| &with.cte_tables)
+                .map(|table| (&raw const *table.query, folded(&table.alias.name))),
+        );
+        self.open.push(0);
+        flow(Ok(()))
+    }
+
+    fn post_visit_query(&mut self, query: &Query) -> ControlFlow<Failure> {
+        let tables = self.open.pop().unwrap_or(0).max(1);
+        let Some(name) = self.names.remove(&std::ptr::from_ref(query)) else { return self.add(tables) };
+        // Of equal names in several scopes, the largest counts.
+        self.sizes.entry(name).and_modify(|size| *size = tables.max(*size)).or_insert(tables);
+        self.add(1)
+    }
+
+    fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<Failure> {
+        self.add(self.sizes.get(&unqualified(name)).copied().unwrap_or(1))
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Failure> {
+        self.doublings += usize::from(doubles(expr));
+        flow(if self.doublings > DOUBLINGS_MAX {
+            Err(too_complex(format!("{DOUBLINGS_MAX} levels of coalesce, BETWEEN and IN")))
+        } else {
+            Ok(())
+        })
+    }
+
+    fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Failure> {
+        self.doublings -= usize::from(doubles(expr));
+        flow(Ok(()))
+    }
+}

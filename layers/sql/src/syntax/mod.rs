@@ -1,0 +1,257 @@
+//! Parses statements within bounds, and rewrites their syntax trees for the engine.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `parameters.rs` | parameters as typed literals of the tree; they never pass through SQL text |
+//! | `rewrite.rs` | queries: refuses what the engine would ignore |
+//! | `expressions.rs` | PostgreSQL's operators, casts and functions in the engine's terms |
+//! | `names.rs` | the names of result columns |
+//! | `wildcards.rs`, `rows.rs` | `*` and `USING`; comparisons of rows |
+//! | `growth.rs` | bounds what planning expands |
+
+mod expressions;
+mod growth;
+pub(crate) mod names;
+pub(crate) mod parameters;
+mod rewrite;
+mod rows;
+mod wildcards;
+
+pub(crate) use expressions::binary;
+pub(crate) use rewrite::{Options, mentions_hidden, rewrite};
+
+use crate::error::{Failure, Result, bad_query, too_complex};
+use crate::limits::{CHAIN_TOKENS_MAX, LEVELS_MAX, RELATIONS_MAX, STATEMENT_BYTES_MAX};
+use datafusion::sql::sqlparser::ast::{
+    self, Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableWithJoins, Value,
+};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS};
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
+use ebla_client::Error;
+use ebla_schema::Type;
+use std::ops::ControlFlow;
+
+/// A parsed statement.
+#[derive(Clone, Debug)]
+pub struct Statement {
+    pub(crate) tree: Box<ast::Statement>,
+    pub(crate) start: Location,
+}
+
+/// Parses statements that are separated by semicolons.
+///
+/// # Errors
+/// `BAD_QUERY` with the place of a syntax error; `BAD_REQUEST` if the text is too long or too deep.
+pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
+    if sql.len() > STATEMENT_BYTES_MAX {
+        return Err(too_complex(format!("{STATEMENT_BYTES_MAX} bytes")).into());
+    }
+    let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql)
+        .tokenize_with_location()
+        .map_err(|error| Failure::from(ParserError::from(error)))?;
+    let statement = |tokens: &[TokenWithSpan]| {
+        check_depth(tokens)?;
+        let mut parser = Parser::new(&PostgreSqlDialect {})
+            .with_recursion_limit(4 * LEVELS_MAX)
+            .with_tokens_with_locations(tokens.to_vec());
+        let (start, end) = (parser.peek_token().span.start, tokens[tokens.len() - 1].span.end);
+        let tree = parser
+            .parse_statement()
+            .and_then(|tree| parser.expect_token(&Token::EOF).map(|_| Box::new(tree)));
+        Ok(Statement { tree: tree.map_err(|error| Failure::from(error).at(end.line, end.column))?, start })
+    };
+    tokens
+        .split(|token| token.token == Token::SemiColon)
+        .filter(|tokens| !tokens.iter().all(is_blank))
+        .map(statement)
+        .collect()
+}
+
+fn is_blank(token: &TokenWithSpan) -> bool {
+    matches!(token.token, Token::Whitespace(_))
+}
+
+/// Splits a script into its statements that end with a semicolon, and the unfinished one behind them, if any.
+#[must_use]
+pub fn split(script: &str) -> (Vec<&str>, Option<&str>) {
+    let mut tokens = Vec::new();
+    let is_open =
+        Tokenizer::new(&PostgreSqlDialect {}, script).tokenize_with_location_into_buf(&mut tokens).is_err();
+    let mut places = script.char_indices().scan(Location::new(1, 1), |next, (offset, c)| {
+        let after = if c == '\n' {
+            Location::new(next.line + 1, 1)
+        } else {
+            Location::new(next.line, next.column + 1)
+        };
+        Some((offset, std::mem::replace(next, after)))
+    });
+    let (mut statements, mut start, mut has_words) = (Vec::new(), 0, false);
+    for token in tokens {
+        if token.token != Token::SemiColon {
+            has_words |= !is_blank(&token);
+        } else if let Some((end, _)) = places.find(|(_, place)| *place == token.span.start) {
+            statements.extend(has_words.then(|| &script[start..end]));
+            (start, has_words) = (end + 1, false);
+        }
+    }
+    (statements, (has_words || is_open).then(|| &script[start..]))
+}
+
+/// The parser bounds its own recursion. But it reads chains in a loop, and their trees are walked recursively.
+fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
+    // For each open parenthesis: the tokens since the last comma, and the deepest chain that has ended within.
+    let (mut outer, mut chain, mut deepest, mut inner, mut relations) = (Vec::new(), 0, 0, 0, 0);
+    for token in tokens {
+        match &token.token {
+            Token::Whitespace(_) => {}
+            Token::LParen | Token::LBracket => {
+                outer.push((chain + 1, deepest, inner));
+                (chain, deepest, inner) = (0, 0, 0);
+            }
+            Token::RParen | Token::RBracket => {
+                let closed = deepest;
+                (chain, deepest, inner) = outer.pop().unwrap_or_default();
+                inner = closed.max(inner);
+            }
+            Token::Comma => (chain, inner) = (0, 0),
+            Token::Word(word)
+                if matches!(
+                    word.keyword,
+                    Keyword::JOIN | Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT | Keyword::MINUS
+                ) =>
+            {
+                relations += 1;
+            }
+            _ => chain += 1,
+        }
+        deepest = deepest.max(chain + inner);
+        let bounds = [
+            (outer.len(), LEVELS_MAX, "levels"),
+            (deepest, CHAIN_TOKENS_MAX, "tokens in one expression"),
+            (relations, RELATIONS_MAX, "joins and set operations"),
+        ];
+        if let Some((_, most, what)) = bounds.into_iter().find(|(count, most, _)| count > most) {
+            return Err(too_complex(format!("{most} {what}")));
+        }
+    }
+    Ok(())
+}
+
+/// Parses a piece of SQL that this crate has written.
+pub(crate) fn own<T>(sql: &str, piece: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>) -> T {
+    let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize().expect("our own SQL has valid tokens");
+    piece(&mut Parser::new(&PostgreSqlDialect {}).with_tokens(tokens)).expect("our own SQL is valid")
+}
+
+/// `SELECT items FROM from WHERE condition`.
+pub(crate) fn select(
+    items: Vec<SelectItem>,
+    from: Vec<TableWithJoins>,
+    condition: Option<Expr>,
+) -> Box<Query> {
+    let mut query = own("SELECT 1", Parser::parse_query);
+    if let SetExpr::Select(select) = &mut *query.body {
+        (select.projection, select.from, select.selection) = (items, from, condition);
+    }
+    query
+}
+
+/// A name as PostgreSQL folds it.
+pub(crate) fn folded(name: &Ident) -> String {
+    if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
+}
+
+/// The last part of a name.
+pub(crate) fn unqualified(name: &ObjectName) -> String {
+    name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
+}
+
+/// The name of a user's table or view.
+pub(crate) fn table_name(name: &ObjectName) -> Result<String> {
+    match name
+        .0
+        .iter()
+        .rev()
+        .nth(1)
+        .and_then(|part| part.as_ident())
+        .map(folded)
+        .filter(|schema| schema != "public")
+    {
+        Some(schema) => Err(bad_query(
+            "3F000",
+            format!("tables are in the schema public, not {schema:?}: quote a name that has a dot"),
+        )),
+        None => Ok(unqualified(name)),
+    }
+}
+
+/// A name as SQL text, in quotes if it needs them.
+pub(crate) fn quote(name: &str) -> String {
+    let is_plain = name.starts_with(|c: char| !c.is_ascii_digit())
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
+    let is_reserved = matches!(Token::make_word(name, None), Token::Word(word) if RESERVED_FOR_COLUMN_ALIAS.contains(&word.keyword));
+    if is_plain && !is_reserved { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+}
+
+pub(crate) fn string(text: impl Into<String>) -> Expr {
+    Expr::value(Value::SingleQuotedString(text.into()))
+}
+
+/// The content of a string literal.
+pub(crate) fn string_of(expr: &Expr) -> Option<String> {
+    let Expr::Value(value) = expr else { return None };
+    value.value.clone().into_string().filter(|_| !matches!(value.value, Value::HexStringLiteral(_)))
+}
+
+/// Our type for a type of SQL.
+pub(crate) fn type_of(data_type: &ast::DataType) -> Option<Type> {
+    let name = data_type.to_string().to_lowercase().replace('"', "");
+    match name.trim_start_matches("pg_catalog.") {
+        "interval" => Some(Type::Interval),
+        "name" | "bpchar" => Some(Type::Text),
+        "oid" | "regclass" | "regtype" | "regproc" | "regnamespace" => Some(Type::Integer),
+        name => name.parse().ok(),
+    }
+}
+
+fn flow(result: Result<()>) -> ControlFlow<Failure> {
+    result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+}
+
+fn ended(flow: ControlFlow<Failure>) -> Result<()> {
+    flow.break_value().map_or(Ok(()), Err)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_is_split_only_at_semicolons_between_tokens() {
+        assert_eq!(
+            split("SELECT 'é;';;\r\n-- ;\nSELECT $$;$$; -- end"),
+            (vec!["SELECT 'é;'", "\r\n-- ;\nSELECT $$;$$"], None)
+        );
+        assert_eq!(split("SELECT 1; 'a;"), (vec!["SELECT 1"], Some(" 'a;")));
+    }
+
+    #[test]
+    fn a_deep_statement_is_refused_and_a_wide_one_is_not() {
+        let chains = format!("{}1{}", "(".repeat(20), format!("{})", "+1".repeat(100)).repeat(20));
+        for deep in [
+            "(".repeat(51),
+            "1+".repeat(100_000),
+            "1, 2 UNION SELECT ".repeat(300),
+            chains,
+            " ".repeat(1 << 20),
+        ] {
+            assert_eq!(
+                parse(&format!("SELECT {deep}")).unwrap_err().reason(),
+                ebla_client::Reason::BadRequest
+            );
+        }
+        assert_eq!(parse(&format!("VALUES {}(1)", "(1 + 1), ".repeat(3_000))).unwrap().len(), 1);
+    }
+}

@@ -1,0 +1,67 @@
+//! Views. A view is stored as text, among the definitions of the first table that it reads. So it is backed up and
+//! dropped with that table, and only tokens that may know the table see it.
+
+use crate::error::{Result, bad_query};
+use datafusion::sql::sqlparser::ast::{Query, Statement};
+use ebla_client::{Client, v1};
+use ebla_schema::Column;
+use serde::{Deserialize, Serialize};
+
+/// The kind of its definition.
+const VIEW: &str = "view";
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct View {
+    pub(crate) sql: String,
+    /// The columns that the query had when the view was created. Later columns of `*` do not appear.
+    pub(crate) sources: Vec<String>,
+    /// Their names and types in the view.
+    pub(crate) columns: Vec<Column>,
+    #[serde(skip)]
+    pub(crate) name: String,
+    /// The table that holds it. A copy that is restored under another name has no views.
+    pub(crate) table: String,
+    /// Of its definition; 0 if it is new.
+    #[serde(skip)]
+    pub(crate) version: u64,
+}
+
+impl View {
+    pub(crate) fn all(tables: &[v1::TableSummary]) -> impl Iterator<Item = Self> {
+        tables.iter().flat_map(|summary| &summary.table).flat_map(|table| {
+            table.definitions.iter().filter(|definition| definition.kind == VIEW).filter_map(|definition| {
+                let view = serde_json::from_slice::<Self>(&definition.content)
+                    .ok()
+                    .filter(|view| view.table == table.name)?;
+                Some(Self { name: definition.name.clone(), version: definition.version, ..view })
+            })
+        })
+    }
+
+    pub(crate) fn query(&self) -> Result<Box<Query>> {
+        match crate::parse(&self.sql)?.pop().map(|statement| *statement.tree) {
+            Some(Statement::Query(query)) => Ok(query),
+            _ => Err(bad_query("42P17", format!("view {:?} holds no query: create it again", self.name))),
+        }
+    }
+
+    pub(crate) async fn store(&self, client: &Client) -> Result<()> {
+        self.define(client, false).await
+    }
+
+    pub(crate) async fn remove(&self, client: &Client) -> Result<()> {
+        self.define(client, true).await
+    }
+
+    async fn define(&self, client: &Client, remove: bool) -> Result<()> {
+        let content = serde_json::json!(self).to_string().into();
+        let definition = Some(v1::Definition {
+            kind: VIEW.to_owned(),
+            name: self.name.clone(),
+            version: self.version,
+            content,
+        });
+        client.admin().define(v1::DefineRequest { table: self.table.clone(), definition, remove }).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,212 @@
+//! Statements that write. Each runs queries for its rows, and turns those into conditional changes.
+//!
+//! `UPDATE` and `DELETE` change a row only if it still has the version that they read. Otherwise they read it again.
+//! So they lose no concurrent write, and hold no lock.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `statement.rs` | `INSERT`, `UPDATE` and `DELETE` as queries |
+//! | `target.rs` | the rows of those queries as keys and values |
+//! | `insert.rs` | `VALUES` and `ON CONFLICT` |
+//! | `changes.rs` | conditional changes, and their commit |
+//! | `definitions.rs` | `CREATE`, `ALTER` and `DROP` |
+
+pub(crate) mod changes;
+pub(crate) mod definitions;
+mod insert;
+mod statement;
+mod target;
+
+pub(crate) use statement::Write;
+
+use crate::answer::Answer;
+use crate::arrays::{Row, rows};
+use crate::error::{Result, refuse_if};
+use crate::limits::BATCH_ROWS;
+use crate::planner::columns;
+use crate::read::Reading;
+use crate::run::Run;
+use crate::text::convert;
+use bytes::Bytes;
+use changes::{Change, Changes, Expected, Progress, batch, failed_operation, too_large};
+use datafusion::arrow::array::RecordBatch;
+use datafusion::sql::sqlparser::ast::Query;
+use ebla_client::{Outcome, WriteOptions};
+use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
+use ebla_schema::Column;
+use futures::future::{BoxFuture, ready};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use statement::Kind;
+use std::collections::HashSet;
+use std::sync::Arc;
+use target::Edit;
+
+/// The rows of a query, whose last columns are converted for the columns `into`.
+async fn assigned(
+    run: &mut Run,
+    query: Box<Query>,
+    into: &[Column],
+) -> Result<BoxStream<'static, Result<Vec<Row>>>> {
+    let plan = run.plan(query).await?;
+    let pairs: Vec<_> =
+        columns(&plan).into_iter().enumerate().rev().zip(into.iter().rev().cloned()).collect();
+    let assign = move |batch: RecordBatch| {
+        let mut rows = rows(batch.columns(), batch.num_rows())?;
+        for row in &mut rows {
+            for ((place, from), to) in &pairs {
+                row[*place] = convert(std::mem::take(&mut row[*place]), &from.kind, &to.kind)
+                    .map_err(|failure| target::in_column(failure, to))?;
+            }
+        }
+        Ok(rows)
+    };
+    Ok(run.stream(plan).await?.err_into().and_then(move |batch| ready(assign(batch))).boxed())
+}
+
+impl Write {
+    /// The edits that the statement proposes, or those of some `keys`.
+    async fn edits(&self, run: &mut Run, keys: Option<&[Bytes]>) -> Result<BoxStream<'_, Result<Vec<Edit>>>> {
+        let (rows, columns) = match &self.kind {
+            Kind::Insert(insert) => insert.rows(run).await?,
+            Kind::Update(set) => (assigned(run, self.matching(keys), &set.columns).await?, &set.columns[..]),
+            Kind::Delete => (assigned(run, self.matching(keys), &[]).await?, &[][..]),
+        };
+        let edit = move |row| match &self.kind {
+            Kind::Insert(_) => self.target.inserted(columns, row),
+            Kind::Update(_) => self.target.updated(columns, row),
+            Kind::Delete => Ok(target::deleted(row)),
+        };
+        let edits = rows.map_ok(move |rows| stream::iter(rows).map(edit)).try_flatten();
+        Ok(edits.try_ready_chunks(BATCH_ROWS).map_err(|error| error.1).boxed())
+    }
+
+    /// The changes of the statement as one batch, and its answer if they are committed.
+    pub(crate) fn at_once<'a>(
+        &'a self,
+        run: &'a mut Run,
+        is_in_transaction: bool,
+    ) -> BoxFuture<'a, Result<(Changes, Answer)>> {
+        Box::pin(async move {
+            let (mut all, mut seen, mut bytes, mut chunks) =
+                (Vec::new(), HashSet::new(), 0, self.edits(run, None).await?);
+            while let Some(edits) = chunks.try_next().await? {
+                let edits = self.resolve(run, edits, &mut seen, is_in_transaction).await?;
+                bytes += edits.iter().map(|edit| edit.change.row.value.len()).sum::<usize>();
+                all.extend(edits);
+                if all.len() > BATCH_OPS_MAX || bytes > BATCH_BYTES_MAX {
+                    return Err(too_large());
+                }
+            }
+            let mut changes = Changes::default();
+            // A row can take a key that another one leaves.
+            let ordered: Vec<_> =
+                all.iter().flat_map(|edit| &edit.leaves).chain(all.iter().map(|edit| &edit.change)).collect();
+            for change in ordered {
+                let (table, key) = (&self.target.0.name, &change.row.key);
+                let takes_key = is_in_transaction
+                    && change.expected == Expected::Unique
+                    && changes.get(table, key).is_none();
+                if takes_key && insert::newest(&run.reading, table, key.clone()).await?.is_some() {
+                    return Err(change.conflict());
+                }
+                changes.add(table, change.clone())?;
+            }
+            let (count, mut answer) = (all.len(), Answer::done(self.command()));
+            if let Some(query) = self.returning(run, all.into_iter().map(|edit| edit.change.row).collect()) {
+                let plan = run.plan(query).await?;
+                answer = Answer::of(self.command(), columns(&plan), run.collect(plan).await?);
+            }
+            answer.changed = Some(count as u64);
+            Ok((changes, answer))
+        })
+    }
+
+    /// Writes batch after batch. The rows of a batch that has met another write are read and judged again.
+    pub(crate) fn in_parts<'a>(
+        &'a self,
+        run: &'a mut Run,
+        progress: &'a mut Progress,
+    ) -> BoxFuture<'a, Result<Answer>> {
+        Box::pin(async move {
+            refuse_if(self.items.is_some(), "RETURNING in a partial write")?;
+            // A row that joins twice would be changed twice.
+            refuse_if(
+                matches!(self.kind, Kind::Update(_)) && self.from.len() > 1,
+                "UPDATE with FROM as a partial write",
+            )?;
+            let (first, mut chunks) = (Arc::clone(&run.reading), self.edits(run, None).await?);
+            while let Some(mut proposed) = chunks.try_next().await? {
+                loop {
+                    let edits = self.resolve(run, proposed.clone(), &mut HashSet::new(), false).await?;
+                    refuse_if(
+                        edits.iter().any(|edit| edit.leaves.is_some()),
+                        "a change of the key in a partial write",
+                    )?;
+                    let again = self
+                        .send(&first, edits.into_iter().map(|edit| edit.change).collect(), progress)
+                        .await?;
+                    if again.is_empty() {
+                        break;
+                    }
+                    let (uncommitted, summary) = Default::default();
+                    run.reading = Arc::new(Reading {
+                        client: first.client.clone(),
+                        pushes_down: true,
+                        uncommitted,
+                        summary,
+                    });
+                    match self.kind {
+                        Kind::Insert(_) => proposed.retain(|edit| again.contains(&edit.change.row.key)),
+                        Kind::Update(_) | Kind::Delete => {
+                            proposed = self.edits(run, Some(&again)).await?.try_concat().await?
+                        }
+                    }
+                }
+            }
+            let mut answer = Answer::done(self.command()).with_statistics(&first);
+            answer.changed = Some(progress.changed as u64);
+            Ok(answer)
+        })
+    }
+
+    /// Writes a batch for each tablet. Gives the keys of rows that have changed since they were read.
+    async fn send(
+        &self,
+        reading: &Reading,
+        mut changes: Vec<Change>,
+        progress: &mut Progress,
+    ) -> Result<Vec<Bytes>> {
+        let mut again = Vec::new();
+        while !changes.is_empty() {
+            let mut bytes = 0;
+            let fits = |change: &&Change| {
+                bytes += change.bytes();
+                bytes <= BATCH_BYTES_MAX
+            };
+            let sent: Vec<_> = changes.drain(..changes.iter().take_while(fits).count().max(1)).collect();
+            progress.unknown += sent.len();
+            let parts =
+                reading.client.write_split(&self.target.0.name, batch(&sent), WriteOptions::default()).await;
+            let mut failure = None;
+            for mut part in parts.inspect_err(|error| progress.settle(sent.len(), Some(error)))? {
+                let error = part.result.and_then(Outcome::committed).err();
+                progress.settle(part.ops.len(), error.as_ref());
+                let Some(error) = error else { continue };
+                match failed_operation(&error)
+                    .filter(|place| *place < part.ops.len())
+                    .map(|place| &sent[part.ops.remove(place)])
+                {
+                    Some(change) if change.expected == Expected::Unique => failure = Some(change.conflict()),
+                    Some(change) => {
+                        again.push(change.row.key.clone());
+                        changes.extend(part.ops.iter().map(|place| sent[*place].clone()));
+                    }
+                    None => failure = Some(error.into()),
+                }
+            }
+            failure.map_or(Ok(()), Err)?;
+        }
+        Ok(again)
+    }
+}

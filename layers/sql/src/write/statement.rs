@@ -1,0 +1,298 @@
+//! `INSERT`, `UPDATE` and `DELETE` as the queries that they run.
+
+use super::insert::{Insert, OnConflict};
+use super::target::{STORED, Target};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::fragment::decoder::KEY_BYTES;
+use crate::run::{Relation, Run};
+use crate::syntax::{binary, folded, own, parameters, select, table_name, unqualified};
+use crate::table::{Content, Table};
+use bytes::Bytes;
+use datafusion::sql::sqlparser::ast::{
+    self, Assignment, AssignmentTarget, BinaryOperator, ConflictTarget, Expr, FromTable, Ident, ObjectName,
+    OnConflictAction, OnInsert, Query, SelectItem, SetExpr, Statement, TableFactor, TableObject,
+    TableWithJoins, UpdateTableFromKind, Value,
+};
+use datafusion::sql::sqlparser::parser::Parser;
+use ebla_client::v1;
+use ebla_schema::{Column, Type};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub(crate) struct Write {
+    pub(super) kind: Kind,
+    pub(super) target: Target,
+    /// What the statement calls its table.
+    alias: Ident,
+    /// That table, and those that it joins.
+    pub(super) from: Vec<TableWithJoins>,
+    condition: Option<Expr>,
+    /// Those of `RETURNING`.
+    pub(super) items: Option<Vec<SelectItem>>,
+}
+
+pub(super) enum Kind {
+    Insert(Insert),
+    Update(Assignments),
+    Delete,
+}
+
+pub(super) struct Assignments {
+    pub(super) columns: Vec<Column>,
+    values: Vec<Expr>,
+}
+
+/// No column has a default other than NULL.
+pub(super) fn without_default(value: Expr) -> Expr {
+    let is_default =
+        matches!(&value, Expr::Identifier(name) if name.quote_style.is_none() && folded(name) == "default");
+    if is_default { Expr::value(Value::Null) } else { value }
+}
+
+fn and(a: Option<Expr>, b: Option<Expr>) -> Option<Expr> {
+    a.into_iter().chain(b).reduce(|a, b| binary(a, BinaryOperator::And, b))
+}
+
+impl Write {
+    pub(crate) async fn new(run: &mut Run, statement: Statement) -> Result<Self> {
+        match statement {
+            Statement::Insert(insert) => Self::insert(run, insert).await,
+            Statement::Update(ast::Update {
+                table,
+                assignments,
+                from,
+                selection,
+                returning,
+                limit: None,
+                or: None,
+                output: None,
+                ..
+            }) => {
+                let joined = from
+                    .map(|(UpdateTableFromKind::BeforeSet(from) | UpdateTableFromKind::AfterSet(from))| from);
+                let write = Self::of_tables(run, [vec![table], joined.unwrap_or_default()].concat()).await?;
+                Ok(Self {
+                    kind: Kind::Update(write.assignments(assignments)?),
+                    condition: selection,
+                    items: returning,
+                    ..write
+                })
+            }
+            Statement::Delete(ast::Delete {
+                tables,
+                from: FromTable::WithFromKeyword(from),
+                using,
+                selection,
+                returning,
+                limit: None,
+                output: None,
+                ..
+            }) if tables.is_empty() && from.len() == 1 => Ok(Self {
+                condition: selection,
+                items: returning,
+                ..Self::of_tables(run, [from, using.unwrap_or_default()].concat()).await?
+            }),
+            _ => Err(unsupported("this form of UPDATE or DELETE")),
+        }
+    }
+
+    async fn of_tables(run: &mut Run, from: Vec<TableWithJoins>) -> Result<Self> {
+        let (TableFactor::Table { name, alias, args: None, .. }, []) =
+            (&from[0].relation, &from[0].joins[..])
+        else {
+            return Err(unsupported("a write to anything but one table"));
+        };
+        let write = Self::of_table(run, name, alias.as_ref().map(|alias| alias.name.clone())).await?;
+        Ok(Self { from, ..write })
+    }
+
+    async fn of_table(run: &mut Run, name: &ObjectName, alias: Option<Ident>) -> Result<Self> {
+        let Relation::Table(table) = run.relation(&table_name(name)?).await? else {
+            return Err(unsupported("a write to a view"));
+        };
+        refuse_if(!table.has_rows(), "a write to a log, a series table or a wide table")?;
+        let alias = alias.unwrap_or_else(|| Ident::with_quote('"', &table.name));
+        Ok(Self {
+            kind: Kind::Delete,
+            target: Target(table),
+            alias,
+            from: Vec::new(),
+            condition: None,
+            items: None,
+        })
+    }
+
+    async fn insert(run: &mut Run, insert: ast::Insert) -> Result<Self> {
+        let ast::Insert {
+            table: TableObject::TableName(name),
+            table_alias,
+            columns,
+            source,
+            on,
+            returning,
+            or: None,
+            ignore: false,
+            overwrite: false,
+            replace_into: false,
+            ..
+        } = insert
+        else {
+            return Err(unsupported("this form of INSERT"));
+        };
+        let mut write = Self::of_table(run, &name, table_alias.map(|alias| alias.alias)).await?;
+        let on_conflict = match on {
+            None => OnConflict::Fail,
+            Some(OnInsert::OnConflict(clause)) => {
+                write.check_conflict_target(clause.conflict_target)?;
+                match clause.action {
+                    OnConflictAction::DoNothing => OnConflict::Skip,
+                    OnConflictAction::DoUpdate(update) => {
+                        write.condition = update.selection;
+                        OnConflict::Update(write.assignments(update.assignments)?)
+                    }
+                }
+            }
+            Some(_) => return Err(unsupported("ON DUPLICATE KEY")),
+        };
+        let names_columns = !columns.is_empty();
+        let columns = if names_columns {
+            write.target.columns(columns.iter().map(unqualified))?
+        } else {
+            write.target.all_columns()
+        };
+        let source = source.ok_or_else(|| unsupported("DEFAULT VALUES"))?;
+        Ok(Self {
+            kind: Kind::Insert(Insert { columns, names_columns, source, on_conflict }),
+            items: returning,
+            ..write
+        })
+    }
+
+    fn check_conflict_target(&self, target: Option<ConflictTarget>) -> Result<()> {
+        let table = &self.target.0;
+        let is_key = match target {
+            None => true,
+            Some(ConflictTarget::OnConstraint(name)) => unqualified(&name) == format!("{}_pkey", table.name),
+            Some(ConflictTarget::Columns(names)) => {
+                let names: BTreeSet<_> = names.iter().map(folded).collect();
+                names == table.key_columns().into_iter().map(str::to_owned).collect()
+                    || names.iter().all(|name| table.is_key(name))
+            }
+        };
+        if is_key {
+            Ok(())
+        } else {
+            Err(bad_query("42P10", "only the primary key is unique: name its columns in ON CONFLICT"))
+        }
+    }
+
+    fn assignments(&self, assignments: Vec<Assignment>) -> Result<Assignments> {
+        let pair = |Assignment { target, value }| match target {
+            AssignmentTarget::ColumnName(name) if name.0.len() == 1 => {
+                Ok((unqualified(&name), without_default(value)))
+            }
+            _ => Err(unsupported("an assignment to a part of a column, or to several columns at once")),
+        };
+        let (names, values): (Vec<_>, _) = assignments.into_iter().map(pair).collect::<Result<_>>()?;
+        Ok(Assignments { columns: self.target.columns(names)?, values })
+    }
+
+    pub(super) fn command(&self) -> &'static str {
+        match self.kind {
+            Kind::Insert(_) => "INSERT",
+            Kind::Update(_) => "UPDATE",
+            Kind::Delete => "DELETE",
+        }
+    }
+
+    fn set(&self) -> Option<&Assignments> {
+        if let Kind::Update(set) | Kind::Insert(Insert { on_conflict: OnConflict::Update(set), .. }) =
+            &self.kind
+        {
+            Some(set)
+        } else {
+            None
+        }
+    }
+
+    fn column(&self, name: &str) -> Expr {
+        Expr::CompoundIdentifier(vec![self.alias.clone(), name.into()])
+    }
+
+    /// Selects the [`STORED`] columns and the new values.
+    fn select(&self, from: Vec<TableWithJoins>, also: Option<Expr>) -> Box<Query> {
+        let is_needed = |name| name != "_value" || self.set().is_some() || self.items.is_some();
+        let stored =
+            STORED.map(|name| if is_needed(name) { self.column(name) } else { Expr::value(Value::Null) });
+        let items = stored.into_iter().chain(self.set().into_iter().flat_map(|set| set.values.clone()));
+        select(items.map(SelectItem::UnnamedExpr).collect(), from, and(self.condition.clone(), also))
+    }
+
+    /// The rows that an `UPDATE` or `DELETE` changes, among all or among some `keys`.
+    pub(super) fn matching(&self, keys: Option<&[Bytes]>) -> Box<Query> {
+        let list = keys.map(|keys| {
+            keys.iter().map(|key| Expr::value(Value::HexStringLiteral(hex::encode(key)))).collect()
+        });
+        self.select(
+            self.from.clone(),
+            list.map(|list| Expr::InList { expr: Box::new(self.column(KEY_BYTES)), list, negated: false }),
+        )
+    }
+
+    /// The rows that `ON CONFLICT DO UPDATE` changes.
+    pub(super) fn conflicting(
+        &self,
+        run: &mut Run,
+        existing: Vec<v1::Row>,
+        excluded: Vec<v1::Row>,
+    ) -> Box<Query> {
+        let from = vec![
+            self.given(run, "existing rows", existing, self.alias.clone()),
+            self.given(run, "excluded rows", excluded, "excluded".into()),
+        ];
+        let other = Expr::CompoundIdentifier(vec!["excluded".into(), KEY_BYTES.into()]);
+        self.select(from, Some(binary(self.column(KEY_BYTES), BinaryOperator::Eq, other)))
+    }
+
+    pub(crate) fn returning(&self, run: &mut Run, rows: Vec<v1::Row>) -> Option<Box<Query>> {
+        Some(select(
+            self.items.clone()?,
+            vec![self.given(run, "written rows", rows, self.alias.clone())],
+            None,
+        ))
+    }
+
+    /// Lets a query read `rows` as a table like the target. No stored table has a space in its name.
+    fn given(&self, run: &mut Run, name: &str, rows: Vec<v1::Row>, alias: Ident) -> TableWithJoins {
+        let table = Table {
+            rows_estimate: Some(rows.len()),
+            content: Content::Given(rows.into()),
+            ..(*self.target.0).clone()
+        };
+        run.relations.insert(name.to_owned(), Ok(Relation::Table(Arc::new(table))));
+        let mut from = own(&format!("\"{name}\" AS t"), Parser::parse_table_and_joins);
+        if let TableFactor::Table { alias: Some(placed), .. } = &mut from.relation {
+            placed.name = alias;
+        }
+        from
+    }
+
+    /// Gives each parameter that is assigned to a column the type of that column. Returns the queries with the others.
+    pub(crate) fn inputs(&self, run: &mut Run, types: &mut [Option<Type>]) -> Vec<Query> {
+        let mut assign = |values: &[Expr], columns: &[Column]| {
+            for (index, column) in values
+                .iter()
+                .zip(columns)
+                .filter_map(|(value, column)| Some((parameters::index(value)?, column)))
+            {
+                types[index].get_or_insert_with(|| column.kind.clone());
+            }
+        };
+        self.set().inspect(|set| assign(&set.values, &set.columns));
+        let Kind::Insert(insert) = &self.kind else { return vec![*self.matching(None)] };
+        if let SetExpr::Values(values) = &*insert.source.body {
+            values.rows.iter().for_each(|row| assign(&row.content, &insert.columns));
+        }
+        vec![*insert.source.clone(), *self.conflicting(run, Vec::new(), Vec::new())]
+    }
+}

@@ -1,0 +1,173 @@
+//! The table that a statement writes: the rows of its queries as keys and values.
+
+use super::changes::{Change, Expected};
+use crate::arrays::Row;
+use crate::error::{Failure, Result, SQLSTATE, bad_query, failed};
+use crate::fragment::decoder::KEY_BYTES;
+use crate::table::Table;
+use bytes::Bytes;
+use ebla_client::{Hlc, v1};
+use ebla_schema::{Column, Datum, Misfit, Schema};
+use std::sync::Arc;
+
+/// The columns with which a query tells a stored row.
+pub(super) const STORED: [&str; 4] = [KEY_BYTES, "_value", "_ts", "_expires"];
+
+/// What a statement does to one row.
+#[derive(Clone)]
+pub(super) struct Edit {
+    pub(super) change: Change,
+    /// The deletion of its former key, if that changes.
+    pub(super) leaves: Option<Change>,
+}
+
+pub(super) struct Target(pub(super) Arc<Table>);
+
+pub(super) fn in_column(failure: Failure, column: &Column) -> Failure {
+    Failure(failure.0.context(format!("column {:?}", column.name)))
+}
+
+fn bytes(value: &Datum<'_>) -> Option<Bytes> {
+    match value {
+        Datum::Text(text) => Some(Bytes::copy_from_slice(text.as_bytes())),
+        Datum::Bytes(bytes) => Some(Bytes::copy_from_slice(bytes)),
+        _ => None,
+    }
+}
+
+/// Takes the [`STORED`] columns from the start of `row`.
+pub(super) fn take_stored(row: &mut Row) -> v1::Row {
+    let own: Row = row.drain(..STORED.len()).collect();
+    let number = |value: &Datum<'_>| {
+        if let Datum::Integer(number) | Datum::Timestamp(number) = value { number.cast_unsigned() } else { 0 }
+    };
+    let (key, value) = (bytes(&own[0]).unwrap_or_default(), bytes(&own[1]).unwrap_or_default());
+    v1::Row {
+        key,
+        value,
+        counter: own[1].is_null(),
+        ts: number(&own[2]),
+        expires_ms: number(&own[3]) / 1_000,
+        value_bytes: 0,
+    }
+}
+
+fn deletion(row: v1::Row) -> Change {
+    Change { expected: Expected::Version(Hlc(row.ts)), row, deletes: true }
+}
+
+pub(super) fn deleted(mut row: Row) -> Edit {
+    Edit { change: deletion(take_stored(&mut row)), leaves: None }
+}
+
+impl Target {
+    fn is_writable(&self, name: &str) -> bool {
+        match &self.0.schema {
+            Some(schema) => {
+                schema.fields().place(name).is_some()
+                    || name == "_expires"
+                    || (name == "_key" && schema.key().is_none())
+            }
+            None => ["key", "value", "_expires"].contains(&name),
+        }
+    }
+
+    /// The columns of an `INSERT` that names none.
+    pub(super) fn all_columns(&self) -> Vec<Column> {
+        self.0.visible().filter(|column| self.is_writable(&column.name)).cloned().collect()
+    }
+
+    pub(super) fn columns(&self, names: impl IntoIterator<Item = String>) -> Result<Vec<Column>> {
+        let mut columns = Vec::new();
+        for name in names {
+            let column = self.0.columns.iter().find(|column| column.name == name && self.is_writable(&name));
+            let column = column.ok_or_else(|| {
+                bad_query(
+                    "42703",
+                    format!(
+                        "table {:?} has no writable column {name:?}: see `ebla schema show`",
+                        self.0.name
+                    ),
+                )
+            })?;
+            if columns.contains(column) {
+                return Err(bad_query("42701", format!("column {name:?} is named twice: remove one")));
+            }
+            columns.push(column.clone());
+        }
+        Ok(columns)
+    }
+
+    pub(super) fn inserted(&self, columns: &[Column], values: Row) -> Result<Edit> {
+        Ok(Edit {
+            change: Change {
+                expected: Expected::Unique,
+                row: self.row(None, columns, values)?,
+                deletes: false,
+            },
+            leaves: None,
+        })
+    }
+
+    /// `row` has the [`STORED`] columns, and then the new values.
+    pub(super) fn updated(&self, columns: &[Column], mut row: Row) -> Result<Edit> {
+        let old = deletion(take_stored(&mut row));
+        if old.row.counter {
+            return Err(failed(
+                "42809",
+                "UPDATE cannot change a counter: use `ebla add`, or exclude it with `counter IS NULL`",
+            ));
+        }
+        let row = self.row(Some(&old.row), columns, row)?;
+        let (expected, leaves) =
+            if row.key == old.row.key { (old.expected, None) } else { (Expected::Unique, Some(old)) };
+        Ok(Edit { change: Change { expected, row, deletes: false }, leaves })
+    }
+
+    fn row(&self, old: Option<&v1::Row>, columns: &[Column], values: Row) -> Result<v1::Row> {
+        let (mut key, mut value) = old.map(|old| (old.key.clone(), old.value.clone())).unzip();
+        let (mut expires_ms, mut fields) = (old.map_or(0, |old| old.expires_ms), Vec::new());
+        for (Column { name, .. }, new) in columns.iter().zip(values) {
+            match (self.0.schema.as_ref().and_then(|schema| schema.fields().place(name)), name.as_str()) {
+                (Some(place), _) => fields.push((place, new)),
+                (None, "_expires") => {
+                    expires_ms =
+                        if let Datum::Timestamp(us) = new { (us / 1_000).max(1).cast_unsigned() } else { 0 }
+                }
+                (None, "value") => value = bytes(&new),
+                (None, _) => key = bytes(&new),
+            }
+        }
+        let (key, value) = match &self.0.schema {
+            Some(schema) => typed(schema, key, value.as_deref(), &fields).map_err(|misfit| {
+                misfit
+                    .refusal(old.map(|old| &old.key[..]))
+                    .with_fact(SQLSTATE, if misfit.is_missing() { "23502" } else { "23514" })
+            })?,
+            None => {
+                key.zip(value).ok_or_else(|| failed("23502", "key and value must not be null: give both"))?
+            }
+        };
+        Ok(v1::Row { key, value, expires_ms, ..v1::Row::default() })
+    }
+}
+
+/// The key and the value of a typed row after some fields have changed.
+fn typed(
+    schema: &Schema,
+    key: Option<Bytes>,
+    base: Option<&[u8]>,
+    fields: &[(usize, Datum<'static>)],
+) -> Result<(Bytes, Bytes), Misfit> {
+    let value = schema.encode(base, fields)?;
+    let key = match schema.key() {
+        Some(pattern) => {
+            let mut row = schema.row(key.as_deref(), &[]).0;
+            fields.iter().for_each(|(place, value)| row[*place] = value.clone());
+            pattern.format(&row)?.into()
+        }
+        None => key.unwrap_or_else(|| uuid::Uuid::now_v7().to_string().into()),
+    };
+    schema.check(Some(&key), &value)?;
+    Ok((key, value.into()))
+}

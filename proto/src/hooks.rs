@@ -1,0 +1,61 @@
+//! Code that a program hands to its tablet servers: a check of each write, and functions over scans. The servers know
+//! nothing of what it means.
+
+use crate::error::ApiError;
+use crate::v1;
+use ebla_kernel::definition::{Definition, Definitions};
+use std::any::Any;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+/// Kind and name of the definition that the values of a table must fit.
+pub const SCHEMA: &str = "schema";
+
+/// The schema among the definitions of a table.
+#[must_use]
+pub fn schema_of(definitions: &Definitions) -> Option<&Definition> {
+    definitions.get(SCHEMA, SCHEMA)
+}
+
+/// Prepares the check of a table from its definition.
+pub type OpenCheck = fn(&Definition) -> Result<Arc<dyn WriteCheck>, ApiError>;
+
+/// Prepares a function from the bytes of a caller, for a table that has this check.
+pub type OpenFunction = fn(&[u8], Option<Arc<dyn WriteCheck>>) -> Result<Box<dyn ScanFunction>, ApiError>;
+
+/// The hooks of a server.
+#[derive(Clone, Copy, Default, Debug)]
+#[non_exhaustive]
+pub struct Hooks {
+    /// Without it, the server refuses writes to tables that have a schema.
+    pub check: Option<OpenCheck>,
+    /// Without it, callers fetch the rows and run their functions themselves.
+    pub function: Option<OpenFunction>,
+}
+
+/// Decides which values a table takes.
+pub trait WriteCheck: Any + Debug + Send + Sync {
+    /// Checks a row, or a message of a log, which has no key.
+    ///
+    /// # Errors
+    /// `SCHEMA_MISMATCH`.
+    fn check(&self, key: Option<&[u8]>, value: &[u8]) -> Result<(), ApiError>;
+}
+
+/// Turns rows into an output that is usually much smaller.
+pub trait ScanFunction {
+    /// How many rows it takes next, at most; 0 ends the scan.
+    fn rows_wanted(&self) -> usize;
+
+    /// Takes the next rows.
+    ///
+    /// # Errors
+    /// When the function fails on one of them.
+    fn take(&mut self, rows: &[v1::Row]) -> Result<(), ApiError>;
+
+    /// Its part of the response.
+    ///
+    /// # Errors
+    /// When the function fails.
+    fn finish(self: Box<Self>) -> Result<v1::RunResponse, ApiError>;
+}
