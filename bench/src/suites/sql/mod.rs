@@ -137,7 +137,7 @@ impl Bench<'_> {
         let (script, parts) = (self.place.join("read.sql"), (200_000.0 * self.args.scale) as u64);
         std::fs::write(
             &script,
-            format!("\\set key random(1, {parts})\nSELECT * FROM part WHERE p_partkey = :key"),
+            format!("\\set key random(1, {parts})\nSELECT * FROM part WHERE p_partkey = :key;\n"),
         )?;
         for clients in [1, 64] {
             let (ours, theirs) = (
