@@ -1,5 +1,7 @@
 """psql, cancellation, limits, and access with TLS and tokens."""
 
+import os
+import select
 import socket
 import subprocess
 import threading
@@ -44,6 +46,19 @@ class Port(unittest.TestCase):
         ]:
             with self.subTest(command):
                 self.assertIn(expected, self.psql(command))
+
+    def test_the_shell_keeps_lines_that_are_typed_ahead(self):
+        keyboard, terminal = os.openpty()
+        home = directory()
+        streams = dict.fromkeys(["stdin", "stdout", "stderr"], terminal)
+        command = [EBLA, "--endpoints", self.ebla.master, "sql"]
+        spawn(command, f"{home}/log", env={"HOME": home, "TERM": "xterm"}, **streams)
+        shown = b""
+        for expected, typed in [(b"ebla> ", b"SELECT 7000\r+ 42\r;\r"), (b"7042", b"\\q\r")]:
+            while expected not in shown:
+                self.assertTrue(select.select([keyboard], [], [], 60)[0], shown)
+                shown += os.read(keyboard, 4096)
+            os.write(keyboard, typed)
 
     def test_bad_statements_are_refused(self):
         doubling = "".join(f", t{n + 1} AS (SELECT a.x FROM t{n} a, t{n} b)" for n in range(40))
