@@ -154,6 +154,8 @@ impl Report {
                 while let Some(row) = rows.try_next().await? {
                     let verdict = match &row.value {
                         _ if row.ts <= since => continue,
+                        // The second pass counts it.
+                        _ if since == Hlc::MIN && row.ts > now => continue,
                         Value::Bytes(value) => self.schema.check(Some(&row.key), value),
                         Value::Counter(_) => {
                             Err(Misfit::new("", "the row is a counter: move it to another table"))
