@@ -28,7 +28,8 @@ pub fn routes() -> Vec<Route> {
         Route::call("DELETE /v1/tables/{table}/schema", "dropSchema", drop)
             .about("operations", "Remove the schema of a table, as `ebla schema drop`"),
         Route::call("GET /v1/tables/{table}/schema:infer", "inferSchema", infer)
-            .about("operations", "Propose columns, as `ebla schema infer`"),
+            .about("operations", "Propose columns, as `ebla schema infer`")
+            .range("sample", 0, u32::MAX.into()),
     ]
 }
 
