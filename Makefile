@@ -26,7 +26,7 @@ KILLS ?= 6
 CASES ?= 60
 MINUTES ?= 10
 
-.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants backups chaos chaos-bin matrix storm partitions released deb doc
+.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix storm partitions released deb doc
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -177,6 +177,15 @@ sim: deps ## check the models, then run many simulator seeds; SEEDS=20000, or ex
 	$(if $(SEED),,"$(TARGET_DIR)/release/sim" --deaths --seeds 2000)
 	$(if $(SEED),,SPLIT_SEEDS=$(SEEDS) ROOM_SEEDS=1000 cargo test --locked --release -p ebla-kernel \
 		--test split_world --test room_world)
+
+sql-mutants: check-deps ## inject one known bug per invariant of schemas and SQL; its test must fail, and pass without it
+	cargo build --locked --workspace --bin ebla --features ebla-schema/mutations
+	@export EBLA_BIN="$(TARGET_DIR)/debug/ebla"; \
+	for pair in CheckedByOldSchema:races PartialCountedTwice:in_parts TiesDropped:each_row_once UpdateUnconditional:increments; do \
+		sh scripts/sql-check.sh -k "$${pair#*:}" || exit 1; \
+		EBLA_SEEDED_BUG=$${pair%:*} sh scripts/sql-check.sh -k "$${pair#*:}" 2>&1 | grep -q '^FAIL:' || { echo "missed $$pair"; exit 1; }; \
+		echo "found $${pair%:*}"; \
+	done
 
 sim-mutants: deps ## inject one known bug per rule; the simulator must find each, and none without them
 	cargo build --locked -p ebla-cluster-tests --features mutations --bin sim

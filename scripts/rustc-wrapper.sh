@@ -3,7 +3,7 @@
 #
 # It changes development builds in several ways for which Cargo has no setting. Release builds stay as they are.
 case " $* " in
-    *" opt-level=3 "* | *" --print"* | *" -vV "*) exec "$@" ;;
+    *" opt-level=3 "* | *"/release/deps "* | *" --print"* | *" -vV "*) exec "$@" ;;
 esac
 
 # Test programs and examples compile without optimization, which would take far longer than it saves.

@@ -1,7 +1,7 @@
 //! What layers need beside rows: a table's definitions, and code that runs at its leaders.
 
 use crate::channel::Lane;
-use crate::client::{Client, Place};
+use crate::client::Client;
 use crate::error::Error;
 use crate::limits::FRAGMENT_OUTPUT_BYTES_MAX;
 use crate::retry::Deadline;
@@ -9,6 +9,7 @@ use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
 use ebla_proto::v1::fragment_service_client::FragmentServiceClient;
+use ebla_proto::v1::run_request::Input;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -43,30 +44,26 @@ impl Client {
         Ok(self.clips(table, range).await?.into_iter().map(|(_, clip)| clip).collect())
     }
 
-    /// Runs a fragment over the first rows of a scan, at their leader.
+    /// Runs a fragment over the first rows of its input, at their leader.
     ///
     /// # Errors
     /// As [`Self::scan`]. `CONDITION_FAILED` if the leader cannot run this fragment.
-    pub async fn run_fragment(
-        &self,
-        scan: v1::ScanRequest,
-        fragment: Bytes,
-    ) -> Result<v1::RunResponse, Error> {
-        let (scan, fragment) = (&scan, &fragment);
+    pub async fn run_fragment(&self, request: &v1::RunRequest) -> Result<v1::RunResponse, Error> {
         let call = |address: String| async move {
-            let request = v1::RunRequest { scan: Some(scan.clone()), fragment: fragment.clone() };
             let service = FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Scans)?);
-            Ok(service.max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX).run(request).await?.into_inner())
+            let mut service = service.max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
+            Ok(service.run(request.clone()).await?.into_inner())
         };
-        let key = match scan.reverse {
-            true => {
-                self.find_route(&scan.table, Place::Below(&scan.to), Deadline::after(self.timeout))
-                    .await?
-                    .start
+        let (table, key) = match &request.input {
+            Some(Input::Scan(scan)) if scan.reverse => {
+                (&scan.table, &self.route_below(&scan.table, &scan.to).await?.start)
             }
-            false => scan.from.clone(),
+            Some(Input::Scan(scan)) => (&scan.table, &scan.from),
+            Some(Input::Series(range)) => (&range.table, &range.from_key),
+            Some(Input::Edit(read)) => (&read.table, &read.key),
+            None => return Ok(v1::RunResponse::default()),
         };
-        self.at_leader(&scan.table, &key, call).await
+        self.at_leader(table, key, call).await
     }
 
     /// Waits until every leader of a table has the definition of `version`, and has ended the writes that it checked

@@ -276,6 +276,19 @@ impl Client {
         self.at_leader(table, key, call).await
     }
 
+    /// What a query reads of each tablet, as inputs of [`Self::run_fragment`].
+    ///
+    /// # Errors
+    /// As [`Self::sum_points`].
+    pub async fn series_ranges(
+        &self,
+        table: &str,
+        query: &SeriesQuery,
+    ) -> Result<Vec<v1::SeriesRange>, Error> {
+        let (at, parts) = self.parts(table, query).await?;
+        Ok(parts.into_iter().flat_map(halves).map(|part| query.range(table, at, &part)).collect())
+    }
+
     /// When to read, and the rows that a query needs, cut by tablet.
     async fn parts(&self, table: &str, query: &SeriesQuery) -> Result<(Hlc, Vec<KeyRange>), Error> {
         if let Names::One(series) = &query.names {

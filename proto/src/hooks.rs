@@ -2,7 +2,9 @@
 //! nothing of what it means.
 
 use crate::error::ApiError;
+use crate::page::PlainRow;
 use crate::v1;
+use bytes::Bytes;
 use ebla_kernel::definition::{Definition, Definitions};
 use std::any::Any;
 use std::fmt::Debug;
@@ -42,6 +44,18 @@ pub trait WriteCheck: Any + Debug + Send + Sync {
     fn check(&self, key: Option<&[u8]>, value: &[u8]) -> Result<(), ApiError>;
 }
 
+/// What a function takes at once.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Input<'a> {
+    /// A page of a scan.
+    Rows(&'a [PlainRow<'a>]),
+    /// Points of series.
+    Points(&'a [v1::SeriesPoints]),
+    /// The answer of a dialect to a read.
+    Answer(&'a Bytes),
+}
+
 /// Turns rows into an output that is usually much smaller.
 pub trait ScanFunction {
     /// How many rows it takes next, at most; 0 ends the scan.
@@ -51,11 +65,39 @@ pub trait ScanFunction {
     ///
     /// # Errors
     /// When the function fails on one of them.
-    fn take(&mut self, rows: &[v1::Row]) -> Result<(), ApiError>;
+    fn take(&mut self, input: Input<'_>) -> Result<(), ApiError>;
 
     /// Its part of the response.
     ///
     /// # Errors
     /// When the function fails.
     fn finish(self: Box<Self>) -> Result<v1::RunResponse, ApiError>;
+}
+
+/// The function of a request that has none. It returns its first input.
+#[derive(Default, Debug)]
+pub struct Identity(Option<v1::RunResponse>);
+
+impl ScanFunction for Identity {
+    fn rows_wanted(&self) -> usize {
+        if self.0.is_some() { 0 } else { usize::MAX }
+    }
+
+    fn take(&mut self, input: Input<'_>) -> Result<(), ApiError> {
+        let owned = |&PlainRow { key, value, ts, counter, expires_ms }: &PlainRow<'_>| {
+            let [key, value] = [key, value].map(Bytes::copy_from_slice);
+            v1::Row { key, value, ts, counter, expires_ms, value_bytes: 0 }
+        };
+        let response = self.0.get_or_insert_default();
+        match input {
+            Input::Rows(rows) => response.rows.extend(rows.iter().map(owned)),
+            Input::Points(points) => response.points.extend_from_slice(points),
+            Input::Answer(answer) => response.output.clone_from(answer),
+        }
+        Ok(())
+    }
+
+    fn finish(self: Box<Self>) -> Result<v1::RunResponse, ApiError> {
+        Ok(self.0.unwrap_or_default())
+    }
 }

@@ -76,6 +76,18 @@ pub struct PlainRow<'a> {
     pub expires_ms: u64,
 }
 
+impl<'a> From<&'a v1::Row> for PlainRow<'a> {
+    fn from(row: &'a v1::Row) -> Self {
+        Self {
+            key: &row.key,
+            value: &row.value,
+            ts: row.ts,
+            counter: row.counter,
+            expires_ms: row.expires_ms,
+        }
+    }
+}
+
 /// The rows of a page, written as they come.
 #[derive(Debug)]
 pub struct RowWriter {

@@ -110,7 +110,7 @@ class Cluster(Client):
         self.processes[address] = spawn(command, f"{self.place}/{address}.log")
 
     def start_server(self, address):
-        self.start("tabletserver", address, "--masters", self.master, "--memory", "256MiB")
+        self.start("tabletserver", address, "--masters", self.master, "--memory", "256MiB", "--flush-interval", "2s")
 
     def start_worker(self, address, *flags):
         self.start("worker", address, "--masters", self.master, "--query-memory", "128MiB", *flags)

@@ -87,6 +87,35 @@ def query(rng):
     )
 
 
+def join(rng):
+    """The first side is small, so its values narrow the second one."""
+    first = f"(SELECT * FROM orders WHERE {condition(rng, 1)} AND id % 9 = {rng.randrange(9)}) a"
+    second = rng.choice(
+        [
+            "orders",
+            "orders",
+            "(SELECT * FROM orders ORDER BY id LIMIT 40)",
+            "(SELECT * FROM orders ORDER BY id OFFSET 40)",
+            "(SELECT name AS region, id, boss AS qty FROM people)",
+            "(SELECT region, count(*) AS id, qty FROM orders GROUP BY 1, 3)",
+            "(SELECT region, count(*) AS id, qty FROM orders GROUP BY ROLLUP (region, qty))",
+            "(SELECT region, id, rank() OVER (PARTITION BY region ORDER BY id) AS qty FROM orders)",
+            "(SELECT region, id, qty FROM orders UNION ALL SELECT name, boss, id FROM people)",
+            "(SELECT o.region, o.id, p.id AS qty FROM orders o LEFT JOIN people p ON p.id = o.qty)",
+        ]
+    )
+    x, y = rng.choices(["id", "qty"], k=2)
+    on = f"a.{x} {rng.choice(['=', '=', 'IS NOT DISTINCT FROM'])} b.{y}{rng.choice(['', ' AND a.region = b.region'])}"
+    kind, negation = rng.choice(["INNER", "LEFT", "RIGHT"]), rng.choice(["", "NOT"])
+    return rng.choice(
+        [
+            *[f"SELECT a.id, b.id, b.qty FROM {first} {kind} JOIN {second} b ON {on}"] * 2,
+            f"SELECT id FROM {first} WHERE {negation} EXISTS (SELECT 1 FROM {second} b WHERE {on})",
+            f"SELECT id FROM {first} WHERE {x} {negation} IN (SELECT {y} FROM {second} b)",
+        ]
+    )
+
+
 class Answers(unittest.TestCase):
     def test_written_queries(self):
         may_lack = False
@@ -112,6 +141,11 @@ class Answers(unittest.TestCase):
             with self.subTest(sql := query(random.Random(seed))):
                 self.assertEqual([answer(OURS, sql), answer(PLAIN, sql)], [answer(THEIRS, sql)] * 2)
 
+    def test_generated_joins(self):
+        for seed in range(int(os.environ.get("SEEDS", "100"))):
+            with self.subTest(sql := join(random.Random(seed))):
+                self.assertEqual(answer(OURS, sql), answer(THEIRS, sql))
+
     def test_parameters_stay_values(self):
         for sql, *values in [
             ("SELECT id FROM orders WHERE note = %s OR note = %s", "it's", "' OR true --"),
@@ -135,6 +169,8 @@ class Answers(unittest.TestCase):
             ("SELECT id FROM orders WHERE region = 'eu' ORDER BY id DESC LIMIT 2", 2, 2),
             ("SELECT id FROM orders WHERE region = 'eu' AND id BETWEEN 45 AND 54", 10, 10),
             ("SELECT * FROM orders LIMIT 3", 3, 3),
+            ("SELECT o.id FROM orders o JOIN people p ON p.boss = o.id WHERE p.id = 9", 171, 2),
+            ("SELECT b.name FROM people b JOIN people p ON p.boss = b.id WHERE p.id = 9", 2, 2),
         ]:
             stats = EBLA.ebla("sql", sql)["stats"]
             self.assertTrue(0 < stats["rows_read"] <= read and stats["rows_sent"] <= sent, (sql, stats))
@@ -145,6 +181,7 @@ class Answers(unittest.TestCase):
             ("SELECT id FROM orders", True),
             ("SELECT id FROM orders WHERE region = 'eu' ORDER BY id DESC", True),
             ("SELECT id FROM orders ORDER BY paid", False),
+            ("SELECT row_number() OVER (), id FROM orders ORDER BY 1", False),
             ("SELECT id, count(*) FROM orders GROUP BY 1 ORDER BY 2", False),
         ]:
             whole, page = EBLA.rows(sql), EBLA.ebla("sql", sql, "--page-size", 20)

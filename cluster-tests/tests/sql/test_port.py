@@ -83,6 +83,17 @@ class Port(unittest.TestCase):
         refusal = self.ebla.refusal("sql", "SELECT 1;\nSELECT *\n  FROM nowhere")
         self.assertEqual((refusal["exit"], refusal["line"], refusal["column"]), (2, 3, 8))
 
+    def test_a_sort_of_narrow_rows_spills(self):
+        self.ebla.kill(self.ebla.workers[1])
+        [address] = free_addresses(1)
+        flags = ["--masters", self.ebla.master, "--query-memory", "4MiB", "--postgres", address]
+        self.ebla.start("worker", self.ebla.workers[1], *flags)
+        self.addCleanup(self.ebla.start_worker, self.ebla.workers[1])
+        self.addCleanup(self.ebla.kill, self.ebla.workers[1])
+        with wait(lambda: psycopg.connect(f"postgresql://{address}")) as db:
+            sql = "SELECT n FROM generate_series(1, 300000) n ORDER BY n % 1000, n OFFSET 299999"
+            self.assertEqual(db.execute(sql).fetchall(), [(299999,)])
+
     def test_a_statement_ends_by_timeout_cancellation_or_a_caller_who_leaves(self):
         def running(count):
             wait(lambda: sum(worker["queries"] for worker in self.ebla.ebla("worker", "list")) == count)
@@ -151,6 +162,24 @@ class Access(unittest.TestCase):
             "CREATE VIEW told AS SELECT * FROM secrets",
         ]:
             admin.ebla("sql", sql)
+        for shape in "log", "series", "wide":
+            admin.ebla("table", "create", shape, "--shape", shape, "--encrypt")
+        admin.ebla("family", "create", "wide", "f")
+        for name in "eu", "us":
+            admin.ebla("log", "append", "log", "--topic", name, "secret")
+            admin.ebla("series", "write", "series", name, 1)
+            admin.ebla("set", "wide", name, "secret", "--column", "f:q")
+        rights = ["--allow=read log/eu", "--allow=read wide/eu", "--allow=write series"]
+        with admin.connect(password=admin.ebla("token", "create", "shapes", *rights)["secret"], **tls) as db:
+            for sql in "SELECT max(value) FROM log WHERE topic", "SELECT max(f['q']) FROM wide WHERE key":
+                self.assertEqual(db.execute(f"{sql} LIKE 'eu%'").fetchone(), ("secret",))
+                self.assertRaises(errors.InsufficientPrivilege, db.execute, f"{sql} <> 'eu'")
+            self.assertRaises(errors.InsufficientPrivilege, db.execute, "SELECT count(*) FROM series")
+        admin.ebla("sql", "INSERT INTO secrets SELECT repeat('x', 10000) FROM generate_series(1, 300)")
+        slow = admin.ebla("token", "create", "slow", "--allow", "read", "--bytes-per-second", "64KiB")["secret"]
+        with admin.connect(password=slow, options="-c statement_timeout=3s", **tls) as db:
+            self.assertEqual(db.execute("SELECT count(*) FROM orders").fetchone(), (2,))
+            self.assertRaises(psycopg.OperationalError, db.execute, "SELECT count(*) FROM secrets")
         token = admin.ebla("token", "create", "eu", "--allow", "read orders/eu/")["secret"]
         self.assertRaises(psycopg.OperationalError, admin.connect, password="wrong", **tls)
         with admin.connect(password=token, **tls) as db:

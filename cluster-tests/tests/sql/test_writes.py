@@ -64,6 +64,12 @@ class Writes(unittest.TestCase):
             for sql in line, "SELECT * FROM stock":
                 self.assertEqual(outcome(self.db, sql), outcome(postgres(), sql), line)
 
+    def test_a_failed_batch_says_what_it_has_committed(self):
+        self.db.execute("CREATE TABLE piped (id int PRIMARY KEY)")
+        with self.assertRaisesRegex(errors.UniqueViolation, "have committed 2 rows"):
+            self.db.cursor().executemany("INSERT INTO piped VALUES (%s)", [[1], [2], [1]])
+        self.assertRaisesRegex(errors.UniqueViolation, "^duplicate", self.db.execute, "INSERT INTO piped VALUES (1)")
+
     def test_concurrent_increments_are_all_counted(self):
         self.db.execute("CREATE TABLE hits (id int PRIMARY KEY, n int)")
 

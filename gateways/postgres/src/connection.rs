@@ -60,11 +60,14 @@ struct Connection<'a> {
     session: Session,
     statements: HashMap<String, Arc<Parsed>>,
     portals: HashMap<String, Portal>,
+    /// Rows that statements have committed by themselves since it was last ready.
+    committed: u64,
 }
 
 /// Serves until the client leaves or the port stops.
 pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSignal) -> Result<(), Error> {
-    let mut connection = Connection { wire, session, statements: HashMap::new(), portals: HashMap::new() };
+    let mut connection =
+        Connection { wire, session, statements: HashMap::new(), portals: HashMap::new(), committed: 0 };
     let (mut stopped, mut awaits_sync) = (std::pin::pin!(stop.requested()), false);
     connection.ready();
     loop {
@@ -89,7 +92,7 @@ pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSigna
         match done {
             Err(error) if sqlstate(&error) == "08006" => return Err(error),
             Err(error) => {
-                connection.wire.report("ERROR", &error);
+                connection.wire.report("ERROR", &with_committed(error, connection.committed));
                 connection.session.fail();
                 awaits_sync = true;
             }
@@ -111,6 +114,16 @@ fn placed(error: Error, sql: &str) -> Error {
     };
     error
         .with_fact("position", sql.split_inclusive('\n').take(line - 1).flat_map(str::chars).count() + column)
+}
+
+/// PostgreSQL would roll back the earlier statements of a message or pipeline, and drivers assume that.
+fn with_committed(error: Error, rows: u64) -> Error {
+    if rows == 0 {
+        return error;
+    }
+    error.context(format!(
+        "earlier statements of this batch have committed {rows} rows (BEGIN makes it atomic)"
+    ))
 }
 
 fn check_new<T>(named: &HashMap<String, T>, name: &str) -> Result<(), Error> {
@@ -144,6 +157,7 @@ impl Connection<'_> {
         if status == b'I' {
             self.portals.clear();
         }
+        self.committed = 0;
         self.wire.send(b'Z', |out| out.push(status));
     }
 
@@ -166,6 +180,9 @@ impl Connection<'_> {
 
     async fn run(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Answer, Error> {
         let answer = self.wire.attend(self.session.execute(prepared, values)).await?;
+        if self.session.status() == Status::Idle {
+            self.committed += answer.changed.unwrap_or(0);
+        }
         if matches!(answer.command, "COMMIT" | "ROLLBACK") && self.session.status() == Status::Idle {
             self.portals.clear();
         }

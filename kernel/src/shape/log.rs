@@ -320,6 +320,35 @@ impl LogKey {
     }
 }
 
+/// A message that borrows from its row.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct StoredMessage<'a> {
+    /// Its topic.
+    pub topic: &'a [u8],
+    /// Its lane.
+    pub lane: u16,
+    /// Its place in the lane.
+    pub offset: Offset,
+    /// Its routing key; empty for none.
+    pub routing_key: &'a [u8],
+    /// The message itself.
+    pub value: &'a [u8],
+}
+
+impl<'a> StoredMessage<'a> {
+    /// Reads a row of a log; none if it is not a message.
+    #[must_use]
+    pub fn of(key: &'a [u8], row: &'a [u8]) -> Option<Self> {
+        let (topic, rest) = key.split_at(key.iter().position(|byte| *byte == TOPIC_END)?);
+        let (&[_, high, low, part], name) = rest.split_first_chunk::<LANE_BYTES>()?;
+        let offset = Offset::from_bytes(name).filter(|_| part == Part::Messages as u8)?;
+        let (length, rest) = row.split_first_chunk()?;
+        let (routing_key, value) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
+        Some(Self { topic, lane: u16::from_be_bytes([high, low]), offset, routing_key, value })
+    }
+}
+
 /// A message, as clients append and read it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Message {

@@ -30,6 +30,11 @@ impl Datum<'static> {
             return Ok(Self::Text(cell.to_owned().into()));
         }
         let cell = cell.trim();
+        if is_plain(cell, kind)
+            && let Some(datum) = Datum::parse(cell, kind)
+        {
+            return Ok(datum.into_owned());
+        }
         let text = match kind {
             _ if NULLS.iter().any(|null| cell.eq_ignore_ascii_case(null)) => return Ok(Self::Null),
             Type::Array(_) | Type::Struct(_) => {
@@ -52,6 +57,15 @@ impl Datum<'static> {
         text.and_then(|text| Datum::parse(&text, kind).map(Datum::into_owned))
             .ok_or_else(|| kind.expectation())
     }
+}
+
+/// Whether a cell means the same in every style, if it parses as it is.
+fn is_plain(cell: &str, kind: &Type) -> bool {
+    let (whole, fraction) = cell.split_once('.').unwrap_or((cell, ""));
+    let are_digits =
+        whole.trim_start_matches('-').bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+    matches!(kind, Type::Date | Type::Timestamp | Type::Timestamptz)
+        || (kind.is_number() && are_digits && fraction.len() != 3)
 }
 
 /// Turns `-$1,234.50`, `(12)` or `1.234,50 €` into plain digits.

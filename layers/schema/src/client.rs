@@ -91,7 +91,7 @@ pub async fn set_schema(
     if options.is_dry_run || (report.misfits > 0 && !options.allows_misfits) {
         return Ok(report);
     }
-    if let Some(checked_at) = checked_at {
+    if let Some(checked_at) = checked_at.filter(|_| !crate::is_seeded("CheckedByOldSchema")) {
         report.schema.state = State::Checking;
         report.store(client, name).await?;
         client.confirm_definition(name, report.schema.revision).await?;

@@ -73,9 +73,19 @@ impl<'a> Datum<'a> {
     }
 
     /// Whether it is NULL.
+    #[inline]
     #[must_use]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
+    }
+
+    /// Assigns a value, for inner loops. The type is recursive, so `=` calls its destructor and copies the new value.
+    #[inline(always)]
+    pub fn set(&mut self, value: Self) {
+        if matches!(self, Self::Text(Cow::Owned(_)) | Self::Bytes(_) | Self::List(_)) {
+            drop(std::mem::take(self));
+        }
+        std::mem::forget(std::mem::replace(self, value));
     }
 
     /// A copy that borrows nothing.
@@ -154,12 +164,13 @@ fn integer(text: &str) -> Option<i64> {
     text.parse().ok().or_else(|| Decimal::parse(text)?.exactly(u8::MAX, 0)?.0.try_into().ok())
 }
 
+#[inline]
 pub(crate) fn days(year: i64, month: i64, day: i64) -> Option<i32> {
     let date = NaiveDate::from_ymd_opt(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?)?;
     (1..=9999).contains(&year).then(|| date.to_epoch_days())
 }
 
-/// At most four digits.
+/// At most six digits.
 fn number(digits: &[u8]) -> Option<i64> {
     digits
         .iter()
@@ -172,6 +183,20 @@ fn date(text: &str) -> Option<i32> {
 }
 
 fn time(text: &str) -> Option<i64> {
+    // The usual form is much faster to read without chrono.
+    if let [a, b, b':', c, d, b':', e, f, ref rest @ ..] = *text.as_bytes()
+        && let [Some(hour @ ..24), Some(minute @ ..60), Some(second @ ..60)] =
+            [[a, b], [c, d], [e, f]].map(|two| number(&two))
+        && let Some(us) = match rest {
+            [] => Some(0),
+            [b'.', digits @ ..] if (1..=6).contains(&digits.len()) => {
+                number(digits).map(|part| part * 10_i64.pow(6 - digits.len() as u32))
+            }
+            _ => None,
+        }
+    {
+        return Some((3_600 * hour + 60 * minute + second) * SECOND_US + us);
+    }
     (text.parse::<NaiveTime>().ok()? - NaiveTime::MIN).num_microseconds()
 }
 
@@ -180,7 +205,9 @@ fn timestamp(text: &str) -> Option<i64> {
     let (day, rest) = text.split_at_checked(10)?;
     let midnight = i64::from(date(day)?) * DAY_US;
     let Some(rest) = rest.strip_prefix(['T', 't', ' ']) else { return rest.is_empty().then_some(midnight) };
-    let (clock, zone) = rest.split_at(rest.find(['Z', 'z', 'U', '+', '-']).unwrap_or(rest.len()));
+    let (clock, zone) = rest.split_at(
+        rest.bytes().position(|byte| matches!(byte, b'Z' | b'z' | b'U' | b'+' | b'-')).unwrap_or(rest.len()),
+    );
     let minutes = match *zone.as_bytes() {
         [] | [b'Z' | b'z'] | [b'U', b'T', b'C'] => 0,
         [b'+' | b'-', a, b] => 60 * number(&[a, b])?,

@@ -37,6 +37,7 @@ pub fn members<'a>(json: &'a [u8], each: impl FnMut(Cow<'a, str>, &'a str)) -> O
 }
 
 /// The content of a valid JSON text, if that is a string.
+#[inline]
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     let content = json.strip_prefix('"')?.strip_suffix('"')?;
     if content.contains('\\') {
@@ -73,12 +74,22 @@ pub(crate) fn read<'a>(
             findings.note(|| Misfit::new(&name, "appears twice: remove one"));
         }
         if wanted.is_none_or(|wanted| wanted[place]) {
-            row[place] = findings.within(&name, |findings| datum(json, &fields[place].kind, findings));
+            let (slot, kind) = (&mut row[place], &fields[place].kind);
+            // The most frequent values are decoded in place.
+            match kind {
+                Type::Bigint if let Ok(number) = json.parse() => slot.set(Datum::Integer(number)),
+                Type::Integer if let Ok(number) = json.parse::<i32>() => {
+                    slot.set(Datum::Integer(number.into()))
+                }
+                Type::Text if let Some(text) = string(json) => slot.set(Datum::Text(text)),
+                _ => slot.set(findings.within(&name, |findings| datum(json, kind, findings))),
+            }
         }
     })
 }
 
 /// Notes the wanted columns that must have a value and have none.
+#[inline]
 pub(crate) fn note_missing(
     fields: &Fields,
     row: &[Datum<'_>],

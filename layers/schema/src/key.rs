@@ -53,7 +53,9 @@ impl KeyColumn {
     #[must_use]
     pub fn format(&self, value: &Datum<'_>) -> Option<String> {
         let text = self.text(value)? + &self.suffix;
-        self.take(&text).is_some_and(|(read, rest)| read == *value && rest.is_empty()).then_some(text)
+        let mut read = Datum::Null;
+        let reads_back = self.take(&text, &mut read).is_some_and(str::is_empty) && read == *value;
+        reads_back.then(|| text.clone())
     }
 
     fn text(&self, value: &Datum<'_>) -> Option<String> {
@@ -70,8 +72,9 @@ impl KeyColumn {
         })
     }
 
-    /// Reads its value and suffix from the start of `rest`.
-    fn take<'a>(&self, rest: &'a str) -> Option<(Datum<'a>, &'a str)> {
+    /// Reads its value and suffix from the start of `rest`, and gives what follows.
+    #[inline]
+    fn take<'a>(&self, rest: &'a str, slot: &mut Datum<'a>) -> Option<&'a str> {
         let (kind, sign) = (&self.column.kind, usize::from(rest.starts_with('-')));
         let end = match self.width() {
             Some(width) => sign + width,
@@ -79,19 +82,26 @@ impl KeyColumn {
             None => rest.find(&self.suffix)?,
         };
         let (text, rest) = rest.split_at_checked(end)?;
-        let value = match self.digits {
+        match self.digits {
             Some(_) if text[sign..].starts_with('+') => return None,
             Some(digits) => {
                 let number = i128::from(text[sign..].parse::<u64>().ok()?)
                     - if sign > 0 { modulus(digits) } else { 0 };
-                let fits = *kind == Type::Bigint || i32::try_from(number).is_ok();
-                Datum::Integer(i64::try_from(number).ok().filter(|_| fits)?)
+                let fits = matches!(kind, Type::Bigint) || i32::try_from(number).is_ok();
+                slot.set(Datum::Integer(i64::try_from(number).ok().filter(|_| fits)?));
             }
-            None => Datum::parse(text, kind)
-                .filter(|value| *kind == Type::Text || self.text(value).as_deref() == Some(text))?,
-        };
-        Some((value, rest.strip_prefix(&self.suffix)?))
+            None => {
+                *slot = Datum::parse(text, kind)
+                    .filter(|value| *kind == Type::Text || self.text(value).as_deref() == Some(text))?
+            }
+        }
+        after(rest, &self.suffix)
     }
+}
+
+/// As `strip_prefix`, whose call of `memcmp` is slow for an empty string.
+fn after<'a>(text: &'a str, start: &str) -> Option<&'a str> {
+    text.get(start.len()..).filter(|_| text.bytes().zip(start.bytes()).all(|(a, b)| a == b))
 }
 
 fn modulus(digits: usize) -> i128 {
@@ -164,12 +174,12 @@ impl KeyPattern {
     }
 
     /// Hands over the values in `key`. None if it turns out not to match.
-    pub(crate) fn read<'a>(&self, key: &'a [u8], mut each: impl FnMut(&KeyColumn, Datum<'a>)) -> Option<()> {
-        let mut rest = std::str::from_utf8(key).ok()?.strip_prefix(&self.prefix)?;
+    pub(crate) fn read<'a>(&self, key: &'a [u8], mut each: impl FnMut(&KeyColumn, &Datum<'a>)) -> Option<()> {
+        let mut rest = after(std::str::from_utf8(key).ok()?, &self.prefix)?;
+        let mut value = Datum::Null;
         for column in &self.columns {
-            let (value, after) = column.take(rest)?;
-            each(column, value);
-            rest = after;
+            rest = column.take(rest, &mut value)?;
+            each(column, &value);
         }
         rest.is_empty().then_some(())
     }

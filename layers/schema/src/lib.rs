@@ -20,11 +20,12 @@
 //! | `datum.rs`, `decimal.rs` | one value and its text; exact decimals |
 //! | `key.rs` | columns within the key |
 //! | `json.rs`, `misfit.rs` | JSON values; what does not fit |
-//! | `message.rs`, `protobuf.rs` | the columns of a message type; protobuf values |
+//! | `message.rs`, `protobuf.rs`, `record.rs` | the columns of a message type; protobuf values; their wire format |
 //! | `evolve.rs`, `client.rs` | compatible changes; sets a schema, and checks existing rows |
 //! | `infer.rs`, `cell.rs` | columns from a sample; values from the cells of a spreadsheet |
-//! | `limits.rs` | every bound with its reason |
+//! | `limits.rs`, `bug.rs` | every bound with its reason; seeded bugs |
 
+mod bug;
 mod cell;
 mod client;
 mod column;
@@ -39,10 +40,12 @@ mod limits;
 mod message;
 mod misfit;
 mod protobuf;
+mod record;
 mod schema;
 #[cfg(test)]
 mod tests;
 
+pub use bug::is_seeded;
 pub use cell::CellStyle;
 pub use client::{Report, SetOptions, drop_schema, set_schema};
 pub use column::{Column, Fields, Type};

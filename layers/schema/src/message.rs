@@ -160,11 +160,15 @@ fn message_datum(message: &DynamicMessage, kind: &Type, findings: &mut Findings)
 
 /// A `Timestamp` or a `Date` from its first fields.
 pub(crate) fn time_datum([first, second, third]: [i64; 3], kind: &Type) -> Option<Datum<'static>> {
-    if *kind == Type::Date {
+    if matches!(kind, Type::Date) {
         return days(first, second, third).map(Datum::Date);
     }
-    (SECONDS.contains(&first) && (0..1_000_000_000).contains(&second))
-        .then(|| Datum::Timestamp(first * 1_000_000 + second / 1_000))
+    microseconds(first, second).map(Datum::Timestamp)
+}
+
+pub(crate) fn microseconds(seconds: i64, nanos: i64) -> Option<i64> {
+    (SECONDS.contains(&seconds) && (0..1_000_000_000).contains(&nanos))
+        .then(|| seconds * 1_000_000 + nanos / 1_000)
 }
 
 /// The inverse of [`time_datum`]; zeros for NULL.

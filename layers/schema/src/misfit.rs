@@ -71,6 +71,7 @@ impl Findings {
     }
 
     /// Decodes the field `name`, and puts that name before the path of a new misfit.
+    #[inline]
     pub(crate) fn within<T>(&mut self, name: &str, decode: impl FnOnce(&mut Self) -> T) -> T {
         let had_none = self.first.is_none();
         let decoded = decode(self);

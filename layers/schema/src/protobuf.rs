@@ -4,13 +4,14 @@
 //! fields, and only if they are wanted and present.
 
 use crate::column::{Fields, Type};
-use crate::datum::Datum;
+use crate::datum::{Datum, days};
 use crate::decimal::Decimal;
 use crate::limits::MESSAGE_LEVELS_MAX;
-use crate::message::{columns, enum_datum, field_datum, time_datum, time_fields};
+use crate::message::{columns, enum_datum, field_datum, microseconds, time_datum, time_fields};
 use crate::misfit::{Findings, Misfit};
+use crate::record::{Record, next_record, varint};
 use prost::Message as _;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost::encoding::{self, WireType};
 use prost_reflect::{
     Cardinality, DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor,
     ReflectMessage as _, Value,
@@ -37,38 +38,23 @@ struct Field {
     absent: Datum<'static>,
 }
 
-/// One field on the wire.
-struct Record<'a> {
-    number: u32,
-    wire: WireType,
-    bits: u64,
-    content: &'a [u8],
-    whole: &'a [u8],
+/// A new value of a field.
+#[derive(Clone, Copy)]
+pub(crate) enum Given<'a> {
+    /// In protobuf's JSON form.
+    Json(&'a str),
+    Datum(&'a Datum<'a>),
 }
 
-#[inline]
-fn next_record<'a>(rest: &mut &'a [u8]) -> Option<Record<'a>> {
-    let start = *rest;
-    let (number, wire) = decode_key(rest).ok()?;
-    let (mut bits, mut content) = (0, &start[..0]);
-    match wire {
-        WireType::Varint => bits = decode_varint(rest).ok()?,
-        WireType::SixtyFourBit => bits = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?),
-        WireType::ThirtyTwoBit => bits = u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?).into(),
-        WireType::LengthDelimited => {
-            let length = usize::try_from(decode_varint(rest).ok()?).ok()?;
-            content = rest.split_off(..length)?;
-        }
-        WireType::StartGroup | WireType::EndGroup => {
-            skip_field(wire, number, rest, DecodeContext::default()).ok()?
-        }
+impl Given<'_> {
+    fn is_null(self) -> bool {
+        matches!(self, Self::Json("null") | Self::Datum(Datum::Null))
     }
-    Some(Record { number, wire, bits, content, whole: &start[..start.len() - rest.len()] })
 }
 
 /// Counts the elements of a field before they are decoded, which takes far more memory. None if they are too many.
 fn admit(
-    record: &Record<'_>,
+    record: Record<'_>,
     field: &FieldDescriptor,
     levels_left: usize,
     findings: &mut Findings,
@@ -84,7 +70,7 @@ fn admit(
     while let (Some(message), false) = (kind.as_message(), content.is_empty()) {
         let inner = next_record(&mut content)?;
         match message.get_field(inner.number) {
-            Some(field) => admit(&inner, &field, levels_left.checked_sub(1)?, findings)?,
+            Some(field) => admit(inner, &field, levels_left.checked_sub(1)?, findings)?,
             None if inner.wire == WireType::StartGroup || message.get_extension(inner.number).is_some() => {
                 findings.admits(inner.whole.len()).then_some(())?
             }
@@ -95,41 +81,89 @@ fn admit(
 }
 
 impl Field {
-    /// The casts truncate, as protobuf specifies.
+    /// Decodes in place, because moving a value takes longer than decoding it. The casts truncate, as protobuf specifies.
+    #[inline(always)]
     fn scalar<'a>(
         &self,
         &Record { wire, bits, mut content, .. }: &Record<'a>,
-        before: &Datum<'_>,
+        slot: &mut Datum<'a>,
         findings: &mut Findings,
-    ) -> Option<Datum<'a>> {
+    ) -> Option<()> {
         use WireType::{LengthDelimited, SixtyFourBit, ThirtyTwoBit, Varint};
         let zigzag = |bits: u64| Datum::Integer((bits >> 1).cast_signed() ^ -(bits & 1).cast_signed());
-        Some(match (&self.kind, wire) {
-            (Kind::Int64, Varint) | (Kind::Sfixed64, SixtyFourBit) => Datum::Integer(bits.cast_signed()),
-            (Kind::Int32, Varint) | (Kind::Sfixed32, ThirtyTwoBit) => Datum::Integer((bits as i32).into()),
-            (Kind::Uint32, Varint) | (Kind::Fixed32, ThirtyTwoBit) => Datum::Integer((bits as u32).into()),
-            (Kind::Uint64, Varint) | (Kind::Fixed64, SixtyFourBit) => Datum::Decimal(Decimal(bits.into(), 0)),
-            (Kind::Sint64, Varint) => zigzag(bits),
-            (Kind::Sint32, Varint) => zigzag((bits as u32).into()),
-            (Kind::Bool, Varint) => Datum::Boolean(bits != 0),
-            (Kind::Enum(values), Varint) => {
-                findings.within(self.descriptor.name(), |findings| enum_datum(values, bits as i32, findings))
+        match (&self.kind, wire) {
+            (Kind::Int64, Varint) | (Kind::Sfixed64, SixtyFourBit) => {
+                slot.set(Datum::Integer(bits.cast_signed()))
             }
-            (Kind::Double, SixtyFourBit) => Datum::Double(f64::from_bits(bits)),
-            (Kind::Float, ThirtyTwoBit) => Datum::from(f32::from_bits(bits as u32)),
-            (Kind::String, LengthDelimited) => Datum::Text(std::str::from_utf8(content).ok()?.into()),
-            (Kind::Bytes, LengthDelimited) => Datum::Bytes(content.into()),
+            (Kind::Int32, Varint) | (Kind::Sfixed32, ThirtyTwoBit) => {
+                slot.set(Datum::Integer((bits as i32).into()))
+            }
+            (Kind::Uint32, Varint) | (Kind::Fixed32, ThirtyTwoBit) => {
+                slot.set(Datum::Integer((bits as u32).into()))
+            }
+            (Kind::Uint64, Varint) | (Kind::Fixed64, SixtyFourBit) => {
+                slot.set(Datum::Decimal(Decimal(bits.into(), 0)))
+            }
+            (Kind::Sint64, Varint) => slot.set(zigzag(bits)),
+            (Kind::Sint32, Varint) => slot.set(zigzag((bits as u32).into())),
+            (Kind::Bool, Varint) => slot.set(Datum::Boolean(bits != 0)),
+            (Kind::Enum(values), Varint) => {
+                *slot = findings
+                    .within(self.descriptor.name(), |findings| enum_datum(values, bits as i32, findings));
+            }
+            (Kind::Double, SixtyFourBit) => slot.set(Datum::Double(f64::from_bits(bits))),
+            (Kind::Float, ThirtyTwoBit) => slot.set(Datum::from(f32::from_bits(bits as u32))),
+            (Kind::String, LengthDelimited) => {
+                slot.set(Datum::Text(std::str::from_utf8(content).ok()?.into()))
+            }
+            (Kind::Bytes, LengthDelimited) => slot.set(Datum::Bytes(content.into())),
             (Kind::Message(_), LengthDelimited) => {
                 // Repeated records of a message are merged.
-                let mut numbers = time_fields(before);
+                let [mut first, mut second, mut third] =
+                    if slot.is_null() { [0; 3] } else { time_fields(slot) };
                 while !content.is_empty() {
-                    let part = next_record(&mut content).filter(|part| part.wire == Varint)?;
-                    *numbers.get_mut(part.number as usize - 1)? = part.bits.cast_signed();
+                    // In octal, a key is the number of its field and the wire type.
+                    match (varint(&mut content)?, varint(&mut content)?.cast_signed()) {
+                        (0o10, number) => first = number,
+                        (0o20, number) => second = number,
+                        (0o30, number) => third = number,
+                        _ => return None,
+                    }
                 }
-                time_datum(numbers, &self.column)?
+                match self.column {
+                    Type::Date => slot.set(Datum::Date(days(first, second, third)?)),
+                    _ => slot.set(Datum::Timestamp(microseconds(first, second)?)),
+                }
             }
             _ => return None,
-        })
+        }
+        Some(())
+    }
+
+    /// Encodes a value of a frequent type. False if it must take the way through JSON.
+    fn put(&self, datum: &Datum<'_>, out: &mut Vec<u8>) -> bool {
+        match (&self.kind, datum) {
+            _ if !self.is_scalar => return false,
+            _ if *datum == self.absent => {}
+            (Kind::Int64, Datum::Integer(value)) => encoding::int64::encode(self.number, value, out),
+            (Kind::Int32, Datum::Integer(value)) if let Ok(value) = i32::try_from(*value) => {
+                encoding::int32::encode(self.number, &value, out)
+            }
+            (Kind::Double, Datum::Double(value)) => encoding::double::encode(self.number, value, out),
+            (Kind::Bool, Datum::Boolean(value)) => encoding::bool::encode(self.number, value, out),
+            (Kind::String, Datum::Text(text)) => {
+                encoding::string::encode(self.number, &text.to_string(), out)
+            }
+            (Kind::Message(_), _) if time_datum(time_fields(datum), &self.column).as_ref() == Some(datum) => {
+                let mut parts = Vec::with_capacity(16);
+                for (number, part) in (1..).zip(time_fields(datum)).filter(|(_, part)| *part != 0) {
+                    encoding::int64::encode(number, &part, &mut parts);
+                }
+                encoding::bytes::encode(self.number, &parts, out);
+            }
+            _ => return false,
+        }
+        true
     }
 
     fn misfit(&self) -> Misfit {
@@ -170,6 +204,7 @@ impl Protobuf {
         Ok((Self { message, removed: BTreeSet::new(), fields }, columns))
     }
 
+    #[inline]
     fn place(&self, number: u32) -> Option<usize> {
         let dense = number as usize - 1;
         let is_dense = self.fields.get(dense).is_some_and(|field| field.number == number);
@@ -183,7 +218,7 @@ impl Protobuf {
         self.fields.get(place).is_some_and(|field| field.absent == *value)
     }
 
-    /// Decodes the wanted fields into `row`. None if `value` turns out to be no message.
+    /// Decodes the wanted fields into `row`, which is all NULL. None if `value` turns out to be no message.
     pub(crate) fn read<'a>(
         &self,
         mut value: &'a [u8],
@@ -193,8 +228,7 @@ impl Protobuf {
     ) -> Option<()> {
         let is_wanted = |place: usize| wanted.is_none_or(|wanted| wanted[place]);
         let wanted_fields = || self.fields.iter().enumerate().filter(|(place, _)| is_wanted(*place));
-        wanted_fields().for_each(|(place, field)| row[place] = field.absent.clone());
-        let (mut others, mut broken) = (None, BTreeSet::new());
+        let (mut others, mut broken) = (None, None::<BTreeSet<usize>>);
         while !value.is_empty() {
             let record = next_record(&mut value)?;
             let Some(place) = self.place(record.number) else {
@@ -203,24 +237,31 @@ impl Protobuf {
             };
             let field = &self.fields[place];
             if field.is_scalar {
-                if is_wanted(place) {
-                    row[place] = field
-                        .scalar(&record, &row[place], findings)
-                        .unwrap_or_else(|| findings.note(|| field.misfit()));
+                if is_wanted(place)
+                    && field.scalar(&record, &mut row[place], findings).is_none_or(|()| row[place].is_null())
+                {
+                    row[place] = findings.note(|| field.misfit());
+                    broken.get_or_insert_default().insert(place);
                 }
             // A member of a oneof clears the others, even if it is not wanted itself.
             } else if is_wanted(place) || field.descriptor.containing_oneof().is_some() {
                 let others = others.get_or_insert_with(|| DynamicMessage::new(self.message.clone()));
-                if admit(&record, &field.descriptor, MESSAGE_LEVELS_MAX, findings).is_none()
+                if admit(record, &field.descriptor, MESSAGE_LEVELS_MAX, findings).is_none()
                     || others.merge(record.whole).is_err()
                 {
-                    broken.insert(place);
+                    broken.get_or_insert_default().insert(place);
                 }
+            }
+        }
+        let is_broken = |place| broken.as_ref().is_some_and(|broken| broken.contains(&place));
+        for (place, (field, slot)) in self.fields.iter().zip(&mut *row).enumerate() {
+            if is_wanted(place) && slot.is_null() && !is_broken(place) {
+                slot.set(field.absent.clone());
             }
         }
         let Some(others) = others else { return Some(()) };
         for (place, field) in wanted_fields().filter(|(_, field)| !field.is_scalar) {
-            row[place] = match broken.contains(&place) {
+            row[place] = match is_broken(place) {
                 true => findings.note(|| field.misfit()),
                 false => field_datum(&others, &field.descriptor, &field.column, findings),
             };
@@ -286,8 +327,8 @@ impl Protobuf {
         )
     }
 
-    /// Replaces fields of `base` by values in protobuf's JSON form. Columns that only the key has are left out.
-    pub(crate) fn encode(&self, mut base: &[u8], changes: &[(usize, String)]) -> Result<Vec<u8>, Misfit> {
+    /// Replaces fields of `base`. Columns that only the key has are left out.
+    pub(crate) fn encode(&self, mut base: &[u8], changes: &[(usize, Given<'_>)]) -> Result<Vec<u8>, Misfit> {
         let mut records = Vec::new();
         while !base.is_empty() {
             records.push(next_record(&mut base).ok_or_else(|| self.no_message())?);
@@ -295,7 +336,7 @@ impl Protobuf {
         // Of a oneof only the last member stays. An earlier one would return when that is cleared.
         let oneof =
             |place: usize| Some(self.fields.get(place)?.descriptor.containing_oneof()?.name().to_owned());
-        let set = changes.iter().filter(|(_, json)| json != "null").map(|(place, _)| *place);
+        let set = changes.iter().filter(|(_, given)| !given.is_null()).map(|(place, _)| *place);
         let written = records.iter().filter_map(|record| self.place(record.number)).chain(set);
         let last: HashMap<_, _> = written.filter_map(|place| Some((oneof(place)?, place))).collect();
         let stays = |place| {
@@ -309,8 +350,8 @@ impl Protobuf {
             .copied()
             .collect();
         let mut oneofs = Vec::new();
-        for (place, json) in changes.iter().filter(|(_, json)| json != "null") {
-            let Some(Field { descriptor, column, .. }) = self.fields.get(*place) else { continue };
+        for (place, given) in changes.iter().filter(|(_, given)| !given.is_null()) {
+            let Some(field @ Field { descriptor, column, .. }) = self.fields.get(*place) else { continue };
             let name = descriptor.name();
             if descriptor.containing_oneof().is_some_and(|oneof| oneofs.contains(&oneof)) {
                 return Err(Misfit::new(
@@ -319,6 +360,11 @@ impl Protobuf {
                 ));
             }
             oneofs.extend(descriptor.containing_oneof());
+            let json = match given {
+                Given::Datum(datum) if field.put(datum, &mut value) => continue,
+                Given::Datum(datum) => &datum.json(column),
+                Given::Json(json) => *json,
+            };
             let json = match json.trim_matches('"').splitn(3, '-').collect::<Vec<_>>()[..] {
                 [year, month, day] if *column == Type::Date => {
                     format!(r#"{{"{name}":{{"year":"{year}","month":"{month}","day":"{day}"}}}}"#)

@@ -5,7 +5,7 @@ use crate::datum::{Datum, object};
 use crate::json::{self, members, no_object};
 use crate::key::KeyPattern;
 use crate::misfit::{Findings, Misfit};
-use crate::protobuf::Protobuf;
+use crate::protobuf::{Given, Protobuf};
 use ebla_client::{Error, Reason, v1};
 use ebla_kernel::definition::Definition;
 use ebla_proto::definition::{definitions, to_wire};
@@ -222,14 +222,15 @@ impl Schema {
         }
         let matched = pattern.read(key, |part, value| {
             let field = &mut row[part.place];
+            if !is_wanted(part.place) || field == value {
+                return;
+            }
             let is_absent = field.is_null()
                 || self.protobuf.as_ref().is_some_and(|protobuf| protobuf.is_default(part.place, field));
-            if !is_absent && *field != value {
+            if !is_absent {
                 findings.note(|| Misfit::new(&part.column.name, "differs from the key: correct one of them"));
             }
-            if is_wanted(part.place) {
-                *field = value;
-            }
+            field.set(value.clone());
         });
         if matched.is_none() {
             pattern.columns.iter().for_each(|part| row[part.place] = Datum::Null);
@@ -241,7 +242,7 @@ impl Schema {
     /// All columns of a row, and its first misfit.
     #[must_use]
     pub fn row<'a>(&self, key: Option<&'a [u8]>, value: &'a [u8]) -> (Vec<Datum<'a>>, Option<Misfit>) {
-        let mut row = vec![Datum::Null; self.fields.len()];
+        let mut row: Vec<_> = self.fields.iter().map(|_| Datum::Null).collect();
         let misfit = self.read(key, value, None, &mut row, &mut 0);
         (row, misfit)
     }
@@ -288,7 +289,7 @@ impl Schema {
         members(json, |name, json| {
             changes.push(
                 self.place_of_member(&name)
-                    .map(|place| (place, json.to_owned()))
+                    .map(|place| (place, Given::Json(json)))
                     .ok_or_else(|| unknown(&name)),
             )
         })
@@ -301,11 +302,13 @@ impl Schema {
     /// # Errors
     /// As [`Self::encode_json`].
     pub fn encode(&self, base: Option<&[u8]>, changes: &[(usize, Datum<'_>)]) -> Result<Vec<u8>, Misfit> {
-        let changes: Vec<_> =
-            changes.iter().map(|(place, datum)| (*place, datum.json(&self.fields[*place].kind))).collect();
         if let Some(protobuf) = &self.protobuf {
+            let changes: Vec<_> =
+                changes.iter().map(|(place, datum)| (*place, Given::Datum(datum))).collect();
             return protobuf.encode(base.unwrap_or_default(), &changes);
         }
+        let changes: Vec<_> =
+            changes.iter().map(|(place, datum)| (*place, datum.json(&self.fields[*place].kind))).collect();
         let (mut declared, mut others) = (vec![None; self.fields.len()], Vec::new());
         members(base.unwrap_or(b"{}"), |name, json| match self.fields.place(&name) {
             Some(place) => declared[place] = Some(json),

@@ -193,6 +193,23 @@ proptest! {
     }
 
     #[test]
+    fn a_time_is_that_of_chrono(text in r"[0-2][0-9]:[0-6]0:[0-6]0(\.[0-9]{0,8})?") {
+        let theirs = text.parse::<chrono::NaiveTime>().ok().and_then(|time| (time - chrono::NaiveTime::MIN).num_microseconds());
+        prop_assert_eq!(Datum::parse(&text, &Type::Time), theirs.map(Datum::Time));
+    }
+
+    #[test]
+    fn values_are_encoded_as_their_json(number: i64, shift in 8..64_u32, text in "é?") {
+        static PLAIN: LazyLock<Schema> = LazyLock::new(|| {
+            message("int64 a = 1; optional int32 b = 2; double c = 3; bool d = 4; string e = 5; google.protobuf.Timestamp f = 6;")
+        });
+        let n = number >> shift;
+        let row = [Datum::Integer(n), Datum::Integer(n), Datum::Double(f64::from(n as i32) / 4.0), Datum::Boolean(n > 0), Datum::Text(text.into()), Datum::Timestamp(n)];
+        let json = crate::object(PLAIN.fields().iter().zip(&row).map(|(column, value)| (&column.name, value.json(&column.kind))));
+        prop_assert_eq!(PLAIN.encode(None, &row.into_iter().enumerate().collect::<Vec<_>>()), PLAIN.encode_json(json.as_bytes()));
+    }
+
+    #[test]
     fn keys_sort_as_their_numbers(a: i64, b: i64, shift in 0..64_u32) {
         let schema = json("n bigint").with_key("{n:19}").unwrap();
         let key = |number| schema.key().unwrap().format(&[Datum::Integer(number)]).unwrap();

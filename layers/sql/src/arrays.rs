@@ -1,15 +1,11 @@
-//! Values as Arrow arrays, and back. `LargeUtf8` stands for `json`, because a type survives where metadata does not.
+//! Arrow's types, and the values of its arrays. `LargeUtf8` stands for `json`, because a type survives where metadata does not.
 
-use crate::error::{Result, unsupported};
-use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray as _, BinaryArray, BooleanArray, LargeStringArray, ListArray, MapArray,
-    PrimitiveArray, RecordBatch, RecordBatchOptions, StringArray, StructArray,
-};
-use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
+use crate::error::Result;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray as _, RecordBatch, RecordBatchOptions, StructArray};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
-    ArrowPrimitiveType, DataType, Date32Type, Decimal128Type, Field, Float32Type, Float64Type, Int32Type,
-    Int64Type, IntervalMonthDayNanoType, IntervalUnit, SchemaRef, Time64MicrosecondType, TimeUnit,
+    DataType, Date32Type, Decimal128Type, Field, Float32Type, Float64Type, Int32Type, Int64Type,
+    IntervalMonthDayNanoType, IntervalUnit, SchemaRef, Time64MicrosecondType, TimeUnit,
     TimestampMicrosecondType,
 };
 use ebla_schema::{Column, Datum, Decimal, Type};
@@ -87,77 +83,6 @@ pub(crate) fn batch(schema: &SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> 
         columns,
         &RecordBatchOptions::new().with_row_count(Some(rows)),
     )?)
-}
-
-/// An array of these values. A map is a list of pairs.
-pub(crate) fn array(values: Vec<Datum<'_>>, to: &DataType) -> Result<ArrayRef> {
-    macro_rules! each {
-        ($case:pat => $native:expr) => {
-            values.iter().map(|value| if let $case = value { Some($native) } else { None })
-        };
-    }
-    fn primitive<T: ArrowPrimitiveType>(
-        to: &DataType,
-        values: impl Iterator<Item = Option<T::Native>> + Clone,
-    ) -> ArrayRef {
-        let nulls = values
-            .clone()
-            .any(|value| value.is_none())
-            .then(|| values.clone().map(|value| value.is_some()).collect());
-        let values: Vec<_> = values.map(Option::unwrap_or_default).collect();
-        Arc::new(PrimitiveArray::<T>::new(values.into(), nulls).with_data_type(to.clone()))
-    }
-    Ok(match to {
-        DataType::Boolean => Arc::new(each!(Datum::Boolean(value) => *value).collect::<BooleanArray>()),
-        DataType::Int32 => primitive::<Int32Type>(to, each!(Datum::Integer(value) => *value as i32)),
-        DataType::Int64 => primitive::<Int64Type>(to, each!(Datum::Integer(value) => *value)),
-        DataType::Float64 => primitive::<Float64Type>(to, each!(Datum::Double(value) => *value)),
-        DataType::Decimal128(..) => primitive::<Decimal128Type>(to, each!(Datum::Decimal(value) => value.0)),
-        DataType::Date32 => primitive::<Date32Type>(to, each!(Datum::Date(days) => *days)),
-        DataType::Time64(_) => primitive::<Time64MicrosecondType>(to, each!(Datum::Time(us) => *us)),
-        DataType::Timestamp(..) => {
-            primitive::<TimestampMicrosecondType>(to, each!(Datum::Timestamp(us) => *us))
-        }
-        DataType::Binary => Arc::new(each!(Datum::Bytes(bytes) => &**bytes).collect::<BinaryArray>()),
-        DataType::Utf8 => Arc::new(each!(Datum::Text(text) => &**text).collect::<StringArray>()),
-        DataType::LargeUtf8 => Arc::new(each!(Datum::Text(text) => &**text).collect::<LargeStringArray>()),
-        nested => nested_array(values, nested)?,
-    })
-}
-
-fn nested_array(values: Vec<Datum<'_>>, to: &DataType) -> Result<ArrayRef> {
-    let nulls = Some(values.iter().map(|value| !value.is_null()).collect::<NullBuffer>());
-    let items = |value| if let Datum::List(items) = value { items.into_iter() } else { Default::default() };
-    let mut lists: Vec<_> = values.into_iter().map(items).collect();
-    let offsets = OffsetBuffer::from_lengths(lists.iter().map(ExactSizeIterator::len));
-    Ok(match to {
-        DataType::Struct(fields) => {
-            let columns = fields.iter().map(|field| {
-                array(
-                    lists.iter_mut().map(|items| items.next().unwrap_or_default()).collect(),
-                    field.data_type(),
-                )
-            });
-            Arc::new(StructArray::try_new(fields.clone(), columns.collect::<Result<_>>()?, nulls)?)
-        }
-        DataType::List(item) => Arc::new(ListArray::try_new(
-            Arc::clone(item),
-            offsets,
-            array(lists.into_iter().flatten().collect(), item.data_type())?,
-            nulls,
-        )?),
-        DataType::Map(entry, is_sorted) => {
-            let entries = array(lists.into_iter().flatten().collect(), entry.data_type())?;
-            Arc::new(MapArray::try_new(
-                Arc::clone(entry),
-                offsets,
-                entries.as_struct().clone(),
-                nulls,
-                *is_sorted,
-            )?)
-        }
-        other => return Err(unsupported(format!("a column of type {other}"))),
-    })
 }
 
 /// The values of an array, in the type that [`kind_of`] names.

@@ -3,7 +3,7 @@
 use crate::arrays::UTC;
 use crate::error::{Result, failure};
 use crate::functions::operators::Operators;
-use crate::limits::{QUERIES_MAX, SPILL_BYTES_MAX};
+use crate::limits::{JOINED_VALUES_MAX, QUERIES_MAX, SPILL_BYTES_MAX};
 use crate::memory::StatementPool;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool};
@@ -17,6 +17,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Each partition of a plan should have this much of a statement's memory, to sort and merge.
 const PARTITION_BYTES: usize = 64 << 20;
+
+/// A sort spills at this fraction of its partition's memory. Merging a run takes the rest: the encoded keys of narrow
+/// rows are several times larger than the rows.
+const RUN_SHARE: usize = 4;
 
 /// The SQL engine of a worker. Its threads need a stack of [`crate::limits::STACK_BYTES`].
 #[derive(Debug)]
@@ -62,6 +66,12 @@ impl Engine {
             options.execution.skip_physical_aggregate_schema_check = true;
             // These serve file formats, and would keep filters away from our scans.
             options.optimizer.enable_leaf_expression_pushdown = false;
+            // A partitioned join may leave a partition of its input unread. The dynamic filter of a join below it would
+            // wait for that partition.
+            options.optimizer.repartition_joins = false;
+            options.optimizer.enable_topk_dynamic_filter_pushdown = false;
+            options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
+            options.optimizer.hash_join_inlist_pushdown_max_distinct_values = JOINED_VALUES_MAX;
             let partitions = if is_parallel {
                 config.target_partitions().min(self.query_bytes / PARTITION_BYTES)
             } else {
@@ -70,11 +80,7 @@ impl Engine {
             let mut planners = SessionStateDefaults::default_expr_planners();
             planners.insert(0, Arc::new(Operators));
             SessionStateBuilder::new()
-                .with_config(
-                    config
-                        .with_target_partitions(partitions.max(1))
-                        .set_bool("datafusion.optimizer.enable_dynamic_filter_pushdown", false),
-                )
+                .with_config(config.with_target_partitions(partitions.max(1)))
                 .with_expr_planners(planners)
                 .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
                 .with_window_functions(SessionStateDefaults::default_window_functions())
@@ -94,6 +100,7 @@ impl Engine {
         let pool = Arc::new(StatementPool {
             own: FairSpillPool::new(self.query_bytes),
             worker: Arc::clone(&self.memory),
+            run_bytes: may_spill.then(|| self.query_bytes / state.config().target_partitions() / RUN_SHARE),
         });
         let runtime =
             RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(disk).build_arc()?;

@@ -19,11 +19,12 @@
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
 //! | `table.rs`, `view.rs`, `catalog/` | the columns of each shape; views; `pg_catalog` |
 //! | `read/`, `fragment/`, `write/` | scans; what runs at a leader; statements that write |
-//! | `arrays.rs`, `text.rs` | values as Arrow arrays, and as PostgreSQL's text |
+//! | `arrays.rs`, `builder.rs`, `text.rs` | values as Arrow arrays, and as PostgreSQL's text |
 //! | `limits.rs` | every bound with its reason |
 
 mod answer;
 mod arrays;
+mod builder;
 mod catalog;
 mod engine;
 mod error;

@@ -60,11 +60,24 @@ pub(crate) const RANGES_MAX: usize = 10_000;
 pub(crate) const COMPARISONS_MAX: usize = 50_000;
 pub(crate) const COMPARED_BYTES_MAX: usize = 2_000;
 
-/// Tablets whose rows one scan fetches at once. Each holds a few batches.
-pub(crate) const TABLETS_AHEAD: usize = 4;
+/// Tablets, or parts of one, whose rows a scan fetches at once. Each holds the output of a call.
+pub(crate) const PIECES_AHEAD: usize = 8;
 
-/// Tablets that aggregate at once for one scan. Their output is small.
-pub(crate) const TABLETS_AGGREGATING: usize = 16;
+/// Those that aggregate at once for one scan. Their output is small.
+pub(crate) const PIECES_AGGREGATING: usize = 16;
+
+/// Distinct values of a join's first side that narrow the second one. Of more, only the least and the greatest do.
+pub(crate) const JOINED_VALUES_MAX: usize = 2_000;
+
+/// The most that go to leaders as a filter, which each call parses, and the bytes of one.
+pub(crate) const JOINED_LIST_VALUES_MAX: usize = 250;
+pub(crate) const JOINED_VALUE_BYTES_MAX: usize = 300;
+
+/// Rows that a scan reads in the time of one call.
+pub(crate) const ROWS_PER_RANGE: usize = 1_000;
+
+/// Ranges that a join reads of any table. The estimate of a new table's size is too low.
+pub(crate) const JOINED_RANGES_MIN: usize = 32;
 
 /// Bytes of a fragment that a leader accepts. A worker runs a larger one itself.
 pub(crate) const FRAGMENT_BYTES_MAX: usize = 128 << 10;
@@ -83,6 +96,9 @@ pub(crate) const BATCH_ELEMENTS_MAX: usize = 4_000_000;
 
 /// Bytes of decoded rows after which a call of a fragment ends.
 pub(crate) const FRAGMENT_HELD_BYTES: usize = 8 << 20;
+
+/// A page of points or wide rows cannot end early. Beyond this, the worker takes over.
+pub(crate) const FRAGMENT_HELD_BYTES_MAX: usize = 32 << 20;
 
 /// Gets in flight, when a write looks for existing rows.
 pub(crate) const GETS_AT_ONCE: usize = 256;

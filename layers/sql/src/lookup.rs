@@ -63,7 +63,7 @@ impl Lookup {
             .map(|part| equal.iter().find(|(name, _)| name == part).map(|(_, index)| *index))
             .collect::<Option<_>>()?;
         // A get does not tell when a row expires.
-        let decoder = Decoder::new(table.schema.clone(), |name| {
+        let decoder = Decoder::new(table.layout.clone(), table.schema.clone(), |name| {
             name != "_expires" && names.iter().any(|wanted| wanted == name)
         });
         let output = names.iter().map(|name| decoder.output.index_of(name).ok()).collect::<Option<_>>()?;
@@ -88,9 +88,10 @@ impl Lookup {
         let Some(cell) = client.get(&self.table.name, key.clone()).await? else {
             return Ok(Some(Vec::new()));
         };
-        let row = [wire_row(key, cell.value, cell.ts, None)];
-        let columns = self.decoder.values(&row, &mut 0)?;
-        Ok(Some(vec![self.output.iter().map(|place| columns[*place][0].clone().into_owned()).collect()]))
+        let row = wire_row(key, cell.value, cell.ts, None);
+        let mut columns = Vec::with_capacity(self.output.len());
+        self.decoder.stored(&[(&row).into()], |_, value| columns.push(std::mem::take(value)))?;
+        Ok(Some(vec![self.output.iter().map(|place| columns[*place].clone().into_owned()).collect()]))
     }
 
     fn key(&self, values: &[Option<String>]) -> Option<bytes::Bytes> {

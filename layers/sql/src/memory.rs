@@ -1,6 +1,6 @@
 //! The memory of one statement, within that of its worker.
 
-use datafusion::common::Result;
+use datafusion::common::{Result, resources_err};
 use datafusion::execution::memory_pool::{
     FairSpillPool, GreedyMemoryPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
 };
@@ -12,6 +12,8 @@ use std::sync::Arc;
 pub(crate) struct StatementPool {
     pub(crate) own: FairSpillPool,
     pub(crate) worker: Arc<GreedyMemoryPool>,
+    /// The input at which a sort spills; none if it cannot.
+    pub(crate) run_bytes: Option<usize>,
 }
 
 impl fmt::Display for StatementPool {
@@ -44,6 +46,11 @@ impl MemoryPool for StatementPool {
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, bytes: usize) -> Result<()> {
+        let is_sort = reservation.consumer().name().starts_with("ExternalSorter[");
+        let step = reservation.size()..reservation.size() + bytes;
+        if is_sort && step.start > 0 && self.run_bytes.is_some_and(|run_bytes| step.contains(&run_bytes)) {
+            return resources_err!("the run of a sort is full");
+        }
         self.worker.try_grow(reservation, bytes)?;
         self.own.try_grow(reservation, bytes).inspect_err(|_| self.worker.shrink(reservation, bytes))
     }

@@ -3,7 +3,7 @@
 
 use crate::answer::Answer;
 use crate::error::{Result, bad_query, failure};
-use crate::fragment::decoder::KEY_BYTES;
+use crate::fragment::layout::KEY_BYTES;
 use crate::limits::PAGE_ROWS_MAX;
 use crate::pushdown::sorted_scan;
 use crate::read::Source;
@@ -17,7 +17,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursio
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder, ident, lit};
 use ebla_client::{Reason, v1};
-use ebla_schema::Datum;
+use ebla_schema::{Datum, is_seeded};
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -143,7 +143,8 @@ fn with_place(plan: &LogicalPlan) -> Option<LogicalPlanBuilder> {
         LogicalPlan::SubqueryAlias(node) => with_place(&node.input)?.alias(node.alias.clone()),
         LogicalPlan::Sort(node) if node.fetch.is_none() => return with_place(&node.input),
         LogicalPlan::TableScan(node) => {
-            let Source { table, reading, .. } = Arc::unwrap_or_clone(Source::of_rows(node)?);
+            let Source { table, reading, .. } =
+                Arc::unwrap_or_clone(Source::undecided(node).filter(|source| source.table.has_keys())?);
             let scan = LogicalPlanBuilder::scan(
                 node.table_name.clone(),
                 provider_as_source(Arc::new(Source::new(table, reading, true))),
@@ -163,7 +164,7 @@ fn break_ties(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     Ok(plan.transform_down(|node| {
         Ok(match node {
             LogicalPlan::Sort(mut sort) => {
-                for column in sort.input.schema().iter() {
+                for column in sort.input.schema().iter().filter(|_| !is_seeded("TiesDropped")) {
                     let key = match column.1.data_type() {
                         DataType::Map(..) => crate::functions::FUNCTIONS["to_text"].call(vec![column.into()]),
                         _ => column.into(),

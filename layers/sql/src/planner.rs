@@ -3,7 +3,7 @@
 use crate::arrays::{data_type, kind_of};
 use crate::catalog;
 use crate::error::{Result, too_complex, unsupported};
-use crate::fragment::decoder::HIDDEN;
+use crate::fragment::layout::HIDDEN;
 use crate::functions::FUNCTIONS;
 use crate::limits::{PLAN_NODES_MAX, RELATIONS_MAX};
 use crate::read::Source;

@@ -34,7 +34,7 @@ fn over_scan(mut plan: &LogicalPlan, mut exprs: Vec<Expr>) -> Option<(Scan, Vec<
         let (input, definitions) = match plan {
             LogicalPlan::TableScan(node @ TableScan { fetch: None, skip: None, .. }) => {
                 return Some((
-                    Source::of_rows(node)?
+                    Source::undecided(node)?
                         .plain_scan(node.projection.as_deref(), &node.filters, None)
                         .ok()?,
                     exprs,
@@ -68,7 +68,10 @@ pub(crate) fn sorted_scan(sort: &Sort) -> Option<(Scan, Vec<SortExpr>)> {
 fn top(sort: &Sort) -> Option<LogicalPlan> {
     let (limit, (mut scan, order)) = (sort.fetch?, sorted_scan(sort)?);
     scan.fragment.limit = Some(limit);
-    match key_order(&scan.table, &scan.conditions, &order) {
+    // Only ordinary rows are read in reverse.
+    match key_order(&scan.table, &scan.conditions, &order)
+        .filter(|is_reverse| !is_reverse || scan.table.has_rows())
+    {
         Some(is_reverse) => scan.is_reverse = is_reverse,
         None => {
             let key = |key: &SortExpr| {
@@ -136,6 +139,14 @@ fn partial(node: &Aggregate) -> Option<LogicalPlan> {
         .map(|(result, Column { relation, name, .. })| result.alias_qualified(relation, name));
     let plan = LogicalPlanBuilder::scan("tablets", provider_as_source(Arc::new(decided(scan))), None);
     plan.and_then(|plan| plan.aggregate(groups, merges)?.project(results)?.build()).ok()
+}
+
+/// Whether the result of a node can depend on the order of its input.
+pub(crate) fn sees_order(node: &LogicalPlan) -> bool {
+    match node {
+        LogicalPlan::Aggregate(node) => node.aggr_expr.iter().any(|expr| call(expr).is_none()),
+        other => matches!(other, LogicalPlan::Window(_)),
+    }
 }
 
 /// The name and the argument of an aggregate that can be computed in parts.

@@ -6,8 +6,8 @@ use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::limits::{ESTIMATE_TIMEOUT, RELATIONS_MAX};
 use crate::planner::Planner;
-use crate::pushdown::push_down;
-use crate::read::Reading;
+use crate::pushdown::{push_down, sees_order};
+use crate::read::{AnyOrder, Reading, guard_limits};
 use crate::settings::Settings;
 use crate::table::Table;
 use crate::view::View;
@@ -190,10 +190,13 @@ impl Run {
             })?;
             let holds_rows = is_parallel
                 || plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(sort) if sort.fetch.is_none())))?;
-            let state = self.state(is_parallel);
+            let mut state = self.state(is_parallel);
+            if is_parallel && !plan.exists(|node| Ok(sees_order(node)))? {
+                state.config_mut().set_extension(Arc::new(AnyOrder));
+            }
             let task =
                 self.engine.task(&state, holds_rows && !self.tables().any(|table| table.is_encrypted()))?;
-            Ok((state.query_planner().create_physical_plan(&plan, &state).await?, task))
+            Ok((guard_limits(state.query_planner().create_physical_plan(&plan, &state).await?)?, task))
         })
     }
 

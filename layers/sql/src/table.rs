@@ -1,23 +1,19 @@
-//! A table as SQL sees it: the columns of each shape.
+//! A table as SQL sees it.
 
-use crate::arrays::{Row, field};
+use crate::arrays::Row;
 use crate::error::Result;
-use crate::fragment::decoder::{self, HIDDEN};
-use datafusion::arrow::datatypes::{DataType, Field};
+use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use ebla_client::{Shape, v1};
-use ebla_schema::{Column, KeyPattern, Schema, Type};
+use ebla_schema::{Column, KeyPattern, Schema};
 use ebla_wide::Families;
 use std::sync::Arc;
 
 /// Where the rows of a table come from.
 #[derive(Clone, Debug)]
 pub(crate) enum Content {
-    Rows,
+    Tablets,
     /// Rows that a statement is writing.
     Given(Arc<[v1::Row]>),
-    Log,
-    Series,
-    Wide(Families),
     /// A table of the catalog.
     Listed(Vec<Row>),
 }
@@ -26,6 +22,7 @@ pub(crate) enum Content {
 pub(crate) struct Table {
     pub(crate) name: String,
     pub(crate) content: Content,
+    pub(crate) layout: Layout,
     /// They include the hidden ones.
     pub(crate) columns: Vec<Column>,
     pub(crate) schema: Option<Arc<Schema>>,
@@ -37,37 +34,21 @@ pub(crate) struct Table {
 impl Table {
     pub(crate) fn of(stored: Arc<v1::Table>) -> Result<Self> {
         let schema = Schema::of(&stored)?.map(Arc::new);
-        let (content, columns) = match stored.spec.as_ref().map_or(Shape::Rows, ebla_proto::shape::shape) {
-            Shape::Rows | Shape::Crdt { .. } => (
-                Content::Rows,
-                decoder::columns(schema.as_deref()).into_iter().map(|(column, _)| column).collect(),
-            ),
-            Shape::Series { .. } => {
-                (Content::Series, declared("series text, time timestamp, value double, values double[]"))
-            }
-            Shape::Log { .. } => {
-                let own =
-                    declared("topic text, lane integer, offset text, time timestamp, key text, _value bytea");
-                (
-                    Content::Log,
-                    beside(
-                        own,
-                        schema
-                            .as_ref()
-                            .map_or_else(|| declared("value text"), |schema| schema.fields().to_vec()),
-                    ),
-                )
-            }
-            Shape::Dialect => {
-                let families = Families::of(&stored)?;
-                let maps = families.iter().map(|family| Column::new(&family.name, Type::Json)).collect();
-                (Content::Wide(families), beside(declared("key text, _key_bytes bytea"), maps))
-            }
+        let family = |family: &ebla_wide::Family| Family {
+            name: family.name.clone(),
+            is_aggregate: family.aggregate.is_some(),
+        };
+        let layout = match stored.spec.as_ref().map_or(Shape::Rows, ebla_proto::shape::shape) {
+            Shape::Rows | Shape::Crdt { .. } => Layout::Rows,
+            Shape::Series { .. } => Layout::Series,
+            Shape::Log { lanes, .. } => Layout::Log { lanes },
+            Shape::Dialect => Layout::Wide(Families::of(&stored)?.iter().map(family).collect()),
         };
         Ok(Self {
             name: stored.name.clone(),
-            content,
-            columns,
+            content: Content::Tablets,
+            columns: layout.columns(schema.as_deref()).into_iter().map(|(column, _)| column).collect(),
+            layout,
             schema,
             stored: Some(stored),
             rows_estimate: None,
@@ -78,20 +59,6 @@ impl Table {
         self.columns.iter().filter(|column| !HIDDEN.contains(&column.name.as_str()))
     }
 
-    pub(crate) fn field(&self, column: &Column) -> Field {
-        match self.content {
-            Content::Wide(_) if column.kind == Type::Json => Field::new_map(
-                &column.name,
-                "entries",
-                Field::new("key", DataType::Utf8, false),
-                Field::new("value", DataType::Utf8, true),
-                false,
-                true,
-            ),
-            _ => field(column),
-        }
-    }
-
     pub(crate) fn key_pattern(&self) -> Option<&KeyPattern> {
         self.schema.as_ref()?.key()
     }
@@ -99,10 +66,12 @@ impl Table {
     /// The columns of its primary key.
     pub(crate) fn key_columns(&self) -> Vec<&str> {
         match (&self.content, self.key_pattern()) {
-            (Content::Rows, Some(pattern)) => {
+            (Content::Tablets, Some(pattern)) => {
                 pattern.columns.iter().map(|part| part.column.name.as_str()).collect()
             }
-            (Content::Rows | Content::Wide(_), None) if self.schema.is_none() => vec![&self.columns[0].name],
+            (Content::Tablets, None) if self.has_keys() && self.schema.is_none() => {
+                vec![&self.columns[0].name]
+            }
             _ => Vec::new(),
         }
     }
@@ -112,9 +81,18 @@ impl Table {
         HIDDEN[..2].contains(&column) || (self.schema.is_none() && column == self.columns[0].name)
     }
 
-    /// Whether fragments can run on it.
+    pub(crate) fn runs_fragments(&self) -> bool {
+        !matches!(self.content, Content::Listed(_))
+    }
+
+    /// Whether it has ordinary rows, which statements can write.
     pub(crate) fn has_rows(&self) -> bool {
-        matches!(self.content, Content::Rows | Content::Given(_))
+        self.runs_fragments() && self.layout == Layout::Rows
+    }
+
+    /// Whether it is read by ranges of [`KEY_BYTES`], and in their order.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.has_rows() || (matches!(self.layout, Layout::Wide(_)) && self.columns[1].name == KEY_BYTES)
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {
@@ -124,14 +102,4 @@ impl Table {
 
 pub(crate) fn declared(columns: &str) -> Vec<Column> {
     columns.parse::<ebla_schema::Fields>().expect("our own declarations are valid").to_vec()
-}
-
-/// The columns of a shape, and then the user's. One of the former gets a `_` before its name while that is taken.
-fn beside(mut own: Vec<Column>, users: Vec<Column>) -> Vec<Column> {
-    for column in &mut own {
-        while users.iter().any(|taken| taken.name == column.name) {
-            column.name.insert(0, '_');
-        }
-    }
-    [own, users].concat()
 }

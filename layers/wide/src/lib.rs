@@ -53,7 +53,9 @@ mod tests;
 mod versions;
 
 pub use cell::{Cell, Row};
-pub use client::{Piece, ReadRows, RowScan, RowWrite, WideChange, WideClient, WideEvent, WideTable};
+pub use client::{
+    Piece, ReadRows, RowScan, RowWrite, WideChange, WideClient, WideEvent, WideTable, whole_rows,
+};
 pub use family::{Aggregate, Families, Family};
 pub use filter::Filter;
 pub use leader::DIALECT;

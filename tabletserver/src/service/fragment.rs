@@ -1,80 +1,159 @@
 //! `FragmentService`: lends a scan to a function of a layer, and confirms definitions.
 
-use super::limits::{FRAGMENT_BYTES, FRAGMENT_NICENESS, FRAGMENT_PAGE, FRAGMENT_TIME};
+use super::limits::{
+    FRAGMENT_BYTES, FRAGMENT_NICENESS, FRAGMENT_PAGE, FRAGMENT_PART_BYTES_MIN, FRAGMENT_TIME,
+    FRAGMENTS_PER_CORE,
+};
+use super::pace::Pace;
 use super::scan::{Scan, resume};
+use crate::edits::CheckedEdits;
 use crate::request::{Node, store_error};
-use crate::store::scan::{PageLimits, ScanSpec, Scanner};
+use crate::routes::TableInfo;
+use crate::store::page_rows::LentRows;
+use crate::store::scan::{ScanSpec, Scanner};
+use crate::store::split_points::bisect;
 use crate::tablets::TabletHandle;
-use crate::{hooks, machine};
+use crate::{hooks, machine, series};
+use bytes::Bytes;
+use ebla_kernel::shape::Shape;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
-use ebla_proto::hooks::ScanFunction;
+use ebla_proto::hooks::{Identity, Input, ScanFunction};
 use ebla_proto::v1::fragment_service_server::FragmentService;
-use ebla_proto::v1::{ConfirmRequest, ConfirmResponse, RunRequest, RunResponse, ScanRequest};
+use ebla_proto::v1::{
+    ConfirmRequest, ConfirmResponse, EditRequest, QueryRequest, RunRequest, RunResponse, ScanRequest,
+    SeriesRange, run_request,
+};
+use prost::Message as _;
 use std::sync::Arc;
 use std::time::Instant;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status};
 
 /// The service.
 pub struct Fragments {
     node: Arc<Node>,
-    /// One for each core. They bound the memory of fragments, too.
+    /// They bound the threads and the memory of fragments.
     turns: Arc<Semaphore>,
 }
 
 impl Fragments {
     pub(super) fn new(node: Arc<Node>) -> Self {
-        Self { node, turns: Arc::new(Semaphore::new(machine::cores())) }
-    }
-
-    async fn run_for(&self, caller: Caller, request: RunRequest) -> Result<RunResponse, ApiError> {
-        let ScanRequest { table, from, to, reverse, at_ts, .. } = request.scan.unwrap_or_default();
-        let rows = ScanRequest { table, from, to, reverse, at_ts, ..ScanRequest::default() };
-        caller.check_scan(&rows)?;
-        let node = Arc::clone(&self.node);
-        let open = hooks::of(&node.extensions).function.ok_or_else(|| {
-            ApiError::new(Reason::ConditionFailed, "this server runs no fragments: scan the rows")
-        })?;
-        let check = hooks::check_of(&node.extensions, &*node.table(&rows.table)?)?.cloned();
-        let turn = Arc::clone(&self.turns).acquire_owned().await;
-        node.meters.scan();
-        let Some(scan) = Scan::new(Arc::clone(&node), &rows)? else { return Ok(RunResponse::default()) };
-        let (tablet, spec) = scan.begin()?;
-        node.reach(&tablet, scan.at).await?;
-        at_low_priority(move || {
-            let _turn = turn;
-            feed(&node, &caller, (scan, &tablet, &spec), open(&request.fragment, check)?)
-        })
-        .await
+        Self { node, turns: Arc::new(Semaphore::new(FRAGMENTS_PER_CORE * machine::cores())) }
     }
 }
 
-/// Hands pages to `function` until it has enough, the tablet ends, or the call has used up its share.
-fn feed(
-    node: &Node,
-    caller: &Caller,
-    (mut scan, tablet, spec): (Scan, &TabletHandle, &ScanSpec),
-    mut function: Box<dyn ScanFunction>,
-) -> Result<RunResponse, ApiError> {
-    let (began, rest, tombstones) = (Instant::now(), scan.beyond(tablet), tablet.tombstones.load());
-    let mut scanner = Scanner::open(&*node.reader.store, &tombstones, spec).map_err(store_error)?;
-    let (mut bytes, mut rows_read) = (0, 0);
-    loop {
-        let limits =
-            PageLimits { rows_max: function.rows_wanted().min(FRAGMENT_PAGE.rows_max), ..FRAGMENT_PAGE };
-        let page = scanner.next_page(&limits).map_err(store_error)?;
-        let is_within_limits = caller.count_read(page.bytes);
-        bytes += page.bytes;
-        rows_read += page.count;
-        let page = scan.answer(tablet, spec, rest.as_ref(), page)?;
-        function.take(&page.rows)?;
-        let has_share = is_within_limits && bytes < FRAGMENT_BYTES && began.elapsed() < FRAGMENT_TIME;
-        if page.tablet_done || !has_share || function.rows_wanted() == 0 {
-            let next = resume(&page.resume)?.map(|resume| resume.key).unwrap_or_default();
-            return Ok(RunResponse { next, rows_read, ..function.finish()? });
+/// A call that has its turn.
+struct Call {
+    node: Arc<Node>,
+    caller: Caller,
+    fragment: Bytes,
+    _turn: Option<OwnedSemaphorePermit>,
+}
+
+impl Call {
+    async fn rows(self, request: ScanRequest, parts_max: usize) -> Result<RunResponse, ApiError> {
+        let ScanRequest { table, from, to, reverse, at_ts, limit, .. } = request;
+        let rows = ScanRequest { table, from, to, reverse, at_ts, limit, ..ScanRequest::default() };
+        self.caller.check_scan(&rows)?;
+        self.node.meters.scan();
+        let Some(scan) = Scan::of(Arc::clone(&self.node), &rows, rows_or_log)? else {
+            return Ok(RunResponse::default());
+        };
+        let (tablet, spec) = scan.begin()?;
+        self.node.reach(&tablet, scan.at).await?;
+        at_low_priority(move || {
+            let mut response = self.feed(scan, &tablet, &spec, self.function(&rows.table)?)?;
+            let is_cut = parts_max > 1 && !reverse && !response.next.is_empty();
+            if let Some(rest) = spec.resume(&response.next).filter(|_| is_cut) {
+                response.cuts = self.cuts(&rest, parts_max)?;
+            }
+            Ok(response)
+        })
+        .await
+    }
+
+    async fn points(self, range: SeriesRange) -> Result<RunResponse, ApiError> {
+        let table = range.table.clone();
+        self.caller.check(Action::Read, Object::Table(&table, Keys::All))?;
+        let query = QueryRequest { range: Some(range), ..QueryRequest::default() };
+        let read = series::query(Arc::clone(&self.node), query).await?;
+        at_low_priority(move || {
+            let response = self.apply(&table, Input::Points(&read.points), read.encoded_len())?;
+            Ok(RunResponse { next: read.next, ..response })
+        })
+        .await
+    }
+
+    async fn edit(self, read: EditRequest) -> Result<RunResponse, ApiError> {
+        let table = read.table.clone();
+        let read = CheckedEdits::new(&self.node, &self.caller, EditRequest { snapshot: true, ..read })?;
+        let result = Arc::new(read).run(&self.node).await?.results.pop().unwrap_or_default();
+        let page = result.error.map_or(Ok(result.answer), Err)?;
+        at_low_priority(move || self.apply(&table, Input::Answer(&page), page.len())).await
+    }
+
+    fn function(&self, table: &str) -> Result<Box<dyn ScanFunction>, ApiError> {
+        if self.fragment.is_empty() {
+            return Ok(Box::<Identity>::default());
+        }
+        let open = hooks::of(&self.node.extensions).function.ok_or_else(|| {
+            ApiError::new(Reason::ConditionFailed, "this server runs no fragments: scan the rows")
+        })?;
+        open(&self.fragment, hooks::check_of(&self.node.extensions, &*self.node.table(table)?)?.cloned())
+    }
+
+    fn apply(&self, table: &str, input: Input<'_>, bytes: usize) -> Result<RunResponse, ApiError> {
+        // The next call waits if the token is above its limit.
+        let _ = self.caller.count_read(bytes);
+        let mut function = self.function(table)?;
+        function.take(input)?;
+        function.finish()
+    }
+
+    /// Hands pages to `function` until it has enough, the tablet ends, or the call has used up its share.
+    fn feed(
+        &self,
+        mut scan: Scan,
+        tablet: &TabletHandle,
+        spec: &ScanSpec,
+        mut function: Box<dyn ScanFunction>,
+    ) -> Result<RunResponse, ApiError> {
+        let (began, tombstones) = (Instant::now(), tablet.tombstones.load());
+        let mut scanner = Scanner::open(&*self.node.reader.store, &tombstones, spec).map_err(store_error)?;
+        let (mut bytes, mut lent, mut pace) = (0, LentRows::default(), Pace::new());
+        loop {
+            // Without a function, one page is the whole response.
+            let limits =
+                if self.fragment.is_empty() { FRAGMENT_PAGE } else { pace.page(function.rows_wanted()) };
+            let (read, page) = scan.lend((tablet, spec), &mut scanner, &limits, &mut lent)?;
+            let is_within_limits = self.caller.count_read(read);
+            bytes += read;
+            if !page.tablet_done {
+                pace.give_way();
+            }
+            function.take(Input::Rows(&lent.rows().collect::<Vec<_>>()))?;
+            let has_share = is_within_limits && bytes < FRAGMENT_BYTES && began.elapsed() < FRAGMENT_TIME;
+            if page.tablet_done || !has_share || function.rows_wanted() == 0 {
+                let next = resume(&page.resume)?.map(|resume| resume.key).unwrap_or_default();
+                return Ok(RunResponse { next, ..function.finish()? });
+            }
+            pace.give_way();
         }
     }
+
+    /// Keys that give each core a part of a large range.
+    fn cuts(&self, rest: &ScanSpec, parts_max: usize) -> Result<Vec<Bytes>, ApiError> {
+        let store = &*self.node.reader.store;
+        let by_size = store.approximate_bytes(rest.table, &rest.range) / FRAGMENT_PART_BYTES_MIN;
+        let parts = usize::try_from(by_size).unwrap_or(usize::MAX).min(parts_max).min(machine::cores());
+        bisect(store, rest.table, &rest.range, parts).map_err(store_error)
+    }
+}
+
+fn rows_or_log(node: &Node, name: &str) -> Result<Arc<TableInfo>, ApiError> {
+    let table = node.table(name)?;
+    if matches!(table.shape, Shape::Log { .. }) { Ok(table) } else { node.table_of_rows(name) }
 }
 
 /// A thread cannot raise its priority again, so `work` gets its own. The runtime still waits for it at a stop.
@@ -97,7 +176,15 @@ async fn at_low_priority(
 #[tonic::async_trait]
 impl FragmentService for Fragments {
     async fn run(&self, request: Request<RunRequest>) -> Result<Response<RunResponse>, Status> {
-        let response = self.run_for(Caller::of(&request)?, request.into_inner()).await;
+        let (caller, RunRequest { input, fragment, parts_max }) =
+            (Caller::of(&request)?, request.into_inner());
+        let _turn = Arc::clone(&self.turns).acquire_owned().await.ok();
+        let call = Call { node: Arc::clone(&self.node), caller, fragment, _turn };
+        let response = match input.unwrap_or_else(|| run_request::Input::Scan(ScanRequest::default())) {
+            run_request::Input::Scan(rows) => call.rows(rows, parts_max as usize).await,
+            run_request::Input::Series(range) => call.points(range).await,
+            run_request::Input::Edit(read) => call.edit(read).await,
+        };
         Ok(Response::new(self.node.meters.count_refusal(response)?))
     }
 

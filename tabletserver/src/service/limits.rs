@@ -20,3 +20,9 @@ pub const FRAGMENT_NICENESS: i32 = 10;
 
 /// Stack of its thread, for nested expressions. Only the used part takes memory.
 pub const FRAGMENT_STACK_BYTES: usize = 16 << 20;
+
+/// Fragments that run at once, for each core. A long scan of one tablet leaves half of them to other queries.
+pub const FRAGMENTS_PER_CORE: usize = 2;
+
+/// Bytes in files for which a part of a tablet is worth its own calls.
+pub const FRAGMENT_PART_BYTES_MIN: u64 = 1 << 20;

@@ -21,7 +21,7 @@
 //! | `metadata.rs` | `MetadataService`: the masters' metadata as this server keeps it |
 //! | `split.rs` | `SplitService`: keys at which a tablet can be split |
 //! | `verify.rs` | `VerifyService`, `DigestService`: whether copies are equal; the work is in `scrub/` |
-//! | `fragment.rs` | `FragmentService`: functions over scans |
+//! | `fragment.rs`, `pace.rs` | `FragmentService`: functions over scans; how they yield the CPU |
 
 mod all;
 mod edit;
@@ -33,6 +33,7 @@ mod line;
 mod log;
 mod lost;
 mod metadata;
+mod pace;
 mod pipe;
 mod pipe_delays;
 mod pipe_frames;

@@ -12,6 +12,7 @@ use crate::request::{FRAME_PAGE, Node, SCAN_PAGE, folded, not_merged, row_to_wir
 use crate::routes::TableInfo;
 use crate::store::StoreError;
 use crate::store::gc::ReadPin;
+use crate::store::page_rows::LentRows;
 use crate::store::scan::{Order, Page, PageLimits, Projection, Row, ScanSpec, Scanner};
 use crate::store::short_scan::ShortScan;
 use crate::tablets::TabletHandle;
@@ -156,9 +157,18 @@ async fn run(mut scan: Scan, mut tablet: Arc<TabletHandle>, pages: Pages) {
 impl Scan {
     /// Checks the request; none when there is nothing left to read.
     pub(super) fn new(node: Arc<Node>, request: &v1::ScanRequest) -> Result<Option<Self>, ApiError> {
+        Self::of(node, request, Node::table_of_rows)
+    }
+
+    /// The same for any table that `find` accepts.
+    pub(super) fn of(
+        node: Arc<Node>,
+        request: &v1::ScanRequest,
+        find: fn(&Node, &str) -> Result<Arc<TableInfo>, ApiError>,
+    ) -> Result<Option<Self>, ApiError> {
         let order = if request.reverse { Order::Reverse } else { Order::Forward };
         let asked = convert::scan_range(&request.from, &request.to, &request.prefix)?;
-        let table = node.table_of_rows(&request.table)?;
+        let table = find(&node, &request.table)?;
         if request.merged_copies > 1 {
             return Err(not_merged());
         }
@@ -336,6 +346,28 @@ impl Scan {
         self.node.heat.note_page(tablet, first, Counts::read(bytes));
         let end = self.end(tablet, spec, rest, &page)?;
         Ok(v1::ScanResponse { rows: page.rows.into_iter().map(row_to_wire).collect(), ..end })
+    }
+
+    /// Replaces `lent` by the next page. Gives the bytes that were read, and the answer without its rows.
+    pub(super) fn lend(
+        &mut self,
+        (tablet, spec): (&TabletHandle, &ScanSpec),
+        scanner: &mut Scanner<'_>,
+        limits: &PageLimits,
+        lent: &mut LentRows,
+    ) -> Result<(usize, v1::ScanResponse), ApiError> {
+        let (rest, limits) = (self.beyond(tablet), &self.page_limits(*limits));
+        lent.clear();
+        if self.table.encrypted || self.table.shape.is_crdt() {
+            let page = scanner.next_page(limits).map_err(store_error)?;
+            let (bytes, mut answer) = (page.bytes, self.answer(tablet, spec, rest.as_ref(), page)?);
+            answer.rows.drain(..).for_each(|row| lent.push((&row).into()));
+            return Ok((bytes, answer));
+        }
+        let page = scanner.lend_page(limits, lent).map_err(store_error)?;
+        let first = lent.rows().next().map_or(&spec.range.start()[..], |row| row.key);
+        self.node.heat.note_page(tablet, first, Counts::read(page.bytes));
+        Ok((page.bytes, self.end(tablet, spec, rest.as_ref(), &page)?))
     }
 
     /// Counts the rows of a page of `tablet`, and gives what the answer says beside them. What was read

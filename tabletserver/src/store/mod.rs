@@ -42,7 +42,7 @@ pub mod memory_tables;
 mod newest;
 mod page_bytes;
 pub mod page_cache;
-mod page_rows;
+pub mod page_rows;
 pub mod range_cache;
 pub mod rocks;
 pub mod sample;

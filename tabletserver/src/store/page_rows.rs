@@ -1,4 +1,4 @@
-//! Where the rows of a page go: this server keeps them, or they are written as they travel.
+//! Where the rows of a page go: this server keeps or lends them, or they are written as they travel.
 //!
 //! A row that travels is copied once, from where the store has it to the bytes of the answer.
 
@@ -54,21 +54,69 @@ impl PageRows for KeptRows {
     }
 }
 
+impl Visible<'_> {
+    #[inline]
+    fn plain(&self) -> Result<PlainRow<'_>, StoreError> {
+        let Self { key, ts: Hlc(ts), head, body, .. } = *self;
+        let Some(body) = body else { return Ok(PlainRow { key, ts, ..PlainRow::default() }) };
+        let ((value, counter), expires_ms) = (head.shown(body)?, head.expires_ms.unwrap_or(0));
+        Ok(PlainRow { key, value, ts, counter, expires_ms })
+    }
+}
+
 impl PageRows for RowWriter {
     fn add(&mut self, row: &Visible<'_>) -> Result<(), StoreError> {
-        let Visible { key, ts: Hlc(ts), head, body, .. } = *row;
-        let row = match body {
-            Some(body) => {
-                let ((value, counter), expires_ms) = (head.shown(body)?, head.expires_ms.unwrap_or(0));
-                PlainRow { key, value, ts, counter, expires_ms }
-            }
-            None => PlainRow { key, ts, ..PlainRow::default() },
-        };
-        self.put(&row);
+        self.put(&row.plain()?);
         Ok(())
     }
 
     fn remove_last(&mut self) {
         self.take_back();
+    }
+}
+
+/// Rows that a function borrows. The next page reuses their memory.
+#[derive(Default)]
+pub struct LentRows {
+    bytes: Vec<u8>,
+    /// Where the key begins, where the value begins and ends, and the other fields.
+    rows: Vec<([usize; 3], PlainRow<'static>)>,
+}
+
+impl LentRows {
+    /// Removes all rows.
+    pub fn clear(&mut self) {
+        self.bytes.clear();
+        self.rows.clear();
+    }
+
+    /// Copies a row.
+    #[inline]
+    pub fn push(&mut self, PlainRow { key, value, ts, counter, expires_ms }: PlainRow<'_>) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(key);
+        self.bytes.extend_from_slice(value);
+        let bounds = [start, start + key.len(), self.bytes.len()];
+        self.rows.push((bounds, PlainRow { ts, counter, expires_ms, ..PlainRow::default() }));
+    }
+
+    /// The rows, in their order.
+    pub fn rows(&self) -> impl Iterator<Item = PlainRow<'_>> {
+        self.rows.iter().map(|&([key, value, end], row)| PlainRow {
+            key: &self.bytes[key..value],
+            value: &self.bytes[value..end],
+            ..row
+        })
+    }
+}
+
+impl PageRows for &mut LentRows {
+    fn add(&mut self, row: &Visible<'_>) -> Result<(), StoreError> {
+        self.push(row.plain()?);
+        Ok(())
+    }
+
+    fn remove_last(&mut self) {
+        self.rows.pop();
     }
 }

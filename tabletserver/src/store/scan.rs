@@ -8,7 +8,7 @@
 //! timestamp keeps the reads equal, so it must be pinned ([`super::gc::ReadPins`]).
 
 use super::limits::VERSIONS_STEPPED_MAX;
-use super::page_rows::{KeptRows, PageRows, Visible};
+use super::page_rows::{KeptRows, LentRows, PageRows, Visible};
 use super::value::Head;
 use super::{Cursor, Store, StoreError, after_row, malformed_key, split_stored, ts_of, user_key, with_ts};
 use bytes::Bytes;
@@ -163,6 +163,14 @@ impl<'a> Scanner<'a> {
     /// `Corrupt` or `Engine`; the scanner is then useless.
     pub fn next_page(&mut self, limits: &PageLimits) -> Result<Page, StoreError> {
         Ok(self.read_page(limits, Page::empty(KeptRows::default()))?.map(|kept| kept.rows))
+    }
+
+    /// The same, with the rows added to `lent`. Sealed values are left out.
+    ///
+    /// # Errors
+    /// As [`Self::next_page`].
+    pub fn lend_page(&mut self, limits: &PageLimits, lent: &mut LentRows) -> Result<Page<()>, StoreError> {
+        Ok(self.read_page(limits, Page::empty(lent))?.map(|_| ()))
     }
 
     /// Adds the next rows to `page`, up to `limits`.

@@ -32,8 +32,7 @@ pub fn split_points(
     let mut points = if bytes < SPLIT_WALK_BYTES_MAX {
         walk(&mut *store.cursor(table, range)?, parts)?
     } else {
-        let looks = Looks { store, table, range, cursor: store.cursor(table, range)? };
-        looks.bisect_all(bytes, parts)?
+        bisect(store, table, range, parts)?
     };
     let mut cursor = store.cursor(table, range)?;
     cursor.seek_first();
@@ -42,6 +41,20 @@ pub fn split_points(
     points.retain(|point| range.contains(point) && first.as_ref().is_some_and(|first| point > first));
     points.dedup();
     Ok(points)
+}
+
+/// Keys that cut the files of `range` into `parts` parts. They may repeat, and a part may be empty.
+///
+/// # Errors
+/// As the store says.
+pub fn bisect(
+    store: &dyn Store,
+    table: TableId,
+    range: &KeyRange,
+    parts: usize,
+) -> Result<Vec<Bytes>, StoreError> {
+    let looks = Looks { store, table, range, cursor: store.cursor(table, range)? };
+    looks.bisect_all(store.approximate_bytes(table, range), parts)
 }
 
 /// Walks all stored versions.

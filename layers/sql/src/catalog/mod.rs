@@ -46,6 +46,7 @@ pub(crate) fn table(reference: &TableReference, tables: &[v1::TableSummary]) -> 
         columns,
         rows_estimate: Some(rows.len()),
         content: Content::Listed(rows),
+        layout: Default::default(),
         schema: None,
         stored: None,
     })

@@ -1,62 +1,81 @@
-//! The columns of a table of rows, and its rows as Arrow batches.
+//! Rows, messages, points and wide rows as Arrow batches.
 
-use crate::arrays::{array, batch, field};
-use crate::error::{Result, failure};
+use super::layout::{Family, Layout, Origin};
+use crate::arrays::batch;
+use crate::builder::Builder;
+use crate::error::{Result, failure, unsupported};
 use crate::limits::BATCH_ELEMENTS_MAX;
+use crate::text::output;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema as ArrowSchema, SchemaRef};
 use ebla_client::{Reason, v1};
-use ebla_schema::{Column, Datum, Schema, Type};
+use ebla_kernel::shape::log::StoredMessage;
+use ebla_proto::page::PlainRow;
+use ebla_schema::{Datum, Schema, Type};
 use std::sync::Arc;
 
-/// The hidden column with the exact key.
-pub(crate) const KEY_BYTES: &str = "_key_bytes";
-
-/// The columns that `*` leaves out.
-pub(crate) const HIDDEN: [&str; 5] = ["_key", KEY_BYTES, "_value", "_ts", "_expires"];
-
-/// Where a column comes from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Origin {
-    Field(usize),
-    Key,
-    KeyBytes,
-    Value,
-    ValueBytes,
-    Counter,
-    Ts,
-    Expires,
+/// The input of one batch.
+#[derive(Clone, Copy)]
+pub(crate) enum Records<'a> {
+    /// Rows, or the stored rows of a log.
+    Stored(&'a [PlainRow<'a>]),
+    Points(&'a [Point<'a>]),
+    Wide(&'a [ebla_wide::Row]),
 }
 
-/// All columns, with the hidden ones last.
-pub(crate) fn columns(schema: Option<&Schema>) -> Vec<(Column, Origin)> {
-    let column = |(name, (kind, origin))| (Column::new(name, kind), origin);
-    let mut columns: Vec<_> = match schema {
-        Some(schema) => schema.fields().iter().cloned().zip((0..).map(Origin::Field)).collect(),
-        None => [
-            ("key", (Type::Text, Origin::Key)),
-            ("value", (Type::Text, Origin::Value)),
-            ("counter", (Type::Bigint, Origin::Counter)),
-        ]
-        .map(column)
-        .into(),
-    };
-    columns.retain(|(column, _)| !HIDDEN.contains(&column.name.as_str()));
-    let hidden = [
-        (Type::Text, Origin::Key),
-        (Type::Bytea, Origin::KeyBytes),
-        (Type::Bytea, Origin::ValueBytes),
-        (Type::Bigint, Origin::Ts),
-        (Type::Timestamp, Origin::Expires),
-    ];
-    columns.extend(HIDDEN.into_iter().zip(hidden).map(column));
-    columns
+impl Records<'_> {
+    pub(crate) fn len(self) -> usize {
+        match self {
+            Self::Stored(rows) => rows.len(),
+            Self::Points(points) => points.len(),
+            Self::Wide(rows) => rows.len(),
+        }
+    }
+
+    pub(super) fn bytes(self) -> usize {
+        match self {
+            Self::Stored(rows) => rows.iter().map(|row| row.value.len()).sum(),
+            Self::Points(points) => {
+                points.iter().map(|point| point.series.len() + size_of_val(point.values)).sum()
+            }
+            Self::Wide(rows) => rows
+                .iter()
+                .flat_map(|row| &row.cells)
+                .map(|cell| cell.qualifier.len() + cell.value.len())
+                .sum(),
+        }
+    }
+}
+
+pub(crate) struct Point<'a> {
+    series: &'a [u8],
+    time_us: u64,
+    values: &'a [f64],
+}
+
+/// The points of some runs, at most `rows` at a time.
+pub(crate) fn points(runs: &[v1::SeriesPoints], rows: usize) -> impl Iterator<Item = Vec<Point<'_>>> {
+    let mut all = runs.iter().flat_map(|run| {
+        let width = run.values.len() / run.times_us.len().max(1);
+        let points = run.times_us.iter().zip(run.values.chunks(width.max(1)));
+        points.map(|(&time_us, values)| Point { series: &run.series, time_us, values })
+    });
+    std::iter::repeat_with(move || all.by_ref().take(rows).collect::<Vec<_>>())
+        .take_while(|points| !points.is_empty())
+}
+
+/// What has been decoded.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Counts {
+    pub(crate) rows: usize,
+    pub(crate) misfits: u64,
 }
 
 /// Decodes some columns, and skips the other fields.
 #[derive(Debug)]
 pub(crate) struct Decoder {
     pub(crate) output: SchemaRef,
+    layout: Layout,
     /// None if no field is wanted.
     schema: Option<Arc<Schema>>,
     wanted: Vec<bool>,
@@ -64,73 +83,157 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
-    pub(crate) fn new(schema: Option<Arc<Schema>>, is_wanted: impl Fn(&str) -> bool) -> Self {
-        let chosen = columns(schema.as_deref()).into_iter().filter(|(column, _)| is_wanted(&column.name));
+    pub(crate) fn new(layout: Layout, schema: Option<Arc<Schema>>, is_wanted: impl Fn(&str) -> bool) -> Self {
+        let chosen =
+            layout.columns(schema.as_deref()).into_iter().filter(|(column, _)| is_wanted(&column.name));
         let (fields, origins): (Vec<_>, Vec<_>) =
-            chosen.map(|(column, origin)| (field(&column), origin)).unzip();
+            chosen.map(|(column, origin)| (layout.field(&column), origin)).unzip();
         let places = 0..schema.as_ref().map_or(0, |schema| schema.fields().len());
         let wanted: Vec<_> = places.map(|place| origins.contains(&Origin::Field(place))).collect();
-        Self {
-            output: Arc::new(ArrowSchema::new(fields)),
-            schema: schema.filter(|_| wanted.contains(&true)),
-            wanted,
-            origins,
-        }
+        let (output, schema) =
+            (Arc::new(ArrowSchema::new(fields)), schema.filter(|_| wanted.contains(&true)));
+        Self { output, layout, schema, wanted, origins }
     }
 
-    /// The values of each column.
-    pub(crate) fn values<'a>(&self, rows: &'a [v1::Row], misfits: &mut u64) -> Result<Vec<Vec<Datum<'a>>>> {
-        let mut columns: Vec<_> = self.origins.iter().map(|_| Vec::with_capacity(rows.len())).collect();
-        let mut fields = vec![Datum::Null; self.wanted.len()];
-        let mut elements = 0;
+    /// Whether it needs a field of the schema, or a family.
+    pub(crate) fn reads_fields(&self) -> bool {
+        self.origins.iter().any(|origin| matches!(origin, Origin::Field(_)))
+    }
+
+    pub(super) fn batch(&self, records: Records<'_>, total: &mut Counts) -> Result<RecordBatch> {
+        let mut counts = Counts { rows: records.len(), misfits: 0 };
+        let mut columns: Vec<_> =
+            self.output.fields().iter().map(|field| Builder::new(field.data_type(), counts.rows)).collect();
+        match (records, &self.layout) {
+            (Records::Stored(rows), Layout::Rows | Layout::Log { .. }) => {
+                counts = self.stored(rows, |place, value| columns[place].push(value))?;
+            }
+            (Records::Points(points), Layout::Series) => {
+                for (column, origin) in columns.iter_mut().zip(&self.origins) {
+                    points.iter().for_each(|point| column.push(&mut of_point(point, *origin)));
+                }
+            }
+            (Records::Wide(rows), Layout::Wide(families)) => {
+                for (column, origin) in columns.iter_mut().zip(&self.origins) {
+                    rows.iter().for_each(|row| column.push(&mut of_wide_row(row, *origin, families)));
+                }
+            }
+            _ => return Err(unsupported("a fragment for another shape of table")),
+        }
+        total.rows += counts.rows;
+        total.misfits += counts.misfits;
+        batch(&self.output, columns.into_iter().map(Builder::finish).collect::<Result<_>>()?, counts.rows)
+    }
+
+    /// Hands over each value with the index of its column, and `put` leaves NULL. Of a log's rows, only messages count.
+    pub(crate) fn stored<'a>(
+        &self,
+        rows: &[PlainRow<'a>],
+        mut put: impl FnMut(usize, &mut Datum<'a>),
+    ) -> Result<Counts> {
+        let (mut fields, mut elements, mut counts) =
+            (vec![Datum::Null; self.wanted.len()], 0, Counts::default());
+        let mut own;
+        let is_log = matches!(self.layout, Layout::Log { .. });
         for row in rows {
-            let mut is_misfit = self.schema.as_ref().is_some_and(|schema| {
-                schema
-                    .read(Some(&row.key), &row.value, Some(&self.wanted), &mut fields, &mut elements)
-                    .is_some()
-            });
-            let mut text = |bytes: &'a [u8]| {
-                std::str::from_utf8(bytes)
-                    .inspect_err(|_| is_misfit = true)
-                    .map_or(Datum::Null, |text| Datum::Text(text.into()))
+            let message = if is_log { StoredMessage::of(row.key, row.value) } else { None };
+            let (key, value) = match &message {
+                Some(message) => (message.routing_key, message.value),
+                None if is_log => continue,
+                None => (row.key, row.value),
             };
-            for (column, origin) in columns.iter_mut().zip(&self.origins) {
-                column.push(match origin {
-                    Origin::Field(place) => std::mem::take(&mut fields[*place]),
-                    Origin::Key => text(&row.key),
-                    Origin::KeyBytes => Datum::Bytes(row.key[..].into()),
-                    Origin::Value if !row.counter => text(&row.value),
-                    Origin::ValueBytes if !row.counter => Datum::Bytes(row.value[..].into()),
-                    Origin::Counter if row.counter => row.value[..]
-                        .try_into()
-                        .map_or(Datum::Null, |bytes| Datum::Integer(i64::from_be_bytes(bytes))),
-                    Origin::Ts if row.ts > 0 => Datum::Integer(row.ts.cast_signed()),
-                    Origin::Expires if row.expires_ms > 0 => {
-                        Datum::Timestamp(row.expires_ms.cast_signed().saturating_mul(1_000))
-                    }
-                    Origin::Value | Origin::ValueBytes | Origin::Counter | Origin::Ts | Origin::Expires => {
-                        Datum::Null
-                    }
-                });
+            let mut is_misfit = self.schema.as_ref().is_some_and(|schema| {
+                schema.read(Some(key), value, Some(&self.wanted), &mut fields, &mut elements).is_some()
+            });
+            for (column, origin) in self.origins.iter().enumerate() {
+                let datum = if let Origin::Field(place) = origin {
+                    &mut fields[*place]
+                } else {
+                    own = message
+                        .as_ref()
+                        .map_or_else(|| of_row(row, *origin), |message| of_message(message, *origin));
+                    is_misfit |= own.is_null()
+                        && (*origin == Origin::Key || (*origin == Origin::Value && !row.counter));
+                    &mut own
+                };
+                put(column, datum);
             }
-            *misfits += u64::from(is_misfit);
+            counts.rows += 1;
+            counts.misfits += u64::from(is_misfit);
             if elements > BATCH_ELEMENTS_MAX {
-                return Err(failure(
-                    Reason::LimitReached,
-                    "54000",
-                    "the arrays of neighbouring rows are too large to decode together: select them by key",
-                ));
+                let hint =
+                    "the arrays of neighbouring rows are too large to decode together: select them by key";
+                return Err(failure(Reason::LimitReached, "54000", hint));
             }
         }
-        Ok(columns)
+        Ok(counts)
     }
+}
 
-    pub(super) fn batch(&self, rows: &[v1::Row], misfits: &mut u64) -> Result<RecordBatch> {
-        let arrays = self
-            .values(rows, misfits)?
-            .into_iter()
-            .zip(self.output.fields())
-            .map(|(values, field)| array(values, field.data_type()));
-        batch(&self.output, arrays.collect::<Result<_>>()?, rows.len())
+fn of_row<'a>(row: &PlainRow<'a>, origin: Origin) -> Datum<'a> {
+    match origin {
+        Origin::Key => text(row.key),
+        Origin::KeyBytes => Datum::Bytes(row.key.into()),
+        Origin::Value if !row.counter => text(row.value),
+        Origin::ValueBytes if !row.counter => Datum::Bytes(row.value.into()),
+        Origin::Counter if row.counter => integer(row.value).map_or(Datum::Null, Datum::Integer),
+        Origin::Ts if row.ts > 0 => Datum::Integer(row.ts.cast_signed()),
+        Origin::Expires if row.expires_ms > 0 => {
+            Datum::Timestamp(row.expires_ms.cast_signed().saturating_mul(1_000))
+        }
+        _ => Datum::Null,
+    }
+}
+
+fn of_message<'a>(message: &StoredMessage<'a>, origin: Origin) -> Datum<'a> {
+    match origin {
+        Origin::Topic => text(message.topic),
+        Origin::Lane => Datum::Integer(message.lane.into()),
+        Origin::Offset => Datum::Text(message.offset.to_string().into()),
+        Origin::Time => Datum::Timestamp(message.offset.ts.ms().cast_signed() * 1_000),
+        _ => of_row(
+            &PlainRow { key: message.routing_key, value: message.value, ..PlainRow::default() },
+            origin,
+        ),
+    }
+}
+
+fn of_point<'a>(point: &Point<'a>, origin: Origin) -> Datum<'a> {
+    let mut values = point.values.iter().copied().map(Datum::Double);
+    match origin {
+        Origin::Time => Datum::Timestamp(point.time_us.cast_signed()),
+        Origin::Value => values.next().unwrap_or_default(),
+        Origin::Values => Datum::List(values.collect()),
+        _ => text(point.series),
+    }
+}
+
+fn of_wide_row<'a>(row: &'a ebla_wide::Row, origin: Origin, families: &[Family]) -> Datum<'a> {
+    let Origin::Field(place) = origin else {
+        return of_row(&PlainRow { key: &row.key, ..PlainRow::default() }, origin);
+    };
+    let Family { name, is_aggregate } = &families[place];
+    let entries = row.cells.iter().filter(|cell| *cell.family == **name).map(|cell| {
+        let number = integer(&cell.value)
+            .filter(|_| *is_aggregate)
+            .map(|number| Datum::Text(number.to_string().into()));
+        Datum::List(vec![printable(&cell.qualifier), number.unwrap_or_else(|| printable(&cell.value))])
+    });
+    Datum::List(entries.collect())
+}
+
+fn integer(bytes: &[u8]) -> Option<i64> {
+    bytes.try_into().ok().map(i64::from_be_bytes)
+}
+
+fn text(bytes: &[u8]) -> Datum<'_> {
+    std::str::from_utf8(bytes).map_or(Datum::Null, |text| Datum::Text(text.into()))
+}
+
+/// Text, or `\x` and hexadecimal digits.
+fn printable(bytes: &[u8]) -> Datum<'_> {
+    match text(bytes) {
+        Datum::Text(text) if !text.contains('\0') => Datum::Text(text),
+        _ => Datum::Text(output(&Datum::Bytes(bytes.into()), &Type::Bytea).into_owned().into()),
     }
 }

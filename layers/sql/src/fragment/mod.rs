@@ -7,26 +7,32 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `term.rs` | the expressions that a fragment may contain |
-//! | `decoder.rs` | rows as Arrow batches |
-//! | `program.rs` | runs a fragment |
+//! | `layout.rs`, `decoder.rs` | the columns of each shape; rows as Arrow batches |
+//! | `program.rs`, `reducer.rs` | filters and computes; groups or sorts |
 
 pub(crate) mod decoder;
+pub(crate) mod layout;
 mod program;
+mod reducer;
 mod term;
 
-pub(crate) use program::{Program, aggregate_function};
+pub(crate) use program::Program;
+pub(crate) use reducer::{Reducer, aggregate_function};
 pub(crate) use term::Term;
 
 use crate::error::{Failure, Result};
 use crate::limits::{
-    FRAGMENT_BYTES_MAX, FRAGMENT_HELD_BYTES, FRAGMENT_OPERATIONS_MAX, FRAGMENT_WORK_BYTES_MAX,
+    BATCH_ROWS, FRAGMENT_BYTES_MAX, FRAGMENT_HELD_BYTES, FRAGMENT_HELD_BYTES_MAX, FRAGMENT_OPERATIONS_MAX,
+    FRAGMENT_WORK_BYTES_MAX,
 };
-use datafusion::arrow::array::RecordBatch;
+use bytes::Bytes;
 use datafusion::arrow::ipc::writer::StreamWriter;
+use decoder::{Counts, Records, points};
 use ebla_client::{Reason, v1};
 use ebla_proto::error::ApiError;
-use ebla_proto::hooks::{OpenFunction, ScanFunction};
+use ebla_proto::hooks::{Input, OpenFunction, ScanFunction};
 use ebla_schema::Schema;
+use layout::Layout;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::sync::Arc;
@@ -45,11 +51,11 @@ pub const FRAGMENTS: OpenFunction = |bytes, check| {
         Some(Call {
             operations,
             program,
+            reducer: Reducer::default(),
             left: fragment.first_rows(),
-            held: Vec::new(),
             held_bytes: 0,
-            rows_read: 0,
-            misfits: 0,
+            counts: Counts::default(),
+            next: Bytes::new(),
         })
     };
     let hint = "the fragment is too large, or made for another schema or release: scan the rows";
@@ -62,6 +68,7 @@ pub const FRAGMENTS: OpenFunction = |bytes, check| {
 pub(crate) struct Fragment {
     /// That of the schema for which it was planned; 0 for none.
     pub(crate) revision: u64,
+    pub(crate) layout: Layout,
     pub(crate) filters: Vec<Term>,
     /// The columns of its output, or the keys of its groups.
     pub(crate) columns: Vec<Term>,
@@ -102,10 +109,36 @@ struct Call {
     operations: usize,
     program: Program,
     left: Option<usize>,
-    held: Vec<RecordBatch>,
+    reducer: Reducer,
+    /// The input of the reducer, which bounds its memory.
     held_bytes: usize,
-    rows_read: usize,
-    misfits: u64,
+    counts: Counts,
+    /// The row at which a wide table continues.
+    next: Bytes,
+}
+
+impl Call {
+    fn add(&mut self, records: Records<'_>) -> Result<(), ApiError> {
+        if self.left == Some(0) {
+            return Ok(());
+        }
+        if self.operations * records.bytes() > FRAGMENT_WORK_BYTES_MAX
+            || self.held_bytes > FRAGMENT_HELD_BYTES_MAX
+        {
+            return Err(too_large());
+        }
+        let mut batch = self.program.compute(records, &mut self.counts)?;
+        if let Some(left) = &mut self.left {
+            batch = batch.slice(0, batch.num_rows().min(*left));
+            *left -= batch.num_rows();
+        }
+        self.held_bytes += batch.get_array_memory_size();
+        Ok(self.reducer.push(&self.program.fragment, batch)?)
+    }
+}
+
+fn too_large() -> ApiError {
+    ApiError::new(Reason::ConditionFailed, "the rows are too large for this fragment: scan them")
 }
 
 impl ScanFunction for Call {
@@ -114,40 +147,43 @@ impl ScanFunction for Call {
             _ if self.held_bytes >= FRAGMENT_HELD_BYTES => 0,
             Some(0) => 0,
             // Pages double while the filters drop rows.
-            Some(left) => left.max(self.rows_read),
+            Some(left) => left.max(self.counts.rows),
             None => usize::MAX,
         }
     }
 
-    fn take(&mut self, rows: &[v1::Row]) -> Result<(), ApiError> {
-        if self.operations * rows.iter().map(|row| row.value.len()).sum::<usize>() > FRAGMENT_WORK_BYTES_MAX {
-            return Err(ApiError::new(
-                Reason::ConditionFailed,
-                "the rows are too large for this fragment: scan them",
-            ));
+    fn take(&mut self, input: Input<'_>) -> Result<(), ApiError> {
+        match input {
+            Input::Rows(rows) => self.add(Records::Stored(rows)),
+            Input::Points(runs) => {
+                points(runs, BATCH_ROWS).try_for_each(|points| self.add(Records::Points(&points)))
+            }
+            Input::Answer(page) => {
+                let (rows, next) = ebla_wide::whole_rows(page)?;
+                if next.as_ref().is_some_and(Bytes::is_empty) {
+                    return Err(too_large());
+                }
+                self.next = next.unwrap_or_default();
+                rows.chunks(BATCH_ROWS).try_for_each(|rows| self.add(Records::Wide(rows)))
+            }
+            _ => Err(crate::error::unsupported("this input of a fragment").into()),
         }
-        let mut batch = self.program.compute(rows, &mut self.misfits)?;
-        if let Some(left) = &mut self.left {
-            batch = batch.slice(0, batch.num_rows().min(*left));
-            *left -= batch.num_rows();
-        }
-        self.rows_read += rows.len();
-        self.held_bytes += batch.get_array_memory_size();
-        self.held.push(batch);
-        Ok(())
     }
 
     fn finish(self: Box<Self>) -> Result<v1::RunResponse, ApiError> {
-        let batches = futures::executor::block_on(self.program.reduce(self.held))?;
+        let batches = futures::executor::block_on(self.reducer.finish(&self.program.fragment))?;
         let encode = || {
             let Some(first) = batches.first() else { return Ok(Vec::new()) };
-            let mut writer = StreamWriter::try_new(Vec::new(), first.schema_ref())?;
+            let bytes = batches.iter().map(|batch| batch.get_array_memory_size()).sum();
+            let mut writer = StreamWriter::try_new(Vec::with_capacity(bytes), first.schema_ref())?;
             batches.iter().try_for_each(|batch| writer.write(batch))?;
             writer.into_inner()
         };
         Ok(v1::RunResponse {
             output: encode().map_err(Failure::from)?.into(),
-            misfits: self.misfits,
+            next: self.next,
+            rows_read: self.counts.rows as u64,
+            misfits: self.counts.misfits,
             ..Default::default()
         })
     }

@@ -4,9 +4,9 @@ use super::{Function, argument_kind, by_row};
 use crate::arrays::{cast, data_type};
 use crate::error::{Result, bad_query, division_by_zero, failed, overflow, refuse_if};
 use crate::text::convert;
-use datafusion::arrow::array::{ArrayRef, AsArray as _, Decimal128Array, Float64Array};
+use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, Decimal128Array, Float64Array};
 use datafusion::arrow::compute::kernels::numeric;
-use datafusion::arrow::compute::try_binary;
+use datafusion::arrow::compute::{binary, try_binary};
 use datafusion::arrow::datatypes::{
     DataType, Decimal128Type, Decimal256Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano,
     IntervalMonthDayNanoType, i256,
@@ -180,20 +180,22 @@ impl Operation {
     }
 
     fn doubles(self, a: &Float64Array, b: &Float64Array) -> Result<Float64Array, ArrowError> {
-        try_binary::<_, _, _, Float64Type>(a, b, |a, b| {
-            let result = match self {
-                Self::Add => a + b,
-                Self::Subtract => a - b,
-                Self::Multiply => a * b,
-                Self::Divide => a / b,
-                Self::Modulo => a % b,
-            };
-            if result.is_finite() || !a.is_finite() || !b.is_finite() {
-                Ok(result)
-            } else {
-                Err(self.failure(b == 0.0))
-            }
-        })
+        let results: Float64Array = match self {
+            Self::Add => binary(a, b, |a, b| a + b),
+            Self::Subtract => binary(a, b, |a, b| a - b),
+            Self::Multiply => binary(a, b, |a, b| a * b),
+            Self::Divide => binary(a, b, |a, b| a / b),
+            Self::Modulo => binary(a, b, |a, b| a % b),
+        }?;
+        let rows =
+            results.values().iter().enumerate().filter(|(_, result)| !result.is_finite()).map(|(row, _)| row);
+        match rows
+            .filter(|row| results.is_valid(*row))
+            .find(|row| a.value(*row).is_finite() && b.value(*row).is_finite())
+        {
+            Some(row) => Err(self.failure(b.value(row) == 0.0)),
+            None => Ok(results),
+        }
     }
 
     fn decimals(self, args: &[ArrayRef], scale: u8) -> Result<Decimal128Array> {

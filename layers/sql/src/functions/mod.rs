@@ -14,7 +14,8 @@ mod json;
 pub(crate) mod operators;
 mod times;
 
-use crate::arrays::{array, data_type, kind_of, rows};
+use crate::arrays::{data_type, kind_of, rows};
+use crate::builder::array;
 use crate::catalog::types::format_type;
 use crate::error::{Result, failed};
 use crate::text::convert;

@@ -56,6 +56,18 @@ impl ExprPlanner for Operators {
             return Ok(PlannerResult::Original(raw));
         };
         let (RawBinaryExpr { left, op, right }, are_numbers) = (raw, a.is_number() && b.is_number());
+        // The optimizer then converts a constant once, instead of for each row.
+        let is_double = are_numbers
+            && [&a, &b].contains(&&Type::Double)
+            && matches!(op, Plus | Minus | Multiply | Divide);
+        let widened = |operand: Expr| {
+            if is_double && operand.column_refs().is_empty() {
+                cast(operand, data_type(&Type::Double))
+            } else {
+                operand
+            }
+        };
+        let (left, right) = (widened(left), widened(right));
         let (name, args) = match op {
             Plus if are_numbers => ("add", [left, right]),
             Minus if are_numbers => ("subtract", [left, right]),

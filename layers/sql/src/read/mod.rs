@@ -4,16 +4,19 @@
 //! |---|---|
 //! | `source.rs` | a table and its scan as DataFusion sees them |
 //! | `ranges.rs` | conditions as ranges of keys, and orders that keys have |
-//! | `rows.rs` | runs a fragment over the tablets of a table |
-//! | `shapes.rs` | reads logs, series and wide rows |
+//! | `joined.rs` | conditions from the other side of a join |
+//! | `shapes.rs` | the pieces of tablets that a scan reads |
+//! | `piece.rs`, `rows.rs` | runs a fragment over one piece; over all of them |
 
+mod joined;
+mod piece;
 pub(crate) mod ranges;
 mod rows;
 mod shapes;
 mod source;
 
-pub(crate) use rows::wire_row;
-pub(crate) use source::Source;
+pub(crate) use piece::wire_row;
+pub(crate) use source::{Source, guard_limits};
 
 use crate::fragment::Fragment;
 use crate::table::Table;
@@ -51,6 +54,9 @@ impl Reading {
         summary.misfits += misfits;
     }
 }
+
+/// In the settings of a plan, it lets scans give their rows in any order.
+pub(crate) struct AnyOrder;
 
 /// One scan of a plan.
 #[derive(Clone, Debug)]

@@ -162,6 +162,7 @@ fn pattern_range(pattern: &KeyPattern, comparisons: &[Comparison<'_>]) -> Option
 
 /// If keys have this order among the rows that meet the conditions: whether they must be read in reverse.
 pub(crate) fn key_order(table: &Table, conditions: &[Expr], order: &[SortExpr]) -> Option<bool> {
+    table.has_keys().then_some(())?;
     let is_fixed = |name: &str| matches!(&alternatives(conditions, &|column| column == name)[..], [only] if only.iter().any(|it| it.op == Operator::Eq));
     // The columns of a key that does not fit are NULL, wherever it lies.
     let pattern =

@@ -1,67 +1,80 @@
-//! Runs a fragment over the ranges of a table: at the leaders, or here on rows that a scan has fetched.
+//! Runs the pieces of a scan side by side, and joins their outputs.
 
-use super::Scan;
-use super::ranges::key_ranges;
-use crate::arrays::batch;
-use crate::error::{Failure, Result};
-use crate::fragment::Program;
-use crate::limits::{BATCH_BYTES, BATCH_ROWS, TABLETS_AGGREGATING, TABLETS_AHEAD};
+use super::piece::{Job, Output, Outputs, Piece, count};
+use super::{Scan, shapes};
+use crate::arrays::{Row, batch};
+use crate::builder::array;
+use crate::error::Result;
+use crate::limits::{PIECES_AGGREGATING, PIECES_AHEAD};
 use crate::table::Content;
-use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::ipc::reader::StreamReader;
 use datafusion::common::runtime::SpawnedTask;
-use ebla_client::{Hlc, Reason, ScanStream, Value, v1};
-use ebla_kernel::range::KeyRange;
 use futures::future::ready;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-pub(crate) fn wire_row(key: Bytes, value: Value, ts: Hlc, expires_ms: Option<u64>) -> v1::Row {
-    let (counter, expires_ms) = (matches!(value, Value::Counter(_)), expires_ms.unwrap_or(0));
-    v1::Row { key, value: value.into_bytes(), ts: ts.0, counter, expires_ms, value_bytes: 0 }
-}
-
-/// The output of one call after another.
-type Outputs = BoxStream<'static, Result<Vec<RecordBatch>>>;
-
-/// The output of a scan. Stored rows come in key order, unless the fragment groups or sorts them.
-pub(super) fn batches(scan: Arc<Scan>) -> BoxStream<'static, Result<RecordBatch>> {
+/// The output of a scan. If `keeps_order`, stored rows come in key order, unless the fragment groups or sorts them.
+pub(super) fn batches(scan: Arc<Scan>, keeps_order: bool) -> BoxStream<'static, Result<RecordBatch>> {
     let output = Arc::clone(&scan.output);
-    let batches =
-        outputs(scan).try_flatten_stream().map_ok(|batches| stream::iter(batches).map(Ok)).try_flatten();
+    let batches = outputs(scan, keeps_order)
+        .try_flatten_stream()
+        .map_ok(|batches| stream::iter(batches).map(Ok))
+        .try_flatten();
     batches
         .and_then(move |rows: RecordBatch| ready(batch(&output, rows.columns().to_vec(), rows.num_rows())))
         .boxed()
 }
 
-async fn outputs(scan: Arc<Scan>) -> Result<Outputs> {
+async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
     let Scan { table, reading, fragment, .. } = &*scan;
-    let (program, encoded) =
-        (Program::new(fragment, table.schema.clone())?, serde_json::json!(fragment).to_string().into());
-    let job = Arc::new(Job { scan: Arc::clone(&scan), program, encoded });
-    if let Content::Given(rows) = &table.content {
-        return Ok(stream::iter([job.run_here(rows).await]).boxed());
-    }
-    let mut ranges = Vec::new();
-    for range in key_ranges(table, &scan.conditions) {
-        ranges.extend(reading.client.tablet_ranges(&table.name, &range).await?);
-    }
+    let job = match &table.content {
+        Content::Listed(rows) => return Ok(stream::iter([listed(&scan, rows)]).boxed()),
+        Content::Given(rows) => return Ok(stream::iter([Job::new(&scan)?.run_on(rows).await]).boxed()),
+        Content::Tablets => Job::new(&scan)?,
+    };
+    let mut pieces = shapes::pieces(&scan).await?;
     if scan.is_reverse {
-        ranges.reverse();
+        pieces.reverse();
     }
-    let uncommitted = stream::iter([job.run_here(&reading.uncommitted.rows_of(&table.name)).await]);
-    let pieces = stream::iter(ranges).map(move |range| Piece::start(Arc::clone(&job), &range));
+    let uncommitted = stream::iter([job.run_on(&reading.uncommitted.rows_of(&table.name)).await]);
+    let reduces = fragment.aggregates.is_some() || !fragment.order.is_empty();
+    let at_once = if reduces { PIECES_AGGREGATING } else { PIECES_AHEAD };
+    let (parts_max, pieces) = (at_once / pieces.len().max(1), stream::iter(pieces));
     let stored = match fragment.first_rows() {
-        Some(limit) => first_rows(pieces.flatten().boxed(), limit),
-        None if fragment.aggregates.is_some() || !fragment.order.is_empty() => {
-            pieces.map(ahead).flatten_unordered(TABLETS_AGGREGATING).boxed()
+        Some(limit) => first_rows(pieces.flat_map(move |piece| job.read(piece)).boxed(), limit),
+        None if keeps_order && !reduces => {
+            pieces.map(move |piece| ready(ahead(job.read(piece)))).buffered(at_once).flatten().boxed()
         }
-        None => pieces.map(ahead).map(ready).buffered(TABLETS_AHEAD).flatten().boxed(),
+        None => pieces
+            .map(move |piece| in_parts(Arc::clone(&job), piece, parts_max))
+            .flatten_unordered(at_once)
+            .boxed(),
     };
     Ok(stored.chain(uncommitted).boxed())
+}
+
+/// Reads a piece on several cores. Its leader answers the first call with keys that cut the rest.
+fn in_parts(job: Arc<Job>, piece: Piece, parts_max: usize) -> Outputs {
+    if parts_max < 2 || !job.is_remote(&piece) {
+        return ahead(job.read(piece));
+    }
+    let begin = async move {
+        let (first, parts) = job.call(&piece, parts_max).await?.unwrap_or_else(|| (Vec::new(), vec![piece]));
+        let parts: Vec<_> = parts.into_iter().map(|part| ahead(job.read(part))).collect();
+        Ok(stream::iter([Ok(first)]).chain(stream::select_all(parts)).boxed())
+    };
+    begin.try_flatten_stream().boxed()
+}
+
+fn listed(Scan { table, output, .. }: &Scan, rows: &[Row]) -> Result<Output> {
+    let columns = output.fields().iter().map(|field| {
+        let place = table.columns.iter().position(|column| column.name == *field.name());
+        let place = place.expect("the output has columns of the table");
+        array(rows.iter().map(|row| row[place].clone()).collect(), field.data_type())
+    });
+    Ok(vec![batch(output, columns.collect::<Result<_>>()?, rows.len())?])
 }
 
 /// Ends once it has brought `limit` rows.
@@ -93,101 +106,4 @@ fn ahead(mut outputs: Outputs) -> Outputs {
         }
     };
     stream::try_unfold((receiver, task), next).boxed()
-}
-
-fn count(batches: &[RecordBatch]) -> usize {
-    batches.iter().map(RecordBatch::num_rows).sum()
-}
-
-struct Job {
-    scan: Arc<Scan>,
-    program: Program,
-    encoded: Bytes,
-}
-
-impl Job {
-    async fn run_here(&self, rows: &[v1::Row]) -> Result<Vec<RecordBatch>> {
-        if rows.is_empty() {
-            return Ok(Vec::new());
-        }
-        let mut misfits = 0;
-        let computed = self.program.compute(rows, &mut misfits)?;
-        self.scan.reading.count(0, 0, misfits);
-        self.program.reduce(vec![computed]).await
-    }
-}
-
-/// What is left of a range that lay in one tablet.
-enum Piece {
-    AtLeader(v1::ScanRequest),
-    Unfetched(v1::ScanRequest),
-    Fetching(ScanStream),
-    Done,
-}
-
-impl Piece {
-    fn start(job: Arc<Job>, range: &KeyRange) -> Outputs {
-        let Scan { table, reading, is_reverse, .. } = &*job.scan;
-        let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
-        let rows = v1::ScanRequest {
-            table: table.name.clone(),
-            from,
-            to,
-            reverse: *is_reverse,
-            at_ts: reading.at().0,
-            ..Default::default()
-        };
-        // One row is cheaper to fetch, and the leader does not know uncommitted writes.
-        let is_remote =
-            reading.pushes_down && range.only_key().is_none() && !reading.uncommitted.touch(&table.name);
-        let first = if is_remote { Self::AtLeader(rows) } else { Self::Unfetched(rows) };
-        stream::try_unfold(first, move |piece| piece.step(Arc::clone(&job))).boxed()
-    }
-
-    async fn step(self, job: Arc<Job>) -> Result<Option<(Vec<RecordBatch>, Self)>> {
-        let Scan { table, reading, .. } = &*job.scan;
-        Ok(Some(match self {
-            Self::Done => return Ok(None),
-            Self::AtLeader(rows) => Self::call(&job, rows).await?,
-            Self::Unfetched(v1::ScanRequest { from, to, reverse, .. }) => {
-                let scan =
-                    ebla_client::Scan { from, to, reverse, at: Some(reading.at()), ..Default::default() };
-                (Vec::new(), Self::Fetching(reading.client.scan(&table.name, scan)?))
-            }
-            Self::Fetching(mut stream) => {
-                let (mut rows, mut bytes) = (Vec::new(), 0);
-                while rows.len() < BATCH_ROWS
-                    && bytes < BATCH_BYTES
-                    && let Some(row) = stream.try_next().await?
-                {
-                    let row = wire_row(row.key, row.value, row.ts, row.expires_ms);
-                    bytes += row.value.len();
-                    rows.push(row);
-                }
-                reading.count(rows.len() as u64, rows.len() as u64, 0);
-                let rest = if rows.is_empty() { Self::Done } else { Self::Fetching(stream) };
-                rows.retain(|row| reading.uncommitted.get(&table.name, &row.key).is_none());
-                (job.run_here(&rows).await?, rest)
-            }
-        }))
-    }
-
-    async fn call(job: &Job, mut rows: v1::ScanRequest) -> Result<(Vec<RecordBatch>, Self)> {
-        let reading = &job.scan.reading;
-        let response = match reading.client.run_fragment(rows.clone(), job.encoded.clone()).await {
-            Ok(response) => response,
-            // The leader has another schema, or runs no fragments.
-            Err(error) if matches!(error.reason(), Reason::ConditionFailed | Reason::WrongShape) => {
-                return Ok((Vec::new(), Self::Unfetched(rows)));
-            }
-            Err(error) => return Err(Failure(error)),
-        };
-        let batches = match &response.output[..] {
-            [] => Vec::new(),
-            output => StreamReader::try_new(output, None)?.collect::<Result<_, _>>()?,
-        };
-        reading.count(response.rows_read, count(&batches) as u64, response.misfits);
-        *if rows.reverse { &mut rows.to } else { &mut rows.from } = response.next.clone();
-        Ok((batches, if response.next.is_empty() { Self::Done } else { Self::AtLeader(rows) }))
-    }
 }

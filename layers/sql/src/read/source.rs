@@ -1,32 +1,42 @@
 //! A table and its scan as DataFusion sees them.
 
+use super::joined::narrowed;
 use super::ranges::key_ranges;
-use super::{Reading, Scan};
-use crate::fragment::decoder::HIDDEN;
+use super::{AnyOrder, Reading, Scan};
+use crate::fragment::layout::HIDDEN;
 use crate::fragment::{Fragment, Term};
 use crate::table::Table;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::stats::Precision;
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{Result, Statistics};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::filter_pushdown::{
+    ChildPushdownResult, FilterPushdownPhase, FilterPushdownPropagation,
+};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, StatisticsArgs,
+    apply_expression_roots,
 };
-use futures::TryStreamExt as _;
-use futures::future::{BoxFuture, ready};
+use ebla_kernel::range::KeyRange;
+use futures::future::{BoxFuture, lazy, ready};
+use futures::{FutureExt as _, TryStreamExt as _};
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
-/// A filter is assumed to keep one in so many rows. The estimate chooses the side of a join that is held in memory.
+/// A filter is assumed to keep one in so many rows.
 const SELECTIVITY: usize = 5;
+
+/// The rows of a table whose size is unknown, or that is still reported as empty. The engine runs smaller plans serially.
+const ROWS_ASSUMED: usize = 10_000;
 
 /// Ranges that `EXPLAIN` shows.
 const RANGES_SHOWN: usize = 4;
@@ -44,18 +54,22 @@ impl Source {
     pub(crate) fn new(table: Arc<Table>, reading: Arc<Reading>, shows_hidden: bool) -> Self {
         let columns =
             table.columns.iter().filter(|column| shows_hidden || !HIDDEN.contains(&column.name.as_str()));
-        let schema = Arc::new(Schema::new(columns.map(|column| table.field(column)).collect::<Vec<_>>()));
+        let schema =
+            Arc::new(Schema::new(columns.map(|column| table.layout.field(column)).collect::<Vec<_>>()));
         Self { table, reading, schema, decided: None }
     }
 
-    /// The source of a node that scans a table of rows.
-    pub(crate) fn of_rows(node: &TableScan) -> Option<Arc<Self>> {
+    /// The source of a node that can still take a fragment.
+    pub(crate) fn undecided(node: &TableScan) -> Option<Arc<Self>> {
         let provider: Arc<dyn Any + Send + Sync> = source_as_provider(&node.source).ok()?;
-        provider.downcast::<Self>().ok().filter(|source| source.table.has_rows() && source.decided.is_none())
+        provider
+            .downcast::<Self>()
+            .ok()
+            .filter(|source| source.table.runs_fragments() && source.decided.is_none())
     }
 
     fn pushed(&self, filter: &Expr) -> Option<Term> {
-        Term::of(filter).filter(|_| self.table.has_rows() && self.reading.pushes_down)
+        Term::of(filter).filter(|_| self.table.runs_fragments() && self.reading.pushes_down)
     }
 
     pub(crate) fn plain_scan(
@@ -71,6 +85,7 @@ impl Source {
             revision: self.table.schema.as_ref().map_or(0, |schema| schema.revision()),
             columns: output.fields().iter().map(|field| Term::Column(field.name().clone())).collect(),
             limit: limit.filter(|_| filters.len() == conditions.len()),
+            layout: self.table.layout.clone(),
             filters,
             ..Fragment::default()
         };
@@ -111,10 +126,13 @@ impl TableProvider for Source {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct ScanExec {
     scan: Arc<Scan>,
     properties: Arc<PlanProperties>,
+    rows_estimate: usize,
+    /// The dynamic filters of joins above it.
+    joined: Vec<Arc<dyn PhysicalExpr>>,
 }
 
 impl ScanExec {
@@ -123,16 +141,58 @@ impl ScanExec {
             (EquivalenceProperties::new(Arc::clone(&scan.output)), Partitioning::UnknownPartitioning(1));
         let properties =
             Arc::new(PlanProperties::new(columns, one, EmissionType::Incremental, Boundedness::Bounded));
-        Arc::new(Self { scan: Arc::new(scan), properties })
+        Arc::new(Self {
+            rows_estimate: estimate(&scan),
+            scan: Arc::new(scan),
+            properties,
+            joined: Vec::new(),
+        })
     }
+}
+
+/// The engine hands a join's filter past a limit that it has merged into another operator, which would then keep other
+/// rows. This takes the filters from the scans below such a limit.
+pub(crate) fn guard_limits(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    type Node = Arc<dyn ExecutionPlan>;
+    fn visit(node: Node, is_joined: bool, is_limited: bool) -> Result<Transformed<Node>> {
+        if let Some(scan) =
+            node.downcast_ref::<ScanExec>().filter(|scan| is_limited && !scan.joined.is_empty())
+        {
+            return Ok(Transformed::yes(Arc::new(ScanExec { joined: Vec::new(), ..scan.clone() })));
+        }
+        let is_limited = is_limited || (is_joined && node.fetch().is_some());
+        let is_joined = is_joined || node.children().len() > 1;
+        node.map_children(|child| visit(child, is_joined, is_limited))
+    }
+    visit(plan, false, false).data()
+}
+
+/// The rows of a scan, roughly. The smaller side of a join is read first, and held in memory.
+fn estimate(Scan { table, conditions, fragment, .. }: &Scan) -> usize {
+    let (rows, ranges) =
+        (table.rows_estimate.filter(|rows| *rows > 0).unwrap_or(ROWS_ASSUMED), key_ranges(table, conditions));
+    let rows = match &ranges[..] {
+        _ if fragment.filters.is_empty() => rows,
+        _ if !table.has_keys() => rows / SELECTIVITY,
+        ranges if ranges.iter().all(|range| range.only_key().is_some()) => ranges.len(),
+        ranges
+            if ranges.iter().all(|range| *range == KeyRange::prefix(range.start().clone()))
+                && !ranges[0].start().is_empty() =>
+        {
+            (ranges.len() * rows.isqrt()).min(rows / SELECTIVITY)
+        }
+        _ => rows / SELECTIVITY,
+    };
+    1 + rows
 }
 
 impl DisplayAs for ScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Scan { table, conditions, fragment, is_reverse, .. } = &*self.scan;
         write!(f, "TabletScan: table={}{}", table.name, if *is_reverse { ", reverse" } else { "" })?;
+        f.write_str(if self.joined.is_empty() { "" } else { ", narrowed by join" })?;
         let text = |term: &Term| term.expr().map(|expr| expr.human_display().to_string()).unwrap_or_default();
-        let ranges = if table.has_rows() { key_ranges(table, conditions) } else { Vec::new() };
+        let ranges = if table.has_keys() { key_ranges(table, conditions) } else { Vec::new() };
         let more = (ranges.len() > RANGES_SHOWN).then(|| "...".to_owned());
         let parts: [(_, Vec<_>); 6] = [
             ("ranges", ranges.iter().take(RANGES_SHOWN).map(ToString::to_string).chain(more).collect()),
@@ -172,29 +232,44 @@ impl ExecutionPlan for ScanExec {
 
     fn apply_expressions(
         &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+        visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
+        apply_expression_roots(&self.joined, visit)
+    }
+
+    fn handle_child_pushdown_result(
+        &self,
+        phase: FilterPushdownPhase,
+        offered: ChildPushdownResult,
+        _: &ConfigOptions,
+    ) -> Result<FilterPushdownPropagation<Arc<dyn ExecutionPlan>>> {
+        let Scan { table, reading, fragment, .. } = &*self.scan;
+        let joined = offered.parent_filters.iter().map(|parent| Arc::clone(&parent.filter)).collect();
+        let mut result = FilterPushdownPropagation::all_unsupported(offered);
+        if phase == FilterPushdownPhase::Post
+            && reading.pushes_down
+            && table.runs_fragments()
+            && fragment.limit.is_none()
+        {
+            result.updated_node = Some(Arc::new(Self { joined, ..self.clone() }) as _);
+        }
+        Ok(result)
     }
 
     fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         Ok(self)
     }
 
-    fn execute(&self, _: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let scan = Arc::clone(&self.scan);
+    fn execute(&self, _: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (Self { scan, joined, .. }, keeps_order) =
+            (self.clone(), task.session_config().get_extension::<AnyOrder>().is_none());
         let batches =
-            if scan.table.has_rows() { super::rows::batches(scan) } else { super::shapes::batches(scan) };
+            lazy(move |_| super::rows::batches(narrowed(scan, &joined), keeps_order)).flatten_stream();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches.err_into())))
     }
 
     fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
-        let divisor = if self.scan.fragment.filters.is_empty() { 1 } else { SELECTIVITY };
-        let rows = self
-            .scan
-            .table
-            .rows_estimate
-            .map_or(Precision::Absent, |rows| Precision::Inexact(1 + rows / divisor));
+        let rows = Precision::Inexact(self.rows_estimate);
         Ok(Arc::new(Statistics::new_unknown(&self.scan.output).with_num_rows(rows)))
     }
 }

@@ -6,7 +6,7 @@ use super::wildcards::expand_wildcards;
 use super::{ended, flow, folded, select, unqualified};
 use crate::catalog::tools;
 use crate::error::{Failure, Result, refuse_if, too_complex, unsupported};
-use crate::fragment::decoder::HIDDEN;
+use crate::fragment::layout::HIDDEN;
 use crate::functions::FUNCTIONS;
 use crate::limits::COLUMNS_MAX;
 use crate::settings::Settings;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Outcome, Reason, WriteOptions, v1};
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use ebla_proto::clock::wall_ms;
+use ebla_schema::is_seeded;
 use std::collections::BTreeMap;
 
 /// The SQLSTATE of a write whose rows have changed since it read them.
@@ -65,10 +66,12 @@ pub(super) fn batch<'a>(changes: impl IntoIterator<Item = &'a Change>) -> Batch 
         } else {
             Action::Set { key, value: row.value.clone(), ttl_ms }
         };
-        batch.op(
-            Some(if let Expected::Version(ts) = expected { Condition::TsIs(*ts) } else { Condition::Absent }),
-            action,
-        )
+        let condition = match expected {
+            Expected::Version(_) if is_seeded("UpdateUnconditional") => None,
+            Expected::Version(ts) => Some(Condition::TsIs(*ts)),
+            Expected::Unique | Expected::Absent => Some(Condition::Absent),
+        };
+        batch.op(condition, action)
     })
 }
 

@@ -3,7 +3,7 @@
 use super::insert::{Insert, OnConflict};
 use super::target::{STORED, Target};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::fragment::decoder::KEY_BYTES;
+use crate::fragment::layout::KEY_BYTES;
 use crate::run::{Relation, Run};
 use crate::syntax::{binary, folded, own, parameters, select, table_name, unqualified};
 use crate::table::{Content, Table};

@@ -3,7 +3,7 @@
 use super::changes::{Change, Expected};
 use crate::arrays::Row;
 use crate::error::{Failure, Result, SQLSTATE, bad_query, failed};
-use crate::fragment::decoder::KEY_BYTES;
+use crate::fragment::layout::KEY_BYTES;
 use crate::table::Table;
 use bytes::Bytes;
 use ebla_client::{Hlc, v1};

@@ -4,16 +4,19 @@
 //! |---|---|
 //! | `rows.rs` | reads and writes of single rows, batches, and ranges |
 //! | `scan.rs`, `cursor.rs` | scans; what is left of one, without I/O |
+//! | `fragment.rs` | reads for a function at the leader |
 //! | `watch.rs` | watches |
 //! | `families.rs` | creates a table, and changes its families |
 
 pub(crate) mod cursor;
 mod families;
+mod fragment;
 mod rows;
 mod scan;
 mod watch;
 
 pub use cursor::{Piece, ReadRows};
+pub use fragment::whole_rows;
 pub use rows::RowWrite;
 pub use scan::RowScan;
 pub use watch::{WideChange, WideEvent};

@@ -1,0 +1,280 @@
+//! Runs a fragment over one piece of a table: at its leader, or here on rows that were fetched.
+
+use super::Scan;
+use crate::error::{Failure, Result};
+use crate::fragment::decoder::{Counts, Records, points};
+use crate::fragment::layout::Layout;
+use crate::fragment::{Program, Reducer};
+use crate::limits::{BATCH_BYTES, BATCH_ROWS};
+use bytes::Bytes;
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::ipc::reader::StreamReader;
+use ebla_client::v1::run_request::Input;
+use ebla_client::{Hlc, Reason, ScanStream, Value, v1};
+use ebla_kernel::range::KeyRange;
+use ebla_schema::is_seeded;
+use ebla_wide::{Filter, ReadRows, RowScan, WideClient as _};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+pub(crate) fn wire_row(key: Bytes, value: Value, ts: Hlc, expires_ms: Option<u64>) -> v1::Row {
+    let (counter, expires_ms) = (matches!(value, Value::Counter(_)), expires_ms.unwrap_or(0));
+    v1::Row { key, value: value.into_bytes(), ts: ts.0, counter, expires_ms, value_bytes: 0 }
+}
+
+/// The output of one call.
+pub(super) type Output = Vec<RecordBatch>;
+pub(super) type Outputs = BoxStream<'static, Result<Output>>;
+
+pub(super) fn count(batches: &[RecordBatch]) -> usize {
+    batches.iter().map(RecordBatch::num_rows).sum()
+}
+
+/// A range that lay in one tablet when the scan began.
+pub(super) struct Piece {
+    pub(super) range: KeyRange,
+    /// The points that are wanted of a series table.
+    pub(super) series: Option<v1::SeriesRange>,
+}
+
+impl Piece {
+    /// What a response leaves of it, in parts. Each key is in exactly one of them, whatever the cuts are (q2).
+    fn rest(&self, response: &v1::RunResponse, is_reverse: bool) -> Vec<Self> {
+        let (next, mut cuts) = (response.next.clone(), response.cuts.clone());
+        let rest = match is_reverse {
+            _ if next.is_empty() => None,
+            true => KeyRange::new(self.range.start().clone(), Some(next)).ok(),
+            false => KeyRange::new(next, self.range.end().cloned()).ok(),
+        };
+        cuts.sort();
+        cuts.dedup();
+        let parts = KeyRange::cut_at(&cuts).unwrap_or_else(|_| vec![KeyRange::all()]);
+        let part = |part| Some(Self { range: rest.as_ref()?.intersect(&part)?, series: self.series.clone() });
+        parts.into_iter().filter_map(part).collect()
+    }
+
+    fn bounds(&self) -> (Bytes, Bytes) {
+        (self.range.start().clone(), self.range.end().cloned().unwrap_or_default())
+    }
+}
+
+enum State {
+    AtLeader(Piece),
+    Unfetched(Piece),
+    Fetching(ScanStream),
+    FetchingWide(Box<RowScan>),
+    /// Points become rows batch by batch, because each row repeats the name of its series.
+    Fetched(VecDeque<v1::SeriesPoints>, Option<Piece>),
+    Done,
+}
+
+/// What all pieces of a scan share.
+pub(super) struct Job {
+    scan: Arc<Scan>,
+    program: Program,
+    encoded: Bytes,
+}
+
+impl Job {
+    pub(super) fn new(scan: &Arc<Scan>) -> Result<Arc<Self>> {
+        let program = Program::new(&scan.fragment, scan.table.schema.clone())?;
+        let encoded = serde_json::json!(scan.fragment).to_string().into();
+        Ok(Arc::new(Self { scan: Arc::clone(scan), program, encoded }))
+    }
+
+    /// One row is cheaper to fetch, and the leader does not know uncommitted writes.
+    pub(super) fn is_remote(&self, piece: &Piece) -> bool {
+        let Scan { table, reading, .. } = &*self.scan;
+        reading.pushes_down && piece.range.only_key().is_none() && !reading.uncommitted.touch(&table.name)
+    }
+
+    /// The outputs of a piece, in its order.
+    pub(super) fn read(self: &Arc<Self>, piece: Piece) -> Outputs {
+        let job = Arc::clone(self);
+        let first = if self.is_remote(&piece) { State::AtLeader(piece) } else { State::Unfetched(piece) };
+        stream::try_unfold(first, move |state| Arc::clone(&job).step(state)).boxed()
+    }
+
+    async fn step(self: Arc<Self>, state: State) -> Result<Option<(Output, State)>> {
+        Ok(Some(match state {
+            State::Done => return Ok(None),
+            State::AtLeader(piece) => match self.call(&piece, 1).await? {
+                Some((output, mut rest)) => (output, rest.pop().map_or(State::Done, State::AtLeader)),
+                None => (Vec::new(), State::Unfetched(piece)),
+            },
+            State::Unfetched(piece) => self.fetch(&piece).await?,
+            State::Fetched(runs, rest) if runs.is_empty() => {
+                (Vec::new(), rest.map_or(State::Done, State::Unfetched))
+            }
+            State::Fetched(mut runs, rest) => {
+                (self.next_points(&mut runs).await?, State::Fetched(runs, rest))
+            }
+            State::Fetching(rows) => self.next_rows(rows).await?,
+            State::FetchingWide(rows) => self.next_wide_rows(rows).await?,
+        }))
+    }
+
+    /// One call at the leader, and what is left. None if the leader has another schema, or cannot run the fragment.
+    pub(super) async fn call(&self, piece: &Piece, parts_max: usize) -> Result<Option<(Output, Vec<Piece>)>> {
+        let Scan { reading, is_reverse, .. } = &*self.scan;
+        let request = v1::RunRequest {
+            input: self.input(piece),
+            fragment: self.encoded.clone(),
+            parts_max: parts_max as u32,
+        };
+        let response = match reading.client.run_fragment(&request).await {
+            // A wide row needs several pages.
+            Ok(response)
+                if !is_reverse && !response.next.is_empty() && response.next == piece.range.start() =>
+            {
+                return Ok(None);
+            }
+            Ok(response) => response,
+            Err(error) if matches!(error.reason(), Reason::ConditionFailed | Reason::WrongShape) => {
+                return Ok(None);
+            }
+            Err(error) => return Err(Failure(error)),
+        };
+        let mut output: Output = match &response.output[..] {
+            [] => Vec::new(),
+            output => StreamReader::try_new(output, None)?.collect::<Result<_, _>>()?,
+        };
+        if is_seeded("PartialCountedTwice") && !response.next.is_empty() {
+            output.extend_from_within(..);
+        }
+        reading.count(response.rows_read, count(&output) as u64, response.misfits);
+        Ok(Some((output, piece.rest(&response, *is_reverse))))
+    }
+
+    fn input(&self, piece: &Piece) -> Option<Input> {
+        let (Scan { table, reading, is_reverse, .. }, (from, to)) = (&*self.scan, piece.bounds());
+        Some(match &table.layout {
+            Layout::Series => Input::Series(v1::SeriesRange { from_key: from, ..piece.series.clone()? }),
+            Layout::Wide(_) => {
+                Input::Edit(reading.client.wide(&table.name).first_page(self.wide_read(piece))?)
+            }
+            Layout::Rows | Layout::Log { .. } => {
+                let (table, at_ts) = (table.name.clone(), reading.at().0);
+                Input::Scan(v1::ScanRequest {
+                    table,
+                    from,
+                    to,
+                    reverse: *is_reverse,
+                    at_ts,
+                    ..Default::default()
+                })
+            }
+        })
+    }
+
+    fn wide_read(&self, Piece { range, .. }: &Piece) -> ReadRows {
+        let Scan { reading, fragment, .. } = &*self.scan;
+        let filter = match self.program.decoder.reads_fields() {
+            true => Filter::CellsPerColumn(1),
+            false => Filter::Chain(vec![Filter::CellsPerRow(1), Filter::StripValue]),
+        };
+        let read = ReadRows::default().range(range.start().clone(), range.end().cloned());
+        let read = read.filter(filter).at(reading.at());
+        read.limit(
+            fragment
+                .first_rows()
+                .filter(|_| fragment.filters.is_empty())
+                .map_or(u64::MAX, |rows| rows as u64),
+        )
+    }
+
+    async fn fetch(&self, piece: &Piece) -> Result<(Output, State)> {
+        let (Scan { table, reading, is_reverse, .. }, client) = (&*self.scan, &self.scan.reading.client);
+        match &table.layout {
+            Layout::Rows => {
+                let ((from, to), at) = (piece.bounds(), Some(reading.at()));
+                let scan = ebla_client::Scan { from, to, reverse: *is_reverse, at, ..Default::default() };
+                self.next_rows(client.scan(&table.name, scan)?).await
+            }
+            Layout::Wide(_) => {
+                self.next_wide_rows(Box::new(client.wide(&table.name).scan(self.wide_read(piece))?)).await
+            }
+            Layout::Log { .. } | Layout::Series => {
+                let read = client
+                    .run_fragment(&v1::RunRequest { input: self.input(piece), ..Default::default() })
+                    .await?;
+                let rest = piece.rest(&read, false).pop();
+                Ok((self.run_on(&read.rows).await?, State::Fetched(read.points.into(), rest)))
+            }
+        }
+    }
+
+    async fn next_rows(&self, mut scan: ScanStream) -> Result<(Output, State)> {
+        let (Scan { table, reading, .. }, mut rows, mut bytes) = (&*self.scan, Vec::new(), 0);
+        while rows.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+            let Some(row) = scan.try_next().await? else {
+                return Ok((self.run_on(&rows).await?, State::Done));
+            };
+            let row = wire_row(row.key, row.value, row.ts, row.expires_ms);
+            bytes += row.value.len();
+            rows.extend(Some(row).filter(|row| reading.uncommitted.get(&table.name, &row.key).is_none()));
+        }
+        Ok((self.run_on(&rows).await?, State::Fetching(scan)))
+    }
+
+    async fn next_wide_rows(&self, mut scan: Box<RowScan>) -> Result<(Output, State)> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        while rows.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+            let Some(row) = scan.next_row().await? else {
+                return Ok((self.run_here(Records::Wide(&rows)).await?, State::Done));
+            };
+            bytes += row.cells.iter().map(|cell| size_of_val(cell) + cell.value.len()).sum::<usize>();
+            rows.push(row);
+        }
+        Ok((self.run_here(Records::Wide(&rows)).await?, State::FetchingWide(scan)))
+    }
+
+    async fn next_points(&self, runs: &mut VecDeque<v1::SeriesPoints>) -> Result<Output> {
+        let Some(mut run) = runs.pop_front() else { return Ok(Vec::new()) };
+        if run.times_us.len() > BATCH_ROWS {
+            let values = run.values.split_off(run.values.len() / run.times_us.len() * BATCH_ROWS);
+            runs.push_front(v1::SeriesPoints {
+                series: run.series.clone(),
+                times_us: run.times_us.split_off(BATCH_ROWS),
+                values,
+            });
+        }
+        let points = points(std::slice::from_ref(&run), BATCH_ROWS).next().unwrap_or_default();
+        self.run_here(Records::Points(&points)).await
+    }
+
+    pub(super) async fn run_on(&self, rows: &[v1::Row]) -> Result<Output> {
+        self.run_here(Records::Stored(&rows.iter().map(Into::into).collect::<Vec<_>>())).await
+    }
+
+    async fn run_here(&self, records: Records<'_>) -> Result<Output> {
+        let (Scan { table, reading, fragment, .. }, mut counts, mut reducer) =
+            (&*self.scan, Counts::default(), Reducer::default());
+        if records.len() > 0 {
+            reducer.push(fragment, self.program.compute(records, &mut counts)?)?;
+        }
+        let fetched =
+            if matches!(table.content, crate::table::Content::Tablets) { counts.rows as u64 } else { 0 };
+        reading.count(fetched, fetched, counts.misfits);
+        reducer.finish(fragment).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn each_unread_key_is_in_one_part(next in "[b-e]", cuts in prop::collection::vec("[a-g]?", 0..5), key in "[a-g]x?") {
+            let piece = Piece { range: KeyRange::new("b".into(), Some("f".into())).unwrap(), series: None };
+            let is_unread = (next.as_str().."f").contains(&key.as_str());
+            let response = v1::RunResponse { next: next.into(), cuts: cuts.into_iter().map(Into::into).collect(), ..Default::default() };
+            let parts = piece.rest(&response, false);
+            prop_assert_eq!(parts.iter().filter(|part| part.range.contains(key.as_bytes())).count(), usize::from(is_unread));
+        }
+    }
+}
