@@ -26,7 +26,10 @@ const ROWS: Rows = Rows { count: 100_000, value_bytes: VALUE.len() };
 const VALUE: &str = r#"{"region":"eu","id":1234567,"total":"812.50","placed":"2026-12-27T10:00:00Z","tags":["gift","express"]}"#;
 const COLUMNS: &str = "region text, id bigint, total decimal(12,2) not null, placed timestamp, tags text[]";
 
-const TURN: Duration = Duration::from_secs(2);
+const TURN: Duration = Duration::from_secs(1);
+
+/// Comparisons of rates and latencies. The median counts.
+const PAIRS: usize = 5;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -140,10 +143,9 @@ impl Bench<'_> {
             format!("\\set key random(1, {parts})\nSELECT * FROM part WHERE p_partkey = :key;\n"),
         )?;
         for clients in [1, 64] {
-            let (ours, theirs) = (
-                self.postgres.pgbench(&self.address, &script, clients)?,
-                self.postgres.pgbench(&self.postgres.address, &script, clients)?,
-            );
+            let rate = |address| self.postgres.pgbench(address, &script, clients);
+            let pairs = (0..PAIRS).map(|_| Ok([rate(&self.address)?, rate(&self.postgres.address)?]));
+            let [ours, theirs] = median(pairs.collect::<Result<_>>()?);
             println!(
                 "Prepared reads by key, {clients} connections: {ours:.0}/s, PostgreSQL {theirs:.0}/s, ratio {:.2}",
                 ours / theirs
@@ -162,29 +164,42 @@ impl Bench<'_> {
                 async move { Ok(client.set(table, key, VALUE).await?.committed().map(drop)?) }
             })
         };
-        let mut ratios = Vec::new();
-        for _ in 0..5 {
-            ratios.push(sets("typed").await?.per_second() / sets("plain").await?.per_second());
+        // Sets get slower while a memtable grows, so each table is as often first as last.
+        let mut pairs = Vec::new();
+        for _ in 0..PAIRS {
+            let mut rates = [0.0; 2];
+            for side in [0, 1, 1, 0] {
+                rates[side] += sets(["typed", "plain"][side]).await?.per_second();
+            }
+            pairs.push(rates);
         }
-        ratios.sort_by(f64::total_cmp);
-        println!("Typed sets beside plain ones, 256 callers: {:.2}", ratios[2]);
+        let [typed, plain] = median(pairs);
+        println!("Typed sets beside plain ones, 256 callers: {:.2}", typed / plain);
 
         crate::ebla::load(&self.dev.client, "plain", ROWS, ebla_client::AckLevel::Leader).await?;
-        self.dev.settle().await?;
         let gets = || crate::ebla::get(&self.dev.client, "plain", ROWS, 16, 2 * TURN);
-        let scans = async { while self.dev.client.query("SELECT sum(l_tax) FROM lineitem").await.is_ok() {} };
-        let alone = gets().await?;
-        let beside = tokio::select! {
-            measured = gets() => measured?,
-            () = scans => anyhow::bail!("the scanning query has failed"),
-        };
-        println!(
-            "p99 of gets, 16 callers: {} ms alone, {} ms beside a scan",
-            millis(&alone, 99.0),
-            millis(&beside, 99.0)
-        );
+        let scans =
+            || async { while self.dev.client.query("SELECT sum(l_tax) FROM lineitem").await.is_ok() {} };
+        let mut pairs = Vec::new();
+        for _ in 0..PAIRS {
+            self.dev.settle().await?;
+            let alone = gets().await?;
+            let beside = tokio::select! {
+                measured = gets() => measured?,
+                () = scans() => anyhow::bail!("the scanning query has failed"),
+            };
+            pairs.push([millis(&alone, 99.0).parse()?, millis(&beside, 99.0).parse()?]);
+        }
+        let [alone, beside] = median(pairs);
+        println!("p99 of gets, 16 callers: {alone} ms alone, {beside} ms beside a scan");
         Ok(())
     }
+}
+
+/// The pair with the median ratio.
+fn median(mut pairs: Vec<[f64; 2]>) -> [f64; 2] {
+    pairs.sort_by(|a, b| (a[0] / a[1]).total_cmp(&(b[0] / b[1])));
+    pairs[pairs.len() / 2]
 }
 
 /// Whether two results have the same rows, with numbers equal to nine digits. Rows that tie may have another order.

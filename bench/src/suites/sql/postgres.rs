@@ -63,7 +63,7 @@ impl Postgres {
 
     /// How often per second `clients` connections run a prepared script.
     pub fn pgbench(&self, address: &str, script: &Path, clients: u32) -> Result<f64> {
-        let flags = format!("-n -M prepared -T 4 -c {clients} postgresql://postgres@{address} -f");
+        let flags = format!("-n -M prepared -T 2 -c {clients} postgresql://postgres@{address} -f");
         let report = output(Command::new(self.programs.join("pgbench")).args(flags.split(' ')).arg(script))?;
         Ok(report
             .split("tps = ")
