@@ -23,5 +23,5 @@ pub const TREE_BYTES_PER_BYTE: usize = 100;
 /// Named statements of a connection, and also its portals. Drivers keep a few hundred.
 pub const NAMED_MAX: usize = 2_000;
 
-/// How long a statement goes on after its client has closed the connection.
+/// How long a statement keeps running after its client has closed the connection.
 pub const GRACE: Duration = Duration::from_millis(500);

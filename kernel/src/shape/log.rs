@@ -294,12 +294,24 @@ pub struct LogKey {
     pub name: Bytes,
 }
 
+/// Splits a key into topic, lane, part and name.
+fn split_key(key: &[u8]) -> Option<(&[u8], u16, u8, &[u8])> {
+    let (topic, rest) = key.split_at(key.iter().position(|byte| *byte == TOPIC_END)?);
+    let (&[_, high, low, part], name) = rest.split_first_chunk::<LANE_BYTES>()?;
+    Some((topic, u16::from_be_bytes([high, low]), part, name))
+}
+
+/// Splits the row of a message into routing key and value.
+fn split_row(row: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = row.split_first_chunk()?;
+    rest.split_at_checked(u16::from_be_bytes(*length).into())
+}
+
 impl LogKey {
     /// Takes a key apart; none for one that no log has.
     #[must_use]
     pub fn of(key: &Bytes) -> Option<Self> {
-        let end = key.iter().position(|byte| *byte == TOPIC_END)?;
-        let &[high, low, part] = key.get(end + 1..end + LANE_BYTES)? else { return None };
+        let (topic, lane, part, name) = split_key(key)?;
         let part = match part {
             1 => Part::Messages,
             2 => Part::Groups,
@@ -309,8 +321,7 @@ impl LogKey {
             6 => Part::Settings,
             _ => return None,
         };
-        let lane = u16::from_be_bytes([high, low]);
-        Some(Self { topic: key.slice(..end), lane, part, name: key.slice(end + LANE_BYTES..) })
+        Some(Self { topic: key.slice_ref(topic), lane, part, name: key.slice_ref(name) })
     }
 
     /// The offset, if it is the key of a message.
@@ -340,12 +351,10 @@ impl<'a> StoredMessage<'a> {
     /// Reads a row of a log; none if it is not a message.
     #[must_use]
     pub fn of(key: &'a [u8], row: &'a [u8]) -> Option<Self> {
-        let (topic, rest) = key.split_at(key.iter().position(|byte| *byte == TOPIC_END)?);
-        let (&[_, high, low, part], name) = rest.split_first_chunk::<LANE_BYTES>()?;
+        let (topic, lane, part, name) = split_key(key)?;
         let offset = Offset::from_bytes(name).filter(|_| part == Part::Messages as u8)?;
-        let (length, rest) = row.split_first_chunk()?;
-        let (routing_key, value) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
-        Some(Self { topic, lane: u16::from_be_bytes([high, low]), offset, routing_key, value })
+        let (routing_key, value) = split_row(row)?;
+        Some(Self { topic, lane, offset, routing_key, value })
     }
 }
 
@@ -380,10 +389,8 @@ impl Message {
     /// Reads the value of a row back; none if no append can have written it.
     #[must_use]
     pub fn decode(row: &Bytes) -> Option<Self> {
-        let (length, rest) = row.split_first_chunk::<2>()?;
-        let length = usize::from(u16::from_be_bytes(*length));
-        (length <= rest.len())
-            .then(|| Self { routing_key: row.slice(2..2 + length), value: row.slice(2 + length..) })
+        let (routing_key, value) = split_row(row)?;
+        Some(Self { routing_key: row.slice_ref(routing_key), value: row.slice_ref(value) })
     }
 
     /// The operation that appends it to a topic of a table of this shape.

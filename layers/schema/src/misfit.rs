@@ -54,7 +54,7 @@ impl fmt::Display for Misfit {
     }
 }
 
-/// The state of one row's decoder. It goes on after a misfit, and keeps the first one.
+/// The state of one row's decoder. The decoder records the first misfit and continues.
 #[derive(Default)]
 pub(crate) struct Findings {
     pub(crate) first: Option<Misfit>,

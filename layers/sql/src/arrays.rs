@@ -1,6 +1,7 @@
 //! Arrow's types, and the values of its arrays. `LargeUtf8` stands for `json`, because a type survives where metadata does not.
 
 use crate::error::Result;
+use bytes::Bytes;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray as _, RecordBatch, RecordBatchOptions, StructArray};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
@@ -141,10 +142,18 @@ pub(crate) fn datums(array: &dyn Array) -> Result<Vec<Datum<'static>>> {
 /// The entries of a map as JSON.
 fn object(entries: &StructArray) -> Result<Datum<'static>> {
     let kind = kind_of(entries.column(1).data_type());
-    let member =
-        |entry: &Row| format!("{}:{}", serde_json::json!(entry[0].text(&Type::Text)), entry[1].json(&kind));
-    let members: Vec<_> = rows(entries.columns(), entries.len())?.iter().map(member).collect();
-    Ok(Datum::Text(format!("{{{}}}", members.join(",")).into()))
+    let entries = rows(entries.columns(), entries.len())?;
+    let members = entries.iter().map(|entry| (entry[0].text(&Type::Text), entry[1].json(&kind)));
+    Ok(Datum::Text(ebla_schema::object(members).into()))
+}
+
+/// The bytes of a `text` or `bytea` value.
+pub(crate) fn bytes(value: &Datum<'_>) -> Option<Bytes> {
+    match value {
+        Datum::Text(text) => Some(Bytes::copy_from_slice(text.as_bytes())),
+        Datum::Bytes(bytes) => Some(Bytes::copy_from_slice(bytes)),
+        _ => None,
+    }
 }
 
 /// Columns as rows.

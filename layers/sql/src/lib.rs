@@ -17,7 +17,7 @@
 //! | `syntax/`, `functions/` | parses and rewrites statements; our functions |
 //! | `run.rs`, `planner.rs` | the tables and timestamp of a statement; its logical plan |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
-//! | `table.rs`, `view.rs`, `catalog/` | the columns of each shape; views; `pg_catalog` |
+//! | `table.rs`, `view.rs`, `catalog/` | tables; views; `pg_catalog` |
 //! | `read/`, `fragment/`, `write/` | scans; what runs at a leader; statements that write |
 //! | `arrays.rs`, `builder.rs`, `text.rs` | values as Arrow arrays, and as PostgreSQL's text |
 //! | `limits.rs` | every bound with its reason |

@@ -21,7 +21,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Status {
-    /// Each statement commits by itself.
+    /// Autocommit: each statement is its own transaction.
     Idle,
     /// After `BEGIN`.
     Open,

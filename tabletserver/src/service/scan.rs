@@ -249,7 +249,7 @@ impl Scan {
         read.await.map_err(|error| ApiError::new(Reason::Internal, format!("the scan failed: {error}")))?
     }
 
-    pub(super) fn beyond(&self, tablet: &TabletHandle) -> Option<KeyRange> {
+    fn beyond(&self, tablet: &TabletHandle) -> Option<KeyRange> {
         match self.order {
             Order::Forward => cut(&self.range, self.order, tablet.range.end()?),
             Order::Reverse if tablet.range.start().is_empty() => None,
@@ -327,7 +327,7 @@ impl Scan {
     }
 
     /// Takes in a page of `tablet`, and makes the answer of it.
-    pub(super) fn answer(
+    fn answer(
         &mut self,
         tablet: &TabletHandle,
         spec: &ScanSpec,

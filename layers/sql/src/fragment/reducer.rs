@@ -43,8 +43,11 @@ pub(crate) struct Reducer {
 impl Reducer {
     /// Aggregates take a batch at once, while it is in the CPU's cache.
     pub(crate) fn push(&mut self, fragment: &Fragment, batch: RecordBatch) -> Result<()> {
-        if batch.num_rows() == 0 || fragment.aggregates.is_none() {
-            self.held.extend(Some(batch).filter(|batch| batch.num_rows() > 0));
+        if batch.num_rows() == 0 {
+            return Ok(());
+        }
+        if fragment.aggregates.is_none() {
+            self.held.push(batch);
             return Ok(());
         }
         let (input, output) = match &mut self.grouping {

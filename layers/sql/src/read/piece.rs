@@ -40,7 +40,7 @@ pub(super) struct Piece {
 }
 
 impl Piece {
-    /// What a response leaves of it, in parts. Each key is in exactly one of them, whatever the cuts are (q2).
+    /// Splits the unread range at the response's cuts. Each unread key is in exactly one piece (q2).
     fn rest(&self, response: &v1::RunResponse, is_reverse: bool) -> Vec<Self> {
         let (next, mut cuts) = (response.next.clone(), response.cuts.clone());
         let rest = match is_reverse {

@@ -1,6 +1,6 @@
 //! Conditions as ranges of keys. A range may hold more rows than the conditions allow, and never fewer.
 
-use crate::arrays::datums;
+use crate::arrays::{bytes, datums};
 use crate::limits::{COMPARED_BYTES_MAX, COMPARISONS_MAX, RANGES_MAX};
 use crate::table::Table;
 use bytes::Bytes;
@@ -98,14 +98,6 @@ impl Comparison<'_> {
             _ => Some(equal),
         }
     }
-
-    pub(super) fn bytes(&self) -> Option<Bytes> {
-        match &self.value {
-            Datum::Text(text) => Some(Bytes::copy_from_slice(text.as_bytes())),
-            Datum::Bytes(bytes) => Some(Bytes::copy_from_slice(bytes)),
-            _ => None,
-        }
-    }
 }
 
 fn only(key: Bytes) -> Option<KeyRange> {
@@ -120,7 +112,7 @@ pub(super) fn key_ranges(table: &Table, conditions: &[Expr]) -> Vec<KeyRange> {
             .key_pattern()
             .map_or(Some(KeyRange::all()), |pattern| pattern_range(pattern, comparisons))?;
         for comparison in comparisons.iter().filter(|comparison| table.is_key(comparison.column)) {
-            range = range.intersect(&comparison.keys(only(comparison.bytes()?)?)?)?;
+            range = range.intersect(&comparison.keys(only(bytes(&comparison.value)?)?)?)?;
         }
         Some(range)
     };

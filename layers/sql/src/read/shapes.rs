@@ -3,6 +3,7 @@
 use super::Scan;
 use super::piece::Piece;
 use super::ranges::{alternatives, key_ranges};
+use crate::arrays::bytes;
 use crate::error::Result;
 use crate::fragment::layout::Layout;
 use crate::limits::RANGES_MAX;
@@ -107,7 +108,7 @@ async fn series_pieces(scan: &Scan) -> Result<Vec<Piece>> {
 /// The value of `op` on the first column in each alternative, if each has one.
 fn compared(scan: &Scan, op: Operator) -> Option<BTreeSet<Bytes>> {
     let alternatives = alternatives(&scan.conditions, &|name| name == scan.table.columns[0].name);
-    alternatives.iter().map(|all| all.iter().find(|comparison| comparison.op == op)?.bytes()).collect()
+    alternatives.iter().map(|all| bytes(&all.iter().find(|comparison| comparison.op == op)?.value)).collect()
 }
 
 /// The only topics or series that the conditions allow.

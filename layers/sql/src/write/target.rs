@@ -1,7 +1,7 @@
 //! The table that a statement writes: the rows of its queries as keys and values.
 
 use super::changes::{Change, Expected};
-use crate::arrays::Row;
+use crate::arrays::{Row, bytes};
 use crate::error::{Failure, Result, SQLSTATE, bad_query, failed};
 use crate::fragment::layout::KEY_BYTES;
 use crate::table::Table;
@@ -25,14 +25,6 @@ pub(super) struct Target(pub(super) Arc<Table>);
 
 pub(super) fn in_column(failure: Failure, column: &Column) -> Failure {
     Failure(failure.0.context(format!("column {:?}", column.name)))
-}
-
-fn bytes(value: &Datum<'_>) -> Option<Bytes> {
-    match value {
-        Datum::Text(text) => Some(Bytes::copy_from_slice(text.as_bytes())),
-        Datum::Bytes(bytes) => Some(Bytes::copy_from_slice(bytes)),
-        _ => None,
-    }
 }
 
 /// Takes the [`STORED`] columns from the start of `row`.
