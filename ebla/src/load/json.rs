@@ -12,8 +12,10 @@ use std::borrow::Cow;
 use std::fmt;
 
 /// Fields of a row that `ebla export` and `ebla range` print.
-const EXPORTED: [&str; 9] =
-    ["row", "key", "value", "counter", "ts", "escaped", "hex", "encoded", "expires_ms"];
+const EXPORTED: [&str; 8] = ["key", "value", "counter", "ts", "escaped", "hex", "encoded", "expires_ms"];
+
+/// The object that `ebla range` adds for a table with a schema.
+const TYPED: &str = "row";
 
 /// Fields that the rows of `ebla lost show` have beside those.
 const LOST: [&str; 2] = ["epoch", "seq"];
@@ -79,7 +81,9 @@ impl Fields {
         let is_number = |name: &&str| object.get(name).is_some_and(|text| text.parse::<u64>().is_ok());
         let is_lost = LOST.iter().all(is_number);
         let is_known = |name: &str| {
-            EXPORTED.contains(&name) || (is_lost && (LOST.contains(&name) || DELETED.contains(&name)))
+            EXPORTED.contains(&name)
+                || (name == TYPED && object.get(name).is_some_and(|text| text.starts_with('{')))
+                || (is_lost && (LOST.contains(&name) || DELETED.contains(&name)))
         };
         if !wants_these || !object.0.iter().all(|(name, _)| is_known(name)) {
             return None;
@@ -254,6 +258,13 @@ mod tests {
                 row("k", &inside)
             );
         }
+    }
+
+    #[test]
+    fn a_field_named_row_belongs_to_the_user_unless_it_is_an_object() {
+        let line = |row| format!(r#"{{"key":"a","value":"v","ts":"17","row":{row}}}"#);
+        assert_eq!(fields(None).parse(line("5").as_bytes()), row("a", &line("5")));
+        assert_eq!(fields(None).parse(line("{}").as_bytes()), row("a", "v"));
     }
 
     #[test]
