@@ -5,8 +5,9 @@ use crate::cli::{Global, Sql, Wait};
 use crate::exit::{Failure, report};
 use crate::operations::sql::{SqlColumn, columns_of, json_row, request_at, summary_of, workers};
 use crate::output::{Format, counted, one_line};
-use ebla_client::{Client, QueryRows, v1};
+use ebla_client::{Client, Error, QueryRows, v1};
 use ebla_proto::clock::whole_ms;
+use ebla_proto::error::ApiError;
 use ebla_sql::split;
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
@@ -44,11 +45,21 @@ pub async fn run(global: &Global, args: Sql) -> anyhow::Result<ExitCode> {
     };
     let ((statements, last), mut lines_before) = (split(&script), 0);
     for sql in statements.into_iter().chain(last) {
-        // Errors then name the lines of the script.
-        execute(global.output, &client, &args, "\n".repeat(lines_before) + sql).await?;
+        let ended = execute(global.output, &client, &args, sql.to_owned()).await;
+        ended.map_err(|error| {
+            error.downcast().map_or_else(|other| other, |error| in_script(error, lines_before).into())
+        })?;
         lines_before += sql.matches('\n').count();
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Lets the error of a statement name the line of the script.
+fn in_script(error: Error, lines_before: usize) -> Error {
+    let Some(own) = error.fact("line").and_then(|line| line.parse::<usize>().ok()) else { return error };
+    let (line, mut error) = (lines_before + own, ApiError::from(error));
+    error.message = error.message.replacen(&format!("line {own},"), &format!("line {line},"), 1);
+    Error::from(error).with_fact("line", line)
 }
 
 fn read_script(path: &Path) -> anyhow::Result<String> {

@@ -16,6 +16,7 @@ use encoding_rs::{Encoding, UTF_8};
 use std::fmt;
 use std::io::BufReader;
 use std::path::Path;
+use std::sync::Arc;
 
 /// What the user has said of a file.
 #[derive(Clone, Debug)]
@@ -26,7 +27,7 @@ pub struct Shape {
     names_fields: bool,
     style: CellStyle,
     wanted: Wanted,
-    schema: Option<Schema>,
+    schema: Option<Arc<Schema>>,
 }
 
 /// How a file is read, for people and programs.
@@ -87,14 +88,14 @@ impl Shape {
     }
 
     /// Converts the rows for a table with this schema.
-    pub fn of_table(self, schema: Option<Schema>) -> Self {
+    pub fn of_table(self, schema: Option<Arc<Schema>>) -> Self {
         Self { schema, ..self }
     }
 
     /// Looks for the first column of the schema's key instead of `key`, unless flags or the file say otherwise.
     fn follow_schema(&mut self, head: &[u8], is_export: bool) {
         let Some(pattern) =
-            self.schema.as_ref().and_then(Schema::key).filter(|_| !self.names_fields && !is_export)
+            self.schema.as_deref().and_then(Schema::key).filter(|_| !self.names_fields && !is_export)
         else {
             return;
         };

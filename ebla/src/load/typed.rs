@@ -5,6 +5,7 @@ use super::row::{Line, Lines, LoadedRow};
 use ebla_client::Value;
 use ebla_schema::{CellStyle, Datum, Misfit, Schema, members};
 use ebla_sql::text::unquoted;
+use std::sync::Arc;
 
 /// What the values of a file's rows are.
 #[derive(Clone, Copy)]
@@ -18,7 +19,7 @@ pub enum Values {
 }
 
 pub struct Conversion {
-    pub schema: Schema,
+    pub schema: Arc<Schema>,
     pub values: Values,
     /// The field that gives the key. It need not be a column.
     pub key_field: String,

@@ -8,12 +8,14 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use clap::Args;
-use ebla_client::{Client, Error, ReadLog, Scan, Shape, Value};
+use ebla_client::{Client, Error, ReadLog, Scan, Shape, Value, v1};
 use ebla_schema::{Schema, SetOptions, State, drop_schema, set_schema};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 /// Bytes after which a sample ends.
 const SAMPLE_BYTES: usize = 32 << 20;
@@ -256,12 +258,24 @@ pub async fn drop(context: &Context, args: &DropSchema) -> anyhow::Result<Droppe
 
 /// The schema of a table, if it has one, for those who show and take its values.
 #[derive(Clone, Debug)]
-pub struct Typed(pub Option<Schema>);
+pub struct Typed(pub Option<Arc<Schema>>);
+
+/// Decoded schemas, by the address of their table in a client's routes. The weak reference keeps that address unique.
+static DECODED: Mutex<BTreeMap<usize, (Weak<v1::Table>, Typed)>> = Mutex::new(BTreeMap::new());
 
 impl Typed {
     /// From the client's routes, which are new in a command.
     pub async fn cached(client: &Client, table: &str) -> Result<Self, Error> {
-        Schema::of(&*client.cached_table(table).await?).map(Self)
+        let table = client.cached_table(table).await?;
+        let (address, decoded) =
+            (Arc::as_ptr(&table).addr(), || DECODED.lock().unwrap_or_else(PoisonError::into_inner));
+        if let Some((_, typed)) = decoded().get(&address) {
+            return Ok(typed.clone());
+        }
+        let (typed, mut decoded) = (Self(Schema::of(&table)?.map(Arc::new)), decoded());
+        decoded.retain(|_, (table, _)| table.strong_count() > 0);
+        decoded.insert(address, (Arc::downgrade(&table), typed.clone()));
+        Ok(typed)
     }
 
     /// A value as JSON. A message of a log has no key.
