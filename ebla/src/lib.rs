@@ -19,7 +19,7 @@
 //! | `hints.rs` | connection flags for the commands that messages suggest |
 //! | `http/`, `logging.rs` | the HTTP server; logs |
 //! | `stderr.rs` | a stderr that never blocks a server |
-//! | `allocator.rs` | bounds of the free memory that a server keeps |
+//! | `allocator.rs`, `small_objects.rs` | bounds of the free memory that a server keeps; the allocator of small objects |
 //! | `no_wait.rs` | system calls of RocksDB that fail instead of waiting for the disk |
 
 mod again;
@@ -42,6 +42,7 @@ mod parse;
 mod points;
 mod roles;
 mod signals;
+mod small_objects;
 mod stderr;
 
 use anyhow::Context as _;
