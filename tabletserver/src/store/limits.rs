@@ -78,7 +78,7 @@ pub const DATA_FILES_OPEN_SHARE: u64 = 5;
 pub const DATA_FILES_OPEN_MIN: u64 = 200;
 
 /// Bytes of the store's memory for each open file. A file of the least size pins up to a third of them for the top
-/// level of its index and filter. Larger files pin nothing.
+/// level of its index and filter.
 pub const DATA_FILE_OPEN_BYTES: u64 = 64 * 1024;
 
 /// Threads of the data store for flushes and compactions: half of the cores, within these bounds. With fewer, one long

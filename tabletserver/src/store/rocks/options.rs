@@ -71,6 +71,13 @@ impl RocksConfig {
         (self.disk_bytes / self.files_open()).clamp(DATA_FILE_BYTES, DATA_FILE_BYTES_MAX)
     }
 
+    /// Whether the cache has space for the top levels of all indexes and filters of a full disk. Pinning them saves a
+    /// get two cache lookups in each level.
+    fn pins_top_levels(&self) -> bool {
+        let files = self.block_cache_bytes as u64 / DATA_FILE_OPEN_BYTES;
+        self.disk_bytes / DATA_FILE_BYTES <= files.max(DATA_FILES_OPEN_MIN)
+    }
+
     /// Size of level 0 that starts a compaction, and of the level below it. It is at most the size at which
     /// backpressure begins. Otherwise a few large files could delay writes, and nothing would compact them.
     fn base_level_bytes(&self) -> u64 {
@@ -185,7 +192,7 @@ pub(super) fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilte
     options.set_memtable_prefix_bloom_ratio(0.05);
     options.set_compaction_filter_factory(filter);
     let mut table = table_options(cache);
-    table.set_pin_top_level_index_and_filter(config.file_bytes() == DATA_FILE_BYTES);
+    table.set_pin_top_level_index_and_filter(config.pins_top_levels());
     options.set_block_based_table_factory(&table);
     options.set_disable_auto_compactions(!config.runs_in_background);
     options
@@ -261,6 +268,16 @@ mod tests {
         assert_eq!(settings(2, 1_024, 256, 1_024), (3, 204, 512));
         assert_eq!(settings(8, 524_288, 256, 1_024), (4, 4_096, 256), "memory bounds the open files");
         assert_eq!(settings(64, 524_288, 8_192, 4_096), (16, 104_857, 64));
+    }
+
+    #[test]
+    fn memory_and_not_the_file_limit_decides_whether_top_levels_are_pinned() {
+        let pins = |cache_mib: usize, disk_gib: u64| {
+            let (block_cache_bytes, disk_bytes) = (cache_mib << 20, disk_gib << 30);
+            RocksConfig { file_limit: 1_024, block_cache_bytes, disk_bytes, ..RocksConfig::default() }
+                .pins_top_levels()
+        };
+        assert_eq!([pins(256, 256), pins(256, 1_024), pins(1_024, 1_024)], [true, false, true]);
     }
 
     #[test]
