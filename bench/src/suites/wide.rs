@@ -43,10 +43,10 @@ pub struct Args {
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(2_000..))]
     rows: u32,
     /// Seconds of a turn
-    #[arg(long, default_value_t = 2)]
+    #[arg(long, default_value_t = 1)]
     seconds: u64,
     /// Turns of each side
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u8).range(1..))]
     turns: u8,
     /// Give each caller its own client and connections, as separate programs have
     #[arg(long)]
@@ -162,8 +162,10 @@ fn value(bytes: usize) -> Bytes {
 
 fn cells(count: usize) -> Vec<Mutation> {
     let values = value(count * CELL_BYTES);
+    let qualifier =
+        |at: usize| QUALIFIERS.get(at).map_or_else(|| format!("c{at}").into(), |name| Bytes::from(*name));
     (0..count)
-        .map(|at| Mutation::set("f", format!("c{at}"), values.slice(at * CELL_BYTES..(at + 1) * CELL_BYTES)))
+        .map(|at| Mutation::set("f", qualifier(at), values.slice(at * CELL_BYTES..(at + 1) * CELL_BYTES)))
         .collect()
 }
 

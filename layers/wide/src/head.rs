@@ -39,6 +39,7 @@ impl<'a> Head<'a> {
 impl<'a> Iterator for Cells<'a> {
     type Item = Result<(NameRef<'a>, &'a [u8]), Stop>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.0.is_empty() {
             return None;
@@ -51,6 +52,7 @@ impl<'a> Iterator for Cells<'a> {
     }
 }
 
+#[inline]
 fn take_cell<'a>(from: &mut &'a [u8]) -> Option<(NameRef<'a>, &'a [u8])> {
     let column = Column { family: take_varint(from)?.try_into().ok()?, qualifier: take_bytes(from)? };
     Some((column.at(take_varint(from)?.try_into().ok()?), take_bytes(from)?))

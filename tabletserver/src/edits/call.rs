@@ -127,16 +127,7 @@ impl CheckedEdits {
     /// # Errors
     /// As the API says of `EditRequest`; no edit has run.
     pub async fn run(self: &Arc<Self>, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
-        let Some(at) = self.reads else {
-            let call = Call { edits: Arc::clone(&self.edits), bytes: self.bytes, deadline: self.deadline };
-            return Ok(match queue::run(node, (&self.table, &self.tablet), call).await? {
-                (answers, Some(ts)) => response(answers, ts),
-                (answers, None) => {
-                    let results = vec![EditResult::default(); answers.len()];
-                    EditResponse { results, ts: 0, unknown: true }
-                }
-            });
-        };
+        let Some(at) = self.reads else { return self.write(node).await };
         let _pin = at.map(|at| node.pin(&self.table, at)).transpose()?;
         if let Some(at) = at {
             node.reach(&self.tablet, at).await?;
@@ -148,6 +139,21 @@ impl CheckedEdits {
         });
         read.await??
             .ok_or_else(|| ApiError::new(Reason::Overloaded, "the row changed during the read: try again"))
+    }
+
+    /// The same for a call that is no read, with a smaller future.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub async fn write(&self, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
+        let call = Call { edits: Arc::clone(&self.edits), bytes: self.bytes, deadline: self.deadline };
+        Ok(match queue::run(node, (&self.table, &self.tablet), call).await? {
+            (answers, Some(ts)) => response(answers, ts),
+            (answers, None) => {
+                let results = vec![EditResult::default(); answers.len()];
+                EditResponse { results, ts: 0, unknown: true }
+            }
+        })
     }
 
     /// Reads at the tablet's applied timestamp. None if the read has to be repeated.

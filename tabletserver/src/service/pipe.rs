@@ -34,7 +34,8 @@ use ebla_proto::v1::{
     Consistency, EditCall, EditFrame, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse,
     ScanRequest, WriteRequest,
 };
-use futures::stream::BoxStream;
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{Stream, StreamExt as _};
 use prost::Message as _;
 use std::pin::Pin;
@@ -68,6 +69,8 @@ pub struct Pipe {
     answers: Ends<Answered>,
     /// The last of them that came, as far as they are in no frame.
     arrived: std::vec::IntoIter<(u64, Answer)>,
+    /// Calls that wait for an editor. They do too little to be worth a task each.
+    editing: FuturesUnordered<BoxFuture<'static, PipeAnswer>>,
     /// Calls that had a task of their own.
     done: Ends<Done>,
     /// Long answers among those that are done, in units of [`limits::PIPE_UNIT_BYTES`].
@@ -159,11 +162,13 @@ impl Stream for Pipe {
         let mut frame = Frame::new(pipe.frame_bytes_max);
         pipe.at_once = AtOnce::default();
         pipe.left_over = pipe.left_over.take().and_then(|answer| frame.add(answer));
-        while !pipe.is_full(&frame) {
-            let Poll::Ready(answer) = pipe.poll_done(context) else { break };
-            pipe.left_over = answer.and_then(|answer| frame.add(answer));
-        }
+        pipe.take_done(&mut frame, context);
+        let editing = pipe.editing.len();
         pipe.take_calls(&mut frame, context);
+        if pipe.editing.len() > editing {
+            // The first poll starts the new ones.
+            pipe.take_done(&mut frame, context);
+        }
         if !frame.is_empty() {
             pipe.gives_way = pipe.is_full(&frame) && (pipe.has_calls() || !pipe.done.from.is_empty());
             return Poll::Ready(Some(Ok(frame.into_response())));
@@ -213,6 +218,7 @@ impl Pipe {
             delays: Delays::default(),
             answers: Ends::default(),
             arrived: Vec::new().into_iter(),
+            editing: FuturesUnordered::new(),
             done: Ends::default(),
             long_permits: Arc::new(Semaphore::new(limits::PIPE_UNITS_WAITING as usize)),
             message_bytes_max: 0,
@@ -230,6 +236,14 @@ impl Pipe {
         self.left_over.is_some() || frame.is_long()
     }
 
+    /// Adds the answers of calls that have waited.
+    fn take_done(&mut self, frame: &mut Frame, context: &mut Context<'_>) {
+        while !self.is_full(frame) {
+            let Poll::Ready(answer) = self.poll_done(context) else { break };
+            self.left_over = answer.and_then(|answer| frame.add(answer));
+        }
+    }
+
     /// The answer to a call that has waited; none if that waits again.
     fn poll_done(&mut self, context: &mut Context<'_>) -> Poll<Option<PipeAnswer>> {
         if self.arrived.as_slice().is_empty()
@@ -240,6 +254,10 @@ impl Pipe {
         // The other ends are here too, so neither channel ends.
         let answer = if let Some((number, answer)) = self.arrived.next() {
             Some(self.write_answer(number, Ok(answer)))
+        } else if !self.editing.is_empty()
+            && let Poll::Ready(Some(answer)) = self.editing.poll_next_unpin(context)
+        {
+            Some(answer)
         } else if let Poll::Ready(Some(done)) = self.done.from.poll_recv(context) {
             match done {
                 Done::Answer(answer, _long) => Some(answer),
@@ -425,11 +443,11 @@ impl Pipe {
             Err(Unread::Failed(error)) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
             Err(Unread::InFile) if edits.is_read() => self.read_later(id, Read::Edits(Arc::new(edits))),
             Err(Unread::InFile) => {
-                let (node, edits) = (Arc::clone(&self.node), Arc::new(edits));
-                self.spawn(async move {
-                    let ran = node.meters.count_refusal(edits.run(&node).await);
-                    Done::Answer(answer(id, ran.map(WireAnswer::Edit)), None)
-                });
+                let node = Arc::clone(&self.node);
+                self.waiting += 1;
+                self.editing.push(Box::pin(async move {
+                    answer(id, node.meters.count_refusal(edits.write(&node).await).map(WireAnswer::Edit))
+                }));
                 None
             }
         }

@@ -5,7 +5,7 @@
 //! | `sieve.rs`, `seek.rs` | a compiled filter, which takes cells one by one; the cells that it can do without |
 //! | `walk.rs`, `ahead.rs` | passes one row through a filter; reads stored rows ahead |
 //! | `read.rs` | a page of rows |
-//! | `write.rs`, `row.rs` | the edits that change rows; a row while it is changed |
+//! | `write.rs`, `row.rs`, `unpacked.rs` | the edits that change rows; a row while it is changed; the cells of a packed one |
 //! | `event.rs` | what a watch shows of changed stored rows |
 //! | `tidy.rs` | finds and removes garbage |
 
@@ -16,6 +16,7 @@ mod row;
 mod seek;
 mod sieve;
 mod tidy;
+mod unpacked;
 mod walk;
 mod write;
 

@@ -1,6 +1,7 @@
 //! A row while an edit changes it. A packed row is changed in memory, and a spilled one in its cell rows.
 
 use super::ahead::{each_row, first_rows, range_from};
+use super::unpacked::{Unpacked, Value};
 use super::{Table, now_us};
 use crate::bug::{Bug, is_seeded};
 use crate::head::{Head, SPILLED, cell_bytes, damaged, pack};
@@ -10,10 +11,6 @@ use crate::versions::Versions;
 use bytes::Bytes;
 use ebla_kernel::edit::{Rows, Stop};
 use ebla_kernel::range::KeyRange;
-use std::borrow::Cow;
-use std::collections::BTreeMap;
-
-type Value<'a> = Cow<'a, [u8]>;
 
 pub(super) struct OpenRow<'a, 'r> {
     table: &'a Table,
@@ -22,7 +19,7 @@ pub(super) struct OpenRow<'a, 'r> {
     /// The value of the head before the edit.
     before: Option<&'a Bytes>,
     /// The cells of a packed row.
-    packed: Option<BTreeMap<NameRef<'a>, Value<'a>>>,
+    packed: Option<Unpacked<'a>>,
     /// Bytes of the cells that the edit has written.
     written: usize,
     pub now_us: i64,
@@ -38,18 +35,18 @@ impl<'a, 'r> OpenRow<'a, 'r> {
     ) -> Result<Self, Stop> {
         let mut packed = None;
         if let Head::Packed(cells) = Head::decode(before)? {
-            let packed = packed.insert(BTreeMap::new());
+            let packed = packed.insert(Unpacked::new());
             for cell in cells {
                 let (name, value) = cell?;
-                packed.insert(name, value.into());
+                packed.set(name, value.into());
             }
         }
         Ok(Self { table, now_us: now_us(rows), rows, head, before, packed, written: 0 })
     }
 
     pub(super) fn get(&mut self, name: NameRef<'a>) -> Result<Option<Value<'a>>, Stop> {
-        match &self.packed {
-            Some(cells) => Ok(cells.get(&name).cloned()),
+        match &mut self.packed {
+            Some(cells) => Ok(cells.tree().get(&name).cloned()),
             None => Ok(self.rows.get(&self.head.cell(name))?.map(|value| Vec::from(value).into())),
         }
     }
@@ -57,8 +54,8 @@ impl<'a, 'r> OpenRow<'a, 'r> {
     /// Time and value of the newest cell of a column, unless it is garbage.
     pub(super) fn newest(&mut self, column: ColumnRef<'a>) -> Result<Option<(i64, Value<'a>)>, Stop> {
         let mut newest = None;
-        if let Some(cells) = &self.packed {
-            let first = cells.range(column.at(i64::MAX)..=column.at(0)).next();
+        if let Some(cells) = &mut self.packed {
+            let first = cells.tree().range(column.at(i64::MAX)..=column.at(0)).next();
             newest = first.map(|(name, value)| (name.time_us.0, value.clone()));
         } else {
             each_row(self.rows, &KeyRange::prefix(self.head.column(column)), 1, |key, value| {
@@ -77,7 +74,7 @@ impl<'a, 'r> OpenRow<'a, 'r> {
         let Some(cells) = &mut self.packed else {
             return self.rows.put(self.head.cell(name), value.into_owned().into(), None);
         };
-        cells.insert(name, value);
+        cells.set(name, value);
         Ok(())
     }
 
@@ -99,12 +96,12 @@ impl<'a, 'r> OpenRow<'a, 'r> {
         let Some(cells) = &mut self.packed else { return self.remove(&self.head.family(family)) };
         let all =
             Column::first_of(family).at(i64::MAX)..Column::first_of(family.saturating_add(1)).at(i64::MAX);
-        cells.extract_if(all, |_, _| true).for_each(drop);
+        cells.tree().extract_if(all, |_, _| true).for_each(drop);
         Ok(())
     }
 
     pub(super) fn delete_all(&mut self) -> Result<(), Stop> {
-        if self.packed.replace(BTreeMap::new()).is_none() {
+        if self.packed.replace(Unpacked::new()).is_none() {
             self.remove(&self.head.cells())?;
         }
         Ok(())
@@ -135,9 +132,9 @@ impl<'a, 'r> OpenRow<'a, 'r> {
     /// Writes the head. A packed row loses its garbage, and spills if it is too large.
     pub(super) fn close(self) -> Result<(), Stop> {
         let Self { table, rows, head, before, packed, written, now_us } = self;
-        let Some(mut cells) = packed else { return Ok(()) };
+        let Some(mut cells) = packed.map(Unpacked::into_sorted) else { return Ok(()) };
         let mut versions = Versions::default();
-        cells.retain(|name, _| versions.due_us(&table.families, *name) > now_us);
+        cells.retain(|(name, _)| versions.due_us(&table.families, *name) > now_us);
         if cells.is_empty() {
             return if before.is_some() { rows.delete(head.0.clone()) } else { Ok(()) };
         }
@@ -148,7 +145,7 @@ impl<'a, 'r> OpenRow<'a, 'r> {
             return if before == Some(&value) { Ok(()) } else { rows.put(head.0.clone(), value, None) };
         }
         if is_seeded(Bug::SpillLosesCell) {
-            cells.pop_last();
+            cells.pop();
         }
         rows.put(head.0.clone(), SPILLED, None)?;
         cells
@@ -158,9 +155,10 @@ impl<'a, 'r> OpenRow<'a, 'r> {
 
     /// The times of the newest `count` cells of a column.
     fn times(&mut self, column: ColumnRef<'a>, count: usize) -> Result<Vec<i64>, Stop> {
-        match &self.packed {
+        match &mut self.packed {
             _ if count == 0 => Ok(Vec::new()),
             Some(cells) => Ok(cells
+                .tree()
                 .range(column.at(i64::MAX)..=column.at(0))
                 .take(count)
                 .map(|(name, _)| name.time_us.0)
@@ -177,7 +175,7 @@ impl<'a, 'r> OpenRow<'a, 'r> {
             return Ok(());
         }
         if let Some(cells) = &mut self.packed {
-            cells.extract_if(column.at(last_us)..=column.at(from_us), |_, _| true).for_each(drop);
+            cells.tree().extract_if(column.at(last_us)..=column.at(from_us), |_, _| true).for_each(drop);
             return Ok(());
         }
         let to = ebla_kernel::key::successor(&self.head.cell(column.at(from_us)));

@@ -112,6 +112,15 @@ impl Sieve {
         Ok(Self { root, parts })
     }
 
+    /// The versions that pass of each column, if the filter does nothing else. Most reads have such a filter.
+    pub(super) fn only_versions(&self) -> Option<u32> {
+        match &self.root {
+            Step::Chain(steps) if steps.is_empty() => Some(u32::MAX),
+            Step::Count(Count { kind: Counted::PerColumn, cells, .. }) => Some(*cells),
+            _ => None,
+        }
+    }
+
     /// The start of a row.
     pub(super) fn fresh(&self) -> Progress {
         Progress { counts: vec![0; self.parts.counts.len()], ..Progress::default() }

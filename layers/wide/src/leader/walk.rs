@@ -55,11 +55,15 @@ impl<'a> Walker<'a> {
         (head, row, value): (&HeadKey, &Bytes, &Bytes),
         progress: &mut Progress,
     ) -> Result<bool, Stop> {
-        let (form, mut sifting) =
-            (Head::decode(Some(value))?, self.sieve.begin_row(row, self.seed, rows.may_wait())?);
+        let form = Head::decode(Some(value))?;
         if let Some(page) = &mut self.page {
             page.begin_row(row, value.len());
         }
+        if let (Head::Packed(cells), Some(versions)) = (&form, self.sieve.only_versions()) {
+            progress.has_cells = self.copy_packed(cells.clone(), versions)?;
+            return Ok(true);
+        }
+        let mut sifting = self.sieve.begin_row(row, self.seed, rows.may_wait())?;
         loop {
             let pass = match &form {
                 Head::Packed(cells) => self.pass_packed(cells.clone(), &mut sifting, progress)?,
@@ -76,6 +80,31 @@ impl<'a> Walker<'a> {
                 return Ok(false);
             }
         }
+    }
+
+    /// Takes the newest `versions` of each column, without the sieve and without a pause. Tells whether there were any.
+    fn copy_packed(&mut self, cells: Cells<'_>, versions: u32) -> Result<bool, Stop> {
+        let (mut column, mut newer, mut has_cells) = (None, 0, false);
+        for cell in cells {
+            let (name, value) = cell?;
+            newer = if column.replace(name.column) == Some(name.column) { newer + 1 } else { 0 };
+            self.work_left = self.work_left.saturating_sub(1);
+            let Some(family) = self.family_if_live(name, newer) else { continue };
+            has_cells |= newer < versions;
+            if let Some(page) = &mut self.page {
+                page.stats.cells_seen += 1;
+                if newer < versions {
+                    page.put((family, name), value, None);
+                }
+            }
+        }
+        Ok(has_cells)
+    }
+
+    /// The family of a cell that has so many `newer` versions; none if the cell is garbage.
+    fn family_if_live(&self, name: NameRef<'_>, newer: u32) -> Option<&'a str> {
+        let family = self.table.families.with_id(name.column.family)?;
+        (!family.rule.drops(newer, name.time_us.0, self.now_us)).then_some(&family.name)
     }
 
     fn pass_packed(
@@ -162,11 +191,7 @@ impl<'a> Walker<'a> {
         if newer == 0 {
             sifting.begin_column(progress);
         }
-        let family = self.table.families.with_id(name.column.family);
-        let Some(family) = family.filter(|family| !family.rule.drops(newer, name.time_us.0, self.now_us))
-        else {
-            return Ok(None);
-        };
+        let Some(family) = self.family_if_live(name, newer) else { return Ok(None) };
         sifting.sift((name, value), progress)?;
         self.work_left = self.work_left.saturating_sub(std::mem::take(&mut sifting.work));
         if self.sieve.is_decided(progress) {
@@ -182,11 +207,7 @@ impl<'a> Walker<'a> {
                     return Err(Stop::bad_request(hint));
                 }
                 for output in &sifting.outputs {
-                    page.put(
-                        (&family.name, name),
-                        if output.is_stripped { &[] } else { value },
-                        output.label,
-                    );
+                    page.put((family, name), if output.is_stripped { &[] } else { value }, output.label);
                 }
             }
         }

@@ -22,6 +22,10 @@ pub struct Segment {
     /// The user's key and the stored value of each row.
     bytes: Box<[u8]>,
     places: Box<[Place]>,
+    /// The length of the prefix that all keys share.
+    shared: usize,
+    /// The next bytes of each key. A search of the keys themselves would wait for memory in each step.
+    hints: Box<[u32]>,
     newest_ts: Hlc,
     was_read: AtomicBool,
 }
@@ -35,7 +39,35 @@ struct Place {
     ts: Hlc,
 }
 
+/// The first four bytes as a number. A greater hint means a greater key.
+fn hint(bytes: &[u8]) -> u32 {
+    u32::from_be_bytes(std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0)))
+}
+
 impl Segment {
+    fn new(range: KeyRange, bytes: Box<[u8]>, places: Box<[Place]>) -> Self {
+        let key = |place: &Place| &bytes[place.key_at..place.value_at];
+        let [first, last] = [places.first(), places.last()].map(|place| place.map(key).unwrap_or_default());
+        let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+        let hints = places.iter().map(|place| hint(key(place).get(shared..).unwrap_or_default())).collect();
+        let newest_ts = places.iter().map(|place| place.ts).max().unwrap_or(Hlc::MIN);
+        Self { range, bytes, places, shared, hints, newest_ts, was_read: false.into() }
+    }
+
+    fn key(&self, place: &Place) -> &[u8] {
+        &self.bytes[place.key_at..place.value_at]
+    }
+
+    fn rows_below(&self, key: &[u8]) -> usize {
+        let prefix = &self.bytes[..self.shared];
+        let Some(wanted) = key.strip_prefix(prefix).map(hint) else {
+            return if key < prefix { 0 } else { self.places.len() };
+        };
+        let below = self.hints.iter().filter(|hint| **hint < wanted).count();
+        let ties = self.hints[below..].iter().take_while(|hint| **hint == wanted).count();
+        below + self.places[below..below + ties].partition_point(|place| self.key(place) < key)
+    }
+
     pub(super) fn range(&self) -> &KeyRange {
         &self.range
     }
@@ -47,16 +79,10 @@ impl Segment {
 
     /// The rows that lie in `range`, by rising keys.
     pub(in crate::store) fn versions_in(&self, range: &KeyRange) -> impl Iterator<Item = Stored<'_>> {
-        let key = |place: &Place| &self.bytes[place.key_at..place.value_at];
-        // A search would wait for memory several times, and most segments of a page lie in its range.
-        let places = if range.covers(&self.range) {
-            &self.places[..]
-        } else {
-            let below_end = &self.places[..self.places.partition_point(|place| !range.is_below(key(place)))];
-            &below_end[below_end.partition_point(|place| !range.contains(key(place)))..]
-        };
+        let end = range.end().map_or(self.places.len(), |end| self.rows_below(end));
+        let places = self.places.get(self.rows_below(range.start())..end).unwrap_or_default();
         places.iter().map(move |place| Stored {
-            key: key(place),
+            key: self.key(place),
             ts: place.ts,
             value: &self.bytes[place.value_at..place.end],
         })
@@ -79,13 +105,8 @@ impl Segment {
             end: place.end + by,
             ts: place.ts,
         };
-        Some(Self {
-            range,
-            bytes: [&self.bytes[..], &next.bytes].concat().into(),
-            places: self.places.iter().copied().chain(next.places.iter().map(moved)).collect(),
-            newest_ts: self.newest_ts.max(next.newest_ts),
-            was_read: false.into(),
-        })
+        let places = self.places.iter().copied().chain(next.places.iter().map(moved)).collect();
+        Some(Self::new(range, [&self.bytes[..], &next.bytes].concat().into(), places))
     }
 
     fn rows_bytes(&self) -> usize {
@@ -95,7 +116,7 @@ impl Segment {
     /// The memory that it takes in the cache.
     pub(super) fn weight(&self) -> usize {
         let bounds = self.range.start().len() + self.range.end().map_or(0, Bytes::len);
-        CACHED_BYTES + size_of::<Self>() + bounds + self.rows_bytes()
+        CACHED_BYTES + size_of::<Self>() + bounds + self.rows_bytes() + size_of_val(&*self.hints)
     }
 
     pub(super) fn note_read(&self) {
@@ -195,11 +216,31 @@ impl Cutter {
         let start = std::mem::replace(&mut self.start, end.clone().unwrap_or_default());
         let range =
             KeyRange::new(start, end).map_err(|_| StoreError::corrupt("rows that are out of order"))?;
-        let newest_ts = self.places.iter().map(|place| place.ts).max().unwrap_or(Hlc::MIN);
-        let (bytes, places) = (self.bytes[..].into(), self.places[..].into());
-        self.segments.push(Arc::new(Segment { range, bytes, places, newest_ts, was_read: false.into() }));
+        self.segments.push(Arc::new(Segment::new(range, self.bytes[..].into(), self.places[..].into())));
         self.bytes.clear();
         self.places.clear();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ebla_kernel::ids::TableId;
+    use ebla_kernel::key::encode_row;
+    use proptest::prelude::*;
+
+    const KEYS: &str = "b?(bbbb)?[\0bc]{0,3}";
+
+    proptest! {
+        #[test]
+        fn a_search_counts_the_lower_keys(keys in prop::collection::btree_set(KEYS, 0..6), wanted in KEYS) {
+            let mut cutter = Cutter::new(Bytes::new());
+            for key in &keys {
+                cutter.add(&encode_row(TableId(1), key.as_bytes(), Hlc(1)), Hlc(1), b"v").unwrap();
+            }
+            cutter.cut(None).unwrap();
+            prop_assert_eq!(cutter.segments[0].rows_below(wanted.as_bytes()), keys.range(..wanted).count());
+        }
     }
 }
