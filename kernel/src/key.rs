@@ -143,11 +143,22 @@ pub fn put_user_key(stored: &[u8], out: &mut impl BufMut) -> Result<(), Malforme
     unescape_into(escaped, out)
 }
 
+/// The user's key within the prefix of a row. None if it needs [`put_user_key`], because it is escaped or malformed.
+#[inline]
+#[must_use]
+pub fn plain_user_key(prefix: &[u8]) -> Option<&[u8]> {
+    let (table, rest) = split_table(prefix).ok()?;
+    let key = rest.strip_suffix(&[ESCAPE, END])?;
+    // Without an early exit, the loop is vectorized.
+    (table != SYSTEM && key.iter().fold(true, |is_plain, byte| is_plain & (*byte != ESCAPE))).then_some(key)
+}
+
 /// The prefix and the timestamp of a stored key; a cheap look for those who compare rows
 /// without needing the user's key.
 ///
 /// # Errors
 /// `MalformedKey` when the key is too short to end in a timestamp.
+#[inline]
 pub fn split_ts(stored: &[u8]) -> Result<(&[u8], Hlc), MalformedKey> {
     let at = stored.len().checked_sub(TS_BYTES).ok_or(MalformedKey)?;
     let (prefix, ts) = stored.split_at(at);
@@ -183,6 +194,7 @@ fn escape_open_into(key: &[u8], out: &mut Vec<u8>) {
     }
 }
 
+#[inline]
 fn split_table(stored: &[u8]) -> Result<(TableId, &[u8]), MalformedKey> {
     let (table, rest) = stored.split_first_chunk::<4>().ok_or(MalformedKey)?;
     Ok((TableId(u32::from_be_bytes(*table)), rest))

@@ -5,6 +5,7 @@
 use ebla_proto::error::{ApiError, Reason};
 use metrics::{Counter, Histogram};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// The request metrics of a server.
@@ -17,6 +18,8 @@ pub struct Meters {
     write_seconds: Histogram,
     /// By [`Reason`]; each appears with its first refusal.
     refused: [OnceLock<Counter>; Reason::COUNT],
+    /// Odd if a request has arrived since the last call of [`Self::activity`]. Most requests only read it.
+    activity: AtomicU64,
 }
 
 impl Default for Meters {
@@ -29,6 +32,7 @@ impl Default for Meters {
             leases_lost: metrics::counter!("ebla_lease_refused_total"),
             write_seconds: metrics::histogram!("ebla_kv_write_seconds"),
             refused: [const { OnceLock::new() }; Reason::COUNT],
+            activity: AtomicU64::new(0),
         }
     }
 }
@@ -37,11 +41,13 @@ impl Meters {
     /// Counts a get.
     pub fn get(&self) {
         self.gets.increment(1);
+        self.note_activity();
     }
 
     /// Counts a write that arrived, which may stand for several calls.
     pub fn write(&self, calls: u32) {
         self.writes.increment(u64::from(calls));
+        self.note_activity();
     }
 
     /// Counts an answer that was not given because the lease had ended.
@@ -57,6 +63,25 @@ impl Meters {
     /// Counts a scan of one stream.
     pub fn scan(&self) {
         self.scans.increment(1);
+        self.note_activity();
+    }
+
+    /// Counts the scan of a fragment. It is no activity, because fragments need not yield to each other.
+    pub fn fragment(&self) {
+        self.scans.increment(1);
+    }
+
+    /// A number that differs between two calls if a request has arrived in between.
+    pub fn activity(&self) -> u64 {
+        let seen = self.activity.load(Relaxed).next_multiple_of(2);
+        self.activity.fetch_max(seen, Relaxed);
+        seen
+    }
+
+    fn note_activity(&self) {
+        if self.activity.load(Relaxed).is_multiple_of(2) {
+            self.activity.fetch_or(1, Relaxed);
+        }
     }
 
     /// Notes how long a write took from request to answer, and why it was refused if it was.

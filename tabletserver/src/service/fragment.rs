@@ -56,7 +56,7 @@ impl Call {
         let ScanRequest { table, from, to, reverse, at_ts, limit, .. } = request;
         let rows = ScanRequest { table, from, to, reverse, at_ts, limit, ..ScanRequest::default() };
         self.caller.check_scan(&rows)?;
-        self.node.meters.scan();
+        self.node.meters.fragment();
         let Some(scan) = Scan::of(Arc::clone(&self.node), &rows, rows_or_log)? else {
             return Ok(RunResponse::default());
         };
@@ -121,7 +121,7 @@ impl Call {
     ) -> Result<RunResponse, ApiError> {
         let (began, tombstones) = (Instant::now(), tablet.tombstones.load());
         let mut scanner = Scanner::open(&*self.node.reader.store, &tombstones, spec).map_err(store_error)?;
-        let (mut bytes, mut lent, mut pace) = (0, LentRows::default(), Pace::new());
+        let (mut bytes, mut lent, mut pace) = (0, LentRows::default(), Pace::new(&self.node.meters));
         loop {
             // Without a function, one page is the whole response.
             let limits =

@@ -13,7 +13,7 @@ pub const FRAGMENT_BYTES: usize = 16 << 20;
 pub const FRAGMENT_TIME: Duration = Duration::from_millis(250);
 
 /// The rows that a fragment takes at once: enough for vectorized code, and few enough for the CPU caches.
-pub const FRAGMENT_PAGE: PageLimits = PageLimits { rows_max: 2_048, bytes_max: 1 << 20, work_max: 50_000 };
+pub const FRAGMENT_PAGE: PageLimits = PageLimits { rows_max: 4_096, bytes_max: 1 << 20, work_max: 50_000 };
 
 /// Beside busy request threads, a fragment gets a tenth of a core.
 pub const FRAGMENT_NICENESS: i32 = 10;

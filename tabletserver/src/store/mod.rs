@@ -424,6 +424,7 @@ impl VersionName {
 }
 
 /// The row's prefix and the timestamp of a stored key.
+#[inline]
 pub(crate) fn split_stored(stored: &[u8]) -> Result<(&[u8], Hlc), StoreError> {
     key::split_ts(stored).map_err(|_| malformed_key(stored))
 }
@@ -474,6 +475,7 @@ fn after_row(prefix: &[u8]) -> Vec<u8> {
 }
 
 /// The timestamp of the version where `cursor` is, if it is one of the row `prefix`.
+#[inline]
 fn ts_of(cursor: &dyn Cursor, prefix: &[u8]) -> Result<Option<Hlc>, StoreError> {
     let Some(stored) = cursor.stored_key()? else { return Ok(None) };
     let (own, ts) = split_stored(stored)?;

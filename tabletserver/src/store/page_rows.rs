@@ -111,6 +111,7 @@ impl LentRows {
 }
 
 impl PageRows for &mut LentRows {
+    #[inline]
     fn add(&mut self, row: &Visible<'_>) -> Result<(), StoreError> {
         self.push(row.plain()?);
         Ok(())

@@ -14,7 +14,7 @@ use super::{Cursor, Store, StoreError, after_row, malformed_key, split_stored, t
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::key::put_user_key;
+use ebla_kernel::key::{plain_user_key, put_user_key};
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
@@ -180,7 +180,7 @@ impl<'a> Scanner<'a> {
         mut page: Page<R>,
     ) -> Result<Page<R>, StoreError> {
         let needs_keys = self.view.projection != Projection::Count || !self.view.tombstones.is_empty();
-        let (mut stored, mut key) = (Vec::new(), Vec::new());
+        let (mut stored, mut unescaped) = (Vec::new(), Vec::new());
         loop {
             let Some(here) = self.cursor.stored_key()? else { return Ok(page) };
             if page.is_full(limits) {
@@ -192,17 +192,22 @@ impl<'a> Scanner<'a> {
             }
             stored.clear();
             stored.extend_from_slice(here);
-            key.clear();
-            if needs_keys {
-                put_user_key(&stored, &mut key).map_err(|_| malformed_key(&stored))?;
-            }
             let (prefix, ts) = split_stored(&stored)?;
-            let row = At { prefix, key: &key, ts };
+            let key = if !needs_keys {
+                &[]
+            } else if let Some(key) = plain_user_key(prefix) {
+                key
+            } else {
+                unescaped.clear();
+                put_user_key(&stored, &mut unescaped).map_err(|_| malformed_key(&stored))?;
+                &unescaped[..]
+            };
+            let row = At { prefix, key, ts };
             let found = match self.order {
                 Order::Forward => self.take_forward(&row, &mut page)?,
                 Order::Reverse => self.take_reverse(&row, &mut page)?,
             };
-            page.count_row(found, &key);
+            page.count_row(found, key);
         }
     }
 
@@ -258,6 +263,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Adds the version here, written at `ts`, if the scan sees it.
+    #[inline(always)]
     fn look<R: PageRows>(&self, row: &At<'_>, ts: Hlc, page: &mut Page<R>) -> Result<Found, StoreError> {
         let version = Stored { key: row.key, ts, value: self.cursor.stored_value() };
         self.view.look(version, Some(&*self.cursor), page)
@@ -295,6 +301,7 @@ impl<'a> View<'a> {
 
     /// Adds `version` if it is a value that has not expired and that no range tombstone hides. `cursor` is at
     /// that version, if it is from one.
+    #[inline(always)]
     pub(super) fn look<R: PageRows>(
         &self,
         version: Stored<'_>,
