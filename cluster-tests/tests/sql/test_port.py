@@ -60,6 +60,12 @@ class Port(unittest.TestCase):
                 shown += os.read(keyboard, 4096)
             os.write(keyboard, typed)
 
+    def test_a_changed_setting_is_reported(self):
+        with self.cluster.connect(application_name="first") as connection:
+            self.assertEqual(connection.info.parameter_status("application_name"), "first")
+            connection.execute("SET application_name = 'second'")
+            self.assertEqual(connection.info.parameter_status("application_name"), "second")
+
     def test_bad_statements_are_refused(self):
         doubling = "".join(f", t{n + 1} AS (SELECT a.x FROM t{n} a, t{n} b)" for n in range(40))
         wide = "(SELECT n, repeat('x', 1000) || n AS pad FROM generate_series(1, 1000000) n)"

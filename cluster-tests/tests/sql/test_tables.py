@@ -101,6 +101,21 @@ class Tables(unittest.TestCase):
             self.assertEqual(db.execute(*read, prepare=False).fetchall(), [(1, None)])
             self.assertRaises(psycopg.NotSupportedError, db.execute, *read, prepare=True)
 
+    def test_every_column_of_a_primary_key_takes_any_text(self):
+        self.ebla("sql", "CREATE TABLE visits (url text, n int, PRIMARY KEY (url, n))")
+        self.ebla("sql", "INSERT INTO visits VALUES ('a/b', 1), ('a%2Fb', 2), ('a', 3), ('a/c', 4)")
+        for condition, found in ("= 'a/b'", [1]), ("= 'a%2Fb'", [2]), ("= 'a'", [3]), ("LIKE 'a/%'", [1, 4]):
+            result = self.ebla("sql", f"SELECT n FROM visits WHERE url {condition} ORDER BY url")
+            self.assertEqual((result["rows"], result["stats"]["rows_read"]), ([[n] for n in found], len(found)))
+
+    def test_bytes_of_a_result_are_a_valid_parameter(self):
+        for given in "/wA=", "\\xff00":
+            self.assertEqual(self.rows("SELECT $1::bytea", "--param", given), [["/wA="]])
+        self.assertIn("base64", self.refusal("sql", "SELECT $1::bytea", "--param", "a b")["message"])
+
+    def test_an_error_names_the_line_of_its_script(self):
+        self.assertIn("line 4, column 1", self.cluster.run("sql", "SELECT\n1;\nSELECT\nnothing").stderr)
+
     def test_logs(self):
         self.ebla("table", "create", "events", "--shape", "log")
         for topic, value in ("a", '{"n": 1}'), ("b", '{"n": 2}'):

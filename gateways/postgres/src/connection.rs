@@ -55,6 +55,9 @@ impl Formats {
     }
 }
 
+/// The setting whose changes a client is told.
+const APPLICATION: &str = "application_name";
+
 struct Connection<'a> {
     wire: &'a mut Wire,
     session: Session,
@@ -62,12 +65,20 @@ struct Connection<'a> {
     portals: HashMap<String, Portal>,
     /// Rows that statements have committed by themselves since it was last ready.
     committed: u64,
+    /// The value of [`APPLICATION`] that the client has.
+    reported: Option<String>,
 }
 
 /// Serves until the client leaves or the port stops.
 pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSignal) -> Result<(), Error> {
-    let mut connection =
-        Connection { wire, session, statements: HashMap::new(), portals: HashMap::new(), committed: 0 };
+    let mut connection = Connection {
+        wire,
+        session,
+        statements: HashMap::new(),
+        portals: HashMap::new(),
+        committed: 0,
+        reported: None,
+    };
     let (mut stopped, mut awaits_sync) = (std::pin::pin!(stop.requested()), false);
     connection.ready();
     loop {
@@ -158,6 +169,13 @@ impl Connection<'_> {
             self.portals.clear();
         }
         self.committed = 0;
+        let application = self.session.setting(APPLICATION).unwrap_or_default();
+        if self.reported.as_deref() != Some(application) {
+            self.wire.send(b'S', |out| {
+                [APPLICATION, application].into_iter().for_each(|text| put_text(out, text))
+            });
+            self.reported = Some(application.to_owned());
+        }
         self.wire.send(b'Z', |out| out.push(status));
     }
 

@@ -22,9 +22,8 @@ const CANCEL: u32 = 80_877_102;
 const TLS: u32 = 80_877_103;
 const VERSION: u32 = 3 << 16;
 
-/// The settings that a client is told.
-const REPORTED: [&str; 9] = [
-    "application_name",
+/// The settings that a client is told at the start. `SET` cannot change their meaning.
+const REPORTED: [&str; 8] = [
     "client_encoding",
     "DateStyle",
     "integer_datetimes",

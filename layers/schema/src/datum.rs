@@ -7,6 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, NaiveDate, NaiveTime};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::mem::ManuallyDrop;
 
 const SECOND_US: i64 = 1_000_000;
 const DAY_US: i64 = 86_400 * SECOND_US;
@@ -82,10 +83,22 @@ impl<'a> Datum<'a> {
     /// Assigns a value, for inner loops. The type is recursive, so `=` calls its destructor and copies the new value.
     #[inline(always)]
     pub fn set(&mut self, value: Self) {
-        if matches!(self, Self::Text(Cow::Owned(_)) | Self::Bytes(_) | Self::List(_)) {
-            drop(std::mem::take(self));
+        // Otherwise it would be built on the stack, in case the old value's destructor panics.
+        let value = ManuallyDrop::new(value);
+        match self {
+            Self::Text(Cow::Owned(_)) | Self::Bytes(_) | Self::List(_) => drop(std::mem::take(self)),
+            Self::Null
+            | Self::Boolean(_)
+            | Self::Integer(_)
+            | Self::Double(_)
+            | Self::Decimal(_)
+            | Self::Date(_)
+            | Self::Time(_)
+            | Self::Timestamp(_)
+            | Self::Interval(..)
+            | Self::Text(Cow::Borrowed(_)) => {}
         }
-        std::mem::forget(std::mem::replace(self, value));
+        std::mem::forget(std::mem::replace(self, ManuallyDrop::into_inner(value)));
     }
 
     /// A copy that borrows nothing.

@@ -32,6 +32,8 @@ pub struct KeyColumn {
     pub suffix: String,
     /// The digits of a zero-padded number.
     digits: Option<usize>,
+    /// Whether `/` and `%` in its text are percent-encoded.
+    is_escaped: bool,
 }
 
 impl KeyColumn {
@@ -41,6 +43,7 @@ impl KeyColumn {
         self.width().is_some() || (self.column.kind == Type::Text && self.suffix.is_empty())
     }
 
+    #[inline]
     fn width(&self) -> Option<usize> {
         match self.column.kind {
             Type::Date => Some("2026-12-31".len()),
@@ -58,8 +61,15 @@ impl KeyColumn {
         reads_back.then(|| text.clone())
     }
 
+    /// What its part of a key begins with, if its text begins with `text`.
+    #[must_use]
+    pub fn format_start(&self, text: &str) -> String {
+        if self.is_escaped { text.replace('%', "%25").replace('/', "%2F") } else { text.to_owned() }
+    }
+
     fn text(&self, value: &Datum<'_>) -> Option<String> {
         Some(match (value, self.digits) {
+            (Datum::Text(text), _) => self.format_start(text),
             (Datum::Integer(number @ 0..), Some(digits)) => format!("{number:0digits$}"),
             // The complement sorts negative numbers in order, and `-` sorts before the digits.
             (Datum::Integer(number), Some(digits)) => {
@@ -90,6 +100,10 @@ impl KeyColumn {
                 let fits = matches!(kind, Type::Bigint) || i32::try_from(number).is_ok();
                 slot.set(Datum::Integer(i64::try_from(number).ok().filter(|_| fits)?));
             }
+            None if self.is_escaped && text.contains('%') => {
+                let plain = text.replace("%2F", "/").replace("%25", "%");
+                *slot = (self.format_start(&plain) == text).then(|| Datum::Text(plain.into()))?;
+            }
             None => {
                 *slot = Datum::parse(text, kind)
                     .filter(|value| *kind == Type::Text || self.text(value).as_deref() == Some(text))?
@@ -100,6 +114,7 @@ impl KeyColumn {
 }
 
 /// As `strip_prefix`, whose call of `memcmp` is slow for an empty string.
+#[inline]
 fn after<'a>(text: &'a str, start: &str) -> Option<&'a str> {
     text.get(start.len()..).filter(|_| text.bytes().zip(start.bytes()).all(|(a, b)| a == b))
 }
@@ -117,6 +132,7 @@ impl KeyPattern {
         let (prefix, mut columns) = (parts.next().unwrap_or_default().to_owned(), Vec::<KeyColumn>::new());
         for part in parts {
             let (name, suffix) = part.split_once('}').ok_or_else(|| wrong("has an unclosed brace"))?;
+            let (name, is_escaped) = name.strip_suffix(":escaped").map_or((name, false), |name| (name, true));
             let (name, digits) = name
                 .split_once(':')
                 .map_or((name, None), |(name, digits)| (name, Some(digits.parse().unwrap_or(0))));
@@ -125,6 +141,9 @@ impl KeyPattern {
                 fields.len() - 1
             });
             match (&fields[place].kind, digits) {
+                (kind, _) if is_escaped && (*kind != Type::Text || !suffix.starts_with('/')) => {
+                    return Err(wrong("can escape only text that a slash follows"));
+                }
                 (Type::Integer | Type::Bigint, Some(1..=KEY_DIGITS_MAX)) => {}
                 (_, Some(_)) => {
                     return Err(wrong(&format!("can pad only integers, to at most {KEY_DIGITS_MAX} digits")));
@@ -146,6 +165,7 @@ impl KeyPattern {
                 column: fields[place].clone(),
                 suffix: suffix.to_owned(),
                 digits,
+                is_escaped,
             });
         }
         if columns.is_empty() {
@@ -174,13 +194,37 @@ impl KeyPattern {
     }
 
     /// Hands over the values in `key`. None if it turns out not to match.
-    pub(crate) fn read<'a>(&self, key: &'a [u8], mut each: impl FnMut(&KeyColumn, &Datum<'a>)) -> Option<()> {
+    pub(crate) fn read<'a>(
+        &self,
+        key: &'a [u8],
+        mut each: impl FnMut(&KeyColumn, &mut Datum<'a>),
+    ) -> Option<()> {
         let mut rest = after(std::str::from_utf8(key).ok()?, &self.prefix)?;
         let mut value = Datum::Null;
         for column in &self.columns {
             rest = column.take(rest, &mut value)?;
-            each(column, &value);
+            each(column, &mut value);
         }
         rest.is_empty().then_some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn escaped_text_has_exactly_one_key(text in "(%|%25|%2F|%2f|2F|/|ä){0,4}") {
+            let pattern = KeyPattern::new("{url:escaped}/", &mut Fields::default()).unwrap();
+            let read = |key: &str| {
+                let mut row = Vec::new();
+                pattern.read(key.as_bytes(), |_, value| row.push(value.clone().into_owned())).map(|()| row)
+            };
+            let (row, key) = (vec![Datum::Text(text.clone().into())], text + "/");
+            prop_assert_eq!(read(&pattern.format(&row).unwrap()), Some(row));
+            prop_assert!(read(&key).is_none_or(|row| pattern.format(&row).unwrap() == key));
+        }
     }
 }

@@ -21,6 +21,7 @@
 //! | `key.rs` | columns within the key |
 //! | `json.rs`, `misfit.rs` | JSON values; what does not fit |
 //! | `message.rs`, `protobuf.rs`, `record.rs` | the columns of a message type; protobuf values; their wire format |
+//! | `columnar.rs` | decodes many protobuf values column by column |
 //! | `evolve.rs`, `client.rs` | compatible changes; sets a schema, and checks existing rows |
 //! | `infer.rs`, `cell.rs` | columns from a sample; values from the cells of a spreadsheet |
 //! | `limits.rs`, `bug.rs` | every bound with its reason; seeded bugs |
@@ -29,6 +30,7 @@ mod bug;
 mod cell;
 mod client;
 mod column;
+mod columnar;
 mod datum;
 mod decimal;
 mod declare;
@@ -49,6 +51,7 @@ pub use bug::is_seeded;
 pub use cell::CellStyle;
 pub use client::{Report, SetOptions, drop_schema, set_schema};
 pub use column::{Column, Fields, Type};
+pub use columnar::ColumnSink;
 pub use datum::{Datum, object};
 pub use decimal::Decimal;
 pub use infer::infer;

@@ -20,3 +20,9 @@ pub const MISFITS_NAMED: usize = 20;
 
 /// Levels of messages in one value. A recursive type has no bound of its own.
 pub const MESSAGE_LEVELS_MAX: usize = 32;
+
+/// Rows that are decoded together by columns. Their records fit the CPU's first cache.
+pub(crate) const COLUMNAR_ROWS: usize = if cfg!(test) { 2 } else { 32 };
+
+/// Fields with higher numbers are decoded row by row.
+pub(crate) const COLUMNAR_FIELD_NUMBERS: usize = 2_048;

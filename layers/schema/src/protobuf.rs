@@ -25,17 +25,17 @@ pub(crate) struct Protobuf {
     /// Message names and numbers of fields that an earlier version had. Old writers may still send them.
     pub(crate) removed: BTreeSet<(String, u32)>,
     /// In the order of their numbers, as the columns are.
-    fields: Vec<Field>,
+    pub(crate) fields: Vec<Field>,
 }
 
 #[derive(Clone, Debug)]
-struct Field {
-    number: u32,
+pub(crate) struct Field {
+    pub(crate) number: u32,
     descriptor: FieldDescriptor,
-    kind: Kind,
+    pub(crate) kind: Kind,
     column: Type,
-    is_scalar: bool,
-    absent: Datum<'static>,
+    pub(crate) is_scalar: bool,
+    pub(crate) absent: Datum<'static>,
 }
 
 /// A new value of a field.
@@ -82,16 +82,18 @@ fn admit(
 
 impl Field {
     /// Decodes in place, because moving a value takes longer than decoding it. The casts truncate, as protobuf specifies.
+    /// `kind` is the field's own. A caller that passes a constant gets only the code for that.
     #[inline(always)]
-    fn scalar<'a>(
+    pub(crate) fn scalar<'a>(
         &self,
+        kind: &Kind,
         &Record { wire, bits, mut content, .. }: &Record<'a>,
         slot: &mut Datum<'a>,
         findings: &mut Findings,
     ) -> Option<()> {
         use WireType::{LengthDelimited, SixtyFourBit, ThirtyTwoBit, Varint};
         let zigzag = |bits: u64| Datum::Integer((bits >> 1).cast_signed() ^ -(bits & 1).cast_signed());
-        match (&self.kind, wire) {
+        match (kind, wire) {
             (Kind::Int64, Varint) | (Kind::Sfixed64, SixtyFourBit) => {
                 slot.set(Datum::Integer(bits.cast_signed()))
             }
@@ -238,7 +240,9 @@ impl Protobuf {
             let field = &self.fields[place];
             if field.is_scalar {
                 if is_wanted(place)
-                    && field.scalar(&record, &mut row[place], findings).is_none_or(|()| row[place].is_null())
+                    && field
+                        .scalar(&field.kind, &record, &mut row[place], findings)
+                        .is_none_or(|()| row[place].is_null())
                 {
                     row[place] = findings.note(|| field.misfit());
                     broken.get_or_insert_default().insert(place);

@@ -31,9 +31,20 @@ pub(crate) fn varint(rest: &mut &[u8]) -> Option<u64> {
     }
 }
 
-#[cold]
-fn after_group(number: u32, mut rest: &[u8]) -> Option<&[u8]> {
-    skip_field(WireType::StartGroup, number, &mut rest, DecodeContext::default()).ok().map(|()| rest)
+/// The wire type and the bits of a group or a field of 32 bits, and what follows it. With these cases inlined, the
+/// frequent ones would need a jump table, which CPUs predict badly.
+#[inline(never)]
+fn other_field(key: u32, mut rest: &[u8]) -> Option<(WireType, u64, &[u8])> {
+    match key & 7 {
+        3 => {
+            skip_field(WireType::StartGroup, key >> 3, &mut rest, DecodeContext::default()).ok()?;
+            Some((WireType::StartGroup, 0, rest))
+        }
+        5 => rest
+            .split_first_chunk()
+            .map(|(bits, rest)| (WireType::ThirtyTwoBit, u32::from_le_bytes(*bits).into(), rest)),
+        _ => None,
+    }
 }
 
 #[inline(always)]
@@ -48,12 +59,11 @@ pub(crate) fn next_record<'a>(rest: &mut &'a [u8]) -> Option<Record<'a>> {
             let length = usize::try_from(varint(rest)?).ok()?;
             (WireType::LengthDelimited, 0, rest.split_off(..length)?)
         }
-        3 => {
-            *rest = after_group(number, rest)?;
-            (WireType::StartGroup, 0, none)
+        _ => {
+            let (wire, bits, after) = other_field(key, rest)?;
+            *rest = after;
+            (wire, bits, none)
         }
-        5 => (WireType::ThirtyTwoBit, u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?).into(), none),
-        _ => return None,
     };
     Some(Record { number, wire, bits, content, whole: &start[..start.len() - rest.len()] })
 }

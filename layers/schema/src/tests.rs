@@ -1,7 +1,8 @@
 //! Checks, keys, changes and cells by example, and the parsers under random input.
 
 use crate::evolve::evolve;
-use crate::{CellStyle, Datum, Decimal, Fields, Schema, Type, infer};
+use crate::{CellStyle, ColumnSink, Datum, Decimal, Fields, Schema, Type, infer};
+use ebla_proto::page::PlainRow;
 use proptest::prelude::*;
 use prost::Message as _;
 use prost_reflect::DynamicMessage;
@@ -166,6 +167,54 @@ fn any_json() -> impl Strategy<Value = serde_json::Value> {
             prop::collection::vec(("[ab \"]", inner.clone()), 0..3).prop_map(serde_json::Value::from_iter);
         prop_oneof![prop::collection::vec(inner, 0..3).prop_map(Into::into), object]
     })
+}
+
+impl<'a> ColumnSink<'a> for Vec<Datum<'a>> {
+    fn push(&mut self, value: &mut Datum<'a>) {
+        Vec::push(self, std::mem::take(value));
+    }
+}
+
+#[test]
+fn columns_have_the_values_of_rows_or_are_refused() {
+    let schema = RICH.clone().with_key("{a:1}/{rest}").unwrap();
+    let parts: [&[u8]; 12] = [
+        b"",
+        b"\x08\x02",
+        b"\x08\x04",
+        b"\x12\x01a",
+        b"\x12\x01\xff",
+        b"\x10\x01",
+        b"\x18\x01",
+        b"\x20\x01",
+        b"\x20\x07",
+        b"\x42\x02\x08\x01",
+        b"\xa5\x01\0\0\x80\x3f",
+        b"\xff",
+    ];
+    let values = parts.iter().flat_map(|first| parts.map(|second| [first, second].concat()));
+    let mut decoded = 0;
+    for (value, key) in values.flat_map(|value| [(value.clone(), "1/x"), (value, "x")]) {
+        let empty = PlainRow { key: b"5/", ..PlainRow::default() };
+        let rows = [empty, PlainRow { key: key.as_bytes(), value: &value, ..empty }, empty, empty, empty];
+        for places in [&[0, 1][..], &[9, 3], &[7, 8], &[2]] {
+            let mut columns = vec![Vec::new(); places.len()];
+            if schema.read_columns(&rows, places, &mut columns).is_none() {
+                continue;
+            }
+            decoded += 1;
+            let wanted: Vec<_> = (0..schema.fields().len()).map(|place| places.contains(&place)).collect();
+            for (index, row) in rows.iter().enumerate() {
+                let mut fields = vec![Datum::Null; wanted.len()];
+                assert_eq!(schema.read(Some(row.key), row.value, Some(&wanted), &mut fields, &mut 0), None);
+                places
+                    .iter()
+                    .zip(&columns)
+                    .for_each(|(place, column)| assert_eq!(column[index], fields[*place]));
+            }
+        }
+    }
+    assert!(decoded > 300, "{decoded}");
 }
 
 proptest! {

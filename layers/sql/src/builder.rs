@@ -8,7 +8,7 @@ use datafusion::arrow::array::{
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::datatypes::DataType;
 use ebla_client::Reason;
-use ebla_schema::Datum;
+use ebla_schema::{ColumnSink, Datum};
 use std::sync::Arc;
 
 /// One array. A value of another type counts as NULL.
@@ -46,30 +46,6 @@ impl<'a> Builder<'a> {
         Self { to: to.clone(), values, nulls: NullBufferBuilder::new(rows) }
     }
 
-    /// Takes the value, and leaves NULL.
-    #[inline(always)]
-    pub(crate) fn push(&mut self, value: &mut Datum<'a>) {
-        let put = |offsets: &mut Vec<i32>, all: &mut Vec<u8>, bytes: &[u8]| {
-            all.extend_from_slice(bytes);
-            offsets.push(all.len() as i32);
-        };
-        match (&mut self.values, &*value) {
-            (
-                Values::Bits64(all),
-                Datum::Integer(number) | Datum::Time(number) | Datum::Timestamp(number),
-            ) => all.push(*number),
-            (Values::Bits64(all), Datum::Double(number)) => all.push(number.to_bits().cast_signed()),
-            (Values::Bits32(all), Datum::Integer(number)) => all.push(*number as i32),
-            (Values::Bits32(all), Datum::Date(days)) => all.push(*days),
-            (Values::Bits128(all), Datum::Decimal(number)) => all.push(number.0),
-            (Values::Bytes(offsets, all), Datum::Text(text)) => put(offsets, all, text.as_bytes()),
-            (Values::Bytes(offsets, all), Datum::Bytes(bytes)) => put(offsets, all, bytes),
-            _ => return self.push_other(std::mem::take(value)),
-        }
-        self.nulls.append_non_null();
-        value.set(Datum::Null);
-    }
-
     fn push_other(&mut self, value: Datum<'a>) {
         match &mut self.values {
             Values::Other(all) => return all.push(value),
@@ -98,6 +74,31 @@ impl<'a> Builder<'a> {
         };
         let data = ArrayData::builder(self.to).len(self.nulls.len()).buffers(buffers);
         Ok(make_array(data.nulls(self.nulls.finish()).build()?))
+    }
+}
+
+impl<'a> ColumnSink<'a> for Builder<'a> {
+    #[inline(always)]
+    fn push(&mut self, value: &mut Datum<'a>) {
+        let put = |offsets: &mut Vec<i32>, all: &mut Vec<u8>, bytes: &[u8]| {
+            all.extend_from_slice(bytes);
+            offsets.push(all.len() as i32);
+        };
+        match (&mut self.values, &*value) {
+            (
+                Values::Bits64(all),
+                Datum::Integer(number) | Datum::Time(number) | Datum::Timestamp(number),
+            ) => all.push(*number),
+            (Values::Bits64(all), Datum::Double(number)) => all.push(number.to_bits().cast_signed()),
+            (Values::Bits32(all), Datum::Integer(number)) => all.push(*number as i32),
+            (Values::Bits32(all), Datum::Date(days)) => all.push(*days),
+            (Values::Bits128(all), Datum::Decimal(number)) => all.push(number.0),
+            (Values::Bytes(offsets, all), Datum::Text(text)) => put(offsets, all, text.as_bytes()),
+            (Values::Bytes(offsets, all), Datum::Bytes(bytes)) => put(offsets, all, bytes),
+            _ => return self.push_other(std::mem::take(value)),
+        }
+        self.nulls.append_non_null();
+        value.set(Datum::Null);
     }
 }
 

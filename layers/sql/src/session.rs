@@ -9,7 +9,8 @@ use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::Reading;
 use crate::run::Run;
 use crate::settings::{AT, PARTIAL, PUSHDOWN, READ_ONLY, TIMEOUT};
-use crate::syntax::{Statement, parameters::bind, parse};
+use crate::syntax::parameters::{bind, from_json_forms};
+use crate::syntax::{Statement, parse};
 use crate::transaction::{State, Status};
 use crate::write::changes::{CONFLICT, Progress};
 use crate::write::{Write, definitions};
@@ -62,12 +63,13 @@ impl Session {
         {
             self.set(name, &value.to_string())?;
         }
-        let values: Vec<_> = request.params.into_iter().map(|param| param.text).collect();
+        let mut values: Vec<_> = request.params.into_iter().map(|param| param.text).collect();
         let prepared = if values.is_empty() {
             Prepared::direct(statement)?
         } else {
             Prepared { lookup: None, columns: Arc::default(), ..self.prepare(statement, Vec::new()).await? }
         };
+        from_json_forms(&prepared.parameters, &mut values)?;
         self.execute(&prepared, &values).await
     }
 

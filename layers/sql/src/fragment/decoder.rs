@@ -11,7 +11,7 @@ use datafusion::arrow::datatypes::{Schema as ArrowSchema, SchemaRef};
 use ebla_client::{Reason, v1};
 use ebla_kernel::shape::log::StoredMessage;
 use ebla_proto::page::PlainRow;
-use ebla_schema::{Datum, Schema, Type};
+use ebla_schema::{ColumnSink as _, Datum, Schema, Type};
 use std::sync::Arc;
 
 /// The input of one batch.
@@ -102,10 +102,14 @@ impl Decoder {
 
     pub(super) fn batch(&self, records: Records<'_>, total: &mut Counts) -> Result<RecordBatch> {
         let mut counts = Counts { rows: records.len(), misfits: 0 };
-        let mut columns: Vec<_> =
-            self.output.fields().iter().map(|field| Builder::new(field.data_type(), counts.rows)).collect();
+        let builders = || {
+            self.output.fields().iter().map(|field| Builder::new(field.data_type(), records.len())).collect()
+        };
+        let mut columns: Vec<_> = builders();
         match (records, &self.layout) {
+            (Records::Stored(rows), Layout::Rows) if self.by_columns(rows, &mut columns).is_some() => {}
             (Records::Stored(rows), Layout::Rows | Layout::Log { .. }) => {
+                columns = builders();
                 counts = self.stored(rows, |place, value| columns[place].push(value))?;
             }
             (Records::Points(points), Layout::Series) => {
@@ -123,6 +127,13 @@ impl Decoder {
         total.rows += counts.rows;
         total.misfits += counts.misfits;
         batch(&self.output, columns.into_iter().map(Builder::finish).collect::<Result<_>>()?, counts.rows)
+    }
+
+    /// As [`Schema::read_columns`].
+    fn by_columns<'a>(&self, rows: &[PlainRow<'a>], columns: &mut [Builder<'a>]) -> Option<()> {
+        let place = |origin: &Origin| if let Origin::Field(place) = origin { Some(*place) } else { None };
+        let places: Vec<_> = self.origins.iter().map(place).collect::<Option<_>>()?;
+        self.schema.as_ref()?.read_columns(rows, &places, columns)
     }
 
     /// Hands over each value with the index of its column, and `put` leaves NULL. Of a log's rows, only messages count.

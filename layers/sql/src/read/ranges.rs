@@ -139,7 +139,9 @@ fn pattern_range(pattern: &KeyPattern, comparisons: &[Comparison<'_>]) -> Option
         let mut fixed = None;
         for comparison in comparisons.iter().filter(|comparison| comparison.column == part.column.name) {
             let keys = match (comparison.op, part.format(&comparison.value)) {
-                (Operator::LikeMatch, _) => KeyRange::prefix(with(&comparison.value.text(&part.column.kind))),
+                (Operator::LikeMatch, _) => {
+                    KeyRange::prefix(with(&part.format_start(&comparison.value.text(&part.column.kind))))
+                }
                 (Operator::Eq, text) => equal(fixed.insert(text?).as_str())?,
                 (_, Some(text)) if part.is_ordered() => comparison.keys(equal(&text)?)?,
                 _ => KeyRange::all(),

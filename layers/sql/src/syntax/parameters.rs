@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
     visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
-use ebla_schema::{Decimal, Type};
+use ebla_schema::{Datum, Decimal, Type};
 use std::collections::HashSet;
 
 /// The index of the parameter that `expr` is.
@@ -55,6 +55,17 @@ pub(crate) fn for_inference(tree: &mut impl VisitMut, types: &[Option<Type>]) ->
         flow(known.map_or(Ok(()), |kind| literal(None, kind).map(|null| *expr = null)))
     }))?;
     Ok(arrays)
+}
+
+/// Converts values from the form that JSON results have to PostgreSQL's. They differ for `bytea`.
+pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> Result<()> {
+    for ((number, kind), value) in (1..).zip(types).zip(values) {
+        let (Type::Bytea, Some(text)) = (kind, value) else { continue };
+        let hint = || format!("parameter ${number} is a bytea: give base64, or \\x and hexadecimal digits");
+        let bytes = Datum::parse(text, kind).ok_or_else(|| bad_query("22P02", hint()))?;
+        *text = output(&bytes, kind).into_owned();
+    }
+    Ok(())
 }
 
 /// Replaces each parameter by its value.

@@ -92,6 +92,7 @@ async fn create_table(run: &mut Run, create: CreateTable) -> Result<()> {
     {
         Some(Type::Integer) => Ok(format!("{{{name}:10}}")),
         Some(Type::Bigint) => Ok(format!("{{{name}:19}}")),
+        Some(Type::Text) if keys.iter().flatten().last() != Some(name) => Ok(format!("{{{name}:escaped}}")),
         Some(_) => Ok(format!("{{{name}}}")),
         None => Err(invalid(format!(
             "{name:?} cannot be in the primary key: name a column without braces or colons"
