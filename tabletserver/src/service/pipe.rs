@@ -36,7 +36,7 @@ use ebla_proto::v1::{
 };
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
-use futures::{Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use prost::Message as _;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -166,7 +166,7 @@ impl Stream for Pipe {
         let editing = pipe.editing.len();
         pipe.take_calls(&mut frame, context);
         if pipe.editing.len() > editing {
-            // The first poll starts the new ones.
+            // The new ones need the waker of this task.
             pipe.take_done(&mut frame, context);
         }
         if !frame.is_empty() {
@@ -442,15 +442,23 @@ impl Pipe {
             Ok(read) => Some(answer(id, Ok(WireAnswer::Edit(read)))),
             Err(Unread::Failed(error)) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
             Err(Unread::InFile) if edits.is_read() => self.read_later(id, Read::Edits(Arc::new(edits))),
-            Err(Unread::InFile) => {
-                let node = Arc::clone(&self.node);
-                self.waiting += 1;
-                self.editing.push(Box::pin(async move {
-                    answer(id, node.meters.count_refusal(edits.write(&node).await).map(WireAnswer::Edit))
-                }));
-                None
-            }
+            Err(Unread::InFile) => self.edit(id, edits),
         }
+    }
+
+    /// Queues edits at once, even if the client is slow to read.
+    fn edit(&mut self, id: u64, edits: CheckedEdits) -> Option<PipeAnswer> {
+        let node = Arc::clone(&self.node);
+        // Past the task's budget, each poll of the set would visit all finished calls in vain.
+        let mut call = Box::pin(tokio::task::coop::unconstrained(async move {
+            answer(id, node.meters.count_refusal(edits.write(&node).await).map(WireAnswer::Edit))
+        }));
+        let done = call.as_mut().now_or_never();
+        if done.is_none() {
+            self.waiting += 1;
+            self.editing.push(call);
+        }
+        done
     }
 
     /// Lets a write wait while compaction is behind.

@@ -114,9 +114,11 @@ impl Sieve {
 
     /// The versions that pass of each column, if the filter does nothing else. Most reads have such a filter.
     pub(super) fn only_versions(&self) -> Option<u32> {
-        match &self.root {
-            Step::Chain(steps) if steps.is_empty() => Some(u32::MAX),
-            Step::Count(Count { kind: Counted::PerColumn, cells, .. }) => Some(*cells),
+        let steps =
+            if let Step::Chain(steps) = &self.root { &steps[..] } else { std::slice::from_ref(&self.root) };
+        match steps {
+            [] => Some(u32::MAX),
+            [Step::Count(Count { kind: Counted::PerColumn, cells, .. })] => Some(*cells),
             _ => None,
         }
     }
