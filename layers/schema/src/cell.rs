@@ -30,7 +30,7 @@ impl Datum<'static> {
             return Ok(Self::Text(cell.to_owned().into()));
         }
         let cell = cell.trim();
-        if is_plain(cell, kind)
+        if is_plain(cell, kind, style)
             && let Some(datum) = Datum::parse(cell, kind)
         {
             return Ok(datum.into_owned());
@@ -59,13 +59,13 @@ impl Datum<'static> {
     }
 }
 
-/// Whether a cell means the same in every style, if it parses as it is.
-fn is_plain(cell: &str, kind: &Type) -> bool {
+/// Whether a cell needs no conversion, if it parses as it is.
+fn is_plain(cell: &str, kind: &Type, style: CellStyle) -> bool {
     let (whole, fraction) = cell.split_once('.').unwrap_or((cell, ""));
     let are_digits =
         whole.trim_start_matches('-').bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
     matches!(kind, Type::Date | Type::Timestamp | Type::Timestamptz)
-        || (kind.is_number() && are_digits && fraction.len() != 3)
+        || (kind.is_number() && are_digits && fraction.len() != 3 && style.has_decimal_comma != Some(true))
 }
 
 /// Turns `-$1,234.50`, `(12)` or `1.234,50 €` into plain digits.
@@ -87,6 +87,13 @@ fn number(cell: &str, style: CellStyle) -> Result<Option<String>, String> {
         (Some(point), Some(comma), None) if point != comma => {
             Err("could have a decimal point or a decimal comma: give --decimal point or --decimal comma"
                 .to_owned())
+        }
+        // With the wrong sign, cells such as `1,125` would be off by a factor of 1,000.
+        (None, Some(text), Some(false)) if text.parse::<f64>().is_ok() => {
+            Err("has a decimal comma: load the whole file again with --decimal comma".to_owned())
+        }
+        (Some(text), None, Some(true)) if text.parse::<f64>().is_ok() => {
+            Err("has a decimal point: load the whole file again with --decimal point".to_owned())
         }
         (point, comma, Some(true)) => Ok(comma.or(point)),
         (point, comma, None | Some(false)) => Ok(point.or(comma)),

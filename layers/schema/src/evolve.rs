@@ -144,6 +144,14 @@ impl Change {
                 Ok(Some((from, to)))
             }
             (Kind::Enum(from), Kind::Enum(to)) => {
+                for value in from.values() {
+                    if to
+                        .get_value_by_name(value.name())
+                        .is_some_and(|named| named.number() != value.number())
+                    {
+                        return Err(format!("the enum value {:?} cannot change its number", value.name()));
+                    }
+                }
                 self.needs_check |= from.values().any(|value| to.get_value(value.number()).is_none());
                 Ok(None)
             }

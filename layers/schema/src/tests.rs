@@ -122,6 +122,9 @@ fn changes_apply_at_once_after_a_check_or_never() {
     );
     assert_eq!(history(["int32 a = 1;", "sint32 a = 1;"].map(message)), None);
     assert_eq!(history(["int32 a = 1;", "", "int32 b = 1;"].map(message)), None);
+    let with_values = |values| message(&format!("enum F {{ X = 0; {values} }} F f = 1;"));
+    assert_eq!(history(["Y = 1;", "Z = 1;"].map(with_values)), Some(false));
+    assert_eq!(history(["Y = 1;", "Z = 1; Y = 2;"].map(with_values)), None);
     let mut new = json("b text");
     evolve(&json("a text"), &mut new).unwrap();
     assert_eq!((new.version, new.check(None, br#"{"a": "from an old writer"}"#)), (2, Ok(())));
@@ -157,6 +160,8 @@ fn a_style_decides_what_is_ambiguous() {
         let style = CellStyle { has_decimal_comma: Some(is_european), has_day_first: Some(is_european) };
         assert_eq!(Datum::from_cell("1,234", &Type::Double, style).ok(), Datum::parse(number, &Type::Double));
         assert_eq!(Datum::from_cell("01/02/2026", &Type::Date, style).ok(), Datum::parse(date, &Type::Date));
+        let other = if is_european { "1.5" } else { "1,5" };
+        assert!(Datum::from_cell(other, &Type::Double, style).unwrap_err().contains("--decimal"));
     }
 }
 
