@@ -2,6 +2,9 @@
 SELECT * FROM orders
 SELECT id, id, o.*, 1, 1 FROM orders o WHERE id < 0
 SELECT 7 / 2, -7 / 2, -7 % 3, 7 / 2.0, 1.0 / 3, 2 / 3.0, 2 ^ 10, 0.1 + 0.2 = 0.3, 1e3 + 1, - - 1, NULL + 1
+SELECT 1>-1, -2>=-1, 1<>-1, 1>+1, 1<-1, 2*-1
+SELECT interval '02:00:01.5', interval '1 day -02:30', '-1 day +23:00:00'::interval
+SELECT 'A0EEBC999C0B4EF8BB6D6BB9BD380A11'::uuid::text
 SELECT 9223372036854775807 + 1
 SELECT id * 9223372036854775807 FROM orders
 SELECT -(-9223372036854775807 - 1)

@@ -6,6 +6,7 @@ import socket
 import subprocess
 import threading
 import unittest
+import uuid
 from pathlib import Path
 
 import psycopg
@@ -65,6 +66,16 @@ class Port(unittest.TestCase):
             self.assertEqual(connection.info.parameter_status("application_name"), "first")
             connection.execute("SET application_name = 'second'")
             self.assertEqual(connection.info.parameter_status("application_name"), "second")
+
+    def test_a_uuid_is_found_in_each_format(self):
+        one = uuid.UUID(int=0xABC)
+        with self.cluster.connect() as connection:
+            connection.execute("CREATE TABLE ids (id uuid PRIMARY KEY)")
+            connection.execute("INSERT INTO ids VALUES (%b)", [one])
+            for cursor in connection.cursor(), psycopg.ClientCursor(connection):
+                for condition, value in ("%t", one), ("ANY(%t)", [one]):
+                    found = cursor.execute(f"SELECT id FROM ids WHERE id = {condition}", [value]).fetchall()
+                    self.assertEqual(found, [(str(one),)])
 
     def test_bad_statements_are_refused(self):
         doubling = "".join(f", t{n + 1} AS (SELECT a.x FROM t{n} a, t{n} b)" for n in range(40))

@@ -11,7 +11,8 @@ use ebla_sql::{oid_of, type_of_oid};
 const EPOCH_DAYS: i32 = 10_957;
 const EPOCH_US: i64 = EPOCH_DAYS as i64 * 86_400_000_000;
 
-const UUID: u32 = 2950;
+pub(crate) const UUID: u32 = 2950;
+pub(crate) const UUID_ARRAY: u32 = 2951;
 const JSONB: u32 = 3802;
 
 /// The sign of a negative `numeric`.

@@ -1,6 +1,6 @@
 //! Simple and extended queries of one connection.
 
-use crate::binary::{put_value, text_of};
+use crate::binary::{UUID, UUID_ARRAY, put_value, text_of};
 use crate::limits::{MESSAGE_BYTES_MAX, NAMED_MAX, TREE_BYTES_PER_BYTE};
 use crate::wire::{Body, Wire, malformed, put_text, refusal, utf8};
 use bytes::BufMut as _;
@@ -258,6 +258,8 @@ impl Connection<'_> {
         let text = |place: usize, bytes| {
             if formats.is_binary(place) {
                 text_of(bytes, parsed.oids[place])
+            } else if matches!(parsed.oids[place], UUID | UUID_ARRAY) {
+                utf8(bytes).map(ebla_sql::text::canonical_uuids)
             } else {
                 utf8(bytes).map(str::to_owned)
             }

@@ -102,14 +102,12 @@ impl Decoder {
 
     pub(super) fn batch(&self, records: Records<'_>, total: &mut Counts) -> Result<RecordBatch> {
         let mut counts = Counts { rows: records.len(), misfits: 0 };
-        let builders = || {
-            self.output.fields().iter().map(|field| Builder::new(field.data_type(), records.len())).collect()
-        };
-        let mut columns: Vec<_> = builders();
+        let decoded = self.by_columns(records);
+        let (is_decoded, mut columns) =
+            (decoded.is_some(), decoded.unwrap_or_else(|| self.builders(counts.rows)));
         match (records, &self.layout) {
-            (Records::Stored(rows), Layout::Rows) if self.by_columns(rows, &mut columns).is_some() => {}
+            _ if is_decoded => {}
             (Records::Stored(rows), Layout::Rows | Layout::Log { .. }) => {
-                columns = builders();
                 counts = self.stored(rows, |place, value| columns[place].push(value))?;
             }
             (Records::Points(points), Layout::Series) => {
@@ -129,11 +127,18 @@ impl Decoder {
         batch(&self.output, columns.into_iter().map(Builder::finish).collect::<Result<_>>()?, counts.rows)
     }
 
-    /// As [`Schema::read_columns`].
-    fn by_columns<'a>(&self, rows: &[PlainRow<'a>], columns: &mut [Builder<'a>]) -> Option<()> {
+    fn builders<'a>(&self, rows: usize) -> Vec<Builder<'a>> {
+        self.output.fields().iter().map(|field| Builder::new(field.data_type(), rows)).collect()
+    }
+
+    /// The columns, if [`Schema::read_columns`] can decode them.
+    fn by_columns<'a>(&self, records: Records<'a>) -> Option<Vec<Builder<'a>>> {
+        let (Records::Stored(rows), Layout::Rows) = (records, &self.layout) else { return None };
+        let schema = self.schema.as_ref().filter(|schema| schema.message().is_some())?;
         let place = |origin: &Origin| if let Origin::Field(place) = origin { Some(*place) } else { None };
         let places: Vec<_> = self.origins.iter().map(place).collect::<Option<_>>()?;
-        self.schema.as_ref()?.read_columns(rows, &places, columns)
+        let mut columns = self.builders(rows.len());
+        schema.read_columns(rows, &places, &mut columns).map(|()| columns)
     }
 
     /// Hands over each value with the index of its column, and `put` leaves NULL. Of a log's rows, only messages count.

@@ -1,6 +1,7 @@
 //! PostgreSQL's operators, casts and functions in terms that the engine has.
 
 use super::parameters::{index, literal};
+use super::spellings::with_units;
 use super::{ended, flow, folded, own, rows, string, string_of, type_of, unqualified};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::limits::COPIES_MAX;
@@ -92,6 +93,13 @@ impl Expressions<'_> {
                 if !is_number(inner) && !matches!(**inner, Expr::Interval(_)) =>
             {
                 expand("negate($1)", vec![take(inner)])?
+            }
+            Expr::Interval(interval)
+                if interval.leading_field.is_none()
+                    && let Some(text) = string_of(&interval.value) =>
+            {
+                *interval.value = string(with_units(&text));
+                return Ok(());
             }
             Expr::TypedString(typed) => self.cast(Expr::Value(typed.value.clone()), &typed.data_type)?,
             Expr::Value(value)
@@ -234,6 +242,9 @@ impl Expressions<'_> {
             return expand(lookup, vec![inner]);
         }
         let template = match (type_of(data_type), data_type) {
+            (Some(Type::Interval), _) if let Some(text) = &text => {
+                return expand("$1::interval", vec![string(with_units(text))]);
+            }
             (Some(Type::Timestamp), _) if let Some(text) = &text => {
                 return expand("$1::timestamp", vec![string(without_offset(text))]);
             }

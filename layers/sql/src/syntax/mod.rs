@@ -7,6 +7,7 @@
 //! | `expressions.rs` | PostgreSQL's operators, casts and functions in the engine's terms |
 //! | `names.rs` | the names of result columns |
 //! | `wildcards.rs`, `rows.rs` | `*` and `USING`; comparisons of rows |
+//! | `spellings.rs` | other spellings of operators, UUIDs and intervals |
 //! | `growth.rs` | bounds what planning expands |
 
 mod expressions;
@@ -15,6 +16,7 @@ pub(crate) mod names;
 pub(crate) mod parameters;
 mod rewrite;
 mod rows;
+mod spellings;
 mod wildcards;
 
 pub(crate) use expressions::binary;
@@ -51,6 +53,7 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql)
         .tokenize_with_location()
         .map_err(|error| Failure::from(ParserError::from(error)))?;
+    let tokens: Vec<_> = tokens.into_iter().flat_map(spellings::split_sign).collect();
     let statement = |tokens: &[TokenWithSpan]| {
         check_depth(tokens)?;
         let mut parser = Parser::new(&PostgreSqlDialect {})
@@ -60,7 +63,9 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
         let tree = parser
             .parse_statement()
             .and_then(|tree| parser.expect_token(&Token::EOF).map(|_| Box::new(tree)));
-        Ok(Statement { tree: tree.map_err(|error| Failure::from(error).at(end.line, end.column))?, start })
+        let mut tree = tree.map_err(|error| Failure::from(error).at(end.line, end.column))?;
+        spellings::unify_uuids(&mut tree);
+        Ok(Statement { tree, start })
     };
     tokens
         .split(|token| token.token == Token::SemiColon)
