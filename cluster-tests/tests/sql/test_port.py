@@ -62,19 +62,19 @@ class Port(unittest.TestCase):
             os.write(keyboard, typed)
 
     def test_a_changed_setting_is_reported(self):
-        with self.cluster.connect(application_name="first") as connection:
+        with shared().connect(application_name="first") as connection:
             self.assertEqual(connection.info.parameter_status("application_name"), "first")
             connection.execute("SET application_name = 'second'")
             self.assertEqual(connection.info.parameter_status("application_name"), "second")
 
     def test_a_uuid_is_found_in_each_format(self):
         one = uuid.UUID(int=0xABC)
-        with self.cluster.connect() as connection:
-            connection.execute("CREATE TABLE ids (id uuid PRIMARY KEY)")
-            connection.execute("INSERT INTO ids VALUES (%b)", [one])
+        with shared().connect() as connection:
+            connection.execute("CREATE TABLE uuids (id uuid PRIMARY KEY)")
+            connection.execute("INSERT INTO uuids VALUES (%b)", [one])
             for cursor in connection.cursor(), psycopg.ClientCursor(connection):
                 for condition, value in ("%t", one), ("ANY(%t)", [one]):
-                    found = cursor.execute(f"SELECT id FROM ids WHERE id = {condition}", [value]).fetchall()
+                    found = cursor.execute(f"SELECT id FROM uuids WHERE id = {condition}", [value]).fetchall()
                     self.assertEqual(found, [(str(one),)])
 
     def test_bad_statements_are_refused(self):
