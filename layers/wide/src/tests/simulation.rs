@@ -326,9 +326,9 @@ impl Simulation {
             }
             5..9 => self.check_tidy()?,
             9 => {
-                std::mem::swap(&mut self.world.families, &mut self.earlier);
+                self.world.awaited = Some(std::mem::replace(&mut self.world.families, self.earlier.clone()));
                 self.world.tidy();
-                std::mem::swap(&mut self.world.families, &mut self.earlier);
+                self.world.families = self.world.awaited.take().unwrap();
             }
             10..16 => {
                 (self.world.now_ms, self.model.now_us) = (self.world.now_ms + 1, self.model.now_us + 1_000)

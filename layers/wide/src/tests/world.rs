@@ -62,6 +62,8 @@ impl Stored for Store {
 pub struct World {
     pub store: Store,
     pub families: Families,
+    /// The current families, while the server lacks one. A watch fails and retries until it knows them.
+    pub awaited: Option<Families>,
     pub sizes: Sizes,
     pub now_ms: u64,
     tablets: Vec<KeyRange>,
@@ -79,7 +81,15 @@ pub type Answer = Result<Bytes, (Fault, String)>;
 impl World {
     pub fn new(families: Families, sizes: Sizes, seed: u64) -> Self {
         let store = Store { rows: BTreeMap::new(), scanned: 0, random: StdRng::seed_from_u64(seed) };
-        Self { store, families, sizes, now_ms: 10, tablets: vec![KeyRange::all()], events: Vec::new() }
+        Self {
+            store,
+            families,
+            awaited: None,
+            sizes,
+            now_ms: 10,
+            tablets: vec![KeyRange::all()],
+            events: Vec::new(),
+        }
     }
 
     pub fn cut_at(&mut self, mut rows: Vec<Bytes>) {
@@ -132,7 +142,8 @@ impl World {
 
     /// Shows a commit that is not in the store yet, or rows of the store.
     pub fn show(&mut self, events: &[(Hlc, Event)], is_snapshot: bool) {
-        let (table, all) = (self.table(), KeyRange::all());
+        let families = self.awaited.as_ref().unwrap_or(&self.families).clone();
+        let (table, all) = (Table { families, sizes: self.sizes }, KeyRange::all());
         for part in parts(GROUPS, events) {
             let is_past_gone = self.store.random.random_ratio(1, 8);
             let mut rows = Rows::reading(scope(&all, self.now_ms), &mut self.store);
@@ -147,7 +158,7 @@ impl World {
                 }
                 Part::Group(_, change, _) => (change, Context::Before(&mut rows)),
             };
-            // The fuzzer damages rows, and a server may lack a family.
+            // The fuzzer damages rows.
             let list = table.event(&change, context).ok().flatten();
             self.events.extend(
                 list.map(|list| Shown::Row(row_from(&change.group), crate::mutations::owned(&list).unwrap())),
