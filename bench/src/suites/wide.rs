@@ -73,13 +73,20 @@ struct Tables {
 type Work = for<'a> fn(&'a Tables) -> BoxFuture<'a, Result<()>>;
 
 /// What is measured, its number of callers, the work on wide rows, and the work beside it.
-const PAIRS: [(&str, usize, Work, Work); 8] = [
+const PAIRS: [(&str, usize, Work, Work); 9] = [
     ("read a row; get", 256, |all| all.read(all.key(), Filter::Pass).boxed(), |all| all.get().boxed()),
     (
         "one cell among 100,000; among 1,000",
         256,
-        |all| all.one_among(100_000).boxed(),
-        |all| all.one_among(1_000).boxed(),
+        |all| all.one_among(100_000, 1).boxed(),
+        |all| all.one_among(1_000, 1).boxed(),
+    ),
+    // Here both sides have the same amount of data, and so the same share of it in the caches.
+    (
+        "one cell among 100,000; among 1,000 in 100 rows",
+        256,
+        |all| all.one_among(100_000, 1).boxed(),
+        |all| all.one_among(1_000, 100).boxed(),
     ),
     (
         "scan with a filter on columns; plain scan",
@@ -194,12 +201,12 @@ impl Tables {
             let writes = rows.map(|row| RowWrite::new(key(row), cells(CELLS))).collect();
             self.wide.write_all(writes).await.into_iter().collect::<Result<(), _>>()?;
         }
-        for count in [1_000, 100_000] {
+        for (count, row) in (0..100).map(|row| (1_000, row)).chain([(100_000, 0)]) {
             for some in cells(count).chunks(10_000) {
-                self.wide.mutate(format!("long{count}"), some.to_vec()).await?;
+                self.wide.mutate(format!("long{count}/{row}"), some.to_vec()).await?;
             }
             // Writes fill the cache of rows, but only reads fill the cache of ranges.
-            self.read(format!("long{count}").into(), Filter::Pass).await?;
+            self.read(format!("long{count}/{row}").into(), Filter::Pass).await?;
         }
         Ok(())
     }
@@ -218,9 +225,10 @@ impl Tables {
         Ok(())
     }
 
-    async fn one_among(&self, count: usize) -> Result<()> {
+    async fn one_among(&self, count: usize, rows: usize) -> Result<()> {
         let column = Filter::column("f", format!("c{}", rand::rng().random_range(0..count)));
-        self.read(format!("long{count}").into(), column).await
+        let row = rand::rng().random_range(0..rows);
+        self.read(format!("long{count}/{row}").into(), column).await
     }
 
     async fn get(&self) -> Result<()> {

@@ -178,6 +178,15 @@ impl Call {
         Self::Get(bytes, KeyHash::of(key))
     }
 
+    /// One edit. `first` has the fields 1 to 4 of its request, and `how` the others.
+    pub(crate) fn edit(first: [&[u8]; 4], how: &v1::EditRequest) -> Self {
+        let length: usize = first.iter().map(|field| field_bytes(field.len())).sum();
+        let mut bytes = Vec::with_capacity(length + how.encoded_len());
+        (1..).zip(first).for_each(|(number, field)| put_field(number, field, &mut bytes));
+        how.encode_raw(&mut bytes);
+        Self::Edit(bytes)
+    }
+
     pub(crate) fn scan(scan: &v1::ScanRequest) -> Self {
         Self::Scan(scan.encode_to_vec())
     }

@@ -34,6 +34,10 @@ pub(crate) enum Request<M = Vec<Mutation>> {
 
 impl Request {
     pub(crate) fn encode(&self) -> Bytes {
+        self.to_vec().into()
+    }
+
+    pub(crate) fn to_vec(&self) -> Vec<u8> {
         let mut out = Vec::new();
         let put_all =
             |list: &[Mutation], out: &mut Vec<u8>| list.iter().for_each(|one| MutationRef::of(one).put(out));
@@ -56,7 +60,7 @@ impl Request {
             Self::DropRows { rows } => put(rows, begin(5, &[], 64, &mut out)),
             Self::Describe { row } => drop(begin(6, row, 0, &mut out)),
         }
-        out.into()
+        out
     }
 }
 

@@ -27,7 +27,6 @@ use crate::limits::DEPTH_MAX;
 use crate::request::Request;
 use bytes::Bytes;
 use ebla_client::{Client, Error, Hlc, Reason, v1};
-use futures::FutureExt as _;
 
 /// Gives a [`Client`] wide tables.
 pub trait WideClient {
@@ -72,12 +71,11 @@ impl WideTable {
     /// encoded and freed at once.
     fn call(&self, key: Bytes, edit: Request) -> impl Future<Output = Result<(Bytes, Hlc), Error>> {
         let reads_only = matches!(edit, Request::Get { .. } | Request::Describe { .. });
-        self.client.edit(v1::EditRequest { reads_only, ..self.request(key, vec![edit.encode()]) }).map(
-            |response| {
-                let mut response = response?;
-                Ok((answer(response.results.pop().unwrap_or_default())?, Hlc(response.ts)))
-            },
-        )
+        let edit = edit.to_vec();
+        async move {
+            let mut response = self.client.edit_one((&self.name, &key), (WIDE, &edit), reads_only).await?;
+            Ok((answer(response.results.pop().unwrap_or_default())?, Hlc(response.ts)))
+        }
     }
 }
 
