@@ -26,7 +26,7 @@ KILLS ?= 6
 CASES ?= 60
 MINUTES ?= 10
 
-.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix storm partitions released deb doc
+.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-search bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix storm partitions released deb doc
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -149,6 +149,10 @@ bench-sql: deps ## measure SQL beside Debian's postgresql, which must be install
 	cargo build --locked --release --bin ebla --bin ebla-bench
 	"$(TARGET_DIR)/release/ebla-bench" sql --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
+bench-search: deps ## measure search beside tantivy, SQLite FTS5 and Meilisearch, if installed; ARGS="--cranfield DIR"
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" search --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+
 bench-ops: deps ## measure how splits, drains, drops and deletions slow other requests; ARGS="--split-mb 10"
 	cargo build --locked --release --bin ebla --bin ebla-bench
 	"$(TARGET_DIR)/release/ebla-bench" ops --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
@@ -177,11 +181,15 @@ sim: deps ## check the models, then run many simulator seeds; SEEDS=20000, or ex
 	$(if $(SEED),,"$(TARGET_DIR)/release/sim" --deaths --seeds 2000)
 	$(if $(SEED),,SPLIT_SEEDS=$(SEEDS) ROOM_SEEDS=1000 cargo test --locked --release -p ebla-kernel \
 		--test split_world --test room_world)
+	$(if $(SEED),,FEED_SEEDS=$(SEEDS) cargo test --locked --release -p ebla-feed)
 
-sql-mutants: check-deps ## inject one known bug per invariant of schemas and SQL; its test must fail, and pass without it
+sql-mutants: check-deps ## inject one known bug per invariant of schemas, SQL and search; its test must fail, and pass without it
 	cargo build --locked --workspace --bin ebla --features ebla-schema/mutations
 	@export EBLA_BIN="$(TARGET_DIR)/debug/ebla"; \
-	for pair in CheckedByOldSchema:races PartialCountedTwice:in_parts TiesDropped:each_row_once UpdateUnconditional:increments; do \
+	for pair in CheckedByOldSchema:races PartialCountedTwice:in_parts TiesDropped:each_row_once UpdateUnconditional:increments \
+		StaleHitShown:stale_rows ExpiredCounted:stale_rows PartLeftOut:without_a_part StatisticsOfAllKeys:other_keys \
+		CommitUnsealed:encrypted_index RecentWritesMissed:generated_conditions CheckpointAfterQuery:of_the_past \
+		FinishBeforeReadOnly:acknowledged_write; do \
 		sh scripts/sql-check.sh -k "$${pair#*:}" || exit 1; \
 		EBLA_SEEDED_BUG=$${pair%:*} sh scripts/sql-check.sh -k "$${pair#*:}" 2>&1 | grep -q '^FAIL:' || { echo "missed $$pair"; exit 1; }; \
 		echo "found $${pair%:*}"; \

@@ -202,3 +202,13 @@ groups:
         expr: max by (id) (ebla_status_warnings_count{id="tablets-lost"}) > 0
         labels: {severity: critical}
         annotations: {summary: "Tablets have lost every copy of their data."}
+      - alert: EblaFeedBehind
+        expr: max by (feed) (ebla_feed_lag_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "A feed is more than a minute behind its table: see `ebla feed describe`."}
+      - alert: EblaWorkerDown
+        expr: up{job="ebla-worker"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "A worker is down. Without any worker, SQL, search and feeds stop."}

@@ -35,6 +35,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "debug",
         "fragment",
         "query",
+        "change",
+        "feed",
+        "search",
     ];
     let files = names.map(|name| format!("ebla/v1/{name}.proto"));
     let mut descriptors = protox::compile(files, ["proto"])?;

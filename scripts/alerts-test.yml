@@ -50,3 +50,17 @@ tests:
             exp_annotations:
               summary: "A copy had wrong rows and is being replaced: check its server's disk and memory."
       - {eval_time: 25h, alertname: EblaWrongCopy, exp_alerts: []}
+  # Every worker reports every feed, and a feed raises one alert.
+  - interval: 1m
+    input_series:
+      - {series: 'ebla_feed_lag_seconds{feed="revenue", instance="w1"}', values: '1+60x5 1x3'}
+      - {series: 'ebla_feed_lag_seconds{feed="revenue", instance="w2"}', values: '1+60x5 1x3'}
+      - {series: 'ebla_feed_lag_seconds{feed="by_total", instance="w1"}', values: '1x9'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: EblaFeedBehind, exp_alerts: []}
+      - eval_time: 4m
+        alertname: EblaFeedBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, feed: revenue}
+            exp_annotations: {summary: "A feed is more than a minute behind its table: see `ebla feed describe`."}
+      - {eval_time: 7m, alertname: EblaFeedBehind, exp_alerts: []}

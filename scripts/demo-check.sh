@@ -27,6 +27,8 @@ for visits in 42 84; do
     expect 'hello again'
     expect 'lib32gphobos3'
     expect 'split'
+    expect '\[compression\]'
+    expect '^Section: [a-z]* ([0-9]*)'
     expect "\b$visits\b"
 done
 echo "demo-check: ok"

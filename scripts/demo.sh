@@ -150,7 +150,18 @@ show_writes() {
 
 show_query() {
     heading "SQL: the tablet servers count their rows, and a worker adds the counts"
-    show sql "SELECT value ->> 'Section' AS section, count(*) FROM packages GROUP BY 1 ORDER BY 2 DESC LIMIT 5"
+    show schema set packages --open --columns 'Package text, Description text, Section text'
+    show sql 'SELECT "Section", count(*) FROM packages GROUP BY 1 ORDER BY 2 DESC LIMIT 5'
+}
+
+show_search() {
+    heading "Full-text search: it forgives the typo, and counts the hits by section"
+    if "$bin" feed describe packages.search >/dev/null 2>&1; then
+        show feed wait packages.search
+    else
+        show search set packages --text 'Package^3,Description' --facet Section --language english
+    fi
+    show search query packages comprssion --highlight Description --page-size 5 --facet Section --facet-limit 5
 }
 
 farewell() {
@@ -159,6 +170,7 @@ farewell() {
     say "  $bin get packages vim"
     say "  $bin range packages --prefix python3- --limit 20 --keys-only"
     say "  $bin set demo greeting 'hello from over here'"
+    say "  $bin search query packages 'stratgy game' --facet Section"
     say "  $bin sql"
     say "  $bin --help"
     sed -n 's/^HTTP at /In a browser: /p' "$log"
@@ -175,4 +187,5 @@ show_reads
 show_split
 show_writes
 show_query
+show_search
 [ "$once" = yes ] || farewell

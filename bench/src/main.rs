@@ -43,6 +43,8 @@ enum Suite {
     Peers(suites::peers::Args),
     /// Rooms beside NATS core and Redis pub/sub
     Rooms(suites::rooms::Args),
+    /// Search beside tantivy, SQLite FTS5 and Meilisearch; the cost of an index
+    Search(suites::search::Args),
     /// Series beside Prometheus
     Series(suites::series::Args),
     /// SQL beside PostgreSQL
@@ -66,6 +68,7 @@ async fn main() -> anyhow::Result<()> {
         Suite::Ops(args) => suites::ops::run(args).await,
         Suite::Peers(args) => suites::peers::run(args).await,
         Suite::Rooms(args) => suites::rooms::run(args).await,
+        Suite::Search(args) => suites::search::run(args).await,
         Suite::Sql(args) => suites::sql::run(args).await,
         Suite::Wide(args) => suites::wide::run(args).await,
         Suite::Series(args) => suites::series::run(args).await,

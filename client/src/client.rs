@@ -159,6 +159,7 @@ pub(crate) struct Shared {
     pub(crate) routes: RouteCache,
     pub(crate) spreads: SpreadCache,
     pub(crate) distances: Distances,
+    pub(crate) recent: Mutex<crate::workers::Recent>,
     /// The zone of this machine.
     pub(crate) zone: Option<String>,
     /// The last source of routes that answered.
@@ -185,6 +186,7 @@ impl Shared {
             routes: RouteCache::default(),
             spreads: SpreadCache::default(),
             distances: Distances::default(),
+            recent: Mutex::default(),
             zone,
             last_source: Mutex::default(),
             refreshes: Mutex::default(),

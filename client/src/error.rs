@@ -138,6 +138,11 @@ impl Error {
             | Reason::SqlUnsupported
             | Reason::QueryFailed
             | Reason::NoWorker
+            | Reason::FeedNotFound
+            | Reason::FeedBehind
+            | Reason::ClaimEnded
+            | Reason::PageTooOld
+            | Reason::ReadOnly
             | Reason::NotFinalized
             | Reason::Corrupt
             | Reason::Unauthenticated

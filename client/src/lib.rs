@@ -27,6 +27,7 @@
 // - `undated.rs`: writes under names of the caller
 // - `edit.rs`: edits, on which layers such as wide rows stand
 // - `query.rs`, `fragment.rs`: SQL at a worker; definitions and fragments, for layers
+// - `workers.rs`, `changes.rs`: searches and other calls of workers; what feeds read and write
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
 // - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
 // - `route.rs`, `route_source.rs`, `survey.rs`: the map of tablets, its sources, what they agree on
@@ -39,6 +40,7 @@
 // - `admin/`: what operators ask of a cluster
 // - `remembered.rs`: addresses of the cluster on the disk of a client
 mod admin;
+mod changes;
 mod channel;
 mod client;
 mod consumer;
@@ -75,6 +77,7 @@ mod survey;
 mod undated;
 mod watch;
 mod watch_piece;
+mod workers;
 mod write;
 
 pub use admin::audit::{AuditLine, AuditLog};

@@ -299,3 +299,18 @@ pub const FRAGMENT_OUTPUT_BYTES_MAX: usize = 128 << 20;
 
 /// How long a worker waits for one master. The others must hear from it again before they forget it.
 pub const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// After so long, a call without effect also goes to the next worker or server.
+pub(crate) const HEDGE_AFTER: Duration = Duration::from_secs(1);
+
+/// How long a worker may take past the deadline, so that its own error arrives.
+pub(crate) const WORKER_GRACE: Duration = Duration::from_secs(1);
+
+/// How long searches use a list of workers.
+pub(crate) const WORKERS_KEPT: Duration = Duration::from_secs(3);
+
+/// How long a granted right counts at a worker. A revoked token sees counts for so long.
+pub(crate) const RIGHTS_KEPT: Duration = Duration::from_millis(100);
+
+/// Granted rights that a client remembers.
+pub(crate) const RIGHTS_KEPT_MAX: usize = 64;

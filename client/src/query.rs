@@ -59,6 +59,16 @@ impl Query {
         Self(v1::SqlRequest { partial: true, ..self.0 })
     }
 
+    /// Makes materialized views and `search()` wait for every write that was acknowledged before.
+    pub fn fresh(self) -> Self {
+        Self(v1::SqlRequest { fresh: true, ..self.0 })
+    }
+
+    /// Reads at the checkpoint of the tables' indexes, which is about a second old.
+    pub fn bounded(self) -> Self {
+        Self(v1::SqlRequest { bounded: true, ..self.0 })
+    }
+
     /// Ends the statement after this time, instead of a minute.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self(v1::SqlRequest { timeout_ms: whole_ms(timeout), ..self.0 })
@@ -133,6 +143,7 @@ impl Client {
     /// `BAD_QUERY`, `SQL_UNSUPPORTED`, `QUERY_FAILED`, `NO_WORKER`, and what reads and writes report.
     pub async fn query(&self, query: impl Into<Query>) -> Result<QueryRows, Error> {
         let (Query(request), mut workers) = (query.into(), self.workers().await?);
+        workers.retain(|worker| worker.does.iter().any(|does| does == "sql"));
         workers.shuffle(&mut rand::rng());
         workers.sort_by_key(|worker| Some(&worker.zone) != self.shared.zone.as_ref());
         let mut refusal = Error::new(Reason::NoWorker, "no worker runs SQL: start one with `ebla worker`");

@@ -4,6 +4,7 @@ import { get, query } from '/console/api.js'
 import { openBackups } from '/console/backups.js'
 import { openBalancer } from '/console/balancer.js'
 import { choice, field, make, note, panel, quiet, repeat, reveal, show, table } from '/console/dom.js'
+import { openFeeds } from '/console/feeds.js'
 import { jobsTable } from '/console/jobs.js'
 import { openServers } from '/console/servers.js'
 import { noTable, openTables } from '/console/tables.js'
@@ -21,6 +22,7 @@ const PARTS = {
   jobs: { name: 'Jobs', open: jobs },
   tables: { name: 'Tables', open: openTables },
   tablets: { name: 'Tablets', open: tablets },
+  feeds: { name: 'Feeds', open: openFeeds },
   servers: { name: 'Servers', open: openServers },
   backups: { name: 'Backups', open: openBackups },
   balancer: { name: 'Balancer', open: openBalancer },

@@ -1,4 +1,4 @@
-// Rows of a table by prefix, one row in full, and changes as they happen.
+// Rows of a table by prefix or by search, one row in full, and changes as they happen.
 
 import { query, tablePath } from '/console/api.js'
 import { bytesOf, percent, told } from '/console/bytes.js'
@@ -6,6 +6,7 @@ import { attempt, field, input, make, panel, quiet, reveal, show, submit, table 
 import { follower } from '/console/follow.js'
 import { page, preview } from '/console/page.js'
 import { openRow } from '/console/row.js'
+import { searcher } from '/console/search.js'
 import { moment, timeOf } from '/console/words.js'
 
 /** The rows of a table. `chooser` is the field in which people choose another one. */
@@ -23,8 +24,10 @@ export function openRows(place, name, fields, chooser) {
     make('b', {}, change.type.replace('_', ' ')), ' ',
     make('button', { class: 'link key', onclick: () => look(told(change, 'key')) }, told(change, 'key' in change ? 'key' : 'from')), ' ',
     'value' in change && preview(change)])
+  const search = searcher(name, look)
   const begin = () => {
     changes.rest()
+    search.begin(prefix.value)
     show(row, quiet('Select a row, or enter its key. Write a non-printable byte as \\xNN.'))
     return attempt(rows, () => page(rows, asked, found => table('Rows', [
       ['Key', each => make('button', { class: 'link key', onclick: () => look(told(each, 'key')) }, told(each, 'key') || '(empty)')],
@@ -34,8 +37,8 @@ export function openRows(place, name, fields, chooser) {
   }
   show(place,
     make('form', { class: 'row', onsubmit: submit(begin) }, chooser, field('Key prefix', prefix), make('button', {}, 'Show'), changes.button),
-    make('div', { class: 'two' }, make('div', { class: 'stack' }, changes.place, panel('Rows', rows)),
+    make('div', { class: 'two' }, make('div', { class: 'stack' }, changes.place, search.place, panel('Rows', rows)),
       make('div', { class: 'stack beside' }, panel('Row details', make('form', { class: 'row', onsubmit: submit(() => look(key.value)) }, field('Key', key), make('button', {}, 'Read')), row))))
   begin()
-  return changes.rest
+  return () => (changes.rest(), search.rest())
 }

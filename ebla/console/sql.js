@@ -28,7 +28,7 @@ const CHARACTERS = 500
  * Keeps all digits of an integer that a JavaScript number would round.
  * @param {string} _ @param {unknown} value @param {{ source?: string }} [context]
  */
-const exact = (_, value, context) => Number.isInteger(value) && !Number.isSafeInteger(value) ? context?.source ?? value : value
+export const exact = (_, value, context) => Number.isInteger(value) && !Number.isSafeInteger(value) ? context?.source ?? value : value
 
 /** @param {unknown} value */
 function cell(value) {

@@ -12,6 +12,7 @@ mod content;
 mod dashes;
 mod debug;
 mod export;
+mod feed;
 mod job;
 mod keys;
 mod load;
@@ -40,6 +41,7 @@ pub use content::Content;
 pub use dashes::parse;
 pub use debug::{Bundle, FindCause};
 pub use export::{Export, ExportFormat};
+pub use feed::{Feed, Search};
 pub use job::Job;
 pub use keys::{DestroyKey, MasterKeys};
 pub use load::{Load, LoadFormat};
@@ -50,7 +52,7 @@ pub use restarts::Restarts;
 pub use room::{ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
 pub use series::{ListSeries, QuerySeries, Series, WriteSeries};
 pub use server::{CheckRestart, DiscardCopies, Server};
-pub use sql::{Queries, Schema, SetSchemaFrom, Sql, Worker, Workers};
+pub use sql::{ProtoFiles, Queries, Schema, Sql, Work, Worker, Workers};
 pub use table::Table;
 pub use tablet::{RecoverTablets, Tablet, VerifyTablet};
 pub use tls::Tls;
@@ -135,7 +137,7 @@ pub enum Command {
     Master(Master),
     /// Run a tablet server
     Tabletserver(Tabletserver),
-    /// Run a worker, which serves SQL, or list the workers
+    /// Run a worker, which serves SQL, feeds and search, or list the workers
     Worker(Worker),
     /// Serve Google Cloud Bigtable's API to programs on this machine, adding TLS and a token
     Bigtable(Bigtable),
@@ -147,9 +149,15 @@ pub enum Command {
     /// Create, list, change and drop the column families of a wide table
     #[command(subcommand)]
     Family(Family),
-    /// Set, show, infer and drop the schema of a table
+    /// Set, show, infer, migrate and drop the schema of a table
     #[command(subcommand)]
     Schema(Schema),
+    /// Create, query and drop the full-text index of a table
+    #[command(subcommand)]
+    Search(Search),
+    /// List and control the feeds that maintain indexes, materialized views and migrations
+    #[command(subcommand)]
+    Feed(Feed),
     /// Run SQL statements, or open a shell
     Sql(Sql),
     /// List, describe, split, merge, move, verify and recover tablets, and transfer leadership

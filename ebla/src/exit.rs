@@ -164,6 +164,7 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::TabletNotFound
         | Reason::ServerNotFound
         | Reason::JobNotFound
+        | Reason::FeedNotFound
         | Reason::BackupNotFound
         | Reason::RecordNotFound => NOT_FOUND,
         Reason::NotLeader
@@ -174,11 +175,15 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::Unavailable
         | Reason::Draining
         | Reason::NoWorker
+        | Reason::FeedBehind
         | Reason::Overloaded
         | Reason::RateLimited
         | Reason::TimedOut => UNAVAILABLE,
         Reason::TableExists
         | Reason::TabletRetired
+        | Reason::ClaimEnded
+        | Reason::PageTooOld
+        | Reason::ReadOnly
         | Reason::JobConflict
         | Reason::JobEnded
         | Reason::JobFailed

@@ -28,6 +28,8 @@ pub fn start(cli: &Cli) {
         | Command::Bigtable(_)
         | Command::Family(_)
         | Command::Schema(_)
+        | Command::Search(_)
+        | Command::Feed(_)
         | Command::Sql(_)
         | Command::Status(_)
         | Command::Table(_)

@@ -3,6 +3,7 @@
 //! A feature keeps its settings here, so it needs no command of the metadata and no snapshot format of its own. The
 //! core reads only the definitions of the kind [`TABLE`].
 
+use crate::hlc::Hlc;
 use crate::shape::row_groups::RowGroups;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
@@ -18,6 +19,24 @@ pub const DIALECT: &str = "dialect";
 
 /// While this definition exists, the table cannot be dropped.
 pub const PROTECTED: &str = "protected";
+
+/// While this definition exists, clients cannot write the table. Its content is the hint for them.
+pub const READ_ONLY: &str = "read_only";
+
+/// A [`Hold`] on the table's old versions.
+pub const HOLD: &str = "hold";
+
+/// The kind of the definitions of feeds. The core does not read them, but only readers of the table may set one.
+pub const FEED: &str = "feed";
+
+/// Keeps old versions beyond the retention, for feeds that are behind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Hold {
+    /// The garbage floor stays at or below this timestamp ...
+    pub at: Hlc,
+    /// ... until this time, in milliseconds since 1970.
+    pub until_ms: u64,
+}
 
 /// What a definition takes beside its names and its bytes, or a little more.
 const OVERHEAD_BYTES: usize = 64;
@@ -102,6 +121,18 @@ impl Definitions {
     #[must_use]
     pub fn is_protected(&self) -> bool {
         self.get(TABLE, PROTECTED).is_some()
+    }
+
+    /// Why clients cannot write the table, if they cannot.
+    #[must_use]
+    pub fn read_only(&self) -> Option<&Bytes> {
+        self.get(TABLE, READ_ONLY).map(|definition| &definition.bytes)
+    }
+
+    /// The hold on old versions, unless it has ended.
+    #[must_use]
+    pub fn hold(&self, now: Hlc) -> Option<Hold> {
+        borsh::from_slice(&self.get(TABLE, HOLD)?.bytes).ok().filter(|hold: &Hold| now.ms() < hold.until_ms)
     }
 
     fn place(&self, kind: &str, name: &str) -> Result<usize, usize> {

@@ -38,6 +38,8 @@ pub struct Evidence {
     pub ranges: Vec<RangeEvidence>,
     /// The last position that an editor has seen. Its batch runs only if no other write or revert lies above.
     pub follows: Option<Pos>,
+    /// The batch runs only if its timestamp is at most this one.
+    pub until: Option<Hlc>,
 }
 
 /// The live keys of a range.
@@ -77,6 +79,8 @@ pub enum Reject {
     OutsideOfTablet,
     /// The batch of an editor does not follow the last write ([`Evidence::follows`]).
     Overtaken,
+    /// Its timestamp would pass [`Evidence::until`].
+    TooLate,
 }
 
 /// The changes of a batch and what each operation gave.

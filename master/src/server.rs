@@ -18,13 +18,14 @@ use crate::service::workers::Workers;
 use crate::service::{Shared, stopped};
 use ebla_inspect::Inspection;
 use ebla_proto::DESCRIPTORS;
-use ebla_proto::access::{AuditLog, OPEN_REQUEST_BYTES_MAX};
+use ebla_proto::access::{AuditLog, OPEN_REQUEST_BYTES_MAX, RightsCheck};
 use ebla_proto::v1::access_service_server::AccessServiceServer;
 use ebla_proto::v1::admin_service_server::AdminServiceServer;
 use ebla_proto::v1::audit_service_server::AuditServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
 use ebla_proto::v1::definition_service_server::DefinitionServiceServer;
 use ebla_proto::v1::meta_raft_service_server::MetaRaftServiceServer;
+use ebla_proto::v1::rights_service_server::RightsServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::server_control_service_server::ServerControlServiceServer;
 use ebla_proto::v1::upgrade_service_server::UpgradeServiceServer;
@@ -120,6 +121,7 @@ pub(crate) async fn serve(
         .add_service(
             WorkerServiceServer::new(Workers::default()).max_decoding_message_size(OPEN_REQUEST_BYTES_MAX),
         )
+        .add_service(RightsServiceServer::new(RightsCheck))
         .add_service(audit)
         .add_service(upgrade)
         .add_service(DebugServiceServer::new(Inspection))

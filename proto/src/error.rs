@@ -177,6 +177,16 @@ reasons! {
     QueryFailed = "QUERY_FAILED", OutOfRange;
     /// No worker is running.
     NoWorker = "NO_WORKER", Unavailable;
+    /// No feed of this name, or the table has no search index.
+    FeedNotFound = "FEED_NOT_FOUND", NotFound;
+    /// A feed has not caught up by the deadline, or no worker holds one of its parts.
+    FeedBehind = "FEED_BEHIND", Unavailable;
+    /// The worker's claim on a part of a feed has ended; nothing was written.
+    ClaimEnded = "CLAIM_ENDED", Aborted;
+    /// The state of the search index that a page token names is no longer kept.
+    PageTooOld = "PAGE_TOO_OLD", OutOfRange;
+    /// A migration fills the table, or has replaced it; nothing was written.
+    ReadOnly = "READ_ONLY", FailedPrecondition;
 }
 
 /// An error of the API.

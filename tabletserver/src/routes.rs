@@ -62,6 +62,15 @@ pub struct TableInfo {
     pub check: OnceLock<Arc<dyn WriteCheck>>,
 }
 
+impl TableInfo {
+    /// The garbage floor by its retention and its hold.
+    #[must_use]
+    pub fn kept_from(&self, now: Hlc) -> Hlc {
+        let kept = Hlc::new(now.ms().saturating_sub(self.retention_ms), 0);
+        self.definitions.hold(now).map_or(kept, |hold| hold.at.min(kept))
+    }
+}
+
 /// The map at one version.
 #[derive(Clone, Default)]
 pub struct Routes {

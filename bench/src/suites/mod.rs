@@ -10,6 +10,7 @@
 //! | `backup.rs`, `ops.rs` | backups beside `cp`; what splits, drains and drops cost other requests |
 //! | `meta.rs` | the metadata core at the size of a large cluster |
 //! | `sql/` | SQL beside PostgreSQL |
+//! | `search/` | search beside tantivy, SQLite FTS5 and Meilisearch; the cost of an index |
 
 pub mod backup;
 pub mod logs;
@@ -19,6 +20,7 @@ pub mod ops;
 pub mod peers;
 pub mod rooms;
 pub mod rows;
+pub mod search;
 pub mod series;
 pub mod sql;
 pub mod watch;

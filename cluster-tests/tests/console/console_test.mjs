@@ -1,5 +1,6 @@
 // Drives the console in a browser against `ebla dev`: reads its charts, finds hot keys and splits their tablet, edits
-// rows, restores a table, and runs the actions of operators. axe checks every page. The page of docs/http.md runs, too.
+// and searches rows, restores a table, and runs the actions of operators. axe checks every page.
+// The page of docs/http.md runs, too.
 //
 //     console_test.mjs EBLA CHROMIUM      with its libraries in $NODE_PROJECT
 //
@@ -147,6 +148,42 @@ function readChart(page, title) {
  */
 const alter = (page, path, change) => page.route(`**/v1/${path}`, async route =>
   route.fulfill({ json: change(await (await fetch(route.request().url())).json()) }))
+
+/**
+ * Lets the page get a refusal, whose message is `refused`.
+ * @param {import('playwright-core').Page} page
+ * @param {string} path Below /v1, as a glob.
+ * @param {number} status
+ * @param {string} reason
+ * @returns {Promise<unknown>}
+ */
+const refuse = (page, path, status, reason) => page.route(`**/v1/${path}`, route => route.fulfill({ status, json: { reason, message: 'refused' } }))
+
+/**
+ * Types into the search box, and waits for the total.
+ * @param {import('playwright-core').Page} page
+ * @param {string} words
+ * @param {string} total
+ * @returns {Promise<void>}
+ */
+async function find(page, words, total) {
+  await page.getByLabel('Words').fill(words)
+  await page.getByText(total, { exact: true }).waitFor()
+}
+
+/** A table with a search index. Its facets need quotes, and more digits than a JavaScript number has. */
+async function makeProducts() {
+  await call('POST', 'tables', { name: 'products' })
+  await call('POST', 'tables/products/schema', { columns: 'title text, "made by" text, lot bigint, sale boolean' })
+  const rows = [
+    ['eu/1', `{"title":"🥾🥾 <b>Waterproof</b> trail shoes","made by":"O'Neil \\\\ <i>","lot":9007199254740993,"sale":true}`],
+    ['eu/2', JSON.stringify({ title: `${'long '.repeat(200)}sandals${' text'.repeat(200)}` })],
+    ...Array.from({ length: 25 }, (_, at) => [`us/${at}`, '{"title":"Road shoes","made by":"Acme","sale":false}']),
+  ]
+  await call('POST', 'tables/products:write', rows.map(([key, value]) => ({ type: 'set', key, value })))
+  await call('POST', 'tables/products/search', { text: ['title'], facet: ['made by', 'lot', 'sale'] })
+  await call('POST', 'feeds/products.search:wait')
+}
 
 /** JSON that JSON.parse and JSON.stringify would change: by its numbers, the order of its keys, a duplicate and an escape. */
 const DOCUMENT = '{"z":12345678901234567890, "2":1.10,"1":[ ],"z":"<b>\\u00e9\\"{,</b>",\r\n"deep":{"list":[1e3,{}],"note":"the end of the document"}}'
@@ -406,6 +443,75 @@ const steps = {
     await page.getByRole('cell', { name: '9007199254741193' }).waitFor()
     await page.getByRole('cell', { name: '<b>201' }).waitFor()
     await look(page, 'sql')
+  },
+  async 'a search forgives a typo, marks its matches as text, and opens a hit'(page) {
+    await makeProducts()
+    await page.goto(`${web}/#/data?table=products`)
+    await find(page, 'watrproof sho', '1 hit')
+    deepStrictEqual(await page.locator('mark').allTextContents(), ['Waterproof', 'shoes'])
+    deepStrictEqual(await page.locator('.match').textContent(), 'title 🥾🥾 <b>Waterproof</b> trail shoes')
+    await press(page, 'eu/1')
+    await page.getByRole('heading', { name: 'eu/1' }).waitFor()
+    await look(page, 'search')
+    await find(page, 'sandals', '1 hit')
+    await page.locator('.match', { hasText: /^title …(long ){8}sandals.{193}…$/ }).waitFor()
+    await find(page, '', '27 indexed rows')
+    await page.getByRole('heading', { name: 'Rows' }).waitFor()
+  },
+  async 'facets filter the hits, which come page by page'(page) {
+    await page.goto(`${web}/#/data?table=products`)
+    await find(page, 'shoes', '26 hits')
+    await press(page, 'More hits')
+    await page.getByText('More hits').waitFor({ state: 'detached' })
+    deepStrictEqual(new Set(await page.locator('.hits .key').allTextContents()).size, 26)
+    for (const name of ["O'Neil \\ <i> 1", '9007199254740993 1', 'true 1']) {
+      await press(page, name)
+      await page.getByRole('button', { name, pressed: true }).waitFor()
+      deepStrictEqual(await page.locator('.hits .key').allTextContents(), ['eu/1'])
+    }
+    await look(page, 'facets')
+    await find(page, 'road', '0 hits')
+    for (const name of ["O'Neil \\ <i>", '9007199254740993', 'true']) await press(page, name)
+    await page.getByText('25 hits').waitFor()
+  },
+  async 'a search drops a late answer, and shows an error'(page) {
+    const isSlow = request => request.postData()?.includes('road')
+    await page.route('**/v1/tables/products:search', route => isSlow(route.request()) || route.fallback())
+    await page.goto(`${web}/#/data?table=products`)
+    await Promise.all([page.waitForRequest(isSlow), page.getByLabel('Words').fill('road')])
+    await Promise.all([page.waitForEvent('requestfailed', isSlow), find(page, 'trail', '1 hit')])
+    await page.getByLabel('Words').fill('x'.repeat(5_000))
+    await page.getByRole('alert').getByText('A search has at most').waitFor()
+    deepStrictEqual(await page.locator('.match').count(), 0)
+    await find(page, 'shoes', '26 hits')
+  },
+  async 'a search keeps to the key prefix, also for a token that sees no feed'(page) {
+    await page.goto(`${web}/#/data?table=products&prefix=\\x65u/`)
+    await find(page, 'shoes', '1 hit')
+    await refuse(page, 'feeds/*', 404, 'FEED_NOT_FOUND')
+    await page.getByLabel('Key prefix').fill('us/')
+    await press(page, 'Show')
+    await page.getByText('25 hits').waitFor()
+  },
+  async 'a table without an index has no search box'(page) {
+    await page.goto(`${web}/#/data?table=demo`, { waitUntil: 'networkidle' })
+    await page.getByRole('button', { name: 'k040' }).waitFor()
+    deepStrictEqual(await page.getByRole('search').or(page.getByRole('alert')).count(), 0)
+  },
+  async 'feeds are listed, and a missing worker or right is no error'(page) {
+    await page.goto(`${web}/#/operations/feeds`)
+    await page.getByRole('cell', { name: 'products.search' }).waitFor()
+    const cells = (await page.locator('td').allTextContents()).join()
+    insist(/^products\.search,products,search,live,\d+ s,0$/.test(cells), `the feed is ${cells}`)
+    await look(page, 'feeds')
+    for (const [status, reason, text] of [[503, 'NO_WORKER', 'No worker is running'], [403, 'PERMISSION_DENIED', 'does not allow']]) {
+      await refuse(page, 'feeds', status, reason)
+      await page.reload()
+      await page.locator('.quiet', { hasText: text }).waitFor()
+    }
+    await refuse(page, 'tables/products:search', 503, 'NO_WORKER')
+    await page.goto(`${web}/#/data?table=products`)
+    await page.locator('.quiet', { hasText: 'Refused' }).waitFor()
   },
   async 'a log shows its messages, and takes one'(page) {
     await page.goto(`${web}/#/data?table=shop`)

@@ -36,6 +36,7 @@ mod encryption;
 mod export;
 mod fair_use;
 mod faults;
+mod feeds;
 mod http;
 mod http_headers;
 mod large_data;

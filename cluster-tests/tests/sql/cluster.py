@@ -1,6 +1,7 @@
 """Real processes for the tests of SQL: a master, three tablet servers and two workers, and PostgreSQL."""
 
 import atexit
+import contextlib
 import functools
 import glob
 import json
@@ -9,9 +10,11 @@ import shutil
 import socket
 import subprocess
 import tempfile
+import threading
 import time
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 
@@ -53,6 +56,24 @@ def wait(is_done):
             time.sleep(0.1)
 
 
+@contextlib.contextmanager
+def meanwhile(action):
+    """Repeats an action in another thread."""
+    stop = threading.Event()
+
+    def repeat():
+        while not stop.is_set():
+            action()
+
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            stop.set()
+        running.result()
+
+
 class Client:
     """Commands, HTTP and the Postgres port of a cluster."""
 
@@ -91,6 +112,17 @@ class Client:
     def typed(self, table, columns, key, *flags):
         self.ebla("table", "create", table, *flags)
         self.ebla("schema", "set", table, "--columns", columns, "--key", key)
+
+    def load(self, table, rows):
+        """Stores a dictionary of rows in a table whose key is the column `id`."""
+        lines = "".join(json.dumps({"id": key, **row}) + "\n" for key, row in rows.items())
+        self.ebla("load", table, "-", "--format", "jsonl", input=lines)
+
+    def search(self, table, query="", *flags):
+        return self.ebla("search", "query", table, *flags, "--", query)
+
+    def found(self, table, query="", *flags):
+        return [hit["key"] for hit in self.search(table, query, *flags)["hits"]]
 
 
 class Cluster(Client):

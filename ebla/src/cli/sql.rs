@@ -1,16 +1,30 @@
 //! Flags of `ebla schema`, `ebla sql` and `ebla worker`.
 
+use super::keys::MasterKeys;
 use super::{Advertised, AuthMode, Wait, Web};
+use crate::operations::migration::Migrate;
 use crate::operations::schema::{DropSchema, InferSchema, SetSchema, ShowSchema};
 use crate::parse;
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub enum Schema {
     /// Set or change the schema of a table, and check its rows
-    Set(SetSchemaFrom),
+    Set {
+        #[command(flatten)]
+        schema: SetSchema,
+        #[command(flatten)]
+        files: ProtoFiles,
+    },
+    /// Fill a new table with converted rows while the present one serves
+    Migrate {
+        #[command(flatten)]
+        migration: Migrate,
+        #[command(flatten)]
+        files: ProtoFiles,
+    },
     /// Show the schema of a table
     Show(ShowSchema),
     /// Propose columns from a sample of a table's JSON values
@@ -21,9 +35,7 @@ pub enum Schema {
 
 /// Only a command reads files, so HTTP does not share these flags.
 #[derive(Args, Debug)]
-pub struct SetSchemaFrom {
-    #[command(flatten)]
-    pub schema: SetSchema,
+pub struct ProtoFiles {
     /// A .proto file that declares the message
     #[arg(long, group = "values", requires = "message", value_name = "FILE")]
     pub proto: Option<PathBuf>,
@@ -57,6 +69,12 @@ pub struct Sql {
     /// Permit a write in several batches, which is not atomic
     #[arg(long)]
     pub partial: bool,
+    /// Make materialized views and search() wait for every write that was acknowledged before
+    #[arg(long, conflicts_with_all = ["at", "bounded"])]
+    pub fresh: bool,
+    /// Read at the checkpoint of the tables' indexes, which is about a second old
+    #[arg(long, conflicts_with = "at")]
+    pub bounded: bool,
     /// Cancel a statement after this time
     #[arg(long, default_value = "60s", value_parser = parse::duration, value_name = "TIME")]
     pub timeout: Duration,
@@ -76,13 +94,24 @@ pub struct Worker {
     /// Address to advertise to clients; default: --listen
     #[arg(long, value_name = "HOST[:PORT]")]
     pub advertise: Option<Advertised>,
-    /// Directory for temporary files
+    /// Directory for search indexes and temporary files
     #[arg(long, required = true, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
+    /// Comma-separated kinds of work
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "sql,feeds,search",
+        value_name = "WORK,..."
+    )]
+    pub does: Vec<Work>,
+    #[command(flatten)]
+    pub master_keys: MasterKeys,
     /// Zone of this worker; clients prefer workers of their own
     #[arg(long, default_value = "default")]
     pub zone: String,
-    /// Memory for the joins, sorts and groups of all statements; default: a quarter of the memory of the machine or cgroup
+    /// Memory for the joins, sorts and groups of all statements, which also sizes the write buffers of search; default: a quarter of the memory of the machine or cgroup
     #[arg(long, value_parser = parse::memory, value_name = "BYTES")]
     pub memory: Option<u64>,
     #[command(flatten)]
@@ -95,6 +124,16 @@ pub struct Worker {
     pub http: Option<String>,
     #[command(flatten)]
     pub web: Web,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Work {
+    /// Run statements
+    Sql,
+    /// Maintain indexes, materialized views and migrations
+    Feeds,
+    /// Keep search indexes, and answer searches
+    Search,
 }
 
 #[derive(Subcommand, Debug)]

@@ -25,6 +25,7 @@ mod delete_range;
 mod discard_copies;
 mod export;
 mod family;
+mod feed;
 mod get;
 mod job;
 mod load;
@@ -44,6 +45,7 @@ mod recover;
 mod restart_check;
 mod room;
 mod schema;
+mod search;
 mod series;
 mod server;
 mod set;
@@ -89,6 +91,8 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         }
         Command::Worker(args) => Box::pin(roles::run_worker(&global, args)),
         Command::Schema(command) => Box::pin(schema::run(&global, command)),
+        Command::Search(command) => Box::pin(search::run(&global, command)),
+        Command::Feed(command) => Box::pin(feed::run(&global, command)),
         Command::Sql(args) => Box::pin(sql::run(&global, args)),
         Command::Family(command) => Box::pin(family::run(&global, command)),
         Command::Status(wait) => Box::pin(status::run(&global, wait)),

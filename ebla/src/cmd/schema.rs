@@ -1,9 +1,10 @@
-//! `ebla schema`: set, show, infer, drop.
+//! `ebla schema`: set, migrate, show, infer, drop.
 
 use super::{confirm, context, output};
-use crate::cli::{Global, Schema, SetSchemaFrom};
+use crate::cli::{Global, ProtoFiles, Schema};
 use crate::exit::{FAILED, Failure};
-use crate::operations::schema;
+use crate::operations::migration::{Migration, migrate};
+use crate::operations::schema::{self, Declaration};
 use crate::output::{counted, one_line};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -15,9 +16,24 @@ use std::process::ExitCode;
 pub async fn run(global: &Global, command: Schema) -> anyhow::Result<ExitCode> {
     let mut out = output(global);
     match command {
-        Schema::Set(from) => {
-            let (files, mut args) = (descriptors(&from).map_err(Failure::usage)?, from.schema);
-            args.descriptors = files.map(|bytes| BASE64_STANDARD.encode(bytes)).or(args.descriptors);
+        Schema::Migrate { migration: mut args, files } => {
+            add_files(&mut args.declaration, &files)?;
+            let migration = migrate(&context(global, args.patience.of_an_answer()).await?, &args).await?;
+            let Migration { table, target, feed, dropped_columns, .. } = &migration;
+            let without = if dropped_columns.is_empty() {
+                String::new()
+            } else {
+                format!(", without the columns {dropped_columns:?}")
+            };
+            out.one(&migration, || match feed {
+                Some(feed) => format!("feed {feed:?} fills table {target:?}{without}: switch with `ebla schema migrate {table} {target} --finish{}`", crate::hints::flags()),
+                None if args.finish => format!("table {target:?} takes writes now, and table {table:?} is read-only"),
+                None if target.is_empty() => format!("table {table:?} takes writes; no table was dropped"),
+                None => format!("cancelled the migration, and dropped table {target:?}"),
+            })?;
+        }
+        Schema::Set { schema: mut args, files } => {
+            add_files(&mut args.declaration, &files)?;
             let change = schema::set(&context(global, args.wait).await?, &args).await?;
             let (verb, checked) =
                 (if args.dry_run { "would have" } else { "has" }, counted(change.checked, "row", "rows"));
@@ -63,8 +79,15 @@ pub async fn run(global: &Global, command: Schema) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+fn add_files(declaration: &mut Declaration, files: &ProtoFiles) -> Result<(), Failure> {
+    let set = descriptors(files).map_err(Failure::usage)?;
+    declaration.descriptors =
+        set.map(|bytes| BASE64_STANDARD.encode(bytes)).or(declaration.descriptors.take());
+    Ok(())
+}
+
 /// The descriptor set of the files that the flags name.
-fn descriptors(from: &SetSchemaFrom) -> Result<Option<Vec<u8>>, String> {
+fn descriptors(from: &ProtoFiles) -> Result<Option<Vec<u8>>, String> {
     let Some(proto) = &from.proto else {
         let read = |path: &Path| {
             std::fs::read(path)

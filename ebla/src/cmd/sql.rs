@@ -29,7 +29,7 @@ const TABLE_ROWS: usize = 10_000;
 /// `ebla worker list`.
 pub async fn list_workers(global: &Global, wait: Wait) -> anyhow::Result<ExitCode> {
     output(global).list(
-        &["address", "zone", "postgres", "version", "queries"],
+        &["address", "zone", "postgres", "version", "queries", "does"],
         &workers(&context(global, wait).await?, &wait).await?,
     )?;
     Ok(ExitCode::SUCCESS)
@@ -117,6 +117,8 @@ async fn execute(format: Format, client: &Client, args: &Sql, sql: String) -> an
         page_size: args.page_size.unwrap_or(0),
         page: args.page.clone().unwrap_or_default(),
         partial: args.partial,
+        fresh: args.fresh,
+        bounded: args.bounded,
         timeout_ms: whole_ms(args.timeout),
         ..request_at(args.at)
     };

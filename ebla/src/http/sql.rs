@@ -20,7 +20,7 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
             r#"the body is malformed ({error}): send JSON such as {{"sql":"SELECT 1"}}"#
         ))
     };
-    let Statement { sql, params, at, page_size, page, partial, timeout } =
+    let Statement { sql, params, at, page_size, page, partial, fresh, bounded, timeout } =
         serde_json::from_slice(&body.bytes).map_err(malformed)?;
     let request = v1::SqlRequest {
         sql,
@@ -28,6 +28,8 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
         page_size: page_size.unwrap_or(0),
         page: page.unwrap_or_default(),
         partial,
+        fresh,
+        bounded,
         timeout_ms: timeout
             .as_deref()
             .map(parse::duration)
@@ -46,6 +48,7 @@ pub async fn view(mut call: Call) -> Result<SqlResult, Trouble> {
         sql: format!("SELECT * FROM {} WHERE true", quoted(&call.parameters.next_text()?)),
         page_size: call.query.take("page_size", parse::number(1, u32::MAX))?.unwrap_or(0),
         page: call.query.take_text("page")?.unwrap_or_default(),
+        fresh: call.query.take_switch("fresh")?,
         ..request_at(call.query.take("at", parse::at)?)
     };
     while let Some(column) = call.query.first_name() {

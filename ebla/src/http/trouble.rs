@@ -132,9 +132,12 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::ServerNotFound
         | Reason::JobNotFound
         | Reason::BackupNotFound
+        | Reason::FeedNotFound
         | Reason::RecordNotFound => StatusCode::NOT_FOUND,
         Reason::TableExists
         | Reason::TabletRetired
+        | Reason::ClaimEnded
+        | Reason::ReadOnly
         | Reason::JobConflict
         | Reason::JobEnded
         | Reason::JobFailed
@@ -156,7 +159,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::SchemaConflict
         | Reason::BackupTarget
         | Reason::NotFinalized => StatusCode::CONFLICT,
-        Reason::TimestampOutOfRange | Reason::WatchTooOld => StatusCode::GONE,
+        Reason::TimestampOutOfRange | Reason::WatchTooOld | Reason::PageTooOld => StatusCode::GONE,
         Reason::ConditionFailed => StatusCode::PRECONDITION_FAILED,
         Reason::RateLimited | Reason::SubscriberTooSlow | Reason::WatchTooSlow => {
             StatusCode::TOO_MANY_REQUESTS
@@ -169,6 +172,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::Unavailable
         | Reason::Draining
         | Reason::NoWorker
+        | Reason::FeedBehind
         | Reason::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
         Reason::TimedOut => StatusCode::GATEWAY_TIMEOUT,
         Reason::MemoryLimit | Reason::DiskFull => StatusCode::INSUFFICIENT_STORAGE,

@@ -22,7 +22,12 @@ pub fn routes() -> Vec<Route> {
 
 /// `ebla status`.
 pub async fn status(context: &Context, _: &Wait) -> anyhow::Result<Status> {
-    Ok(context.admin().status().await?.into())
+    let mut status = Status::from(context.admin().status().await?);
+    for warning in super::feed::warnings(&context.client).await {
+        status.warnings.push(warning);
+        status.warning_ids.push("feed-behind".to_owned());
+    }
+    Ok(status)
 }
 
 /// The cluster's members, health and warnings.

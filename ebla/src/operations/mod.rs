@@ -28,6 +28,7 @@
 //! | `rows.rs`, `batch.rs`, `load.rs` | rows and watches; batches; files of rows |
 //! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
 //! | `schema.rs`, `sql.rs` | schemas and typed values; statements and workers |
+//! | `feed.rs`, `search.rs`, `migration.rs` | feeds; full-text search; migrations |
 
 pub mod backup;
 pub mod backup_list;
@@ -37,6 +38,7 @@ pub mod cells;
 pub mod cluster;
 pub mod document;
 pub mod family;
+pub mod feed;
 mod fields;
 pub mod flags;
 mod handler;
@@ -44,12 +46,14 @@ pub mod heat;
 pub mod job;
 pub mod load;
 pub mod log;
+pub mod migration;
 pub mod points;
 pub mod rooms;
 mod route;
 pub mod rows;
 pub mod schedule;
 pub mod schema;
+pub mod search;
 pub mod series;
 pub mod server;
 pub mod split;
@@ -79,7 +83,10 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         table_set::routes,
         family::routes,
         schema::routes,
+        migration::routes,
         sql::routes,
+        search::routes,
+        feed::routes,
         tablet::routes,
         split::routes,
         balancer::routes,

@@ -36,9 +36,7 @@ pub fn routes() -> Vec<Route> {
 }
 
 #[derive(Args, Debug)]
-pub struct SetSchema {
-    /// Name of the table
-    pub table: String,
+pub struct Declaration {
     /// The fields of JSON values, such as 'id bigint, total decimal(12,2) not null, tags text[]'
     #[arg(long, group = "values", conflicts_with = "message", value_name = "COLUMNS")]
     pub columns: Option<String>,
@@ -54,6 +52,39 @@ pub struct SetSchema {
     /// Accept fields that the schema does not declare
     #[arg(long)]
     pub open: bool,
+}
+
+impl Declaration {
+    /// The declared schema. Without a pattern, its keys have that of `table`.
+    pub async fn schema(&self, client: &Client, table: &str) -> anyhow::Result<Schema> {
+        let schema = match (
+            &self.columns,
+            self.descriptors.as_ref().map(|text| BASE64_STANDARD.decode(text)),
+            &self.message,
+        ) {
+            (Some(columns), ..) => {
+                columns.parse().map(Schema::json).map_err(|why| format!("--columns {why}"))
+            }
+            (None, Some(Ok(descriptors)), Some(message)) => Schema::protobuf(&descriptors, message),
+            _ => {
+                Err("give --columns, or --message with --proto, --descriptor-set or --descriptors in base64"
+                    .to_owned())
+            }
+        };
+        let (mut schema, current) =
+            (schema.map_err(Failure::usage)?, Schema::of(&*client.current_table(table).await?)?);
+        schema.is_open = self.open;
+        let key = self.key.as_deref().or_else(|| Some(&current.as_ref()?.key()?.text));
+        Ok(key.into_iter().try_fold(schema, Schema::with_key).map_err(Failure::usage)?)
+    }
+}
+
+#[derive(Args, Debug)]
+pub struct SetSchema {
+    /// Name of the table
+    pub table: String,
+    #[command(flatten)]
+    pub declaration: Declaration,
     /// Set the schema even if existing rows do not fit
     #[arg(long)]
     pub allow_misfits: bool,
@@ -178,23 +209,9 @@ pub async fn show(context: &Context, args: &ShowSchema) -> anyhow::Result<TableS
 
 /// `ebla schema set`.
 pub async fn set(context: &Context, args: &SetSchema) -> anyhow::Result<SchemaChange> {
-    let schema = match (
-        &args.columns,
-        args.descriptors.as_ref().map(|text| BASE64_STANDARD.decode(text)),
-        &args.message,
-    ) {
-        (Some(columns), ..) => columns.parse().map(Schema::json).map_err(|why| format!("--columns {why}")),
-        (None, Some(Ok(descriptors)), Some(message)) => Schema::protobuf(&descriptors, message),
-        _ => Err("give --columns, or --message with --proto, --descriptor-set or --descriptors in base64"
-            .to_owned()),
-    };
-    let (schema, current) =
-        (schema.map_err(Failure::usage)?, Schema::of(&*context.client.current_table(&args.table).await?)?);
-    let key = args.key.as_deref().or_else(|| Some(&current.as_ref()?.key()?.text));
-    let (mut schema, mut options) =
-        (key.into_iter().try_fold(schema, Schema::with_key).map_err(Failure::usage)?, SetOptions::default());
-    (schema.is_open, options.allows_misfits, options.is_dry_run) =
-        (args.open, args.allow_misfits, args.dry_run);
+    let (schema, mut options) =
+        (args.declaration.schema(&context.client, &args.table).await?, SetOptions::default());
+    (options.allows_misfits, options.is_dry_run) = (args.allow_misfits, args.dry_run);
     let report = set_schema(&context.client, &args.table, schema, options).await?;
     let examples: Vec<_> = report
         .examples

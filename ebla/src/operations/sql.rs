@@ -27,6 +27,10 @@ pub fn routes() -> Vec<Route> {
             .takes([
                 Parameter::query("page_size", "Rows in a page.").pattern("^[1-9][0-9]{0,3}$"),
                 Parameter::query("page", "The `next` of the page before."),
+                Parameter::switch(
+                    "fresh",
+                    "Wait until a materialized view has every write that was acknowledged before.",
+                ),
                 Parameter::query("at", "Read as of a timestamp, a time, or a duration ago."),
             ])
             .errors(&[409, 410]),
@@ -54,6 +58,12 @@ pub struct Statement {
     /// Permits a write in several batches, which is not atomic.
     #[serde(default)]
     pub partial: bool,
+    /// Makes materialized views and `search()` wait for every write that was acknowledged before.
+    #[serde(default)]
+    pub fresh: bool,
+    /// Reads at the checkpoint of the tables' indexes.
+    #[serde(default)]
+    pub bounded: bool,
     /// Such as `10s`; default: one minute.
     pub timeout: Option<String>,
 }
@@ -103,6 +113,9 @@ pub struct SqlStats {
     rows_read: u64,
     rows_sent: u64,
     misfits: u64,
+    /// The timestamp at which its materialized views are exact.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    view_ts: Option<String>,
 }
 
 pub fn columns_of(rows: &QueryRows) -> Vec<SqlColumn> {
@@ -114,10 +127,22 @@ pub fn columns_of(rows: &QueryRows) -> Vec<SqlColumn> {
 
 /// It is complete after the last row.
 pub fn summary_of(rows: &QueryRows) -> SqlSummary {
-    let v1::QuerySummary { ts, next, command, changed, rows_read, rows_sent, misfits, notes } =
+    let v1::QuerySummary { ts, next, command, changed, rows_read, rows_sent, misfits, notes, view_ts } =
         rows.summary().cloned().unwrap_or_default();
     let (ts, next) = ((ts > 0).then(|| ts.to_string()), Some(next).filter(|next| !next.is_empty()));
-    SqlSummary { ts, next, stats: SqlStats { rows_read, rows_sent, misfits }, notes, command, changed }
+    SqlSummary {
+        ts,
+        next,
+        stats: SqlStats {
+            rows_read,
+            rows_sent,
+            misfits,
+            view_ts: (view_ts > 0).then(|| view_ts.to_string()),
+        },
+        notes,
+        command,
+        changed,
+    }
 }
 
 /// The values of a row as JSON.
@@ -144,16 +169,19 @@ pub struct Worker {
     version: String,
     /// Statements that it is running.
     queries: u32,
+    /// Some of `sql`, `feeds` and `search`.
+    does: Vec<String>,
 }
 
 /// `ebla worker list`.
 pub async fn workers(context: &Context, _: &Wait) -> anyhow::Result<Vec<Worker>> {
-    let worker = |v1::Worker { address, zone, driver_address, version, queries }| Worker {
+    let worker = |v1::Worker { address, zone, driver_address, version, queries, does }| Worker {
         address,
         zone,
         postgres: Some(driver_address).filter(|address| !address.is_empty()),
         version,
         queries,
+        does,
     };
     Ok(context.client.workers().await?.into_iter().map(worker).collect())
 }

@@ -4,7 +4,7 @@
 //! DIR/dev.json            addresses of all roles, so that a restart finds them again
 //! DIR/master-1 ..         one directory per master
 //! DIR/server-1 ..         one directory per tablet server
-//! DIR/worker              temporary files of SQL
+//! DIR/worker              search indexes, and temporary files of SQL
 //! DIR/certificates        with `--secure`: a CA, and the certificate of all roles
 //! DIR/admin.token         with `--secure` or `--auth`: the secret of the roles, which allows everything
 //! ```
@@ -91,6 +91,8 @@ async fn run_plan(
         listener,
         postgres,
         data_dir: &args.data_dir.join("worker"),
+        does: clap::ValueEnum::value_variants(),
+        master_keys: args.master_keys.source(),
         memory: None,
         queries: &args.queries,
         cluster: &reach,

@@ -1,16 +1,20 @@
-//! A worker: runs SQL and keeps no rows. It is `ebla worker`, or a part of `ebla dev`.
+//! A worker: runs SQL, feeds and search, and keeps no rows. It is `ebla worker`, or a part of `ebla dev`.
 
 use super::role::{warn_if_open, warn_if_wildcard};
-use crate::cli::{self, AuthMode, Global, Queries};
+use crate::cli::{self, AuthMode, Global, Queries, Work};
 use crate::credential::token;
 use crate::exit::Failure;
 use crate::http::{self, Pages, Settings, connection_limit};
 use crate::signals::Signals;
 use anyhow::Context as _;
 use ebla_client::{Client, Error, Reason, TlsSettings, v1};
+use ebla_feed::{Feeds, Opener};
 use ebla_gateway::{Accounts, GrpcPort, Port};
+use ebla_keys::KeySource;
 use ebla_proto::hooks::Hooks;
-use ebla_sql::Engine;
+use ebla_query::Services;
+use ebla_search::SearchService;
+use ebla_sql::{Engine, Sinks};
 use ebla_tabletserver::machine;
 use ebla_tls::Transport;
 use std::net::TcpListener;
@@ -19,7 +23,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
-use tokio::sync::OnceCell;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
 /// By default a worker takes one in so many bytes of the memory, and a statement that share of the worker's.
 const MEMORY_SHARE: u64 = 4;
@@ -31,6 +36,9 @@ const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
 /// How long statements may take at a stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A claim that is not released by then ends by itself.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What tablet servers run for schemas and SQL.
 pub fn hooks() -> Hooks {
@@ -54,7 +62,9 @@ pub struct Plan<'a> {
     pub memory: Option<u64>,
     pub queries: &'a Queries,
     pub cluster: &'a Settings,
-    /// Only its announcements carry this token, or its certificate.
+    pub does: &'a [Work],
+    pub master_keys: Option<KeySource>,
+    /// Its announcements and its feeds use this token, or its certificate.
     pub token: Option<String>,
 }
 
@@ -64,7 +74,9 @@ pub struct Worker {
     engine: Arc<Engine>,
     accounts: Arc<Accounts>,
     ports: Vec<Port>,
-    announcer: (ebla_client::Builder, OnceCell<Client>),
+    feeds: Arc<Feeds>,
+    /// Dropping the sender ends the task of the feeds.
+    following: (oneshot::Sender<()>, JoinHandle<()>),
     _threads: Threads,
 }
 
@@ -86,10 +98,19 @@ impl Worker {
         std::fs::create_dir_all(&spill)
             .with_context(|| format!("cannot create {}: give a writable --data-dir", spill.display()))?;
         let memory = plan.memory.unwrap_or_else(|| machine::memory_budget(MEMORY_SHARE));
+        let builder =
+            tls.clone().into_iter().fold(Client::builder().endpoints(&endpoints), ebla_client::Builder::tls);
+        let feeds = Feeds::new(
+            plan.advertised.clone(),
+            plan.token.into_iter().fold(builder, ebla_client::Builder::token),
+            plan.master_keys,
+        );
+        let search = SearchService::new(Arc::clone(&feeds), plan.data_dir.join("search"), memory.try_into()?);
         let engine = Engine::new(
             memory.try_into()?,
             plan.queries.query_memory.unwrap_or(memory / MEMORY_SHARE).try_into()?,
             spill,
+            Arc::clone(&feeds),
         );
         let accounts = Arc::new(Accounts::new(endpoints.clone(), tls.clone(), zone.clone()));
         let (transport, needs_tls) = (
@@ -103,9 +124,21 @@ impl Worker {
             runtime.on_thread_start(|| _ = rustix::process::setpriority_process(None, NICENESS)).build()?,
         ));
         let entered = threads.0.as_ref().map(Runtime::enter);
+        let openers = plan.does.iter().filter_map(|work| match work {
+            Work::Sql => None,
+            Work::Feeds => Some(Arc::new(Sinks(Arc::clone(&engine))) as Arc<dyn Opener>),
+            Work::Search => Some(Arc::clone(&search) as _),
+        });
+        let (stop, stopped) = oneshot::channel();
+        let following = (stop, tokio::spawn(Arc::clone(&feeds).run(openers.collect(), stopped)));
+        let services = Services {
+            engine: plan.does.contains(&Work::Sql).then(|| Arc::clone(&engine)),
+            feeds: Arc::clone(&feeds),
+            search,
+            accounts: Arc::clone(&accounts),
+        };
         let port = GrpcPort::new(plan.listener.try_into()?, connection_limit(), transport.clone(), needs_tls);
-        let (mut ports, mut driver_address) =
-            (vec![ebla_query::start(port, Arc::clone(&engine), Arc::clone(&accounts))], String::new());
+        let (mut ports, mut driver_address) = (vec![services.start(port)], String::new());
         if let Some(listener) = plan.postgres {
             driver_address = listener
                 .local_addr()
@@ -124,22 +157,18 @@ impl Worker {
         }
         drop(entered);
 
-        let builder = tls
-            .into_iter()
-            .fold(Client::builder().endpoints(endpoints).timeout(ANNOUNCE_EVERY), ebla_client::Builder::tls);
-        let announcer = (plan.token.into_iter().fold(builder, ebla_client::Builder::token), OnceCell::new());
         let (zone, version) =
             (zone.unwrap_or_else(|| "default".to_owned()), env!("CARGO_PKG_VERSION").to_owned());
-        let about = v1::Worker { address: plan.advertised, zone, driver_address, version, queries: 0 };
-        Ok(Self { about, engine, accounts, ports, announcer, _threads: threads })
+        let does = plan.does.iter().map(|work| format!("{work:?}").to_lowercase()).collect();
+        let about = v1::Worker { address: plan.advertised, zone, driver_address, version, queries: 0, does };
+        Ok(Self { about, engine, accounts, ports, feeds, following, _threads: threads })
     }
 
     pub async fn announce(&self, leaves: bool) -> Result<(), Error> {
-        let (builder, client) = &self.announcer;
         let worker = v1::Worker { queries: self.engine.running() as u32, ..self.about.clone() };
         metrics::gauge!("ebla_sql_running").set(worker.queries);
-        client
-            .get_or_try_init(|| builder.clone().connect())
+        self.feeds
+            .client()
             .await?
             .announce_worker(&v1::AnnounceWorkerRequest { worker: Some(worker), leaves })
             .await
@@ -157,9 +186,11 @@ impl Worker {
         }
     }
 
-    /// Closes the ports, and lets statements end.
+    /// Closes the ports, lets statements end, and releases the claims of its feeds.
     pub async fn stop(self) {
         futures::future::join_all(self.ports.into_iter().map(|port| port.stop(STOP_TIMEOUT))).await;
+        drop(self.following.0);
+        tokio::time::timeout(RELEASE_TIMEOUT, self.following.1).await.ok();
     }
 
     /// Waits until a master knows it.
@@ -194,6 +225,9 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         origins: args.web.origins(args.http.as_deref()),
         zone: Some(args.zone),
     };
+    if args.queries.postgres.is_some() && !args.does.contains(&Work::Sql) {
+        return Err(Failure::usage("--postgres needs a worker that runs SQL: add sql to --does").into());
+    }
     let listener = bind(&listen)?;
     let listen = if listen.ends_with(":0") { listener.local_addr()?.to_string() } else { listen };
     if cluster.tls.is_none() {
@@ -207,6 +241,8 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         memory: args.memory,
         queries: &args.queries,
         cluster: &cluster,
+        does: &args.does,
+        master_keys: args.master_keys.source(),
         token: token(global)?,
     })?;
     warn_if_wildcard(&worker.about.address);

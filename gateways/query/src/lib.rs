@@ -1,14 +1,22 @@
-//! The gRPC port of a worker: `QueryService`. Each statement runs with the token of its caller.
+//! The gRPC port of a worker: `QueryService`, and in `feeds.rs` the services of feeds and search. Each call runs with the
+//! token of its caller.
 
-use ebla_client::{Error, v1};
+mod feeds;
+
+use ebla_client::{Client, Error, Reason, v1};
+use ebla_feed::Feeds;
 use ebla_gateway::{Accounts, GrpcPort, Port, bearer_token};
 use ebla_proto::error::ApiError;
+use ebla_proto::v1::feed_service_server::FeedServiceServer;
 use ebla_proto::v1::query_service_server::{QueryService, QueryServiceServer};
+use ebla_proto::v1::search_service_server::SearchServiceServer;
+use ebla_search::SearchService;
 use ebla_sql::{Answer, Engine, Session};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use std::sync::Arc;
+use tonic::metadata::MetadataMap;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
@@ -18,31 +26,49 @@ const REQUEST_BYTES_MAX: usize = 32 << 20;
 /// Bytes after which a response ends. gRPC clients take 4 MiB by default.
 const RESPONSE_BYTES: usize = 256 << 10;
 
-/// Serves until the port is stopped.
-#[must_use]
-pub fn start(port: GrpcPort, engine: Arc<Engine>, accounts: Arc<Accounts>) -> Port {
-    let service =
-        QueryServiceServer::new(Queries { engine, accounts }).max_decoding_message_size(REQUEST_BYTES_MAX);
-    port.serve("query", Routes::new(service), |_| None)
+/// What a worker serves.
+pub struct Services {
+    /// None if it runs no statements.
+    pub engine: Option<Arc<Engine>>,
+    /// Its feeds.
+    pub feeds: Arc<Feeds>,
+    /// Its search indexes.
+    pub search: Arc<SearchService>,
+    /// The clients of its callers.
+    pub accounts: Arc<Accounts>,
 }
 
-struct Queries {
-    engine: Arc<Engine>,
-    accounts: Arc<Accounts>,
+impl Services {
+    /// Serves until the port is stopped.
+    pub fn start(self, port: GrpcPort) -> Port {
+        let services = Arc::new(self);
+        let queries =
+            QueryServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
+        let search =
+            SearchServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
+        port.serve(
+            "query",
+            Routes::new(queries).add_service(search).add_service(FeedServiceServer::from_arc(services)),
+            |_| None,
+        )
+    }
+
+    async fn caller(&self, headers: &MetadataMap) -> Result<Client, Status> {
+        self.accounts.of(bearer_token(headers)).get().await.map_err(status)
+    }
 }
 
 #[tonic::async_trait]
-impl QueryService for Queries {
+impl QueryService for Services {
     type QueryStream = BoxStream<'static, Result<v1::SqlResponse, Status>>;
 
     async fn query(&self, request: Request<v1::SqlRequest>) -> Result<Response<Self::QueryStream>, Status> {
-        let client = self.accounts.of(bearer_token(request.metadata())).get().await.map_err(status)?;
+        let idle = || status(Error::new(Reason::NoWorker, "this worker runs no SQL: see `ebla worker list`"));
+        let (engine, client) =
+            (self.engine.clone().ok_or_else(idle)?, self.caller(request.metadata()).await?);
         // A statement that reads no table would meet no other check.
         client.authenticate().await.map_err(status)?;
-        let answer = Session::new(Arc::clone(&self.engine), client)
-            .query(request.into_inner())
-            .await
-            .map_err(status)?;
+        let answer = Session::new(engine, client).query(request.into_inner()).await.map_err(status)?;
         let columns = answer
             .columns
             .iter()

@@ -16,7 +16,7 @@
 use super::job::{self, JobEnd, JobKind};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::{Policy, TableKind, is_system_name};
+use super::spec::{Policy, SYSTEM_TABLES, TableKind};
 use super::state::{Duty, Replica, State, Tablet};
 use super::unclean::{self, UncleanRecovery, is_whole};
 use crate::ids::{ReplicaId, ServerId, TableId, TabletId};
@@ -86,7 +86,8 @@ impl State {
         }
         // Servers write the rows of system tables again by themselves.
         costs.retain(|(cost, table), _| {
-            !(matches!(cost, Cost::Writes | Cost::LeaderWrites) && is_system_name(self.name_of_table(*table)))
+            !(matches!(cost, Cost::Writes | Cost::LeaderWrites)
+                && SYSTEM_TABLES.contains(&self.name_of_table(*table)))
         });
         Ok(costs)
     }

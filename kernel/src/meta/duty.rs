@@ -7,7 +7,7 @@
 
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::is_system_name;
+use super::spec::SYSTEM_TABLES;
 use super::state::{Duty, Server, State, Table, Tablet};
 use crate::ids::{ServerId, TableId};
 use std::collections::BTreeSet;
@@ -71,7 +71,7 @@ impl State {
     /// it. The cluster's own tables have fewer copies in a smaller cluster.
     fn servers_needed_without(&self, id: ServerId) -> u8 {
         let tables = self.tablets_on(id).filter_map(|tablet| self.table(tablet.table));
-        let replicas = |table: &Table| match is_system_name(&table.name) {
+        let replicas = |table: &Table| match SYSTEM_TABLES.contains(&table.name.as_str()) {
             true => table.spec.min_in_sync,
             false => u8::try_from(self.replicas_wanted(table.id)).unwrap_or(u8::MAX),
         };

@@ -27,6 +27,15 @@ pub fn is_system_name(name: &str) -> bool {
     name.starts_with(RESERVED_PREFIX)
 }
 
+/// The system table with the progress of feeds. The names of their other tables begin with it.
+pub const FEEDS_TABLE: &str = "ebla.feeds";
+
+/// Whether a system table of this name belongs to feeds. Workers create, write and drop those.
+#[must_use]
+pub fn is_feed_table(name: &str) -> bool {
+    name.starts_with(FEEDS_TABLE) && check_table_name(name) == Err(BadTable::NameReserved)
+}
+
 /// How a table keeps its rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
 pub enum TableKind {

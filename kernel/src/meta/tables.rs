@@ -3,7 +3,7 @@
 use super::job::{self, Origin};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name};
+use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, is_feed_table};
 use super::state::{Replica, State, Table, Tablet};
 use super::tablet_changes::NewTablet;
 use crate::definition::Definitions;
@@ -34,7 +34,11 @@ pub(super) fn new_tables_fit<'a>(
 ) -> Result<(), Rejection> {
     let (mut count, mut tablet_count) = (state.tables.len(), state.tablets.len());
     for (name, spec, tablets) in tables {
-        let named = if SYSTEM_TABLES.contains(&name) { Ok(()) } else { check_table_name(name) };
+        let named = if SYSTEM_TABLES.contains(&name) || is_feed_table(name) {
+            Ok(())
+        } else {
+            check_table_name(name)
+        };
         named.and_then(|()| spec.check()).map_err(Rejection::BadTable)?;
         if let Some(table) = state.table_named(name) {
             return Err(Rejection::TableExists(Box::new(table.clone())));

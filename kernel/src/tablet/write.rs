@@ -77,6 +77,9 @@ impl Tablet {
         // A write that waited for another has an old timestamp, and clients may have read since.
         let floor = if mutated!(ReadFloorForgotten) { Hlc::MIN } else { self.read_floor.next() };
         let ts = write.ts.max(self.log.end().ts.next()).max(floor);
+        if write.evidence.until.is_some_and(|until| ts > until) {
+            return Err(Refusal::Rejected(Reject::TooLate).into());
+        }
         let when = self.visible_when(write.level);
         let chain_from = group.filter(|_| when == ApplyWhen::Safe);
         let sequenced = sequence(&write.ops, ts, &self.range, &mut self.recent, &write.evidence, chain_from);

@@ -80,7 +80,8 @@ pub async fn set_schema(
     if options.replaces.is_some() && options.replaces != old.as_ref().map(Schema::revision) {
         return Err(overtaken());
     }
-    let needs_check = old.map_or(Ok(true), |old| evolve(&old, &mut schema)).map_err(conflict)?;
+    let needs_check = old.as_ref().map_or(Ok(true), |old| evolve(old, &mut schema)).map_err(conflict)?;
+    crate::used::check(&table, old.as_ref(), Some(&schema))?;
     let too_deep =
         |_| Error::new(Reason::BadRequest, "the schema has too many levels: declare the inner ones as json");
     let mut report = Report {
@@ -106,10 +107,12 @@ pub async fn set_schema(
 /// # Errors
 /// `TABLE_NOT_FOUND`, and what a master reports.
 pub async fn drop_schema(client: &Client, name: &str) -> Result<bool, Error> {
-    let definition = schema_of(&definitions(&client.admin().table(name).await?)).map(to_wire);
+    let table = client.admin().table(name).await?;
+    let definition = schema_of(&definitions(&table)).map(to_wire);
     if definition.is_none() {
         return Ok(false);
     }
+    crate::used::check(&table, None, None)?;
     client
         .admin()
         .define(v1::DefineRequest { table: name.to_owned(), definition, remove: true })

@@ -23,6 +23,8 @@
 //! | `message.rs`, `protobuf.rs`, `record.rs` | the columns of a message type; protobuf values; their wire format |
 //! | `columnar.rs` | decodes many protobuf values column by column |
 //! | `evolve.rs`, `client.rs` | compatible changes; sets a schema, and checks existing rows |
+//! | `ordered.rs`, `used.rs` | values as keys of indexes; the columns that feeds use |
+//! | `copy.rs` | protobuf fields that a migration leaves unchanged |
 //! | `infer.rs`, `cell.rs` | columns from a sample; values from the cells of a spreadsheet |
 //! | `limits.rs`, `bug.rs` | every bound with its reason; seeded bugs |
 
@@ -31,6 +33,7 @@ mod cell;
 mod client;
 mod column;
 mod columnar;
+mod copy;
 mod datum;
 mod decimal;
 mod declare;
@@ -41,17 +44,20 @@ mod key;
 mod limits;
 mod message;
 mod misfit;
+mod ordered;
 mod protobuf;
 mod record;
 mod schema;
 #[cfg(test)]
 mod tests;
+mod used;
 
 pub use bug::is_seeded;
 pub use cell::CellStyle;
 pub use client::{Report, SetOptions, drop_schema, set_schema};
 pub use column::{Column, Fields, Type};
 pub use columnar::ColumnSink;
+pub use copy::copy_field;
 pub use datum::{Datum, object};
 pub use decimal::Decimal;
 pub use infer::infer;

@@ -97,7 +97,7 @@ impl Answer {
         let read = self.reading.as_ref().map(|reading| reading.summary().clone()).unwrap_or_default();
         let misfits =
             format!("{} rows have a field that does not fit its column, and was read as NULL", read.misfits);
-        let notes = (read.misfits > 0).then_some(misfits).into_iter().collect();
+        let notes = read.notes.into_iter().chain((read.misfits > 0).then_some(misfits)).collect();
         v1::QuerySummary { command: self.command.to_owned(), changed: self.changed, notes, ..read }
     }
 }

@@ -11,6 +11,7 @@ use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults, TaskContext};
 use datafusion::prelude::SessionConfig;
 use ebla_client::Reason;
+use ebla_feed::Feeds;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -25,6 +26,7 @@ const RUN_SHARE: usize = 4;
 /// The SQL engine of a worker. Its threads need a stack of [`crate::limits::STACK_BYTES`].
 #[derive(Debug)]
 pub struct Engine {
+    pub(crate) feeds: Arc<Feeds>,
     memory: Arc<GreedyMemoryPool>,
     query_bytes: usize,
     spill_dir: PathBuf,
@@ -36,10 +38,15 @@ pub struct Engine {
 impl Engine {
     /// An engine whose operators take at most `memory_bytes`, and those of one statement `query_bytes`.
     #[must_use]
-    pub fn new(memory_bytes: usize, query_bytes: usize, spill_dir: PathBuf) -> Arc<Self> {
+    pub fn new(memory_bytes: usize, query_bytes: usize, spill_dir: PathBuf, feeds: Arc<Feeds>) -> Arc<Self> {
         let (memory, slots) =
             (Arc::new(GreedyMemoryPool::new(memory_bytes)), Arc::new(Semaphore::new(QUERIES_MAX)));
-        Arc::new(Self { memory, query_bytes, spill_dir, slots, states: Default::default() })
+        Arc::new(Self { feeds, memory, query_bytes, spill_dir, slots, states: Default::default() })
+    }
+
+    /// One that runs nothing, and reaches no cluster.
+    pub(crate) fn for_planning() -> Arc<Self> {
+        Self::new(0, 0, PathBuf::new(), Feeds::new(String::new(), ebla_client::Client::builder(), None))
     }
 
     /// Statements that are running.

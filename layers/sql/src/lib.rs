@@ -5,8 +5,8 @@
 //!                         └─▶ write/ ══ one conditional batch ══▶ a leader
 //! ```
 //!
-//! A [`Session`] reads and writes through its caller's client, so the servers alone decide rights. The engine sees
-//! only queries, and has no source for files or addresses.
+//! A [`Session`] reads and writes through its caller's client, so the servers alone decide rights. It asks them too
+//! before it reads an index or a view with the worker's. The engine sees only queries, and has no source for files or addresses.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -19,6 +19,7 @@
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
 //! | `table.rs`, `view.rs`, `catalog/` | tables; views; `pg_catalog` |
 //! | `read/`, `fragment/`, `write/` | scans; what runs at a leader; statements that write |
+//! | `derived/` | indexes, materialized views and migrations |
 //! | `arrays.rs`, `builder.rs`, `text.rs` | values as Arrow arrays, and as PostgreSQL's text |
 //! | `limits.rs` | every bound with its reason |
 
@@ -26,6 +27,7 @@ mod answer;
 mod arrays;
 mod builder;
 mod catalog;
+mod derived;
 mod engine;
 mod error;
 mod fragment;
@@ -51,6 +53,7 @@ mod write;
 pub use answer::Answer;
 pub use arrays::Row;
 pub use catalog::types::{modifier, oid_of, type_of_oid};
+pub use derived::{Sinks, migration};
 pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};
 pub use fragment::FRAGMENTS;

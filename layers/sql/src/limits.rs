@@ -114,3 +114,29 @@ pub(crate) const SAVEPOINTS_MAX: usize = 32;
 
 /// The value of a setting.
 pub(crate) const SETTING_BYTES_MAX: usize = 256;
+
+/// Columns of an index, as in PostgreSQL.
+pub(crate) const INDEX_COLUMNS_MAX: usize = 32;
+
+/// An index is used for at most one in so many rows of its table, because a get costs more than a scanned row ...
+pub(crate) const INDEX_SHARE: usize = 10;
+/// ... and within these bounds. The statement holds the keys in memory.
+pub(crate) const INDEX_CANDIDATES: std::ops::RangeInclusive<usize> = 100..=500_000;
+/// The bound for a caller that may read only a part of the table.
+pub(crate) const INDEX_CANDIDATES_OF_PREFIX: usize = 10_000;
+
+/// The gets of an index scan that run first. The sizes of their rows decide how many follow, within so many bytes.
+pub(crate) const INDEX_GETS_FIRST: usize = 16;
+pub(crate) const INDEX_GETS_BYTES: usize = 16 << 20;
+
+/// Rows that were written after the checkpoint of an index. A query reads each of them.
+pub(crate) const INDEX_WRITTEN_MAX: usize = 100_000;
+
+/// An index that is further behind is not used. This outlasts the change of a holder.
+pub(crate) const INDEX_LAG_MS: u64 = 10_000;
+
+/// Ranges of keys beside an index. Each costs a check of rights.
+pub(crate) const INDEX_KEY_RANGES_MAX: usize = 16;
+
+/// How long a query waits for an index before it scans.
+pub(crate) const INDEX_TIMEOUT: Duration = Duration::from_secs(1);

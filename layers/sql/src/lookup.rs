@@ -30,7 +30,8 @@ impl Lookup {
     pub(crate) fn of(statement: &Statement, run: &Run) -> Option<Self> {
         let Statement::Query(query) = statement else { return None };
         let body = query.body.as_select()?;
-        let [TableWithJoins { relation: TableFactor::Table { name, alias, .. }, joins }] = &body.from[..]
+        let [TableWithJoins { relation: TableFactor::Table { name, alias, args: None, .. }, joins }] =
+            &body.from[..]
         else {
             return None;
         };
@@ -73,14 +74,13 @@ impl Lookup {
     /// None if the statement must be planned after all: its table has changed, or the values make no key.
     pub(crate) async fn get(&self, client: &Client, values: &[Option<String>]) -> Result<Option<Vec<Row>>> {
         let (current, planned) = (client.cached_table(&self.table.name).await?, self.table.stored.as_deref());
-        let is_current = planned.is_some_and(|planned| {
-            planned.id == current.id
-                && planned
-                    .definitions
-                    .iter()
-                    .map(|it| it.version)
-                    .eq(current.definitions.iter().map(|it| it.version))
-        });
+        let identity = |table: &ebla_client::v1::Table| {
+            (
+                table.id,
+                table.definitions.iter().find(|it| it.kind == ebla_proto::hooks::SCHEMA).map(|it| it.version),
+            )
+        };
+        let is_current = planned.map(identity) == Some(identity(&current));
         let Some(key) = self.key(values).filter(|key| is_current && ebla_kernel::op::check_key(key).is_ok())
         else {
             return Ok(None);

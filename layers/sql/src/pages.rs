@@ -93,7 +93,18 @@ impl Page {
         let seeking = self.seek(run, &plan).filter(|_| self.skipped == 0 || !self.last_key.is_empty());
         let (is_ordered, skipped, plan) = match seeking {
             Some(plan) => (true, 0, plan),
-            None => break_ties(plan).map(|plan| (plan.transformed, self.skipped as usize, plan.data))?,
+            None => {
+                let mut plan = break_ties(plan)?;
+                // `GET /v1/views` cannot name an order.
+                if !plan.transformed && !run.views().is_empty() {
+                    plan = break_ties(LogicalPlan::Sort(datafusion::logical_expr::Sort {
+                        expr: Vec::new(),
+                        input: Arc::new(plan.data),
+                        fetch: None,
+                    }))?;
+                }
+                (plan.transformed, self.skipped as usize, plan.data)
+            }
         };
         let mut rows =
             run.collect(LogicalPlanBuilder::from(plan).limit(skipped, Some(size + 1))?.build()?).await?;

@@ -2,14 +2,15 @@
 
 use crate::arrays::{data_type, kind_of};
 use crate::catalog;
-use crate::error::{Result, too_complex, unsupported};
+use crate::derived::materialized::Materialized;
+use crate::error::{Result, bad_query, too_complex, unsupported};
 use crate::fragment::layout::HIDDEN;
 use crate::functions::FUNCTIONS;
 use crate::limits::{PLAN_NODES_MAX, RELATIONS_MAX};
 use crate::read::Source;
 use crate::run::{Relation, Run, no_relation};
 use crate::syntax::names::shown;
-use crate::syntax::{Options, mentions_hidden, rewrite, type_of};
+use crate::syntax::{Options, SEARCH, mentions_hidden, rewrite, type_of};
 use crate::view::View;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, SchemaRef, TimeUnit};
 use datafusion::catalog::TableFunctionArgs;
@@ -32,7 +33,7 @@ use ebla_schema::{Column, Type};
 use std::cell::Cell;
 use std::sync::Arc;
 
-/// The only function that can stand in `FROM`, beside `unnest`.
+/// The only function that can stand in `FROM`, beside `unnest` and `search`.
 pub(crate) const SERIES: &str = "generate_series";
 
 /// The columns of a result.
@@ -100,9 +101,36 @@ impl Planner<'_> {
                 .collect(),
             _ => Vec::new(),
         };
-        rewrite(&mut query, &self.run.settings, options, &hidden_of)?;
+        rewrite(&mut query, &self.run.reading.settings, options, &hidden_of)?;
         Ok(SqlToRel::new(&Self { options, ..self })
             .sql_statement_to_plan(Statement::Query(Box::new(query)))?)
+    }
+
+    fn search(self, args: &[Expr]) -> Result<Source> {
+        let usage = || {
+            bad_query(
+                "42883",
+                "search takes the name of a table in quotes, a query and an optional prefix: write search('products', $1)",
+            )
+        };
+        let texts: Option<Vec<_>> = args
+            .iter()
+            .map(|arg| Some(arg.as_literal()?.try_as_str()?.unwrap_or_default().to_owned()))
+            .collect();
+        let Some([table, query, prefix @ ..]) = texts.as_deref().filter(|texts| texts.len() <= 3) else {
+            return Err(usage());
+        };
+        let Relation::Table(table) = self.run.relations.get(table).cloned().ok_or_else(usage)?? else {
+            return Err(usage());
+        };
+        // A NULL finds nothing, as a query without words does.
+        let query =
+            if args.iter().filter_map(Expr::as_literal).any(|arg| arg.is_null()) { "?" } else { query };
+        Ok(Source::new(
+            Arc::new(table.searched(query.to_owned(), prefix.concat())),
+            Arc::clone(&self.run.reading),
+            self.options.shows_hidden,
+        ))
     }
 
     fn view(self, view: &View) -> Result<LogicalPlan> {
@@ -137,11 +165,14 @@ impl ContextProvider for Planner<'_> {
                 self.options.shows_hidden,
             ))),
             Relation::View(view) => provider_as_source(Arc::new(ViewTable::new(self.view(&view)?, None))),
+            Relation::Materialized(feed) => {
+                provider_as_source(Arc::new(ViewTable::new(Materialized::plan(self.run, *feed)?, None)))
+            }
         })
     }
 
     fn get_table_function_source(&self, name: &str, args: Vec<Expr>) -> Found {
-        if name != SERIES {
+        if name != SERIES && name != SEARCH {
             return Err(unsupported(format!("the function {name} in FROM")).into());
         }
         let context = SimplifyContext::builder().with_config_options(Arc::clone(self.state.config_options()));
@@ -157,6 +188,7 @@ impl ContextProvider for Planner<'_> {
                 simplifier.coerce(arg, &DFSchema::empty())?
             };
             simplifier.simplify(match kind_of(&arg.get_type(&DFSchema::empty())?) {
+                _ if name == SEARCH => cast(arg, DataType::Utf8),
                 Type::Integer | Type::Bigint | Type::Text => cast(arg, DataType::Int64),
                 Type::Date | Type::Timestamp | Type::Timestamptz => {
                     cast(arg, DataType::Timestamp(TimeUnit::Nanosecond, None))
@@ -165,6 +197,9 @@ impl ContextProvider for Planner<'_> {
             })
         };
         let args = args.into_iter().map(constant).collect::<Result<Vec<_>, _>>()?;
+        if name == SEARCH {
+            return Ok(provider_as_source(Arc::new(self.search(&args)?)));
+        }
         datafusion::functions_table::generate_series()
             .create_table_provider_with_args(TableFunctionArgs::new(&args, self.state))
             .map(provider_as_source)

@@ -2,13 +2,15 @@
 
 use crate::arrays::{Row, rows};
 use crate::catalog;
+use crate::derived::index::Index;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, too_complex};
-use crate::limits::{ESTIMATE_TIMEOUT, RELATIONS_MAX};
+use crate::limits::{ESTIMATE_TIMEOUT, INDEX_LAG_MS, RELATIONS_MAX};
 use crate::planner::Planner;
 use crate::pushdown::{push_down, sees_order};
 use crate::read::{AnyOrder, Reading, guard_limits};
-use crate::settings::Settings;
+use crate::settings::{BOUNDED, FRESH, Settings};
+use crate::syntax::{SEARCH, searched_tables};
 use crate::table::Table;
 use crate::view::View;
 use chrono::DateTime;
@@ -21,7 +23,9 @@ use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::sql::resolve::resolve_table_references;
 use datafusion::sql::sqlparser::ast::{Query, Statement};
-use ebla_client::{Hlc, Reason, v1};
+use ebla_client::{Client, Hlc, Reason, v1};
+use ebla_feed::{Feed, Generation, Kind};
+use ebla_kernel::range::KeyRange;
 use ebla_proto::clock::wall_ms;
 use futures::TryStreamExt as _;
 use futures::future::{BoxFuture, try_join_all};
@@ -33,6 +37,7 @@ use std::sync::Arc;
 pub(crate) enum Relation {
     Table(Arc<Table>),
     View(View),
+    Materialized(Box<Feed>),
 }
 
 /// A physical plan, and its memory and temporary files.
@@ -41,7 +46,6 @@ type Executable = (Arc<dyn ExecutionPlan>, Arc<TaskContext>);
 pub(crate) struct Run {
     pub(crate) engine: Arc<Engine>,
     pub(crate) reading: Arc<Reading>,
-    pub(crate) settings: Settings,
     /// How far in the past it reads, unless it has a timestamp.
     pub(crate) ago_ms: u64,
     /// Errors wait for the planner, which knows their place in the text.
@@ -55,6 +59,56 @@ pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
 }
 
 impl Run {
+    pub(crate) fn new(engine: &Arc<Engine>, client: Client, settings: Settings) -> Self {
+        Self::of(engine, Arc::new(Reading::new(client, &engine.feeds, settings)))
+    }
+
+    pub(crate) fn of(engine: &Arc<Engine>, reading: Arc<Reading>) -> Self {
+        Self { engine: Arc::clone(engine), reading, ago_ms: 0, relations: BTreeMap::new(), listed: None }
+    }
+
+    /// Plans the stored query of a feed. Its table may have been restored under another name.
+    pub(crate) fn plan_on(&self, table: &Arc<Table>, query: Query) -> Result<LogicalPlan> {
+        let relations = references(&query)?
+            .iter()
+            .map(|name| (name.table().to_owned(), Ok(Relation::Table(Arc::clone(table)))))
+            .collect();
+        Planner::plan(&Self { relations, ..Self::of(&self.engine, Arc::clone(&self.reading)) }, query)
+    }
+
+    /// The feed of this name, also if the caller may not know its table.
+    async fn feed(&self, name: &str) -> Result<Option<Feed>> {
+        match self.engine.feeds.named(name).await {
+            Err(error) if error.reason() == Reason::FeedNotFound => Ok(None),
+            feed => Ok(Some(feed?)),
+        }
+    }
+
+    /// Whether a view or a feed has this name.
+    pub(crate) async fn is_taken(&mut self, name: &str) -> Result<bool> {
+        Ok(self.view(name).await?.is_some() || self.feed(name).await?.is_some())
+    }
+
+    /// A materialized view has rights of its own, under its name.
+    async fn materialized(&self, name: &str) -> Result<Option<Relation>> {
+        let Some(feed) = self.feed(name).await?.filter(|feed| feed.spec.sink == Kind::View) else {
+            return Ok(None);
+        };
+        self.reading.client.check_read(name, &KeyRange::all(), false).await?;
+        Ok(Some(Relation::Materialized(Box::new(feed))))
+    }
+
+    /// The materialized views that it has found.
+    pub(crate) fn views(&self) -> Vec<&Feed> {
+        self.relations
+            .values()
+            .flatten()
+            .filter_map(
+                |relation| if let Relation::Materialized(feed) = relation { Some(&**feed) } else { None },
+            )
+            .collect()
+    }
+
     pub(crate) async fn listed(&mut self) -> Result<&[v1::TableSummary]> {
         if self.listed.is_none() {
             self.listed = Some(self.reading.client.admin().list_tables().await?);
@@ -84,7 +138,15 @@ impl Run {
                 } else {
                     no_relation(name)
                 };
-                self.view(name).await?.map(Relation::View).ok_or(missing)
+                // A dashboard reads its view without the masters.
+                let is_materialized = self.reading.feeds.known().iter().any(|feed| feed.name() == name)
+                    && self.feed(name).await?.is_some();
+                match if is_materialized { None } else { self.view(name).await? } {
+                    None if missing.0.reason() != Reason::PermissionDenied => {
+                        self.materialized(name).await?.ok_or(missing)
+                    }
+                    view => view.map(Relation::View).ok_or(missing),
+                }
             }
             Err(error) => return Err(Failure(error)),
         };
@@ -107,7 +169,7 @@ impl Run {
                 match self.relation(name).await {
                     Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
                     Err(failure) if !self.relations.contains_key(name) => return Err(failure),
-                    Ok(Relation::Table(_)) | Err(_) => {}
+                    Ok(Relation::Table(_) | Relation::Materialized(_)) | Err(_) => {}
                 }
             }
         }
@@ -136,14 +198,49 @@ impl Run {
     /// Chooses a timestamp that is above every acknowledged write of its tables, unless it has one.
     async fn choose_time(&self) -> Result<()> {
         if self.reading.at() == Hlc::MIN {
+            let of_views = self.time_of_views().await?;
             let times: Vec<_> = self.tables().map(|table| self.reading.client.now(&table.name)).collect();
             let past = |now: Hlc| {
                 if self.ago_ms == 0 { now } else { Hlc::new(now.ms().saturating_sub(self.ago_ms), u16::MAX) }
             };
-            let latest = try_join_all(times).await?.into_iter().max();
-            self.reading.summary().ts = latest.map_or(0, |now| past(now).0);
+            let latest = try_join_all(times).await?.into_iter().chain(of_views).max();
+            self.reading.summary().ts = latest.map_or(0, |now| past(now).min(self.bounded(now)).0);
         }
         Ok(())
+    }
+
+    /// A timestamp above the last steps of its materialized views.
+    async fn time_of_views(&self) -> Result<Option<Hlc>> {
+        let (Reading { client, feeds, settings, .. }, mut latest) = (&*self.reading, None);
+        for view in self.views() {
+            let (_, read_at) = if settings.is_on(FRESH) {
+                // It ends before the statement does, and says why.
+                feeds
+                    .reach(
+                        client,
+                        view,
+                        feeds.client().await?.now(&view.table.name).await?,
+                        settings.timeout().mul_f64(0.8),
+                    )
+                    .await?
+            } else {
+                feeds.parts_at(view, None).await?
+            };
+            latest = latest.max(Some(read_at));
+        }
+        Ok(latest)
+    }
+
+    /// The lowest checkpoint of its tables' indexes, if it is to read there.
+    fn bounded(&self, now: Hlc) -> Hlc {
+        let (parts, _) = self.engine.feeds.recent_parts();
+        let indexes = self
+            .tables()
+            .filter(|_| self.reading.settings.is_on(BOUNDED))
+            .flat_map(|table| Index::all(table));
+        let checkpoints =
+            indexes.filter_map(|(feed, _)| Some(Generation::serving(&feed, &parts)?.checkpoint()));
+        checkpoints.filter(|checkpoint| now.ms() < checkpoint.ms() + INDEX_LAG_MS).min().unwrap_or(Hlc::MAX)
     }
 
     /// The plan of a query that is only described.
@@ -194,8 +291,9 @@ impl Run {
             if is_parallel && !plan.exists(|node| Ok(sees_order(node)))? {
                 state.config_mut().set_extension(Arc::new(AnyOrder));
             }
-            let task =
-                self.engine.task(&state, holds_rows && !self.tables().any(|table| table.is_encrypted()))?;
+            let is_encrypted = self.tables().any(|table| table.is_encrypted())
+                || self.views().iter().any(|view| view.table.spec.is_some_and(|spec| spec.encrypted));
+            let task = self.engine.task(&state, holds_rows && !is_encrypted)?;
             Ok((guard_limits(state.query_planner().create_physical_plan(&plan, &state).await?)?, task))
         })
     }
@@ -227,9 +325,10 @@ impl Run {
         }
         let mut batches = execute_stream(Arc::clone(&plan), task)?;
         while batches.try_next().await?.is_some() {}
-        let v1::QuerySummary { rows_read, rows_sent, .. } = *self.reading.summary();
+        let v1::QuerySummary { rows_read, rows_sent, notes, .. } = self.reading.summary().clone();
+        let notes: String = notes.iter().flat_map(|note| ["\nNote: ", note]).collect();
         Ok(format!(
-            "{}Tablets: rows_read={rows_read}, rows_sent={rows_sent}",
+            "{}Tablets: rows_read={rows_read}, rows_sent={rows_sent}{notes}",
             DisplayableExecutionPlan::with_metrics(&*plan).indent(false)
         ))
     }
@@ -239,6 +338,9 @@ fn references(query: &Query) -> Result<Vec<TableReference>> {
     let statement =
         datafusion::sql::parser::Statement::Statement(Box::new(Statement::Query(Box::new(query.clone()))));
     let mut references = resolve_table_references(&statement, true)?.0;
+    let (searched, has_table_search) = searched_tables(query);
+    references.retain(|name| name.table() != SEARCH || has_table_search);
+    references.extend(searched.into_iter().map(TableReference::bare));
     references.extend(catalog::tools::is_implied(query).then(|| TableReference::bare("pg_class")));
     Ok(references)
 }

@@ -8,7 +8,7 @@ use crate::pages::Page;
 use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::Reading;
 use crate::run::Run;
-use crate::settings::{AT, PARTIAL, PUSHDOWN, READ_ONLY, TIMEOUT};
+use crate::settings::{AT, BOUNDED, FRESH, PARTIAL, READ_ONLY, TIMEOUT};
 use crate::syntax::parameters::{bind, from_json_forms};
 use crate::syntax::{Statement, parse};
 use crate::transaction::{State, Status};
@@ -57,9 +57,15 @@ impl Session {
         refuse_if(is_control, "a transaction or setting outside of the Postgres port")?;
         (self.page, self.ago_ms) = (Page::of(&request)?, request.ago_ms);
         let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
-        for (name, value) in [(AT, at), (TIMEOUT, request.timeout_ms), (PARTIAL, request.partial.into())]
-            .into_iter()
-            .filter(|(_, value)| *value > 0)
+        for (name, value) in [
+            (AT, at),
+            (TIMEOUT, request.timeout_ms),
+            (PARTIAL, request.partial.into()),
+            (FRESH, request.fresh.into()),
+            (BOUNDED, request.bounded.into()),
+        ]
+        .into_iter()
+        .filter(|(_, value)| *value > 0)
         {
             self.set(name, &value.to_string())?;
         }
@@ -186,25 +192,15 @@ impl Session {
             .filter(|at| *at > 0)
             .or(self.state.snapshot().map(|open| open.ts))
             .unwrap_or(0);
-        let reading = Arc::new(Reading {
-            client: self.client.clone(),
-            uncommitted: self
-                .state
-                .transaction
-                .as_ref()
-                .map(|open| Arc::clone(&open.changes))
-                .unwrap_or_default(),
-            pushes_down: settings.is_on(PUSHDOWN),
-            summary: v1::QuerySummary { ts, ..Default::default() }.into(),
-        });
-        Run {
-            engine: Arc::clone(&self.engine),
-            reading,
-            settings,
-            ago_ms: self.ago_ms,
-            relations: Default::default(),
-            listed: None,
-        }
+        let uncommitted =
+            self.state.transaction.as_ref().map(|open| Arc::clone(&open.changes)).unwrap_or_default();
+        let summary = v1::QuerySummary { ts, ..Default::default() }.into();
+        let reading = Reading {
+            uncommitted,
+            summary,
+            ..Reading::new(self.client.clone(), &self.engine.feeds, settings)
+        };
+        Run { ago_ms: self.ago_ms, ..Run::of(&self.engine, Arc::new(reading)) }
     }
 
     fn keep_time(&mut self, run: &Run) {
@@ -240,6 +236,7 @@ impl Session {
             ast::Statement::CreateTable(_)
             | ast::Statement::AlterTable(_)
             | ast::Statement::CreateView(_)
+            | ast::Statement::CreateIndex(_)
             | ast::Statement::Drop { .. } => {
                 self.check_writable()?;
                 if self.state.transaction.is_some() {
@@ -273,7 +270,11 @@ impl Session {
     }
 
     fn check_writable(&self) -> Result<(), Failure> {
-        if self.state.settings.is_on(READ_ONLY) || self.state.settings.at() > 0 || self.ago_ms > 0 {
+        if self.state.settings.is_on(READ_ONLY)
+            || self.state.settings.is_on(BOUNDED)
+            || self.state.settings.at() > 0
+            || self.ago_ms > 0
+        {
             return Err(failure(
                 Reason::BadRequest,
                 "25006",

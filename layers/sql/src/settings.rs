@@ -8,6 +8,9 @@ use std::time::Duration;
 
 pub(crate) const PARTIAL: &str = "ebla.partial";
 pub(crate) const PUSHDOWN: &str = "ebla.pushdown";
+pub(crate) const FRESH: &str = "ebla.fresh";
+pub(crate) const BOUNDED: &str = "ebla.bounded";
+pub(crate) const INDEX_SCAN: &str = "enable_indexscan";
 pub(crate) const AT: &str = "ebla.at";
 pub(crate) const TIMEOUT: &str = "statement_timeout";
 pub(crate) const ISOLATION: &str = "default_transaction_isolation";
@@ -25,9 +28,12 @@ const SWITCH: Accepts = |value| switch(value).is_some();
 const IGNORED: Accepts = |_| true;
 
 /// Names, defaults, and other possible values.
-const KNOWN: [(&str, &str, Accepts); 24] = [
+const KNOWN: [(&str, &str, Accepts); 27] = [
     (PARTIAL, "off", SWITCH),
     (PUSHDOWN, "on", SWITCH),
+    (FRESH, "off", SWITCH),
+    (BOUNDED, "off", SWITCH),
+    (INDEX_SCAN, "on", SWITCH),
     (AT, "now", |value| value.parse::<u64>().is_ok()),
     (TIMEOUT, "1min", |value| duration(value).is_some()),
     (ISOLATION, "read committed", |value| matches!(value, "repeatable read" | "read uncommitted")),

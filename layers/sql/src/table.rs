@@ -1,12 +1,17 @@
 //! A table as SQL sees it.
 
 use crate::arrays::Row;
+use crate::derived::materialized::Total;
 use crate::error::Result;
 use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use ebla_client::{Shape, v1};
-use ebla_schema::{Column, KeyPattern, Schema};
+use ebla_feed::Feed;
+use ebla_schema::{Column, KeyPattern, Schema, Type};
 use ebla_wide::Families;
 use std::sync::Arc;
+
+/// The column that `search()` adds.
+pub(crate) const SCORE: &str = "_score";
 
 /// Where the rows of a table come from.
 #[derive(Clone, Debug)]
@@ -16,6 +21,10 @@ pub(crate) enum Content {
     Given(Arc<[v1::Row]>),
     /// A table of the catalog.
     Listed(Vec<Row>),
+    /// The aggregate of a materialized view.
+    Groups(Box<Feed>, Vec<Total>),
+    /// `search()`.
+    Hits(Box<v1::SearchRequest>),
 }
 
 #[derive(Clone, Debug)]
@@ -55,6 +64,28 @@ impl Table {
         })
     }
 
+    /// A table whose rows no fragment decodes.
+    pub(crate) fn computed(name: String, columns: Vec<Column>, content: Content) -> Self {
+        Self { name, content, layout: Layout::Rows, columns, schema: None, stored: None, rows_estimate: None }
+    }
+
+    /// The hits of a search in this table.
+    pub(crate) fn searched(&self, query: String, prefix: String) -> Self {
+        let own = [("_key", Type::Text), ("_ts", Type::Bigint), (SCORE, Type::Double)]
+            .map(|(name, kind)| Column::new(name, kind));
+        let columns = self.visible().filter(|column| column.name != SCORE).cloned().chain(own).collect();
+        let search = v1::SearchRequest {
+            table: self.name.clone(),
+            query,
+            prefix: prefix.into(),
+            ..Default::default()
+        };
+        Self {
+            schema: self.schema.clone(),
+            ..Self::computed(self.name.clone(), columns, Content::Hits(Box::new(search)))
+        }
+    }
+
     pub(crate) fn visible(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| !HIDDEN.contains(&column.name.as_str()))
     }
@@ -82,7 +113,7 @@ impl Table {
     }
 
     pub(crate) fn runs_fragments(&self) -> bool {
-        !matches!(self.content, Content::Listed(_))
+        matches!(self.content, Content::Tablets | Content::Given(_))
     }
 
     /// Whether it has ordinary rows, which statements can write.

@@ -5,6 +5,7 @@
 //! the cluster as a whole, so that an answer tells nothing about tablets that the caller may not know.
 
 use super::Shared;
+use ebla_kernel::definition::FEED;
 use ebla_kernel::ids::{JobId, TabletId};
 use ebla_kernel::meta::{Job, State};
 use ebla_proto::access::{Action, Caller, Keys, Object};
@@ -144,7 +145,9 @@ impl Named for v1::CreateDefinedTableRequest {
     }
 
     fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
-        self.table.as_ref().map_or_else(|| change_of_table("", false), |table| table.needs(state))
+        let Some(table) = &self.table else { return change_of_table("", false) };
+        let has_feed = self.definitions.iter().any(|definition| definition.kind == FEED);
+        table.needs(state).into_iter().chain(has_feed.then(|| (Action::Read, whole(&table.name)))).collect()
     }
 }
 
@@ -153,9 +156,12 @@ impl Named for v1::DefineRequest {
         format!("table {}", self.table)
     }
 
-    /// A definition can hide or remove rows.
+    /// A definition can hide or remove rows. A feed shows them elsewhere.
     fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
-        vec![(Action::Operate, whole(&self.table)), (Action::Write, whole(&self.table))]
+        let is_feed = self.definition.as_ref().is_some_and(|definition| definition.kind == FEED);
+        [Action::Operate, if is_feed { Action::Read } else { Action::Write }]
+            .map(|action| (action, whole(&self.table)))
+            .into()
     }
 }
 

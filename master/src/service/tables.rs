@@ -9,7 +9,7 @@ use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::REPLICAS_DEFAULT;
 use ebla_kernel::meta::{
     Command, NewTablet, Rejection, Reply, Table, TableChange, TableSpec, WrappedKey, check_first_definitions,
-    check_table_name, cut_ranges, is_system_name,
+    check_table_name, cut_ranges, is_feed_table, is_system_name,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::KeepChange;
@@ -55,7 +55,10 @@ pub(super) async fn create_table(
     zone: &str,
     definitions: Definitions,
 ) -> Result<v1::Table, ApiError> {
-    check_table_name(&request.name)?;
+    // With a definition, the command waits for a finalized upgrade. Older masters refuse these names.
+    if !is_feed_table(&request.name) || definitions.is_empty() {
+        check_table_name(&request.name)?;
+    }
     // Settings that no number of servers would allow are refused at once.
     let shape = table_spec(request.spec.as_ref(), usize::from(REPLICAS_DEFAULT))?.shape;
     let mut ranges = cut_ranges(&request.split_keys)?;
@@ -264,7 +267,7 @@ pub(super) async fn drop_table(
 }
 
 pub(super) fn refuse_system_table(name: &str) -> Result<(), ApiError> {
-    if !is_system_name(name) {
+    if !is_system_name(name) || is_feed_table(name) {
         return Ok(());
     }
     let hint = format!("table {name} belongs to the system: name one of your tables");

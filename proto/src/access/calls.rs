@@ -166,9 +166,22 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.BackupService/Probe"),
     Call::between_servers("/ebla.v1.BootstrapService/Bootstrap").streaming(),
     Call::between_servers("/ebla.v1.BootstrapService/HandOver"),
+    Call::new("/ebla.v1.ChangeService/GetWrappedKey", Cluster(Admin), CLUSTER),
+    Call::new("/ebla.v1.ChangeService/ReadChanges", Named(Read), "the range"),
+    Call::new("/ebla.v1.ChangeService/WriteWithin", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.DebugService/Inspect", Cluster(Admin), CLUSTER).streaming().act(),
-    Call::new("/ebla.v1.DefinitionService/CreateDefinedTable", Named(Operate), "as `CreateTable`").act(),
-    Call::new("/ebla.v1.DefinitionService/Define", Named(Operate), "the table; `write`, too").act(),
+    Call::new(
+        "/ebla.v1.DefinitionService/CreateDefinedTable",
+        Named(Operate),
+        "as `CreateTable`; `read`, too, for a feed",
+    )
+    .act(),
+    Call::new(
+        "/ebla.v1.DefinitionService/Define",
+        Named(Operate),
+        "the table; `write`, too, or `read` for a feed",
+    )
+    .act(),
     Call::between_servers("/ebla.v1.DigestService/CompareSoon"),
     Call::between_servers("/ebla.v1.DigestService/DigestRange"),
     Call::new(
@@ -179,6 +192,14 @@ pub static CALLS: &[Call] = &[
     .streaming()
     .carrying_calls(),
     Call::new("/ebla.v1.EditService/WatchEdits", Named(Read), "the row keys of the range").streaming(),
+    Call::new("/ebla.v1.FeedService/Hurry", Token, "any part"),
+    Call::new(
+        "/ebla.v1.FeedService/ListFeeds",
+        Token,
+        "lists the feeds of tables that it may read or operate",
+    ),
+    Call::new("/ebla.v1.FeedService/Verify", Named(Read), "the table"),
+    Call::new("/ebla.v1.FeedService/Wait", Named(Read), "the table; or `operate`"),
     Call::new("/ebla.v1.FragmentService/Confirm", Named(Operate), "the table"),
     Call::new("/ebla.v1.FragmentService/Run", Named(Read), "the range"),
     Call::new("/ebla.v1.HeatService/GetHeat", Named(Operate), "lists the tables and keys that it has"),
@@ -215,6 +236,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.QueryService/Query", Token, "the worker makes its calls with the same token")
         .streaming(),
     Call::between_servers("/ebla.v1.ReplicationService/Replicate").streaming(),
+    Call::new("/ebla.v1.RightsService/CheckRight", Named(Read), "the range"),
     Call::between_servers("/ebla.v1.RoomPeerService/Talk").streaming(),
     Call::new("/ebla.v1.RoomService/Publish", Named(Room), "the room"),
     Call::new("/ebla.v1.RoomService/PublishStream", EachNamed(Room), "the room of each message").streaming(),
@@ -228,6 +250,8 @@ pub static CALLS: &[Call] = &[
         "the tablets of keys that the token has a right to",
     )
     .streaming(),
+    Call::new("/ebla.v1.SearchService/Search", Named(Read), "the searched keys"),
+    Call::new("/ebla.v1.SearchService/SearchPart", Named(Read), "the searched keys"),
     Call::new("/ebla.v1.SeriesService/GetSpreads", Token, "a table that the token has a right to"),
     Call::new("/ebla.v1.SeriesService/ListSeries", Named(Read), "the table"),
     Call::new("/ebla.v1.SeriesService/Query", Named(Read), "the table"),

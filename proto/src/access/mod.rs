@@ -24,6 +24,7 @@
 //! | `secret.rs`, `admin.rs` | the text of a token; secrets of the masters' file |
 //! | `credential.rs` | the token that a program shows with its calls |
 //! | `audit/` | what is written down of administrative calls and refusals |
+//! | `rights_service.rs` | tells a worker what its caller may read |
 //! | `wire.rs` | tokens for the wire and out of it |
 //! | `limits.rs` | every bound with its reason |
 
@@ -42,6 +43,7 @@ mod messages;
 mod metered;
 mod page;
 mod recorded;
+mod rights_service;
 mod secret;
 mod stranger;
 #[cfg(test)]
@@ -60,4 +62,5 @@ pub use layer::{GateLayer, Gated};
 pub use limits::{LOBBY_PLACES_DEFAULT, OPEN_REQUEST_BYTES_MAX};
 pub use lobby::{Closed, Lobby, Newcomer, Visitor};
 pub use recorded::{STAYS_CLOSED, record_mode, recorded_mode, start_mode};
+pub use rights_service::RightsCheck;
 pub use secret::{Secret, random_secret};

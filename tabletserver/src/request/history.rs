@@ -22,8 +22,14 @@ impl Node {
     /// The timestamp up to which this server may have collected garbage of a table, by any retention.
     #[must_use]
     pub fn collected_until(&self, table: &TableInfo) -> Hlc {
-        let kept = self.ago(table.retention_ms).min(self.routes.now().held_at());
+        let kept = self.oldest_held(table).min(self.routes.now().held_at());
         kept.max(self.floors.floor(table.id)).max(self.complete_from(table))
+    }
+
+    /// How far back the retention of a table reaches, or the hold of its feeds.
+    #[must_use]
+    pub fn oldest_held(&self, table: &TableInfo) -> Hlc {
+        table.kept_from(self.clock.now())
     }
 
     fn ago(&self, ms: u64) -> Hlc {

@@ -9,6 +9,7 @@
 //! | `history.rs` | how far back versions are complete after a change of the retention |
 //! | `reader.rs` | rows out of the cache and the store |
 //! | `file_reads.rs` | reads that may wait for a file |
+//! | `within.rs` | a write between two timestamps |
 //! | `write.rs` | the way of a write |
 //! | `points.rs` | points of series on their way in |
 //! | `admission.rs` | whether disk, memory and tablet take a write |
@@ -30,6 +31,7 @@ mod replica_read;
 mod slow;
 mod snapshot;
 mod successor;
+mod within;
 mod write;
 
 pub use file_reads::from_file;

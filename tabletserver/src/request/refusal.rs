@@ -208,6 +208,10 @@ fn rejected(reject: Reject) -> ApiError {
                 None => error,
             }
         }
+        Reject::TooLate => ApiError::new(
+            Reason::ClaimEnded,
+            "the claim has ended; nothing was written: claim the part again",
+        ),
         Reject::OutsideOfTablet => {
             let hint = "the end of the lane is in another tablet; nothing was written: fetch the route again";
             ApiError::new(Reason::StaleRoute, hint)

@@ -19,6 +19,7 @@ use crate::routes::TableInfo;
 use crate::store::StoreError;
 use crate::store::memory_tables::Reserved;
 use crate::tablets::TabletHandle;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
 use ebla_kernel::meta::is_system_name;
@@ -80,6 +81,8 @@ pub struct PlacedWrite {
     pub sealer: Option<Sealer>,
     /// How long it waits first, because compaction is behind.
     pub delay: Option<Delay>,
+    /// The greatest timestamp that it may get.
+    pub until: Option<Hlc>,
     /// Makes a new schema wait for it.
     pub checked: Checked,
 }
@@ -123,15 +126,25 @@ impl Node {
     /// # Errors
     /// As the API says of `Write`; nothing was written.
     pub fn check_write(&self, request: v1::WriteRequest) -> Result<CheckedWrite, ApiError> {
+        if is_system_name(&request.table) {
+            let hint = format!("table {} belongs to the system: write to a table of yours", request.table);
+            return Err(ApiError::new(Reason::BadRequest, hint));
+        }
+        let write = self.check_any_write(request);
+        if let Some(hint) = write.as_ref().ok().and_then(|write| write.table.definitions.read_only()) {
+            return Err(ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint)));
+        }
+        write
+    }
+
+    /// The same, also for tables that only feeds write.
+    #[inline]
+    pub(super) fn check_any_write(&self, request: v1::WriteRequest) -> Result<CheckedWrite, ApiError> {
         if self.stopping.load(Ordering::Relaxed) {
             return Err(refusal::stopping());
         }
         let calls = calls_in(&request);
         self.meters.write(calls);
-        if is_system_name(&request.table) {
-            let hint = format!("table {} belongs to the system: write to a table of yours", request.table);
-            return Err(ApiError::new(Reason::BadRequest, hint));
-        }
         let checked = self.routes.checked.enter();
         let table = self.table(&request.table)?;
         check_shape(&request.ops, &table)?;
@@ -184,7 +197,18 @@ impl Node {
         let delay = self.delay_of(&tablet, &write)?;
         self.note_writes(&tablet, &write.ops);
         let CheckedWrite { table: _, ops, level, token, deadline, calls: _, checked } = write;
-        Ok(Place::Here(PlacedWrite { tablet, ops, level, token, deadline, memory, sealer, delay, checked }))
+        Ok(Place::Here(PlacedWrite {
+            tablet,
+            ops,
+            level,
+            token,
+            deadline,
+            memory,
+            sealer,
+            delay,
+            until: None,
+            checked,
+        }))
     }
 
     /// Counts the operations of a write for reports of busy tablets and keys.
@@ -234,6 +258,7 @@ impl Node {
             memory: None,
             sealer: self.keys.sealer(table)?,
             delay: None,
+            until: None,
             checked: Checked::default(),
         };
         if self.run_write(write).await?.outcome() == v1::WriteOutcome::Committed {
@@ -246,11 +271,21 @@ impl Node {
     /// Asks the sequencer, and reads again as often as it finds the evidence too old. Adds up how long it
     /// `read`.
     async fn sequence(&self, write: &PlacedWrite, read: &mut Duration) -> Result<Answer, ApiError> {
-        let PlacedWrite { tablet, ops, level, token, deadline, memory: _, sealer, delay: _, checked: _ } =
-            write;
+        let PlacedWrite {
+            tablet,
+            ops,
+            level,
+            token,
+            deadline,
+            memory: _,
+            sealer,
+            delay: _,
+            until,
+            checked: _,
+        } = write;
         loop {
             let began = Instant::now();
-            let evidence = self.evidence_anywhere(tablet, ops).await?;
+            let evidence = Evidence { until: *until, ..self.evidence_anywhere(tablet, ops).await? };
             *read += began.elapsed();
             let (ops, sealer) = (ops.clone(), sealer.clone());
             let ask = Ask::Write { ops, level: *level, token: Some(*token), evidence, sealer };
@@ -380,8 +415,14 @@ impl PlacedWrite {
     /// until `reply` brings the answer.
     #[must_use]
     pub fn into_request(self, reply: Reply) -> (Request, SubmittedWrite) {
-        let Self { tablet, ops, level, token, deadline, memory, sealer, delay: _, checked } = self;
-        let ask = Ask::Write { ops, level, token: Some(token), evidence: Evidence::default(), sealer };
+        let Self { tablet, ops, level, token, deadline, memory, sealer, delay: _, until, checked } = self;
+        let ask = Ask::Write {
+            ops,
+            level,
+            token: Some(token),
+            evidence: Evidence { until, ..Evidence::default() },
+            sealer,
+        };
         let request = Request { tablet: tablet.id, ask, deadline, reply, checked };
         let (began, read) = (Instant::now(), Duration::ZERO);
         (request, SubmittedWrite { tablet, token, began, read, _memory: memory })

@@ -165,6 +165,12 @@ impl OpenKeys {
         self.tables.store(Arc::new(tables));
     }
 
+    /// The first key of a table, as the masters keep it.
+    #[must_use]
+    pub fn first_wrapped(&self, table: TableId) -> Option<v1::WrappedKey> {
+        self.known().list.tables.iter().find(|keys| keys.table_id == table.0)?.keys.first().cloned()
+    }
+
     /// The names of the master keys here.
     #[must_use]
     pub fn master_keys(&self) -> Vec<String> {

@@ -62,6 +62,7 @@ pub async fn spread(
         memory: None,
         sealer: node.keys.sealer(&table)?,
         delay: None,
+        until: None,
     };
     let written = node.run_write(write).await?;
     if written.outcome != v1::WriteOutcome::Committed as i32 {

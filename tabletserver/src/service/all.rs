@@ -1,5 +1,6 @@
 //! The gRPC server of a tablet server: all services behind one gate.
 
+use super::change::Changes;
 use super::edit::Edit;
 use super::fragment::Fragments;
 use super::{
@@ -19,11 +20,12 @@ use crate::scrub::Scrub;
 use crate::tickets::Tickets;
 use crate::watch::Watches;
 use ebla_inspect::Inspection;
-use ebla_proto::access::{AuditLog, Caller, OPEN_REQUEST_BYTES_MAX};
+use ebla_proto::access::{AuditLog, Caller, OPEN_REQUEST_BYTES_MAX, RightsCheck};
 use ebla_proto::message::WIRE_FRAME_BYTES;
 use ebla_proto::v1::audit_service_server::AuditServiceServer;
 use ebla_proto::v1::backup_service_server::BackupServiceServer;
 use ebla_proto::v1::bootstrap_service_server::BootstrapServiceServer;
+use ebla_proto::v1::change_service_server::ChangeServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
 use ebla_proto::v1::digest_service_server::DigestServiceServer;
 use ebla_proto::v1::edit_service_server::EditServiceServer;
@@ -34,6 +36,7 @@ use ebla_proto::v1::log_service_server::LogServiceServer;
 use ebla_proto::v1::lost_service_server::LostServiceServer;
 use ebla_proto::v1::metadata_service_server::MetadataServiceServer;
 use ebla_proto::v1::replication_service_server::ReplicationServiceServer;
+use ebla_proto::v1::rights_service_server::RightsServiceServer;
 use ebla_proto::v1::room_peer_service_server::RoomPeerServiceServer;
 use ebla_proto::v1::room_service_server::RoomServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
@@ -109,6 +112,9 @@ impl Services {
         let edit = EditServiceServer::new(Edit { node: Arc::clone(&node), watches: Arc::clone(&watches) })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
+        let changes =
+            ChangeServiceServer::new(Changes { node: Arc::clone(&node), watches: Arc::clone(&watches) })
+                .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
         let watch = WatchServiceServer::new(Watch { node: Arc::clone(&node), watches })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
@@ -145,6 +151,7 @@ impl Services {
             .layer(gate.layer())
             .add_service(kv)
             .add_service(edit)
+            .add_service(changes)
             .add_service(fragments)
             .add_service(route)
             .add_service(watch)
@@ -161,6 +168,7 @@ impl Services {
             .add_service(source)
             .add_service(backups)
             .add_service(digest)
+            .add_service(RightsServiceServer::new(RightsCheck))
             .add_service(audit)
             .add_service(DebugServiceServer::new(Inspection))
             .add_service(health_service.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX))

@@ -21,9 +21,11 @@
 //! | `metadata.rs` | `MetadataService`: the masters' metadata as this server keeps it |
 //! | `split.rs` | `SplitService`: keys at which a tablet can be split |
 //! | `verify.rs` | `VerifyService`, `DigestService`: whether copies are equal; the work is in `scrub/` |
+//! | `change.rs` | `ChangeService`: what feeds read and write |
 //! | `fragment.rs`, `pace.rs` | `FragmentService`: functions over scans; how they yield the CPU |
 
 mod all;
+mod change;
 mod edit;
 mod fragment;
 mod heat;

@@ -235,7 +235,7 @@ fn floors(
 ) -> BTreeMap<TableId, TableGarbage> {
     let held = oldest_read.min(routes.held_at());
     let floor = |table: &Arc<TableInfo>| {
-        let kept = Hlc::new(now.ms().saturating_sub(table.retention_ms), 0);
+        let kept = table.kept_from(now);
         let undecided = unsafe_above.get(&table.id).copied().unwrap_or(Hlc::MAX);
         (table.id, TableGarbage::Below(kept.min(held).min(undecided)))
     };

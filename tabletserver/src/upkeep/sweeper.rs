@@ -168,6 +168,7 @@ async fn run(node: &Node, tablet: &Arc<TabletHandle>, ops: Vec<Op>) -> Result<()
         memory: None,
         sealer: None,
         delay: None,
+        until: None,
     };
     node.run_write(write).await.map(|_| ())
 }

@@ -206,11 +206,11 @@ pub(super) fn too_old(table: &TableInfo, since: Hlc) -> ApiError {
     ApiError::new(Reason::WatchTooOld, hint).with("since", since.0)
 }
 
-struct Planning<'a> {
-    watches: &'a Arc<Watches>,
-    table: &'a Arc<TableInfo>,
-    tablet: &'a Arc<TabletHandle>,
-    began: Instant,
+pub(super) struct Planning<'a> {
+    pub(super) watches: &'a Arc<Watches>,
+    pub(super) table: &'a Arc<TableInfo>,
+    pub(super) tablet: &'a Arc<TabletHandle>,
+    pub(super) began: Instant,
 }
 
 #[derive(Default)]
@@ -267,7 +267,7 @@ impl Planning<'_> {
     }
 
     /// Where a place is in the history of this tablet; waits a little for a new leader to know.
-    async fn start(&self, place: &Place) -> Result<Start, ApiError> {
+    pub(super) async fn start(&self, place: &Place) -> Result<Start, ApiError> {
         loop {
             let first = self.first_entry().await?;
             let epochs = self.tablet.epochs.load();
@@ -330,7 +330,7 @@ impl Planning<'_> {
     }
 
     /// The last definite entry, once it closes `ts`.
-    async fn closed(&self, ts: Hlc) -> Result<LogEnd, ApiError> {
+    pub(super) async fn closed(&self, ts: Hlc) -> Result<LogEnd, ApiError> {
         let node = &self.watches.node;
         node.observe(ts)?;
         let mut asked: Option<Instant> = None;

@@ -18,13 +18,17 @@
 //! | `begin.rs` | where a watch begins or continues |
 //! | `past.rs` | rows and old versions, shown before the log |
 //! | `feed.rs` | entries of a tablet as they become definite |
+//! | `difference.rs`, `limits.rs` | the rows that differ between two timestamps; the bounds of their pages |
 //! | `messages.rs` | events that wait for their consumer |
 
 mod begin;
+mod difference;
 pub mod feed;
+mod limits;
 mod messages;
 mod past;
 mod session;
 
 pub use begin::Watches;
+pub use difference::read_changes;
 pub use session::{watch, watch_edits};

@@ -187,7 +187,7 @@ fn read_rows(
 }
 
 /// How far a watch is when it has shown the versions up to an entry.
-fn place_after(tablet: &TabletHandle, upto: LogEnd) -> Place {
+pub(super) fn place_after(tablet: &TabletHandle, upto: LogEnd) -> Place {
     if tablet.is_sealed() {
         // The end may be the beginning of an epoch behind the seal, which no child knows.
         Place::Time(upto.ts)

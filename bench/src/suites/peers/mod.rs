@@ -14,7 +14,7 @@ mod cluster;
 mod data;
 mod database;
 mod etcd;
-mod processes;
+pub(super) mod processes;
 mod resp;
 mod tables;
 mod turn;

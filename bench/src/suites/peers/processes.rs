@@ -40,8 +40,9 @@ impl Processes {
         let log = File::create(&log_path)?;
         let mut command = Command::new(&self.program);
         command.args(args).current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // etcd takes these for flags, which could name other addresses.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD_")) {
+        // etcd and Meilisearch take these for flags, which could name other addresses.
+        let is_flag = |name: &str| name.starts_with("ETCD_") || name.starts_with("MEILI_");
+        for (name, _) in std::env::vars_os().filter(|(name, _)| is_flag(&name.to_string_lossy())) {
             command.env_remove(name);
         }
         // The server also ends if this thread, the main one, is killed.

@@ -5,7 +5,7 @@
 //! | `tpch.rs` | the tables and the queries |
 //! | `postgres.rs` | PostgreSQL's server, `psql` and `pgbench` |
 
-mod postgres;
+pub(super) mod postgres;
 mod tpch;
 
 use crate::brokers::free_port;
@@ -197,7 +197,7 @@ impl Bench<'_> {
 }
 
 /// The pair with the median ratio.
-fn median(mut pairs: Vec<[f64; 2]>) -> [f64; 2] {
+pub(super) fn median(mut pairs: Vec<[f64; 2]>) -> [f64; 2] {
     pairs.sort_by(|a, b| (a[0] / a[1]).total_cmp(&(b[0] / b[1])));
     pairs[pairs.len() / 2]
 }

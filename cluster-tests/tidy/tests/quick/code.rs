@@ -23,6 +23,7 @@ const PLACES: &[(&str, &[&str])] = &[
     ("pprof", &["libs/inspect/src/profile.rs"]),
     ("raft", &["master/src/raft/", "master/src/error.rs"]),
     ("rustls", &["libs/tls/", "libs/backup/src/target/s3/"]),
+    ("tantivy", &["layers/search/", "bench/src/suites/search/"]),
     (
         "tonic",
         &[

@@ -41,13 +41,5 @@ pub(crate) fn table(reference: &TableReference, tables: &[v1::TableSummary]) -> 
         .iter()
         .map(|row| columns.iter().map(|column| value(row, column)).collect())
         .collect();
-    Some(Table {
-        name,
-        columns,
-        rows_estimate: Some(rows.len()),
-        content: Content::Listed(rows),
-        layout: Default::default(),
-        schema: None,
-        stored: None,
-    })
+    Some(Table { rows_estimate: Some(rows.len()), ..Table::computed(name, columns, Content::Listed(rows)) })
 }

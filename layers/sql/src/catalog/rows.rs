@@ -1,6 +1,8 @@
 //! The rows of the catalog, as JSON objects. One object serves all tables that describe the same thing.
 
 use super::types::{TYPES, format_type, modifier, oid_of};
+use crate::derived::index::Index;
+use crate::derived::materialized::Materialized;
 use crate::settings::Settings;
 use crate::syntax::quote;
 use crate::table::Table;
@@ -21,6 +23,12 @@ const FIRST_OF_USERS: u64 = 16_384;
 pub(super) fn of(name: &str, tables: &[v1::TableSummary]) -> Option<Vec<Json>> {
     let stored = || tables.iter().filter_map(Relation::of_table);
     let views = || View::all(tables).map(Relation::of_view);
+    let materialized = || {
+        Materialized::all(tables).map(|view| Relation { is_materialized: true, ..Relation::of_view(view) })
+    };
+    let indexes = || {
+        stored().flat_map(|table| table.indexes.iter().map(|index| table.index(index)).collect::<Vec<_>>())
+    };
     let keyed = || stored().filter(|table| !table.key.is_empty());
     let schema = |(oid, name)| json!({ "oid": oid, "nspname": name, "nspowner": OWNER, "catalog_name": "ebla", "schema_name": name, "schema_owner": "ebla" });
     Some(match name {
@@ -44,27 +52,34 @@ pub(super) fn of(name: &str, tables: &[v1::TableSummary]) -> Option<Vec<Json>> {
             .collect(),
         "pg_tables" => stored().map(|table| table.row()).collect(),
         "pg_views" | "views" => views().map(|view| view.row()).collect(),
+        "pg_matviews" => materialized().map(|view| view.row()).collect(),
         "tables" => stored().chain(views()).map(|relation| relation.row()).collect(),
         "pg_class" => stored()
             .chain(views())
+            .chain(materialized())
             .map(|relation| relation.row())
-            .chain(keyed().map(|table| table.index()))
+            .chain(indexes())
             .collect(),
         "pg_ebla_object" => [
             of("pg_class", tables)?,
             of("pg_constraint", tables)?,
-            keyed().flat_map(|table| table.index_parts()).collect(),
+            stored().flat_map(|table| table.index_parts()).collect(),
         ]
         .concat(),
-        "pg_index" => keyed().map(|table| table.index()).collect(),
+        "pg_index" | "pg_indexes" => indexes().collect(),
         "pg_constraint" | "table_constraints" => keyed().map(|table| table.constraint()).collect(),
         "pg_attribute" | "columns" => stored()
             .chain(views())
+            .chain(materialized())
             .flat_map(|relation| relation.columns(1..=relation.columns.len()))
             .collect(),
         "key_column_usage" => keyed().flat_map(|table| table.columns(table.key.iter().copied())).collect(),
         _ => return None,
     })
+}
+
+fn oid_of_name(name: &str) -> u64 {
+    FIRST_OF_USERS + 4 * (xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> 36) + 3
 }
 
 fn type_row(oid: u32, name: &str, element: u32, array: u32) -> Json {
@@ -84,7 +99,10 @@ struct Relation {
     columns: Vec<Column>,
     /// The numbers of the key's columns, from 1.
     key: Vec<usize>,
+    /// The OID, the name and the columns of each, including that of the key.
+    indexes: Vec<(u64, String, Vec<usize>)>,
     query: Option<String>,
+    is_materialized: bool,
     rows: u64,
     bytes: u64,
 }
@@ -93,24 +111,35 @@ impl Relation {
     fn of_table(summary: &v1::TableSummary) -> Option<Self> {
         let stored = summary.table.clone()?;
         let (oid, table) = (FIRST_OF_USERS + 4 * u64::from(stored.id), Table::of(Arc::new(stored)).ok()?);
-        let key = table
-            .key_columns()
-            .iter()
-            .filter_map(|name| Some(table.visible().position(|column| column.name == *name)? + 1))
+        let number = |name: &str| Some(table.visible().position(|column| column.name == name)? + 1);
+        let key: Vec<_> = table.key_columns().into_iter().filter_map(number).collect();
+        let secondary = Index::all(&table).map(|(feed, index)| {
+            (
+                oid_of_name(&feed.name()),
+                feed.name(),
+                index.columns.iter().filter_map(|name| number(name)).collect(),
+            )
+        });
+        let indexes = (!key.is_empty())
+            .then(|| (oid + 1, format!("{}_pkey", table.name), key.clone()))
+            .into_iter()
+            .chain(secondary)
             .collect();
         Some(Self {
             oid,
             columns: table.visible().cloned().collect(),
             name: table.name,
             key,
+            indexes,
             query: None,
+            is_materialized: false,
             rows: summary.rows_estimate,
             bytes: summary.bytes,
         })
     }
 
     fn of_view(view: View) -> Self {
-        let oid = FIRST_OF_USERS + 4 * (xxhash_rust::xxh3::xxh3_64(view.name.as_bytes()) >> 36) + 3;
+        let oid = oid_of_name(&view.name);
         Self { oid, name: view.name, columns: view.columns, query: Some(view.sql), ..Self::default() }
     }
 
@@ -126,12 +155,16 @@ impl Relation {
     }
 
     fn row(&self) -> Json {
-        let (kind, table_type) = if self.query.is_some() { ("v", "VIEW") } else { ("r", "BASE TABLE") };
+        let (kind, table_type) = if self.query.is_some() {
+            (if self.is_materialized { "m" } else { "v" }, "VIEW")
+        } else {
+            ("r", "BASE TABLE")
+        };
         let row = json!({
             "relname": self.name, "relkind": kind, "reltuples": self.rows, "relnatts": self.columns.len(),
-            "relhasindex": !self.key.is_empty(), "hasindexes": !self.key.is_empty(), "bytes": self.bytes,
+            "relhasindex": !self.indexes.is_empty(), "hasindexes": !self.indexes.is_empty(), "bytes": self.bytes,
             "schemaname": "public", "tablename": self.name, "viewname": self.name, "tableowner": "ebla", "viewowner": "ebla",
-            "table_type": table_type, "definition": self.query, "view_definition": self.query,
+            "matviewname": self.name, "table_type": table_type, "definition": self.query, "view_definition": self.query,
         });
         self.about(self.oid, row)
     }
@@ -140,37 +173,40 @@ impl Relation {
         format!("{}_pkey", self.name)
     }
 
-    fn key_list(&self) -> String {
-        self.key.iter().map(|number| quote(&self.columns[number - 1].name)).collect::<Vec<_>>().join(", ")
+    fn list(&self, numbers: &[usize]) -> String {
+        numbers.iter().map(|number| quote(&self.columns[number - 1].name)).collect::<Vec<_>>().join(", ")
     }
 
-    fn index(&self) -> Json {
-        let expanded: Json = self.key.iter().zip(1..).map(|(x, n)| json!({ "x": x, "n": n })).collect();
+    fn index(&self, (oid, name, key): &(u64, String, Vec<usize>)) -> Json {
+        let (is_primary, expanded): (_, Json) =
+            (*oid == self.oid + 1, key.iter().zip(1..).map(|(x, n)| json!({ "x": x, "n": n })).collect());
         let definition = format!(
-            "CREATE UNIQUE INDEX {} ON {} USING btree ({})",
-            quote(&self.key_name()),
+            "CREATE {}INDEX {} ON {} USING btree ({})",
+            if is_primary { "UNIQUE " } else { "" },
+            quote(name),
             quote(&self.name),
-            self.key_list()
+            self.list(key)
         );
         let row = json!({
-            "relname": self.key_name(), "relkind": "i", "relam": BTREE, "indexrelid": self.oid + 1, "indrelid": self.oid,
-            "indnatts": self.key.len(), "indnkeyatts": self.key.len(), "indisunique": true, "indisprimary": true,
-            "indisvalid": true, "indkey": self.key, "indoption": vec![0; self.key.len()], "indkey_expanded": expanded,
-            "definition": definition,
+            "relname": name, "relkind": "i", "relam": BTREE, "indexrelid": oid, "indrelid": self.oid,
+            "indnatts": key.len(), "indnkeyatts": key.len(), "indisunique": is_primary, "indisprimary": is_primary,
+            "indisvalid": true, "indkey": key, "indoption": vec![0; key.len()], "indkey_expanded": expanded,
+            "definition": definition, "schemaname": "public", "tablename": self.name, "indexname": name, "indexdef": definition,
         });
-        self.about(self.oid + 1, row)
+        self.about(*oid, row)
     }
 
     fn index_parts(&self) -> Vec<Json> {
-        let part = |(number, part): (&usize, usize)| json!({ "object": self.oid + 1, "part": part, "definition": quote(&self.columns[number - 1].name) });
-        self.key.iter().zip(1..).map(part).collect()
+        let parts =
+            self.indexes.iter().flat_map(|(oid, _, key)| key.chunks(1).zip(1..).map(move |part| (oid, part)));
+        parts.map(|(oid, (number, part))| json!({ "object": oid, "part": part, "definition": self.list(number) })).collect()
     }
 
     fn constraint(&self) -> Json {
         let row = json!({
             "conname": self.key_name(), "connamespace": PUBLIC, "contype": "p", "convalidated": true, "conrelid": self.oid,
             "conindid": self.oid + 1, "conkey": self.key, "constraint_type": "PRIMARY KEY",
-            "definition": format!("PRIMARY KEY ({})", self.key_list()),
+            "definition": format!("PRIMARY KEY ({})", self.list(&self.key)),
         });
         self.about(self.oid + 2, row)
     }

@@ -100,7 +100,7 @@ impl Decoder {
         self.origins.iter().any(|origin| matches!(origin, Origin::Field(_)))
     }
 
-    pub(super) fn batch(&self, records: Records<'_>, total: &mut Counts) -> Result<RecordBatch> {
+    pub(crate) fn batch(&self, records: Records<'_>, total: &mut Counts) -> Result<RecordBatch> {
         let mut counts = Counts { rows: records.len(), misfits: 0 };
         let decoded = self.by_columns(records);
         let (is_decoded, mut columns) =

@@ -4,10 +4,13 @@
 //! |---|---|
 //! | `source.rs` | a table and its scan as DataFusion sees them |
 //! | `ranges.rs` | conditions as ranges of keys, and orders that keys have |
+//! | `indexed.rs`, `computed.rs` | the keys that an index names; materialized views and searches |
 //! | `joined.rs` | conditions from the other side of a join |
 //! | `shapes.rs` | the pieces of tablets that a scan reads |
 //! | `piece.rs`, `rows.rs` | runs a fragment over one piece; over all of them |
 
+mod computed;
+mod indexed;
 mod joined;
 mod piece;
 pub(crate) mod ranges;
@@ -19,17 +22,22 @@ pub(crate) use piece::wire_row;
 pub(crate) use source::{Source, guard_limits};
 
 use crate::fragment::Fragment;
+use crate::settings::{PUSHDOWN, Settings};
 use crate::table::Table;
 use crate::write::changes::Changes;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::Expr;
 use ebla_client::{Client, Hlc, v1};
+use ebla_feed::Feeds;
+use ebla_kernel::range::KeyRange;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// What all scans of a statement share.
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub(crate) client: Client,
+    pub(crate) feeds: Arc<Feeds>,
+    pub(crate) settings: Settings,
     /// The writes of the transaction so far. Scans show them.
     pub(crate) uncommitted: Arc<Changes>,
     /// Whether filters, aggregates and top rows run at the leaders.
@@ -39,6 +47,29 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
+    /// Without a timestamp, and outside of a transaction.
+    pub(crate) fn new(client: Client, feeds: &Arc<Feeds>, settings: Settings) -> Self {
+        let (uncommitted, summary) = Default::default();
+        Self {
+            client,
+            feeds: Arc::clone(feeds),
+            pushes_down: settings.is_on(PUSHDOWN),
+            settings,
+            uncommitted,
+            summary,
+        }
+    }
+
+    fn note(&self, note: String) {
+        let notes = &mut self.summary().notes;
+        notes.extend(Some(note).filter(|note| !notes.contains(note)));
+    }
+
+    fn note_view(&self, exact_at: Hlc) {
+        let oldest = &mut self.summary().view_ts;
+        *oldest = if *oldest == 0 { exact_at.0 } else { exact_at.0.min(*oldest) };
+    }
+
     pub(crate) fn summary(&self) -> MutexGuard<'_, v1::QuerySummary> {
         self.summary.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -52,6 +83,13 @@ impl Reading {
         summary.rows_read += read;
         summary.rows_sent += sent;
         summary.misfits += misfits;
+    }
+}
+
+fn scan_of(range: &KeyRange, at: Hlc) -> ebla_client::Scan {
+    ebla_client::Scan {
+        at: Some(at),
+        ..ebla_client::Scan::range(range.start().clone(), range.end().cloned().unwrap_or_default())
     }
 }
 

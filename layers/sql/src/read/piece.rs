@@ -5,7 +5,7 @@ use crate::error::{Failure, Result};
 use crate::fragment::decoder::{Counts, Records, points};
 use crate::fragment::layout::Layout;
 use crate::fragment::{Program, Reducer};
-use crate::limits::{BATCH_BYTES, BATCH_ROWS};
+use crate::limits::{BATCH_BYTES, BATCH_ROWS, GETS_AT_ONCE, INDEX_GETS_BYTES, INDEX_GETS_FIRST};
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::ipc::reader::StreamReader;
@@ -95,6 +95,45 @@ impl Job {
         let job = Arc::clone(self);
         let first = if self.is_remote(&piece) { State::AtLeader(piece) } else { State::Unfetched(piece) };
         stream::try_unfold(first, move |state| Arc::clone(&job).step(state)).boxed()
+    }
+
+    /// The outputs of the rows that have these sorted keys, in the order of the scan.
+    pub(super) fn read_keys(self: Arc<Self>, mut keys: Vec<Bytes>) -> Outputs {
+        let Scan { table, reading, is_reverse, .. } = &*self.scan;
+        keys.retain(|key| reading.uncommitted.get(&table.name, key).is_none());
+        if *is_reverse {
+            keys.reverse();
+        }
+        let read = |(job, mut keys, count): (Arc<Self>, std::vec::IntoIter<Bytes>, usize)| async move {
+            if keys.len() == 0 {
+                return Ok(None);
+            }
+            let gets: Vec<_> = keys.by_ref().take(count).map(|key| job.row(key)).collect();
+            let rows: Vec<_> = futures::future::try_join_all(gets).await?.into_iter().flatten().collect();
+            let fit = rows.iter().map(|row| INDEX_GETS_BYTES / row.value.len().max(1)).min().unwrap_or(count);
+            Ok(Some((job.run_on(&rows).await?, (job, keys, fit.clamp(1, GETS_AT_ONCE)))))
+        };
+        stream::try_unfold((self, keys.into_iter(), INDEX_GETS_FIRST), read).boxed()
+    }
+
+    async fn row(&self, key: Bytes) -> Result<Option<v1::Row>> {
+        let Scan { table, reading, .. } = &*self.scan;
+        if self.program.decoder.output.column_with_name("_expires").is_none() {
+            let cell = reading.client.get_at(&table.name, key.clone(), reading.at()).await?;
+            return Ok(cell.map(|cell| wire_row(key, cell.value, cell.ts, None)));
+        }
+        // A get does not tell when a row expires.
+        let only = ebla_client::Scan {
+            at: Some(reading.at()),
+            limit: Some(1),
+            ..ebla_client::Scan::range(key.clone(), ebla_kernel::key::successor(&key))
+        };
+        Ok(reading
+            .client
+            .scan(&table.name, only)?
+            .try_next()
+            .await?
+            .map(|row| wire_row(row.key, row.value, row.ts, row.expires_ms)))
     }
 
     async fn step(self: Arc<Self>, state: State) -> Result<Option<(Output, State)>> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator, SortExpr};
 use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
-use ebla_schema::{Datum, KeyPattern, State};
+use ebla_schema::{Column, Datum, KeyPattern, State, Type};
 
 /// A column compared with a value. `LikeMatch` stands for a prefix.
 #[derive(Clone, Debug)]
@@ -86,6 +86,17 @@ fn of<'a>(condition: &'a Expr, counts: &dyn Fn(&str) -> bool) -> Option<Alternat
 }
 
 impl Comparison<'_> {
+    /// The encoded values that may meet it. None if there are none.
+    fn values(&self, kind: &Type) -> Option<KeyRange> {
+        let mut value = self.value.ordered(kind);
+        // A prefix lacks the end of its text.
+        value.truncate(value.len().saturating_sub(if self.op == Operator::LikeMatch { 2 } else { 0 }));
+        let (equal, not_null) = (KeyRange::prefix(value.into()), KeyRange::prefix(Bytes::from_static(&[1])));
+        let range = self.keys(equal.clone())?;
+        // Both zeros have one encoding, and the engine may tell them apart.
+        if *kind == Type::Double { range.joined(&equal)? } else { range }.intersect(&not_null)
+    }
+
     /// The keys that meet it, if `equal` are those that have its value. None if there are none.
     fn keys(&self, equal: KeyRange) -> Option<KeyRange> {
         let (start, end) = (equal.start().clone(), equal.end().cloned());
@@ -116,13 +127,55 @@ pub(super) fn key_ranges(table: &Table, conditions: &[Expr]) -> Vec<KeyRange> {
         }
         Some(range)
     };
-    let mut ranges: Vec<_> = alternatives(conditions, &|name| table.is_key(name) || parts.contains(&name))
-        .iter()
-        .filter_map(range)
-        .collect();
+    disjoint(
+        alternatives(conditions, &|name| table.is_key(name) || parts.contains(&name))
+            .iter()
+            .filter_map(range)
+            .collect(),
+    )
+}
+
+pub(super) fn disjoint(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     ranges.sort_by(|a, b| a.start().cmp(b.start()));
     ranges.dedup_by(|next, kept| kept.joined(next).map(|joined| *kept = joined).is_some());
     ranges
+}
+
+/// What one alternative of the conditions says of the first columns of an index, in their ordered encoding.
+#[derive(Default)]
+pub(super) struct Seek {
+    pub(super) equal: Vec<Vec<u8>>,
+    /// The values of the column after those.
+    pub(super) next: KeyRange,
+}
+
+impl Seek {
+    /// How much it narrows, roughly; 0 if not at all.
+    pub(super) fn merit(&self) -> usize {
+        2 * self.equal.len() + usize::from(self.next != KeyRange::all())
+    }
+}
+
+/// Every row that meets the conditions lies in one of these.
+pub(super) fn seeks(columns: &[&Column], conditions: &[Expr], has_order: bool) -> Vec<Seek> {
+    let seek = |comparisons: &Vec<Comparison<'_>>| {
+        let mut seek = Seek::default();
+        for Column { name, kind, .. } in columns {
+            let own = || comparisons.iter().filter(|comparison| comparison.column == name);
+            let Some(equal) = own().find(|comparison| comparison.op == Operator::Eq) else {
+                seek.next = own()
+                    .filter(|_| has_order)
+                    .try_fold(KeyRange::all(), |all, comparison| all.intersect(&comparison.values(kind)?))?;
+                break;
+            };
+            seek.equal.push(equal.value.ordered(kind));
+        }
+        Some(seek)
+    };
+    alternatives(conditions, &|name| columns.iter().any(|column| column.name == name))
+        .iter()
+        .filter_map(seek)
+        .collect()
 }
 
 fn pattern_range(pattern: &KeyPattern, comparisons: &[Comparison<'_>]) -> Option<KeyRange> {

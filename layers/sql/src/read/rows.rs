@@ -1,7 +1,7 @@
 //! Runs the pieces of a scan side by side, and joins their outputs.
 
 use super::piece::{Job, Output, Outputs, Piece, count};
-use super::{Scan, shapes};
+use super::{Scan, computed, indexed, shapes};
 use crate::arrays::{Row, batch};
 use crate::builder::array;
 use crate::error::Result;
@@ -32,13 +32,25 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
     let job = match &table.content {
         Content::Listed(rows) => return Ok(stream::iter([listed(&scan, rows)]).boxed()),
         Content::Given(rows) => return Ok(stream::iter([Job::new(&scan)?.run_on(rows).await]).boxed()),
+        Content::Groups(feed, totals) => {
+            return Ok(of_rows(&scan, computed::groups(&scan, feed, totals).await?));
+        }
+        Content::Hits(search) => return Ok(of_rows(&scan, computed::hits(&scan, search))),
         Content::Tablets => Job::new(&scan)?,
     };
+    let uncommitted = stream::iter([job.run_on(&reading.uncommitted.rows_of(&table.name)).await]);
+    if let Some(keys) = Box::pin(indexed::candidates(&scan)).await {
+        return Ok(first_rows(
+            job.read_keys(keys.into_iter().collect()),
+            fragment.first_rows().unwrap_or(usize::MAX),
+        )
+        .chain(uncommitted)
+        .boxed());
+    }
     let mut pieces = shapes::pieces(&scan).await?;
     if scan.is_reverse {
         pieces.reverse();
     }
-    let uncommitted = stream::iter([job.run_on(&reading.uncommitted.rows_of(&table.name)).await]);
     let reduces = fragment.aggregates.is_some() || !fragment.order.is_empty();
     let at_once = if reduces { PIECES_AGGREGATING } else { PIECES_AHEAD };
     let (parts_max, pieces) = (at_once / pieces.len().max(1), stream::iter(pieces));
@@ -66,6 +78,15 @@ fn in_parts(job: Arc<Job>, piece: Piece, parts_max: usize) -> Outputs {
         Ok(stream::iter([Ok(first)]).chain(stream::select_all(parts)).boxed())
     };
     begin.try_flatten_stream().boxed()
+}
+
+fn of_rows(scan: &Arc<Scan>, rows: computed::Rows) -> Outputs {
+    let scan = Arc::clone(scan);
+    rows.map(move |rows| {
+        rows.inspect(|rows| scan.reading.count(rows.len() as u64, rows.len() as u64, 0))
+            .and_then(|rows| listed(&scan, &rows))
+    })
+    .boxed()
 }
 
 fn listed(Scan { table, output, .. }: &Scan, rows: &[Row]) -> Result<Output> {

@@ -190,6 +190,9 @@ impl DisplayAs for ScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Scan { table, conditions, fragment, is_reverse, .. } = &*self.scan;
         write!(f, "TabletScan: table={}{}", table.name, if *is_reverse { ", reverse" } else { "" })?;
+        super::indexed::choose(&self.scan)
+            .iter()
+            .try_for_each(|index| write!(f, ", index={}", index.feed.name()))?;
         f.write_str(if self.joined.is_empty() { "" } else { ", narrowed by join" })?;
         let text = |term: &Term| term.expr().map(|expr| expr.human_display().to_string()).unwrap_or_default();
         let ranges = if table.has_keys() { key_ranges(table, conditions) } else { Vec::new() };

@@ -20,7 +20,7 @@ mod spellings;
 mod wildcards;
 
 pub(crate) use expressions::binary;
-pub(crate) use rewrite::{Options, mentions_hidden, rewrite};
+pub(crate) use rewrite::{Options, SEARCH, mentions_hidden, rewrite, searched_tables};
 
 use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::limits::{CHAIN_TOKENS_MAX, LEVELS_MAX, RELATIONS_MAX, STATEMENT_BYTES_MAX};
@@ -58,7 +58,7 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
         check_depth(tokens)?;
         let mut parser = Parser::new(&PostgreSqlDialect {})
             .with_recursion_limit(4 * LEVELS_MAX)
-            .with_tokens_with_locations(tokens.to_vec());
+            .with_tokens_with_locations(spellings::complete_option(tokens));
         let (start, end) = (parser.peek_token().span.start, tokens[tokens.len() - 1].span.end);
         let tree = parser
             .parse_statement()

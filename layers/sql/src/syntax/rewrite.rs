@@ -11,9 +11,9 @@ use crate::functions::FUNCTIONS;
 use crate::limits::COLUMNS_MAX;
 use crate::settings::Settings;
 use datafusion::sql::sqlparser::ast::{
-    CteAsMaterialized, Expr, Ident, LimitClause, Query, Select, SelectItem, SetExpr, SetOperator,
-    SetQuantifier, TableAlias, TableAliasColumnDef, TableFactor, Value, VisitMut as _, VisitorMut,
-    visit_expressions,
+    CteAsMaterialized, Expr, FunctionArg, FunctionArgExpr, Ident, LimitClause, Query, Select, SelectItem,
+    SetExpr, SetOperator, SetQuantifier, TableAlias, TableAliasColumnDef, TableFactor, Value, Visit,
+    VisitMut, Visitor, VisitorMut, visit_expressions,
 };
 use std::ops::ControlFlow;
 
@@ -34,6 +34,37 @@ pub(crate) fn mentions_hidden(query: &Query) -> bool {
     found.is_break()
 }
 
+/// The function in `FROM` that searches a table.
+pub(crate) const SEARCH: &str = "search";
+
+/// The tables that a query searches, and whether it also reads one with the name of that function.
+pub(crate) fn searched_tables(query: &Query) -> (Vec<String>, bool) {
+    #[derive(Default)]
+    struct Found(Vec<String>, bool);
+
+    impl Visitor for Found {
+        type Break = std::convert::Infallible;
+
+        fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<Self::Break> {
+            if let TableFactor::Table { name, args, .. } = table
+                && unqualified(name) == SEARCH
+            {
+                match args.as_ref().and_then(|args| args.args.first()) {
+                    Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(first))) => {
+                        self.0.extend(super::string_of(first))
+                    }
+                    _ => self.1 = true,
+                }
+            }
+            ControlFlow::Continue(())
+        }
+    }
+
+    let mut found = Found::default();
+    let ControlFlow::Continue(()) = query.visit(&mut found);
+    (found.0, found.1)
+}
+
 /// `hidden_of` gives the columns of a table that `*` must leave out.
 pub(crate) fn rewrite(
     query: &mut Query,
@@ -42,12 +73,15 @@ pub(crate) fn rewrite(
     hidden_of: &dyn Fn(&str) -> Vec<String>,
 ) -> Result<()> {
     super::growth::check(query)?;
-    ended(query.visit(&mut Rewriter {
-        expressions: Expressions { settings, copies: 0 },
-        options,
-        hidden_of,
-        scopes: Vec::new(),
-    }))
+    ended(VisitMut::visit(
+        query,
+        &mut Rewriter {
+            expressions: Expressions { settings, copies: 0 },
+            options,
+            hidden_of,
+            scopes: Vec::new(),
+        },
+    ))
 }
 
 #[derive(Clone, Copy, Default)]
@@ -196,7 +230,9 @@ fn factor(factor: &mut TableFactor) -> Result<()> {
         TableFactor::Table { name, alias, args: Some(_), .. } => {
             let function = unqualified(name);
             *name = vec![Ident::new(&function)].into();
-            name_column(alias, &function);
+            if function != SEARCH {
+                name_column(alias, &function);
+            }
         }
         TableFactor::UNNEST { alias, array_exprs, .. } if array_exprs.len() == 1 => {
             name_column(alias, "unnest")

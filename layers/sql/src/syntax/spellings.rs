@@ -52,3 +52,24 @@ pub(super) fn with_units(interval: &str) -> String {
         .collect::<Vec<_>>()
         .join(" ")
 }
+
+/// `WITH (reveal_equal)` becomes `WITH (reveal_equal = true)`: for a view, the parser wants a value.
+pub(super) fn complete_option(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
+    let is = |token: &Token, wanted: &str| matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted));
+    let words: Vec<_> = tokens
+        .iter()
+        .map(|token| &token.token)
+        .enumerate()
+        .filter(|(_, token)| !matches!(token, Token::Whitespace(_)))
+        .collect();
+    let end = words.windows(4).find_map(|four| match four {
+        [(_, with), (_, Token::LParen), (_, option), (end, Token::RParen)]
+            if is(with, "with") && is(option, "reveal_equal") =>
+        {
+            Some(*end)
+        }
+        _ => None,
+    });
+    let value = [Token::Eq, Token::make_keyword("TRUE")].map(TokenWithSpan::wrap);
+    end.map_or_else(|| tokens.to_vec(), |end| [&tokens[..end], &value, &tokens[end..]].concat())
+}

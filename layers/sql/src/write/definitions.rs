@@ -1,5 +1,6 @@
 //! `CREATE`, `ALTER` and `DROP` of tables and views. A constraint that Ebla would not enforce is refused.
 
+use crate::derived::statements;
 use crate::error::{Failure, Result, bad_query, failure, refuse_if, unsupported};
 use crate::planner::columns;
 use crate::run::{Relation, Run, no_relation};
@@ -10,6 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     Expr, ObjectType, Statement, TableConstraint,
 };
 use ebla_client::{Reason, v1};
+use ebla_feed::Kind;
 use ebla_schema::{Column, Fields, Schema, SetOptions, Type, set_schema};
 use futures::future::BoxFuture;
 use std::collections::HashSet;
@@ -20,6 +22,32 @@ pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<&
         match statement {
             Statement::CreateTable(create) => create_table(run, create).await.map(|()| "CREATE TABLE"),
             Statement::AlterTable(alter) => alter_table(run, alter).await.map(|()| "ALTER TABLE"),
+            Statement::CreateIndex(create) => {
+                statements::create_index(run, create).await.map(|()| "CREATE INDEX")
+            }
+            Statement::CreateView(create) if create.materialized => {
+                statements::create_view(run, create).await.map(|()| "CREATE MATERIALIZED VIEW")
+            }
+            Statement::Drop {
+                object_type: kind @ (ObjectType::Index | ObjectType::MaterializedView),
+                if_exists,
+                names,
+                ..
+            } => {
+                let (sink, command) = if kind == ObjectType::Index {
+                    (Kind::Index, "DROP INDEX")
+                } else {
+                    (Kind::View, "DROP MATERIALIZED VIEW")
+                };
+                statements::drop_all(
+                    run,
+                    names.iter().map(table_name).collect::<Result<_>>()?,
+                    sink,
+                    if_exists,
+                )
+                .await
+                .map(|()| command)
+            }
             Statement::CreateView(create) => create_view(run, create).await.map(|()| "CREATE VIEW"),
             Statement::Drop {
                 object_type: kind @ (ObjectType::Table | ObjectType::View),
@@ -30,7 +58,7 @@ pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<&
                 drop_all(run, names.iter().map(table_name).collect::<Result<_>>()?, kind, if_exists).await?;
                 Ok(if kind == ObjectType::Table { "DROP TABLE" } else { "DROP VIEW" })
             }
-            _ => Err(unsupported("DROP of anything but tables and views")),
+            _ => Err(unsupported("DROP of anything but tables, views and indexes")),
         }
     })
 }
@@ -105,9 +133,9 @@ async fn create_table(run: &mut Run, create: CreateTable) -> Result<()> {
     };
     let definitions = vec![schema(columns, pattern.as_deref())?.definition()];
     let table = Some(v1::CreateTableRequest { name: name.clone(), ..Default::default() });
-    let created = match run.view(&name).await? {
-        Some(_) => Err(exists(&name).0),
-        None => {
+    let created = match run.is_taken(&name).await? {
+        true => Err(exists(&name).0),
+        false => {
             run.reading
                 .client
                 .admin()
@@ -170,7 +198,7 @@ async fn alter_table(run: &mut Run, alter: AlterTable) -> Result<()> {
 }
 
 async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
-    refuse_if(create.materialized || create.temporary, "a materialized or temporary view")?;
+    refuse_if(create.temporary, "a temporary view")?;
     let (name, sql) = (table_name(&create.name)?, create.query.to_string());
     let (mut view, old) = (View { name: name.clone(), sql, ..View::default() }, run.view(&name).await?);
     refuse_if(
@@ -179,7 +207,7 @@ async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
     )?;
     let is_table =
         run.listed().await?.iter().flat_map(|summary| &summary.table).any(|table| table.name == name);
-    if is_table || (old.is_some() && !create.or_replace) {
+    if is_table || if old.is_some() { !create.or_replace } else { run.is_taken(&name).await? } {
         return if create.if_not_exists { Ok(()) } else { Err(exists(&name)) };
     }
     let plan = run.describe(create.query).await?;
@@ -199,9 +227,14 @@ async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
     if run.relations.contains_key(&name) {
         return Err(invalid("a view cannot read itself: use WITH RECURSIVE"));
     }
-    let first = run.tables().next().ok_or_else(|| unsupported("a view that reads no table"))?;
+    let first = run
+        .tables()
+        .map(|table| &table.name)
+        .chain(run.views().into_iter().map(|view| &view.table.name))
+        .next()
+        .ok_or_else(|| unsupported("a view that reads no table"))?;
     let kept = old.as_ref().filter(|old| run.relations.contains_key(&old.table));
-    (view.table, view.version) = kept.map_or((first.name.clone(), 0), |old| (old.table.clone(), old.version));
+    (view.table, view.version) = kept.map_or((first.clone(), 0), |old| (old.table.clone(), old.version));
     let client = run.reading.client.clone();
     view.store(&client).await?;
     let Some(old) = old.as_ref().filter(|_| kept.is_none()) else { return Ok(()) };
@@ -219,13 +252,18 @@ async fn drop_all(run: &mut Run, names: Vec<String>, kind: ObjectType, if_exists
     let mut found = Vec::new();
     for name in names {
         match run.relation(&name).await {
-            Ok(relation) if matches!(relation, Relation::Table(_)) == (kind == ObjectType::Table) => {
+            Ok(relation)
+                if matches!(
+                    (&relation, kind),
+                    (Relation::Table(_), ObjectType::Table) | (Relation::View(_), ObjectType::View)
+                ) =>
+            {
                 found.push(relation)
             }
             Ok(_) => {
                 return Err(bad_query(
                     "42809",
-                    format!("{name:?} is no {kind}: use DROP TABLE for a table, and DROP VIEW for a view"),
+                    format!("{name:?} is no {kind}: use DROP TABLE, DROP VIEW or DROP MATERIALIZED VIEW"),
                 ));
             }
             Err(failure) if !failure.is("42P01") => return Err(failure),
@@ -237,6 +275,7 @@ async fn drop_all(run: &mut Run, names: Vec<String>, kind: ObjectType, if_exists
         match relation {
             Relation::Table(table) => run.reading.client.admin().drop_table(&table.name).await?,
             Relation::View(view) => view.remove(&run.reading.client).await?,
+            Relation::Materialized(_) => {}
         }
     }
     Ok(())

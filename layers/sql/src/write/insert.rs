@@ -171,7 +171,7 @@ impl Write {
                 (Some(row), OnConflict::Fail) => return Err(duplicate(&row.key)),
                 (Some(row), _)
                     if is_in_transaction
-                        && run.settings.is_repeatable()
+                        && run.reading.settings.is_repeatable()
                         && (1..row.ts).contains(&run.reading.at().0) =>
                 {
                     return Err(changed());

@@ -149,13 +149,8 @@ impl Write {
                     if again.is_empty() {
                         break;
                     }
-                    let (uncommitted, summary) = Default::default();
-                    run.reading = Arc::new(Reading {
-                        client: first.client.clone(),
-                        pushes_down: true,
-                        uncommitted,
-                        summary,
-                    });
+                    run.reading =
+                        Arc::new(Reading::new(first.client.clone(), &first.feeds, first.settings.clone()));
                     match self.kind {
                         Kind::Insert(_) => proposed.retain(|edit| again.contains(&edit.change.row.key)),
                         Kind::Update(_) | Kind::Delete => {

@@ -1,0 +1,159 @@
+"""Indexes, materialized views and migrations, while their tables change."""
+
+import itertools
+import random
+import time
+import unittest
+from pathlib import Path
+
+from cluster import directory, meanwhile, shared
+from psycopg import errors
+
+VALUES = {
+    "n": [str(n) for n in range(-40, 40)],
+    "t": [f"'{a}{b}'" for a in ("", "a", "ab", "é", "x" * 1100) for b in ["", *"abcdefgh"]],
+    "d": [f"{n / 4}" for n in range(-30, 30)],
+    "day": [f"date '{year}-01-{day:02}'" for year in (1969, 2026) for day in range(1, 29)],
+}
+TOTALS = "SELECT n % 3 AS g, count(*), count(t) AS ts, sum(d), avg(n), min(t), max(day) FROM {} WHERE d <> 1 GROUP BY 1"
+
+
+class Derived(unittest.TestCase):
+    def create(self, table):
+        self.ebla, self.draw = shared(), random.Random(table)
+        self.db, self.writer = self.enterContext(self.ebla.connect()), self.enterContext(self.ebla.connect())
+        self.db.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, n int, t text, d decimal(6,2), day date)")
+        self.addCleanup(self.ebla.ebla, "table", "drop", table, "--yes")
+        self.db.execute(f"INSERT INTO {table} VALUES " + ", ".join(map(self.row, range(500))))
+
+    def row(self, number):
+        return f"({number}, {', '.join(self.draw.choice([*values, 'NULL']) for values in VALUES.values())})"
+
+    def change(self, table):
+        self.writer.execute(f"DELETE FROM {table} WHERE id = {self.draw.randrange(500)}")
+        others = ", ".join(f"{name} = excluded.{name}" for name in VALUES)
+        row = self.row(self.draw.randrange(500))
+        self.writer.execute(f"INSERT INTO {table} VALUES {row} ON CONFLICT (id) DO UPDATE SET {others}")
+
+    def test_generated_conditions_give_the_same_rows_with_indexes(self):
+        self.create("indexed")
+        for columns in "n, t", "t", "d DESC", "day, n":
+            self.db.execute(f"CREATE INDEX ON indexed ({columns})")
+        draw, used = self.draw, 0
+        forms = ["= {}", "= {}", "< {}", ">= {}", "IN ({}, {})", "BETWEEN {} AND {}", "IS NULL", "<> {}"]
+        for _ in range(60):
+            picked = {name: draw.choices(VALUES[name], k=2) for name in draw.sample([*VALUES], draw.choice([1, 1, 2]))}
+            where = " AND ".join(f"{name} {draw.choice(forms).format(*values)}" for name, values in picked.items())
+            changes = ", ".join(f"{name} = {values[0]}" for name, values in picked.items())
+            self.db.execute(f"UPDATE indexed SET {changes} WHERE id = {draw.randrange(500)}")
+            sql = f"SELECT id FROM indexed WHERE {where} ORDER BY id {draw.choice(['', 'DESC'])}"
+            result = self.ebla.http("sql", {"sql": sql})
+            used += result["stats"]["rows_read"] < 250
+            self.writer.execute("SET enable_indexscan = off")
+            self.assertEqual(result["rows"], [[*row] for row in self.writer.execute(sql)], sql)
+        self.assertGreater(used, 20)
+        self.assertIn("index=indexed_t_idx", str(self.ebla.rows("EXPLAIN SELECT * FROM indexed WHERE t = 'a'")))
+
+    def test_an_index_serves_queries_of_the_past_and_a_paused_one_is_passed_over(self):
+        self.create("past")
+        self.db.execute("CREATE INDEX past_n ON past (n)")
+        sql = "SELECT id FROM past WHERE n = 7 ORDER BY 1"
+        before = self.ebla.ebla("sql", sql)
+        self.db.execute("UPDATE past SET n = 8 WHERE n = 7")
+        self.ebla.ebla("feed", "wait", "past_n")
+        time.sleep(1)
+        self.assertEqual(self.ebla.rows(sql, "--at", before["ts"]), before["rows"])
+        self.ebla.ebla("feed", "pause", "past_n")
+        self.db.execute("UPDATE past SET n = 7 WHERE id = 1")
+        result = self.ebla.ebla("sql", sql)
+        self.assertEqual(result["rows"], [[1]])
+        self.assertIn("paused", result["notes"][0])
+        self.assertEqual(self.ebla.refusal("schema", "drop", "past", "--yes")["reason"], "SCHEMA_CONFLICT")
+
+    def test_a_view_is_exact_at_its_timestamp(self):
+        self.create("summed")
+        query = TOTALS.format("summed")
+        with meanwhile(lambda: self.change("summed")):
+            self.db.execute(f"CREATE MATERIALIZED VIEW sums AS {query}")
+            for turn in range(12):
+                self.ebla.ebla("set", "summed", f"{1000 + turn:010}", '{"n": 1, "d": 5}', "--ttl", "500ms")
+                view = self.ebla.http("views/sums" + "?fresh=true" * (turn % 2))
+                self.assertCountEqual(view["rows"], self.ebla.rows(query, "--at", view["stats"]["view_ts"]))
+        first = self.ebla.http("views/sums?page_size=4")
+        rest = self.ebla.http(f"views/sums?page={first['next']}")
+        self.assertEqual([row[0] for row in first["rows"] + rest["rows"]], [-2, -1, 0, 1, 2, None])
+        self.ebla.ebla("delete-range", "summed", "0", "9", "--yes")
+        self.assertEqual(self.ebla.rows("SELECT * FROM sums", "--fresh"), [])
+        with self.assertRaises(errors.FeatureNotSupported):
+            self.db.execute("CREATE MATERIALIZED VIEW drifts AS SELECT sum(d::float) FROM summed")
+
+
+def message(fields):
+    file, head = Path(directory(), "user.proto"), 'syntax = "proto3"; import "google/protobuf/timestamp.proto";'
+    file.write_text(f"{head} message User {{ {fields} }}")
+    return "--proto", file, "--message", "User"
+
+
+class Migrations(unittest.TestCase):
+    def setUp(self):
+        self.ebla = shared()
+
+    def start(self, table, rows):
+        self.ebla.ebla("table", "create", table)
+        self.ebla.ebla("schema", "set", table, *message("string name = 1; string age = 2;"))
+        for key, row in rows.items():
+            self.ebla.ebla("set", table, key, row, "--json", "--ttl", "1h")
+        new, select = message("int32 age = 1; string first = 2;"), "split_part(name, ' ', 1) AS first, age::int AS age"
+        self.ebla.ebla("schema", "migrate", table, f"{table}2", *new, "--select", select)
+
+    def test_no_acknowledged_write_is_lost(self):
+        self.start("folk", {"a": '{"name": "Ada L", "age": "36"}', "bad": '{"age": "old"}'})
+        self.assertEqual(self.ebla.refusal("delete", "folk2", "a")["reason"], "READ_ONLY")
+        self.assertEqual(self.ebla.refusal("schema", "migrate", "folk", "--finish")["reason"], "SCHEMA_MISMATCH")
+        self.assertEqual(self.ebla.ebla("feed", "describe", "folk.migration")["skipped_rows"][0]["key"], "bad")
+        self.ebla.ebla("delete", "folk", "bad")
+        numbers, taken = itertools.count(), ["a"]
+
+        def write():
+            key = f"k{next(numbers)}"
+            answer = self.ebla.http(f"tables/folk/rows/{key}", {"age": "1"}, "PUT")
+            self.assertIn(answer.get("reason"), [None, "READ_ONLY"])
+            taken.extend([key] * ("ts" in answer))
+
+        with meanwhile(write), meanwhile(write):
+            self.ebla.ebla("schema", "migrate", "folk", "--finish")
+        self.assertCountEqual([key for (key,) in self.ebla.rows("SELECT _key FROM folk2")], taken)
+        self.assertEqual(self.ebla.rows("SELECT first, age FROM folk2 WHERE _expires > now()"), [["Ada", 36]])
+        self.assertEqual(self.ebla.refusal("delete", "folk", "a")["reason"], "READ_ONLY")
+        self.assertEqual(self.ebla.refusal("schema", "migrate", "folk", "folk2", "--cancel")["exit"], 3)
+        self.ebla.ebla("schema", "migrate", "folk", "--cancel")
+        for table in "folk", "folk2":
+            self.ebla.ebla("delete", table, "a")
+
+    def test_a_cancellation_drops_only_the_target(self):
+        self.start("kept", {})
+        for table in "kept", "kept2":
+            self.assertEqual(self.ebla.refusal("schema", "drop", table, "--yes")["reason"], "SCHEMA_CONFLICT")
+        self.ebla.ebla("schema", "migrate", "kept", "--cancel")
+        self.assertEqual(self.ebla.refusal("get", "kept2", "a")["reason"], "TABLE_NOT_FOUND")
+
+        self.ebla.ebla("schema", "migrate", "kept", "kept2", "--columns", "name text")
+        self.ebla.ebla("table", "drop", "kept2", "--yes")
+        self.ebla.ebla("table", "create", "kept2")
+        self.assertIn("--cancel", str(self.ebla.refusal("schema", "migrate", "kept", "--finish")))
+        self.ebla.ebla("schema", "migrate", "kept", "--cancel")
+        self.ebla.ebla("set", "kept2", "a", "b")
+
+    def test_values_arrive_whole_or_are_skipped(self):
+        ebla, time = self.ebla, "google.protobuf.Timestamp at"
+        ebla.ebla("table", "create", "v1")
+        ebla.ebla("set", "v1", "a", '{"at": "1970-01-01T00:00:00.000000001Z", "s": {"a": "x", "b": "y"}, "d": 2}')
+        ebla.ebla("set", "v1", "b", '{"d": 1.7}')
+        old = message(f"{time} = 1; S s = 2; double d = 3; message S {{ string a = 1; string b = 2; }}")
+        new = message(f"{time} = 5; S s = 6; int32 d = 7; message S {{ string b = 1; string c = 2; }}")
+        ebla.ebla("schema", "migrate", "v1", "v2", *old)
+        ebla.ebla("schema", "migrate", "v1", "--finish")
+        ebla.ebla("schema", "migrate", "v2", "v3", *new)
+        self.assertIn("round it", ebla.refusal("schema", "migrate", "v2", "--finish")["message"])
+        self.assertEqual(ebla.rows("SELECT encode(_value, 'hex') FROM v3"), [["2a021001" + "32030a0179" + "3802"]])
+        ebla.ebla("schema", "migrate", "v2", "--cancel")

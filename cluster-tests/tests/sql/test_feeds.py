@@ -1,0 +1,142 @@
+"""One suite for all sinks. After each fault, every feed must equal its table."""
+
+import json
+import random
+import signal
+import time
+import unittest
+from pathlib import Path
+
+from cluster import Cluster, directory, meanwhile, wait
+
+TOTALS = "SELECT word, count(*), sum(n), max(n) FROM t GROUP BY 1"
+FEEDS = "t.search", "by_n", "totals", "t.migration"
+
+
+class Feeds(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.ebla, cls.draw = Cluster(), random.Random(1)
+        cls.addClassCleanup(lambda: [*map(cls.ebla.kill, cls.ebla.processes)])
+        cls.ebla.typed("t", "id text, word text, n int", "{id}")
+        cls.write()
+        cls.ebla.ebla("search", "set", "t", "--text", "word", "--filter", "n", "--parts", 2)
+        cls.ebla.ebla("sql", "CREATE INDEX by_n ON t (n)")
+        cls.ebla.ebla("sql", f"CREATE MATERIALIZED VIEW totals AS {TOTALS}")
+        cls.ebla.ebla("schema", "migrate", "t", "t2", "--columns", "id text, m int", "--select", "n + 1 AS m")
+
+    @classmethod
+    def write(cls):
+        """Any of these writes may fail."""
+        draw = cls.draw
+        rows = [{"word": draw.choice(["red", "blue"]), "n": draw.randrange(99)} for _ in range(40)]
+        lines = [json.dumps({"id": f"{draw.randrange(1000):03}", **row}) for row in rows]
+        prefix = f"{draw.randrange(100):02}"
+        for command in ("load", "t", "-", "--format", "jsonl"), ("delete-range", "t", prefix, f"{prefix}9", "--yes"):
+            assert "BAD_REQUEST" not in cls.ebla.run(*command, input="\n".join(lines)).stderr
+        time.sleep(0.05)
+
+    def tearDown(self):
+        self.write()
+        ebla = self.ebla
+        for feed in FEEDS:
+            report = json.loads(wait(lambda feed=feed: ebla.run("feed", "verify", feed).stdout))
+            self.assertEqual(report["examples"], [], feed)
+            self.assertGreater(report["checked"], 0)
+        totals = ebla.rows(TOTALS)
+        self.assertCountEqual(ebla.rows("SELECT * FROM totals", "--fresh"), totals)
+        self.assertCountEqual(ebla.rows("SELECT id, m - 1 FROM t2"), ebla.rows("SELECT id, n FROM t"))
+        for word, count, *_ in totals:
+            self.assertEqual(ebla.search("t", word, "--fresh")["total"], count)
+
+    def catch_up(self):
+        for feed in FEEDS:
+            self.ebla.ebla("feed", "wait", feed, "--timeout", "60s")
+
+    def has_all_copies(self):
+        copies = self.ebla.ebla("feed", "describe", "t.search")["copies"]
+        return all(copy["holder"] and copy["checkpoint"] for copy in copies)
+
+    def test_dead_and_frozen_workers_and_leaders(self):
+        ebla = self.ebla
+
+        def tablets():
+            return ebla.ebla("tablet", "list", "t")
+
+        def leader():
+            return next(one["address"] for one in ebla.ebla("server", "list") if one["id"] == tablets()[0]["leader"])
+
+        def holder():
+            return wait(lambda: ebla.ebla("feed", "describe", "totals")["copies"][0]["holder"])
+
+        with meanwhile(self.write):
+            ebla.ebla("tablet", "split", tablets()[0]["id"], "--at", "3")
+            for victim, start in (holder, ebla.start_worker), (leader, ebla.start_server):
+                frozen = ebla.processes[victim()]
+                frozen.send_signal(signal.SIGSTOP)
+                self.catch_up()
+                frozen.send_signal(signal.SIGCONT)
+                self.catch_up()
+                ebla.kill(address := victim())
+                self.catch_up()
+                start(address)
+            wait(lambda: ebla.ebla("tablet", "merge", *(tablet["id"] for tablet in tablets())))
+
+    def test_a_copy_answers_and_a_query_without_a_part_fails(self):
+        ebla = self.ebla
+        ebla.typed("single", "id text, word text", "{id}")
+        ebla.load("single", {key: {"word": "red"} for key in "abcdefgh"})
+        ebla.ebla("search", "set", "single", "--parts", 4, "--copies", 1)
+        ebla.ebla("feed", "pause", "single.search")
+        wait(self.has_all_copies)
+        total = ebla.search("t", "", "--fresh")["total"]
+        ebla.kill(address := ebla.ebla("feed", "describe", "single.search")["copies"][0]["holder"])
+        self.addCleanup(ebla.start_worker, address)
+        self.assertEqual(ebla.refusal("search", "query", "single", "red", "--timeout", "3s")["reason"], "FEED_BEHIND")
+        self.assertEqual(ebla.search("t")["total"], total)
+        ebla.ebla("table", "drop", "single", "--yes")
+
+    def test_damaged_files_are_built_again(self):
+        for address in self.ebla.workers:
+            self.ebla.processes[address].terminate()
+            self.ebla.processes[address].wait()
+        self.assertEqual(self.ebla.refusal("search", "query", "t", "red")["reason"], "NO_WORKER")
+        files = [*Path(self.ebla.place).glob("*/search/*/*.idx")]
+        self.assertTrue(files)
+        for file in files:
+            file.write_bytes(b"\xff" * 12 + file.read_bytes()[12:])
+        for address in self.ebla.workers:
+            self.ebla.start_worker(address)
+
+    def test_pause_resume_and_rebuild(self):
+        with meanwhile(self.write):
+            for command in "pause", "resume", "rebuild":
+                for feed in FEEDS:
+                    self.ebla.ebla("feed", command, feed)
+                    self.assertEqual(self.ebla.ebla("feed", "describe", feed)["state"] == "paused", command == "pause")
+            with meanwhile(lambda: self.assertTrue(self.ebla.found("t") and self.ebla.rows("SELECT * FROM totals"))):
+                self.catch_up()
+
+    def test_lost_progress_and_sinks_are_built_again_and_follow_the_replicas(self):
+        def hidden():
+            return [one for one in self.ebla.ebla("table", "list", "--system") if one["name"].startswith("ebla.feeds")]
+
+        self.ebla.ebla("table", "drop", "ebla.feeds", "--yes")
+        self.tearDown()
+        for table in hidden():
+            if table["name"] != "ebla.feeds":
+                self.ebla.run("table", "drop", table["name"], "--yes")
+        wait(lambda: len(hidden()) >= 4)
+        self.catch_up()
+        self.ebla.ebla("table", "set", "t", "--replicas", 2, "--yes")
+        wait(lambda: [table["replicas"] for table in hidden()].count(2) >= 3)
+
+    def test_restored_tables_build_their_feeds(self):
+        target = f"file://{directory()}"
+        self.ebla.ebla("backup", "create", "--to", target, "--table", "t", "--wait")
+        self.ebla.ebla("backup", "restore", "--from", target, "--table", "t", "--as", "copy")
+        for feed in "copy.search", "copy.by_n", "copy.totals":
+            self.assertEqual(self.ebla.ebla("feed", "verify", feed)["differences"], 0)
+        self.assertEqual(self.ebla.found("copy"), self.ebla.found("t", "", "--fresh"))
+        self.ebla.ebla("table", "drop", "copy", "--yes")
+        self.assertCountEqual([feed["feed"] for feed in self.ebla.ebla("feed", "list")], FEEDS)

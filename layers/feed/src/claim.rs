@@ -1,0 +1,160 @@
+//! The claim on a part. Each write under it has a timestamp above the one before, and none passes its end (f2).
+//!
+//! Timestamps rise with positions in every tablet. So no write of a former holder can follow one of its successor,
+//! however long it was paused, and whatever its clock says.
+
+use crate::bug::{Bug, is_seeded};
+use crate::cluster::{self, Cluster, key_of};
+use crate::definition::{Feed, Kind};
+use crate::limits::{BOUNDED_OPS, CLAIM_MS, RENEW_AFTER_MS};
+use crate::pure::{Part, later};
+use crate::{Result, lock};
+use ebla_client::{Error, Hlc, Reason, v1};
+use ebla_kernel::meta::FEEDS_TABLE;
+use ebla_kernel::op::Op;
+use ebla_kernel::range::KeyRange;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+use std::sync::{Arc, Mutex};
+
+/// The right to advance one part.
+pub struct Claim {
+    pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) feed: Feed,
+    state: Mutex<State>,
+    /// Renewals and steps write the same row.
+    turn: futures::lock::Mutex<()>,
+}
+
+struct State {
+    part: Part,
+    /// The greatest timestamp of a write so far, also of former holders.
+    written: Hlc,
+    /// A write to the sink has been sent, and is not known to have ended.
+    is_in_doubt: bool,
+}
+
+impl Claim {
+    /// Claims a part, unless its row has changed.
+    pub(crate) async fn take(
+        cluster: Arc<dyn Cluster>,
+        feed: Feed,
+        part: Part,
+        holder: &str,
+    ) -> Result<Self> {
+        let written = if feed.spec.sink == Kind::Search { part.ts } else { part.claim_ends };
+        let claim = Self {
+            cluster,
+            feed,
+            state: Mutex::new(State { part, written, is_in_doubt: false }),
+            turn: Default::default(),
+        };
+        claim.update(|part| holder.clone_into(&mut part.holder)).await?;
+        Ok(claim)
+    }
+
+    /// The part, as it was last written.
+    pub fn part(&self) -> Part {
+        lock(&self.state).part.clone()
+    }
+
+    /// All rows of the part at a timestamp, page by page.
+    pub fn rows_at(&self, at: Hlc) -> BoxStream<'static, Result<Vec<v1::Row>>> {
+        let pages = self.cluster.changes(self.request(Hlc::MIN, at), self.part().range, None);
+        pages.map_ok(|page| page.changes.into_iter().filter_map(|change| change.new).collect()).boxed()
+    }
+
+    pub(crate) fn request(&self, since: Hlc, upto: Hlc) -> v1::ReadChangesRequest {
+        let (table, table_id, with_old) =
+            (self.feed.table.name.clone(), self.feed.table.id, self.feed.spec.sink != Kind::Search);
+        v1::ReadChangesRequest {
+            table,
+            table_id,
+            since_ts: since.0,
+            upto_ts: upto.0,
+            with_old,
+            ..Default::default()
+        }
+    }
+
+    /// A read at this timestamp sees all writes so far, and no later one.
+    pub(crate) fn written(&self) -> Hlc {
+        lock(&self.state).written
+    }
+
+    /// Whether the holder has to leave the part to a later claim (f3).
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        lock(&self.state).is_in_doubt && !is_seeded(Bug::UnknownOvertaken)
+    }
+
+    /// Writes to a table of the sink. One such write runs at a time.
+    pub(crate) async fn write(&self, table: &str, mut ops: Vec<Op>) -> Result<()> {
+        ops.sort_by(|a, b| key_of(a).cmp(key_of(b)));
+        let mut ops = ops.into_iter();
+        while ops.len() > 0 {
+            self.write_within(table, ops.by_ref().take(BOUNDED_OPS).collect()).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a range of such a table.
+    pub(crate) async fn clear(&self, table: &str, keys: &KeyRange) -> Result<()> {
+        let rows = self.cluster.scan(table, keys, self.written(), None);
+        let mut deletes = rows.map_ok(|row| cluster::delete(row.key.to_vec().into())).try_chunks(BOUNDED_OPS);
+        while let Some(ops) = deletes.try_next().await.map_err(|error| error.1)? {
+            self.write_within(table, ops).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_within(&self, table: &str, ops: Vec<Op>) -> Result<()> {
+        self.renew().await?;
+        let bounds = {
+            let mut state = lock(&self.state);
+            state.is_in_doubt = true;
+            (state.written, if is_seeded(Bug::ClaimUnbounded) { Hlc::MAX } else { state.part.claim_ends })
+        };
+        let ts = self.cluster.write(table, ops, bounds).await?;
+        let mut state = lock(&self.state);
+        (state.written, state.is_in_doubt) = (state.written.max(ts), false);
+        Ok(())
+    }
+
+    pub(crate) async fn renew(&self) -> Result<()> {
+        let is_recent =
+            later(self.cluster.now(), CLAIM_MS - RENEW_AFTER_MS) < lock(&self.state).part.claim_ends;
+        if is_recent { Ok(()) } else { self.update(|_| ()).await }
+    }
+
+    /// Changes the part, and extends the claim.
+    pub(crate) async fn update(&self, change: impl FnOnce(&mut Part)) -> Result<()> {
+        self.store(|part| {
+            part.claim_ends = part.claim_ends.max(later(self.cluster.now(), CLAIM_MS));
+            change(part);
+        })
+        .await
+    }
+
+    /// Ends the claim at once, unless a write may still arrive. Nothing may be written afterwards.
+    pub(crate) async fn release(&self, error: Option<&Error>) -> Result<()> {
+        self.store(|part| {
+            part.claim_ends = if self.is_in_doubt() { part.claim_ends } else { self.written() };
+            part.error = error.map(|error| error.message().to_owned()).unwrap_or_default();
+        })
+        .await
+    }
+
+    async fn store(&self, change: impl FnOnce(&mut Part)) -> Result<()> {
+        let _turn = self.turn.lock().await;
+        let mut part = self.part();
+        change(&mut part);
+        let stored =
+            self.cluster.write(FEEDS_TABLE, vec![cluster::store(&part)], (self.written(), Hlc::MAX)).await;
+        part.ts = stored.map_err(|error| {
+            Error::new(Reason::ClaimEnded, format!("the claim was lost ({error}): another one follows"))
+        })?;
+        let mut state = lock(&self.state);
+        (state.written, state.part) = (state.written.max(part.ts), part);
+        Ok(())
+    }
+}

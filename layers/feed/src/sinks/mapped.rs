@@ -1,0 +1,116 @@
+//! A sink with one entry for each row. The entry expires with its row (f6).
+
+use super::converter::{Converter, Derive};
+use super::layout::Layout;
+use crate::Result;
+use crate::claim::Claim;
+use crate::cluster::{delete, set};
+use crate::limits::ENTRY_GRACE_MS;
+use crate::pure::{Part, Progress, Skipped};
+use crate::sink::{Batch, Sink, note_difference};
+use bytes::Bytes;
+use ebla_client::v1;
+use futures::TryStreamExt as _;
+use std::sync::Arc;
+
+/// The key and the value that a row gives. No other row gives the same key.
+pub type Entry = (Bytes, Bytes);
+
+/// An index or a migration.
+pub struct Mapped {
+    converter: Converter<Entry>,
+    table: String,
+    is_index: bool,
+}
+
+impl Mapped {
+    /// An index in the hidden table. The value of an entry is the key of its row.
+    #[must_use]
+    pub fn index(layout: &Arc<Layout>, derive: Derive<Entry>) -> Self {
+        Self { converter: Converter::new(derive, layout), table: layout.table.clone(), is_index: true }
+    }
+
+    /// A copy in another table. An entry has the key of its row.
+    #[must_use]
+    pub fn copy(layout: &Arc<Layout>, table: String, derive: Derive<Entry>) -> Self {
+        Self { converter: Converter::new(derive, layout), table, is_index: false }
+    }
+
+    fn expires_ms(&self, row: &v1::Row) -> u64 {
+        row.expires_ms.saturating_add(if self.is_index && row.expires_ms > 0 { ENTRY_GRACE_MS } else { 0 })
+    }
+
+    /// The entries of a part that never expire.
+    async fn count_lasting(&self, claim: &Claim, part: &Part) -> Result<u64> {
+        let keys = if self.is_index { &Layout::all_rows() } else { &part.range };
+        let (mut entries, mut count) =
+            (claim.cluster.scan(&self.table, keys, part.exact_at(part.ts), None), 0);
+        while let Some(entry) = entries.try_next().await? {
+            count += u64::from(
+                entry.expires_ms.is_none()
+                    && (!self.is_index || part.range.contains(&entry.value.into_bytes())),
+            );
+        }
+        Ok(count)
+    }
+}
+
+#[async_trait::async_trait]
+impl Sink for Mapped {
+    async fn clear(&self, claim: &Claim) -> Result<()> {
+        // The parts of an index share its table, and surplus entries do no harm.
+        let keys = claim.part().range;
+        if self.is_index && keys != ebla_kernel::range::KeyRange::all() {
+            Ok(())
+        } else {
+            claim.clear(&self.table, &keys).await
+        }
+    }
+
+    async fn apply(&self, claim: &Claim, batch: Batch) -> Result<()> {
+        let mut ops = Vec::new();
+        for both in self.converter.changes(claim, &batch.changes).await? {
+            let [old, new] =
+                both.map(|one| one.map(|(row, (key, value))| (key, value, self.expires_ms(row))));
+            if old != new {
+                ops.extend(
+                    old.map(|old| old.0)
+                        .filter(|key| new.as_ref().is_none_or(|new| new.0 != key))
+                        .map(delete),
+                );
+                ops.extend(new.map(|(key, value, expires_ms)| set(key, value, expires_ms)));
+            }
+        }
+        claim.write(&self.table, ops).await
+    }
+
+    async fn commit(&self, claim: &Claim, _: &Progress) -> Result<Skipped> {
+        self.converter.skipped(claim).await
+    }
+
+    async fn verify(&self, claim: &Claim) -> Result<v1::VerifyResponse> {
+        let (part, mut report, mut lasting) = (claim.part(), v1::VerifyResponse::default(), 0);
+        let (at, mut pages) = (part.exact_at(part.ts), claim.rows_at(part.progress.checkpoint));
+        while let Some(rows) = pages.try_next().await? {
+            report.checked += rows.len() as u64;
+            let wanted = self.converter.rows(&rows);
+            let found = claim
+                .cluster
+                .get(&self.table, wanted.iter().map(|(_, (key, _))| key.clone()).collect(), at)
+                .await?;
+            for ((row, (_, value)), found) in wanted.into_iter().zip(found) {
+                lasting += u64::from(row.expires_ms == 0 && found.is_some());
+                if found != Some(value) && !(1..=at.ms()).contains(&row.expires_ms) {
+                    note_difference(&mut report, || {
+                        format!("the row {} is missing or differs", row.key.escape_ascii())
+                    });
+                }
+            }
+        }
+        if let surplus @ 1.. = self.count_lasting(claim, &part).await?.abs_diff(lasting) {
+            note_difference(&mut report, || format!("{surplus} entries have no row, or another expiry"));
+            report.differences += surplus - 1;
+        }
+        Ok(report)
+    }
+}

@@ -1,0 +1,170 @@
+//! What a worker knows of all feeds.
+
+use crate::claim::Claim;
+use crate::cluster::Cluster as _;
+use crate::definition::Feed;
+use crate::pure::{Part, PartId};
+use crate::remote::{Remote, read_parts};
+use crate::sink::Sink;
+use crate::{Result, lock};
+use bytes::Bytes;
+use ebla_client::{Client, Error, Hlc, Reason, v1};
+use ebla_keys::{Key, KeySource, Wrapped};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, OnceLock};
+use tokio::sync::{Notify, OnceCell};
+
+/// The feeds of a worker. It reads and writes with the worker's own rights.
+pub struct Feeds {
+    /// Where other workers reach it.
+    pub address: String,
+    builder: ebla_client::Builder,
+    remote: OnceCell<Arc<Remote>>,
+    master_keys: Option<KeySource>,
+    /// For each encrypted table, its wrapped key and the key itself.
+    keys: Mutex<HashMap<u32, (Bytes, Key)>>,
+    pub(super) catalog: Mutex<Arc<Catalog>>,
+    parts: Mutex<(Arc<[Part]>, Hlc)>,
+    /// The parts that it holds, without their number of copy.
+    pub(super) held: Mutex<BTreeMap<PartId, Arc<Held>>>,
+    /// Wakes the loops that claim parts and do chores.
+    pub(super) news: Notify,
+    /// Told after each step here.
+    pub(super) stepped: Notify,
+}
+
+/// What masters have told.
+#[derive(Default)]
+pub(super) struct Catalog {
+    /// None before the first answer.
+    pub version: Option<u64>,
+    pub tables: Arc<[v1::TableSummary]>,
+    pub feeds: Arc<[Feed]>,
+    pub workers: Vec<v1::Worker>,
+}
+
+/// A part that has a task here.
+#[derive(Default)]
+pub(super) struct Held {
+    pub open: OnceLock<(Arc<Claim>, Arc<dyn Sink>)>,
+    /// The worker that the part preferred when this one claimed it.
+    pub preferred: Option<String>,
+    /// Whether the feed was paused when the part was claimed.
+    pub was_paused: bool,
+    pub hurry: Notify,
+    pub stop: Notify,
+    /// The table's key is destroyed, so the files can go.
+    pub is_destroyed: AtomicBool,
+}
+
+impl std::fmt::Debug for Feeds {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Feeds").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+impl Feeds {
+    /// It connects at its first use. Without `master_keys` it cannot serve encrypted tables.
+    #[must_use]
+    pub fn new(address: String, builder: ebla_client::Builder, master_keys: Option<KeySource>) -> Arc<Self> {
+        let (remote, keys, catalog, parts, held, news, stepped) = Default::default();
+        Arc::new(Self { address, builder, remote, master_keys, keys, catalog, parts, held, news, stepped })
+    }
+
+    pub(super) async fn remote(&self) -> Result<&Arc<Remote>> {
+        self.remote
+            .get_or_try_init(|| async {
+                self.builder.clone().connect().await.map(|client| Arc::new(Remote::new(client)))
+            })
+            .await
+    }
+
+    /// The worker's own client. Whoever shows what it reads must check the caller's rights.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE`.
+    pub async fn client(&self) -> Result<&Client> {
+        Ok(&self.remote().await?.client)
+    }
+
+    /// An estimate of the cluster's time.
+    ///
+    /// # Errors
+    /// As [`Self::client`].
+    pub async fn now(&self) -> Result<Hlc> {
+        Ok(self.remote().await?.now())
+    }
+
+    pub(super) fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&lock(&self.catalog))
+    }
+
+    /// All feeds, as they were a moment ago.
+    pub fn known(&self) -> Arc<[Feed]> {
+        Arc::clone(&lock(&self.catalog).feeds)
+    }
+
+    /// The parts of all feeds as they were a moment ago, and that timestamp.
+    pub fn recent_parts(&self) -> (Arc<[Part]>, Hlc) {
+        lock(&self.parts).clone()
+    }
+
+    /// The same as of now.
+    ///
+    /// # Errors
+    /// Those of a scan.
+    pub async fn current_parts(&self) -> Result<(Arc<[Part]>, Hlc)> {
+        let remote = self.remote().await?;
+        let (parts, now) = read_parts(&remote.client, String::new(), None).await?;
+        remote.hear(now);
+        let read = (parts.into(), now);
+        lock(&self.parts).clone_from(&read);
+        Ok(read)
+    }
+
+    /// The parts of one feed at a timestamp, or now.
+    ///
+    /// # Errors
+    /// Those of a scan.
+    pub async fn parts_at(&self, feed: &Feed, at: Option<Hlc>) -> Result<(Vec<Part>, Hlc)> {
+        read_parts(self.client().await?, PartId::first_of(feed).feed_prefix(), at).await
+    }
+
+    /// The key of a table, if it is encrypted. Each call asks whether the key still exists.
+    ///
+    /// # Errors
+    /// `KEY_DESTROYED`, or `FEED_BEHIND` if the worker lacks the master key.
+    pub async fn key(&self, feed: &Feed) -> Result<Option<Key>> {
+        if !feed.table_spec().encrypted {
+            return Ok(None);
+        }
+        let wrapped = self.client().await?.wrapped_key(&feed.table.name).await;
+        let wrapped =
+            wrapped.inspect_err(|_| drop(lock(&self.keys).remove(&feed.table.id)))?.unwrap_or_default();
+        if let Some((_, key)) =
+            lock(&self.keys).get(&feed.table.id).filter(|(known, _)| *known == wrapped.wrapped)
+        {
+            return Ok(Some(key.clone()));
+        }
+        let closed = |why: String| {
+            Error::new(
+                Reason::FeedBehind,
+                format!(
+                    "the worker at {} cannot open the key of table {:?}: {why}",
+                    self.address, feed.table.name
+                ),
+            )
+        };
+        let source = self
+            .master_keys
+            .as_ref()
+            .ok_or_else(|| closed("start it with --key-file or --key-command".to_owned()))?;
+        let opened = source.read().await.and_then(|masters| {
+            masters.open(&Wrapped { master: wrapped.master_key, bytes: wrapped.wrapped.to_vec() })
+        });
+        let key = opened.map_err(|error| closed(error.to_string()))?;
+        lock(&self.keys).insert(feed.table.id, (wrapped.wrapped, key.clone()));
+        Ok(Some(key))
+    }
+}

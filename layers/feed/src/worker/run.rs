@@ -1,0 +1,241 @@
+//! Claims parts, and paces their steps.
+
+use super::feeds::{Feeds, Held};
+use crate::claim::Claim;
+use crate::definition::{Feed, Kind};
+use crate::holder::advance;
+use crate::limits::{LOOK_EVERY, RETRY_AFTER, STEP_EVERY_MIN, STEP_MS, STEP_TIME_PER_TABLET};
+use crate::pure::{Part, PartId, Placement, describe, is_wanted, later, parts_of};
+use crate::sink::{Opener, Opening};
+use crate::{Result, lock};
+use ebla_client::{Error, Hlc, Reason};
+use ebla_kernel::meta::FEEDS_TABLE;
+use futures::FutureExt as _;
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+
+/// The state of the loop that claims parts.
+#[derive(Default)]
+struct Claiming {
+    tasks: JoinSet<()>,
+    /// The timestamp of its first look.
+    began: Option<Hlc>,
+    /// The parts whose files were kept last.
+    kept: Option<Vec<PartId>>,
+    /// The feeds that have a gauge.
+    gauged: BTreeSet<String>,
+}
+
+impl Feeds {
+    /// Follows the feeds that `openers` serve until `stop` is ready. Then it releases its claims.
+    pub async fn run(self: Arc<Self>, openers: Vec<Arc<dyn Opener>>, stop: impl Future) {
+        let mut claiming = Claiming::default();
+        let claim_parts = async {
+            loop {
+                let news = self.news.notified();
+                if let Err(error) = self.look(&openers, &mut claiming).await {
+                    tracing::debug!(%error, "cannot read the parts of feeds");
+                }
+                timeout(LOOK_EVERY, news).await.ok();
+            }
+        };
+        tokio::select! {
+            () = claim_parts => {}
+            () = self.keep_up() => {}
+            _ = stop => {}
+        }
+        lock(&self.held).values().for_each(|held| held.stop.notify_one());
+        claiming.tasks.join_all().await;
+    }
+
+    /// Starts and stops the tasks of parts.
+    async fn look(self: &Arc<Self>, openers: &[Arc<dyn Opener>], claiming: &mut Claiming) -> Result<()> {
+        while claiming.tasks.try_join_next().is_some() {}
+        if !self
+            .catalog()
+            .tables
+            .iter()
+            .flat_map(|summary| &summary.table)
+            .any(|table| table.name == FEEDS_TABLE)
+        {
+            return Ok(());
+        }
+        let ((parts, now), catalog) = (self.current_parts().await?, self.catalog());
+        let began = *claiming.began.get_or_insert(now);
+        let (mut unwanted, mut kept, mut lags) = (lock(&self.held).clone(), Vec::new(), BTreeMap::new());
+        for feed in catalog.feeds.iter() {
+            lags.insert(feed.name(), describe(feed, &parts, now).lag_ms);
+            let Some(opener) = openers.iter().find(|opener| opener.opens(feed.spec.sink)) else { continue };
+            let placement =
+                Placement { me: &self.address, workers: &catalog.workers, sink: feed.spec.sink, now };
+            let generations = parts_of(feed, &parts).chunk_by(|a, b| a.id.generation == b.id.generation);
+            let wanted = generations.filter(|copies| is_wanted(feed, &parts, copies[0].id.generation));
+            for copies in wanted.flat_map(|copies| copies.chunk_by(|a, b| a.id.part == b.id.part)) {
+                let (id, preferred) = (
+                    copies[0].id,
+                    placement.ranking(&copies[0]).first().map(|worker| worker.address.clone()),
+                );
+                if let Some(held) = unwanted.remove(&id) {
+                    kept.extend((!held.is_destroyed.load(Ordering::Relaxed)).then_some(id));
+                    // A worker has joined or left. Only a search index is expensive to move.
+                    let moves = feed.spec.sink != Kind::Search
+                        && preferred != held.preferred
+                        && preferred.is_some_and(|other| other != self.address);
+                    // A build is one step, so a pause has to interrupt it.
+                    let is_building =
+                        held.open.get().is_some_and(|(claim, _)| !claim.part().progress.is_live);
+                    if moves || (is_building && feed.spec.paused != held.was_paused) {
+                        held.stop.notify_one();
+                    }
+                } else if let Some(part) = placement.choose(copies, opener.has_files(id)) {
+                    let held = Arc::new(Held { preferred, was_paused: feed.spec.paused, ..Held::default() });
+                    lock(&self.held).insert(id, Arc::clone(&held));
+                    claiming.tasks.spawn(Arc::clone(self).hold(
+                        held,
+                        Arc::clone(opener),
+                        feed.clone(),
+                        part.clone(),
+                    ));
+                    kept.push(id);
+                } else if copies.iter().any(|copy| copy.ts <= began) {
+                    // Its claim may be this worker's own, from before a restart at another address.
+                    kept.push(id);
+                }
+            }
+        }
+        unwanted.values().for_each(|held| held.stop.notify_one());
+        kept.extend(unwanted.into_keys());
+        claiming.publish(lags);
+        claiming.keep_files(openers, kept).await;
+        Ok(())
+    }
+
+    /// The task of one part.
+    async fn hold(self: Arc<Self>, held: Arc<Held>, opener: Arc<dyn Opener>, feed: Feed, part: Part) {
+        let (id, name) = (part.id.any_copy(), feed.name());
+        match self.claim_and_follow(&held, &*opener, feed, part).await {
+            Ok(()) => {}
+            Err(error) if matches!(error.reason(), Reason::ClaimEnded | Reason::TableNotFound) => {
+                tracing::debug!(feed = name, %error, "a claim has ended")
+            }
+            Err(error) => {
+                tracing::warn!(feed = name, %error, "a part of a feed has failed; it is opened again");
+                // The failed sink must not answer meanwhile.
+                let is_destroyed = error.reason() == Reason::KeyDestroyed;
+                let pause = if is_destroyed {
+                    Duration::MAX
+                } else if held.open.get().is_some() {
+                    RETRY_AFTER
+                } else {
+                    5 * RETRY_AFTER
+                };
+                let resting = Arc::new(Held {
+                    is_destroyed: is_destroyed.into(),
+                    preferred: held.preferred.clone(),
+                    ..Held::default()
+                });
+                lock(&self.held).insert(id, Arc::clone(&resting));
+                drop(held);
+                timeout(pause, resting.stop.notified()).await.ok();
+            }
+        }
+        lock(&self.held).remove(&id);
+    }
+
+    async fn claim_and_follow(&self, held: &Held, opener: &dyn Opener, feed: Feed, part: Part) -> Result<()> {
+        let claim =
+            Arc::new(Claim::take(Arc::clone(self.remote().await?) as _, feed, part, &self.address).await?);
+        let renew = async {
+            loop {
+                sleep(LOOK_EVERY).await;
+                claim.renew().await?;
+            }
+        };
+        let panicked =
+            |_| Err(Error::new(Reason::Internal, "the sink has panicked: see the log of the worker"));
+        let ended = tokio::select! {
+            ended = AssertUnwindSafe(self.follow(held, opener, &claim)).catch_unwind() => ended.unwrap_or_else(panicked),
+            ended = renew => ended,
+            () = held.stop.notified() => Ok(()),
+        };
+        // Otherwise the claim ends by itself.
+        claim.release(ended.as_ref().err().filter(|error| error.reason() != Reason::ClaimEnded)).await.ok();
+        ended
+    }
+
+    async fn follow(&self, held: &Held, opener: &dyn Opener, claim: &Arc<Claim>) -> Result<()> {
+        let (client, feed) = (self.client().await?, &claim.feed);
+        let opening = Opening {
+            client: client.clone(),
+            feed: feed.clone(),
+            part: claim.part(),
+            key: self.key(feed).await?,
+        };
+        let sink = opener.open(opening).await?;
+        if let Some(progress) = sink.own_progress() {
+            claim.update(|part| part.progress = progress).await?;
+        }
+        held.open.get_or_init(|| (Arc::clone(claim), Arc::clone(&sink)));
+        loop {
+            let (began, before) = (Instant::now(), claim.part());
+            let is_paused = Feed::all(&client.cached_table(&feed.table.name).await?)
+                .any(|current| current.spec.id == feed.spec.id && current.spec.paused);
+            if is_paused || before.is_broken {
+                self.key(feed).await?;
+                timeout(RETRY_AFTER, held.hurry.notified()).await.ok();
+                continue;
+            }
+            let (had_changes, part) = (advance(claim, &*sink).await?, claim.part());
+            self.stepped.notify_waiters();
+            if !part.error.is_empty() {
+                sleep(RETRY_AFTER).await;
+            } else if claim.cluster.now() < later(part.progress.checkpoint, STEP_MS) {
+                let tablets = client
+                    .tablet_ranges(&feed.table.name, &part.range)
+                    .await
+                    .map_or(1, |tablets| tablets.len() as u32);
+                timeout_at(
+                    began + pace(feed.spec.sink, had_changes).max(STEP_TIME_PER_TABLET * tablets),
+                    held.hurry.notified(),
+                )
+                .await
+                .ok();
+                sleep_until(began + STEP_EVERY_MIN).await;
+            }
+        }
+    }
+}
+
+/// The time from one step to the next, while no reader waits.
+fn pace(sink: Kind, is_busy: bool) -> Duration {
+    Duration::from_millis(match sink {
+        // Each query reads the rows that have changed since the checkpoint.
+        Kind::Index if is_busy => 250,
+        Kind::Search => 500,
+        Kind::Index | Kind::View | Kind::Migration => 1_000,
+    })
+}
+
+impl Claiming {
+    fn publish(&mut self, lags: BTreeMap<String, u64>) {
+        let gone = self.gauged.iter().filter(|name| !lags.contains_key(*name)).map(|name| (name, &0));
+        for (name, lag_ms) in gone.chain(&lags) {
+            metrics::gauge!("ebla_feed_lag_seconds", "feed" => name.clone()).set(*lag_ms as f64 / 1_000.0);
+        }
+        self.gauged = lags.into_keys().collect();
+    }
+
+    async fn keep_files(&mut self, openers: &[Arc<dyn Opener>], kept: Vec<PartId>) {
+        if self.kept.replace(kept.clone()).as_ref() != Some(&kept) {
+            let openers = openers.to_vec();
+            tokio::task::spawn_blocking(move || openers.iter().for_each(|opener| opener.keep_files(&kept)))
+                .await
+                .ok();
+        }
+    }
+}

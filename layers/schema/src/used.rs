@@ -1,0 +1,91 @@
+//! The columns that feeds use. A change of one would make an index or a view disagree with its table.
+
+use crate::schema::{Schema, State};
+use ebla_client::{Error, Reason, v1};
+use ebla_kernel::definition::{FEED, READ_ONLY, TABLE};
+use prost_reflect::{FieldDescriptor, Kind};
+use serde::Deserialize;
+use std::collections::HashSet;
+
+/// What this crate reads of the definition of a feed.
+#[derive(Default, Deserialize)]
+struct Uses {
+    sink: String,
+    /// Another name in a restored copy.
+    table: String,
+    fields: Vec<String>,
+}
+
+impl Schema {
+    /// Whether a column, or a field below it such as `a.b`, is a protobuf enum.
+    #[must_use]
+    pub fn is_enum(&self, path: &str) -> bool {
+        self.descriptor(path).is_some_and(|field| field.kind().as_enum().is_some())
+    }
+
+    pub(crate) fn descriptor(&self, path: &str) -> Option<FieldDescriptor> {
+        let mut names = path.split('.');
+        let first = self.protobuf.as_ref()?.message.get_field_by_name(names.next()?)?;
+        names.try_fold(first, |field, name| field.kind().as_message()?.get_field_by_name(name))
+    }
+
+    /// Whether `new` reads this column of every row as it does.
+    fn reads_same(&self, new: &Self, name: &str) -> bool {
+        let [was, is] =
+            [self, new].map(|schema| schema.fields.place(name).map(|place| &schema.fields[place].kind));
+        let (Some(old), Some(new)) = (self.descriptor(name), new.descriptor(name)) else { return was == is };
+        was == is && self.decodes_same(&old, &new, &mut HashSet::new())
+    }
+
+    fn decodes_same(&self, old: &FieldDescriptor, new: &FieldDescriptor, seen: &mut HashSet<String>) -> bool {
+        old.number() == new.number()
+            && match (old.kind(), new.kind()) {
+                // A row with an unknown number would read differently once the number has a name.
+                (Kind::Enum(old), Kind::Enum(new)) => {
+                    old.values().all(|value| {
+                        new.get_value_by_name(value.name())
+                            .is_some_and(|kept| kept.number() == value.number())
+                    }) && (old.values().len() == new.values().len()
+                        || (!self.is_open && self.state == State::Valid))
+                }
+                (Kind::Message(old), Kind::Message(new)) if seen.insert(old.full_name().to_owned()) => {
+                    old.fields().all(|field| {
+                        new.get_field_by_name(field.name())
+                            .is_some_and(|kept| self.decodes_same(&field, &kept, seen))
+                    })
+                }
+                _ => true,
+            }
+    }
+}
+
+/// Refuses a change from `old` to `new` that concerns a feed of the table.
+pub(crate) fn check(table: &v1::Table, old: Option<&Schema>, new: Option<&Schema>) -> Result<(), Error> {
+    let migrated = || {
+        Error::new(
+            Reason::SchemaConflict,
+            "a migration uses this schema: see `ebla schema migrate --finish` and `--cancel`",
+        )
+    };
+    if table.definitions.iter().any(|definition| (&*definition.kind, &*definition.name) == (TABLE, READ_ONLY))
+    {
+        return Err(migrated());
+    }
+    for feed in table.definitions.iter().filter(|definition| definition.kind == FEED) {
+        let Uses { sink, table: original, fields } =
+            serde_json::from_slice(&feed.content).unwrap_or_default();
+        match sink.as_str() {
+            "migration" if original == table.name => return Err(migrated()),
+            "migration" => continue,
+            _ => {}
+        }
+        if let Some(field) =
+            fields.iter().find(|name| !old.zip(new).is_some_and(|(old, new)| old.reads_same(new, name)))
+        {
+            let name = format!("{}{}", if feed.name.starts_with('.') { &table.name } else { "" }, feed.name);
+            let hint = format!("the feed {name:?} uses the column {field:?}: drop that index or view first");
+            return Err(Error::new(Reason::SchemaConflict, hint));
+        }
+    }
+    Ok(())
+}

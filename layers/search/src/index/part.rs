@@ -1,0 +1,148 @@
+//! The sink of a part, and the snapshots that searches use.
+
+use super::files::{Files, check_sums, damaged};
+use super::snapshot::Snapshot;
+use crate::limits::PAGE_KEPT;
+use crate::model::Model;
+use crate::{Result, lock};
+use ebla_client::{Error, Hlc, Reason, v1};
+use ebla_feed::{Batch, Claim, Opening, Progress, Sink, Skipped, note_difference};
+use ebla_schema::Schema;
+use futures::TryStreamExt as _;
+use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+use tantivy::TantivyError;
+
+/// A snapshot, and the checkpoint up to which it has every change.
+type State = (Arc<Snapshot>, Hlc);
+
+pub(crate) struct PartIndex {
+    /// The name of its table.
+    pub table: String,
+    pub model: Arc<Model>,
+    files: Arc<Mutex<Files>>,
+    opened_at: Progress,
+    newest: Mutex<State>,
+    /// The snapshots that searches have used, and when.
+    used: Mutex<HashMap<u64, (State, Instant)>>,
+    /// A read has failed. The next step then ends the claim, and opening checks the files.
+    is_doubted: AtomicBool,
+}
+
+impl PartIndex {
+    pub(crate) async fn open(path: PathBuf, opening: Opening, memory_bytes: usize) -> Result<Self> {
+        let model = Arc::new(Model::new(&opening.part.settings, Schema::of(&opening.feed.table)?)?);
+        let (fields, key) = (Arc::clone(&model), opening.key);
+        let files =
+            blocking(move || Files::open((&path, &opening.part.range), &fields, key.as_ref(), memory_bytes))
+                .await?;
+        Ok(Self {
+            table: opening.feed.table.name.clone(),
+            newest: Mutex::new((Arc::clone(&files.snapshot), files.opened_at.checkpoint)),
+            opened_at: files.opened_at.clone(),
+            files: Arc::new(Mutex::new(files)),
+            used: Mutex::default(),
+            is_doubted: AtomicBool::new(false),
+            model,
+        })
+    }
+
+    /// The newest snapshot, or one that was used within the last minute. None while it is being built.
+    pub(crate) fn snapshot(&self, id: Option<u64>) -> Option<State> {
+        let mut used = lock(&self.used);
+        let state =
+            id.map_or_else(|| Some(lock(&self.newest).clone()), |id| Some(used.get(&id)?.0.clone()))?;
+        used.insert(state.0.id, (state.clone(), Instant::now()));
+        Some(state)
+            .filter(|(_, checkpoint)| *checkpoint > Hlc::MIN && !self.is_doubted.load(Ordering::Relaxed))
+    }
+
+    /// Runs a read of its files.
+    pub(crate) fn read<T>(&self, read: impl FnOnce() -> tantivy::Result<T>) -> Result<T> {
+        let done = catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| Err(damaged("it cannot be read")));
+        done.inspect_err(|_| self.is_doubted.store(true, Ordering::Relaxed)).map_err(failed)
+    }
+}
+
+fn failed(error: TantivyError) -> Error {
+    Error::new(
+        Reason::Corrupt,
+        format!(
+            "a search index has failed ({error}): check the worker's disk; a damaged index is built again"
+        ),
+    )
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> tantivy::Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .unwrap_or_else(|_| Err(damaged("its thread has ended")))
+        .map_err(failed)
+}
+
+#[async_trait::async_trait]
+impl Sink for PartIndex {
+    fn own_progress(&self) -> Option<Progress> {
+        Some(self.opened_at.clone())
+    }
+
+    async fn apply(&self, _: &Claim, batch: Batch) -> Result<()> {
+        let files = Arc::clone(&self.files);
+        blocking(move || lock(&files).apply(&batch.changes)).await
+    }
+
+    async fn commit(&self, _: &Claim, progress: &Progress) -> Result<Skipped> {
+        if self.is_doubted.load(Ordering::Relaxed) {
+            return Err(failed(damaged("a read has failed")));
+        }
+        let (files, stored) = (Arc::clone(&self.files), progress.clone());
+        let commit = move || {
+            let mut files = lock(&files);
+            files.commit(&stored).map(|()| Arc::clone(&files.snapshot))
+        };
+        let snapshot = blocking(commit).await?;
+        *lock(&self.newest) = (Arc::clone(&snapshot), progress.checkpoint);
+        lock(&self.used).retain(|_, (_, used)| used.elapsed() < PAGE_KEPT);
+        Ok(snapshot.skipped())
+    }
+
+    async fn verify(&self, claim: &Claim) -> Result<v1::VerifyResponse> {
+        let ((snapshot, checkpoint), mut report, mut found) =
+            (lock(&self.newest).clone(), v1::VerifyResponse::default(), 0);
+        let index = snapshot.searcher.index().clone();
+        // The list of segments keeps their files from being deleted.
+        let sums = blocking(move || {
+            index
+                .searchable_segment_metas()
+                .and_then(|_kept| check_sums(&index).or_else(|_| check_sums(&index)))
+        });
+        if let Err(error) = sums.await {
+            self.is_doubted.store(true, Ordering::Relaxed);
+            note_difference(&mut report, || error.message().to_owned());
+            return Ok(report);
+        }
+        let mut pages = claim.rows_at(checkpoint);
+        while let Some(rows) = pages.try_next().await? {
+            for row in rows {
+                let versions = self.read(|| snapshot.versions(&row.key))?;
+                (report.checked, found) = (report.checked + 1, found + versions.len() as u64);
+                if versions != [row.ts] {
+                    note_difference(&mut report, || {
+                        format!("the row {} is missing or has another version", row.key.escape_ascii())
+                    });
+                }
+            }
+        }
+        if let surplus @ 1.. = snapshot.rows(checkpoint.ms()).saturating_sub(found) {
+            note_difference(&mut report, || format!("{surplus} documents have no row"));
+            report.differences += surplus - 1;
+        }
+        Ok(report)
+    }
+}

@@ -1,0 +1,163 @@
+//! The first phase of a search: counts the typed words, and finds the words that prefixes and typos stand for.
+//! Tantivy's own fuzzy queries give neither scores nor the words that matched.
+
+use super::snapshot::{Snapshot, Visible};
+use crate::analyzer::Stems;
+use crate::limits::PROPOSALS_MAX;
+use crate::model::{Model, Slot};
+use crate::query::{Atom, Request, Statistics, Variant, add_counts};
+use ebla_kernel::range::KeyRange;
+use levenshtein_automata::{DFA, Distance, LevenshteinAutomatonBuilder, SINK_STATE};
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use tantivy::postings::TermInfo;
+use tantivy::schema::IndexRecordOption;
+use tantivy::{DocId, InvertedIndexReader};
+use tantivy_fst::Automaton;
+
+pub(crate) fn survey(snapshot: &Snapshot, request: &Request) -> tantivy::Result<Statistics> {
+    let (mut statistics, model) = (Statistics::default(), &request.model);
+    let automata: Vec<_> = request.atoms().map(Near::of).collect();
+    if automata.is_empty() {
+        return Ok(statistics);
+    }
+    statistics.variants.resize_with(automata.len(), BTreeMap::new);
+    for (text, field) in model.texts.iter().enumerate() {
+        let (mut stems, atoms) =
+            (Stems::new(field.language), request.atoms().filter(|atom| atom.texts.contains(&text)));
+        statistics.typed.extend(
+            atoms
+                .flat_map(|atom| atom.readings(&mut stems))
+                .flatten()
+                .map(|stem| ((Slot::stems(text), stem), 0)),
+        );
+    }
+    let keys = if ebla_schema::is_seeded("StatisticsOfAllKeys") { &KeyRange::all() } else { &request.keys };
+    for segment in &snapshot.segments {
+        let Some(visible) = segment.within(keys)? else { continue };
+        add_lengths(&visible, model, &mut statistics)?;
+        for ((slot, word), rows) in &mut statistics.typed {
+            let index = segment.reader.inverted_index(slot.field())?;
+            *rows += index.terms().get(word)?.map_or(Ok(0), |word| frequency(&visible, &index, &word))?;
+        }
+        for ((atom, near), variants) in request.atoms().zip(&automata).zip(&mut statistics.variants) {
+            let Some(near) = near else { continue };
+            atom.texts
+                .clone()
+                .flat_map(|text| model.slots(text))
+                .try_for_each(|slot| add_variants(&visible, slot, (atom, near), variants))?;
+        }
+    }
+    statistics.truncate(PROPOSALS_MAX);
+    Ok(statistics)
+}
+
+fn add_lengths(visible: &Visible<'_>, model: &Model, statistics: &mut Statistics) -> tantivy::Result<()> {
+    let (segment, mut docs) = (visible.segment, Vec::<DocId>::new());
+    match (&visible.ordinals, segment.lengths.get()) {
+        (None, Some(lengths)) => {
+            statistics.rows += u64::from(segment.reader.num_docs());
+            add_counts(&mut statistics.lengths, lengths.iter().copied());
+            return Ok(());
+        }
+        (None, None) => docs.extend(0..segment.reader.max_doc()),
+        (Some(keys), _) => segment.keys.ords().get_docids_for_value_range(
+            keys.start..=keys.end - 1,
+            0..segment.reader.max_doc(),
+            &mut docs,
+        ),
+    }
+    docs.retain(|doc| !segment.reader.is_deleted(*doc));
+    let length = |slot: Slot| {
+        segment
+            .reader
+            .get_fieldnorms_reader(slot.field())
+            .map(|norms| (slot, docs.iter().map(|doc| u64::from(norms.fieldnorm(*doc))).sum()))
+    };
+    let lengths: Vec<_> = (0..model.texts.len()).map(Slot::stems).map(length).collect::<Result<_, _>>()?;
+    statistics.rows += docs.len() as u64;
+    add_counts(&mut statistics.lengths, lengths.iter().copied());
+    if visible.ordinals.is_none() {
+        segment.lengths.get_or_init(|| lengths);
+    }
+    Ok(())
+}
+
+fn add_variants(
+    visible: &Visible<'_>,
+    slot: Slot,
+    (atom, near): (&Atom, &Near),
+    variants: &mut BTreeMap<Variant, u64>,
+) -> tantivy::Result<()> {
+    let index = visible.segment.reader.inverted_index(slot.field())?;
+    let mut add = |word: &[u8], postings: &TermInfo| {
+        let variant = Variant {
+            edits: near.0.eval(word).to_u8(),
+            word: String::from_utf8_lossy(word).into_owned(),
+            slot,
+        };
+        frequency(visible, &index, postings)
+            .map(|rows| add_counts(variants, (rows > 0).then_some((variant, rows))))
+    };
+    let trie = visible.segment.tries.get(slot.field().field_id() as usize).filter(|_| atom.edits > 0);
+    if let Some(words) = trie.and_then(|trie| trie.search(index.terms(), &near.0)) {
+        for word in words {
+            index.terms().get(&word)?.map_or(Ok(()), |postings| add(&word, &postings))?;
+        }
+    } else {
+        let mut words = index.terms().search(near).into_stream()?;
+        while let Some((word, postings)) = words.next() {
+            add(word, postings)?;
+        }
+    }
+    Ok(())
+}
+
+/// The visible rows that have a word.
+fn frequency(visible: &Visible<'_>, index: &InvertedIndexReader, word: &TermInfo) -> std::io::Result<u64> {
+    if visible.ordinals.is_none() && !visible.segment.reader.has_deletes() {
+        return Ok(word.doc_freq.into());
+    }
+    let (mut blocks, mut rows) =
+        (index.read_block_postings_from_terminfo(word, IndexRecordOption::Basic)?, 0);
+    while !blocks.docs().is_empty() {
+        rows += blocks.docs().iter().filter(|doc| visible.has(**doc)).count() as u64;
+        blocks.advance();
+    }
+    Ok(rows)
+}
+
+/// The words within some edits of a word, or of a prefix. Swapping two letters is one edit.
+struct Near(DFA);
+
+impl Near {
+    fn of(atom: &Atom) -> Option<Self> {
+        static BUILDERS: [OnceLock<LevenshteinAutomatonBuilder>; 3] = [const { OnceLock::new() }; 3];
+        let builder = BUILDERS[usize::from(atom.edits)]
+            .get_or_init(|| LevenshteinAutomatonBuilder::new(atom.edits, true));
+        match atom.is_prefix {
+            true => Some(Self(builder.build_prefix_dfa(atom.last()))),
+            false => (atom.edits > 0).then(|| Self(builder.build_dfa(atom.last()))),
+        }
+    }
+}
+
+impl Automaton for Near {
+    type State = u32;
+
+    fn start(&self) -> u32 {
+        self.0.initial_state()
+    }
+
+    fn is_match(&self, state: &u32) -> bool {
+        matches!(self.0.distance(*state), Distance::Exact(_))
+    }
+
+    fn can_match(&self, state: &u32) -> bool {
+        *state != SINK_STATE
+    }
+
+    fn accept(&self, state: &u32, byte: u8) -> u32 {
+        self.0.transition(*state, byte)
+    }
+}

@@ -1,0 +1,146 @@
+//! Computes expressions of stored rows, as a query would. A row on which one fails does not fail the others.
+
+use crate::arrays::{Row, kind_of, rows};
+use crate::error::{Result, bad_query, panicked, refuse_if};
+use crate::fragment::decoder::{Counts, Decoder, Records};
+use crate::fragment::layout::HIDDEN;
+use crate::limits::BATCH_ROWS;
+use crate::run::Run;
+use crate::table::Table;
+use datafusion::arrow::array::{AsArray as _, BooleanArray};
+use datafusion::arrow::compute::filter_record_batch;
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::TreeNode as _;
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::utils::split_conjunction_owned;
+use datafusion::logical_expr::{Expr, Volatility};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
+use ebla_client::v1;
+use ebla_feed::Derive;
+use ebla_schema::Type;
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+pub(super) struct Evaluator {
+    decoder: Decoder,
+    /// Each sees only the rows that have passed those before it.
+    filters: Vec<Arc<dyn PhysicalExpr>>,
+    computed: Vec<Arc<dyn PhysicalExpr>>,
+    pub kinds: Vec<Type>,
+    /// The declared columns that it reads.
+    pub fields: Vec<String>,
+}
+
+impl Evaluator {
+    pub(super) fn new(run: &Run, table: &Table, filter: Option<Expr>, computed: Vec<Expr>) -> Result<Self> {
+        let names: BTreeSet<_> = filter
+            .iter()
+            .chain(&computed)
+            .flat_map(Expr::column_refs)
+            .map(|column| column.name.clone())
+            .collect();
+        let (decoder, state) = (
+            Decoder::new(table.layout.clone(), table.schema.clone(), |name| names.contains(name)),
+            run.state(false),
+        );
+        let input = Arc::new(DFSchema::try_from(Arc::clone(&decoder.output))?);
+        let simplifier = ExprSimplifier::new(
+            SimplifyContext::builder()
+                .with_schema(Arc::clone(&input))
+                .with_config_options(Arc::clone(state.config_options()))
+                .build(),
+        );
+        let physical = |expr: Expr| {
+            check_repeatable(&expr)?;
+            Ok(create_physical_expr(
+                &simplifier.simplify(unnormalize_col(expr))?,
+                &input,
+                state.execution_props(),
+                &Default::default(),
+            )?)
+        };
+        let computed: Vec<_> = computed.into_iter().map(physical).collect::<Result<_>>()?;
+        Ok(Self {
+            filters: filter
+                .into_iter()
+                .flat_map(split_conjunction_owned)
+                .map(Expr::is_true)
+                .map(physical)
+                .collect::<Result<_>>()?,
+            kinds: computed
+                .iter()
+                .map(|expr| Ok(kind_of(&expr.data_type(&decoder.output)?)))
+                .collect::<Result<_>>()?,
+            fields: names.into_iter().filter(|name| !HIDDEN.contains(&name.as_str())).collect(),
+            decoder,
+            computed,
+        })
+    }
+
+    /// The function of a sink. `finish` takes a row that passes the filter, with its values and their types.
+    pub(super) fn derive<T>(
+        self,
+        finish: impl Fn(&v1::Row, Row, &[Type]) -> Result<T, String> + Send + Sync + 'static,
+    ) -> Derive<T> {
+        Box::new(move |stored| {
+            let values = stored.chunks(BATCH_ROWS).flat_map(|some| self.each(some));
+            stored
+                .iter()
+                .zip(values)
+                .map(|(row, values)| values?.map(|values| finish(row, values, &self.kinds)).transpose())
+                .collect()
+        })
+    }
+
+    /// Finds the rows that fail by bisection.
+    fn each(&self, stored: &[&v1::Row]) -> Vec<Result<Option<Row>, String>> {
+        match catch_unwind(AssertUnwindSafe(|| self.all(stored))).unwrap_or_else(|_| Err(panicked())) {
+            Ok(values) => values.into_iter().map(Ok).collect(),
+            Err(failure) if stored.len() == 1 => vec![Err(failure.0.message().to_owned())],
+            Err(_) => stored.chunks(stored.len().div_ceil(2)).flat_map(|half| self.each(half)).collect(),
+        }
+    }
+
+    fn all(&self, stored: &[&v1::Row]) -> Result<Vec<Option<Row>>> {
+        let plain: Vec<_> = stored.iter().map(|row| (*row).into()).collect();
+        let (mut batch, mut places) = (
+            self.decoder.batch(Records::Stored(&plain), &mut Counts::default())?,
+            Vec::from_iter(0..stored.len()),
+        );
+        for filter in &self.filters {
+            let passes: BooleanArray =
+                filter.evaluate(&batch)?.into_array(batch.num_rows())?.as_boolean().clone();
+            places = places
+                .into_iter()
+                .zip(&passes)
+                .filter_map(|(place, passes)| passes?.then_some(place))
+                .collect();
+            batch = filter_record_batch(&batch, &passes)?;
+        }
+        let columns: Vec<_> = self
+            .computed
+            .iter()
+            .map(|expr| expr.evaluate(&batch)?.into_array(places.len()))
+            .collect::<Result<_, _>>()?;
+        let mut values = vec![None; stored.len()];
+        rows(&columns, places.len())?
+            .into_iter()
+            .zip(places)
+            .for_each(|(row, place)| values[place] = Some(row));
+        Ok(values)
+    }
+}
+
+/// An old version must give what it gave when it was new.
+fn check_repeatable(expr: &Expr) -> Result<()> {
+    let is_subquery =
+        |expr: &Expr| Ok(matches!(expr, Expr::Exists(_) | Expr::InSubquery(_) | Expr::ScalarSubquery(_)));
+    refuse_if(expr.exists(is_subquery)?, "a subquery in a materialized view or a migration")?;
+    if expr.exists(|expr| Ok(matches!(expr, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable)))? {
+        return Err(bad_query("42P17", "the result must depend on the row alone: leave out functions such as now() and random()"));
+    }
+    Ok(())
+}

@@ -1,0 +1,225 @@
+//! A materialized view. Its feed keeps the output of the query's aggregate. A reader runs the rest of the query on that,
+//! so averages, `HAVING` and other expressions of totals are those of the plain query.
+
+use super::evaluator::Evaluator;
+use crate::arrays::{Row, kind_of};
+use crate::error::{Result, overflow, refuse_if, unsupported};
+use crate::read::Source;
+use crate::run::Run;
+use crate::table::{Content, Table};
+use crate::view::View;
+use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{
+    Aggregate, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, ident, lit, when,
+};
+use ebla_client::v1;
+use ebla_feed::{Feed, Group, Grouped, Kind, Layout};
+use ebla_schema::{Column, Datum, Decimal, Type};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The settings of its feed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Materialized {
+    pub(crate) sql: String,
+    pub(crate) columns: Vec<Column>,
+}
+
+/// A column of the aggregate, and what a [`Group`] keeps for it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Total {
+    /// One of its values.
+    Key,
+    /// One sum.
+    Count,
+    /// Three sums: the count of values, their upper halves and their lower halves. So none overflows.
+    Sum,
+    /// One minimum.
+    Min,
+    /// One minimum, of inverted bytes.
+    Max,
+}
+
+/// The query, taken apart.
+pub(super) struct Parts {
+    pub plan: LogicalPlan,
+    aggregate: Aggregate,
+    filter: Option<Expr>,
+    totals: Vec<Total>,
+    /// What each total takes of a row.
+    inputs: Vec<Expr>,
+}
+
+impl Materialized {
+    /// The materialized views of these tables, as the catalog shows them.
+    pub(crate) fn all(tables: &[v1::TableSummary]) -> impl Iterator<Item = View> + use<> {
+        let feeds = Feed::listed(tables).into_iter().filter(|feed| feed.spec.sink == Kind::View);
+        feeds.filter_map(|feed| {
+            Some(View { name: feed.name(), ..super::settings::<Self>(&feed.spec.settings).ok()?.as_view() })
+        })
+    }
+
+    pub(super) fn as_view(&self) -> View {
+        View { sql: self.sql.clone(), columns: self.columns.clone(), ..View::default() }
+    }
+
+    pub(super) fn parts(&self, run: &Run, table: &Arc<Table>) -> Result<Parts> {
+        let (plan, mut lowest, mut leaves) = (run.plan_on(table, *self.as_view().query()?)?, None, 0);
+        plan.apply_with_subqueries(|node| {
+            leaves += usize::from(node.inputs().is_empty());
+            if let LogicalPlan::Aggregate(aggregate) = node {
+                lowest = Some(aggregate.clone());
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        let other = || unsupported("a materialized view that does not group the rows of one table");
+        let aggregate = lowest.filter(|_| leaves == 1).ok_or_else(other)?;
+        let (filter, below) = match &*aggregate.input {
+            LogicalPlan::Filter(filter) => (Some(filter.predicate.clone()), &*filter.input),
+            below => (None, below),
+        };
+        let LogicalPlan::TableScan(_) =
+            (if let LogicalPlan::SubqueryAlias(alias) = below { &alias.input } else { below })
+        else {
+            return Err(other());
+        };
+        refuse_if(
+            aggregate.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))),
+            "ROLLUP or CUBE in a materialized view",
+        )?;
+        let keys = aggregate.group_expr.iter().map(|key| Ok((Total::Key, key.clone())));
+        let (totals, inputs) = keys.chain(aggregate.aggr_expr.iter().map(total_of)).collect::<Result<_>>()?;
+        Ok(Parts { plan, aggregate, filter, totals, inputs })
+    }
+
+    pub(super) fn sink(&self, run: &Run, table: &Arc<Table>, layout: Arc<Layout>) -> Result<Grouped> {
+        let parts = self.parts(run, table)?;
+        let (evaluator, totals) = (parts.evaluator(run, table)?, parts.totals);
+        Ok(Grouped::new(
+            layout,
+            evaluator.derive(move |_, values, kinds| Ok(contribution(&totals, &values, kinds))),
+        ))
+    }
+
+    /// The plan with which `run` reads the view.
+    pub(crate) fn plan(run: &Run, feed: Feed) -> Result<LogicalPlan> {
+        let view: Self = super::settings(&feed.spec.settings)?;
+        let Parts { plan, aggregate, totals, .. } =
+            view.parts(run, &Arc::new(Table::of(Arc::clone(&feed.table))?))?;
+        let columns = aggregate
+            .schema
+            .fields()
+            .iter()
+            .enumerate()
+            .map(|(place, field)| Column::new(format!("c{place}"), kind_of(field.data_type())));
+        let table = Table::computed(feed.name(), columns.collect(), Content::Groups(Box::new(feed), totals));
+        let scan = LogicalPlanBuilder::scan(
+            "groups",
+            provider_as_source(Arc::new(Source::new(Arc::new(table), Arc::clone(&run.reading), false))),
+            None,
+        )?;
+        let mut outputs = Vec::new();
+        for (stored, (qualifier, field)) in scan.schema().fields().iter().zip(aggregate.schema.iter()) {
+            outputs.push(
+                ident(stored.name())
+                    .cast_to(field.data_type(), scan.schema().as_ref())?
+                    .alias_qualified(qualifier.cloned(), field.name()),
+            );
+        }
+        let mut stored = Some(scan.project(outputs)?.build()?);
+        let replace = |node: LogicalPlan| {
+            stored
+                .take_if(|_| matches!(node, LogicalPlan::Aggregate(_)))
+                .unwrap_or(node)
+                .recompute_schema()
+                .map(Transformed::yes)
+        };
+        let plan = plan.transform_up(replace)?.data;
+        let names: Vec<_> = plan
+            .schema()
+            .columns()
+            .into_iter()
+            .zip(&view.columns)
+            .map(|(output, column)| Expr::Column(output).alias(&column.name))
+            .collect();
+        Ok(LogicalPlanBuilder::from(plan).project(names)?.build()?)
+    }
+}
+
+impl Parts {
+    pub(super) fn evaluator(&self, run: &Run, table: &Table) -> Result<Evaluator> {
+        let evaluator = Evaluator::new(run, table, self.filter.clone(), self.inputs.clone())?;
+        for (total, kind) in self.totals.iter().zip(&evaluator.kinds) {
+            refuse_if(
+                *total == Total::Sum && *kind == Type::Double,
+                "a materialized sum or avg of doubles, which would drift without a cast to decimal,",
+            )?;
+            refuse_if(
+                !kind.is_ordered(),
+                &format!("a group or total of type {} in a materialized view", kind.name()),
+            )?;
+        }
+        Ok(evaluator)
+    }
+}
+
+fn total_of(call: &Expr) -> Result<(Total, Expr)> {
+    let other = || {
+        unsupported("a materialized aggregate other than count, sum, avg, min and max, or one with DISTINCT,")
+    };
+    let Expr::AggregateFunction(call) = call.clone().unalias_nested().data else { return Err(other()) };
+    let (total, input) = match (call.func.name(), &call.params.args[..], call.params.distinct) {
+        ("count", [value], false) => (Total::Count, when(value.clone().is_not_null(), lit(true)).end()?),
+        ("sum", [value], false) => (Total::Sum, value.clone()),
+        ("min" | "bool_and", [value], _) => (Total::Min, value.clone()),
+        ("max" | "bool_or", [value], _) => (Total::Max, value.clone()),
+        _ => return Err(other()),
+    };
+    Ok((total, call.params.filter.into_iter().try_fold(input, |input, filter| when(*filter, input).end())?))
+}
+
+fn turned(total: Total, bytes: Vec<u8>) -> Vec<u8> {
+    if total == Total::Max { bytes.into_iter().map(|byte| !byte).collect() } else { bytes }
+}
+
+fn contribution(totals: &[Total], values: &Row, kinds: &[Type]) -> Group {
+    let (mut group, halves) =
+        (Group::default(), |number: i128| [1, number >> 64, number & i128::from(u64::MAX)]);
+    for ((total, value), kind) in totals.iter().zip(values).zip(kinds) {
+        match (total, value) {
+            (Total::Key, _) => group.values.push(value.ordered(kind)),
+            (Total::Count, _) => group.sums.push((!value.is_null()).into()),
+            (Total::Sum, Datum::Integer(number)) => group.sums.extend(halves((*number).into())),
+            (Total::Sum, Datum::Decimal(number)) => group.sums.extend(halves(number.0)),
+            (Total::Sum, _) => group.sums.extend([0; 3]),
+            (Total::Min | Total::Max, _) => {
+                group.minimums.push((!value.is_null()).then(|| turned(*total, value.ordered(kind))))
+            }
+        }
+    }
+    group
+}
+
+/// The output of the aggregate for a group. The default group gives that for no rows.
+pub(crate) fn row_of(group: Group, totals: &[Total], columns: &[Column]) -> Result<Row> {
+    let (mut values, mut sums, mut minimums) =
+        (group.values.into_iter(), group.sums.into_iter(), group.minimums.into_iter());
+    let mut sum = || sums.next().unwrap_or(0);
+    let number = |number: i128, kind: &Type| match kind {
+        Type::Decimal(digits, scale) => Decimal(number, *scale).exactly(*digits, *scale).map(Datum::Decimal),
+        _ => number.try_into().ok().map(Datum::Integer),
+    };
+    let value = |(total, Column { kind, .. }): (&Total, &Column)| match total {
+        Total::Key => Some(Datum::from_ordered(&values.next().unwrap_or_default(), kind)),
+        Total::Count => number(sum(), kind),
+        Total::Sum => match [sum(), sum(), sum()] {
+            [0, ..] => Some(Datum::Null),
+            [_, upper, lower] => number(upper.checked_mul(1 << 64)?.checked_add(lower)?, kind),
+        },
+        Total::Min | Total::Max => {
+            Some(Datum::from_ordered(&turned(*total, minimums.next().flatten().unwrap_or_default()), kind))
+        }
+    };
+    totals.iter().zip(columns).map(value).collect::<Option<_>>().ok_or_else(overflow)
+}

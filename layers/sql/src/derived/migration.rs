@@ -1,0 +1,331 @@
+//! Migrations. A feed fills a new table with converted rows, while the old table serves.
+//!
+//! The new table is read-only until [`finish`]. Its definitions name the source and the conversion, and no other feed may
+//! fill it. Each function can be repeated after an interruption. Those that race are ordered by the versions of the two
+//! *guards*, the definitions that make the tables read-only.
+
+use super::conversion::{Conversion, Filled};
+use super::evaluator::Evaluator;
+use crate::engine::Engine;
+use crate::error::{Result, bad_query, panicked, unsupported};
+use crate::limits::STACK_BYTES;
+use crate::planner::columns;
+use crate::run::Run;
+use crate::syntax::quote;
+use crate::table::Table;
+use crate::view::View;
+use bytes::Bytes;
+use datafusion::logical_expr::{LogicalPlan, ident};
+use ebla_client::{Client, Error, Reason, v1};
+use ebla_feed::{Feed, Kind, Layout, Mapped, Spec, control};
+use ebla_kernel::definition::{Definition, GROUPS, READ_ONLY, TABLE};
+use ebla_kernel::range::KeyRange;
+use ebla_proto::definition::{definitions, to_wire};
+use ebla_schema::Schema;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The feed of a table's migration is `TABLE.migration`.
+const SUFFIX: &str = ".migration";
+
+/// Kind and name of the definition in which the target keeps the items of the `SELECT`.
+const CONVERSION: (&str, &str) = ("sink", "select");
+
+/// The guard of a target that is about to be dropped.
+const CANCELLED: &str = "its migration was cancelled: drop this table";
+
+/// The settings of its feed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Migration {
+    target: String,
+    /// The items of a `SELECT`, named after columns of the target.
+    select: String,
+}
+
+/// Creates the table `target` with the settings of `source` and a new schema, and begins to fill it. `select` computes
+/// some of its columns. The others take the column of the same name. Gives the name of the feed.
+///
+/// # Errors
+/// `BAD_QUERY`, `TABLE_EXISTS`, `NO_WORKER`, and as [`control::create`].
+pub async fn start(
+    client: &Client,
+    source: &str,
+    target: &str,
+    schema: Schema,
+    select: &str,
+) -> Result<String, Error> {
+    let (stored, migration) = (
+        client.current_table(source).await?,
+        Migration { target: target.to_owned(), select: select.to_owned() },
+    );
+    control::check_table(&stored, Kind::Migration)?;
+    let mut first = vec![schema.definition(), to_wire(&Definition::new(TABLE, READ_ONLY, filled_by(source)))];
+    first.push(to_wire(&Definition::new(CONVERSION.0, CONVERSION.1, select.to_owned())));
+    first.extend(definitions(&stored).get(TABLE, GROUPS).map(to_wire));
+    let fields = migration.clone().check(client.clone(), Table::of(Arc::clone(&stored))?, schema).await?;
+    if Feed::all(&stored).any(|feed| feed.spec.sink == Kind::Migration && feed.is_original()) {
+        return Err(Error::new(
+            Reason::TableExists,
+            format!("table {source:?} is being migrated: end that with --finish or --cancel"),
+        ));
+    }
+    client.check_read(source, &KeyRange::all(), false).await?;
+    control::check_worker(client, Kind::Migration).await?;
+    let split_keys = client
+        .tablet_ranges(source, &KeyRange::all())
+        .await?
+        .iter()
+        .filter_map(KeyRange::end)
+        .cloned()
+        .collect();
+    let table = Some(v1::CreateTableRequest { name: target.to_owned(), spec: stored.spec, split_keys });
+    let request =
+        v1::CreateDefinedTableRequest { table, leader_zone: stored.leader_zone.clone(), definitions: first };
+    // An interrupted start has left it.
+    if is_filled(client, source, target).await? {
+        client.admin().drop_table(target).await?;
+    }
+    client.admin().create_defined_table(request).await?;
+    Ok(control::create(client, &stored, SUFFIX, Spec::new(Kind::Migration, &migration, fields)).await?.name())
+}
+
+/// Makes `source` read-only, waits for its last writes, and opens the target for writes. Gives the name of the target.
+///
+/// # Errors
+/// `SCHEMA_MISMATCH` while rows fail to convert, and as [`control::wait`]. The source then stays writable.
+pub async fn finish(
+    client: &Client,
+    source: &str,
+    target: Option<&str>,
+    timeout: Duration,
+) -> Result<String, Error> {
+    let (feed, target) = find(client, source, target).await?;
+    let (old, new) = (Guard::of(client, source).await?, Guard::of(client, &target).await?);
+    if new.says(&filled_by(source)) {
+        // Writers are refused only for the last step.
+        catch_up(client, &feed, timeout).await?;
+        let old = old.set(Some(replaced_by(&target))).await?;
+        let last_step = async {
+            // No write is left afterwards that a leader has accepted before (q5).
+            client.confirm_definition(source, old.version).await?;
+            if ebla_schema::is_seeded("FinishBeforeReadOnly") {
+                Ok(())
+            } else {
+                catch_up(client, &feed, timeout).await
+            }
+        };
+        if let Err(error) = last_step.await {
+            // A concurrent call must not open the target any more.
+            new.set(Some(filled_by(source))).await?;
+            return old.set(None).await.and(Err(error));
+        }
+        new.set(None).await?;
+    } else if new.says(CANCELLED.as_bytes()) || !old.says(&replaced_by(&target)) {
+        return Err(not_the_target(&target));
+    }
+    control::remove(client, &feed).await.map(|()| target)
+}
+
+/// Drops the target, and leaves the source as it was. Gives the name of the table that it has dropped. If no migration
+/// runs and no target is named, it opens a table that a migration has left read-only.
+///
+/// # Errors
+/// `FEED_NOT_FOUND`, or `BAD_REQUEST` if the target takes writes already.
+pub async fn cancel(client: &Client, source: &str, target: Option<&str>) -> Result<Option<String>, Error> {
+    let old = Guard::of(client, source).await?;
+    let (feed, target) = match find(client, source, target).await {
+        Err(error) if error.reason() == Reason::FeedNotFound && target.is_none() && old.hint.is_some() => {
+            let fills = |feed: &Feed| {
+                super::settings(&feed.spec.settings).is_ok_and(|it: Migration| it.target == source)
+            };
+            let is_target = Feed::listed(&client.admin().list_tables().await?).iter().any(fills);
+            return if is_target { Err(error) } else { old.set(None).await.map(|_| None) };
+        }
+        found => found?,
+    };
+    let is_dropped = match Guard::of(client, &target).await {
+        Ok(new) if new.says(&filled_by(source)) || new.says(CANCELLED.as_bytes()) => {
+            new.set(Some(CANCELLED.into())).await?;
+            client.admin().drop_table(&target).await.map(|()| true)?
+        }
+        Ok(_) if Guard::of(client, source).await?.says(&replaced_by(&target)) => {
+            return Err(Error::new(
+                Reason::BadRequest,
+                format!("table {target:?} takes writes already: repeat --finish"),
+            ));
+        }
+        Err(error) if error.reason() != Reason::TableNotFound => return Err(error),
+        Ok(_) | Err(_) => false,
+    };
+    let old = Guard::of(client, source).await?;
+    if old.says(&replaced_by(&target)) {
+        old.set(None).await?;
+    }
+    control::remove(client, &feed).await.map(|()| is_dropped.then_some(target))
+}
+
+fn not_the_target(target: &str) -> Error {
+    Error::new(
+        Reason::BadRequest,
+        format!("table {target:?} is not the target of this migration any more: end it with --cancel"),
+    )
+}
+
+/// The names of the feed and of its target.
+async fn find(client: &Client, source: &str, wanted: Option<&str>) -> Result<(String, String), Error> {
+    let feed = control::find(client, &format!("{source}{SUFFIX}")).await?;
+    let Migration { target, .. } = super::settings(&feed.spec.settings)?;
+    if wanted.is_some_and(|wanted| wanted != target) {
+        return Err(Error::new(
+            Reason::BadRequest,
+            format!("table {source:?} is being migrated to {target:?}: name that table"),
+        ));
+    }
+    Ok((feed.name(), target))
+}
+
+async fn catch_up(client: &Client, name: &str, timeout: Duration) -> Result<(), Error> {
+    control::wait(client, name, timeout).await?;
+    let feed = control::describe(client, name).await?;
+    let Some(first) = feed.skipped_rows.first() else { return Ok(()) };
+    let hint = format!(
+        "{} rows cannot be converted, such as {} ({}): correct or delete those that `ebla feed describe {name}` shows",
+        feed.skipped,
+        first.key.escape_ascii(),
+        first.why
+    );
+    Err(Error::new(Reason::SchemaMismatch, hint))
+}
+
+/// The hints are stored and compared, so they never change.
+fn filled_by(source: &str) -> Bytes {
+    format!(
+        "a migration fills this table: write to {source:?}, or run `ebla schema migrate {source} --finish`"
+    )
+    .into()
+}
+
+fn replaced_by(target: &str) -> Bytes {
+    format!("a migration has replaced this table: write to {target:?}").into()
+}
+
+async fn is_filled(client: &Client, source: &str, target: &str) -> Result<bool, Error> {
+    match client.current_table(target).await {
+        Err(error) if error.reason() == Reason::TableNotFound => Ok(false),
+        table => Ok(definitions(&*table?).read_only() == Some(&filled_by(source))),
+    }
+}
+
+/// The definition that makes a table read-only, or its absence.
+struct Guard<'a> {
+    client: &'a Client,
+    table: String,
+    hint: Option<Bytes>,
+    version: u64,
+}
+
+impl<'a> Guard<'a> {
+    async fn of(client: &'a Client, table: &str) -> Result<Self, Error> {
+        client.admin().table(table).await.map(|table| Self::found(client, table))
+    }
+
+    fn found(client: &'a Client, table: v1::Table) -> Self {
+        let all = definitions(&table);
+        let version = all.get(TABLE, READ_ONLY).map_or(0, |present| present.version);
+        Self { client, table: table.name, hint: all.read_only().cloned(), version }
+    }
+
+    fn says(&self, hint: &[u8]) -> bool {
+        self.hint.as_deref() == Some(hint)
+    }
+
+    /// Replaces or removes it, unless it has changed since it was read.
+    async fn set(self, hint: Option<Bytes>) -> Result<Self, Error> {
+        let (Self { client, table, version, .. }, remove) = (self, hint.is_none());
+        let definition = Some(to_wire(&Definition {
+            version,
+            ..Definition::new(TABLE, READ_ONLY, hint.unwrap_or_default())
+        }));
+        client
+            .admin()
+            .define(v1::DefineRequest { table, definition, remove })
+            .await
+            .map(|table| Self::found(client, table))
+    }
+}
+
+impl Migration {
+    /// Plans it on a thread with the engine's stack. Gives the columns that it reads.
+    async fn check(self, client: Client, source: Table, schema: Schema) -> Result<Vec<String>> {
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        let plan = move || {
+            answer
+                .send(
+                    self.evaluator(
+                        &Run::new(&Engine::for_planning(), client, Default::default()),
+                        &Arc::new(source),
+                        &schema,
+                    )
+                    .map(|(it, _)| it.fields),
+                )
+                .ok()
+        };
+        std::thread::Builder::new().stack_size(STACK_BYTES).spawn(plan).map_err(|_| panicked())?;
+        answered.await.map_err(|_| panicked())?
+    }
+
+    /// The evaluator, and the column of `schema` that each of its values fills.
+    fn evaluator(&self, run: &Run, source: &Arc<Table>, schema: &Schema) -> Result<(Evaluator, Vec<Filled>)> {
+        let mut exprs: Vec<_> = schema
+            .fields()
+            .iter()
+            .map(|new| source.visible().any(|old| old.name == new.name).then(|| (ident(&new.name), true)))
+            .collect();
+        if !self.select.trim().is_empty() {
+            let query = View {
+                sql: format!("SELECT {}\nFROM {}", self.select, quote(&source.name)),
+                ..View::default()
+            }
+            .query()?;
+            let plan = run.plan_on(source, *query)?;
+            let (LogicalPlan::Projection(projection), [LogicalPlan::TableScan(_)]) =
+                (&plan, &plan.inputs()[..])
+            else {
+                return Err(unsupported("a migration that does more than compute columns from each row"));
+            };
+            for (column, expr) in columns(&plan).iter().zip(&projection.expr) {
+                let unknown = || {
+                    bad_query(
+                        "42703",
+                        format!("the new schema has no column {:?}: name each item with AS", column.name),
+                    )
+                };
+                exprs[schema.fields().place(&column.name).ok_or_else(unknown)?] = Some((expr.clone(), false));
+            }
+        }
+        let (places, exprs) = exprs
+            .into_iter()
+            .enumerate()
+            .filter_map(|(place, expr)| expr.map(|(expr, is_kept)| (Filled { place, is_kept }, expr)))
+            .unzip();
+        Ok((Evaluator::new(run, source, None, exprs)?, places))
+    }
+
+    pub(super) async fn sink(self, run: &Run, source: &Arc<Table>, layout: &Arc<Layout>) -> Result<Mapped> {
+        let target = run.reading.client.current_table(&self.target).await?;
+        let all = definitions(&target);
+        let is_meant = all.read_only() == Some(&filled_by(&source.name))
+            && all.get(CONVERSION.0, CONVERSION.1).is_some_and(|select| select.bytes == self.select);
+        let (new, old) = (
+            Schema::of(&target)?.filter(|_| is_meant).ok_or_else(|| not_the_target(&self.target))?,
+            source.schema.clone(),
+        );
+        let (evaluator, places) = self.evaluator(run, source, &new)?;
+        let conversion = Conversion::new(old, new, places);
+        let derive = evaluator.derive(move |row, values, kinds| {
+            Ok((row.key.clone(), conversion.value(row, values, kinds)?.into()))
+        });
+        Ok(Mapped::copy(layout, self.target, derive))
+    }
+}

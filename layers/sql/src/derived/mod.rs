@@ -1,0 +1,24 @@
+//! What feeds derive from a table. The sinks are those of `ebla-feed`; this module gives each its function of rows.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `index.rs`, `materialized.rs`, `migration.rs` | the settings and the function of each kind |
+//! | `evaluator.rs`, `conversion.rs` | computes expressions row by row; encodes a migrated row |
+//! | `statements.rs` | `CREATE` and `DROP` of indexes and materialized views |
+//! | `opener.rs` | opens the sinks in a worker |
+
+mod conversion;
+mod evaluator;
+pub(crate) mod index;
+pub(crate) mod materialized;
+pub mod migration;
+mod opener;
+pub(crate) mod statements;
+
+pub use opener::Sinks;
+
+use crate::error::{Result, unsupported};
+
+pub(crate) fn settings<T: serde::de::DeserializeOwned>(json: &str) -> Result<T> {
+    serde_json::from_str(json).map_err(|_| unsupported("a feed with these settings"))
+}

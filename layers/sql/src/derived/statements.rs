@@ -1,0 +1,142 @@
+//! `CREATE` and `DROP` of indexes and materialized views.
+
+use super::index::Index;
+use super::materialized::Materialized;
+use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
+use crate::limits::INDEX_COLUMNS_MAX;
+use crate::planner::columns;
+use crate::run::{Relation, Run};
+use crate::syntax::{folded, table_name};
+use crate::table::Table;
+use datafusion::sql::sqlparser::ast::{CreateIndex, CreateTableOptions, CreateView, Expr, IndexType};
+use ebla_client::Reason;
+use ebla_feed::{Feed, Kind, Spec, control};
+use ebla_kernel::meta::check_table_name;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<()> {
+    refuse_if(create.unique, "a unique index")?;
+    refuse_if(create.predicate.is_some() || !create.include.is_empty(), "an index with WHERE or INCLUDE")?;
+    refuse_if(
+        !matches!(create.using, None | Some(IndexType::BTree | IndexType::Hash)),
+        "this kind of index (for text, see `ebla search set`)",
+    )?;
+    refuse_if(
+        create.columns.len() > INDEX_COLUMNS_MAX,
+        &format!("an index with more than {INDEX_COLUMNS_MAX} columns"),
+    )?;
+    let Relation::Table(table) = run.relation(&table_name(&create.table_name)?).await? else {
+        return Err(unsupported("an index on a view"));
+    };
+    check_source(&table, Kind::Index, create.with.iter().map(ToString::to_string))?;
+    let mut index = Index { columns: Vec::new() };
+    for column in &create.columns {
+        let Expr::Identifier(name) = &column.column.expr else {
+            return Err(unsupported("an index on an expression"));
+        };
+        let column = table.columns.iter().find(|column| column.name == folded(name));
+        let column = column.ok_or_else(|| {
+            bad_query("42703", format!("there is no column {:?}: see `ebla schema show`", folded(name)))
+        })?;
+        refuse_if(
+            !column.kind.is_ordered(),
+            &format!("an index on a column of type {}", column.kind.name()),
+        )?;
+        index.columns.push(column.name.clone());
+    }
+    let name = create
+        .name
+        .as_ref()
+        .map_or_else(|| Ok(format!("{}_{}_idx", table.name, index.columns.join("_"))), table_name)?;
+    let spec = Spec::new(Kind::Index, &index, index.evaluator(run, &table)?.fields);
+    build(run, &table, &name, spec, create.if_not_exists).await
+}
+
+pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
+    refuse_if(create.or_replace || create.temporary, "OR REPLACE or TEMPORARY for a materialized view")?;
+    let mut view = Materialized {
+        sql: create.query.to_string(),
+        columns: columns(&run.describe(create.query.clone()).await?),
+    };
+    refuse_if(
+        view.as_view().query().ok().as_ref() != Some(&create.query),
+        "a view whose text does not read back the same",
+    )?;
+    view.columns
+        .iter_mut()
+        .zip(&create.columns)
+        .for_each(|(column, named)| column.name = folded(&named.name));
+    if view.columns.iter().map(|column| &column.name).collect::<HashSet<_>>().len()
+        < view.columns.len().max(create.columns.len())
+    {
+        return Err(bad_query("42P16", "each column of a view needs one distinct name: use AS"));
+    }
+    let table = run.tables().next().cloned().filter(|_| run.relations.len() == 1);
+    let table = table.ok_or_else(|| unsupported("a materialized view of anything but one table"))?;
+    let options = if let CreateTableOptions::With(options) = &create.options { &options[..] } else { &[] };
+    check_source(&table, Kind::View, options.iter().map(ToString::to_string))?;
+    let spec = Spec::new(Kind::View, &view, view.parts(run, &table)?.evaluator(run, &table)?.fields);
+    build(run, &table, &table_name(&create.name)?, spec, create.if_not_exists).await
+}
+
+fn check_source(table: &Table, sink: Kind, options: impl Iterator<Item = String>) -> Result<()> {
+    table.stored.iter().try_for_each(|stored| control::check_table(stored, sink))?;
+    let options: Vec<_> = options.collect();
+    refuse_if(
+        options.iter().any(|option| !option.eq_ignore_ascii_case("reveal_equal = true")),
+        "an option other than reveal_equal",
+    )?;
+    if table.is_encrypted() && options.is_empty() {
+        let hint = format!(
+            "table {:?} is encrypted, and the servers' disks would show which rows have equal values: accept that with WITH (reveal_equal)",
+            table.name
+        );
+        return Err(bad_query("42P16", hint));
+    }
+    Ok(())
+}
+
+/// Creates a feed, and waits until it is built. If the statement is cancelled, the build continues.
+async fn build(run: &mut Run, table: &Table, name: &str, spec: Spec, if_not_exists: bool) -> Result<()> {
+    check_table_name(name).map_err(|bad| {
+        bad_query("42602", format!("{name:?} must follow the rules for table names: {bad}"))
+    })?;
+    let (client, feeds) = (run.reading.client.clone(), Arc::clone(&run.engine.feeds));
+    let is_table =
+        run.listed().await?.iter().flat_map(|summary| &summary.table).any(|table| table.name == name);
+    if is_table || run.is_taken(name).await? {
+        let hint = format!("a table, view or index {name:?} exists: choose another name");
+        return if if_not_exists { Ok(()) } else { Err(failure(Reason::TableExists, "42P07", hint)) };
+    }
+    control::check_worker(&client, spec.sink).await?;
+    control::create(
+        &client,
+        table.stored.as_ref().ok_or_else(|| unsupported("a feed of this table"))?,
+        name,
+        spec,
+    )
+    .await?;
+    Ok(feeds.wait(&client, name, control::FOREVER).await.map(drop)?)
+}
+
+pub(crate) async fn drop_all(
+    run: &mut Run,
+    mut names: Vec<String>,
+    sink: Kind,
+    if_exists: bool,
+) -> Result<()> {
+    let feeds = Feed::listed(run.listed().await?);
+    let missing: Vec<_> = names
+        .extract_if(.., |name| !feeds.iter().any(|feed| feed.spec.sink == sink && feed.is_called(name)))
+        .collect();
+    if let Some(name) = missing.first().filter(|_| !if_exists) {
+        let (state, what) =
+            if sink == Kind::Index { ("42704", "index") } else { ("42P01", "materialized view") };
+        return Err(bad_query(state, format!("there is no {what} {name:?}: see `ebla feed list`")));
+    }
+    for name in names {
+        control::remove(&run.reading.client, &name).await?;
+    }
+    Ok(())
+}

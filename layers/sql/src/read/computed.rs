@@ -1,0 +1,125 @@
+//! The rows of a materialized view, and those of `search()`.
+
+use super::ranges::seeks;
+use super::{Scan, scan_of};
+use crate::arrays::Row;
+use crate::derived::materialized::{Total, row_of};
+use crate::error::{Failure, Result, failure};
+use crate::limits::BATCH_ROWS;
+use crate::settings::FRESH;
+use crate::table::SCORE;
+use ebla_client::{Reason, v1};
+use ebla_feed::limits::LAG_WARNED_MS;
+use ebla_feed::{Feed, Feeds, Generation, Group, Layout};
+use ebla_schema::{Datum, members};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use std::sync::Arc;
+
+pub(super) type Rows = BoxStream<'static, Result<Vec<Row>>>;
+
+/// The groups of a view, as of the last step that had ended at the scan's timestamp (q4).
+pub(super) async fn groups(
+    Scan { table, reading, conditions, .. }: &Scan,
+    feed: &Feed,
+    totals: &[Total],
+) -> Result<Rows> {
+    let (feeds, name) = (&reading.feeds, &table.name);
+    let (key, (parts, at)) = tokio::try_join!(feeds.key(feed), feeds.parts_at(feed, Some(reading.at())))?;
+    let part = match Generation::serving(feed, &parts) {
+        Some(serving) => serving.first(),
+        None if parts.is_empty() => {
+            return Err(failure(
+                Reason::FeedBehind,
+                "55000",
+                format!("the view {name:?} was not built at this timestamp: see `ebla feed describe {name}`"),
+            ));
+        }
+        None => return Err(Feeds::behind(feed, &parts, at).into()),
+    };
+    let lag_ms = at.ms().saturating_sub(part.progress.checkpoint.ms());
+    let notes = [
+        (part.skipped.count > 0, format!("lacks {} rows on which its query fails", part.skipped.count)),
+        (
+            lag_ms > LAG_WARNED_MS || feed.spec.paused || part.is_broken,
+            format!("is {} s behind", lag_ms / 1_000),
+        ),
+    ];
+    notes.iter().filter(|(holds, _)| *holds).for_each(|(_, what)| {
+        reading.note(format!("the view {name} {what}: see `ebla feed describe {name}`"))
+    });
+    reading.note_view(part.progress.checkpoint);
+
+    let (layout, client, at) = (Layout::new(part.id, key)?, feeds.client().await?.clone(), part.exact_at(at));
+    let keys: Vec<_> = table
+        .columns
+        .iter()
+        .zip(totals)
+        .filter(|(_, total)| **total == Total::Key)
+        .map(|(column, _)| column)
+        .collect();
+    let ranges = super::ranges::disjoint(
+        seeks(&keys, conditions, true).iter().map(|seek| layout.range(&seek.equal, &seek.next)).collect(),
+    );
+    let (hidden, has_keys) = (layout.table.clone(), !keys.is_empty());
+    let stored =
+        stream::iter(ranges).map(move |range| client.scan(&hidden, scan_of(&range, at))).try_flatten();
+    let groups =
+        stored.map(move |row| row.and_then(|row| layout.open::<Group>(&row.key, row.value.into_bytes())));
+    // An aggregate without keys has one row, also of an empty table.
+    let groups = if has_keys {
+        groups.boxed()
+    } else {
+        groups.chain(stream::iter([Ok(Group::default())])).take(1).boxed()
+    };
+    let (table, totals) = (Arc::clone(table), totals.to_vec());
+    Ok(groups
+        .map(move |group| row_of(group?, &totals, &table.columns))
+        .ready_chunks(BATCH_ROWS)
+        .map(|rows| rows.into_iter().collect())
+        .boxed())
+}
+
+/// The hits of a search, best first.
+pub(super) fn hits(scan: &Arc<Scan>, search: &v1::SearchRequest) -> Rows {
+    let page_size = scan.fragment.limit.unwrap_or(BATCH_ROWS).clamp(1, BATCH_ROWS) as u32;
+    let (first, scan) = (
+        v1::SearchRequest { page_size, fresh: scan.reading.settings.is_on(FRESH), ..search.clone() },
+        Arc::clone(scan),
+    );
+    let next = |(request, scan): (Option<v1::SearchRequest>, Arc<Scan>)| async move {
+        let Some(request) = request else { return Ok::<_, Failure>(None) };
+        let page = scan.reading.client.search(request.clone()).await?;
+        if ebla_client::Hlc(page.indexed_ts).ms() > scan.reading.at().ms() + 1_000 {
+            scan.reading.note(
+                "search() has read the current rows, not those at the timestamp of the statement".to_owned(),
+            );
+        }
+        let rows = page.hits.iter().map(|hit| hit_row(&scan, hit)).collect();
+        Ok(Some((
+            rows,
+            ((!page.next.is_empty()).then(|| v1::SearchRequest { page: page.next, ..request }), scan),
+        )))
+    };
+    stream::try_unfold((Some(first), scan), next).boxed()
+}
+
+fn hit_row(Scan { table, .. }: &Scan, hit: &v1::SearchHit) -> Row {
+    let own = |name: &str| match name {
+        SCORE => Datum::Double((f64::from(hit.score) * 1e3).round() / 1e3),
+        "_ts" => Datum::Integer(hit.ts.cast_signed()),
+        _ if table.is_key(name) => {
+            String::from_utf8(hit.key.to_vec()).map_or(Datum::Null, |key| Datum::Text(key.into()))
+        }
+        _ => Datum::Null,
+    };
+    let mut row: Row = table.columns.iter().map(|column| own(&column.name)).collect();
+    members(hit.row.as_bytes(), |name, json| {
+        if let Some((value, column)) =
+            row.iter_mut().zip(&table.columns).find(|(value, column)| column.name == name && value.is_null())
+        {
+            *value = Datum::from_json(json, &column.kind).unwrap_or_default().into_owned();
+        }
+    });
+    row
+}
