@@ -128,7 +128,7 @@ class Feeds(unittest.TestCase):
                 self.ebla.run("table", "drop", table["name"], "--yes")
         wait(lambda: len(hidden()) >= 4)
         self.catch_up()
-        self.ebla.ebla("table", "set", "t", "--replicas", 2, "--yes")
+        self.ebla.ebla("table", "set", "t", "--replicas", 2)
         wait(lambda: [table["replicas"] for table in hidden()].count(2) >= 3)
 
     def test_restored_tables_build_their_feeds(self):
