@@ -47,8 +47,14 @@ mod tests {
         if places.map(|place| is_cached(&file, place)) != [Some(true); 3] {
             return; // a file system that does not tell, such as one in memory
         }
-        forget_cached(&file).unwrap();
+        // A probe starts a read, which a fast disk may finish before the probe returns.
+        let is_forgotten = |place| {
+            (0..100).any(|_| {
+                forget_cached(&file).unwrap();
+                is_cached(&file, place) == Some(false)
+            })
+        };
         // The last page goes, too, though it is not full.
-        assert_eq!(places.map(|place| is_cached(&file, place)), [Some(false); 3]);
+        assert_eq!(places.map(is_forgotten), [true; 3]);
     }
 }
