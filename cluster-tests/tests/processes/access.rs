@@ -108,6 +108,8 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
     let write = v1::WriteRequest { table: name.clone(), ops: vec![op], ..Default::default() };
     let scan = v1::ScanRequest { table: name.clone(), ..Default::default() };
     let series = Some(v1::SeriesRange { table: name.clone(), ..Default::default() });
+    let (feed, search) =
+        (format!("{name}.search"), v1::SearchRequest { table: name.clone(), ..Default::default() });
     match call {
         "AdminService.ChangeTable" => {
             v1::ChangeTableRequest { name, split_load: Some(0), ..Default::default() }.encode_to_vec()
@@ -203,6 +205,18 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             v1::SubscribeRequest { id: 1, join: vec![room], ..Default::default() }.encode_to_vec()
         }
         "RoomService.Who" => v1::WhoRequest { room }.encode_to_vec(),
+        "RightsService.CheckRight" => {
+            v1::CheckRightRequest { table: name, ..Default::default() }.encode_to_vec()
+        }
+        "ChangeService.ReadChanges" => {
+            v1::ReadChangesRequest { table: name, ..Default::default() }.encode_to_vec()
+        }
+        "FeedService.Verify" => v1::VerifyRequest { feed, ..Default::default() }.encode_to_vec(),
+        "FeedService.Wait" => v1::WaitRequest { feed, ..Default::default() }.encode_to_vec(),
+        "SearchService.Search" => search.encode_to_vec(),
+        "SearchService.SearchPart" => {
+            v1::SearchPartRequest { search: Some(search), ..Default::default() }.encode_to_vec()
+        }
         "SeriesService.GetSpreads" => {
             v1::GetSpreadsRequest { table: name, ..Default::default() }.encode_to_vec()
         }
@@ -266,6 +280,8 @@ fn a_token_for_one_table_gets_nothing_of_another() -> Result<()> {
     for key in ["secret-1", "secret-3"] {
         let _ = admin.run(&["set", TABLE, key, "a secret value"]).expect(exit::OK);
     }
+    let _ = admin.run(&["search", "set", TABLE]).expect(exit::OK);
+    let worker = admin.json(&["worker", "list"])[0]["address"].as_str().context("a worker runs")?.to_owned();
     let secret = create(&admin, "of-one", &["read,write,operate allowed", "room allowed"])?;
     let before = state(&admin);
     let tablets: Vec<u64> =
@@ -274,7 +290,7 @@ fn a_token_for_one_table_gets_nothing_of_another() -> Result<()> {
 
     let credential = Credential::new(&secret)?;
     let mut lines = Vec::new();
-    for address in [&dev.node.address, &dev.servers[0]] {
+    for address in [&dev.node.address, &dev.servers[0], &worker] {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
         lines.push(credential.on(runtime.block_on(endpoint.connect())?));
     }
@@ -295,6 +311,8 @@ fn a_token_for_one_table_gets_nothing_of_another() -> Result<()> {
                 }
                 Err(status) => {
                     is_refused |= status.code() == Code::PermissionDenied;
+                    // The token does not learn that the feed exists.
+                    is_refused |= status.code() == Code::NotFound && name.starts_with("FeedService.");
                     ensure!(!has(status.message().as_bytes(), "secret"), "the refusal of {name} names a key");
                 }
             }

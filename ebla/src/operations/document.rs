@@ -169,7 +169,10 @@ mod tests {
         if types.contains("array") {
             check(document, &schema["items"], at);
         }
-        if types.contains("object") {
+        // A map, such as the facets of a search.
+        if schema["additionalProperties"].is_object() && schema["properties"].is_null() {
+            check(document, &schema["additionalProperties"], at);
+        } else if types.contains("object") {
             let fields = schema["properties"].as_object().unwrap_or_else(|| panic!("{at} is a bare object"));
             fields.iter().for_each(|(name, field)| check(document, field, &format!("{at}.{name}")));
             assert_ne!(schema["additionalProperties"], false, "{at} is closed");
