@@ -38,7 +38,10 @@ impl FeedService for Services {
 
     async fn hurry(&self, request: Request<v1::HurryRequest>) -> Answer<v1::HurryResponse> {
         self.caller(request.metadata()).await?.authenticate().await.map_err(status)?;
-        self.feeds.hurry(&request.get_ref().part);
+        match request.get_ref().part.as_str() {
+            "" => self.feeds.reload().await.map_err(status)?,
+            part => self.feeds.hurry(part),
+        }
         Ok(Response::new(v1::HurryResponse {}))
     }
 }

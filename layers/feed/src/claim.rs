@@ -1,7 +1,7 @@
 //! The claim on a part. Each write under it has a timestamp above the one before, and none passes its end (f2).
 //!
 //! Timestamps rise with positions in every tablet. So no write of a former holder can follow one of its successor,
-//! however long it was paused, and whatever its clock says.
+//! even after a long pause or with a wrong clock.
 
 use crate::bug::{Bug, is_seeded};
 use crate::cluster::{self, Cluster, key_of};

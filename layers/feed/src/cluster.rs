@@ -34,6 +34,15 @@ pub(crate) trait Cluster: Send + Sync {
         seen: Option<Token>,
     ) -> BoxStream<'static, Result<Page>>;
 
+    /// The log positions of `keys` at a timestamp. Fails with `WRITE_LOST` if those that were `seen` are lost.
+    async fn positions(
+        &self,
+        table: &str,
+        keys: KeyRange,
+        at: Hlc,
+        seen: Option<Token>,
+    ) -> Result<Option<Token>>;
+
     /// Writes operations on distinct keys, above the first bound and at most at the second. They are atomic only in
     /// `ebla.feeds`. Gives the greatest timestamp. The time to live of a set is its absolute expiry.
     async fn write(&self, table: &str, ops: Vec<Op>, bounds: (Hlc, Hlc)) -> Result<Hlc>;

@@ -58,11 +58,11 @@ pub async fn create(client: &Client, table: &Arc<v1::Table>, name: &str, spec: S
     Ok(feed)
 }
 
-/// Makes the workers read the definitions now. One that does not answer reads them by itself.
+/// Makes the workers read the definitions now. One that does not answer reads them at its next poll.
 async fn tell_workers(client: &Client) {
     let tell = |worker: v1::Worker| async move {
         FeedServiceClient::new(client.line_to(&worker.address).ok()?)
-            .list_feeds(v1::ListFeedsRequest {})
+            .hurry(v1::HurryRequest::default())
             .await
             .ok()
     };
@@ -193,7 +193,9 @@ pub async fn list(client: &Client) -> Result<Vec<v1::Feed>> {
 /// # Errors
 /// `FEED_NOT_FOUND`, and as [`list`].
 pub async fn describe(client: &Client, name: &str) -> Result<v1::Feed> {
-    list(client).await?.into_iter().find(|feed| feed.name == name).ok_or_else(|| not_found(name))
+    let wanted = find(client, name).await?;
+    let is_wanted = |feed: &v1::Feed| feed.name == wanted.name() && feed.table == wanted.table.name;
+    list(client).await?.into_iter().find(is_wanted).ok_or_else(|| not_found(name))
 }
 
 /// Waits until the newest generation of a feed has every write that was acknowledged before.

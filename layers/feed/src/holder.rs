@@ -28,7 +28,7 @@ pub(crate) async fn advance(claim: &Claim, sink: &dyn Sink) -> Result<bool> {
         return Err(error);
     }
     let why = if is_broken {
-        "changes were lost or are no longer kept, so it is built again"
+        "it needs data that is lost or past the retention, so it is rebuilt"
     } else {
         error.message()
     };
@@ -57,6 +57,13 @@ impl Walk<'_> {
             self.record_and_apply(None, Vec::new()).await?;
         }
         let had_changes = self.progress.step.is_some();
+        if let Some((table, keys)) =
+            self.sink.table(&self.range).filter(|_| had_changes || self.progress.is_check_due(self.upto))
+        {
+            let seen = self.progress.sink_seen.take();
+            self.progress.sink_seen =
+                self.claim.cluster.positions(table, keys, self.claim.written(), seen).await?;
+        }
         self.progress.end_step(self.upto, self.claim.cluster.now());
         let (skipped, progress) =
             (self.sink.commit(self.claim, &self.progress).await?, self.progress.clone());

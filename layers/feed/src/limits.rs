@@ -91,3 +91,6 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// `ebla status` warns of a feed that is so far behind.
 pub const LAG_WARNED_MS: u64 = 60_000;
+
+/// How often an idle part checks its sink's table for lost writes. That costs a log entry in each tablet.
+pub(crate) const SINK_CHECK_MS: u64 = 5_000;

@@ -85,6 +85,32 @@ impl Cluster for Remote {
         pages.try_flatten_stream().boxed()
     }
 
+    async fn positions(
+        &self,
+        table: &str,
+        keys: KeyRange,
+        at: Hlc,
+        seen: Option<Token>,
+    ) -> Result<Option<Token>> {
+        let table_id = if seen.is_some() {
+            self.client.cached_table(table).await?.id
+        } else {
+            self.client.current_table(table).await?.id
+        };
+        let request = v1::ReadChangesRequest {
+            table: table.to_owned(),
+            table_id,
+            since_ts: at.0,
+            upto_ts: at.0,
+            ..Default::default()
+        };
+        let pages: Vec<_> = self.changes(request, keys, seen).try_collect().await?;
+        Ok(pages.into_iter().filter_map(|page| page.seen).reduce(|mut all, page| {
+            page.pieces().iter().cloned().for_each(|piece| all.put(piece));
+            all
+        }))
+    }
+
     async fn write(&self, table: &str, mut ops: Vec<Op>, bounds: (Hlc, Hlc)) -> Result<Hlc> {
         if table == FEEDS_TABLE {
             return self.client.write_within(table, &ops, bounds).await;

@@ -6,6 +6,7 @@ use crate::definition::{Feed, Kind};
 use crate::limits::EXAMPLES_MAX;
 use crate::pure::{Part, PartId, Progress, Skipped};
 use ebla_client::{Client, Hlc, v1};
+use ebla_kernel::range::KeyRange;
 use ebla_keys::Key;
 use std::sync::Arc;
 
@@ -26,6 +27,11 @@ pub struct Batch {
 pub trait Sink: Send + Sync {
     /// The progress of a sink that stores it with its own files.
     fn own_progress(&self) -> Option<Progress> {
+        None
+    }
+
+    /// The table and the keys that it writes for a part with this range.
+    fn table(&self, _: &KeyRange) -> Option<(&str, KeyRange)> {
         None
     }
 

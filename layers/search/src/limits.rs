@@ -27,8 +27,8 @@ pub(crate) const VARIANTS_MAX: usize = 50;
 /// The variants that each part proposes. Beyond that, the choice may depend on where parts are cut.
 pub(crate) const PROPOSALS_MAX: usize = 1_000;
 
-/// The searches for typos after which a dictionary gets a trie, and the nodes of 8 bytes that it may have.
-pub(crate) const TRIE_AFTER_WALKS: u64 = 32;
+/// The searches for typos after which a segment gets a trie, and the nodes of 12 bytes that it may have.
+pub(crate) const TRIE_AFTER_WALKS: u64 = if cfg!(test) { 3 } else { 32 };
 pub(crate) const TRIE_NODES: usize = 2 << 20;
 
 /// The least letters of a word for one edit, and for two.

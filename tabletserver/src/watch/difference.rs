@@ -108,6 +108,9 @@ type Candidates = (BTreeSet<Bytes>, Option<Bytes>);
 impl Read {
     /// `log_end` is the last entry that counts, if the log reaches back far enough.
     fn page(&self, log_end: Option<Seq>) -> Result<ReadChangesResponse, ApiError> {
+        if self.since == self.upto && self.upto > Hlc::MIN {
+            return Ok(ReadChangesResponse::default());
+        }
         let (node, logged) = (&self.watches.node, log_end.and_then(|end| self.logged_keys(end)));
         if self.upto == Hlc::MIN {
             return self.compare(logged.ok_or_else(|| too_old(&self.table, self.since))?);

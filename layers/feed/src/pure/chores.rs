@@ -143,7 +143,7 @@ fn hold_change(table: &v1::Table, feeds: &[&Feed], parts: &[Part], now: Hlc) -> 
     let mut needs = Vec::new();
     for feed in feeds.iter().filter(|_| spec.kind() != v1::TableKind::Memory) {
         let own = parts_of(feed, parts);
-        // A copy without a worker can be built again, if another one goes on.
+        // A copy without a worker can be built again, if another one continues.
         let is_covered = |copy: &Part| {
             !copy.is_held(now)
                 && own.iter().any(|other| other.id.any_copy() == copy.id.any_copy() && other.is_held(now))

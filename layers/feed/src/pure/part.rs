@@ -2,7 +2,7 @@
 
 use crate::bug::{Bug, is_seeded};
 use crate::definition::Feed;
-use crate::limits::{COPIES_MAX, LOG_KEPT_MS, STEP_MS};
+use crate::limits::{COPIES_MAX, LOG_KEPT_MS, SINK_CHECK_MS, STEP_MS};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -100,6 +100,8 @@ pub struct Progress {
     pub rows: u64,
     /// The positions of logs on which its changes rest.
     pub(crate) seen: Option<Token>,
+    /// The same for the writes to the sink's table.
+    pub(crate) sink_seen: Option<Token>,
     pub(crate) step: Option<Step>,
 }
 
@@ -178,6 +180,11 @@ impl Progress {
         let building =
             self.step.as_ref().filter(|_| !is_seeded(Bug::SnapshotBeforeHold)).map(|step| step.upto);
         Some(self.checkpoint).filter(|checkpoint| *checkpoint > Hlc::MIN).or(building)
+    }
+
+    /// Whether a step without changes checks that the sink's table has lost nothing.
+    pub(crate) fn is_check_due(&self, upto: Hlc) -> bool {
+        self.checkpoint.ms() / SINK_CHECK_MS != upto.ms() / SINK_CHECK_MS
     }
 
     pub(crate) fn end_step(&mut self, upto: Hlc, now: Hlc) {

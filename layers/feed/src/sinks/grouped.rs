@@ -167,6 +167,10 @@ impl Grouped {
 
 #[async_trait::async_trait]
 impl Sink for Grouped {
+    fn table(&self, _: &KeyRange) -> Option<(&str, KeyRange)> {
+        Some((&self.layout.table, KeyRange::all()))
+    }
+
     /// The table has totals already if the progress of the feed was lost.
     async fn clear(&self, claim: &Claim) -> Result<()> {
         claim.clear(&self.layout.table, &KeyRange::all()).await

@@ -10,6 +10,7 @@ use crate::pure::{Part, Progress, Skipped};
 use crate::sink::{Batch, Sink, note_difference};
 use bytes::Bytes;
 use ebla_client::v1;
+use ebla_kernel::range::KeyRange;
 use futures::TryStreamExt as _;
 use std::sync::Arc;
 
@@ -57,14 +58,14 @@ impl Mapped {
 
 #[async_trait::async_trait]
 impl Sink for Mapped {
+    fn table(&self, part: &KeyRange) -> Option<(&str, KeyRange)> {
+        Some((&self.table, if self.is_index { KeyRange::all() } else { part.clone() }))
+    }
+
     async fn clear(&self, claim: &Claim) -> Result<()> {
         // The parts of an index share its table, and surplus entries do no harm.
         let keys = claim.part().range;
-        if self.is_index && keys != ebla_kernel::range::KeyRange::all() {
-            Ok(())
-        } else {
-            claim.clear(&self.table, &keys).await
-        }
+        if self.is_index && keys != KeyRange::all() { Ok(()) } else { claim.clear(&self.table, &keys).await }
     }
 
     async fn apply(&self, claim: &Claim, batch: Batch) -> Result<()> {

@@ -200,6 +200,10 @@ impl Cluster for Link {
         stream::try_unfold(Some(keys), next).boxed()
     }
 
+    async fn positions(&self, _: &str, _: KeyRange, _: Hlc, _: Option<Token>) -> Result<Option<Token>> {
+        self.clone().call(|_| Ok(None)).await
+    }
+
     async fn write(&self, table: &str, ops: Vec<Op>, bounds: (Hlc, Hlc)) -> Result<Hlc> {
         let mut ts = Hlc::MIN;
         for ops in ops.chunks(if table == FEEDS_TABLE { usize::MAX } else { 2 }) {

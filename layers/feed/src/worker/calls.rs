@@ -19,12 +19,11 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 impl Feeds {
-    /// The feeds of the tables that `caller` may read or operate. The worker acts on these definitions from now on.
+    /// The feeds of the tables that `caller` may read or operate.
     ///
     /// # Errors
     /// What masters and scans report.
     pub async fn list(&self, caller: &Client) -> Result<Vec<v1::Feed>> {
-        self.refresh(false).await?;
         let (feeds, (parts, now)) =
             (Feed::listed(&caller.admin().list_tables().await?), self.current_parts().await?);
         let mut listed = Vec::new();
@@ -177,6 +176,15 @@ impl Feeds {
         self.held_part(part).inspect(|held| held.hurry.notify_one());
     }
 
+    /// Reads the definitions of feeds now.
+    ///
+    /// # Errors
+    /// What masters report.
+    pub async fn reload(&self) -> Result<()> {
+        self.refresh(false).await?;
+        self.current_parts().await.map(drop)
+    }
+
     fn held_part(&self, part: &str) -> Option<Arc<Held>> {
         lock(&self.held).iter().find(|(id, _)| id.to_string() == part).map(|(_, held)| Arc::clone(held))
     }
@@ -220,7 +228,7 @@ impl Feeds {
         Ok(report)
     }
 
-    /// The feed of this name, whatever the caller may know of its table.
+    /// The feed of this name. It does not check the caller's rights.
     ///
     /// # Errors
     /// `FEED_NOT_FOUND`.

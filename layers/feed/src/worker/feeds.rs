@@ -80,7 +80,7 @@ impl Feeds {
             .await
     }
 
-    /// The worker's own client. Whoever shows what it reads must check the caller's rights.
+    /// The worker's own client. Check the caller's rights before you return what it reads.
     ///
     /// # Errors
     /// `UNAVAILABLE`.

@@ -163,7 +163,7 @@ impl Feeds {
             ended = renew => ended,
             () = held.stop.notified() => Ok(()),
         };
-        // Otherwise the claim ends by itself.
+        // Otherwise the claim expires.
         claim.release(ended.as_ref().err().filter(|error| error.reason() != Reason::ClaimEnded)).await.ok();
         ended
     }

@@ -6,7 +6,7 @@
 //! | `part.rs` | its sink, and the snapshots that searches use |
 //! | `snapshot.rs` | one state of it |
 //! | `survey.rs`, `collect.rs` | the first phase of a search; the second |
-//! | `trie.rs` | finds typos faster than the dictionary |
+//! | `trie.rs`, `typo.rs` | find typos faster than the dictionary |
 
 mod collect;
 mod files;
@@ -15,6 +15,7 @@ mod sealed;
 mod snapshot;
 mod survey;
 mod trie;
+mod typo;
 
 pub(crate) use collect::{Found, Hit, Place, Wanted, collect};
 #[cfg(test)]

@@ -27,8 +27,8 @@ pub(super) struct Segment {
     pub filters: Vec<BytesColumn>,
     /// The words of its live rows, by slot.
     pub lengths: OnceLock<Vec<(Slot, u64)>>,
-    /// One for each field. Deletions do not change them.
-    pub tries: Arc<[Trie]>,
+    /// Deletions do not change it.
+    pub trie: Arc<Trie>,
     skipped: Skipped,
 }
 
@@ -42,7 +42,7 @@ impl Snapshot {
         {
             Some(known) if known.reader.delete_opstamp() == reader.delete_opstamp() => Ok(Arc::clone(known)),
             Some(known) => {
-                Ok(Arc::new(Segment { tries: Arc::clone(&known.tries), ..Segment::open(reader, model)? }))
+                Ok(Arc::new(Segment { trie: Arc::clone(&known.trie), ..Segment::open(reader, model)? }))
             }
             None => Segment::open(reader, model).map(Arc::new),
         };
@@ -131,7 +131,7 @@ impl Segment {
                 .map(|filter| bytes(&Model::filter_name(filter)))
                 .collect::<Result<_, _>>()?,
             lengths: OnceLock::new(),
-            tries: reader.schema().fields().map(|_| Trie::default()).collect(),
+            trie: Arc::default(),
             keys,
             skipped,
         })

@@ -2,6 +2,7 @@
 //! Tantivy's own fuzzy queries give neither scores nor the words that matched.
 
 use super::snapshot::{Snapshot, Visible};
+use super::typo::Pattern;
 use crate::analyzer::Stems;
 use crate::limits::PROPOSALS_MAX;
 use crate::model::{Model, Slot};
@@ -17,7 +18,7 @@ use tantivy_fst::Automaton;
 
 pub(crate) fn survey(snapshot: &Snapshot, request: &Request) -> tantivy::Result<Statistics> {
     let (mut statistics, model) = (Statistics::default(), &request.model);
-    let automata: Vec<_> = request.atoms().map(Near::of).collect();
+    let automata: Vec<_> = request.atoms().map(|_| OnceLock::new()).collect();
     if automata.is_empty() {
         return Ok(statistics);
     }
@@ -41,11 +42,9 @@ pub(crate) fn survey(snapshot: &Snapshot, request: &Request) -> tantivy::Result<
             *rows += index.terms().get(word)?.map_or(Ok(0), |word| frequency(&visible, &index, &word))?;
         }
         for ((atom, near), variants) in request.atoms().zip(&automata).zip(&mut statistics.variants) {
-            let Some(near) = near else { continue };
-            atom.texts
-                .clone()
-                .flat_map(|text| model.slots(text))
-                .try_for_each(|slot| add_variants(&visible, slot, (atom, near), variants))?;
+            if atom.is_prefix || atom.edits > 0 {
+                add_variants(&visible, model, (atom, near), variants)?;
+            }
         }
     }
     statistics.truncate(PROPOSALS_MAX);
@@ -85,29 +84,30 @@ fn add_lengths(visible: &Visible<'_>, model: &Model, statistics: &mut Statistics
 
 fn add_variants(
     visible: &Visible<'_>,
-    slot: Slot,
-    (atom, near): (&Atom, &Near),
+    model: &Model,
+    (atom, near): (&Atom, &OnceLock<Near>),
     variants: &mut BTreeMap<Variant, u64>,
 ) -> tantivy::Result<()> {
-    let index = visible.segment.reader.inverted_index(slot.field())?;
-    let mut add = |word: &[u8], postings: &TermInfo| {
-        let variant = Variant {
-            edits: near.0.eval(word).to_u8(),
-            word: String::from_utf8_lossy(word).into_owned(),
-            slot,
+    let segment = visible.segment;
+    let pattern = Pattern::new(atom.last(), atom.edits, atom.is_prefix).filter(|_| atom.edits > 0);
+    let in_trie = pattern.and_then(|pattern| segment.trie.search(&segment.reader, model, &pattern));
+    for slot in atom.texts.clone().flat_map(|text| model.slots(text)) {
+        let index = segment.reader.inverted_index(slot.field())?;
+        let mut add = |word: &str, edits, postings: &TermInfo| {
+            let variant = Variant { edits, word: word.to_owned(), slot };
+            frequency(visible, &index, postings)
+                .map(|rows| add_counts(variants, (rows > 0).then_some((variant, rows))))
         };
-        frequency(visible, &index, postings)
-            .map(|rows| add_counts(variants, (rows > 0).then_some((variant, rows))))
-    };
-    let trie = visible.segment.tries.get(slot.field().field_id() as usize).filter(|_| atom.edits > 0);
-    if let Some(words) = trie.and_then(|trie| trie.search(index.terms(), &near.0)) {
-        for word in words {
-            index.terms().get(&word)?.map_or(Ok(()), |postings| add(&word, &postings))?;
-        }
-    } else {
-        let mut words = index.terms().search(near).into_stream()?;
-        while let Some((word, postings)) = words.next() {
-            add(word, postings)?;
+        if let Some(words) = &in_trie {
+            for (word, edits) in words {
+                index.terms().get(word)?.map_or(Ok(()), |postings| add(word, *edits, &postings))?;
+            }
+        } else {
+            let near = near.get_or_init(|| Near::of(atom));
+            let mut words = index.terms().search(near).into_stream()?;
+            while let Some((word, postings)) = words.next() {
+                add(&String::from_utf8_lossy(word), near.0.eval(word).to_u8(), postings)?;
+            }
         }
     }
     Ok(())
@@ -131,14 +131,15 @@ fn frequency(visible: &Visible<'_>, index: &InvertedIndexReader, word: &TermInfo
 struct Near(DFA);
 
 impl Near {
-    fn of(atom: &Atom) -> Option<Self> {
+    fn of(atom: &Atom) -> Self {
         static BUILDERS: [OnceLock<LevenshteinAutomatonBuilder>; 3] = [const { OnceLock::new() }; 3];
         let builder = BUILDERS[usize::from(atom.edits)]
             .get_or_init(|| LevenshteinAutomatonBuilder::new(atom.edits, true));
-        match atom.is_prefix {
-            true => Some(Self(builder.build_prefix_dfa(atom.last()))),
-            false => (atom.edits > 0).then(|| Self(builder.build_dfa(atom.last()))),
-        }
+        Self(if atom.is_prefix {
+            builder.build_prefix_dfa(atom.last())
+        } else {
+            builder.build_dfa(atom.last())
+        })
     }
 }
 

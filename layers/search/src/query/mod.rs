@@ -5,6 +5,7 @@
 //! | `request.rs` | a checked request, with its facets and its order |
 //! | `syntax.rs`, `filter.rs` | what people type; the SQL condition |
 //! | `statistics.rs`, `plan.rs` | what parts know of its words; the weighted words that it stands for |
+//! | `union.rs` | scores the spellings of one clause |
 //! | `matcher.rs` | matches and highlights one row |
 
 mod filter;
@@ -13,6 +14,7 @@ mod plan;
 mod request;
 mod statistics;
 mod syntax;
+mod union;
 
 pub(crate) use matcher::Matcher;
 pub(crate) use plan::Plan;

@@ -5,14 +5,16 @@
 use super::request::Request;
 use super::statistics::{Statistics, Variant};
 use super::syntax::Atom;
+use super::union::Union;
 use crate::analyzer::Stems;
 use crate::model::Slot;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
+use std::sync::Arc;
 use tantivy::Term;
 use tantivy::query::{
-    AllQuery, Bm25StatisticsProvider, BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery,
-    InvertedIndexRangeQuery, Occur, PhraseQuery, Query, RegexPhraseQuery, TermQuery,
+    AllQuery, Bm25StatisticsProvider, BooleanQuery, BoostQuery, ConstScoreQuery, InvertedIndexRangeQuery,
+    Occur, PhraseQuery, Query, RegexPhraseQuery, TermQuery,
 };
 use tantivy::schema::{Field, IndexRecordOption};
 
@@ -127,14 +129,9 @@ impl Plan {
     }
 
     pub(crate) fn query(&self) -> BooleanQuery {
-        let best = |spellings: &Vec<Spelling>| -> Box<dyn Query> {
-            match &spellings[..] {
-                [only] => only.query(),
-                all => Box::new(DisjunctionMaxQuery::new(all.iter().map(Spelling::query).collect())),
-            }
-        };
-        let clause = |(occur, choices): &(Occur, Vec<_>)| {
-            (*occur, Box::new(BooleanQuery::union(choices.iter().map(best).collect())) as Box<dyn Query>)
+        let clause = |(occur, choices): &(Occur, Vec<Vec<Spelling>>)| {
+            let groups = choices.iter().map(|spellings| spellings.iter().map(Spelling::query).collect());
+            (*occur, Box::new(Union(groups.collect())) as Box<dyn Query>)
         };
         let mut clauses: Vec<_> = self.clauses.iter().map(clause).collect();
         if clauses.iter().all(|(occur, _)| *occur == Occur::MustNot) {
@@ -145,7 +142,7 @@ impl Plan {
 }
 
 impl Spelling {
-    fn query(&self) -> Box<dyn Query> {
+    fn query(&self) -> Arc<dyn Query> {
         let query: Box<dyn Query> = match &self.words[..] {
             [prefix] if self.is_prefix => {
                 let [from, to] = [prefix, &format!("{prefix}{}", char::MAX)]
@@ -162,7 +159,7 @@ impl Spelling {
             [word] => Box::new(TermQuery::new(term(self.slot, word), IndexRecordOption::WithFreqs)),
             words => Box::new(PhraseQuery::new(words.iter().map(|word| term(self.slot, word)).collect())),
         };
-        Box::new(BoostQuery::new(query, self.weight))
+        Arc::new(BoostQuery::new(query, self.weight))
     }
 }
 

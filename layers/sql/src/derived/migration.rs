@@ -82,9 +82,11 @@ pub async fn start(
     let table = Some(v1::CreateTableRequest { name: target.to_owned(), spec: stored.spec, split_keys });
     let request =
         v1::CreateDefinedTableRequest { table, leader_zone: stored.leader_zone.clone(), definitions: first };
-    // An interrupted start has left it.
-    if is_filled(client, source, target).await? {
-        client.admin().drop_table(target).await?;
+    match Guard::of(client, target).await {
+        // An interrupted start or cancel has left it.
+        Ok(left) if left.is_target_of(source) => client.admin().drop_table(target).await?,
+        Err(error) if error.reason() != Reason::TableNotFound => return Err(error),
+        Ok(_) | Err(_) => {}
     }
     client.admin().create_defined_table(request).await?;
     Ok(control::create(client, &stored, SUFFIX, Spec::new(Kind::Migration, &migration, fields)).await?.name())
@@ -101,10 +103,12 @@ pub async fn finish(
     timeout: Duration,
 ) -> Result<String, Error> {
     let (feed, target) = find(client, source, target).await?;
-    let (old, new) = (Guard::of(client, source).await?, Guard::of(client, &target).await?);
-    if new.says(&filled_by(source)) {
+    if Guard::of(client, &target).await?.says(&filled_by(source)) {
         // Writers are refused only for the last step.
         catch_up(client, &feed, timeout).await?;
+    }
+    let (old, new) = (Guard::of(client, source).await?, Guard::of(client, &target).await?);
+    if new.says(&filled_by(source)) {
         let old = old.set(Some(replaced_by(&target))).await?;
         let last_step = async {
             // No write is left afterwards that a leader has accepted before (q5).
@@ -145,7 +149,7 @@ pub async fn cancel(client: &Client, source: &str, target: Option<&str>) -> Resu
         found => found?,
     };
     let is_dropped = match Guard::of(client, &target).await {
-        Ok(new) if new.says(&filled_by(source)) || new.says(CANCELLED.as_bytes()) => {
+        Ok(new) if new.is_target_of(source) => {
             new.set(Some(CANCELLED.into())).await?;
             client.admin().drop_table(&target).await.map(|()| true)?
         }
@@ -210,13 +214,6 @@ fn replaced_by(target: &str) -> Bytes {
     format!("a migration has replaced this table: write to {target:?}").into()
 }
 
-async fn is_filled(client: &Client, source: &str, target: &str) -> Result<bool, Error> {
-    match client.current_table(target).await {
-        Err(error) if error.reason() == Reason::TableNotFound => Ok(false),
-        table => Ok(definitions(&*table?).read_only() == Some(&filled_by(source))),
-    }
-}
-
 /// The definition that makes a table read-only, or its absence.
 struct Guard<'a> {
     client: &'a Client,
@@ -238,6 +235,10 @@ impl<'a> Guard<'a> {
 
     fn says(&self, hint: &[u8]) -> bool {
         self.hint.as_deref() == Some(hint)
+    }
+
+    fn is_target_of(&self, source: &str) -> bool {
+        self.says(&filled_by(source)) || self.says(CANCELLED.as_bytes())
     }
 
     /// Replaces or removes it, unless it has changed since it was read.
@@ -310,6 +311,20 @@ impl Migration {
             .filter_map(|(place, expr)| expr.map(|(expr, is_kept)| (Filled { place, is_kept }, expr)))
             .unzip();
         Ok((Evaluator::new(run, source, None, exprs)?, places))
+    }
+
+    /// A rebuild empties the target. This makes a [`finish`] fail that has waited for the old generation.
+    pub(super) async fn fence(&self, client: &Client, source: &str) -> Result<(), Error> {
+        loop {
+            let guard = Guard::of(client, &self.target).await?;
+            if !guard.says(&filled_by(source)) {
+                return Err(not_the_target(&self.target));
+            }
+            match guard.set(Some(filled_by(source))).await {
+                Err(error) if error.reason() == Reason::ConditionFailed => {}
+                fenced => return fenced.map(drop),
+            }
+        }
     }
 
     pub(super) async fn sink(self, run: &Run, source: &Arc<Table>, layout: &Arc<Layout>) -> Result<Mapped> {

@@ -31,7 +31,13 @@ impl Opener for Sinks {
             let sink: Arc<dyn Sink> = match feed.spec.sink {
                 Kind::Index => Arc::new(settings::<Index>(&part.settings)?.sink(&run, &table, layout)?),
                 Kind::View => Arc::new(settings::<Materialized>(&part.settings)?.sink(&run, &table, layout)?),
-                _ => Arc::new(settings::<Migration>(&part.settings)?.sink(&run, &table, &layout).await?),
+                _ => {
+                    let migration: Migration = settings(&part.settings)?;
+                    if part.id.generation > 1 && !part.progress.is_live {
+                        migration.fence(&run.reading.client, &table.name).await?;
+                    }
+                    Arc::new(migration.sink(&run, &table, &layout).await?)
+                }
             };
             Ok(sink)
         })
