@@ -26,7 +26,7 @@ KILLS ?= 6
 CASES ?= 60
 MINUTES ?= 10
 
-.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-search bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix storm partitions released deb doc
+.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-files bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-search bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix storm partitions released deb doc
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -68,7 +68,7 @@ check-deps:
 check-files: check-deps ## part of check: protos and shell scripts
 	sh scripts/lint-protos.sh
 	shellcheck scripts/bigtable-check.sh scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh scripts/lint-rust.sh \
-		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh scripts/sql-check.sh
+		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh scripts/sql-check.sh scripts/files-check.sh scripts/s3-check.sh scripts/unittest.sh
 
 LINT = sh scripts/lint-rust.sh "$(TARGET_DIR)"
 
@@ -91,10 +91,12 @@ check-package: check-deps build ## part of check: the demo of `make run`, and th
 check-embedding: build ## part of check: a program outside the checkout embeds Ebla; ARGS=--alone shares no build
 	sh scripts/embedding-check.sh "$(TARGET_DIR)" $(ARGS)
 
-check-clients: check-deps build ## part of check: Python, a Bigtable client, psql and psycopg, the OpenAPI document, Prometheus and its alerts, the console in a browser
+check-clients: check-deps build ## part of check: Python, a Bigtable client, psql and psycopg, files, boto3, the OpenAPI document, Prometheus and its alerts, the console in a browser
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/python-client.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/bigtable-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/sql-check.sh
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/files-check.sh
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/s3-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/openapi-check.sh
 	sh scripts/check-alerts.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/prometheus-check.sh
@@ -140,6 +142,10 @@ bench-rooms: deps ## measure rooms beside nats-server and redis-server, if insta
 bench-wide: deps ## measure wide rows and the Bigtable port beside ordinary rows; ARGS="--rows 1000000"
 	cargo build --locked --release --bin ebla --bin ebla-bench
 	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" wide --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+
+bench-files: deps ## measure files and the S3 port beside MinIO, if installed; ARGS="--minio PATH"
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	"$(TARGET_DIR)/release/ebla-bench" files --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-series: deps ## measure series beside Prometheus, if installed; ARGS="--days 1"
 	cargo build --locked --release --bin ebla --bin ebla-bench

@@ -38,6 +38,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "change",
         "feed",
         "search",
+        "file",
     ];
     let files = names.map(|name| format!("ebla/v1/{name}.proto"));
     let mut descriptors = protox::compile(files, ["proto"])?;

@@ -25,5 +25,6 @@ if [ ! -e "$project/ready" ]; then
 fi
 # The files that have types.
 "$project/node_modules/.bin/tsc" --project "$tests"
-"$project/node_modules/.bin/biome" lint --error-on-warnings ebla/console/feeds.js ebla/console/search.js ebla/console/sql.js
+"$project/node_modules/.bin/biome" lint --error-on-warnings ebla/console/feeds.js ebla/console/search.js ebla/console/sql.js \
+    ebla/console/files.js ebla/console/upload.js
 NODE_PROJECT="$project" exec node "$tests/console_test.mjs" "${EBLA_BIN:-target/debug/ebla}" "$browser"

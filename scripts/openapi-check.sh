@@ -36,7 +36,8 @@ until grep -q '^ready ' "$place/out"; do
     fi
     sleep 0.1
 done
-for table in '{"name":"demo"}' '{"name":"metrics","shape":"series"}' '{"name":"shop","shape":"log"}'; do
+for table in '{"name":"demo"}' '{"name":"metrics","shape":"series"}' '{"name":"shop","shape":"log"}' \
+    '{"name":"media","shape":"files"}'; do
     curl --fail --silent --show-error --data "$table" "$web/v1/tables" >/dev/null
 done
 

@@ -90,6 +90,11 @@ impl Dev {
         Ok(Self { process, address: listen, client })
     }
 
+    /// The id of its process.
+    pub fn id(&self) -> u32 {
+        self.process.id()
+    }
+
     /// Memory that the cluster has now.
     ///
     /// # Errors

@@ -31,6 +31,8 @@ enum Suite {
     Rows(suites::rows::Args),
     /// A backup and a restore beside cp
     Backup(suites::backup::Args),
+    /// Files beside MinIO; the cost of uploads
+    Files(suites::files::Args),
     /// Logs beside NATS JetStream and Redis Streams
     Logs(suites::logs::Args),
     /// A table in memory beside one on disk
@@ -62,6 +64,7 @@ async fn main() -> anyhow::Result<()> {
     match Suite::parse() {
         Suite::Rows(args) => suites::rows::run(args).await,
         Suite::Backup(args) => suites::backup::run(args).await,
+        Suite::Files(args) => suites::files::run(args).await,
         Suite::Logs(args) => suites::logs::run(args).await,
         Suite::Memory(args) => suites::memory::run(args).await,
         Suite::Meta(args) => suites::meta::run(&args),

@@ -141,6 +141,10 @@ impl Error {
             | Reason::FeedNotFound
             | Reason::FeedBehind
             | Reason::ClaimEnded
+            | Reason::UploadEnded
+            | Reason::FileChanged
+            | Reason::FileNotFound
+            | Reason::HashMismatch
             | Reason::PageTooOld
             | Reason::ReadOnly
             | Reason::NotFinalized
@@ -240,6 +244,12 @@ impl From<ApiError> for Error {
 impl From<Error> for ApiError {
     fn from(Error { reason, message, metadata, definite, .. }: Error) -> Self {
         Self { reason, message, metadata }.with("definite", definite)
+    }
+}
+
+impl From<Error> for Status {
+    fn from(error: Error) -> Self {
+        ApiError::from(error).into()
     }
 }
 

@@ -11,7 +11,10 @@ export class Refused extends Error {
   }
 }
 
-/** Asks, and gives the response. A refusal is thrown. */
+/**
+ * Asks, and gives the response. A refusal is thrown.
+ * @param {string} path @param {RequestInit} [options]
+ */
 export async function ask(path, { method = 'GET', body, headers, signal } = {}) {
   let response
   try {
@@ -42,6 +45,16 @@ export function query(fields) {
   return given.length ? `?${given.map(([name, value]) => `${name}=${value}`).join('&')}` : ''
 }
 
+/**
+ * In the typed `row` of a line, numbers keep their digits for `JSON.stringify`. JavaScript would round long ones.
+ * @param {string} line
+ */
+function parseLine(line) {
+  const object = JSON.parse(line)
+  if (!object.row || !JSON.rawJSON) return object
+  return { ...object, row: JSON.parse(line, (_, value, { source }) => typeof value === 'number' ? JSON.rawJSON(source) : value).row }
+}
+
 /** Lines of JSON, until they are more than so many bytes: then the rest is left. */
 export async function lines(path, bytesMax) {
   const reader = (await ask(path)).body.getReader()
@@ -58,7 +71,7 @@ export async function lines(path, bytesMax) {
     if (next.length) {
       const parts = [begun.join(''), ...next]
       begun = [parts.pop()]
-      found.push(...parts.filter(Boolean).map(part => JSON.parse(part)))
+      found.push(...parts.filter(Boolean).map(parseLine))
     }
     if (seen > bytesMax && found.length) {
       reader.cancel()
@@ -69,3 +82,9 @@ export async function lines(path, bytesMax) {
 
 const name = text => encodeURIComponent(text)
 export const tablePath = table => `tables/${name(table)}`
+
+/**
+ * The address of a file. Its path is in the query, where the browser does not remove `.` and `..`.
+ * @param {string} bucket @param {string} path
+ */
+export const filePath = (bucket, path) => `${tablePath(bucket)}/files/-?path=${name(path)}`

@@ -1,8 +1,9 @@
-// What the tables hold: rows, messages or measurements.
+// What the tables hold: rows, files, messages or measurements.
 
 import { get } from '/console/api.js'
 import { openCells } from '/console/cells.js'
 import { attempt, choice, field, make, show } from '/console/dom.js'
+import { openFiles } from '/console/files.js'
 import { openLog } from '/console/log.js'
 import { openRows } from '/console/rows.js'
 import { openSeries } from '/console/series.js'
@@ -10,7 +11,7 @@ import { noTable } from '/console/tables.js'
 
 export const title = 'Data'
 
-const PARTS = { log: openLog, series: openSeries, wide: openCells }
+const PARTS = { files: openFiles, log: openLog, series: openSeries, wide: openCells }
 
 export function open(place, _, fields) {
   const only = choice('table', [], '', () => turn(new URLSearchParams()))

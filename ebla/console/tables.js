@@ -9,6 +9,7 @@ import { bytes, count, duration, exactly, some } from '/console/words.js'
 const SHAPES = {
   rows: 'rows: key-value',
   wide: 'wide: column families',
+  files: 'files: a bucket',
   log: 'log: messages in topics',
   series: 'series: time series',
   crdt: 'crdt: every copy accepts writes, even when partitioned',
@@ -30,7 +31,7 @@ export function openTables(place) {
       ['Table', each => make('button', { class: 'link', id: `table-${each.id}`, onclick: () => choose(each.name) }, each.name)],
       ['Shape', each => each.shape, 'wide'],
       ['Tablets', each => each.tablets_serving < each.tablets ? make('span', { class: 'state bad' }, `${each.tablets_serving} of ${each.tablets}`) : count(each.tablets), 'number'],
-      ['Rows', each => each.rows_estimate === null ? '–' : `about ${count(each.rows_estimate)}`, 'number wide'],
+      ['Rows', each => each.rows_estimate === null || each.shape === 'files' ? '–' : `about ${count(each.rows_estimate)}`, 'number wide'],
       ['Size', each => each.bytes === null ? '–' : bytes(each.bytes), 'number'],
     ], all))
   }
@@ -117,11 +118,12 @@ function drop(told, done) {
   const name = input('drop-name', { required: true })
   giveOrder({
     title: `Drop ${told.name}`,
-    intro: 'All its rows are deleted permanently. Only a backup can restore them.',
+    intro: `All its ${told.shape === 'files' ? 'files' : 'rows'} are deleted permanently. Only a backup can restore them.`,
     fields: [['Type the table name to confirm', name]],
     verb: 'Drop table',
     check: () => {
       if (name.value !== told.name) throw new Error(`The name does not match. Type ${told.name}.`)
+      if (told.shape === 'files') return `About ${bytes(told.bytes)} will be deleted.`
       return `About ${some(told.rows_estimate, 'row')} (${bytes(told.bytes)}) will be deleted.`
     },
     run: async () => {

@@ -11,14 +11,17 @@ mod connection;
 mod content;
 mod dashes;
 mod debug;
+mod descriptors;
 mod export;
 mod feed;
+mod file;
 mod job;
 mod keys;
 mod load;
 mod log;
 mod lost;
 mod masters;
+mod module;
 mod restarts;
 mod room;
 mod series;
@@ -42,12 +45,16 @@ pub use dashes::parse;
 pub use debug::{Bundle, FindCause};
 pub use export::{Export, ExportFormat};
 pub use feed::{Feed, Search};
+pub use file::{
+    AbortUpload, DeleteFile, DescribeFile, File, GetFile, LinkFile, ListFiles, ListUploads, Mirror, PutFile,
+};
 pub use job::Job;
 pub use keys::{DestroyKey, MasterKeys};
 pub use load::{Load, LoadFormat};
 pub use log::{AppendLog, ConsumeLog, GetResult, LoadLog, Log, LogGroupName, LogName, ReadLog, WatchSince};
 pub use lost::{DiscardLost, ListLost, Lost, LostRecord, ReplayLost};
 pub use masters::{Masters, RebuildMasters};
+pub use module::{LoadModule, Module};
 pub use restarts::Restarts;
 pub use room::{ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
 pub use series::{ListSeries, QuerySeries, Series, WriteSeries};
@@ -196,6 +203,14 @@ pub enum Command {
     Load(Load),
     /// Print a consistent snapshot of a table, in a format that `load` reads
     Export(Export),
+    /// Upload, download, list and delete the files of a bucket
+    #[command(subcommand)]
+    File(File),
+    /// Load tables, files and rows from a folder
+    #[command(subcommand)]
+    Module(Module),
+    /// The same as `module load`
+    Bootstrap(LoadModule),
     /// Look up the outcome of a write that ended as `unknown`
     Outcome(Outcome),
     /// List, show, replay and discard writes lost in a failover

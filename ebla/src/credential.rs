@@ -61,7 +61,8 @@ pub fn master_keys(flags: &MasterKeys) -> Option<KeySource> {
     flags.source()
 }
 
-fn shown(token: &str) -> anyhow::Result<Credential> {
+/// A token as a server shows it.
+pub fn shown(token: &str) -> anyhow::Result<Credential> {
     Credential::new(token).map_err(|error| Failure::usage(error.message).into())
 }
 

@@ -165,6 +165,7 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::ServerNotFound
         | Reason::JobNotFound
         | Reason::FeedNotFound
+        | Reason::FileNotFound
         | Reason::BackupNotFound
         | Reason::RecordNotFound => NOT_FOUND,
         Reason::NotLeader
@@ -182,6 +183,9 @@ pub fn code_of(reason: Reason) -> u8 {
         Reason::TableExists
         | Reason::TabletRetired
         | Reason::ClaimEnded
+        | Reason::UploadEnded
+        | Reason::FileChanged
+        | Reason::HashMismatch
         | Reason::PageTooOld
         | Reason::ReadOnly
         | Reason::JobConflict

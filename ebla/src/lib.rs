@@ -13,7 +13,9 @@
 //! | `roles/`, `signals.rs` | the commands that run servers; the signals that stop them |
 //! | `operations/` | arguments, route, call and answer of each operation; `cmd/` and `http/` build on it |
 //! | `load/`, `feed/` | files of rows; watches of logs and series. `cmd/` and `http/` share them |
+//! | `transfer/`, `module/` | files between the local disk and a bucket; folders with tables, files and rows |
 //! | `credential.rs` | the secret that this process shows to servers |
+//! | `s3_keys.rs` | the secrets of tokens for the S3 port |
 //! | `again.rs` | a process that starts itself again |
 //! | `output.rs`, `exit.rs` | tables and JSON; errors as messages and exit codes |
 //! | `hints.rs` | connection flags for the commands that messages suggest |
@@ -34,6 +36,7 @@ mod hints;
 mod http;
 mod load;
 mod logging;
+mod module;
 #[cfg(all(wraps_file_calls, not(test)))]
 mod no_wait;
 mod operations;
@@ -41,9 +44,11 @@ mod output;
 mod parse;
 mod points;
 mod roles;
+mod s3_keys;
 mod signals;
 mod small_objects;
 mod stderr;
+mod transfer;
 
 use anyhow::Context as _;
 use ebla_tabletserver::machine;

@@ -17,8 +17,8 @@ type Chosen = Layered<EnvFilter, Registry>;
 const LOG_VARIABLE: &str = "EBLA_LOG";
 
 /// Libraries whose finer output has signed requests, session tokens included: never logged.
-const SIGNING: [&str; 4] =
-    ["aws_config=warn", "aws_runtime=warn", "aws_sigv4=warn", "aws_smithy_runtime=warn"];
+const SIGNING: [&str; 5] =
+    ["aws_config=warn", "aws_runtime=warn", "aws_sigv4=warn", "aws_smithy_runtime=warn", "s3s=off"];
 
 /// Starts logging for the whole process.
 pub fn start(cli: &Cli) {
@@ -47,6 +47,9 @@ pub fn start(cli: &Cli) {
         | Command::Range(_)
         | Command::Load(_)
         | Command::Export(_)
+        | Command::File(_)
+        | Command::Module(_)
+        | Command::Bootstrap(_)
         | Command::Watch(_)
         | Command::Outcome(_)
         | Command::Lost(_)

@@ -16,11 +16,29 @@ use bytes::{BufMut, Bytes};
 /// Bytes of the inverted timestamp at the end of a stored key.
 pub const TS_BYTES: usize = 8;
 
+/// A dialect ends a key with these bytes to make its row *large*. Servers keep large rows apart, and scans of edits leave
+/// them out. Such a row should be written once.
+pub const LARGE_MARK: &[u8] = b"\xffebla.large\xff";
+
 const ESCAPE: u8 = 0x00;
 const ESCAPED_ZERO: u8 = 0xFF;
 const END: u8 = 0x01;
 const RANGE_TOMBSTONE_TAG: u8 = b'R';
 const SYSTEM: TableId = TableId(0);
+
+/// Whether a key is that of a large row.
+#[must_use]
+#[inline]
+pub fn is_large(key: &[u8]) -> bool {
+    key.ends_with(LARGE_MARK)
+}
+
+/// The same for a stored key.
+#[must_use]
+pub fn is_stored_large(stored: &[u8]) -> bool {
+    stored.len().checked_sub(2 + TS_BYTES).is_some_and(|end| is_large(&stored[..end]))
+        && matches!(decode(stored), Ok(StoredKey::Row { key, .. }) if is_large(&key))
+}
 
 /// A stored key that no encoder wrote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -67,7 +67,7 @@ impl Keys {
         let Some(source) = &self.source else {
             let hint = "encrypted tables need a master key: start all masters and tablet servers with \
                         --key-file or --key-command";
-            return Err(ApiError::new(Reason::BadRequest, hint));
+            return Err(ApiError::new(Reason::BadRequest, hint).with("master_key", "none"));
         };
         source.read().await.map_err(|error| ApiError::new(Reason::Unavailable, error.to_string()))
     }

@@ -187,6 +187,14 @@ reasons! {
     PageTooOld = "PAGE_TOO_OLD", OutOfRange;
     /// A migration fills the table, or has replaced it; nothing was written.
     ReadOnly = "READ_ONLY", FailedPrecondition;
+    /// The bucket has no file with this path.
+    FileNotFound = "FILE_NOT_FOUND", NotFound;
+    /// The bytes of a file do not have the expected hash; nothing was stored.
+    HashMismatch = "HASH_MISMATCH", InvalidArgument;
+    /// The upload was committed, aborted or idle for too long, or another writer has resumed it.
+    UploadEnded = "UPLOAD_ENDED", Aborted;
+    /// The file was replaced, and its download has outlived the retention.
+    FileChanged = "FILE_CHANGED", Aborted;
 }
 
 /// An error of the API.

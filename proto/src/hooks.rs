@@ -1,6 +1,7 @@
-//! Code that a program hands to its tablet servers: a check of each write, and functions over scans. The servers know
-//! nothing of what it means.
+//! Code that a program hands to its tablet servers: a check of each write, functions over scans, and services. The
+//! servers know nothing of what it means.
 
+use crate::access::Caller;
 use crate::error::ApiError;
 use crate::page::PlainRow;
 use crate::v1;
@@ -9,6 +10,7 @@ use ebla_kernel::definition::{Definition, Definitions};
 use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
+use tonic::codegen::BoxFuture;
 
 /// Kind and name of the definition that the values of a table must fit.
 pub const SCHEMA: &str = "schema";
@@ -25,6 +27,13 @@ pub type OpenCheck = fn(&Definition) -> Result<Arc<dyn WriteCheck>, ApiError>;
 /// Prepares a function from the bytes of a caller, for a table that has this check.
 pub type OpenFunction = fn(&[u8], Option<Arc<dyn WriteCheck>>) -> Result<Box<dyn ScanFunction>, ApiError>;
 
+/// Runs edits at this server, with the rights of a caller.
+pub type LocalEdits =
+    Arc<dyn Fn(Caller, v1::EditRequest) -> BoxFuture<v1::EditResponse, ApiError> + Send + Sync>;
+
+/// Prepares further services for the port of a server. The table of rights must have their calls.
+pub type OpenServices = fn(LocalEdits) -> tonic::service::Routes;
+
 /// The hooks of a server.
 #[derive(Clone, Copy, Default, Debug)]
 #[non_exhaustive]
@@ -33,6 +42,8 @@ pub struct Hooks {
     pub check: Option<OpenCheck>,
     /// Without it, callers fetch the rows and run their functions themselves.
     pub function: Option<OpenFunction>,
+    /// Without them, only clients that send edits themselves can use a dialect.
+    pub services: Option<OpenServices>,
 }
 
 /// Decides which values a table takes.

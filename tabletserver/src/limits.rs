@@ -151,6 +151,9 @@ pub const OPLOG_BYTES_MAX_DEFAULT: u64 = 8 * 1024 * 1024 * 1024;
 /// Longest time that applied rows stay unflushed: it bounds what a restart replays.
 pub const FLUSH_INTERVAL_DEFAULT: Duration = Duration::from_secs(60);
 
+/// Bytes of large rows after which a flush is due. A restart replays them in a few seconds.
+pub const LARGE_UNFLUSHED_BYTES: u64 = 1 << 30;
+
 /// How often the janitor looks for dead tombstones and expired rows.
 pub const GC_INTERVAL_DEFAULT: Duration = Duration::from_secs(60);
 

@@ -27,6 +27,7 @@ use crate::replica_records::ReplicaRecords;
 use crate::retention::Retentions;
 use crate::store::both::BothStores;
 use crate::store::gc::Floors;
+use crate::store::large::WithLarge;
 use crate::store::memory::MemoryStore;
 use crate::store::rocks::{RocksConfig, RocksStore};
 use crate::store::{Store, StoreError};
@@ -60,7 +61,7 @@ pub struct Opened {
     /// No timestamp above this was ever issued here.
     pub hlc_bound: Hlc,
     /// The rows.
-    pub store: Arc<BothStores>,
+    pub store: Arc<WithLarge<BothStores>>,
     /// The rows in memory; none at first, for all of them are lost.
     pub memory: Arc<MemoryStore>,
     /// What garbage collection may take.
@@ -156,7 +157,8 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
     };
     let disk = RocksStore::open(&data, &rocks, Arc::clone(&floors))?;
     let memory = Arc::new(MemoryStore::new());
-    let store = Arc::new(BothStores::new(disk, config.memory.range_cache_bytes, Arc::clone(&memory)));
+    let small = BothStores::new(disk, config.memory.range_cache_bytes, Arc::clone(&memory));
+    let store = Arc::new(WithLarge::open(small, &data, &rocks)?);
     let wanted = Extent { first_file: log_first_file, end: reached.log };
     let oplog_config = OplogConfig { wanted, ..OplogConfig::default() };
     let log_dir = config.data_dir.join(LOG);

@@ -11,8 +11,10 @@
 //! | `meta.rs` | the metadata core at the size of a large cluster |
 //! | `sql/` | SQL beside PostgreSQL |
 //! | `search/` | search beside tantivy, SQLite FTS5 and Meilisearch; the cost of an index |
+//! | `files/` | files beside MinIO; the cost of uploads |
 
 pub mod backup;
+pub mod files;
 pub mod logs;
 pub mod memory;
 pub mod meta;

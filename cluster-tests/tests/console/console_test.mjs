@@ -1,5 +1,5 @@
 // Drives the console in a browser against `ebla dev`: reads its charts, finds hot keys and splits their tablet, edits
-// and searches rows, restores a table, and runs the actions of operators. axe checks every page.
+// and searches rows, uploads files, restores a table, and runs the actions of operators. axe checks every page.
 // The page of docs/http.md runs, too.
 //
 //     console_test.mjs EBLA CHROMIUM      with its libraries in $NODE_PROJECT
@@ -9,7 +9,7 @@
 import { deepStrictEqual } from 'node:assert'
 import { spawn } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { createServer } from 'node:http'
+import { createServer, get as forward } from 'node:http'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -200,6 +200,33 @@ const INDENTED = `{
     "note": "the end of the document"
   }
 }`
+
+/** Files that request `/ran` if a browser trusts them. */
+const SCRIPT = "globalThis.ran = true; fetch('/ran')"
+const SCRIPTED = [
+  ['page.html', 'text/html', `<script>${SCRIPT}</script><img src="/ran"><meta http-equiv="refresh" content="0;/ran">`],
+  ['logo.svg', 'image/svg+xml', `<svg xmlns="http://www.w3.org/2000/svg" width="120" height="120" onload="${SCRIPT}">
+    <script>${SCRIPT}</script><style>@import "/ran";</style><image href="/ran"/><circle cx="60" cy="60" r="50" style="fill:teal"/></svg>`],
+  ['code.js', 'text/javascript', SCRIPT],
+  ['code.txt', 'text/plain;a=b,text/javascript', SCRIPT],
+].map(([name, mimeType, text]) => ({ name, mimeType, buffer: Buffer.from(text) }))
+
+/**
+ * Serves the console through a proxy that records what arrives. Its page `/trusting` loads the uploaded scripts.
+ * @param {(string | undefined)[]} seen
+ * @returns {Promise<string>} Its address.
+ */
+async function recordRequests(seen) {
+  const scripts = ['code.js', 'code.txt'].map(name => `<script src="/v1/tables/media/files/site/${name}"></script>`).join('')
+  const server = createServer(({ url }, response) => {
+    seen.push(url)
+    if (url === '/trusting') return response.setHeader('content-type', 'text/html').end(scripts)
+    forward(web + url, answer => answer.pipe(response.writeHead(answer.statusCode, answer.headers))).on('error', () => response.destroy())
+  })
+  await new Promise(done => server.listen(0, '127.0.0.1', done))
+  ends.push(() => server.close())
+  return `http://127.0.0.1:${server.address().port}`
+}
 
 const steps = {
   async 'the overview says how the cluster is and where its load is'(page) {
@@ -520,6 +547,69 @@ const steps = {
     await page.getByRole('button', { name: 'Append' }).click()
     await page.getByRole('cell', { name: 'order 13' }).waitFor()
     await look(page, 'log')
+  },
+  async 'a list of typed rows keeps all digits'(page) {
+    await page.goto(`${web}/#/data?table=products&prefix=eu/`)
+    await page.getByRole('table', { name: 'Rows' }).getByText('"lot": 9007199254740993').waitFor()
+  },
+  async 'a new bucket takes files, and replaces them only on request'(page) {
+    await page.goto(`${web}/#/operations/tables`)
+    await press(page, 'New table')
+    await page.getByLabel('Name', { exact: true }).fill('media')
+    await page.getByLabel('Shape').selectOption('files')
+    await press(page, 'Check')
+    await press(page, 'Create')
+    await page.getByText('Table media created').waitFor()
+    await refuse(page, 'tables/media/files?folders*', 403, 'PERMISSION_DENIED')
+    await page.goto(`${web}/#/data?table=media`)
+    await page.getByText('Enter a path prefix that it may read').waitFor()
+    await page.getByLabel('Path prefix').fill('site/')
+    await press(page, 'Show')
+    await page.getByText('No files found').waitFor()
+    await page.getByLabel('Add files').setInputFiles(SCRIPTED)
+    await page.getByText('4 of 4 files uploaded').waitFor()
+    await page.getByLabel('Add files').setInputFiles({ ...SCRIPTED[0], buffer: Buffer.alloc(3_000_000) })
+    await page.getByText('The file exists').waitFor()
+    await page.getByLabel('Replace existing').check()
+    await page.getByLabel('Add files').setInputFiles(SCRIPTED[0])
+    await page.getByText('1 of 1 file uploaded').waitFor()
+    await page.route('**/files/-?path=*slow', () => {})
+    await page.getByLabel('Add files').setInputFiles({ ...SCRIPTED[0], name: 'slow' })
+    await press(page, 'logo.svg')
+    await page.getByAltText('Preview').evaluate(image => image.decode())
+    await look(page, 'upload')
+    await press(page, 'Cancel')
+    await page.getByRole('progressbar').waitFor({ state: 'detached' })
+  },
+  async 'folders have pages, and a file is downloaded and deleted'(page) {
+    const names = [...Array(50).keys(), 'é #?+%.txt']
+    await Promise.all(names.map(name => call('PUT', `tables/media/files/-?path=../${encodeURIComponent(name)}`, 'text')))
+    await page.goto(`${web}/#/data?table=media`)
+    await page.getByRole('link', { name: '../' }).click()
+    await press(page, 'Next page')
+    await press(page, names[50])
+    const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('link', { name: 'Download' }).click()])
+    deepStrictEqual(readFileSync(await download.path(), 'utf8'), 'text')
+    await look(page, 'files')
+    await act(page, 'Delete file', {}, 'Delete', 'File deleted')
+    deepStrictEqual(await get('tables/media/files?prefix=../é'), { next: null })
+    await page.getByRole('link', { name: 'media' }).click()
+    await page.getByRole('link', { name: 'site/' }).waitFor()
+  },
+  async 'an uploaded file runs no script and makes no request'(page) {
+    const seen = []
+    const proxy = await recordRequests(seen)
+    await page.goto(`${proxy}/#/data?table=media&prefix=site/`)
+    await press(page, 'page.html')
+    await page.getByRole('heading', { name: 'site/page.html' }).waitFor()
+    await press(page, 'logo.svg')
+    await page.getByAltText('Preview').evaluate(image => image.decode())
+    await Promise.all([page.waitForEvent('download'), page.evaluate(() => location.assign('/v1/tables/media/files/site/page.html'))])
+    for (const path of ['v1/tables/media/files/site/logo.svg', 'trusting']) {
+      await page.goto(`${proxy}/${path}`, { waitUntil: 'networkidle' })
+      insist(!await page.evaluate(() => globalThis.ran), `a script ran in ${path}`)
+    }
+    insist(SCRIPTED.every(({ name }) => seen.includes(`/v1/tables/media/files/site/${name}`)) && !seen.includes('/ran'), `requests: ${seen}`)
   },
   async 'axe finds nothing on the other pages'(page) {
     for (const name of ['rooms', 'operations', 'operations/tables', 'operations/tablets', 'operations/servers', 'operations/balancer', 'operations/access', 'runbook']) {

@@ -243,6 +243,18 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             let watch = Some(v1::WatchRequest { table: name, ..Default::default() });
             v1::WatchEditsRequest { watch, ..Default::default() }.encode_to_vec()
         }
+        "FileService.Put" => {
+            let header =
+                v1::PutHeader { bucket: name, path: "a".into(), size: Some(1 << 20), ..Default::default() };
+            v1::PutRequest { header: Some(header), ..Default::default() }.encode_to_vec()
+        }
+        "FileService.AbortUpload" | "FileService.CommitUpload" => {
+            v1::AbortUploadRequest { bucket: name, path: "a".into(), upload: "0".repeat(32) }.encode_to_vec()
+        }
+        // They all begin with these two fields.
+        _ if call.starts_with("FileService.") => {
+            v1::DeleteFileRequest { bucket: name, path: "a".into(), ..Default::default() }.encode_to_vec()
+        }
         "WatchService.Watch" => v1::WatchRequest { table: name, ..Default::default() }.encode_to_vec(),
         _ => Vec::new(),
     }

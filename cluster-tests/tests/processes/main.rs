@@ -37,6 +37,7 @@ mod export;
 mod fair_use;
 mod faults;
 mod feeds;
+mod files;
 mod http;
 mod http_headers;
 mod large_data;

@@ -13,6 +13,27 @@ TOTALS = "SELECT word, count(*), sum(n), max(n) FROM t GROUP BY 1"
 FEEDS = "t.search", "by_n", "totals", "t.migration"
 
 
+class LostSink(unittest.TestCase):
+    def test_an_index_whose_tablet_restarts_empty_is_rebuilt(self):
+        ebla = Cluster()
+        self.addCleanup(lambda: [*map(ebla.kill, ebla.processes)])
+        ebla.ebla("table", "create", "safe")
+        ebla.typed("t", "id text, n int", "{id}", "--replicas", 1)
+        ebla.load("t", {"a": {"n": 1}})
+        ebla.ebla("sql", "CREATE INDEX by_n ON t (n)")
+        ebla.ebla("feed", "wait", "by_n")
+        name = next(one["name"] for one in ebla.ebla("table", "list", "--system") if "ebla.feeds." in one["name"])
+        source, sink = (ebla.ebla("tablet", "list", table)[0] for table in ("t", name))
+        servers = {one["id"]: one["address"] for one in ebla.ebla("server", "list")}
+        victim = servers.pop(sink["leader"])
+        if source["leader"] not in servers:
+            ebla.ebla("tablet", "move", source["id"], "--from", source["leader"], "--to", min(servers))
+        ebla.kill(victim)
+        wait(lambda: ebla.ebla("server", "declare-dead", victim, "--yes"))
+        wait(lambda: ebla.ebla("feed", "describe", "by_n")["generation"] == 2)
+        self.assertEqual(ebla.ebla("feed", "verify", "by_n")["differences"], 0)
+
+
 class Feeds(unittest.TestCase):
     @classmethod
     def setUpClass(cls):

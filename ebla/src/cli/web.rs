@@ -13,6 +13,9 @@ pub struct Web {
     /// HTTP address to advertise to browsers and HTTP clients; default: the host of --advertise
     #[arg(long, value_name = "HOST[:PORT]")]
     pub http_advertise: Option<Advertised>,
+    /// Serve the S3 API for buckets at this address, such as 127.0.0.1:7490
+    #[arg(long, value_name = "HOST:PORT")]
+    pub s3: Option<String>,
 }
 
 impl Web {

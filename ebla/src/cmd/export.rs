@@ -6,6 +6,7 @@ use crate::cli::{Export, ExportFormat, Global};
 use crate::exit::Failure;
 use crate::load::export::{csv_header, csv_line, json_line, tsv_line};
 use crate::operations::rows::timestamp;
+use crate::operations::table::refuse_bucket;
 use crate::output::{Format, Output, counted};
 use ebla_client::{Client, Hlc, Offset, ReadLog, Scan, Shape, Value};
 use ebla_wide::WideClient as _;
@@ -20,6 +21,7 @@ const BUFFER_BYTES: usize = 256 * 1024;
 pub async fn run(global: &Global, args: Export) -> anyhow::Result<ExitCode> {
     let (from, to, prefix) = key_bounds(&args.keys, global);
     let client = connect(global, args.wait).await?;
+    refuse_bucket(&client, &args.table).await?;
     let at = timestamp(&client, &args.table, args.at).await?;
     let shape = client.shape(&args.table).await?;
     if args.merged.is_some() && !shape.is_crdt() {

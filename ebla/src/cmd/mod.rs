@@ -26,6 +26,7 @@ mod discard_copies;
 mod export;
 mod family;
 mod feed;
+mod file;
 mod get;
 mod job;
 mod load;
@@ -35,6 +36,7 @@ mod log;
 mod lost;
 mod masters;
 mod merge;
+mod module;
 mod moves;
 mod outcome;
 mod range;
@@ -63,7 +65,7 @@ mod watched;
 mod wide;
 mod written;
 
-use crate::cli::{Cli, Command, Global, Keys, Wait, Worker, Workers};
+use crate::cli::{Cli, Command, Global, Keys, Module, Wait, Worker, Workers};
 use crate::exit::Failure;
 use crate::operations::Context;
 use crate::output::{Notation, Output, optional_bytes};
@@ -112,6 +114,10 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Watch(args) => Box::pin(watch::run(&global, args)),
         Command::Export(args) => Box::pin(export::run(&global, args)),
         Command::Load(args) => Box::pin(load::run(&global, args)),
+        Command::File(command) => Box::pin(file::run(&global, command)),
+        Command::Module(Module::Load(args)) | Command::Bootstrap(args) => {
+            Box::pin(module::run(&global, args))
+        }
         Command::Outcome(args) => Box::pin(outcome::run(&global, args)),
         Command::Lost(command) => Box::pin(lost::run(&global, command)),
         Command::Top(args) => Box::pin(top::run(&global, args)),

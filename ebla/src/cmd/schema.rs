@@ -1,15 +1,11 @@
 //! `ebla schema`: set, migrate, show, infer, drop.
 
 use super::{confirm, context, output};
-use crate::cli::{Global, ProtoFiles, Schema};
-use crate::exit::{FAILED, Failure};
+use crate::cli::{Global, Schema};
+use crate::exit::FAILED;
 use crate::operations::migration::{Migration, migrate};
-use crate::operations::schema::{self, Declaration};
+use crate::operations::schema;
 use crate::output::{counted, one_line};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use prost::Message as _;
-use std::path::Path;
 use std::process::ExitCode;
 
 /// Runs one of the commands about schemas.
@@ -17,7 +13,7 @@ pub async fn run(global: &Global, command: Schema) -> anyhow::Result<ExitCode> {
     let mut out = output(global);
     match command {
         Schema::Migrate { migration: mut args, files } => {
-            add_files(&mut args.declaration, &files)?;
+            files.add_to(&mut args.declaration)?;
             let migration = migrate(&context(global, args.patience.of_an_answer()).await?, &args).await?;
             let Migration { table, target, feed, dropped_columns, .. } = &migration;
             let without = if dropped_columns.is_empty() {
@@ -33,7 +29,7 @@ pub async fn run(global: &Global, command: Schema) -> anyhow::Result<ExitCode> {
             })?;
         }
         Schema::Set { schema: mut args, files } => {
-            add_files(&mut args.declaration, &files)?;
+            files.add_to(&mut args.declaration)?;
             let change = schema::set(&context(global, args.wait).await?, &args).await?;
             let (verb, checked) =
                 (if args.dry_run { "would have" } else { "has" }, counted(change.checked, "row", "rows"));
@@ -77,27 +73,4 @@ pub async fn run(global: &Global, command: Schema) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn add_files(declaration: &mut Declaration, files: &ProtoFiles) -> Result<(), Failure> {
-    let set = descriptors(files).map_err(Failure::usage)?;
-    declaration.descriptors =
-        set.map(|bytes| BASE64_STANDARD.encode(bytes)).or(declaration.descriptors.take());
-    Ok(())
-}
-
-/// The descriptor set of the files that the flags name.
-fn descriptors(from: &ProtoFiles) -> Result<Option<Vec<u8>>, String> {
-    let Some(proto) = &from.proto else {
-        let read = |path: &Path| {
-            std::fs::read(path)
-                .map_err(|error| format!("cannot read {} ({error}): name a readable file", path.display()))
-        };
-        return from.descriptor_set.as_deref().map(read).transpose();
-    };
-    let includes = from.include.iter().map(AsRef::as_ref).chain(proto.parent());
-    let mut set = protox::compile([proto], includes)
-        .map_err(|error| format!("{error:?}: correct the file, or give --include DIR"))?;
-    set.file.iter_mut().for_each(|file| file.source_code_info = None);
-    Ok(Some(set.encode_to_vec()))
 }

@@ -37,7 +37,7 @@ pub async fn run(global: &Global, args: Watch) -> anyhow::Result<ExitCode> {
                 print(&mut out, &news, offset)?;
                 continue;
             }
-            Some(FeedEvent::Cells(news, token)) => {
+            Some(FeedEvent::Edited(news, token)) => {
                 print(&mut out, &news, Some(token))?;
                 continue;
             }

@@ -1,8 +1,9 @@
-//! Watches of tables whose rows are not what people write: they show messages of logs, points of series, and cells
-//! of wide rows (`cells.rs`).
+//! Watches of tables whose rows are not what people write: they show messages of logs, points of series, cells
+//! of wide rows (`cells.rs`), and files (`files.rs`).
 //! `resume.rs` opens a watch, also behind a message of a log.
 
 mod cells;
+mod files;
 mod resume;
 
 pub use resume::{FeedEvent, FeedEvents, open_watch};
@@ -36,6 +37,8 @@ pub enum News {
     Points(SeriesPoints),
     /// Cells that were set or deleted.
     Cells(cells::ChangedRow),
+    /// A file that was stored or deleted.
+    File(files::ChangedFile),
 }
 
 impl Feed {
@@ -106,6 +109,7 @@ impl News {
                 points.iter().map(object).collect()
             }
             Self::Cells(row) => vec![row.object(*notation)],
+            Self::File(file) => vec![json!(file)],
         }
     }
 
@@ -120,6 +124,7 @@ impl News {
                 points.iter().map(line).collect()
             }
             Self::Cells(row) => row.lines(*notation),
+            Self::File(file) => vec![file.line()],
         }
     }
 }

@@ -4,9 +4,11 @@
 //! stored messages of a topic are read as of one timestamp, and the watch begins there.
 
 use super::cells::ChangedRow;
+use super::files::ChangedFile;
 use super::{Feed, News};
 use crate::cli::WatchSince;
 use crate::exit::Failure;
+use crate::operations::files::FileObject;
 use crate::operations::rows::timestamp;
 use crate::parse::Begin;
 use bytes::Bytes;
@@ -14,6 +16,7 @@ use ebla_client::{
     Client, Error, LogMessage, LogStream, Offset, ReadLog, Shape, Since, Watch, WatchChange, WatchEvent,
     WatchToken,
 };
+use ebla_files::{FileChange, FileClient as _, FileEvent, is_bucket};
 use ebla_kernel::shape::log::LogKey;
 use ebla_wide::{WideChange, WideClient as _, WideEvent};
 use futures::future::ready;
@@ -26,8 +29,8 @@ pub enum FeedEvent {
     /// A message that was there before the watch began. A later watch can continue behind the offset. It is none
     /// if the next message has the same one.
     Stored(News, Option<Offset>),
-    /// Changed cells of a wide row.
-    Cells(News, WatchToken),
+    /// A change of a wide row or a file.
+    Edited(News, WatchToken),
     /// An event of the cluster.
     Live(WatchEvent),
 }
@@ -51,6 +54,9 @@ pub async fn open_watch(
             watch.since = since(client, table, begin).await?;
             let shape = client.shape(table).await?;
             if shape == Shape::Dialect {
+                if is_bucket(&*client.cached_table(table).await?) {
+                    return Ok((None, client.watch_files(table, watch)?.map_ok(of_file).boxed()));
+                }
                 return Ok((None, client.wide(table).watch(watch)?.map_ok(of_wide_row).boxed()));
             }
             let feed = Feed::of(shape, &mut watch)?;
@@ -84,10 +90,19 @@ pub async fn open_watch(
 fn of_wide_row(WideEvent { change, token, .. }: WideEvent) -> FeedEvent {
     match change {
         WideChange::Cells { key, mutations, ts } => {
-            FeedEvent::Cells(News::Cells(ChangedRow { key, mutations, ts }), token)
+            FeedEvent::Edited(News::Cells(ChangedRow { key, mutations, ts }), token)
         }
         WideChange::Other(change) => FeedEvent::Live(WatchEvent { change, token }),
     }
+}
+
+fn of_file(FileEvent { change, token, .. }: FileEvent) -> FeedEvent {
+    let changed = match change {
+        FileChange::Stored(file) => ChangedFile::Set(FileObject::listed(&file)),
+        FileChange::Other(WatchChange::Delete { key, ts, .. }) => ChangedFile::deleted(&key, ts),
+        FileChange::Other(change) => return FeedEvent::Live(WatchEvent { change, token }),
+    };
+    FeedEvent::Edited(News::File(changed), token)
 }
 
 /// Where a watch begins, as the cluster takes it.

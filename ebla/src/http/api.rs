@@ -10,8 +10,8 @@ use super::listen::{IsPlain, Stalls};
 use super::query::Query;
 use super::trouble::Trouble;
 use super::{
-    Site, batch, consumer, events, flags, heat_map, influx, load, messages, origin, points, rooms, rows,
-    scan, series, session, sql, writes,
+    Site, batch, consumer, events, files, flags, heat_map, influx, load, messages, origin, points, rooms,
+    rows, scan, series, session, sql, writes,
 };
 use crate::operations::document::Document;
 use crate::operations::{Handler, ROUTES, Route, Target};
@@ -36,6 +36,8 @@ pub struct Call {
     pub target: String,
     /// Whether the connection is not encrypted.
     pub is_plain: bool,
+    /// Whether the body of the answer will be left out.
+    pub is_head: bool,
     pub stalls: Stalls,
     /// The connection, when the client wants to speak another protocol.
     pub upgrade: Option<OnUpgrade>,
@@ -71,7 +73,7 @@ pub async fn answer(
 /// Nothing that the cluster keeps is a page: a browser does not guess what an answer is, and runs none.
 fn guard(headers: &mut HeaderMap) {
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("default-src 'none'; sandbox"));
+    headers.entry(CONTENT_SECURITY_POLICY).or_insert(HeaderValue::from_static("default-src 'none'; sandbox"));
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache"));
 }
 
@@ -91,7 +93,8 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     let is_plain = parts.extensions.get::<IsPlain>().is_none_or(|line| line.0);
     site.check_line(is_plain, address)?;
     // The body of an answer to HEAD is left out on its way.
-    let method = if parts.method == Method::HEAD { "GET" } else { parts.method.as_str() };
+    let is_head = parts.method == Method::HEAD;
+    let method = if is_head { "GET" } else { parts.method.as_str() };
     let (route, mut parameters) = endpoint::find(method, parts.uri.path())?;
     let mut query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let (upgrade, stalls) = (parts.extensions.remove(), parts.extensions.remove().unwrap_or_default());
@@ -101,8 +104,10 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     session::show_cookie(&mut headers);
     let account = if route.is_public { site.stranger() } else { site.let_in(&headers, address).await? };
     let (body, _verified) = admit((&parts.method, &route.target), &headers, body, site.bodies()).await?;
-    let conditions = parts.method.is_safe().then(|| Conditions::of(&headers));
-    let call = Call { site, account, parameters, query, headers, target, is_plain, stalls, upgrade };
+    // A download evaluates its conditions itself, before its range.
+    let is_download = matches!(route.target, Target::Http(Handler::File));
+    let conditions = (parts.method.is_safe() && !is_download).then(|| Conditions::of(&headers));
+    let call = Call { site, account, parameters, query, headers, target, is_plain, is_head, stalls, upgrade };
     let response = run(route, call, body).await?;
     match conditions {
         Some(conditions) => conditions.apply_to_read(response),
@@ -130,6 +135,12 @@ async fn run(route: &Route, call: Call, body: Body) -> Answer {
         Handler::Watch => events::watch(call).await,
         Handler::WriteBatch(returns) => writes::answer(returns, batch::write(call, body).await?),
         Handler::Load(returns) => Ok(json(returns, &load::load(call, body).await?)),
+        Handler::File => Ok(files::guard(files::get(call).await)),
+        Handler::PutFile(returns) => Ok(files::guard(files::put(returns, call, body).await)),
+        Handler::DeleteFile(returns) => Ok(files::guard(files::delete(returns, call).await)),
+        Handler::Files(returns) => Ok(files::guard(files::list(returns, call).await)),
+        Handler::Uploads(returns) => Ok(files::guard(files::uploads(returns, call).await)),
+        Handler::AbortUpload => Ok(files::guard(files::abort(call).await)),
         Handler::Messages(returns) => messages::read(returns, call).await,
         Handler::AppendMessage(returns) => Ok(json(returns, &messages::append(call, body).await?)),
         Handler::Topics(returns) => Ok(json(returns, &messages::topics(call).await?)),

@@ -16,6 +16,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use ebla_client::{Condition, Hlc, Reason};
+use ebla_files::{Condition as FileCondition, File};
 use headers::{Header as _, IfUnmodifiedSince};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -49,6 +50,11 @@ pub struct Conditions {
 /// A version as a tag.
 pub fn tag(ts: Hlc) -> HeaderValue {
     HeaderValue::try_from(format!("\"{}\"", ts.0)).expect("digits and quotes may stand in a header")
+}
+
+/// The hash of a file as a tag.
+pub fn file_tag(file: &File) -> HeaderValue {
+    HeaderValue::try_from(format!("\"{}\"", file.sha256)).expect("digits and quotes may stand in a header")
 }
 
 /// The text of a tag. Proxies that compress answers weaken their tags, which still name one version.
@@ -133,7 +139,28 @@ impl Conditions {
     pub fn insist(&self, ts: Option<Hlc>) -> Option<Condition> {
         let Some(ts) = ts else { return self.has.is_none().then_some(Condition::Absent) };
         let tag = ts.0.to_string();
-        (self.is_expected(Some(&tag)) && !self.is_known(Some(&tag))).then_some(Condition::TsIs(ts))
+        (self.is_expected(Some(&tag), Some(ts)) && !self.is_known(Some(&tag))).then_some(Condition::TsIs(ts))
+    }
+
+    /// The same conditions for the leader of a file, if it can check them alone.
+    pub fn for_any_file(&self) -> Option<FileCondition> {
+        match (&self.has, &self.has_not) {
+            (None, None) => self.unmodified_since.is_none().then_some(FileCondition::Always),
+            (Some(Tags::Any), None) => Some(FileCondition::Present),
+            (Some(Tags::These(tags)), None) if tags.len() == 1 => {
+                tags[0].parse().ok().map(FileCondition::Sha256)
+            }
+            (None, Some(Tags::Any)) => Some(FileCondition::Absent),
+            (Some(_), _) | (None, Some(Tags::These(_))) => None,
+        }
+    }
+
+    /// As [`Self::insist`], for a file.
+    pub fn for_file(&self, file: Option<&File>) -> Option<FileCondition> {
+        let Some(file) = file else { return self.has.is_none().then_some(FileCondition::Absent) };
+        let tag = file.sha256.to_string();
+        (self.is_expected(Some(&tag), Some(file.ts)) && !self.is_known(Some(&tag)))
+            .then_some(FileCondition::Sha256(file.sha256))
     }
 
     /// The response to a read: 304 if the caller has it. An error stays as it is.
@@ -146,21 +173,29 @@ impl Conditions {
         }
         let etag = response.headers().get(ETAG);
         let tag = etag.and_then(|tag| tag.to_str().ok()).map(opaque);
-        if !self.is_expected(tag) {
-            let hint = "the current version does not satisfy If-Match or If-Unmodified-Since: read it without \
-                the header";
-            return Err(Trouble::new(StatusCode::PRECONDITION_FAILED, Reason::ConditionFailed, hint));
-        }
-        if self.is_known(tag) {
+        if self.is_cached(tag, tag.and_then(version))? {
             let headers: HeaderMap = etag.map(|etag| (ETAG, etag.clone())).into_iter().collect();
             return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
         }
         Ok(response)
     }
 
+    /// Whether a reader has the version with this tag, which was written at `ts`.
+    ///
+    /// # Errors
+    /// 412 if it expects another version.
+    pub fn is_cached(&self, tag: Option<&str>, ts: Option<Hlc>) -> Result<bool, Trouble> {
+        if !self.is_expected(tag, ts) {
+            let hint = "the current version does not satisfy If-Match or If-Unmodified-Since: read it without \
+                the header";
+            return Err(Trouble::new(StatusCode::PRECONDITION_FAILED, Reason::ConditionFailed, hint));
+        }
+        Ok(self.is_known(tag))
+    }
+
     /// Whether `If-Match` and `If-Unmodified-Since` hold for something that exists.
-    fn is_expected(&self, tag: Option<&str>) -> bool {
-        let written = tag.and_then(version).map(|ts| ts.ms() / 1_000);
+    fn is_expected(&self, tag: Option<&str>, ts: Option<Hlc>) -> bool {
+        let written = ts.map(|ts| ts.ms() / 1_000);
         self.has.as_ref().is_none_or(|tags| tags.have(tag))
             && self.unmodified_since.zip(written).is_none_or(|(since, written)| written <= since)
     }

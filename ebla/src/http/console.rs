@@ -42,6 +42,7 @@ static FILES: &[(&str, &str)] = &[
     ("dialog.js", include_str!("../../console/dialog.js")),
     ("dom.js", include_str!("../../console/dom.js")),
     ("feeds.js", include_str!("../../console/feeds.js")),
+    ("files.js", include_str!("../../console/files.js")),
     ("follow.js", include_str!("../../console/follow.js")),
     ("heatmap.js", include_str!("../../console/heatmap.js")),
     ("jobs.js", include_str!("../../console/jobs.js")),
@@ -61,6 +62,7 @@ static FILES: &[(&str, &str)] = &[
     ("tables.js", include_str!("../../console/tables.js")),
     ("tablet.js", include_str!("../../console/tablet.js")),
     ("tokens.js", include_str!("../../console/tokens.js")),
+    ("upload.js", include_str!("../../console/upload.js")),
     ("words.js", include_str!("../../console/words.js")),
     ("runbook.md", include_str!("../../../docs/runbook.md")),
 ];

@@ -9,8 +9,9 @@ use axum::http::{HeaderValue, StatusCode};
 use bytes::Bytes;
 use ebla_client::Reason;
 
-/// The one parameter that may have any byte in it, also `/` and `:`. It goes up to the end of the path.
+/// The parameters that may contain `/` and `:`. They go up to the end of the path.
 const KEY: &str = "key";
+const PATH: &str = "path";
 
 /// Stands in a path for a parameter that the query gives: `rows/-?key=..`. Browsers remove `.` and `..` from
 /// a path, also when they are percent-encoded.
@@ -87,7 +88,7 @@ fn fit<'a>(template: &'static str, path: &'a str) -> Option<Vec<(&'static str, &
         let (name, after) = rest.split_once('}')?;
         path = path.strip_prefix(before)?;
         let value = match name {
-            KEY => path.strip_suffix(after)?,
+            KEY | PATH => path.strip_suffix(after)?,
             _ => path.split(['/', ':']).next()?,
         };
         if value.is_empty() {

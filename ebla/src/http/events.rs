@@ -142,7 +142,7 @@ impl Told {
     fn put(&mut self, next: Option<Result<FeedEvent, Error>>, text: &mut String) {
         let written = match next {
             Some(Ok(FeedEvent::Stored(news, offset))) => put_news(&news, offset, text),
-            Some(Ok(FeedEvent::Cells(news, token))) => put_news(&news, Some(token), text),
+            Some(Ok(FeedEvent::Edited(news, token))) => put_news(&news, Some(token), text),
             Some(Ok(FeedEvent::Live(WatchEvent { change, token }))) => {
                 match self.feed.as_ref().and_then(|feed| feed.news(&change)) {
                     Some(news) => put_news(&news, Some(&token), text),

@@ -25,6 +25,7 @@ const OVERRIDES: [&str; 3] = ["x-http-method-override", "x-http-method", "x-meth
 /// Whether the handler evaluates the conditions of a write.
 fn evaluates_conditions(target: &Target) -> bool {
     matches!(target, Target::Http(Handler::SetRow(_) | Handler::DeleteRow(_) | Handler::AddToRow(_)))
+        || matches!(target, Target::Http(Handler::PutFile(_) | Handler::DeleteFile(_)))
 }
 
 /// The content coding that the handler decodes, because its protocol has rules for that.
@@ -168,7 +169,8 @@ mod tests {
     async fn every_route_refuses_what_it_cannot_honour() {
         for route in ROUTES.iter() {
             let (writes, has_body) = (route.method != "GET", ["PUT", "POST"].contains(&route.method));
-            let has_no_version = writes && !route.path.contains("/rows/{key}");
+            let has_no_version =
+                writes && !route.path.contains("/rows/{key}") && !route.path.contains("/files/");
             let cases: [(&[_], _, _); 13] = [
                 (&[("content-encoding", "identity"), ("transfer-encoding", "chunked")], false, 0),
                 (&[("transfer-encoding", "gzip"), ("transfer-encoding", "chunked")], true, 501),

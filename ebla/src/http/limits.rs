@@ -51,6 +51,9 @@ pub const BODIES_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// How long a client may send nothing of the body that it has begun.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long the body of a refused file is discarded, so that its sender can read the refusal. nginx takes as long.
+pub const REFUSED_BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Pieces of a file that are read ahead of its rows, some ten KiB each.
 pub const BODY_CHUNKS_AHEAD: usize = 16;
 

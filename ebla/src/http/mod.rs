@@ -29,6 +29,7 @@
 //! | `trouble.rs` | errors as responses |
 //! | `cells.rs` | what the routes for rows do on a wide table |
 //! | `rows.rs`, `scan.rs` | single rows; rows of a range |
+//! | `files/` | the files of buckets |
 //! | `batch.rs`, `load.rs` | writes that belong together; files of rows |
 //! | `messages.rs`, `consumer.rs` | topics and messages of logs; one consumer |
 //! | `deliveries.rs` | the messages that a consumer has |
@@ -54,6 +55,7 @@ mod deliveries;
 mod digest;
 mod endpoint;
 mod events;
+mod files;
 mod flags;
 mod headers;
 mod heat_map;
@@ -83,6 +85,7 @@ pub use pages::Pages;
 
 use accounts::{Account, Accounts, Cluster};
 use axum::extract::FromRef;
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn;
 use body::Capacity;
@@ -173,6 +176,23 @@ pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow:
     let routes = pages::routes().merge(console::routes()).route_layer(from_fn(conditions::guard_page));
     let routes = routes.fallback(api::answer).with_state(site);
     Ok(listen::serve(listener, transport, routes))
+}
+
+/// Checks the head of a request. An error is the message of a 403.
+pub type SiteGuard = Arc<dyn Fn(&Parts) -> Result<(), String> + Send + Sync>;
+
+/// The checks of `Origin` and `Host` for another port, which listens at `bound`. A link or an `<img>` on any site
+/// passes, because it sends no `Origin`. Programs may use any name for a port that is not on loopback.
+pub fn site_guard(settings: &Settings, bound: SocketAddr) -> SiteGuard {
+    let origins = Origins::new(&settings.origins, settings.endpoints.iter().map(String::as_str));
+    let message = |trouble: Trouble| trouble.object()["message"].as_str().unwrap_or_default().to_owned();
+    Arc::new(move |Parts { headers, .. }| {
+        origins.judge(headers).map_err(message)?;
+        if origin::is_browser(headers) || bound.ip().to_canonical().is_loopback() {
+            origins.check_name(headers).map_err(message)?;
+        }
+        Ok(())
+    })
 }
 
 impl Site {

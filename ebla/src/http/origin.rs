@@ -10,7 +10,7 @@
 
 use super::trouble::Trouble;
 use axum::extract::Request;
-use axum::http::header::{ACCEPT_LANGUAGE, ETAG, HOST, ORIGIN, RETRY_AFTER};
+use axum::http::header::{ACCEPT_LANGUAGE, ACCEPT_RANGES, CONTENT_RANGE, ETAG, HOST, ORIGIN, RETRY_AFTER};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use ebla_client::Reason;
@@ -24,18 +24,21 @@ use tower::{Layer as _, ServiceExt as _, service_fn};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
 /// Headers that pages of other origins may send.
-const SENT: [&str; 12] = [
+const SENT: [&str; 15] = [
     "authorization",
     "content-digest",
     "content-encoding",
     "content-md5",
     "content-type",
     "digest",
+    "ebla-meta",
     "idempotency-key",
     "if-match",
     "if-none-match",
+    "if-range",
     "if-unmodified-since",
     "last-event-id",
+    "range",
     "repr-digest",
 ];
 
@@ -47,7 +50,7 @@ static CORS: LazyLock<CorsLayer> = LazyLock::new(|| {
         .allow_credentials(true)
         .allow_methods([Method::GET, Method::PUT, Method::POST, Method::DELETE])
         .allow_headers(SENT.map(HeaderName::from_static))
-        .expose_headers([ETAG, RETRY_AFTER])
+        .expose_headers([ETAG, RETRY_AFTER, ACCEPT_RANGES, CONTENT_RANGE])
         .max_age(Duration::from_secs(600))
 });
 
@@ -116,14 +119,17 @@ impl Origins {
     /// # Errors
     /// 421 for another name.
     pub fn check_browser(&self, headers: &HeaderMap, address: SocketAddr) -> Result<(), Trouble> {
-        // Browsers always send it, no page can leave it out, and Prometheus has no use for it.
-        let is_browser = headers.contains_key(ACCEPT_LANGUAGE);
-        if is_browser && address.ip().to_canonical().is_loopback() {
+        if is_browser(headers) && address.ip().to_canonical().is_loopback() {
             self.check_name(headers)
         } else {
             Ok(())
         }
     }
+}
+
+/// Browsers always send this header, no page can leave it out, and Prometheus has no use for it.
+pub fn is_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(ACCEPT_LANGUAGE)
 }
 
 /// Answers a request from another origin that [`Origins::judge`] has allowed. A preflight request does not reach
@@ -181,7 +187,10 @@ mod tests {
         assert_eq!(preflight.headers()["access-control-allow-methods"], "GET,PUT,POST,DELETE");
         assert_eq!(preflight.headers()["access-control-allow-headers"], SENT.join(","));
         assert_eq!(preflight.headers()["access-control-max-age"], "600");
-        assert_eq!(put.headers()["access-control-expose-headers"], "etag,retry-after");
+        assert_eq!(
+            put.headers()["access-control-expose-headers"],
+            "etag,retry-after,accept-ranges,content-range"
+        );
     }
 
     #[test]

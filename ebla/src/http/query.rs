@@ -6,6 +6,7 @@ use super::limits::QUERY_FIELDS_MAX;
 use super::percent::decode_query;
 use super::trouble::Trouble;
 use bytes::Bytes;
+use std::str::FromStr;
 
 /// The fields that no handler has taken yet.
 #[derive(Debug)]
@@ -102,6 +103,11 @@ impl Query {
             }
         }
     }
+}
+
+/// A parser for [`Query::take`].
+pub fn from_text<T: FromStr<Err: ToString>>(text: &str) -> Result<T, String> {
+    text.parse().map_err(|error: T::Err| error.to_string())
 }
 
 #[cfg(test)]

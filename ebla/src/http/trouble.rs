@@ -124,6 +124,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::SqlUnsupported
         | Reason::QueryFailed
         | Reason::BadRequest
+        | Reason::HashMismatch
         | Reason::PointTime => StatusCode::BAD_REQUEST,
         Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
         Reason::PermissionDenied => StatusCode::FORBIDDEN,
@@ -133,10 +134,13 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::JobNotFound
         | Reason::BackupNotFound
         | Reason::FeedNotFound
+        | Reason::FileNotFound
         | Reason::RecordNotFound => StatusCode::NOT_FOUND,
         Reason::TableExists
         | Reason::TabletRetired
         | Reason::ClaimEnded
+        | Reason::UploadEnded
+        | Reason::FileChanged
         | Reason::ReadOnly
         | Reason::JobConflict
         | Reason::JobEnded

@@ -51,6 +51,7 @@ pub use shape::Shape;
 use crate::cli::Load;
 use crate::operations::load::LoadReport;
 use crate::operations::schema::Typed;
+use crate::operations::table::refuse_bucket;
 use anyhow::Context as _;
 use bytes::Bytes;
 use chunk::Chunk;
@@ -122,6 +123,7 @@ async fn check_keys(client: &Client, table: &str) -> anyhow::Result<()> {
     let (shape, command) = match client.shape(table).await? {
         Meaning::Rows | Meaning::Crdt { .. } => return Ok(()),
         Meaning::Dialect => {
+            refuse_bucket(client, table).await?;
             let hint = format!("table {table:?} is wide: load it with `ebla load {table} FILE`");
             return Err(Error::new(Reason::WrongShape, hint).into());
         }

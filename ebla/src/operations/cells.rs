@@ -4,6 +4,7 @@ use crate::exit::Failure;
 use crate::output::{CellObject, Marks, Notation};
 use bytes::Bytes;
 use ebla_client::{Client, Error, Hlc, Reason, Shape};
+use ebla_files::is_bucket;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::non_empty;
 use ebla_wide::{Cell, Filter, Mutation, Piece, ReadRows, RowScan, WideClient as _, WideTable};
@@ -15,9 +16,15 @@ use serde::Serialize;
 const LINE_CELLS_MAX: usize = 1_000;
 const LINE_BYTES: usize = 512 << 10;
 
-/// The table, if it is wide. Otherwise options for cells are refused.
+/// The table, if it is wide. Otherwise options for cells are refused. So is a bucket.
 pub async fn wide_table(client: &Client, name: &str, names_cells: bool) -> anyhow::Result<Option<WideTable>> {
     match client.shape(name).await? {
+        Shape::Dialect if is_bucket(&*client.cached_table(name).await?) => {
+            let hint = format!(
+                "table {name:?} is a bucket and has no rows: use `ebla file`, or /v1/tables/{name}/files in HTTP"
+            );
+            Err(Error::new(Reason::WrongShape, hint).into())
+        }
         Shape::Dialect => Ok(Some(client.wide(name))),
         _ if names_cells => {
             Err(Failure::usage(format!("table {name:?} is not wide: leave columns and versions out")).into())

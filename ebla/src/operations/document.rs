@@ -13,14 +13,15 @@ const DESCRIPTION: &str = "Rows, events and operations of an Ebla cluster. Respo
     has only their handshakes: docs/http.md describes `/v1/rooms`, and docs/logs.md `/v1/tables/{table}/consume`.";
 
 /// Status, name and description of each error response.
-const ERRORS: [(&str, &str, &str); 9] = [
+const ERRORS: [(&str, &str, &str); 10] = [
     ("400", "BadRequest", "The request is invalid."),
     ("401", "Unauthenticated", "The cluster requires an access token."),
     ("403", "Forbidden", "The token lacks the permission, or the origin is not allowed."),
-    ("404", "NotFound", "The row, table, tablet or job does not exist."),
+    ("404", "NotFound", "The row, file, table, tablet or job does not exist."),
     ("409", "Conflict", "The request conflicts with the current state."),
     ("410", "Gone", "The timestamp is outside the retention period."),
     ("412", "ConditionFailed", "The precondition failed."),
+    ("416", "RangeNotSatisfiable", "The range lies outside the file."),
     ("422", "Rejected", "Some lines were rejected, and `messages` says why. All others are loaded."),
     ("default", "Error", "Any other error."),
 ];
@@ -133,6 +134,11 @@ fn path_parameter(name: &str) -> Parameter {
         "key" => string(
             "Up to 4,096 arbitrary bytes, percent-encoded, including `/`. Clients remove `.` and `..` from a \
              path: for such a key, put `-` here and the key in the query parameter `key`.",
+        )
+        .with(json!({ "minLength": 1 })),
+        "path" => string(
+            "Up to 1,024 bytes of UTF-8, percent-encoded. It is never normalized. Clients remove `.` and `..` from a \
+             URL: for such a path, put `-` here and the path in the query parameter `path`.",
         )
         .with(json!({ "minLength": 1 })),
         "id" => string("Id of the tablet or job.").range(1, u64::MAX),

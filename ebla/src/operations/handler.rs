@@ -1,6 +1,7 @@
 //! The handlers in `http/`, for routes that no command shares: raw bodies, streams, sockets, other protocols.
 
 use super::document::Document;
+use super::files::{DeletedFile, EntryObject, StoredObject, UploadObject};
 use super::heat::HeatHistory;
 use super::load::LoadReport;
 use super::log::{Appended, Message, TopicName};
@@ -26,6 +27,12 @@ pub enum Handler {
     Watch,
     WriteBatch(Returns<Written>),
     Load(Returns<LoadReport>),
+    File,
+    PutFile(Returns<StoredObject>),
+    DeleteFile(Returns<DeletedFile>),
+    Files(Returns<EntryObject>),
+    Uploads(Returns<UploadObject>),
+    AbortUpload,
     Messages(Returns<Message>),
     AppendMessage(Returns<Appended>),
     Topics(Returns<Vec<TopicName>>),

@@ -26,6 +26,7 @@
 //! | `backup.rs`, `backup_list.rs`, `schedule.rs` | backups and restores; the backups at a target; schedules |
 //! | `token.rs` | access tokens and browser sessions |
 //! | `rows.rs`, `batch.rs`, `load.rs` | rows and watches; batches; files of rows |
+//! | `files.rs` | the files and uploads of buckets |
 //! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
 //! | `schema.rs`, `sql.rs` | schemas and typed values; statements and workers |
 //! | `feed.rs`, `search.rs`, `migration.rs` | feeds; full-text search; migrations |
@@ -40,6 +41,7 @@ pub mod document;
 pub mod family;
 pub mod feed;
 mod fields;
+pub mod files;
 pub mod flags;
 mod handler;
 pub mod heat;
@@ -98,6 +100,7 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         rows::routes,
         batch::routes,
         load::routes,
+        files::routes,
         log::routes,
         series::routes,
         rooms::routes,

@@ -25,12 +25,6 @@ pub fn routes() -> Vec<Route> {
 }
 
 fn reads() -> [Route; 2] {
-    let at = || {
-        Parameter::query(
-            "at",
-            "Read as of a timestamp: a version's `ts`, an RFC 3339 or Unix time, or a duration ago such as `-5m`.",
-        )
-    };
     [
         Route::http("GET /v1/tables/{table}/rows/{key}", "getRow", Handler::Row)
             .about("rows", "Read the raw value of a row")
@@ -95,7 +89,7 @@ fn watch() -> Route {
         "Server-sent events. The id is the watch token, and the data is what `ebla watch -o jsonl` prints.";
     Route::http("GET /v1/tables/{table}/watch", "watch", Handler::Watch)
         .about("events", "Stream changes as they are committed, as `ebla watch`")
-        .takes([Parameter::query("key", "Only this row.")])
+        .takes([Parameter::query("key", "Only this row or file.")])
         .takes(key_range())
         .takes([
             Parameter::query("since", since).pattern("^([1-9][0-9]{0,17}|[0-9a-f]{20})$"),
@@ -128,7 +122,16 @@ fn time_us() -> Parameter {
         .pattern("^[0-9]{1,18}$")
 }
 
-fn header(name: &str, description: &str) -> Parameter {
+/// The timestamp of a read.
+pub fn at() -> Parameter {
+    Parameter::query(
+        "at",
+        "Read as of a timestamp: a version's `ts`, an RFC 3339 or Unix time, or a duration ago such as `-5m`.",
+    )
+}
+
+/// An optional header.
+pub fn header(name: &str, description: &str) -> Parameter {
     Parameter::new(Location::Header, name, description)
 }
 

@@ -4,7 +4,9 @@ use super::flags::Wait;
 use super::wire::{nonempty, nonzero};
 use super::{Context, Route};
 use clap::Args;
-use ebla_client::v1;
+use ebla_client::{Client, Error, Reason, v1};
+use ebla_files::{is_bucket, keep_uploads};
+use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::{self, time_text};
 use ebla_proto::definition::{definitions, shape_name};
 use ebla_wide::Families;
@@ -103,7 +105,7 @@ pub struct Table {
     pub max_memory: Option<u64>,
     /// `none`, `lru` or `lfu`; null for a durable table.
     pub eviction: Option<&'static str>,
-    /// `rows`, `wide`, `log`, `series` or `crdt`.
+    /// `rows`, `wide`, `log`, `series`, `crdt` or `files`.
     pub shape: String,
     /// Keys that agree up to this many slashes stay in one tablet; null without row groups.
     together: Option<u8>,
@@ -114,6 +116,8 @@ pub struct Table {
     lanes: Option<u32>,
     pub keep_ms: Option<u64>,
     pub keep_lane_bytes: Option<u64>,
+    /// How long an idle upload is kept; null unless the table is a bucket.
+    keep_uploads_ms: Option<u64>,
     /// `zone` if each copy is in a different zone.
     spread: Option<&'static str>,
     pub leader_zone: Option<String>,
@@ -145,6 +149,7 @@ impl From<&v1::TableSummary> for Table {
             v1::Policy::Degraded => "degraded",
         };
         let micros = Families::of(&table).ok().map(|families| families.has_micros());
+        let keep_uploads_ms = is_bucket(&table).then(|| whole_ms(keep_uploads(&table)));
         let (shape, definitions) = (shape_name(&table), definitions(&table));
         Self {
             name: table.name,
@@ -174,6 +179,7 @@ impl From<&v1::TableSummary> for Table {
             lanes: (spec.shape() == v1::TableShape::Log).then_some(spec.lanes),
             keep_ms: spec.keep_ms,
             keep_lane_bytes: spec.keep_lane_bytes,
+            keep_uploads_ms,
             spread: spec.zones_apart.then_some("zone"),
             leader_zone: nonempty(&table.leader_zone),
             rejoin_ms: (spec.shape() == v1::TableShape::Crdt).then_some(spec.rejoin_ms),
@@ -220,6 +226,16 @@ impl From<v1::TableKey> for TableKey {
     fn from(key: v1::TableKey) -> Self {
         Self { number: key.number, master_key: key.master_key, created: time_text(key.created_ms) }
     }
+}
+
+/// Refuses a command for rows if its table is a bucket.
+pub async fn refuse_bucket(client: &Client, table: &str) -> Result<(), Error> {
+    if !is_bucket(&*client.cached_table(table).await?) {
+        return Ok(());
+    }
+    let hint =
+        format!("table {table:?} is a bucket: use the commands for files, such as `ebla file list {table}`");
+    Err(Error::new(Reason::WrongShape, hint))
 }
 
 /// The name of a table's default acknowledgement level.

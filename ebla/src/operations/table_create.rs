@@ -9,6 +9,7 @@ use crate::output::Notation;
 use crate::parse::{self, Interval};
 use clap::{Args, ValueEnum};
 use ebla_client::{AckLevel, v1};
+use ebla_files::FileClient as _;
 use ebla_kernel::meta::{BadTable, TableKind, TableSpec};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
@@ -60,7 +61,7 @@ pub struct CreateTable {
     /// How long old versions are kept, such as 1h
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub retention: Option<Duration>,
-    /// Size above which a tablet is split; default: 512MiB
+    /// Size above which a tablet is split; default: 512MiB, or 4GiB for a bucket
     #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
     pub split_size: Option<u64>,
     /// Requests per second above which a tablet is split, 0 for never; default: 5000
@@ -109,6 +110,9 @@ pub struct ShapeFlags {
     /// Let the cells of a wide table have times between milliseconds
     #[arg(long)]
     pub micros: bool,
+    /// How long a bucket keeps an idle upload, so that it can resume; default: 24h
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    pub keep_uploads: Option<Duration>,
     /// Preferred zone for the table's leaders; applies while a copy there is in sync
     #[arg(long, value_name = "ZONE")]
     pub leader_zone: Option<String>,
@@ -134,6 +138,8 @@ pub enum Shape {
     Series,
     /// Key-value rows; every copy accepts writes (multi-leader).
     Crdt,
+    /// A bucket of files.
+    Files,
 }
 
 /// What a table does when too few in-sync copies are left.
@@ -176,6 +182,9 @@ pub async fn create(context: &Context, args: &CreateTable) -> anyhow::Result<Des
             let families = Families::new(args.shape.micros);
             context.client.wide(&args.name).create(request, &families, zone.unwrap_or_default()).await?
         }
+        _ if args.shape.shape == Shape::Files => {
+            context.client.create_bucket(request, zone.unwrap_or_default(), args.shape.keep_uploads).await?
+        }
         (Some(slashes), _) => admin.create_table_together(request, slashes, zone.unwrap_or_default()).await?,
         (None, Some(zone)) => admin.create_table_in_zone(request, zone).await?,
         (None, None) => admin.create_table(request).await?,
@@ -186,7 +195,7 @@ pub async fn create(context: &Context, args: &CreateTable) -> anyhow::Result<Des
 }
 
 /// The request to the masters for a new table.
-fn request(args: &CreateTable, notation: Notation) -> v1::CreateTableRequest {
+pub fn request(args: &CreateTable, notation: Notation) -> v1::CreateTableRequest {
     let mut split_keys: Vec<_> = args.split_at.iter().map(|key| notation.argument(key)).collect();
     split_keys.sort_unstable();
     split_keys.dedup();
@@ -226,12 +235,13 @@ pub fn check(args: &CreateTable) -> anyhow::Result<()> {
     if args.shape.micros && args.shape.shape != Shape::Wide {
         return Err(Failure::usage("--micros is for wide tables: give --shape wide, or leave it out").into());
     }
+    check_bucket(args)?;
     let default = match args.shape.shape {
         Shape::Crdt => {
             let shape = ebla_kernel::shape::Shape::CRDT;
             TableSpec { shape, ack: AckLevel::Local, ..TableSpec::default() }
         }
-        Shape::Rows | Shape::Wide | Shape::Log | Shape::Series => TableSpec::default(),
+        Shape::Rows | Shape::Wide | Shape::Log | Shape::Series | Shape::Files => TableSpec::default(),
     };
     let kind = match args.kind {
         Kind::Durable => TableKind::Durable,
@@ -266,6 +276,39 @@ pub fn check(args: &CreateTable) -> anyhow::Result<()> {
     Ok(spec.check().map_err(|error| Failure::usage(error.to_string()))?)
 }
 
+fn check_bucket(args: &CreateTable) -> Result<(), Failure> {
+    let flags = &args.shape;
+    if flags.shape != Shape::Files {
+        let hint = "--keep-uploads is for buckets: give --shape files, or leave it out";
+        return flags.keep_uploads.map_or(Ok(()), |_| Err(Failure::usage(hint)));
+    }
+    let unsupported = [
+        ("--kind memory", args.kind == Kind::Memory),
+        ("--max-memory", args.max_memory.is_some()),
+        ("--eviction", args.eviction.is_some()),
+        ("--publish-changes", args.publish_changes),
+        ("--lanes", flags.lanes.is_some()),
+        ("--keep", flags.keep.is_some()),
+        ("--keep-lane", flags.keep_lane.is_some()),
+        ("--rejoin-within", flags.rejoin_within.is_some()),
+        ("--spread", flags.spread.is_some()),
+    ];
+    match unsupported.iter().find(|(_, is_given)| *is_given) {
+        Some((flag, _)) => Err(Failure::usage(format!("a bucket does not support {flag}: leave it out"))),
+        None => check_bucket_ack(args.ack.ack),
+    }
+}
+
+/// Refuses the levels at which a failover could lose a file.
+pub fn check_bucket_ack(level: Option<AckLevel>) -> Result<(), Failure> {
+    match level {
+        Some(AckLevel::Leader | AckLevel::Local) => Err(Failure::usage(
+            "writes to a bucket wait for its copies: give --ack copies=N or in-sync, or leave it out",
+        )),
+        Some(AckLevel::Copies(_) | AckLevel::InSync) | None => Ok(()),
+    }
+}
+
 /// Masters of an older release ignore what they do not know.
 fn check_created(asked: &v1::TableSpec, table: &v1::Table) -> anyhow::Result<()> {
     let (name, spec) = (&table.name, table.spec.unwrap_or_default());
@@ -288,7 +331,7 @@ fn check_created(asked: &v1::TableSpec, table: &v1::Table) -> anyhow::Result<()>
 fn shape_to_wire(flags: &ShapeFlags) -> v1::TableSpec {
     let shape = match flags.shape {
         Shape::Rows => v1::TableShape::Rows,
-        Shape::Wide => v1::TableShape::Dialect,
+        Shape::Wide | Shape::Files => v1::TableShape::Dialect,
         Shape::Log => v1::TableShape::Log,
         Shape::Series => v1::TableShape::Series,
         Shape::Crdt => v1::TableShape::Crdt,

@@ -4,7 +4,7 @@
 use super::fields::JSON_INTEGER_MAX;
 use super::flags::Patience;
 use super::table::{DescribedTable, ack_name};
-use super::table_create::{Eviction, eviction_to_wire, keep_ms};
+use super::table_create::{Eviction, check_bucket_ack, eviction_to_wire, keep_ms};
 use super::wire::nonzero;
 use super::{Context, Route};
 use crate::parse;
@@ -122,6 +122,11 @@ pub enum AutoMerge {
 /// `ebla table set`.
 pub async fn set(context: &Context, args: &SetTable) -> anyhow::Result<ChangedTable> {
     let admin = context.admin();
+    if let Err(refusal) = check_bucket_ack(args.guarantees.ack)
+        && ebla_files::is_bucket(&admin.table(&args.name).await?)
+    {
+        return Err(refusal.into());
+    }
     let plan = begin(&admin, args).await?;
     Ok(ChangedTable {
         described: admin.describe_table(&args.name).await?.into(),

@@ -3,9 +3,14 @@
 use super::flags::Wait;
 use super::wire::nonzero;
 use super::{Context, Handler, Route};
+use crate::exit::Failure;
 use crate::parse::{self, Limit};
+use crate::s3_keys;
+use anyhow::Context as _;
 use clap::Args;
 use ebla_client::v1;
+use ebla_kernel::access::{Action, Grant};
+use ebla_kernel::meta::SECRETS_TABLE;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::time_text;
 use schemars::JsonSchema;
@@ -61,6 +66,8 @@ pub async fn describe(context: &Context, args: &TokenName) -> anyhow::Result<Tok
 /// `ebla token revoke`.
 pub async fn revoke(context: &Context, args: &TokenName) -> anyhow::Result<ChangedToken> {
     let revoked = context.admin().revoke_token(&args.name).await?;
+    // The secret is worthless now, so a failure to remove it does no harm.
+    replace_kept_secret(context, revoked.token.as_ref(), None).await.ok();
     Ok(ChangedToken::new(revoked.token, None, revoked.unconfirmed_server_ids))
 }
 
@@ -92,6 +99,9 @@ pub struct CreateToken {
     /// Create no secret: grant the permissions to the client certificate with this name
     #[arg(long)]
     pub certificate: bool,
+    /// Make it usable at the S3 port, with its name as the access key; the cluster then keeps its secret
+    #[arg(long, conflicts_with_all = ["admin", "certificate"])]
+    pub s3: bool,
     /// How long the token is valid, such as 90d; default: until it is revoked
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub expires: Option<Duration>,
@@ -115,9 +125,36 @@ pub async fn create(context: &Context, args: &CreateToken) -> anyhow::Result<Cha
         certificate: args.certificate,
         limits: Some(limits),
     };
+    if args.s3 {
+        check_for_s3(args)?;
+        s3_keys::prepare(&context.client).await?;
+    }
     let created = context.admin().create_token_as(request).await?;
+    if let Some(token) = created.token.as_ref().filter(|_| args.s3) {
+        let kept = s3_keys::set(&context.client, token, Some(&created.secret)).await;
+        kept.context("the token exists, but its secret is not kept: revoke it, and create it again")?;
+    }
     let secret = (!args.certificate).then_some(created.secret);
     Ok(ChangedToken::new(created.token, secret, created.unconfirmed_server_ids))
+}
+
+/// A kept secret must not lead to more rights than its own.
+fn check_for_s3(args: &CreateToken) -> Result<(), Failure> {
+    let is_mighty = |grant: Grant| {
+        grant.actions().any(|action| action == Action::Admin)
+            || grant.table().is_some_and(|(name, _)| name == SECRETS_TABLE)
+    };
+    if args.allow.iter().flat_map(|right| right.parse()).any(is_mighty) {
+        return Err(Failure::usage(
+            "a token for S3 cannot have `admin` or read other secrets: give it rights to buckets",
+        ));
+    }
+    if args.name == s3_keys::ANONYMOUS {
+        return Err(Failure::usage(
+            "this access key stands for callers without a token: choose another name",
+        ));
+    }
+    Ok(())
 }
 
 #[derive(Args, Debug)]
@@ -165,7 +202,26 @@ pub struct RotateToken {
 /// `ebla token rotate`.
 pub async fn rotate(context: &Context, args: &RotateToken) -> anyhow::Result<ChangedToken> {
     let rotated = context.admin().rotate_token(&args.name, args.keep).await?;
+    // The caller must get the new secret in any case.
+    if let Err(error) = replace_kept_secret(context, rotated.token.as_ref(), Some(&rotated.secret)).await
+        && error.reason() != ebla_client::Reason::Unauthenticated
+    {
+        tracing::warn!(%error, "cannot update the secrets of the S3 port: if the token was made with --s3, rotate it again");
+    }
     Ok(ChangedToken::new(rotated.token, Some(rotated.secret), rotated.unconfirmed_server_ids))
+}
+
+async fn replace_kept_secret(
+    context: &Context,
+    token: Option<&v1::AccessToken>,
+    secret: Option<&str>,
+) -> Result<(), ebla_client::Error> {
+    match token {
+        Some(token) if s3_keys::has(&context.client, token).await? => {
+            s3_keys::set(&context.client, token, secret).await
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// An access token, without its secret. A limit is null if there is none.

@@ -17,6 +17,7 @@ use super::dev_http::{self, Door};
 use super::dev_plan::{self, Plan};
 use super::dev_protection::Protection;
 use super::role::{warn_if_open, warn_if_wildcard};
+use super::s3::S3Port;
 use super::worker::{Worker, bind};
 use crate::cli::{Dev, Global};
 use crate::credential::{DEV_FILE, master_keys};
@@ -63,13 +64,17 @@ async fn run_plan(
         protection: protection.of_roles(),
         keys: master_keys(&args.master_keys),
         accepts_loss: args.accept_loss,
-        dialects: vec![ebla_wide::DIALECT],
+        dialects: vec![ebla_wide::DIALECT, ebla_files::DIALECT],
         hooks: super::worker::hooks(),
         network: None,
     };
     let endpoints = [&settings.advertised.masters[..], &settings.advertised.servers].concat();
     let reach = http::Settings { endpoints, tls: protection.tls.clone(), origins: Vec::new(), zone: None };
     let gateway = Gateway::start(args.bigtable.as_deref(), &reach).await?;
+    let token = std::fs::read_to_string(args.data_dir.join(DEV_FILE))
+        .ok()
+        .and_then(|text| text.lines().next().map(str::to_owned));
+    let s3 = S3Port::start(&args.web, &reach, token.clone()).await?;
     let postgres =
         args.queries.postgres.as_deref().map(bind).transpose()?.or_else(|| bind(POSTGRES_DEFAULT).ok());
     let cluster = tokio::select! {
@@ -96,9 +101,7 @@ async fn run_plan(
         memory: None,
         queries: &args.queries,
         cluster: &reach,
-        token: std::fs::read_to_string(args.data_dir.join(DEV_FILE))
-            .ok()
-            .and_then(|text| text.lines().next().map(str::to_owned)),
+        token,
     })?;
     pages.set_gate(cluster.master().gate());
     let (web, url) = door.serve(args, &plan.advertised(args)?, &protection, &pages)?.unzip();
@@ -125,7 +128,7 @@ async fn run_plan(
     };
     // Requests in flight need the cluster.
     let stopping = async {
-        gateway.stop().await;
+        tokio::join!(gateway.stop(), s3.stop());
         if let Some(web) = web {
             web.stop().await;
         }

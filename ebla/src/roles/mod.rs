@@ -3,6 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `bigtable.rs` | the Bigtable gateway, within a server or alone |
+//! | `s3.rs` | the S3 port of any server |
 //! | `role.rs` | `ebla master` and `ebla tabletserver` |
 //! | `dev.rs`, `dev_http.rs` | `ebla dev`; its HTTP port |
 //! | `dev_plan.rs`, `dev_protection.rs` | its roles and their ports; its certificates and tokens |
@@ -14,6 +15,7 @@ mod dev_http;
 mod dev_plan;
 mod dev_protection;
 mod role;
+mod s3;
 mod worker;
 
 pub use bigtable::run as run_bigtable;

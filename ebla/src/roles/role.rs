@@ -1,9 +1,10 @@
 //! `ebla master` and `ebla tabletserver`: one role until a signal or its death.
 
 use super::bigtable::Gateway;
+use super::s3::S3Port;
 use crate::again::Died;
 use crate::cli::{Advertised, Global, Master as MasterArgs, Tabletserver};
-use crate::credential::{Secrets, credential, master_keys};
+use crate::credential::{Secrets, master_keys, shown, token};
 use crate::exit::Failure;
 use crate::http::{self, Pages};
 use crate::parse;
@@ -150,6 +151,10 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
     let master = master_of(&args)?;
     let endpoints = addresses_of(&master);
     let secrets = Secrets::of_master(global, args.admin_token_file.as_deref())?;
+    let own_token = match secrets.accepted.first() {
+        None if args.web.s3.is_some() => token(global)?,
+        first => first.map(str::to_owned),
+    };
     let config = ebla_master::Config {
         auth: args.auth.auth.map(Mode::from).unwrap_or_default(),
         is_auth_given: args.auth.auth.is_some(),
@@ -166,7 +171,8 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
     };
     let (origins, zone) = (args.web.origins(args.http.as_deref()), std::env::var("EBLA_ZONE").ok());
     let http = http::Settings { endpoints, tls: config.tls.clone(), origins, zone };
-    run(async { Ok(Master::start(config).await?) }, (args.http.as_deref(), None), http).await
+    let s3 = S3Port::start(&args.web, &http, own_token).await?;
+    run(async { Ok(Master::start(config).await?) }, (args.http.as_deref(), None), s3, http).await
 }
 
 /// By default a tablet server takes one in so many bytes of the memory. The rest is for the page cache, which holds
@@ -175,7 +181,8 @@ const MEMORY_SHARE: u64 = 4;
 
 /// Runs a tablet server.
 pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Result<ExitCode> {
-    let (credential, tls) = (credential(global)?, global.tls.settings()?);
+    let (own_token, tls) = (token(global)?, global.tls.settings()?);
+    let credential = own_token.as_deref().map(shown).transpose()?.unwrap_or_default();
     let advertise = args.advertise.map(|advertised| advertised.of(&args.listen));
     let endpoints =
         [std::slice::from_ref(advertise.as_ref().unwrap_or(&args.listen)), &args.masters].concat();
@@ -201,7 +208,7 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         subscriptions_max: args.subscriptions_max,
         tls,
         keys: master_keys(&args.master_keys),
-        dialects: vec![ebla_wide::DIALECT],
+        dialects: vec![ebla_wide::DIALECT, ebla_files::DIALECT],
         hooks: super::worker::hooks(),
         ..ebla_tabletserver::Config::new(args.masters, args.listen, args.data_dir)
     };
@@ -216,6 +223,7 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
     run(
         async { Ok(TabletServer::start(config).await?) },
         (args.http.as_deref(), args.bigtable.as_deref()),
+        S3Port::start(&args.web, &http, own_token).await?,
         http,
     )
     .await
@@ -244,6 +252,7 @@ pub fn warn_if_open(address: SocketAddr) {
 async fn run<R: Role>(
     start: impl Future<Output = anyhow::Result<R>>,
     (address, bigtable): (Option<&str>, Option<&str>),
+    s3: S3Port,
     http: http::Settings,
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
@@ -287,7 +296,7 @@ async fn run<R: Role>(
     // Probes get answers while the role hands its work over. Requests in flight then end at other servers.
     let stopping = async {
         let stopped = role.stop().await;
-        gateway.stop().await;
+        tokio::join!(gateway.stop(), s3.stop());
         if let Some(web) = web {
             web.stop().await;
         }

@@ -1,6 +1,7 @@
 //! A worker: runs SQL, feeds and search, and keeps no rows. It is `ebla worker`, or a part of `ebla dev`.
 
 use super::role::{warn_if_open, warn_if_wildcard};
+use super::s3::S3Port;
 use crate::cli::{self, AuthMode, Global, Queries, Work};
 use crate::credential::token;
 use crate::exit::Failure;
@@ -44,6 +45,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn hooks() -> Hooks {
     let mut hooks = Hooks::default();
     (hooks.check, hooks.function) = (Some(ebla_schema::CHECK), Some(ebla_sql::FRAGMENTS));
+    hooks.services = Some(ebla_files::SERVICE);
     hooks
 }
 
@@ -233,6 +235,8 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
     if cluster.tls.is_none() {
         warn_if_open(listener.local_addr()?);
     }
+    let token = token(global)?;
+    let s3 = S3Port::start(&args.web, &cluster, token.clone()).await?;
     let worker = Worker::start(Plan {
         listener,
         advertised: args.advertise.map_or_else(|| listen.clone(), |advertised| advertised.of(&listen)),
@@ -243,7 +247,7 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         cluster: &cluster,
         does: &args.does,
         master_keys: args.master_keys.source(),
-        token: token(global)?,
+        token,
     })?;
     warn_if_wildcard(&worker.about.address);
     let web = match &args.http {
@@ -264,7 +268,7 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
     pages.set_ready(false);
     // Masters also forget a silent worker.
     worker.announce(true).await.ok();
-    worker.stop().await;
+    tokio::join!(worker.stop(), s3.stop());
     if let Some(web) = web {
         web.stop().await;
     }

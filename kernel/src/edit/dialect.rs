@@ -35,6 +35,11 @@ pub trait TableDialect: Send + Sync + fmt::Debug {
     /// The keys, as users name them, that have a stored key in a range. Rights to the range are rights to these.
     fn keys_of(&self, stored: &KeyRange) -> Option<KeyRange>;
 
+    /// Whether its writes wait for D copies even at the level `leader`.
+    fn needs_copies(&self) -> bool {
+        false
+    }
+
     /// What a watch shows of a change; none if users see no difference.
     ///
     /// # Errors

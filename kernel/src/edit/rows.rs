@@ -25,6 +25,8 @@ pub enum Order {
 pub struct Chunk {
     /// Keys and values, in the order of the scan.
     pub rows: Vec<(Bytes, Bytes)>,
+    /// When each was written. Empty if that is unknown, as for changes that are not committed.
+    pub timestamps: Vec<Hlc>,
     /// The part of the range that was not read.
     pub rest: Option<KeyRange>,
 }
@@ -37,7 +39,15 @@ pub trait Stored {
     /// When the store cannot be read, or not at once.
     fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop>;
 
-    /// Up to `rows_max` rows of a range, which is at least one.
+    /// The same with the timestamp of its write; the least one if that is unknown.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    fn get_dated(&mut self, key: &[u8]) -> Result<Option<(Bytes, Hlc)>, Stop> {
+        Ok(self.get(key)?.map(|value| (value, Hlc::MIN)))
+    }
+
+    /// Up to `rows_max` rows of a range, which is at least one. Large rows are left out.
     ///
     /// # Errors
     /// As [`Self::get`].
@@ -117,10 +127,18 @@ impl<'a> Rows<'a> {
     /// # Errors
     /// As [`Stored::get`].
     pub fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
+        Ok(self.get_dated(key)?.map(|(value, _)| value))
+    }
+
+    /// The same with the timestamp of its write; the least one if that has not committed.
+    ///
+    /// # Errors
+    /// As [`Stored::get`].
+    pub fn get_dated(&mut self, key: &[u8]) -> Result<Option<(Bytes, Hlc)>, Stop> {
         if let Some(value) = self.changes().rev().find_map(|changes| changes.get(key)) {
-            return Ok(value.cloned());
+            return Ok(value.map(|value| (value.clone(), Hlc::MIN)));
         }
-        if self.scope.tablet.contains(key) { self.stored.get(key) } else { Ok(None) }
+        if self.scope.tablet.contains(key) { self.stored.get_dated(key) } else { Ok(None) }
     }
 
     /// The first rows of a range within the tablet: about `rows_max`, or fewer if they are large.
@@ -143,7 +161,7 @@ impl<'a> Rows<'a> {
             Order::Forward => rows.into_iter().collect(),
             Order::Reverse => rows.into_iter().rev().collect(),
         };
-        Ok(Chunk { rows, rest: chunk.rest })
+        Ok(Chunk { rows, timestamps: Vec::new(), rest: chunk.rest })
     }
 
     /// Writes a row of the group. It expires after `ttl_ms`, which is not zero.

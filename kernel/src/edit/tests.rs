@@ -99,7 +99,7 @@ impl Stored for Store {
             Order::Reverse => KeyRange::new(range.start().clone(), Some(rows[rows_max - 1].0.clone())).ok(),
         });
         rows.truncate(rows_max);
-        Ok(Chunk { rows, rest })
+        Ok(Chunk { rows, rest, ..Chunk::default() })
     }
 }
 

@@ -36,6 +36,15 @@ pub fn is_feed_table(name: &str) -> bool {
     name.starts_with(FEEDS_TABLE) && check_table_name(name) == Err(BadTable::NameReserved)
 }
 
+/// The system table with the secrets of tokens whose holders sign their requests.
+pub const SECRETS_TABLE: &str = "ebla.secrets";
+
+/// Whether clients with the right `admin` create, write and drop a system table of this name.
+#[must_use]
+pub fn is_kept_by_clients(name: &str) -> bool {
+    is_feed_table(name) || name == SECRETS_TABLE
+}
+
 /// How a table keeps its rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
 pub enum TableKind {

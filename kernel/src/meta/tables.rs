@@ -3,7 +3,7 @@
 use super::job::{self, Origin};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, is_feed_table};
+use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, is_kept_by_clients};
 use super::state::{Replica, State, Table, Tablet};
 use super::tablet_changes::NewTablet;
 use crate::definition::Definitions;
@@ -34,7 +34,7 @@ pub(super) fn new_tables_fit<'a>(
 ) -> Result<(), Rejection> {
     let (mut count, mut tablet_count) = (state.tables.len(), state.tablets.len());
     for (name, spec, tablets) in tables {
-        let named = if SYSTEM_TABLES.contains(&name) || is_feed_table(name) {
+        let named = if SYSTEM_TABLES.contains(&name) || is_kept_by_clients(name) {
             Ok(())
         } else {
             check_table_name(name)

@@ -95,7 +95,7 @@ impl Model {
 
     pub(crate) fn tantivy_schema(&self) -> schema::Schema {
         let mut builder = schema::Schema::builder();
-        builder.add_bytes_field(KEY.1, INDEXED | FAST);
+        builder.add_bytes_field(KEY.1, INDEXED | FAST | schema::STORED);
         builder.add_u64_field(TS.1, FAST);
         builder.add_u64_field(EXPIRES.1, FAST);
         builder.add_bytes_field(WHY.1, FAST);

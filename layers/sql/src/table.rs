@@ -51,7 +51,13 @@ impl Table {
             Shape::Rows | Shape::Crdt { .. } => Layout::Rows,
             Shape::Series { .. } => Layout::Series,
             Shape::Log { lanes, .. } => Layout::Log { lanes },
-            Shape::Dialect => Layout::Wide(Families::of(&stored)?.iter().map(family).collect()),
+            Shape::Dialect => Layout::Wide(
+                Families::of(&stored)
+                    .map_err(|_| crate::error::unsupported("a query of a bucket of files"))?
+                    .iter()
+                    .map(family)
+                    .collect(),
+            ),
         };
         Ok(Self {
             name: stored.name.clone(),

@@ -5,7 +5,9 @@ use super::answers::{no_table, within};
 use super::rights::admitted;
 use super::tables::{create_limit, create_table, propose_change, refuse_system_table};
 use crate::limits::ADMIN_TIMEOUT;
+use ebla_kernel::access::{Action, Object};
 use ebla_kernel::meta::{Command, Rejection};
+use ebla_proto::access::Caller;
 use ebla_proto::definition::from_wire;
 use ebla_proto::meta::table_to_wire;
 use ebla_proto::v1::definition_service_server::DefinitionService;
@@ -24,6 +26,15 @@ impl DefinitionService for Definitions {
         request: Request<CreateDefinedTableRequest>,
     ) -> Result<Response<CreateDefinedTableResponse>, Status> {
         let tablets = request.get_ref().table.as_ref().map_or(0, |table| table.split_keys.len());
+        if request
+            .get_ref()
+            .table
+            .as_ref()
+            .is_some_and(|table| table.name == ebla_kernel::meta::SECRETS_TABLE)
+        {
+            // Its creator decides whether it is encrypted.
+            Caller::of(&request)?.check(Action::Admin, Object::Cluster)?;
+        }
         let create = async {
             let CreateDefinedTableRequest { table, leader_zone, definitions } =
                 admitted(&self.shared, request).await?;

@@ -9,7 +9,7 @@ use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::REPLICAS_DEFAULT;
 use ebla_kernel::meta::{
     Command, NewTablet, Rejection, Reply, Table, TableChange, TableSpec, WrappedKey, check_first_definitions,
-    check_table_name, cut_ranges, is_feed_table, is_system_name,
+    check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::KeepChange;
@@ -56,7 +56,7 @@ pub(super) async fn create_table(
     definitions: Definitions,
 ) -> Result<v1::Table, ApiError> {
     // With a definition, the command waits for a finalized upgrade. Older masters refuse these names.
-    if !is_feed_table(&request.name) || definitions.is_empty() {
+    if !is_kept_by_clients(&request.name) || definitions.is_empty() {
         check_table_name(&request.name)?;
     }
     // Settings that no number of servers would allow are refused at once.
@@ -267,7 +267,7 @@ pub(super) async fn drop_table(
 }
 
 pub(super) fn refuse_system_table(name: &str) -> Result<(), ApiError> {
-    if !is_system_name(name) || is_feed_table(name) {
+    if !is_system_name(name) || is_kept_by_clients(name) {
         return Ok(());
     }
     let hint = format!("table {name} belongs to the system: name one of your tables");

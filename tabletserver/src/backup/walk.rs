@@ -93,7 +93,7 @@ impl<'a> Walk<'a> {
     ) -> Result<Option<Written>, Stop> {
         let mut file: Option<FileWriter> = None;
         while let Some(stored_key) = self.cursor.stored_key()? {
-            if self.looks.is_due(self.cursor.stored_value().len()) {
+            if self.looks.is_due(self.cursor.stored_head().1) {
                 look(self.live.passed_bytes())?;
             }
             let (_, ts) = split_stored(stored_key)?;
@@ -101,13 +101,13 @@ impl<'a> Walk<'a> {
                 if file.as_ref().is_some_and(is_full) && self.live.begins_row(stored_key)? {
                     break;
                 }
-                let (key, value) = (&stored_key[TABLE_ID_BYTES..], self.cursor.stored_value());
+                let (key, value) = (&stored_key[TABLE_ID_BYTES..], self.cursor.checked_value()?);
                 let writer = file.take().map_or_else(|| FileWriter::create(path), Ok)?;
                 file.insert(writer).add(key, value)?;
                 self.bytes += (key.len() + value.len()) as u64;
             }
             if ts <= self.window.upto {
-                self.live.take(stored_key, self.cursor.stored_value())?;
+                self.live.take_head(stored_key, self.cursor.stored_head())?;
             }
             self.cursor.step();
         }

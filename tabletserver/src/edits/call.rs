@@ -4,7 +4,7 @@ use super::dialects::{dialect_of, stopped};
 use super::limits::CALL_EDITS_MAX;
 use super::queue::{self, Call, Edits};
 use super::stored::{TabletRows, scope};
-use crate::request::{Node, from_file, stopping, wrong_shape};
+use crate::request::{Node, check_level, from_file, stopping, wrong_shape};
 use crate::routes::TableInfo;
 use crate::store::Unread;
 use crate::store::short_scan::Files;
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use ebla_kernel::edit::{self, Answers, RowEdit, Rows, Stop};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
+use ebla_kernel::op::AckLevel;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{EditRequest, EditResponse, EditResult};
@@ -28,6 +29,8 @@ pub struct CheckedEdits {
     bytes: usize,
     /// It only reads, at this timestamp or else the newest rows.
     reads: Option<Option<Hlc>>,
+    /// None for that of the table.
+    level: Option<AckLevel>,
     deadline: Tick,
 }
 
@@ -61,7 +64,7 @@ impl CheckedEdits {
     /// # Errors
     /// As the API says of `EditRequest`; no edit has run.
     pub fn new(node: &Node, caller: &Caller, request: EditRequest) -> Result<Self, ApiError> {
-        let EditRequest { table: name, dialect, key, edits, reads_only, snapshot, at_ts, timeout_ms } =
+        let EditRequest { table: name, dialect, key, edits, reads_only, snapshot, at_ts, timeout_ms, ack } =
             request;
         if node.stopping.load(Ordering::Relaxed) {
             return Err(stopping());
@@ -102,7 +105,12 @@ impl CheckedEdits {
             (false, _) => node.meters.write(count),
         }
         let (reads, deadline) = (are_reads.then_some(at), node.deadline(timeout_ms));
-        Ok(Self { table, tablet, key, edits, bytes, reads, deadline })
+        let level = match ebla_proto::convert::ack(ack.as_ref())?.unwrap_or(table.ack) {
+            AckLevel::Leader if dialect.needs_copies() => AckLevel::Copies(table.min_in_sync as u8),
+            level => level,
+        };
+        let level = (level != table.ack).then(|| check_level(level, &table)).transpose()?;
+        Ok(Self { table, tablet, key, edits, bytes, reads, level, deadline })
     }
 
     /// Whether the call changes nothing, so that it may run twice.
@@ -146,7 +154,12 @@ impl CheckedEdits {
     /// # Errors
     /// As [`Self::run`].
     pub async fn write(&self, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
-        let call = Call { edits: Arc::clone(&self.edits), bytes: self.bytes, deadline: self.deadline };
+        let call = Call {
+            edits: Arc::clone(&self.edits),
+            bytes: self.bytes,
+            level: self.level,
+            deadline: self.deadline,
+        };
         Ok(match queue::run(node, (&self.table, &self.tablet), call).await? {
             (answers, Some(ts)) => response(answers, ts),
             (answers, None) => {

@@ -1,4 +1,4 @@
-//! Writes one batch of an editor as an ordinary write, at the table's level and without a token.
+//! Writes one batch of an editor as an ordinary write, without a token.
 
 use crate::checked::Checked;
 use crate::pipeline::Ask;
@@ -7,6 +7,7 @@ use crate::tablets::TabletHandle;
 use ebla_kernel::edit::Submission;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Pos;
+use ebla_kernel::op::AckLevel;
 use ebla_kernel::sequence::{Evidence, Reject};
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_proto::error::{ApiError, Reason};
@@ -23,16 +24,26 @@ pub(super) enum Outcome {
     Unknown,
 }
 
-pub(super) async fn commit(node: &Node, tablet: &Arc<TabletHandle>, submission: Submission) -> Outcome {
+pub(super) async fn commit(
+    node: &Node,
+    tablet: &Arc<TabletHandle>,
+    submission: Submission,
+    level: Option<AckLevel>,
+) -> Outcome {
     let began = Instant::now();
-    let written = write(node, tablet, submission).await;
+    let written = write(node, tablet, submission, level).await;
     // A refusal is counted for each of its calls.
     let ts = if let Ok(Outcome::Committed(_, ts)) = &written { ts.0 } else { 0 };
     node.note_write_ended(tablet, (began, Duration::ZERO), Ok(ts));
     written.unwrap_or_else(Outcome::Refused)
 }
 
-async fn write(node: &Node, tablet: &Arc<TabletHandle>, submission: Submission) -> Result<Outcome, ApiError> {
+async fn write(
+    node: &Node,
+    tablet: &Arc<TabletHandle>,
+    submission: Submission,
+    level: Option<AckLevel>,
+) -> Result<Outcome, ApiError> {
     let Submission { ops, follows } = submission;
     let table = node.routes.now().table_of(tablet.table).cloned();
     let table = table.ok_or_else(|| node.refusal(tablet, Refusal::NotLeader))?;
@@ -45,7 +56,7 @@ async fn write(node: &Node, tablet: &Arc<TabletHandle>, submission: Submission) 
             Outcome::Overtaken
         });
     }
-    let (level, sealer, deadline) = (table.ack, node.keys.sealer(&table)?, node.deadline(0));
+    let (level, sealer, deadline) = (level.unwrap_or(table.ack), node.keys.sealer(&table)?, node.deadline(0));
     let write = CheckedWrite {
         checked: Checked::default(),
         table,

@@ -26,5 +26,5 @@ pub const TIDY_EVERY: Duration = Duration::from_secs(1);
 /// A walk rests so many times as long as it has worked, and so takes 5 % of a core.
 pub const TIDY_REST_FACTOR: u32 = 19;
 
-/// The least time between two walks of a tablet. Readers do not see garbage, so it only costs space.
-pub const TIDY_WALKS_APART_MS: u64 = 10 * 60 * 1_000;
+/// The pause between two walks of a tablet, which grows with their duration. Readers do not see garbage, so it only costs space.
+pub const TIDY_WALKS_APART_MS: std::ops::RangeInclusive<u64> = 5_000..=10 * 60 * 1_000;

@@ -12,6 +12,7 @@ use crate::tablets::TabletHandle;
 use ebla_kernel::edit::{self, Answers, Editor, RowEdit, Stop, WouldWait};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Pos, Tick};
+use ebla_kernel::op::AckLevel;
 use ebla_kernel::tablet::Refusal;
 use ebla_proto::error::{ApiError, Reason};
 use futures::FutureExt as _;
@@ -28,6 +29,8 @@ pub(super) struct Call {
     pub edits: Edits,
     /// Their length on the wire.
     pub bytes: usize,
+    /// None for that of the table.
+    pub level: Option<AckLevel>,
     pub deadline: Tick,
 }
 
@@ -123,9 +126,10 @@ impl Queue {
         Ok(!had_task)
     }
 
-    fn pop(&self) -> Option<Queued> {
+    /// The next call, unless it has another level than the open batch.
+    fn pop(&self, open: Option<Option<AckLevel>>) -> Option<Queued> {
         let mut state = self.state();
-        let queued = state.calls.pop_front()?;
+        let queued = state.calls.pop_front_if(|next| open.is_none_or(|level| level == next.call.level))?;
         state.bytes -= queued.call.bytes;
         Some(queued)
     }
@@ -155,7 +159,7 @@ impl Task {
             follows = match self.begin(follows).await {
                 Ok(follows) => self.edit(Editor::new(follows)).await,
                 Err(error) => {
-                    while let Some(queued) = self.queue.pop() {
+                    while let Some(queued) = self.queue.pop(None) {
                         queued.replier.send(Reply::Refused(error.clone())).ok();
                     }
                     None
@@ -182,16 +186,18 @@ impl Task {
 
     /// Runs an editor until it is idle, and gives its position. Gives none if a batch did not commit.
     async fn edit(&self, mut editor: Editor<Replier>) -> Option<Pos> {
-        let mut in_flight = None;
+        let (mut in_flight, mut level) = (None, None);
         loop {
             while !editor.is_full()
-                && let Some(queued) = self.queue.pop()
+                && let Some(queued) = self.queue.pop(level)
             {
+                level = Some(queued.call.level);
                 editor = self.take(editor, queued).await?;
                 tokio::task::coop::consume_budget().await;
             }
             if let Some(submission) = editor.submit() {
-                in_flight = Some(commit(&self.node, &self.tablet, submission).boxed());
+                in_flight =
+                    Some(commit(&self.node, &self.tablet, submission, level.take().flatten()).boxed());
             }
             let Some(committing) = &mut in_flight else { return Some(editor.follows()) };
             let outcome = tokio::select! {

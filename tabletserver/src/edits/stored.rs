@@ -48,6 +48,9 @@ impl<'a> TabletRows<'a> {
     fn version(&self, key: &[u8]) -> Result<Option<Version>, Unread<crate::store::StoreError>> {
         let Self { node: Node { reader, .. }, tablet, at, .. } = *self;
         let may_wait = self.may_wait();
+        if ebla_kernel::key::is_large(key) {
+            return if may_wait { Ok(reader.at(tablet, key, at)?) } else { Err(Unread::InFile) };
+        }
         // The row cache has only newest versions.
         let newest =
             if may_wait { reader.newest(tablet, key)? } else { reader.newest_in_memory(tablet, key)? };
@@ -72,13 +75,17 @@ impl Stored for TabletRows<'_> {
     }
 
     fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
+        Ok(self.get_dated(key)?.map(|(value, _)| value))
+    }
+
+    fn get_dated(&mut self, key: &[u8]) -> Result<Option<(Bytes, Hlc)>, Stop> {
         self.spend(1)?;
         let version = self.version(key).map_err(|unread| match unread {
             Unread::InFile => Stop::WouldWait,
             Unread::Failed(error) => failed(store_error(error)),
         })?;
         let live = version.filter(|version| version.is_live(self.at));
-        live.map(|version| self.open(key, version.body)).transpose()
+        live.map(|version| Ok((self.open(key, version.body)?, version.ts))).transpose()
     }
 
     fn scan(&mut self, range: &KeyRange, order: Order, rows_max: usize) -> Result<Chunk, Stop> {
@@ -90,7 +97,7 @@ impl Stored for TabletRows<'_> {
         let (table, tombstones) = (self.tablet.table, self.tablet.tombstones.load());
         let spec = ScanSpec { table, range: range.clone(), at: self.at, order, projection: Projection::Rows };
         let scan = ShortScan {
-            store: &*self.node.reader.store,
+            store: self.node.reader.small_rows(),
             tombstones: &tombstones,
             spec: &spec,
             files: self.files,
@@ -102,12 +109,17 @@ impl Stored for TabletRows<'_> {
                 Err(error) => return Err(failed(store_error(error))),
             };
         self.rows_read += page.work.saturating_sub(rows_max);
+        let timestamps = page.rows.iter().map(|row| row.ts).collect();
         let mut rows = Vec::with_capacity(page.rows.len());
         for scan::Row { key, body, .. } in page.rows {
             let value = body.map(|body| self.open(&key, body)).transpose()?;
             rows.push((key, value.unwrap_or_default()));
         }
-        Ok(Chunk { rows, rest: page.next.and_then(|next| spec.resume(&next)).map(|rest| rest.range) })
+        Ok(Chunk {
+            rows,
+            timestamps,
+            rest: page.next.and_then(|next| spec.resume(&next)).map(|rest| rest.range),
+        })
     }
 }
 

@@ -24,7 +24,8 @@ struct Walks(Mutex<Walk>);
 
 #[derive(Clone, Copy, Default)]
 struct Walk {
-    ended_ms: u64,
+    /// The earliest start of the next one.
+    next_ms: u64,
     /// The applied timestamp and the newest version of a definition at its start. None if it did not finish.
     seen: Option<(Hlc, u64)>,
     due_ms: Option<u64>,
@@ -62,7 +63,7 @@ async fn walk_if_due(node: &Arc<Node>, table: &Arc<TableInfo>, tablet: &Arc<Tabl
     let has_news = last.seen != Some(seen) || last.due_ms.is_some_and(|due_ms| due_ms <= now_ms);
     // A dropped family or a stricter rule frees its space at once.
     let is_redefined = last.seen.is_some_and(|(_, before)| before != defined);
-    let has_rested = is_redefined || now_ms >= last.ended_ms + TIDY_WALKS_APART_MS;
+    let has_rested = is_redefined || now_ms >= last.next_ms;
     if !has_news || !has_rested {
         return;
     }
@@ -70,7 +71,9 @@ async fn walk_if_due(node: &Arc<Node>, table: &Arc<TableInfo>, tablet: &Arc<Tabl
     let walked =
         walked.inspect_err(|error| tracing::debug!(tablet = %tablet.id, %error, "a tidy walk ended early"));
     let (seen, due_ms) = walked.map_or((None, None), |due_ms| (Some(seen), due_ms));
-    *walks.last() = Walk { ended_ms: node.clock.now_ms(), seen, due_ms };
+    let (ended_ms, (least_ms, most_ms)) = (node.clock.now_ms(), TIDY_WALKS_APART_MS.into_inner());
+    let pause_ms = (ended_ms.saturating_sub(now_ms) * u64::from(TIDY_REST_FACTOR)).clamp(least_ms, most_ms);
+    *walks.last() = Walk { next_ms: ended_ms + pause_ms, seen, due_ms };
 }
 
 /// Gives the time at which the next row becomes garbage.
@@ -88,7 +91,7 @@ async fn walk(
         let tidied = from_file(move || step(&parts.0, &parts.1, &parts.2, &from)).await??;
         let rest = began.elapsed() * TIDY_REST_FACTOR;
         let calls = tidied.edits.into_iter().map(|edit| {
-            let call = Call { edits: Arc::new([edit]), bytes: 0, deadline: node.deadline(0) };
+            let call = Call { edits: Arc::new([edit]), bytes: 0, level: None, deadline: node.deadline(0) };
             queue::run(node, (&table, tablet), call)
         });
         try_join_all(calls).await?;

@@ -27,16 +27,17 @@ pub fn give(data_dir: &Path) {
 
 /// Reserves the space if that has not been done. A server can do without it.
 pub fn keep(data_dir: &Path) {
-    if let Err(error) = take(&file_in(data_dir)) {
+    if let Err(error) = take(&file_in(data_dir), RESERVE_BYTES) {
         debug!(%error, "no space is reserved for a start on a full disk");
     }
 }
 
-fn take(path: &Path) -> io::Result<()> {
-    if fs::metadata(path).is_ok_and(|file| file.len() == RESERVE_BYTES) {
+/// Allocates a file of this size, unless it exists.
+pub fn take(path: &Path, bytes: u64) -> io::Result<()> {
+    if fs::metadata(path).is_ok_and(|file| file.len() == bytes) {
         return Ok(());
     }
-    Ok(fallocate(File::create(path)?, FallocateFlags::empty(), 0, RESERVE_BYTES)?)
+    Ok(fallocate(File::create(path)?, FallocateFlags::empty(), 0, bytes)?)
 }
 
 #[cfg(test)]

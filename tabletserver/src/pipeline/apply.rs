@@ -319,7 +319,12 @@ impl Apply {
             let is_row = !matches!(body, Body::Tombstone(_));
             let replace = || {
                 let version = Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms };
-                self.cache.after_apply(handle.cached_as, key, &version, may_enter && is_row)
+                self.cache.after_apply(
+                    handle.cached_as,
+                    key,
+                    &version,
+                    may_enter && is_row && !ebla_kernel::key::is_large(key),
+                )
             };
             match is_cached.then(replace).flatten() {
                 _ if !is_row => written.delete(),

@@ -5,10 +5,12 @@ use super::write::CheckedWrite;
 use crate::backpressure::Delay;
 use crate::store::memory_tables::{Reserved, version_bytes};
 use crate::tablets::TabletHandle;
+use ebla_kernel::key::is_large;
 use ebla_kernel::limits::{RANGE_TOMBSTONES_PER_TABLET_MAX, SEALED_OP_BYTES};
 use ebla_kernel::meta::{Eviction, TableKind};
 use ebla_kernel::op::{Action, Op};
 use ebla_kernel::room::row::ROOM_BIT_BYTES;
+use ebla_proto::convert::route_key;
 use ebla_proto::error::{ApiError, Reason};
 use std::time::Duration;
 
@@ -27,8 +29,14 @@ impl Node {
             let adds_row = |op: &Op| {
                 matches!(op.action, Action::Set { .. } | Action::Add { .. } | Action::Append { .. })
             };
-            let adds_rows = ops.iter().any(adds_row);
-            self.disk.check(adds_rows)?;
+            // A write that deletes large rows may keep its progress in small ones.
+            let frees_space = || {
+                let large = ops.iter().filter(|op| is_large(route_key(std::slice::from_ref(op))));
+                large.map(adds_row).max() == Some(false)
+            };
+            self.disk
+                .check(ops.iter().any(adds_row))
+                .or_else(|full| if frees_space() { self.disk.check(false) } else { Err(full) })?;
         }
         check_range_tombstones(tablet, ops)?;
         match tablet.kind {

@@ -28,6 +28,11 @@ pub struct Reader {
 }
 
 impl Reader {
+    /// The store without its large rows.
+    pub fn small_rows(&self) -> &dyn Store {
+        self.store.without_large().unwrap_or(&*self.store)
+    }
+
     /// The newest version of `key`, whatever it says; none when a range tombstone hides it.
     ///
     /// # Errors

@@ -149,7 +149,9 @@ pub fn wrong_shape(table: &TableInfo) -> ApiError {
             format!("use `ebla series query {name} SERIES` and `ebla series write {name} SERIES VALUE`")
         }
         Shape::Dialect => {
-            format!("use `ebla get {name} KEY` and `ebla set {name} KEY VALUE --column FAMILY:NAME`")
+            format!(
+                "use `ebla get {name} KEY` and `ebla set {name} KEY VALUE --column FAMILY:NAME` for wide rows, and `ebla file` for files"
+            )
         }
     };
     let shape = table.definitions.dialect().unwrap_or(table.shape.name());

@@ -2,7 +2,7 @@
 
 use super::{Node, Place, PlacedWrite, refusal};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::is_feed_table;
+use ebla_kernel::meta::is_kept_by_clients;
 use ebla_kernel::op::AckLevel;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{self, write_op::Op};
@@ -26,7 +26,7 @@ impl Node {
         }
         let mut write = self.check_any_write(request)?;
         let table = &write.table;
-        if !is_feed_table(&table.table.name) && table.definitions.read_only().is_none() {
+        if !is_kept_by_clients(&table.table.name) && table.definitions.read_only().is_none() {
             let hint =
                 format!("clients write table {:?}, so no feed may: see `ebla feed list`", table.table.name);
             return Err(ApiError::new(Reason::ClaimEnded, hint));

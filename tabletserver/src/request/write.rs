@@ -154,6 +154,12 @@ impl Node {
                 convert::ops(request.ops, table.shape)?
             }
         };
+        if ops.iter().any(|op| ebla_kernel::key::is_large(convert::route_key(std::slice::from_ref(op)))) {
+            return Err(ApiError::new(
+                Reason::BadRequest,
+                r"keys that end with \xffebla.large\xff are reserved: use another key",
+            ));
+        }
         check_groups(&ops, calls, &table)?;
         check_values(&self.extensions, &table, &ops)?;
         let level = check_level(convert::ack(request.ack.as_ref())?.unwrap_or(table.ack), &table)?;
@@ -456,7 +462,8 @@ fn check_groups(ops: &[Op], calls: u32, table: &TableInfo) -> Result<(), ApiErro
     Err(ebla_proto::definition::spans_groups(&table.table.name))
 }
 
-fn check_level(level: AckLevel, table: &TableInfo) -> Result<AckLevel, ApiError> {
+/// Checks that a table can reach a level.
+pub fn check_level(level: AckLevel, table: &TableInfo) -> Result<AckLevel, ApiError> {
     table.shape.check_ack(level).map_err(|bad| ApiError::new(Reason::BadRequest, bad.to_string()))?;
     let AckLevel::Copies(copies) = level else { return Ok(level) };
     let copies = u32::from(copies);

@@ -143,12 +143,13 @@ impl Services {
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let gate = node.access.gate.clone();
         let audit = AuditServiceServer::new(AuditLog { audit: gate.audit().clone() });
-        let route = RouteServiceServer::new(Route::new(node));
+        let route = RouteServiceServer::new(Route::new(Arc::clone(&node)));
         tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(limits::KEEPALIVE_INTERVAL))
             .max_frame_size(WIRE_FRAME_BYTES)
             .layer(transport.guard())
             .layer(gate.layer())
+            .add_routes(super::edit::handed_services(node))
             .add_service(kv)
             .add_service(edit)
             .add_service(changes)

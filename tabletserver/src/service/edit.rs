@@ -1,7 +1,7 @@
 //! `EditService`: a pipe whose frames can carry edits, and watches of tables with a dialect.
 
 use super::pipe::Pipe;
-use crate::edits::check_watch;
+use crate::edits::{CheckedEdits, check_watch};
 use crate::request::Node;
 use crate::watch::{Watches, watch_edits};
 use ebla_proto::access::Caller;
@@ -10,6 +10,7 @@ use ebla_proto::v1::{EditFrame, WatchEditsRequest, WatchResponse};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use std::sync::Arc;
+use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 /// The service.
@@ -40,4 +41,13 @@ impl EditService for Edit {
         let responses = watch_edits(&self.watches, &watch, range).await?;
         Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
     }
+}
+
+/// The services that the program has handed to this server.
+pub(super) fn handed_services(node: Arc<Node>) -> Routes {
+    let Some(open) = crate::hooks::of(&node.extensions).services else { return Routes::default() };
+    open(Arc::new(move |caller, request| {
+        let node = Arc::clone(&node);
+        Box::pin(async move { Arc::new(CheckedEdits::new(&node, &caller, request)?).run(&node).await })
+    }))
 }

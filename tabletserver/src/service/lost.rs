@@ -217,7 +217,9 @@ fn record_to_wire(id: u64, server_id: u64, summary: &LossSummary) -> v1::LostRec
 /// None when the reader may read nothing of it.
 fn entry_to_wire(entry: &Entry, reader: &Reader) -> Result<Option<v1::LostEntry>, ApiError> {
     let changes = entry.changes();
-    let readable = changes.iter().filter(|change| reader.may_read(change));
+    let is_large =
+        |change: &Change| matches!(change, Change::Put { key, .. } if ebla_kernel::key::is_large(key));
+    let readable = changes.iter().filter(|change| reader.may_read(change) && !is_large(change));
     let rows = readable.map(|change| row_to_wire(change, reader)).collect::<Result<Vec<_>, _>>()?;
     let is_hidden = rows.is_empty() && !changes.is_empty();
     let (epoch, seq, ts) = (entry.pos.epoch.0, entry.pos.seq.0, entry.ts.0);

@@ -107,7 +107,7 @@ impl Walk {
                 self.row.clear();
                 self.row.extend_from_slice(stored_key);
             }
-            let stored_value = cursor.stored_value();
+            let stored_value = cursor.checked_value()?;
             self.bytes += (stored_key.len() + stored_value.len()) as u64;
             if ts <= spec.at && self.live.take(stored_key, stored_value)? {
                 self.add(stored_key);

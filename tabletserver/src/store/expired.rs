@@ -67,9 +67,9 @@ pub fn expired(
             return Ok(found);
         }
         work += 1;
-        let head = Head::read(cursor.stored_value())?;
+        let head = Head::read(cursor.stored_head().0)?;
         found.has_expiry |= head.expires_ms.is_some();
-        let body = &cursor.stored_value()[head.body_at..];
+        let body = &cursor.stored_head().0[head.body_at..];
         if !head.is_tombstone() && head.is_expired(spec.at) {
             let key = user_key(stored)?;
             let is_hidden = tombstones.hides(&key, ts, spec.at);

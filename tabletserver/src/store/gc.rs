@@ -324,7 +324,7 @@ impl GcPass {
         let mut work = 0;
         while let Some(stored) = cursor.stored_key()? {
             let (prefix, ts) = split_stored(stored)?;
-            let head = Head::read(cursor.stored_value())?;
+            let head = Head::read(cursor.stored_head().0)?;
             if prefix != &row.prefix[..] {
                 if work >= versions_max {
                     self.next = Some(user_key(stored)?);
@@ -425,7 +425,8 @@ impl RowGarbage {
         let is_covered = self.covered_at.is_some_and(|covered_at| covered_at > ts);
         match self.newest {
             Some(Newest::Gone) => true,
-            Some(Newest::Live) => is_covered,
+            // No compaction filter drops the replaced versions of a large row.
+            Some(Newest::Live) => is_covered || key::is_large(&self.key),
             None => {
                 let is_gone = is_covered || !head.is_live(self.floor);
                 self.newest = Some(if is_gone { Newest::Gone } else { Newest::Live });

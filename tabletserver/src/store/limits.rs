@@ -183,3 +183,29 @@ pub const SEGMENTS_SPARED_MAX: usize = 64;
 
 /// What it costs a page to open a cursor, in versions that it could look at meanwhile.
 pub const CURSOR_WORK: usize = 16;
+
+/// Size and number of the memtables of large rows. Each becomes a blob file.
+pub const LARGE_MEMTABLE_BYTES: usize = 16 << 20;
+pub const LARGE_MEMTABLES: i32 = 3;
+
+/// Large rows keep one in so many of the process's files open.
+pub const LARGE_FILES_OPEN_SHARE: u64 = 16;
+
+/// All keys of large rows are compacted when one in so many of their bytes was removed. Keys are a thousandth of these.
+pub const LARGE_REMOVED_PART: u64 = 32;
+
+/// Blob files are rewritten while more than one in so many of their bytes is garbage.
+pub const LARGE_GARBAGE_PART: u64 = 3;
+
+/// One round rewrites so many bytes, or more, so that so many rounds cover all files.
+pub const LARGE_REWRITE_BYTES: u64 = 1 << 30;
+pub const LARGE_REWRITE_ROUNDS: u64 = 64;
+
+/// The least pause between two rounds.
+pub const LARGE_PAUSE_MIN: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// With less than one in so many bytes of the disk free, much less garbage is tolerated.
+pub const LARGE_DISK_SHORT_PART: u64 = 10;
+
+/// Disk space that is kept for a flush and a compaction of large rows.
+pub const LARGE_RESERVE_BYTES: u64 = 64 << 20;

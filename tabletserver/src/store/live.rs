@@ -41,16 +41,27 @@ impl LiveRows {
     /// # Errors
     /// `Corrupt`.
     pub fn take(&mut self, stored_key: &[u8], stored_value: &[u8]) -> Result<bool, StoreError> {
+        self.take_head(stored_key, (stored_value, stored_value.len()))
+    }
+
+    /// The same with the first bytes of its value, and the whole length.
+    ///
+    /// # Errors
+    /// `Corrupt`.
+    pub fn take_head(
+        &mut self,
+        stored_key: &[u8],
+        (head, length): (&[u8], usize),
+    ) -> Result<bool, StoreError> {
         let (prefix, ts) = split_stored(stored_key)?;
-        let head = Head::read(stored_value)?;
+        let head = Head::read(head)?;
         if prefix == &self.row[..] {
             return Ok(false);
         }
         self.row.clear();
         self.row.extend_from_slice(prefix);
         let is_there = head.is_live(self.at) && !self.is_covered(stored_key, ts)?;
-        let (counts, bytes) =
-            (is_there && ts > self.changed_after, (prefix.len() + stored_value.len()) as u64);
+        let (counts, bytes) = (is_there && ts > self.changed_after, (prefix.len() + length) as u64);
         if is_there {
             self.passed_bytes += bytes;
         }

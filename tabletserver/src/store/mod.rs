@@ -11,6 +11,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `rocks.rs`, `rocks/`, `memory.rs`, `both.rs` | the two implementations, and both behind one |
+//! | `large/` | large rows, in an engine of their own |
 //! | `memory_tables.rs`, `newest.rs` | what tables in memory take; their newest versions by hash |
 //! | `cache.rs`, `cache/`, `range_cache/` | the row cache, for gets; the range cache, for short scans |
 //! | `value.rs`, `format.rs` | the bytes of a stored value; the version that wrote a directory |
@@ -34,6 +35,7 @@ pub mod digest;
 pub mod expired;
 mod format;
 pub mod gc;
+pub mod large;
 mod leftovers;
 mod limits;
 pub mod live;
@@ -187,8 +189,18 @@ pub struct StoreHealth {
     pub background_errors: u64,
     /// Bytes in memory that a crash would lose (and the log give back).
     pub memtable_bytes: u64,
+    /// Bytes of large rows that a restart would replay.
+    pub large_unflushed_bytes: u64,
     /// Bytes in the range cache.
     pub range_cache_bytes: u64,
+}
+
+impl StoreHealth {
+    /// At least the disk space that the next flush needs.
+    #[must_use]
+    pub fn flush_bytes(&self) -> u64 {
+        self.memtable_bytes + self.large_unflushed_bytes.min(limits::LARGE_RESERVE_BYTES)
+    }
 }
 
 /// A walk over the stored keys of one range, on one snapshot.
@@ -215,6 +227,23 @@ pub trait Cursor {
     fn stored_key(&self) -> Result<Option<&[u8]>, StoreError>;
     /// The stored value here; empty where there is no stored key.
     fn stored_value(&self) -> &[u8];
+    /// The same for readers of large rows, whose values are read on demand.
+    ///
+    /// # Errors
+    /// `Corrupt` or `Engine`.
+    fn checked_value(&self) -> Result<&[u8], StoreError> {
+        match self.stored_value() {
+            [] => self.stored_key().and(Err(StoreError::corrupt("empty value"))),
+            value => Ok(value),
+        }
+    }
+
+    /// At least its kind and its expiry, and its whole length. This reads no large value.
+    fn stored_head(&self) -> (&[u8], usize) {
+        let value = self.stored_value();
+        (value, value.len())
+    }
+
     /// The stored value here, to keep.
     fn stored_value_owned(&self) -> Bytes {
         Bytes::copy_from_slice(self.stored_value())
@@ -338,6 +367,16 @@ pub trait Store: Send + Sync {
     /// The cache that has ranges of `table`, if the store keeps one.
     fn range_cache(&self, _table: TableId) -> Option<&RangeCache> {
         None
+    }
+
+    /// The same store without its large rows, if it keeps those apart.
+    fn without_large(&self) -> Option<&dyn Store> {
+        None
+    }
+
+    /// The bytes of the large rows that it keeps apart.
+    fn large_bytes(&self, _table: TableId, _range: &KeyRange) -> u64 {
+        0
     }
 
     /// The range tombstones of `table` that overlap `range`, whole, not clamped, in any order.

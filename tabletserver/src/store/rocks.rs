@@ -430,6 +430,7 @@ impl Store for RocksStore {
             compaction_pending_bytes,
             background_errors: self.property(properties::BACKGROUND_ERRORS),
             memtable_bytes: self.property(properties::CUR_SIZE_ALL_MEM_TABLES) + self.buffer.bytes() as u64,
+            large_unflushed_bytes: 0,
             range_cache_bytes: 0,
         }
     }
@@ -545,13 +546,13 @@ fn put_run(db: &DB, run: &Run) -> Result<(), rocksdb::Error> {
     db.write_opt(batch, &without_log())
 }
 
-fn without_log() -> WriteOptions {
+pub(super) fn without_log() -> WriteOptions {
     let mut options = WriteOptions::default();
     options.disable_wal(true);
     options
 }
 
-fn scan_options(from: Vec<u8>, to: Vec<u8>) -> ReadOptions {
+pub(super) fn scan_options(from: Vec<u8>, to: Vec<u8>) -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_total_order_seek(true);
     options.set_iterate_lower_bound(from);
@@ -584,7 +585,7 @@ fn engine(tried: &'static str, source: rocksdb::Error) -> StoreError {
 }
 
 /// As `engine`, but corruption is an error class of its own.
-fn read_error(tried: &'static str, source: rocksdb::Error) -> StoreError {
+pub(super) fn read_error(tried: &'static str, source: rocksdb::Error) -> StoreError {
     match source.kind() {
         rocksdb::ErrorKind::Corruption => StoreError::corrupt(source.to_string()),
         _ => engine(tried, source),

@@ -68,7 +68,7 @@ fn walk(cursor: &mut dyn Cursor, parts: usize) -> Result<Vec<Bytes>, StoreError>
                 notes.push((total, key));
             }
         }
-        total += (stored.len() + cursor.stored_value().len()) as u64;
+        total += (stored.len() + cursor.stored_head().1) as u64;
         if notes.len() == SPLIT_NOTES_MAX {
             let mut at = 0;
             notes.retain(|_| {

@@ -143,11 +143,12 @@ impl Counter {
             order: Order::Forward,
             projection: Projection::Rows,
         };
-        let (store, tombstones) = (&*node.reader.store, handle.tombstones.load());
+        let (store, tombstones) = (node.reader.small_rows(), handle.tombstones.load());
         let (mut count, is_new) = match self.under_way.remove(&handle.id) {
             Some(count) => (count, false),
             None => (Count::begin(handle), true),
         };
+        let apart = || node.reader.store.large_bytes(handle.table, &handle.range);
         let is_large = || {
             handle.kind == TableKind::Durable
                 && store.approximate_bytes(handle.table, &handle.range) >= limits::SPLIT_WALK_BYTES_MAX
@@ -156,7 +157,11 @@ impl Counter {
             && is_large()
             && let Some(sampled) = estimate(store, &tombstones, &spec)?
         {
-            match Verdict::of(count.before, sampled, store.health().memtable_bytes) {
+            match Verdict::of(
+                count.before,
+                Estimate { bytes: sampled.bytes + apart(), ..sampled },
+                store.health().memtable_bytes,
+            ) {
                 Verdict::Confirmed => {
                     handle.size.counted(count.before, count.before);
                     return Ok(work_max);
@@ -170,7 +175,7 @@ impl Counter {
         }
         let work = count.go_on(store, &tombstones, spec, work_max)?;
         match count.rest {
-            None => handle.size.counted(count.before, (count.rows, count.bytes)),
+            None => handle.size.counted(count.before, (count.rows, count.bytes + apart())),
             Some(_) => drop(self.under_way.insert(handle.id, count)),
         }
         Ok(work)

@@ -92,7 +92,7 @@ impl Flusher {
         let mut rests_until = Instant::now();
         while !self.stop.load(Ordering::Relaxed) {
             super::rest(&self.stop, limits::FLUSHER_PACE);
-            self.node.disk.set_unflushed(self.node.reader.store.health().memtable_bytes);
+            self.node.disk.set_unflushed(self.node.reader.store.health().flush_bytes());
             if self.memory_log_is_full() {
                 self.purge_memory(&mut progress);
             }
@@ -149,8 +149,10 @@ impl Flusher {
                 && self.oplog.entries_on_disk() > self.oplog_entries_max
         };
         let Some(interval) = self.interval else { return is_log_full() || is_log_long() };
+        let health = self.node.reader.store.health();
         last_flush.elapsed() >= interval
-            || self.node.reader.store.health().memtable_bytes >= self.memtable_bytes
+            || health.memtable_bytes >= self.memtable_bytes
+            || health.large_unflushed_bytes >= limits::LARGE_UNFLUSHED_BYTES
             || is_log_full()
     }
 

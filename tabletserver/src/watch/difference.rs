@@ -243,7 +243,11 @@ impl Read {
         // The row cache usually has the new version.
         let cached = (at == self.upto).then(|| reader.newest_in_memory(&self.tablet, key).ok()?).flatten();
         let version = match cached.filter(|newest| newest.ts <= at) {
-            None => reader.at(&self.tablet, key, at).map_err(store_error)?,
+            // The first way reuses an iterator.
+            None => reader
+                .at_in_memory(&self.tablet, key, at)
+                .or_else(|_| reader.at(&self.tablet, key, at))
+                .map_err(store_error)?,
             cached => cached,
         };
         self.shown(key, version, at)

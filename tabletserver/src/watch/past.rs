@@ -173,7 +173,7 @@ fn read_rows(
     let Some(spec) = begun.map_or(Some(spec.clone()), |(key, _)| spec.resume(&key)) else {
         return Ok(Page::default());
     };
-    let page = scan_page(&*watches.node.reader.store, &tablet.tombstones.load(), &spec, &SCAN_PAGE)?;
+    let page = scan_page(watches.node.reader.small_rows(), &tablet.tombstones.load(), &spec, &SCAN_PAGE)?;
     let set = |row: crate::store::scan::Row| {
         row.body.map(|body| (row.ts, Event::Set { key: row.key, body, expires_ms: None }))
     };
@@ -208,7 +208,7 @@ fn read_versions(
         changes_max: limits::SCAN_PAGE_ROWS,
         work_max: limits::SCAN_PAGE_WORK,
     };
-    let store = &*watches.node.reader.store;
+    let store = watches.node.reader.small_rows();
     let page = changes_page(store, &tablet.tombstones.load(), &spec, begun.as_ref(), &limits)?;
     let from = begun.map_or_else(|| range.start().clone(), |(key, _)| key);
     let done = place_after(tablet, upto);

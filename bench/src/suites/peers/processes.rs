@@ -34,17 +34,23 @@ impl Processes {
 
     /// Starts one more, whose working directory is new and empty.
     pub fn start(&mut self, args: &[&str]) -> Result<()> {
+        self.start_with(args, &[]).map(drop)
+    }
+
+    /// The same with further environment variables. Gives the id of the process.
+    pub fn start_with(&mut self, args: &[&str], variables: &[(&str, &str)]) -> Result<u32> {
         let dir = self.dir.path().join(self.servers.len().to_string());
         fs::create_dir(&dir)?;
         let log_path = dir.with_extension("log");
         let log = File::create(&log_path)?;
         let mut command = Command::new(&self.program);
         command.args(args).current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // etcd and Meilisearch take these for flags, which could name other addresses.
-        let is_flag = |name: &str| name.starts_with("ETCD_") || name.starts_with("MEILI_");
+        // etcd, Meilisearch and MinIO take these for flags, which could name other addresses.
+        let is_flag = |name: &str| ["ETCD_", "MEILI_", "MINIO_"].iter().any(|start| name.starts_with(start));
         for (name, _) in std::env::vars_os().filter(|(name, _)| is_flag(&name.to_string_lossy())) {
             command.env_remove(name);
         }
+        command.envs(variables.iter().copied());
         // The server also ends if this thread, the main one, is killed.
         #[cfg(target_os = "linux")]
         // SAFETY: between fork and exec the closure makes one system call, and allocates and locks nothing.
@@ -53,8 +59,9 @@ impl Processes {
             command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
         }
         let process = command.spawn().with_context(|| format!("run {}", self.program.display()))?;
+        let id = process.id();
         self.servers.push((Server(process), log_path));
-        Ok(())
+        Ok(id)
     }
 
     /// Tries `look` until it succeeds.

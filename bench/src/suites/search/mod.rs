@@ -68,7 +68,7 @@ pub struct Args {
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(100..))]
     rate: u32,
     /// Sets in each turn, with and without an index
-    #[arg(long, default_value_t = 50_000, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 500_000, value_parser = value_parser!(u64).range(1..))]
     sets: u64,
     /// Where the data lies
     #[arg(long, default_value = "target")]

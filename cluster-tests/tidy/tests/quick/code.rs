@@ -33,6 +33,7 @@ const PLACES: &[(&str, &[&str])] = &[
             "gateways/base/src/grpc.rs",
             "gateways/bigtable/",
             "gateways/query/",
+            "layers/files/src/service.rs",
             "client/",
             "master/src/backup/servers.rs",
             "master/src/service",

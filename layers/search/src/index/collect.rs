@@ -151,8 +151,8 @@ fn in_segment(
             (rank_max, *last) = (last.0.0, hit);
         }
     })?;
-    let hit = |(place, steps, doc)| {
-        Ok(Hit { place: order.place(place)?, steps, ts: segment.versions.first(doc).unwrap_or(0) })
+    let hit = |((rank, _), steps, doc)| {
+        Ok(Hit { place: order.place(rank, doc)?, steps, ts: segment.versions.first(doc).unwrap_or(0) })
     };
     let (hits, facets) = (best.into_iter().map(hit), counters.into_iter().map(Counter::finish));
     Ok(Found { total, hits: hits.collect::<io::Result<_>>()?, facets: facets.collect::<io::Result<_>>()? })
@@ -181,13 +181,13 @@ impl Order<'_> {
         value.iter().map(|byte| if matches!(self.by, Some((_, true))) { !byte } else { *byte }).collect()
     }
 
-    fn place(&self, (rank, key): (u64, u64)) -> io::Result<Place> {
+    fn place(&self, rank: u64, doc: DocId) -> io::Result<Place> {
         let rank = match self.by {
             None => rank.to_be_bytes().to_vec(),
             Some(_) if rank == u64::MAX => UNRANKED.to_vec(),
             Some((column, _)) => self.turn_bytes(&value_at(column, self.turn(rank))?),
         };
-        Ok(Place { rank, key: value_at(&self.segment.keys, key)? })
+        Ok(Place { rank, key: self.segment.key(doc)? })
     }
 
     /// The least rank that is not before a place, and whether it is that of the place.

@@ -40,6 +40,9 @@ const DELETED_SHARE_MAX: f32 = 0.3;
 const MERGED_SEGMENTS: usize = 4;
 const SMALL_SEGMENT_ROWS: u32 = 1_000;
 
+/// The document store has only keys, and each hit reads one block of it.
+const KEY_BLOCK_BYTES: usize = 512;
+
 pub(crate) struct Files {
     model: Arc<Model>,
     writer: IndexWriter,
@@ -90,8 +93,11 @@ impl Files {
             Some(key) => Box::new(SealedDirectory::new(plain, name, key.clone())?),
             None => Box::new(plain),
         };
-        let settings =
-            IndexSettings { docstore_compress_dedicated_thread: false, ..IndexSettings::default() };
+        let settings = IndexSettings {
+            docstore_compress_dedicated_thread: false,
+            docstore_blocksize: KEY_BLOCK_BYTES,
+            ..IndexSettings::default()
+        };
         let index =
             Index::builder().schema(model.tantivy_schema()).settings(settings).open_or_create(directory)?;
         index.tokenizers().register(TOKENIZER, Spaces::default());

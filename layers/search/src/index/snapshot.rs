@@ -9,8 +9,11 @@ use std::io;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use tantivy::columnar::{BytesColumn, Column, TermOrdHit};
-use tantivy::schema::IndexRecordOption;
-use tantivy::{DocId, DocSet as _, IndexReader, Searcher, SegmentMeta, SegmentReader, TERMINATED, Term};
+use tantivy::schema::{IndexRecordOption, Value as _};
+use tantivy::store::StoreReader;
+use tantivy::{
+    DocId, DocSet as _, IndexReader, Searcher, SegmentMeta, SegmentReader, TERMINATED, TantivyDocument, Term,
+};
 
 pub(crate) struct Snapshot {
     /// Random, so that it tells nothing of other rows.
@@ -30,6 +33,7 @@ pub(super) struct Segment {
     /// Deletions do not change it.
     pub trie: Arc<Trie>,
     skipped: Skipped,
+    store: StoreReader,
 }
 
 impl Snapshot {
@@ -131,10 +135,17 @@ impl Segment {
                 .map(|filter| bytes(&Model::filter_name(filter)))
                 .collect::<Result<_, _>>()?,
             lengths: OnceLock::new(),
+            store: reader.get_store_reader(0)?,
             trie: Arc::default(),
             keys,
             skipped,
         })
+    }
+
+    /// The column of keys would have to decode a whole block of its dictionary.
+    pub(super) fn key(&self, doc: DocId) -> io::Result<Vec<u8>> {
+        let stored: TantivyDocument = self.store.get(doc).map_err(io::Error::other)?;
+        Ok(stored.get_first(KEY.0).and_then(|key| key.as_bytes()).unwrap_or_default().to_vec())
     }
 
     pub(super) fn has_expired(&self, doc: DocId, now_ms: u64) -> bool {

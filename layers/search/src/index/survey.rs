@@ -8,21 +8,19 @@ use crate::limits::PROPOSALS_MAX;
 use crate::model::{Model, Slot};
 use crate::query::{Atom, Request, Statistics, Variant, add_counts};
 use ebla_kernel::range::KeyRange;
-use levenshtein_automata::{DFA, Distance, LevenshteinAutomatonBuilder, SINK_STATE};
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 use tantivy::postings::TermInfo;
 use tantivy::schema::IndexRecordOption;
 use tantivy::{DocId, InvertedIndexReader};
-use tantivy_fst::Automaton;
 
 pub(crate) fn survey(snapshot: &Snapshot, request: &Request) -> tantivy::Result<Statistics> {
     let (mut statistics, model) = (Statistics::default(), &request.model);
-    let automata: Vec<_> = request.atoms().map(|_| OnceLock::new()).collect();
-    if automata.is_empty() {
+    let patterns: Vec<_> =
+        request.atoms().map(|atom| Pattern::new(atom.last(), atom.edits, atom.is_prefix)).collect();
+    if patterns.is_empty() {
         return Ok(statistics);
     }
-    statistics.variants.resize_with(automata.len(), BTreeMap::new);
+    statistics.variants.resize_with(patterns.len(), BTreeMap::new);
     for (text, field) in model.texts.iter().enumerate() {
         let (mut stems, atoms) =
             (Stems::new(field.language), request.atoms().filter(|atom| atom.texts.contains(&text)));
@@ -41,9 +39,9 @@ pub(crate) fn survey(snapshot: &Snapshot, request: &Request) -> tantivy::Result<
             let index = segment.reader.inverted_index(slot.field())?;
             *rows += index.terms().get(word)?.map_or(Ok(0), |word| frequency(&visible, &index, &word))?;
         }
-        for ((atom, near), variants) in request.atoms().zip(&automata).zip(&mut statistics.variants) {
+        for ((atom, pattern), variants) in request.atoms().zip(&patterns).zip(&mut statistics.variants) {
             if atom.is_prefix || atom.edits > 0 {
-                add_variants(&visible, model, (atom, near), variants)?;
+                add_variants(&visible, model, (atom, pattern.as_ref()), variants)?;
             }
         }
     }
@@ -85,12 +83,11 @@ fn add_lengths(visible: &Visible<'_>, model: &Model, statistics: &mut Statistics
 fn add_variants(
     visible: &Visible<'_>,
     model: &Model,
-    (atom, near): (&Atom, &OnceLock<Near>),
+    (atom, pattern): (&Atom, Option<&Pattern>),
     variants: &mut BTreeMap<Variant, u64>,
 ) -> tantivy::Result<()> {
     let segment = visible.segment;
-    let pattern = Pattern::new(atom.last(), atom.edits, atom.is_prefix).filter(|_| atom.edits > 0);
-    let in_trie = pattern.and_then(|pattern| segment.trie.search(&segment.reader, model, &pattern));
+    let in_trie = pattern.and_then(|pattern| segment.trie.search(&segment.reader, model, pattern));
     for slot in atom.texts.clone().flat_map(|text| model.slots(text)) {
         let index = segment.reader.inverted_index(slot.field())?;
         let mut add = |word: &str, edits, postings: &TermInfo| {
@@ -102,11 +99,22 @@ fn add_variants(
             for (word, edits) in words {
                 index.terms().get(word)?.map_or(Ok(()), |postings| add(word, *edits, &postings))?;
             }
-        } else {
-            let near = near.get_or_init(|| Near::of(atom));
-            let mut words = index.terms().search(near).into_stream()?;
+        } else if let Some(pattern) = pattern {
+            let mut words = index.terms().search(pattern).into_stream()?;
             while let Some((word, postings)) = words.next() {
-                add(&String::from_utf8_lossy(word), near.0.eval(word).to_u8(), postings)?;
+                pattern
+                    .edits_of(word)
+                    .map_or(Ok(()), |edits| add(&String::from_utf8_lossy(word), edits, postings))?;
+            }
+        } else if atom.is_prefix {
+            let mut words = index
+                .terms()
+                .range()
+                .ge(atom.last())
+                .lt([atom.last().as_bytes(), &[0xff]].concat())
+                .into_stream()?;
+            while let Some((word, postings)) = words.next() {
+                add(&String::from_utf8_lossy(word), 0, postings)?;
             }
         }
     }
@@ -125,40 +133,4 @@ fn frequency(visible: &Visible<'_>, index: &InvertedIndexReader, word: &TermInfo
         blocks.advance();
     }
     Ok(rows)
-}
-
-/// The words within some edits of a word, or of a prefix. Swapping two letters is one edit.
-struct Near(DFA);
-
-impl Near {
-    fn of(atom: &Atom) -> Self {
-        static BUILDERS: [OnceLock<LevenshteinAutomatonBuilder>; 3] = [const { OnceLock::new() }; 3];
-        let builder = BUILDERS[usize::from(atom.edits)]
-            .get_or_init(|| LevenshteinAutomatonBuilder::new(atom.edits, true));
-        Self(if atom.is_prefix {
-            builder.build_prefix_dfa(atom.last())
-        } else {
-            builder.build_dfa(atom.last())
-        })
-    }
-}
-
-impl Automaton for Near {
-    type State = u32;
-
-    fn start(&self) -> u32 {
-        self.0.initial_state()
-    }
-
-    fn is_match(&self, state: &u32) -> bool {
-        matches!(self.0.distance(*state), Distance::Exact(_))
-    }
-
-    fn can_match(&self, state: &u32) -> bool {
-        *state != SINK_STATE
-    }
-
-    fn accept(&self, state: &u32, byte: u8) -> u32 {
-        self.0.transition(*state, byte)
-    }
 }

@@ -1,6 +1,8 @@
 //! Edit distances up to two with the bit-parallel automaton of Wu and Manber. Swapping two letters is one edit.
 //! Unlike a DFA it needs no construction, which would take longer than the walk through a trie.
 
+use tantivy_fst::Automaton;
+
 /// A typed word. Bit `i` stands for its first `i` letters.
 pub(super) struct Pattern {
     /// For each letter, the prefixes that end with it.
@@ -13,6 +15,7 @@ pub(super) struct Pattern {
 }
 
 /// The state after some letters.
+#[derive(Clone, Copy)]
 pub(super) struct Distances {
     /// The prefixes that are reached with two edits to spare, with one, and with none.
     reached: [u64; 3],
@@ -21,7 +24,7 @@ pub(super) struct Distances {
 }
 
 impl Pattern {
-    /// None if the word has more than 62 letters.
+    /// None without edits, or if the word has more than 62 letters.
     pub(super) fn new(word: &str, edits_max: u8, is_prefix: bool) -> Option<Self> {
         let (mut ascii, mut others, mut whole) = ([0; 128], Vec::new(), 1_u64);
         for letter in word.chars() {
@@ -31,7 +34,13 @@ impl Pattern {
                 None => others.push((letter, whole)),
             }
         }
-        Some(Self { ascii, others, whole, sticky: if is_prefix { whole } else { 0 }, edits_max })
+        (edits_max > 0).then_some(Self {
+            ascii,
+            others,
+            whole,
+            sticky: if is_prefix { whole } else { 0 },
+            edits_max,
+        })
     }
 
     pub(super) fn start(&self) -> Distances {
@@ -60,6 +69,13 @@ impl Pattern {
         Some(after)
     }
 
+    /// The distance of a whole word, if it is near.
+    pub(super) fn edits_of(&self, word: &[u8]) -> Option<u8> {
+        let (state, ..) =
+            word.iter().fold(Automaton::start(self), |state, byte| self.accept(&state, *byte))?;
+        self.edits(&state)
+    }
+
     /// The distance of the letters so far, if they are near.
     pub(super) fn edits(&self, state: &Distances) -> Option<u8> {
         let level = state.reached.iter().position(|reached| reached & self.whole != 0)?;
@@ -67,37 +83,69 @@ impl Pattern {
     }
 }
 
+impl Automaton for Pattern {
+    /// With the bits of an unfinished letter, and the number of its missing bytes.
+    type State = Option<(Distances, u32, u32)>;
+
+    fn start(&self) -> Self::State {
+        Some((self.start(), 0, 0))
+    }
+
+    fn is_match(&self, state: &Self::State) -> bool {
+        state.as_ref().is_some_and(|(distances, ..)| self.edits(distances).is_some())
+    }
+
+    fn can_match(&self, state: &Self::State) -> bool {
+        state.is_some()
+    }
+
+    fn accept(&self, state: &Self::State, byte: u8) -> Self::State {
+        let ((distances, before, missing), ones) = ((*state)?, byte.leading_ones());
+        let (bits, missing) =
+            (before << 6 | u32::from(byte) & 0x7f >> ones, missing.max(ones).saturating_sub(1));
+        if missing > 0 {
+            Some((distances, bits, missing))
+        } else {
+            Some((self.step(&distances, char::from_u32(bits)?)?, 0, 0))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levenshtein_automata::LevenshteinAutomatonBuilder;
     use rand::{Rng as _, SeedableRng as _};
 
-    #[test]
-    fn distances_equal_those_of_the_dfa() {
-        let mut random = rand::rngs::SmallRng::seed_from_u64(1);
-        let mut word = |least| -> String {
-            (0..random.random_range(least..9)).map(|_| ['a', 'b', 'я'][random.random_range(0..3)]).collect()
+    fn is_near(typed: &[char], stored: &[char], edits: u8, is_prefix: bool) -> bool {
+        let rest = |(a, b): (usize, usize), edits| {
+            typed.get(a..).zip(stored.get(b..)).is_some_and(|(a, b)| is_near(a, b, edits, is_prefix))
         };
-        for (edits, is_prefix) in [(1, false), (2, false), (1, true), (2, true)] {
-            let builder = LevenshteinAutomatonBuilder::new(edits, true);
-            for _ in 0..50 {
-                let typed = word(5);
-                let dfa =
-                    if is_prefix { builder.build_prefix_dfa(&typed) } else { builder.build_dfa(&typed) };
-                let pattern = Pattern::new(&typed, edits, is_prefix).unwrap();
-                for stored in (0..300).map(|_| word(1)) {
-                    let state = stored
-                        .chars()
-                        .try_fold(pattern.start(), |state, letter| pattern.step(&state, letter));
-                    let expected = Some(dfa.eval(&stored).to_u8()).filter(|found| *found <= edits);
-                    assert_eq!(
-                        state.and_then(|state| pattern.edits(&state)),
-                        expected,
-                        "{typed} {stored} {is_prefix}"
-                    );
-                }
-            }
+        let is_swapped = matches!((typed, stored), ([a, b, ..], [c, d, ..]) if (a, b) == (d, c));
+        typed.is_empty() && (is_prefix || stored.is_empty())
+            || typed.first() == stored.first() && rest((1, 1), edits)
+            || edits > 0
+                && [(0, 1), (1, 0), (1, 1)]
+                    .into_iter()
+                    .chain(is_swapped.then_some((2, 2)))
+                    .any(|skip| rest(skip, edits - 1))
+    }
+
+    #[test]
+    fn distances_follow_their_definition() {
+        let mut random = rand::rngs::SmallRng::seed_from_u64(1);
+        let mut word = |least| -> Vec<char> {
+            (0..random.random_range(least..9)).map(|_| ['a', 'я', '𐐨'][random.random_range(0..3)]).collect()
+        };
+        for (edits, is_prefix) in [(1, false), (2, false), (1, true), (2, true)].repeat(5_000) {
+            let (typed, stored) = (word(5), word(1));
+            let found = Pattern::new(&String::from_iter(&typed), edits, is_prefix)
+                .unwrap()
+                .edits_of(String::from_iter(&stored).as_bytes());
+            assert_eq!(
+                found,
+                (0..=edits).find(|edits| is_near(&typed, &stored, *edits, is_prefix)),
+                "{typed:?} {stored:?}"
+            );
         }
     }
 }

@@ -22,7 +22,7 @@ mod wildcards;
 pub(crate) use expressions::binary;
 pub(crate) use rewrite::{Options, SEARCH, mentions_hidden, rewrite, searched_tables};
 
-use crate::error::{Failure, Result, bad_query, too_complex};
+use crate::error::{Failure, Result, bad_query, refuse_if, too_complex};
 use crate::limits::{CHAIN_TOKENS_MAX, LEVELS_MAX, RELATIONS_MAX, STATEMENT_BYTES_MAX};
 use datafusion::sql::sqlparser::ast::{
     self, Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableWithJoins, Value,
@@ -60,6 +60,10 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
             .with_recursion_limit(4 * LEVELS_MAX)
             .with_tokens_with_locations(spellings::complete_option(tokens));
         let (start, end) = (parser.peek_token().span.start, tokens[tokens.len() - 1].span.end);
+        refuse_if(
+            parser.peek_keyword(Keyword::REFRESH),
+            "materialized views update continuously, so REFRESH",
+        )?;
         let tree = parser
             .parse_statement()
             .and_then(|tree| parser.expect_token(&Token::EOF).map(|_| Box::new(tree)));

@@ -55,7 +55,7 @@ impl Stored for Store {
         });
         rows.truncate(count);
         self.scanned += rows.len();
-        Ok(Chunk { rows, rest })
+        Ok(Chunk { rows, rest, ..Chunk::default() })
     }
 }
 

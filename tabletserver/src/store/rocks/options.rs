@@ -86,7 +86,7 @@ impl RocksConfig {
     }
 
     /// Threads for flushes and compactions. The engine gives a quarter of them to flushes.
-    fn threads(&self) -> u8 {
+    pub(in crate::store) fn threads(&self) -> u8 {
         u8::try_from(self.cores / 2).unwrap_or(u8::MAX).clamp(*STORE_THREADS.start(), *STORE_THREADS.end())
     }
 }

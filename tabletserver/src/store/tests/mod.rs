@@ -6,6 +6,7 @@ mod garbage;
 mod in_memory;
 mod incoming;
 mod insert_buffer;
+mod large;
 mod leftovers;
 mod lookup;
 pub(crate) mod model;

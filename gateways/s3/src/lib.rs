@@ -1,0 +1,78 @@
+//! A gateway that serves the S3 API on buckets. It is a client of the cluster, and keeps no state.
+//!
+//! ```text
+//!   port ──▶ signature ──▶ s3s ──▶ route ──▶ calls ──▶ ebla_files::Bucket
+//! ```
+//!
+//! - A header or parameter that `route.rs` does not list for a call is `NotImplemented`.
+//! - Nothing commits before the body has ended and all of its digests are right.
+//! - `s3s` verifies signatures, decodes bodies and parses XML. Its typed calls are not used: they ignore unknown
+//!   parameters, and cannot keep the connection of a copy alive.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `port.rs` | connections, CORS, and the headers of every response |
+//! | `signature.rs`, `link.rs` | what a signature must cover; signed links |
+//! | `service.rs`, `frames.rs` | the hooks of `s3s`; bounds what it buffers of a body |
+//! | `route.rs`, `calls/` | the served calls with their parameters; their code |
+//! | `call.rs`, `payload.rs` | an authenticated request; its body and digests |
+//! | `checksum.rs`, `condition.rs` | checksum algorithms; conditional requests |
+//! | `object.rs`, `layout.rs` | a file as an S3 object; the parts that it was uploaded in |
+//! | `reply.rs`, `xml.rs`, `error.rs` | responses; their documents; errors as S3's codes |
+//! | `limits.rs` | every bound with its reason |
+
+mod call;
+mod calls;
+mod checksum;
+mod condition;
+mod error;
+mod frames;
+mod layout;
+mod limits;
+mod link;
+mod object;
+mod payload;
+mod port;
+mod reply;
+mod route;
+mod service;
+mod signature;
+#[cfg(test)]
+mod tests;
+mod xml;
+
+pub use link::signed_link;
+pub use port::start;
+
+use futures::future::BoxFuture;
+use std::sync::Arc;
+
+/// What the port needs from its process.
+pub struct Settings {
+    /// Clients of the cluster.
+    pub accounts: ebla_gateway::Accounts,
+    /// The TLS of connections.
+    pub transport: ebla_tls::Transport,
+    /// If set, only programs of this machine may connect without TLS.
+    pub needs_tls: bool,
+    /// Called twice for each request, so it should cache.
+    pub credentials: LookUp,
+    /// Called before anything else of a request is read.
+    pub guard: Guard,
+}
+
+/// Finds the credentials of an access key.
+pub type LookUp =
+    Arc<dyn Fn(String) -> BoxFuture<'static, Result<Option<Credentials>, ebla_client::Error>> + Send + Sync>;
+
+/// What belongs to an access key.
+#[derive(Clone)]
+pub struct Credentials {
+    /// The key of its signatures.
+    pub secret: String,
+    /// The access token that its requests present to the cluster.
+    pub token: Option<String>,
+}
+
+/// Checks `Host` and `Origin`. An error is the message of a 403. An origin that passes may read responses.
+pub type Guard = Arc<dyn Fn(&hyper::http::request::Parts) -> Result<(), String> + Send + Sync>;

@@ -1,0 +1,72 @@
+//! Signed links: signature version 4 in the query.
+
+use crate::limits::LINK_LIFETIME_MAX;
+use crate::object::REGION;
+use crate::xml::date;
+use ebla_client::{Error, Reason};
+use hyper::Uri;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ring::{digest, hmac};
+use std::time::Duration;
+
+/// The characters that S3 encodes in a parameter and in a path.
+const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(crate) const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
+
+/// An address with which anybody can use `method` on one file until it expires. No server is asked.
+///
+/// # Errors
+/// `BAD_REQUEST` for a bad endpoint, bucket or path, and unless `expires` is between 1 second and 7 days.
+pub fn signed_link(
+    endpoint: &str,
+    method: &str,
+    (bucket, path): (&str, &str),
+    (access_key, secret): (&str, &str),
+    expires: Duration,
+) -> Result<String, Error> {
+    let bad = |hint: &str| Error::new(Reason::BadRequest, hint);
+    ebla_files::check_path(path)?;
+    ebla_kernel::meta::check_table_name(bucket).map_err(|error| bad(&error.to_string()))?;
+    if expires.as_secs() == 0 || expires > LINK_LIFETIME_MAX {
+        return Err(bad("a link is valid for 1 second to 7 days: choose a time between them"));
+    }
+    let (scheme, host) = origin(endpoint)
+        .ok_or_else(|| bad("give the S3 port as http://HOST:PORT or https://HOST:PORT, without a path"))?;
+    let path = format!("/{bucket}/{}", utf8_percent_encode(path, IN_PATH));
+    let query =
+        signed_query((method, &host, &path), (access_key, secret), ebla_proto::clock::wall_ms(), expires);
+    Ok(format!("{scheme}://{host}{path}?{query}"))
+}
+
+/// The scheme, and the `Host` that a browser sends.
+fn origin(endpoint: &str) -> Option<(&'static str, String)> {
+    let uri = endpoint.parse::<Uri>().ok().filter(|uri| uri.path() == "/" && uri.query().is_none())?;
+    let (scheme, port) = [("http", ":80"), ("https", ":443")]
+        .into_iter()
+        .find(|(scheme, _)| uri.scheme_str() == Some(scheme))?;
+    let host = Some(uri.authority()?.as_str()).filter(|host| !host.contains('@'))?;
+    Some((scheme, host.strip_suffix(port).unwrap_or(host).to_ascii_lowercase()))
+}
+
+pub(crate) fn signed_query(
+    (method, host, path): (&str, &str, &str),
+    (access_key, secret): (&str, &str),
+    now_ms: u64,
+    expires: Duration,
+) -> String {
+    let time = date(now_ms).format("%Y%m%dT%H%M%SZ");
+    let scope = format!("{}/{REGION}/s3/aws4_request", date(now_ms).format("%Y%m%d"));
+    let query = format!(
+        "X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={}&X-Amz-Date={time}&X-Amz-Expires={}&X-Amz-SignedHeaders=host",
+        utf8_percent_encode(&format!("{access_key}/{scope}"), IN_QUERY),
+        expires.as_secs()
+    );
+    let request = format!("{method}\n{path}\n{query}\nhost:{host}\n\nhost\nUNSIGNED-PAYLOAD");
+    let hash = hex::encode(digest::digest(&digest::SHA256, request.as_bytes()));
+    let sign = |key: Vec<u8>, text: &str| {
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
+    };
+    let key = scope.split('/').fold(format!("AWS4{secret}").into_bytes(), sign);
+    let signature = sign(key, &format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}"));
+    format!("{query}&X-Amz-Signature={}", hex::encode(signature))
+}

@@ -1,0 +1,126 @@
+//! The hooks of `s3s`. It verifies the signature of a request, and then passes it to one custom route.
+
+use crate::call::{Call, decoded, parse_query};
+use crate::error::{Failure, Result, refusal};
+use crate::limits::BUFFERED_BYTES_MAX;
+use crate::reply::Reply;
+use crate::{Credentials, LookUp, frames, route, signature};
+use async_trait::async_trait;
+use ebla_gateway::{Accounts, Budget};
+use hyper::http::{Extensions, request::Parts};
+use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
+use s3s::auth::{S3Auth, SecretKey};
+use s3s::route::S3Route;
+use s3s::service::{S3Service, S3ServiceBuilder};
+use s3s::validation::NameValidation;
+use s3s::{Body, S3, S3Request, S3Response, S3Result};
+use std::sync::Arc;
+
+pub(crate) struct Service {
+    s3s: S3Service,
+    budget: Budget,
+}
+
+#[derive(Clone)]
+struct Hooks {
+    accounts: Arc<Accounts>,
+    credentials: LookUp,
+    budget: Budget,
+}
+
+impl Service {
+    pub fn new(accounts: Accounts, credentials: LookUp) -> Self {
+        let budget = Budget::new(BUFFERED_BYTES_MAX);
+        let hooks = Hooks { accounts: Arc::new(accounts), credentials, budget: budget.clone() };
+        let mut builder = S3ServiceBuilder::new(hooks.clone());
+        builder.set_auth(hooks.clone());
+        builder.set_validation(hooks.clone());
+        builder.set_route(hooks);
+        Self { s3s: builder.build(), budget }
+    }
+
+    pub async fn call(&self, mut head: Parts, body: Body) -> Result<Reply> {
+        let mut query = parse_query(head.uri.query().unwrap_or_default())?;
+        signature::prepare(&mut head, &mut query)?;
+        head.extensions.insert(query);
+        let body = frames::bounded(&head.headers, body, &self.budget);
+        let reply = self.s3s.call(Request::from_parts(head, body)).await;
+        let (head, body) = reply
+            .map_err(|error| refusal!(InternalError, "cannot write the response ({error:?}): try again"))?
+            .into_parts();
+        // `s3s` gives this error no message.
+        if head.status == StatusCode::FORBIDDEN
+            && body.bytes().is_some_and(|xml| xml.ends_with(b"SignatureDoesNotMatch</Code></Error>"))
+        {
+            return Err(refusal!(
+                SignatureDoesNotMatch,
+                "the signature is wrong: check the secret key, and that no proxy changes the request"
+            ));
+        }
+        Ok(Reply { status: head.status, headers: head.headers, body })
+    }
+}
+
+impl Hooks {
+    async fn look_up(&self, access_key: &str) -> Result<Credentials> {
+        (self.credentials)(access_key.to_owned()).await?.ok_or_else(unknown_key)
+    }
+
+    async fn run(&self, mut request: S3Request<Body>) -> Result<Reply> {
+        let signer = request.credentials.ok_or_else(unknown_key)?;
+        let Credentials { secret, token } = self.look_up(&signer.access_key).await?;
+        // The name may belong to another token by now.
+        if secret != signer.secret_key.expose() {
+            return Err(unknown_key());
+        }
+        let path = decoded(request.uri.path().strip_prefix('/').unwrap_or_default())?;
+        let (bucket, key) = path.split_once('/').unwrap_or((&path, ""));
+        route::run(Call {
+            client: self.accounts.of(token).get().await?,
+            method: request.method,
+            bucket_name: bucket.to_owned(),
+            key: key.to_owned(),
+            query: request.extensions.remove().unwrap_or_default(),
+            headers: request.headers,
+            body: request.input,
+            trailers: request.trailing_headers,
+            budget: self.budget.clone(),
+            reservation: None,
+        })
+        .await
+    }
+}
+
+fn unknown_key() -> Failure {
+    refusal!(
+        InvalidAccessKeyId,
+        "the access key is unknown: use the name of a token from `ebla token create --s3`, or `ebla` if the cluster needs no tokens"
+    )
+}
+
+impl S3 for Hooks {}
+
+impl NameValidation for Hooks {
+    fn validate_bucket_name(&self, name: &str) -> bool {
+        ebla_kernel::meta::check_table_name(name).is_ok()
+    }
+}
+
+#[async_trait]
+impl S3Auth for Hooks {
+    async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
+        self.look_up(access_key).await.map(|known| known.secret.into()).map_err(|error| error.0)
+    }
+}
+
+#[async_trait]
+impl S3Route for Hooks {
+    fn is_match(&self, _: &Method, _: &Uri, _: &HeaderMap, _: &mut Extensions) -> bool {
+        true
+    }
+
+    async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
+        let Reply { status, headers, body } = self.run(request).await.unwrap_or_else(Reply::from);
+        Ok(S3Response { status: Some(status), ..S3Response::with_headers(body, headers) })
+    }
+}

@@ -1,0 +1,71 @@
+//! Every bound of files, with its reason. Unit tests use small ones, so that a few bytes cross them.
+
+use std::time::Duration;
+
+/// Bytes of a path, as in S3.
+pub const PATH_BYTES_MAX: usize = 1_024;
+
+/// Bytes of a file. It stays in one tablet, which moves as a whole.
+pub const FILE_BYTES_MAX: u64 = 32 << 30;
+
+/// Parts of a file, as in S3. Its row names them all.
+pub const FILE_PARTS_MAX: u32 = 10_000;
+
+/// An upload may receive so many times the parts and bytes of a file, because parts can be replaced.
+pub(crate) const REPLACED_FACTOR: u32 = 2;
+
+/// Bytes of the content type and the metadata together. Gateways may add as many.
+pub const META_BYTES_MAX: usize = 8 << 10;
+
+/// Bytes of the labels of a part. One answer has those of all parts.
+pub(crate) const PART_LABELS_BYTES: usize = 320;
+
+/// Open uploads of one path. A new one reads them all.
+pub const UPLOADS_MAX: usize = 100;
+
+/// A file up to this size lies in its row.
+pub(crate) const INLINE_BYTES: usize = if cfg!(test) { 2 } else { 16 << 10 };
+
+/// Bytes of a chunk. It is part of the format: offsets are computed from it.
+pub const CHUNK_BYTES: usize = if cfg!(test) { 4 } else { 256 << 10 };
+
+/// Chunks that one transfer has in flight. Other writes queue behind them in the log.
+pub(crate) const WINDOW_CHUNKS: usize = 4;
+
+/// Transfers that one process serves. Only the first ones get a window of more than one chunk.
+pub const TRANSFERS_MAX: usize = 1_000;
+pub(crate) const WIDE_TRANSFERS: usize = 32;
+
+/// How long a server waits for a silent sender or reader.
+pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// How long an idle upload stays open by default.
+pub const KEEP_UPLOADS: Duration = Duration::from_secs(24 * 3_600);
+
+/// The default size at which a tablet of a bucket splits.
+pub const SPLIT_BYTES: u64 = 4 << 30;
+
+/// Rows that one write of a sweep deletes.
+pub(crate) const SWEEP_ROWS: u64 = if cfg!(test) { 3 } else { 1_000 };
+
+/// Chunks that one step of a commit reads for the hash: about 20 ms.
+pub(crate) const HASHED_CHUNKS: usize = if cfg!(test) { 2 } else { 64 };
+
+/// Rows of one scan of the store.
+pub(crate) const SCAN_ROWS: usize = if cfg!(test) { 3 } else { 128 };
+
+/// A page of a list ends after so many entries, scans or bytes of attributes.
+pub(crate) const PAGE_ENTRIES: u32 = if cfg!(test) { 2 } else { 1_024 };
+pub(crate) const PAGE_BYTES: usize = 1 << 20;
+
+/// Tries of an edit whose outcome is unknown. Each waits for a leader until the client's timeout.
+pub(crate) const TRIES: u32 = 3;
+
+/// Tries also continue for so long, with pauses, because a dying server fails them at once.
+pub(crate) const TRIES_FOR: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 3 });
+
+/// How long a stream of `FileService` waits for a tablet that splits or is overloaded.
+pub(crate) const LOCAL_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The pause between two tries.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -1,0 +1,11 @@
+//! The real client and dialect over a store in memory.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `world.rs` | the store, its faults, and the invariants of its rows |
+//! | `simulation.rs` | racing writers, readers and sweeps; the seeded bugs |
+//! | `parts.rs` | lists, rights, formats, and malformed edits |
+
+mod parts;
+mod simulation;
+mod world;
