@@ -1,6 +1,6 @@
 #!/bin/sh
 # Lints and runs the Python tests in cluster-tests/tests/NAME: unittest.sh NAME [arguments of unittest, such as -k pages]
-# Their requirements live in a virtual environment in a cache directory. All suites share sql/cluster.py.
+# Their requirements live in a virtual environment in a cache directory. Any suite may import sql/cluster.py.
 set -eu
 cd "$(dirname "$0")/.."
 name=$1
