@@ -1,4 +1,4 @@
-//! Tells the linker to send three of RocksDB's system calls through `src/no_wait.rs`.
+//! Tells the linker to send three of RocksDB's system calls through `src/no_wait.rs`, and its CRC32C to `src/fast_crc.rs`.
 
 use std::env;
 
@@ -10,5 +10,6 @@ fn main() {
     if is("CARGO_CFG_TARGET_OS", "linux") && is("CARGO_CFG_TARGET_ENV", "gnu") && has_known_abi {
         println!("cargo::rustc-cfg=wraps_file_calls");
         println!("cargo::rustc-link-arg-bins=-Wl,--wrap=pread,--wrap=open,--wrap=readahead");
+        println!("cargo::rustc-link-arg-bins=-Wl,--wrap=_ZN7rocksdb6crc32c6ExtendEjPKcm");
     }
 }

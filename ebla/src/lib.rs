@@ -22,6 +22,7 @@
 //! | `http/`, `logging.rs` | the HTTP server; logs |
 //! | `stderr.rs` | a stderr that never blocks a server |
 //! | `allocator.rs`, `small_objects.rs` | bounds of the free memory that a server keeps; the allocator of small objects |
+//! | `fast_crc.rs` | a faster checksum for RocksDB |
 //! | `no_wait.rs` | system calls of RocksDB that fail instead of waiting for the disk |
 
 mod again;
@@ -31,6 +32,8 @@ mod cli;
 mod cmd;
 mod credential;
 mod exit;
+#[cfg(all(wraps_file_calls, not(test)))]
+mod fast_crc;
 mod feed;
 mod hints;
 mod http;

@@ -43,3 +43,6 @@ pub const REGION_BYTES_MAX: usize = 64;
 
 /// How long a link of version 4 can be valid, as in S3.
 pub const LINK_LIFETIME_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+/// Bytes that a request hashes before other tasks get its thread: about 0.1 ms of MD5.
+pub const HASHED_AT_ONCE_BYTES: usize = 64 << 10;

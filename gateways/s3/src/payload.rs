@@ -3,16 +3,17 @@
 use crate::call::Call;
 use crate::checksum::{ALGORITHM, Algorithm, CHECKSUM, Checksum, Hasher};
 use crate::error::{Result, of_body, refusal};
-use crate::limits::XML_BYTES_MAX;
+use crate::limits::{HASHED_AT_ONCE_BYTES, XML_BYTES_MAX};
 use crate::object::ETAG;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use ebla_files::limits::{FILE_BYTES_MAX, SILENCE_MAX};
 use ebla_files::{Labels, Writer};
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, TryStreamExt as _, stream};
 use md5::{Digest as _, Md5};
 use s3s::TrailingHeaders;
 use s3s::xml::{Deserialize, Deserializer};
+use std::pin::pin;
 use tokio::time::{Instant, timeout_at};
 
 const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
@@ -74,7 +75,18 @@ impl Digests {
         body: impl Stream<Item = Result<Bytes, ebla_client::Error>>,
         writer: &mut Writer<T>,
     ) -> Result<Labels> {
-        writer.copy(body.inspect_ok(|bytes| self.add(bytes)), 0, |_| ()).await?;
+        let body = pin!(body);
+        let hashed = stream::try_unfold((body, &mut self), |(mut body, digests)| async move {
+            let Some(bytes) = body.try_next().await? else { return Ok(None) };
+            for slice in bytes.chunks(HASHED_AT_ONCE_BYTES) {
+                digests.add(slice);
+                if slice.len() == HASHED_AT_ONCE_BYTES {
+                    tokio::task::yield_now().await;
+                }
+            }
+            Ok(Some((bytes, (body, digests))))
+        });
+        writer.copy(hashed, 0, |_| ()).await?;
         self.verify()
     }
 

@@ -29,7 +29,7 @@ pub(crate) const INLINE_BYTES: usize = if cfg!(test) { 2 } else { 16 << 10 };
 /// Bytes of a chunk. It is part of the format: offsets are computed from it.
 pub const CHUNK_BYTES: usize = if cfg!(test) { 4 } else { 256 << 10 };
 
-/// Chunks that one transfer has in flight. Other writes queue behind them in the log.
+/// Chunks that one upload has in flight. Other writes queue behind them in the log. A download has about twice as many.
 pub(crate) const WINDOW_CHUNKS: usize = 4;
 
 /// Transfers that one process serves. Only the first ones get a window of more than one chunk.

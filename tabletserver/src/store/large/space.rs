@@ -37,7 +37,9 @@ impl Engine {
     fn step(&self) {
         let (disk, free) = crate::disk::statvfs(self.db.path()).unwrap_or((0, u64::MAX));
         let (removed, (bytes, garbage)) = (self.removed_bytes.load(Ordering::Relaxed), self.blob_bytes());
-        if bytes.min(free / 4) > LARGE_RESERVE_BYTES {
+        if bytes < 4 * LARGE_RESERVE_BYTES {
+            self.free_reserve();
+        } else if free > 4 * LARGE_RESERVE_BYTES {
             reserve::take(&self.db.path().join(RESERVE), LARGE_RESERVE_BYTES).ok();
         }
         let is_short = free < disk / LARGE_DISK_SHORT_PART;
