@@ -29,12 +29,12 @@ pub(crate) const INLINE_BYTES: usize = if cfg!(test) { 2 } else { 16 << 10 };
 /// Bytes of a chunk. It is part of the format: offsets are computed from it.
 pub const CHUNK_BYTES: usize = if cfg!(test) { 4 } else { 256 << 10 };
 
-/// Chunks that one upload has in flight. Other writes queue behind them in the log. A download has about twice as many.
-pub(crate) const WINDOW_CHUNKS: usize = 4;
+/// Chunks that one transfer has in flight: a batch in the log, the open batch, and one on its way.
+pub(crate) const WINDOW_CHUNKS: usize = if cfg!(test) { 4 } else { 12 };
 
 /// Transfers that one process serves. Only the first ones get a window of more than one chunk.
 pub const TRANSFERS_MAX: usize = 1_000;
-pub(crate) const WIDE_TRANSFERS: usize = 32;
+pub(crate) const WIDE_TRANSFERS: usize = 16;
 
 /// How long a server waits for a silent sender or reader.
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);

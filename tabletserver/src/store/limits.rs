@@ -188,6 +188,9 @@ pub const CURSOR_WORK: usize = 16;
 pub const LARGE_MEMTABLE_BYTES: usize = 16 << 20;
 pub const LARGE_MEMTABLES: i32 = 3;
 
+/// Blob files go to the disk in pieces of this size.
+pub const LARGE_SYNC_BYTES: u64 = 256 << 10;
+
 /// Large rows keep one in so many of the process's files open.
 pub const LARGE_FILES_OPEN_SHARE: u64 = 16;
 

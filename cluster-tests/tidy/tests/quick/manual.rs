@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 92] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 105] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
     ("BACKUP_KEEP_MAX", "a schedule"),
@@ -123,11 +123,14 @@ const LIMITS_IN_ERRORS: [(&str, &str); 92] = [
     ("FILE_PARTS_MAX", "a file in a bucket"),
     ("FILTER_BYTES_MAX", "a filter"),
     ("FILTER_PARTS_MAX", "a filter"),
+    ("FRAME_BYTES_MAX", "a request at the S3 port"),
     ("GRANTS_BYTES_MAX", "rights of an access token"),
     ("GRANTS_PER_TOKEN_MAX", "rights of an access token"),
     ("GROWTH_BYTES_MAX", "output of `repeat`, `replace` or a padding function"),
+    ("HEADERS_BYTES_MAX", "a request at the S3 port"),
     ("HEADER_END_MAX", "header of a file for `ebla load`"),
     ("INDEX_COLUMNS_MAX", "columns of an index"),
+    ("KEYS_MAX", "a request at the S3 port"),
     ("KEYS_REMEMBERED_MAX", "keys that `ebla load` checks for repeats"),
     ("KEY_BYTES_MAX", "key"),
     ("KEY_DIGITS_MAX", "digits of a decimal, and of a number in a key"),
@@ -145,11 +148,13 @@ const LIMITS_IN_ERRORS: [(&str, &str); 92] = [
     ("MASTERS_MAX", "masters"),
     ("MEMORY_LIMIT_BYTES_MIN", "`--max-memory`"),
     ("MESSAGE_BYTES_MIN", "`message_bytes_max` of a gRPC request"),
+    ("META_BYTES_MAX", "content type and metadata of a file"),
     ("MUTATIONS_MAX", "one write to a wide row"),
     ("NAMED_MAX", "prepared statements, and portals, of a connection"),
     ("OPERATION_BYTES_MAX", "keys and values of a write to a `crdt` table"),
     ("OPLOG_GROUP_BYTES_MAX", ""),
     ("PAGE_ROWS_MAX", "rows of a page, or of a result over HTTP"),
+    ("PART_BYTES_MIN", "a request at the S3 port"),
     ("PATH_BYTES_MAX", "path of a file"),
     ("PATTERN_BYTES_MAX", "a filter"),
     ("PLAN_NODES_MAX", "a statement with its views expanded"),
@@ -161,6 +166,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 92] = [
     ("QUERIES_MAX", "concurrent statements"),
     ("RANGE_TOMBSTONES_PER_TABLET_MAX", "range deletes of more than 1,000 rows each"),
     ("READ_POINTS_MAX", "samples in an answer to Prometheus"),
+    ("REGION_BYTES_MAX", "a request at the S3 port"),
     ("RELATIONS_MAX", "a statement with its views expanded"),
     ("REPLICAS_MAX", "copies of a tablet"),
     ("REQUEST_BYTES_MAX", "a request, values of conditions included"),
@@ -193,6 +199,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 92] = [
     ("WORKERS_MAX", "workers"),
     // Users cannot exceed these.
     // Wide tables.
+    ("XML_BYTES_MAX", "a request at the S3 port"),
 ];
 
 /// The limits that the texts of a source name, such as `KEY_BYTES_MAX` in "above {KEY_BYTES_MAX}".

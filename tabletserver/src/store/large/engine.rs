@@ -8,8 +8,8 @@
 use super::cursor::Heads;
 use crate::store::damage::Damage;
 use crate::store::limits::{
-    BATCH_ROW_BYTES, DATA_FILES_OPEN_MIN, DATA_SYNC_BYTES, LARGE_FILES_OPEN_SHARE, LARGE_MEMTABLE_BYTES,
-    LARGE_MEMTABLES,
+    BATCH_ROW_BYTES, DATA_FILES_OPEN_MIN, LARGE_FILES_OPEN_SHARE, LARGE_MEMTABLE_BYTES, LARGE_MEMTABLES,
+    LARGE_SYNC_BYTES,
 };
 use crate::store::rocks::{RocksConfig, read_error, without_log};
 use crate::store::{Applied, Cursor as _, StoreError, VersionName, format, ts_of, value};
@@ -208,7 +208,10 @@ impl Engine {
 }
 
 fn options(config: &RocksConfig) -> Options {
-    let (mut options, mut table) = (Options::default(), BlockBasedOptions::default());
+    // A flush waits for each piece, so a sync of the log never queues behind a whole blob file. The bindings have no setter.
+    let strict = Options::default().get_options_from_string("strict_bytes_per_sync=true");
+    let (mut options, mut table) =
+        (strict.expect("the engine has this option"), BlockBasedOptions::default());
     options.create_if_missing(true);
     options.set_max_open_files(
         i32::try_from((config.file_limit / LARGE_FILES_OPEN_SHARE).max(DATA_FILES_OPEN_MIN))
@@ -217,7 +220,8 @@ fn options(config: &RocksConfig) -> Options {
     // Both engines share the thread pools, of which a quarter flushes. This adds a thread for flushes.
     options.set_max_background_jobs(i32::from(config.threads()).max(4) + 4);
     options.set_avoid_unnecessary_blocking_io(true);
-    options.set_bytes_per_sync(DATA_SYNC_BYTES);
+    options.set_bytes_per_sync(LARGE_SYNC_BYTES);
+    options.set_writable_file_max_buffer_size(LARGE_SYNC_BYTES);
     options.set_manifest_preallocation_size(crate::full_disk::ALLOCATED_AHEAD_BYTES);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);
