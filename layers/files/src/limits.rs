@@ -29,7 +29,8 @@ pub(crate) const INLINE_BYTES: usize = if cfg!(test) { 2 } else { 16 << 10 };
 /// Bytes of a chunk. It is part of the format: offsets are computed from it.
 pub const CHUNK_BYTES: usize = if cfg!(test) { 4 } else { 256 << 10 };
 
-/// Chunks that one transfer has in flight: a batch in the log, the open batch, and one on its way.
+/// Chunks that one upload has in flight: a batch in the log, the open batch, and one on its way. A download keeps no second
+/// copy, and has about twice as many.
 pub(crate) const WINDOW_CHUNKS: usize = if cfg!(test) { 4 } else { 12 };
 
 /// Transfers that one process serves. Only the first ones get a window of more than one chunk.

@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn space_is_kept_while_the_disk_has_more() {
         let dir = tempfile::tempdir().unwrap();
-        if take(&file_in(dir.path())).is_err() {
+        if take(&file_in(dir.path()), RESERVE_BYTES).is_err() {
             return; // a file system that reserves nothing
         }
         keep(dir.path());

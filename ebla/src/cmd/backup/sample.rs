@@ -144,7 +144,8 @@ fn skipped_or(error: Error) -> anyhow::Result<Compared> {
     }
     if error.reason() == Reason::WrongShape {
         return Ok(Compared::Skipped(
-            "it is a bucket, or a log, series or wide table: `ebla file list` or `ebla export` shows what it holds".to_owned(),
+            "it is a bucket, or a log, series or wide table: restore it under another name to compare it"
+                .to_owned(),
         ));
     }
     Err(error.into())

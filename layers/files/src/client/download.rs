@@ -85,7 +85,7 @@ impl Bucket {
             let source = Arc::new(Source { bucket: self.clone(), file: file.clone(), at: read.at.0.into() });
             stream::iter(pieces(parts, range.clone()))
                 .map(move |piece| Arc::clone(&source).fetch(piece))
-                .buffered(self.window)
+                .buffered(2 * self.window - 1)
                 .boxed()
         };
         Ok(Download { file, range, bytes })

@@ -162,7 +162,11 @@ async fn persist(link: &Link, request: &v1::EditRequest, is_chunk: bool) -> Resu
         if may_pass && began.elapsed() < TRIES_FOR {
             tokio::time::sleep(RETRY_PAUSE * tries).await;
         } else if !may_pass || tries >= TRIES {
-            return Err(if may_have_run { error.indefinite() } else { error });
+            return Err(if may_have_run {
+                error.context("`ebla file describe` shows whether the file has changed").indefinite()
+            } else {
+                error
+            });
         }
     }
 }
