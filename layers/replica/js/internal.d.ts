@@ -1,0 +1,180 @@
+// The private types of replica.js, and its format in IndexedDB. They are here because the module must stay below 20,000 bytes.
+//
+// | Object store | Key                              | Value     |
+// |--------------|----------------------------------|-----------|
+// | `meta`       | 0                                | `State`   |
+// | `pages`      | `end`                            | `Page`    |
+// | `outbox`     | the total size of earlier writes | `Write`   |
+// | `refused`    | the number of the write          | `Refused` |
+//
+// IndexedDB has a high cost for each request, so rows are packed into pages. The key of the outbox lets one request read a push of
+// a limited size.
+
+import type { Bytes, Failure, Operation, Range, Replica, Status, SyncReport, Value } from './replica.js'
+
+export type * from './replica.js'
+
+/** A string with one character for each byte, so that `<` compares bytes. */
+export type Key = string
+
+export type WireBytes = string | { base64: string }
+export type Counter = { counter: string }
+export type Wire = WireBytes | Counter | null
+
+export interface Op {
+  type: 'set' | 'delete' | 'add'
+  key: WireBytes
+  value?: WireBytes
+  base?: Wire
+  delta?: string
+}
+
+/** An operation before it enters the outbox. If `needsBase`, its base will be what the replica shows. */
+export type Draft = [key: Key, op: Op, needsBase: boolean]
+
+/** The effect of the outbox on one row. Appending and settling an operation take constant time. */
+export interface Overlay {
+  /** The number of pending operations. */
+  ops: number
+  /** How many of them end with the last `set` or `delete`, which leaves `value`. */
+  fixed: number
+  value: Wire
+  /** The sum of the `add` operations after these. */
+  delta: string
+}
+
+/** `value` and `hash` are those of the synced row, or `null` and 0. */
+export type Row = [key: Key, value: Wire, hash: number, overlay?: Overlay]
+
+/** A sorted `Row[]` as JSON, from the end of the previous page up to `end`, which is exclusive. No stored page is empty. */
+export type Page = [json: string, end: Key]
+
+export interface Write {
+  number: number
+  name: string
+  ops: Op[]
+  /** The key of the next write. */
+  end: number
+}
+
+export interface Refusal extends Failure {
+  number: number
+}
+
+export interface Refused extends Refusal {
+  ops: Op[]
+}
+
+export interface State {
+  /** The default name. It tells table, prefix and whether the replica is read-only. */
+  scope: string
+  id: string | null
+  cursor: string | null
+  ts: string | null
+  settled: number
+  after: string
+  pending: number
+  conflicts: number
+  /** The keys of the first pending write and of the next new one. */
+  head: number
+  tail: number
+  error?: Failure
+  wentBack?: string
+}
+
+/** A transaction. If it writes, it stores its `State` at the end and announces `keys`. The rest is inherited, and so not stored. */
+export interface Tx extends State, Record<'pages' | 'outbox' | 'refused', IDBObjectStore> {
+  keys: Set<Key>
+}
+
+type Keyed = [Key, ...unknown[]]
+
+/** The states after errors that do not pass by themselves, by reason. */
+export type States = Record<string, 'denied' | 'failed'>
+
+export interface Receipt {
+  number: number
+  name: string
+  refused: Refusal[]
+}
+
+export interface Update {
+  type: 'update'
+  since: string | null
+  rows: [WireBytes, Wire, number][]
+  deleted: WireBytes[]
+  more: boolean
+  cursor: string
+  ts: string
+  receipt: Receipt | null
+  resynced: boolean
+  went_back: boolean
+}
+
+export interface Digests {
+  type: 'digests'
+  from: WireBytes
+  ranges: [end: WireBytes | null, sum: number][]
+}
+
+export type Message = Update | Digests | { type: 'welcome'; id: string | null } | ({ type: 'error' } & Failure) | { type: 'ack' | 'ping' }
+
+/** A call of `sync` that waits. A second Web Lock admits one at a time, so that two tabs do not keep stealing the first. */
+export interface Sync {
+  /** The number of the last write before the call. */
+  goal: number
+  /** How many more connections may fail. */
+  tries: number
+  tally: Pick<SyncReport, 'pushed' | 'pulled' | 'resynced' | 'wentBack'>
+  resolve(report: SyncReport): void
+  reject(error: Error): void
+}
+
+// The functions of replica.js, by name.
+
+/** Throws a failure unless `ok`. The default reason is `BAD_REQUEST`. */
+export type check = (ok: unknown, message: string, reason?: string) => asserts ok
+/** Validates and copies a caller's bytes. */
+export type pack = (data: Bytes) => Key
+/** Returns a string if the bytes are UTF-8. */
+export type unpack = (key: Key) => Bytes
+export type toWire = (key: Key) => WireBytes
+export type toKey = (wire: WireBytes) => Key
+export type decode = (wire: Wire) => Value | null
+/** Formats a number that must fit a counter. */
+export type int64 = (number: bigint) => string
+/** Validates and encodes a caller's operation. */
+export type draft = (input: Operation, prefix: Key) => Draft
+/** Turns a stored write into drafts that need new bases. */
+export type redraft = (write: { ops: Op[] }) => Draft[]
+export type result = <R>(request: IDBRequest<R>) => Promise<R>
+export type byKey = (a: Keyed, b: Keyed) => number
+/** Reads the page to which `key` belongs. */
+export type pageOf = (tx: Tx, key: Key) => Promise<[rows: Row[], end: Key]>
+export type rowOf = (tx: Tx, key: Key) => Promise<Row>
+export type rowsOf = (tx: Tx, from: Key, to?: Key) => AsyncGenerator<Row>
+/** Applies each item to its row, in the given order within one key. Halves the pages that grow too large. */
+export type patch = <I extends Keyed>(tx: Tx, items: I[], apply: (row: Row, item: I) => void) => Promise<void>
+/** The synced value with the pending operations applied. */
+export type shown = (row: Row) => Wire
+export type scan = (tx: Tx, range?: Range) => ReturnType<Replica['scan']>
+/** Appends a write to the outbox, and returns its number. */
+export type append = (tx: Tx, drafts: Draft[]) => Promise<number>
+/** Reads up to `count` pending writes, and ends with the one that passes `size`. */
+export type writesOf = (tx: Tx, count: number, from?: number, size?: number) => Promise<Write[]>
+/** Removes the oldest writes from the outbox. The refused ones become conflicts. */
+export type settle = (tx: Tx, writes: Write[], refusalOf: (number: number) => Failure | undefined) => Promise<void>
+/** The four cases of docs/replica-protocol.md. `rewound` means that the table went back. */
+export type applyReceipt = (tx: Tx, receipt: Receipt | null) => Promise<{ pushed?: number; rewound?: true; lost?: true }>
+/** Returns the ranges of a `have`. `staged` has the sorted rows of each message, and may gain deletions. */
+export type compare = (tx: Tx, digests: Digests, staged: Row[][]) => Promise<unknown[]>
+export type resolve = (tx: Tx, number: number, keep: string) => Promise<void>
+export type statusOf = (state: State) => Status
+/** Holds a Web Lock during `work`. An insecure context has no locks, and each tab connects. */
+export type lock = <R>(name: string, options: LockOptions, work: () => Promise<R>) => Promise<R>
+/** Runs `work` in one transaction, which aborts if it throws. */
+export type transact = (mode: IDBTransactionMode) => <R>(work: (tx: Tx) => R | Promise<R>) => Promise<R>
+/** Runs the protocol on one socket until `stop` aborts, with `RECONNECT` or a failure. */
+export type converse = (stop: AbortController) => Promise<void>
+/** Modulo 2^52, as digests require. */
+export type sum = <I>(items: I[], of: (item: I) => number) => number
