@@ -254,6 +254,11 @@ impl RouteCache {
         self.map.read().unwrap_or_else(PoisonError::into_inner).servers.values().cloned().collect()
     }
 
+    /// The cluster that the routes belong to.
+    pub(crate) fn cluster_id(&self) -> String {
+        self.map.read().unwrap_or_else(PoisonError::into_inner).cluster_id.clone()
+    }
+
     /// Addresses of the masters.
     pub(crate) fn masters(&self) -> Vec<String> {
         self.map.read().unwrap_or_else(PoisonError::into_inner).masters.clone()

@@ -22,6 +22,7 @@ mod log;
 mod lost;
 mod masters;
 mod module;
+mod replica;
 mod restarts;
 mod room;
 mod series;
@@ -55,6 +56,7 @@ pub use log::{AppendLog, ConsumeLog, GetResult, LoadLog, Log, LogGroupName, LogN
 pub use lost::{DiscardLost, ListLost, Lost, LostRecord, ReplayLost};
 pub use masters::{Masters, RebuildMasters};
 pub use module::{LoadModule, Module};
+pub use replica::{CreateReplica, Replica, ReplicaDir, ReplicaRange, ReplicaRow, Side, SyncReplica};
 pub use restarts::Restarts;
 pub use room::{ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
 pub use series::{ListSeries, QuerySeries, Series, WriteSeries};
@@ -206,6 +208,9 @@ pub enum Command {
     /// Upload, download, list and delete the files of a bucket
     #[command(subcommand)]
     File(File),
+    /// Keep rows on this device, use them offline, and sync them
+    #[command(subcommand)]
+    Replica(Replica),
     /// Load tables, files and rows from a folder
     #[command(subcommand)]
     Module(Module),

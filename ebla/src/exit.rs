@@ -146,6 +146,10 @@ fn classify(error: &anyhow::Error) -> (u8, &'static str, bool) {
         let reason = ApiError::from(error).reason;
         return (code_of(reason), reason.as_str(), true);
     }
+    if let Some(reason) = error.downcast_ref().map(ebla_replica::Error::reason).and_then(Reason::parse) {
+        // A sync that fails may have pushed some writes.
+        return (code_of(reason), reason.as_str(), code_of(reason) != UNAVAILABLE);
+    }
     // A name for a certificate.
     if let Some(ebla_tls::Error::Name { .. }) = error.downcast_ref::<ebla_tls::Error>() {
         return (USAGE, "BAD_REQUEST", true);

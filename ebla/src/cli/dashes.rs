@@ -6,7 +6,7 @@
 //! Where a key or a room belongs, the user is asked for `--`, as for other keys with a dash in front.
 //! Anywhere else it was a question. No argument can hold the mark, a zero byte.
 
-use super::{Add, Cli, Command, Delete, DeleteRange, Get, Log, PublishRoom, Room, Set, Watch};
+use super::{Add, Cli, Command, Delete, DeleteRange, Get, Log, PublishRoom, Replica, Room, Set, Watch};
 use clap::Parser as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::ffi::{OsStr, OsString};
@@ -96,6 +96,12 @@ fn names_of(command: &Command) -> Vec<&OsString> {
         Command::Watch(Watch { key, .. }) => key.iter().collect(),
         Command::Room(Room::Publish(PublishRoom { room, .. })) => vec![room],
         Command::Log(Log::Get(get)) => vec![&get.result],
+        Command::Replica(
+            Replica::Get { row, .. }
+            | Replica::Set { row, .. }
+            | Replica::Delete { row, .. }
+            | Replica::Add { row, .. },
+        ) => vec![&row.key],
         _ => Vec::new(),
     }
 }
@@ -108,6 +114,11 @@ fn value_of(command: &mut Command) -> Option<&mut OsString> {
         Command::Room(Room::Publish(PublishRoom { content, .. })) => content.value.as_mut(),
         Command::Log(Log::Append(append)) if !append.table.starts_with(char::from(MARK)) => {
             append.content.value.as_mut()
+        }
+        Command::Replica(Replica::Set { row, content, .. })
+            if unmarked(row.replica.dir.as_os_str()).is_none() =>
+        {
+            content.value.as_mut()
         }
         _ => None,
     }

@@ -44,6 +44,7 @@ mod rebuild;
 mod rebuild_start;
 mod reconfigure;
 mod recover;
+mod replica;
 mod restart_check;
 mod room;
 mod schema;
@@ -114,6 +115,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Watch(args) => Box::pin(watch::run(&global, args)),
         Command::Export(args) => Box::pin(export::run(&global, args)),
         Command::Load(args) => Box::pin(load::run(&global, args)),
+        Command::Replica(command) => Box::pin(replica::run(&global, command)),
         Command::File(command) => Box::pin(file::run(&global, command)),
         Command::Module(Module::Load(args)) | Command::Bootstrap(args) => {
             Box::pin(module::run(&global, args))

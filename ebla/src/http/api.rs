@@ -10,8 +10,8 @@ use super::listen::{IsPlain, Stalls};
 use super::query::Query;
 use super::trouble::Trouble;
 use super::{
-    Site, batch, consumer, events, files, flags, heat_map, influx, load, messages, origin, points, rooms,
-    rows, scan, series, session, sql, writes,
+    Site, batch, consumer, events, files, flags, heat_map, influx, load, messages, origin, points, replica,
+    rooms, rows, scan, series, session, sql, writes,
 };
 use crate::operations::document::Document;
 use crate::operations::{Handler, ROUTES, Route, Target};
@@ -29,6 +29,8 @@ use std::sync::{Arc, LazyLock};
 pub struct Call {
     pub site: Site,
     pub account: Arc<Account>,
+    /// Where the request comes from.
+    pub address: SocketAddr,
     pub parameters: Parameters,
     pub query: Query,
     pub headers: HeaderMap,
@@ -107,7 +109,19 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     // A download evaluates its conditions itself, before its range.
     let is_download = matches!(route.target, Target::Http(Handler::File));
     let conditions = (parts.method.is_safe() && !is_download).then(|| Conditions::of(&headers));
-    let call = Call { site, account, parameters, query, headers, target, is_plain, is_head, stalls, upgrade };
+    let call = Call {
+        site,
+        account,
+        address,
+        parameters,
+        query,
+        headers,
+        target,
+        is_plain,
+        is_head,
+        stalls,
+        upgrade,
+    };
     let response = run(route, call, body).await?;
     match conditions {
         Some(conditions) => conditions.apply_to_read(response),
@@ -158,6 +172,9 @@ async fn run(route: &Route, call: Call, body: Body) -> Answer {
         Handler::Sql(returns) => Ok(json(returns, &sql::statement(call, body).await?)),
         Handler::View(returns) => Ok(json(returns, &sql::view(call).await?)),
         Handler::Rooms => rooms::open(call).await,
+        Handler::Replica => replica::open(call),
+        Handler::ReplicaModule => replica::module(),
+        Handler::ReplicaDeclarations => replica::declarations(),
     }
 }
 

@@ -37,7 +37,8 @@
 //! | `influx.rs` | what clients of InfluxDB ask before that |
 //! | `writes.rs`, `conditions.rs` | what all writes have in common; what must hold of a row |
 //! | `events.rs`, `rooms/` | changes, as browsers follow them; rooms |
-//! | `websocket/` | the sockets of rooms and consumers |
+//! | `replica/` | offline replicas |
+//! | `websocket/` | the sockets of rooms, consumers and replicas |
 //! | `heat_map.rs` | which keys were busy when |
 //! | `flags.rs` | requests as the arguments of operations |
 //! | `sql.rs` | statements and views |
@@ -70,6 +71,7 @@ mod pages;
 mod percent;
 mod points;
 mod query;
+mod replica;
 mod rooms;
 mod rows;
 mod scan;
@@ -129,6 +131,7 @@ struct Shared {
     /// Places for streamed answers.
     streams: Arc<Semaphore>,
     loads: Places,
+    replicas: replica::Places,
 }
 
 impl FromRef<Site> for Pages {
@@ -172,6 +175,7 @@ pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow:
         answers: Capacity::default(),
         streams: Arc::new(Semaphore::new(limits::STREAMS_MAX)),
         loads: Places::default(),
+        replicas: replica::Places::default(),
     }));
     let routes = pages::routes().merge(console::routes()).route_layer(from_fn(conditions::guard_page));
     let routes = routes.fallback(api::answer).with_state(site);

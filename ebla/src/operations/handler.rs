@@ -45,6 +45,9 @@ pub enum Handler {
     RemoteWrite,
     RemoteRead,
     Rooms,
+    Replica,
+    ReplicaModule,
+    ReplicaDeclarations,
     Sql(Returns<SqlResult>),
     View(Returns<SqlResult>),
 }

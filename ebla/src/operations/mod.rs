@@ -28,6 +28,7 @@
 //! | `rows.rs`, `batch.rs`, `load.rs` | rows and watches; batches; files of rows |
 //! | `files.rs` | the files and uploads of buckets |
 //! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
+//! | `replica.rs` | offline replicas |
 //! | `schema.rs`, `sql.rs` | schemas and typed values; statements and workers |
 //! | `feed.rs`, `search.rs`, `migration.rs` | feeds; full-text search; migrations |
 
@@ -50,6 +51,7 @@ pub mod load;
 pub mod log;
 pub mod migration;
 pub mod points;
+mod replica;
 pub mod rooms;
 mod route;
 pub mod rows;
@@ -104,6 +106,7 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         log::routes,
         series::routes,
         rooms::routes,
+        replica::routes,
     ];
     groups.into_iter().flat_map(|routes| routes()).collect()
 });

@@ -1,0 +1,190 @@
+//! Cuts a watch at its resolved timestamps, so that each update shows one moment of the table.
+
+use super::cursor::Cursor;
+use super::limits::CHANGES_BYTES_MAX;
+use super::table::Table;
+use crate::http::body::Capacity;
+use bytes::Bytes;
+use ebla_client::{Error, Hlc, Reason, Value, WatchChange, WatchEvent, WatchStream, WatchToken};
+use ebla_gateway::Reservation;
+use ebla_kernel::range::KeyRange;
+use futures::{FutureExt as _, StreamExt as _};
+use std::collections::BTreeMap;
+
+/// The step from one cursor to the next.
+pub struct Cut {
+    pub cursor: Cursor,
+    pub rows: Rows,
+    pub went_back: bool,
+    pub memory: Reservation,
+}
+
+pub enum Rows {
+    /// The last value of each changed row.
+    Changed(BTreeMap<Bytes, Option<Value>>),
+    /// The watch has a gap since this timestamp.
+    UnknownSince(Hlc),
+}
+
+struct Change {
+    ts: Hlc,
+    key: Bytes,
+    value: Option<Value>,
+}
+
+impl Change {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.key.len() + self.value.clone().map_or(0, |value| value.into_bytes().len())
+    }
+}
+
+pub struct Changes<'a> {
+    table: &'a Table,
+    capacity: &'a Capacity,
+    /// The timestamp of the last cut, and the token of the last event.
+    cursor: Cursor,
+    watch: Option<WatchStream>,
+    /// The changes behind the last cut.
+    held: Vec<Change>,
+    bytes: usize,
+    memory: Reservation,
+    /// Where the next cut can be, and how many changes came before it.
+    resolved: Option<(Hlc, WatchToken, usize)>,
+    has_gap: bool,
+    went_back: bool,
+}
+
+impl<'a> Changes<'a> {
+    pub async fn since(
+        table: &'a Table,
+        capacity: &'a Capacity,
+        cursor: Option<&str>,
+    ) -> Result<Self, Error> {
+        let history = table.client.table_identity(&table.name).await?;
+        let given = cursor
+            .and_then(Cursor::parse)
+            .unwrap_or(Cursor { history: history.clone(), ..Cursor::default() });
+        let went_back = given.history != history;
+        let token = if !went_back && given.token.is_some() && is_retained(table, given.ts).await? {
+            given.token
+        } else {
+            None
+        };
+        Ok(Self {
+            table,
+            capacity,
+            has_gap: token.is_none(),
+            cursor: Cursor { history, ts: given.ts, token },
+            watch: None,
+            held: Vec::new(),
+            bytes: 0,
+            memory: None,
+            resolved: None,
+            went_back,
+        })
+    }
+
+    /// Waits for a resolved timestamp, and takes the latest one that has arrived.
+    pub async fn next(&mut self) -> Result<Cut, Error> {
+        loop {
+            let (Table { client, name, prefix, .. }, token) = (self.table, &self.cursor.token);
+            let watch = match &mut self.watch {
+                Some(watch) => Ok(watch),
+                closed => client
+                    .watch_commits(name, KeyRange::prefix(prefix.clone()), token.clone())
+                    .map(|watch| closed.insert(watch)),
+            };
+            let event = match (watch, &self.resolved) {
+                (Err(error), _) => Some(Err(error)),
+                (Ok(watch), None) => watch.next().await,
+                (Ok(watch), Some(resolved)) => match watch.next().now_or_never() {
+                    Some(event) => event,
+                    None => return Ok(self.cut(resolved.clone())),
+                },
+            };
+            match event.unwrap_or_else(|| Err(Error::new(Reason::Unavailable, "the watch ended: reconnect")))
+            {
+                Ok(event) => self.take(event),
+                Err(error) => self.recover(error)?,
+            }
+        }
+    }
+
+    /// Closes the watch. The next call continues behind its last event.
+    pub fn pause(&mut self) {
+        self.watch = None;
+    }
+
+    fn take(&mut self, WatchEvent { change, token }: WatchEvent) {
+        self.cursor.token = Some(token);
+        match change {
+            WatchChange::Set { key, value, ts } => self.hold(Change { ts, key, value: Some(value) }),
+            WatchChange::Delete { key, ts, .. } | WatchChange::Expire { key, ts } => {
+                self.hold(Change { ts, key, value: None })
+            }
+            WatchChange::Resolved { ts } => {
+                self.resolved = self.cursor.token.clone().map(|token| (ts, token, self.held.len()))
+            }
+            WatchChange::DeleteRange { .. } => self.restart(),
+            WatchChange::Break { .. } => {
+                self.went_back = true;
+                self.restart();
+            }
+        }
+    }
+
+    fn recover(&mut self, error: Error) -> Result<(), Error> {
+        match error.reason() {
+            Reason::WatchTooSlow => self.pause(),
+            _ if error.fact("other_table").is_some() => {
+                return Err(Error::new(Reason::Unavailable, "the table was replaced: reconnect"));
+            }
+            Reason::WatchTooOld | Reason::BadRequest if self.cursor.token.is_some() => self.restart(),
+            _ => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn hold(&mut self, change: Change) {
+        self.bytes += change.bytes();
+        self.held.push(change);
+        if self.bytes > CHANGES_BYTES_MAX || self.capacity.reserve(&mut self.memory, self.bytes).is_err() {
+            self.restart();
+        }
+    }
+
+    /// Watches from now on. A resync then fills the gap.
+    fn restart(&mut self) {
+        (self.watch, self.cursor.token, self.resolved, self.has_gap) = (None, None, None, true);
+        (self.held, self.bytes, self.memory) = (Vec::new(), 0, None);
+    }
+
+    fn cut(&mut self, (ts, token, before): (Hlc, WatchToken, usize)) -> Cut {
+        // One of several tablets may be ahead. A watch with this token would skip its later changes.
+        let token = self.held[..before].iter().all(|change| change.ts <= ts).then_some(token);
+        let (mut due, later): (Vec<_>, _) =
+            std::mem::take(&mut self.held).into_iter().partition(|change| change.ts <= ts);
+        (self.bytes, self.held, self.resolved) = (later.iter().map(Change::bytes).sum(), later, None);
+        let since = std::mem::replace(&mut self.cursor.ts, ts);
+        let rows = if std::mem::take(&mut self.has_gap) {
+            Rows::UnknownSince(since)
+        } else {
+            // A watch may repeat changes.
+            due.retain(|change| change.ts > since);
+            due.sort_by_key(|change| change.ts);
+            let mut last = BTreeMap::new();
+            last.extend(due.into_iter().map(|change| (change.key, change.value)));
+            Rows::Changed(last)
+        };
+        let cursor = Cursor { history: self.cursor.history.clone(), ts, token };
+        Cut { cursor, rows, went_back: std::mem::take(&mut self.went_back), memory: self.memory.take() }
+    }
+}
+
+/// Beyond the retention, compaction removes expired rows without an event. The log alone is not enough then.
+async fn is_retained(table: &Table, ts: Hlc) -> Result<bool, Error> {
+    match table.client.get_at(&table.name, [&table.prefix[..], b"\0"].concat(), ts).await {
+        Err(error) if error.reason() == Reason::TimestampOutOfRange => Ok(false),
+        read => read.map(|_| true),
+    }
+}

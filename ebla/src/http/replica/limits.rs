@@ -1,0 +1,48 @@
+//! The server's bounds for offline replicas, each with its reason. Those of the protocol are in `ebla_replica`.
+
+use std::time::Duration;
+
+/// Connected replicas. Each holds a socket and a watch.
+pub const REPLICAS_MAX: usize = 10_000;
+
+/// Scans of more than one page at once. Each reads some MiB ahead.
+pub const LONG_SCANS_MAX: usize = 64;
+
+/// How long a socket may stay open without a token.
+pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Longest `hello`. Its cursor may name sixteen long keys.
+pub const HELLO_BYTES_MAX: usize = 256 << 10;
+
+/// Messages of updates in flight. The server encodes the next ones while the replica stores one.
+pub const UPDATES_UNACKED_MAX: usize = 4;
+
+/// Rows after which such a message ends. A slow mobile network moves it between two pings.
+pub const UPDATE_BYTES: usize = 256 << 10;
+
+/// Rows after which a page of a scan ends. A resync takes one round trip for each.
+pub const PAGE_BYTES: usize = 1 << 20;
+
+/// Changes that wait for their timestamp: more than the largest batch. Beyond it, a resync is cheaper.
+pub const CHANGES_BYTES_MAX: usize = 20 << 20;
+
+/// How long a watch stays open while its replica takes nothing. An unread watch holds buffers.
+pub const WATCH_UNREAD_MAX: Duration = Duration::from_secs(1);
+
+/// How long a replica may take for an `ack` or a `have`. The largest value crosses a slow network in it.
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Silence after which a replica gets a ping. Proxies close what is idle for a minute.
+pub const PING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How often an idle replica gets a new cursor, so that its cursor stays within the retention.
+pub const CURSOR_INTERVAL: Duration = Duration::from_secs(300);
+
+/// How long a push may stay out of the updates before the server checks that the table still has it.
+pub const PUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The TTL of a receipt. A device in a drawer keeps its id for two years.
+pub const RECEIPT_TTL_MS: u64 = 732 * RECEIPT_RENEWAL_MS;
+
+/// The age at which `hello` renews it: a day, so that most connections write nothing.
+pub const RECEIPT_RENEWAL_MS: u64 = 24 * 60 * 60 * 1_000;

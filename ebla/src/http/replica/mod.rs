@@ -1,0 +1,145 @@
+//! The socket of an offline replica (`docs/replica-protocol.md`). It keeps nothing beyond its connection.
+//!
+//! ```text
+//! replica ──push──▶ push.rs ──rows and receipt──▶ tablet
+//!    ▲                                              │
+//!    └───update──── pull.rs ◀──── changes.rs ◀──────┘
+//! ```
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `socket.rs` | messages in frames |
+//! | `table.rs` | the rows and the receipt that `hello` names |
+//! | `push.rs` | writes the batches of `ebla_replica::protocol::Pushing` |
+//! | `changes.rs`, `cursor.rs` | cuts a watch at timestamps; where it continues |
+//! | `pull.rs` | sends updates, and resyncs |
+//! | `limits.rs` | every bound with its reason |
+
+mod changes;
+mod cursor;
+mod limits;
+mod pull;
+mod push;
+mod socket;
+mod table;
+
+use super::answers::Answer;
+use super::api::Call;
+use super::trouble::Trouble;
+use super::websocket::{Handshake, Socket};
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse as _;
+use ebla_client::{Error, Reason};
+use ebla_gateway::Reservation;
+use ebla_replica::limits::{REQUEST_BYTES_MAX, UNSETTLED_WRITES_MAX};
+use ebla_replica::protocol::{DECLARATIONS, Have, MODULE, Push, Request};
+use headers::{Authorization, HeaderMapExt as _};
+use limits::{HELLO_BYTES_MAX, HELLO_TIMEOUT, LONG_SCANS_MAX, REPLICAS_MAX, UPDATES_UNACKED_MAX};
+use pull::Puller;
+use socket::{End, Input, Output};
+use std::convert::Infallible;
+use table::Table;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::time::timeout;
+
+/// What the replicas of one server share.
+pub struct Places {
+    sockets: Semaphore,
+    long_scans: Semaphore,
+}
+
+impl Default for Places {
+    fn default() -> Self {
+        Self { sockets: Semaphore::new(REPLICAS_MAX), long_scans: Semaphore::new(LONG_SCANS_MAX) }
+    }
+}
+
+/// `/v1/replica.js`.
+pub fn module() -> Answer {
+    Ok(([(CONTENT_TYPE, "text/javascript; charset=utf-8")], MODULE).into_response())
+}
+
+/// `/v1/replica.d.ts`.
+pub fn declarations() -> Answer {
+    Ok(([(CONTENT_TYPE, "text/plain; charset=utf-8")], DECLARATIONS).into_response())
+}
+
+/// Opens a socket. A browser cannot send a header with it, so the token comes with `hello`.
+pub fn open(mut call: Call) -> Answer {
+    let table = call.parameters.next_text()?;
+    call.query.end()?;
+    Ok(Handshake::of(&mut call)?.accept(|socket| serve(socket, call, table)))
+}
+
+async fn serve(socket: Socket, call: Call, table: String) {
+    let (mut input, output) = socket::split(socket, call.site.bodies().clone());
+    let Err(end) = converse(&mut input, &output, call, table).await;
+    socket::close(input, output, end).await;
+}
+
+async fn converse(
+    input: &mut Input,
+    output: &Output,
+    mut call: Call,
+    table: String,
+) -> Result<Infallible, End> {
+    let first = timeout(HELLO_TIMEOUT, input.next(output, HELLO_BYTES_MAX)).await;
+    let late = |_| Error::new(Reason::TimedOut, "no `hello` came in time: send it when the socket opens");
+    let (Request::Hello(hello), _) = first.map_err(late)?? else {
+        return Err(Trouble::bad_request("the first message is not `hello`: send that first").into());
+    };
+    hello.check()?;
+    if let Some(token) = &hello.token {
+        let malformed =
+            |_| Error::new(Reason::Unauthenticated, "the token has invalid characters: give another one");
+        call.headers.typed_insert(Authorization::bearer(token).map_err(malformed)?);
+    }
+    let account = Box::pin(call.site.let_in(&call.headers, call.address)).await?;
+    let _place = call.site.0.replicas.sockets.try_acquire().map_err(|_| {
+        Error::new(Reason::LimitReached, format!("this server has {REPLICAS_MAX} replicas: use another one"))
+    })?;
+    let table = Box::pin(Table::open(&account, table, &hello)).await?;
+
+    let (pushes, pushed) = mpsc::channel(UNSETTLED_WRITES_MAX as usize);
+    let (haves, had) = mpsc::channel(1);
+    let (shown, seen) = watch::channel(0);
+    let window = Semaphore::new(UPDATES_UNACKED_MAX);
+    let puller =
+        Puller { site: &call.site, table: &table, output, window: &window, had, shown, since: hello.cursor };
+    let connected = metrics::gauge!("ebla_offline_replicas");
+    connected.increment(1);
+    let end = tokio::select! {
+        end = dispatch(input, output, pushes, haves, &window) => end,
+        end = push::run(&table, output, pushed, seen) => end,
+        end = puller.run() => end,
+        end = output.keep_alive() => end,
+    };
+    connected.decrement(1);
+    end
+}
+
+/// Hands each message to its half. It never waits for one, so pushes do not delay updates.
+async fn dispatch(
+    input: &mut Input,
+    output: &Output,
+    pushes: mpsc::Sender<(Push, Reservation)>,
+    haves: mpsc::Sender<(Have, Reservation)>,
+    window: &Semaphore,
+) -> Result<Infallible, End> {
+    loop {
+        let is_expected = match input.next(output, REQUEST_BYTES_MAX).await? {
+            (Request::Push(push), memory) => pushes.try_send((push, memory)).is_ok(),
+            (Request::Have(have), memory) => haves.try_send((have, memory)).is_ok(),
+            (Request::Ack, _) => {
+                window.add_permits(1);
+                window.available_permits() <= UPDATES_UNACKED_MAX
+            }
+            (Request::Hello(_), _) => false,
+        };
+        if !is_expected {
+            return Err(
+                Trouble::bad_request("a message came out of order: see docs/replica-protocol.md").into()
+            );
+        }
+    }
+}

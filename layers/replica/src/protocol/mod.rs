@@ -1,0 +1,31 @@
+//! What a replica and a server share. Only `ebla` uses these types, which may change in any release.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `data.rs`, `op.rs`, `message.rs` | keys and values; operations; messages, all with their JSON |
+//! | `receipt.rs` | the row that records a replica's last write |
+//! | `pushing.rs` | turns a push into batches of a tablet |
+//! | `page.rs` | digests and corrections of a resync |
+
+mod data;
+mod message;
+mod op;
+mod page;
+mod pushing;
+mod receipt;
+
+pub use data::{Blob, Decimal, Row, Value};
+pub use message::{Digests, Have, Hello, Push, Request, Response, Update, VERSION, Write};
+pub use op::{Base, Op};
+pub use page::Page;
+pub use pushing::{Attempt, Pushing};
+pub use receipt::{Id, Receipt, Refusal};
+
+pub(crate) use data::add_hashes;
+pub(crate) use op::{check_key, check_ops, check_prefix};
+
+/// The module for browsers.
+pub const MODULE: &str = include_str!("../../js/replica.js");
+
+/// Its type declarations.
+pub const DECLARATIONS: &str = include_str!("../../js/replica.d.ts");

@@ -1,0 +1,136 @@
+//! Creates, opens and closes the file of a replica.
+
+use super::{Head, Store, from_json, to_json};
+use crate::limits::{CHANGES_QUEUED_MAX, LOCK_WAIT_MS_MAX};
+use crate::{Error, Result, Settings};
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, ErrorCode, TransactionBehavior};
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+use tokio::sync::broadcast;
+
+const FILE: &str = "replica.sqlite";
+
+/// The `user_version` of the file. It is 0 until the tables exist.
+const FORMAT: u32 = 1;
+
+impl Store {
+    pub(crate) fn create(directory: &Path, settings: &Settings) -> Result<Self> {
+        create_directory(directory).map_err(|error| {
+            let reason = if error.kind() == io::ErrorKind::StorageFull { "DISK_FULL" } else { "BAD_REQUEST" };
+            Error::new(
+                reason,
+                format!("cannot create {}: {error}; choose another directory", directory.display()),
+            )
+        })?;
+        let sqlite = connect(directory)?;
+        // SQLite does not wait for a lock here.
+        for tries in 0.. {
+            match sqlite.pragma_update(None, "journal_mode", "WAL") {
+                Err(error)
+                    if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) && wait_for_lock(tries) => {
+                }
+                Err(error) => return Err(error.into()),
+                Ok(()) => break,
+            }
+        }
+        Self::initialize(sqlite, settings)
+    }
+
+    pub(crate) fn open(directory: &Path) -> Result<Self> {
+        let missing = || {
+            let hint = format!(
+                "there is no replica in {}: create it with `ebla replica create`",
+                directory.display()
+            );
+            Error::bad_request(hint)
+        };
+        if directory.join(FILE).try_exists().is_ok_and(|exists| !exists) {
+            return Err(missing());
+        }
+        let sqlite = connect(directory)?;
+        let settings = read_settings(&sqlite)?.ok_or_else(missing)?;
+        Ok(Self::new(sqlite, settings))
+    }
+
+    /// Creates the tables, or gives an existing replica of the same rows new URLs.
+    pub(crate) fn initialize(mut sqlite: Connection, settings: &Settings) -> Result<Self> {
+        let transaction = sqlite.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        match read_settings(&transaction)? {
+            None => {
+                transaction.execute_batch(include_str!("schema.sql"))?;
+                transaction.execute(
+                    "INSERT INTO replica VALUES (?, ?)",
+                    [to_json(settings), to_json(&Head::default())],
+                )?;
+                transaction.pragma_update(None, "user_version", FORMAT)?;
+            }
+            Some(known) if known == *settings => {}
+            Some(known) if known.has_rows_of(settings) => {
+                transaction.execute("UPDATE replica SET settings = ?", [to_json(settings)])?;
+            }
+            Some(known) => {
+                return Err(Error::bad_request(format!(
+                    "the directory already holds {known}: choose another one"
+                )));
+            }
+        }
+        transaction.commit()?;
+        Ok(Self::new(sqlite, settings.clone()))
+    }
+
+    fn new(sqlite: Connection, settings: Settings) -> Self {
+        sqlite.set_prepared_statement_cache_capacity(32);
+        Self { sqlite, settings, commits: broadcast::Sender::new(CHANGES_QUEUED_MAX) }
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        // The next open is faster with an empty log. A failure loses nothing.
+        let _ = self.sqlite.busy_timeout(Duration::ZERO);
+        let _ = self.sqlite.pragma_update(None, "wal_checkpoint", "TRUNCATE");
+    }
+}
+
+fn create_directory(directory: &Path) -> io::Result<()> {
+    if directory.is_dir() {
+        return Ok(());
+    }
+    let mut builder = DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(directory)?;
+    // SQLite syncs only the directory itself. Not every system can open the parent.
+    File::open(directory.join("..")).map_or(Ok(()), |parent| parent.sync_all())
+}
+
+fn connect(directory: &Path) -> Result<Connection> {
+    let mut sqlite = Connection::open(directory.join(FILE))?;
+    sqlite.busy_handler(Some(wait_for_lock))?;
+    // The log's index then keeps its space, so that a replica still opens on a full device.
+    sqlite.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    sqlite.pragma_update(None, "synchronous", "FULL")?;
+    sqlite.pragma_update(None, "fullfsync", true)?;
+    sqlite.pragma_update(None, "journal_size_limit", 16 << 20)?;
+    Ok(sqlite)
+}
+
+/// SQLite's own pauses grow to 100 ms, with which a busy writer would starve the sync.
+fn wait_for_lock(tries: i32) -> bool {
+    std::thread::sleep(Duration::from_millis(1));
+    tries < LOCK_WAIT_MS_MAX
+}
+
+fn read_settings(sqlite: &Connection) -> Result<Option<Settings>> {
+    match sqlite.pragma_query_value(None, "user_version", |row| row.get(0))? {
+        0 => Ok(None),
+        FORMAT => {
+            let json: String = sqlite.query_row("SELECT settings FROM replica", [], |row| row.get(0))?;
+            from_json(&json).map(Some)
+        }
+        format => Err(Error::bad_request(format!("the replica has format {format}: use a newer release"))),
+    }
+}

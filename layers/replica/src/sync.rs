@@ -1,0 +1,229 @@
+//! Runs a session over a socket, and reconnects.
+
+use crate::changes::Commit;
+use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, POLL_INTERVAL, SILENCE_MAX};
+use crate::protocol::Response;
+use crate::session::{End, Session};
+use crate::socket::{Address, Socket};
+use crate::{Error, Replica, Report, Result, State, SyncOptions};
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::broadcast;
+use tokio::time::{Instant, sleep, timeout};
+
+impl Replica {
+    /// Fetches every change that the table acknowledged before the call, and settles the writes made before it.
+    /// It continues through failovers, and is safe to cancel.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` without a server, and what the server refuses. Conflicts are no error.
+    pub async fn sync(&self, options: &SyncOptions) -> Result<Report> {
+        let mut link = Link::new(self, options, options.timeout).await?;
+        if let Err(error) = link.catch_up().await {
+            link.record(&error).await;
+            return Err(error);
+        }
+        link.with(Session::take_report).await
+    }
+
+    /// Stays connected, and reconnects with backoff. Calls `notify` after each update, and with each error that it
+    /// retries. Drop the future to stop.
+    ///
+    /// # Errors
+    /// An error whose [`Error::state`] is `Denied` or `Failed`.
+    pub async fn follow(
+        &self,
+        options: &SyncOptions,
+        mut notify: impl FnMut(Result<Report, Error>),
+    ) -> Result<Infallible> {
+        let mut link = Link::new(self, options, SILENCE_MAX).await?;
+        loop {
+            let Err(end) = link.follow(&mut notify).await;
+            match end {
+                End::Failed(error) if !link.has_expired(&error) => {
+                    link.record(&error).await;
+                    if error.state() != State::Offline {
+                        return Err(error);
+                    }
+                    notify(Err(error));
+                    link.back_off().await;
+                }
+                End::Failed(_) | End::Outdated => link.yield_to_others().await,
+            }
+        }
+    }
+}
+
+/// A session, and what its connections share.
+struct Link<'a> {
+    session: Arc<Mutex<Session>>,
+    commits: broadcast::Receiver<Commit>,
+    options: &'a SyncOptions,
+    /// The next server first.
+    addresses: VecDeque<Address>,
+    silence: Duration,
+    /// When the current connection was welcomed.
+    welcomed: Option<Instant>,
+    backoff: Duration,
+}
+
+/// What one turn of a connection has received.
+#[derive(PartialEq, Eq)]
+enum Turn {
+    Nothing,
+    Ping,
+    Part,
+    Update,
+}
+
+impl<'a> Link<'a> {
+    async fn new(replica: &Replica, options: &'a SyncOptions, silence: Duration) -> Result<Self> {
+        let replica = replica.clone();
+        let store = blocking(move || replica.another_store()).await?;
+        let urls = if options.urls.is_empty() { store.settings.urls() } else { &options.urls };
+        let addresses =
+            urls.iter().map(|url| Address::new(url, store.settings.table())).collect::<Result<_>>()?;
+        let commits = store.commits.subscribe();
+        let session = Arc::new(Mutex::new(Session::new(store)));
+        Ok(Self { session, commits, options, addresses, silence, welcomed: None, backoff: BACKOFF_MIN })
+    }
+
+    async fn catch_up(&mut self) -> Result<()> {
+        let position = self.with(|session| session.store.head()).await?.position;
+        let (mut settled, mut progress) = (position.settled, Instant::now());
+        loop {
+            let socket = self.connect().await?;
+            let Err(end) = self.run_until(socket, position.last).await else { return Ok(()) };
+            // Each connection brings an update, so only settled writes count.
+            let now = self.with(|session| session.store.head()).await?.position.settled;
+            if std::mem::replace(&mut settled, now) < now {
+                (progress, self.backoff) = (Instant::now(), BACKOFF_MIN);
+            }
+            match end {
+                End::Outdated => self.yield_to_others().await,
+                End::Failed(error) if self.has_expired(&error) => {}
+                End::Failed(error) if error.is_transient() && progress.elapsed() < self.options.timeout => {
+                    self.back_off().await;
+                }
+                End::Failed(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Runs a connection until the rows are current and the writes up to `number` are settled.
+    async fn run_until(&mut self, mut socket: Socket, number: u64) -> Result<(), End> {
+        let mut progress = Instant::now();
+        while !self.with(move |session| session.has_reached(number)).await? {
+            match self.turn(&mut socket).await? {
+                Turn::Part | Turn::Update => progress = Instant::now(),
+                Turn::Ping if progress.elapsed() > self.options.timeout => {
+                    let hint = "the table does not respond; pending writes stay: sync again later";
+                    return Err(Error::new("TIMED_OUT", hint).into());
+                }
+                Turn::Ping | Turn::Nothing => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn follow(&mut self, notify: &mut impl FnMut(Result<Report>)) -> Result<Infallible, End> {
+        let mut socket = self.connect().await?;
+        loop {
+            if self.turn(&mut socket).await? == Turn::Update {
+                notify(Ok(self.with(Session::take_report).await?));
+            }
+        }
+    }
+
+    /// Says `hello` to the first server that answers.
+    async fn connect(&mut self) -> Result<Socket> {
+        self.welcomed = None;
+        let token = match &self.options.token {
+            Some(source) => Some(source().await?.trim().to_owned()),
+            None => None,
+        };
+        let mut opened = Err(Error::corrupt("it has no URL"));
+        for _ in 0..self.addresses.len() {
+            let address = &self.addresses[0];
+            let opening = Socket::open(address, self.options.ca_file.as_deref(), self.silence);
+            opened = timeout(self.options.timeout, opening)
+                .await
+                .unwrap_or_else(|_| Err(address.unreachable("timed out")));
+            self.addresses.rotate_left(1);
+            if opened.is_ok() {
+                break;
+            }
+        }
+        let mut socket = opened?;
+        socket.send([self.with(|session| session.hello(token)).await?]).await?;
+        Ok(socket)
+    }
+
+    /// Waits for a message or a local write, and sends what follows from it.
+    async fn turn(&mut self, socket: &mut Socket) -> Result<Turn, End> {
+        let response = tokio::select! {
+            response = socket.receive() => Some(response?),
+            _ = timeout(POLL_INTERVAL, self.commits.recv()) => None,
+        };
+        let turn = match &response {
+            Some(Response::Welcome { .. }) => {
+                self.welcomed = Some(Instant::now());
+                Turn::Part
+            }
+            Some(Response::Update(update)) if !update.more => Turn::Update,
+            Some(Response::Update(_) | Response::Digests(_) | Response::Ack { .. }) => Turn::Part,
+            Some(Response::Ping) => Turn::Ping,
+            Some(Response::Error(_)) | None => Turn::Nothing,
+        };
+        // The pushes below cover every commit so far.
+        self.commits = self.commits.resubscribe();
+        let requests = self.with(|session| -> Result<_, End> {
+            let answer = response.map(|response| session.receive(response)).transpose()?.flatten();
+            Ok(answer.into_iter().chain(session.pushes()?))
+        });
+        socket.send(requests.await?).await?;
+        Ok(turn)
+    }
+
+    /// Whether the token was valid at `hello`. The program may have a newer one.
+    fn has_expired(&self, error: &Error) -> bool {
+        self.welcomed.is_some() && error.reason() == "UNAUTHENTICATED"
+    }
+
+    async fn record(&self, error: &Error) {
+        let error = error.clone();
+        // The device may be full. The caller still gets the error.
+        let _ = self.with(|session| session.store.fail(error)).await;
+    }
+
+    /// Another process may sync the same directory. A random pause lets one of them finish.
+    async fn yield_to_others(&self) {
+        sleep(POLL_INTERVAL.mul_f64(rand::random())).await;
+    }
+
+    /// The jitter keeps the replicas of a restarted server from returning together.
+    async fn back_off(&mut self) {
+        if self.welcomed.is_some_and(|since| since.elapsed() > BACKOFF_MAX) {
+            self.backoff = BACKOFF_MIN;
+        }
+        sleep(self.backoff.mul_f64(rand::random_range(0.5..1.0))).await;
+        self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+    }
+
+    async fn with<T: Send + 'static>(&self, work: impl FnOnce(&mut Session) -> T + Send + 'static) -> T {
+        let session = Arc::clone(&self.session);
+        blocking(move || work(&mut session.lock().unwrap_or_else(PoisonError::into_inner))).await
+    }
+}
+
+/// Runs work that waits for the disk.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime stops, and drops this task too.
+        Err(_) => std::future::pending().await,
+    }
+}

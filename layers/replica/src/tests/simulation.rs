@@ -1,0 +1,158 @@
+//! Random walks through the world. `REPLICA_SEEDS` says how many.
+
+use super::world::{Checked, World};
+use crate::bug::{Bug, SEEDED};
+use crate::protocol::{Base, Blob, Op};
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+
+const STEPS: usize = 60;
+
+/// The counter has a digit for each.
+const WRITES_MAX: usize = 15;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Step {
+    Write,
+    Hello,
+    Push,
+    ReadReceipt,
+    RunPush,
+    MakeUpdate,
+    TakeUpdate,
+    Replicate,
+    Sync,
+    WriteOfOthers,
+    Failover,
+    Restore,
+    Purge,
+    LoseReceipts,
+    CopyDirectory,
+}
+
+fn walk(seed: u64) -> Checked {
+    use Step::*;
+    let (mut world, mut dice, mut writes) = (World::new(), SmallRng::seed_from_u64(seed), 0);
+    let mut steps = [Write, Hello, Push, ReadReceipt, RunPush, MakeUpdate, TakeUpdate].repeat(3);
+    steps.extend([Replicate, Sync]);
+    // Most faults excuse an invariant, so each walk has only some of them.
+    let faults =
+        [WriteOfOthers, WriteOfOthers, WriteOfOthers, Failover, Restore, Purge, LoseReceipts, CopyDirectory];
+    steps.extend(faults.into_iter().filter(|_| dice.random_bool(0.5)));
+    for _ in 0..STEPS {
+        let step = *steps.choose(&mut dice).unwrap();
+        writes += usize::from(step == Write);
+        if step != Write || writes <= WRITES_MAX {
+            take(&mut world, step, &mut dice)?;
+            world.check()?;
+        }
+    }
+    world.heal()
+}
+
+fn take(world: &mut World, step: Step, dice: &mut SmallRng) -> Checked {
+    let (replica, key) = (dice.random_range(0..world.replicas.len()), *["a", "a", "b"].choose(dice).unwrap());
+    let (is_rare, is_late) = (dice.random_bool(0.3), dice.random_bool(0.5));
+    let mut pick = |count: usize| {
+        count.checked_sub(1).map(|last| if is_late { dice.random_range(0..=last) } else { last })
+    };
+    let table = &mut world.table;
+    match step {
+        Step::Write if is_rare && Bug::PushBeforeSync.is_seeded() => world.write_unsynced(replica),
+        Step::Write => world.write(replica, dice.random_bool(0.7).then_some(key), is_rare),
+        Step::Hello => world.hello(replica),
+        Step::Push => _ = world.push(replica, is_rare.into()),
+        Step::ReadReceipt => _ = pick(world.pushes.len()).map(|push| world.read_receipt(push)),
+        Step::RunPush => pick(world.working.len()).map_or(Ok(()), |job| world.run_push(job, is_rare))?,
+        Step::MakeUpdate => world.make_update(replica),
+        Step::TakeUpdate => {
+            if let Some(update) = pick(world.updates.len()) {
+                world.take_update(replica, update, is_rare);
+            }
+        }
+        Step::Replicate => table.safe = dice.random_range(table.safe..=table.log.len()),
+        Step::Sync => world.sync(replica)?,
+        Step::WriteOfOthers => {
+            let (mut version, key, base) = (table.draft(), Blob(key.into()), Base::Any);
+            version.apply(&if is_late {
+                Op::Delete { key, base }
+            } else {
+                Op::Set { key, value: Blob("x".into()), base }
+            });
+            table.commit(version);
+        }
+        Step::Failover => table.truncate(table.safe),
+        Step::Restore => {
+            table.truncate(dice.random_range(1..=table.safe));
+            world.went_back = true;
+        }
+        Step::Purge => table.floor = table.newest_safe().ts,
+        Step::LoseReceipts => {
+            let mut version = table.draft();
+            version.receipts.clear();
+            table.commit(version);
+            world.lost_receipts = true;
+        }
+        // Copies of a replica without an id cannot notice each other.
+        Step::CopyDirectory if world.replicas.len() > 1 || world.position(0).id.is_none() => {}
+        Step::CopyDirectory => world.replicas.push(world.copy(0)),
+    }
+    Ok(())
+}
+
+/// A trace that walks rarely find: after a restore, a copy writes past a write that both have.
+fn copied_and_restored() -> Checked {
+    let mut world = World::new();
+    (0..3).for_each(|_| world.write(0, None, false));
+    world.sync(0)?;
+    world.write(0, None, false);
+    world.table.truncate(2);
+    world.went_back = true;
+    world.replicas.push(world.copy(0));
+    (0..2).try_for_each(|_| world.sync(1))?;
+    world.write(1, None, false);
+    world.sync(1)?;
+    world.heal()
+}
+
+#[test]
+fn the_invariants_hold() {
+    assert_eq!(copied_and_restored(), Ok(()));
+    for seed in 0..std::env::var("REPLICA_SEEDS").map_or(300, |seeds| seeds.parse().unwrap()) {
+        assert_eq!(walk(seed), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn each_seeded_bug_breaks_an_invariant() {
+    use Bug::*;
+    for bug in [
+        ReceiptApart,
+        ReceiptUnconditional,
+        PushBeforeSync,
+        NumbersOnly,
+        BlindWrite,
+        RefusalLeavesReceipt,
+        RefusalForgotten,
+        SettleOnAck,
+        FeedShowsUnsafe,
+        UpdateInParts,
+        StaleUpdate,
+        ReplicaPicksId,
+        WelcomeBeforeSafe,
+        NewIdWhenBehind,
+        Renumbered,
+        MissingReceiptIsZero,
+        ResyncByTime,
+        ResyncByKeys,
+    ] {
+        SEEDED.set(Some(bug));
+        let broken = std::iter::once(copied_and_restored())
+            .chain((0..2_000).map(walk))
+            .enumerate()
+            .find(|(_, end)| end.is_err());
+        println!("{bug:?}: {broken:?}");
+        assert!(broken.is_some(), "{bug:?} was not found");
+    }
+}

@@ -1,0 +1,299 @@
+//! Real replicas on SQLite and the server's core, around a simulated tablet and network.
+//!
+//! Every message stays in the network, and may arrive at any time and any number of times. That covers lost
+//! responses, killed replicas, second processes and servers that wake up late.
+//!
+//! Write number `i` also adds 16^i to one counter. So each of its hexadecimal digits says how often a write took effect.
+
+use super::table::{Rows, Table, Version};
+use crate::Batch;
+use crate::bug::Bug;
+use crate::position::Position;
+use crate::protocol::{
+    Blob, Decimal, Id, Op, Page, Push, Pushing, Receipt, Request, Response, Update, Value,
+};
+use crate::session::{End, Session};
+use crate::store::Store;
+use rusqlite::Connection;
+use rusqlite::backup::Backup;
+
+const COUNTER: &[u8] = b"n";
+
+/// The invariant that broke.
+pub(super) type Checked = Result<(), &'static str>;
+
+pub(super) struct World {
+    pub(super) table: Table,
+    pub(super) replicas: Vec<Session>,
+    pub(super) pushes: Vec<(Id, Push)>,
+    /// Pushes whose server has read this receipt.
+    pub(super) working: Vec<(Id, Push, Receipt)>,
+    pub(super) updates: Vec<(Id, Vec<Update>)>,
+    /// What the author of each write saw.
+    seen: Vec<Option<Value>>,
+    /// The digits of the writes that a program was promised.
+    promised: i64,
+    pub(super) went_back: bool,
+    pub(super) lost_receipts: bool,
+}
+
+impl World {
+    pub(super) fn new() -> Self {
+        Self {
+            table: Table::new(),
+            replicas: vec![session(Connection::open_in_memory().unwrap())],
+            pushes: Vec::new(),
+            working: Vec::new(),
+            updates: Vec::new(),
+            seen: Vec::new(),
+            promised: 0,
+            went_back: false,
+            lost_receipts: false,
+        }
+    }
+
+    pub(super) fn position(&self, replica: usize) -> Position {
+        self.replicas[replica].store.head().unwrap().position
+    }
+
+    /// With a key, the write also sets or deletes that row.
+    pub(super) fn write(&mut self, replica: usize, key: Option<&str>, deletes: bool) {
+        let (store, digit) = (&mut self.replicas[replica].store, 1 << (4 * self.seen.len()));
+        self.seen.push(key.and_then(|key| store.get(key.as_bytes()).unwrap()));
+        let batch = Batch::new().add(COUNTER, digit);
+        let batch = match key {
+            Some(key) if deletes => batch.delete(key),
+            Some(key) => batch.set(key, digit.to_string()),
+            None => batch,
+        };
+        store.transact(|transaction| transaction.write(batch)).unwrap();
+        self.promised |= digit;
+    }
+
+    /// A write that is pushed, and then lost with the power.
+    pub(super) fn write_unsynced(&mut self, replica: usize) {
+        let (on_disk, promised) = (self.copy(replica), self.promised);
+        self.write(replica, None, false);
+        self.push(replica, 0);
+        (self.replicas[replica], self.promised) = (on_disk, promised);
+    }
+
+    pub(super) fn copy(&self, replica: usize) -> Session {
+        let mut copy = Connection::open_in_memory().unwrap();
+        Backup::new(&self.replicas[replica].store.sqlite, &mut copy).unwrap().step(-1).unwrap();
+        session(copy)
+    }
+
+    pub(super) fn hello(&mut self, replica: usize) {
+        let (mut version, known) = (self.table.draft(), self.position(replica).id);
+        if known.is_some() && !Bug::ReplicaPicksId.is_seeded() {
+            return;
+        }
+        let id = known.unwrap_or(Id(u128::from(version.ts).to_be_bytes()));
+        version.receipts.entry(id).or_default();
+        self.table.commit(version);
+        if !Bug::WelcomeBeforeSafe.is_seeded() {
+            self.table.replicate();
+        }
+        self.replicas[replica].store.adopt(id).unwrap();
+    }
+
+    /// Sends the outbox without its first writes. False if nothing is left.
+    pub(super) fn push(&mut self, replica: usize, skipped: u64) -> bool {
+        let Position { id: Some(id), settled, .. } = self.position(replica) else { return false };
+        let push = self.replicas[replica].store.next_push(id, settled + skipped).unwrap();
+        push.map(|(push, _)| self.pushes.push((id, push))).is_some()
+    }
+
+    /// False if there is no receipt.
+    pub(super) fn read_receipt(&mut self, push: usize) -> bool {
+        let (id, push) = self.pushes[push].clone();
+        receipt_in(self.table.newest(), id).map(|receipt| self.working.push((id, push, receipt))).is_some()
+    }
+
+    /// Writes the batches of a push. A server that `dies` stops after its first write.
+    pub(super) fn run_push(&mut self, job: usize, dies: bool) -> Checked {
+        let (id, push, receipt) = self.working.swap_remove(job);
+        let Some(mut pushing) = Pushing::begin(receipt, &push) else { return Ok(()) };
+        while let Some(attempt) = pushing.attempt() {
+            let mut version = self.table.draft();
+            if receipt_in(&version, id) != Some(attempt.before) && !Bug::ReceiptUnconditional.is_seeded() {
+                return Ok(());
+            }
+            if let Some(op) = self.apply(&mut version, &attempt.ops)? {
+                assert!(pushing.refuse(Some(op), "changed", ""));
+                continue;
+            }
+            if Bug::RefusalLeavesReceipt.is_seeded() && attempt.ops.is_empty() {
+                self.settle_by_response(id, &attempt.after);
+                return Ok(());
+            }
+            if !(dies && Bug::ReceiptApart.is_seeded()) {
+                version.receipts.insert(id, attempt.after);
+            }
+            self.table.commit(version);
+            pushing.commit();
+            if dies {
+                return Ok(());
+            }
+        }
+        if Bug::SettleOnAck.is_seeded() {
+            self.settle_by_response(id, &pushing.into_receipt());
+        }
+        Ok(())
+    }
+
+    /// Returns the first operation whose condition fails.
+    fn apply(&self, version: &mut Version, ops: &[&Op]) -> Result<Option<usize>, &'static str> {
+        let mut write = 0;
+        for (at, op) in ops.iter().enumerate() {
+            let old = version.rows.get(op.key()).cloned();
+            match op {
+                _ if !version.apply(op) => return Ok(Some(at)),
+                Op::Add { delta, .. } => write = delta.0.trailing_zeros() as usize / 4,
+                Op::Set { .. } | Op::Delete { .. } => {
+                    require(old == self.seen[write], "a write replaced an unseen value")?
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn settle_by_response(&mut self, id: Id, receipt: &Receipt) {
+        let position = self.position(0);
+        if position.id == Some(id) && position.settled < receipt.number {
+            self.replicas[0].store.transact(|transaction| transaction.take_receipt(Some(receipt))).unwrap();
+        }
+    }
+
+    /// Sends the changes since the cursor, or a resync.
+    pub(super) fn make_update(&mut self, replica: usize) {
+        let Position { id: Some(id), cursor: since, .. } = self.position(replica) else { return };
+        let version =
+            if Bug::FeedShowsUnsafe.is_seeded() { self.table.newest() } else { self.table.newest_safe() };
+        let ts = since.as_ref().map_or(0, |cursor| cursor.parse().unwrap());
+        let first = Update { since, rows: version.rows_after(ts), more: true, ..Update::default() };
+        let (rows, deleted) = if self.table.continues_at(ts) {
+            (Vec::new(), version.deleted_after(ts))
+        } else {
+            let (session, page) = (
+                &mut self.replicas[replica],
+                Page { from: Blob::default(), rows: version.rows_after(0), end: None },
+            );
+            session.hello(None).unwrap();
+            session.receive(Response::Update(first.clone())).unwrap();
+            let Ok(Some(Request::Have(have))) = session.receive(Response::Digests(page.digests())) else {
+                panic!("no have")
+            };
+            page.corrections(have)
+        };
+        let (cursor, receipt) = (Some(version.ts.to_string()), version.receipts.get(&id).cloned());
+        let last =
+            Update { rows, deleted, more: false, cursor, ts: Decimal(version.ts), receipt, ..first.clone() };
+        self.updates.push((id, vec![first, last]));
+    }
+
+    /// Delivers an update, or only its first message to a replica that `dies`.
+    pub(super) fn take_update(&mut self, replica: usize, update: usize, dies: bool) {
+        let ((id, messages), position) = (self.updates[update].clone(), self.position(replica));
+        if position.id != Some(id) {
+            return;
+        }
+        let session = &mut self.replicas[replica];
+        session.hello(None).unwrap();
+        // The cursor may change behind the first message, so the last one has to decide.
+        for message in &messages[..if dies { 1 } else { 2 }] {
+            assert!(!matches!(session.receive(Response::Update(message.clone())), Err(End::Failed(_))));
+        }
+        if Bug::Renumbered.is_seeded() && session.take_report().unwrap().went_back {
+            renumber(&mut session.store, position.settled - messages[1].receipt.as_ref().unwrap().number);
+        }
+    }
+
+    /// One round without faults.
+    pub(super) fn sync(&mut self, replica: usize) -> Checked {
+        self.hello(replica);
+        if self.push(replica, 0) && self.read_receipt(self.pushes.len() - 1) {
+            self.run_push(self.working.len() - 1, false)?;
+        }
+        self.table.replicate();
+        self.make_update(replica);
+        self.take_update(replica, self.updates.len() - 1, false);
+        self.check()
+    }
+
+    /// Without faults, every outbox must empty and every replica equal the table.
+    pub(super) fn heal(&mut self) -> Checked {
+        let replicas = 0..self.replicas.len();
+        (0..4).flat_map(|_| replicas.clone()).try_for_each(|replica| self.sync(replica))?;
+        let is_equal = |Session { store, .. }: &Session| {
+            store.head().unwrap().status().pending == 0 && synced(store) == self.table.newest().rows
+        };
+        require(self.replicas.iter().all(is_equal), "a replica does not catch up")
+    }
+
+    pub(super) fn check(&mut self) -> Checked {
+        let (effects, is_alone) = (count(self.table.newest().rows.get(COUNTER)), self.replicas.len() == 1);
+        require(is_once(effects), "a write took effect twice")?;
+        let mut kept = count(self.table.newest_safe().rows.get(COUNTER));
+        for Session { store, .. } in &mut self.replicas {
+            let (rows, ts) = (synced(store), store.head().unwrap().status().ts.unwrap_or(0));
+            require(rows == self.table.history[ts as usize], "the rows are not those of one moment")?;
+            let (shown, mut conflicts) = (count(store.get(COUNTER).unwrap().as_ref()), 0);
+            require(is_once(shown), "a replica shows a write twice")?;
+            for conflict in store.conflicts().unwrap() {
+                let digit = conflict.rows[0].delta.unwrap();
+                conflicts |= digit;
+                if conflict.reason == "unknown" {
+                    require(
+                        self.went_back || self.lost_receipts || !is_alone,
+                        "an outcome is unknown without cause",
+                    )?;
+                } else {
+                    require(self.went_back || effects & digit == 0, "a refused write took effect")?;
+                }
+            }
+            let missing = self.promised & !(shown | conflicts);
+            require(self.went_back || !is_alone || missing == 0, "a replica does not show its own write")?;
+            kept |= conflicts | (shown - count(rows.get(COUNTER)));
+        }
+        require(
+            self.went_back || self.promised & !kept == 0,
+            "a write is neither safe, pending nor a conflict",
+        )
+    }
+}
+
+fn session(sqlite: Connection) -> Session {
+    Session::new(Store::initialize(sqlite, &super::settings("")).unwrap())
+}
+
+fn synced(store: &Store) -> Rows {
+    let mut statement = store.sqlite.prepare_cached("SELECT key, value FROM synced").unwrap();
+    statement.query_map([], |row| row.try_into()).unwrap().map(Result::unwrap).collect()
+}
+
+fn receipt_in(version: &Version, id: Id) -> Option<Receipt> {
+    version.receipts.get(&id).cloned().or(Bug::MissingReceiptIsZero.is_seeded().then(Receipt::default))
+}
+
+fn renumber(store: &mut Store, less: u64) {
+    let renumbered = store.transact(|transaction| {
+        transaction.head.position.settled -= less;
+        transaction.head.position.last -= less;
+        Ok(transaction.sqlite.execute("UPDATE outbox SET number = number - ?", [less])?)
+    });
+    renumbered.unwrap();
+}
+
+fn count(counter: Option<&Value>) -> i64 {
+    counter.and_then(Value::as_counter).unwrap_or(0)
+}
+
+fn is_once(digits: i64) -> bool {
+    digits & !0x1111_1111_1111_1111 == 0
+}
+
+fn require(holds: bool, broken: &'static str) -> Checked {
+    if holds { Ok(()) } else { Err(broken) }
+}
