@@ -258,6 +258,9 @@ pub const WATCH_MESSAGES_AHEAD: usize = 16;
 /// lives.
 pub const WATCH_SILENCE: Duration = Duration::from_secs(5);
 
+/// The same for a quiet commit watch, which gets a message every 30 s. Probes of the connection find a frozen server.
+pub(crate) const QUIET_WATCH_SILENCE: Duration = Duration::from_secs(45);
+
 /// Shortest time between two resolved timestamps of a watch: each tablet gives one a second.
 pub const WATCH_RESOLVED_EVERY: Duration = Duration::from_millis(900);
 

@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::limits::{WATCH_MESSAGES_AHEAD, WATCH_RESOLVED_EVERY};
 use crate::row::Value;
-use crate::watch_piece::{Piece, Told};
+use crate::watch_piece::{Kind, Piece, Told};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -27,6 +27,7 @@ use ebla_kernel::op::{BadRequest, check_key};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::{self as kernel, MalformedToken, Token};
 use ebla_proto::convert::scan_range;
+use ebla_proto::definition::definitions;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::watch_request::Begin;
@@ -216,7 +217,7 @@ impl Client {
     /// `BAD_REQUEST` for an inverted range or a token of another watch; everything else comes
     /// through the stream: `TABLE_NOT_FOUND`, `WATCH_TOO_OLD`, `WATCH_TOO_SLOW`.
     pub fn watch(&self, table: &str, watch: Watch) -> Result<WatchStream, Error> {
-        self.begin_watch(table, None, watch.bounds()?, watch.since)
+        self.begin_watch(table, Kind::Rows, watch.bounds()?, watch.since)
     }
 
     /// The same for a layer: watches a range of stored keys in a table with a dialect. Each changed row group is one
@@ -231,13 +232,39 @@ impl Client {
         range: KeyRange,
         since: Since,
     ) -> Result<WatchStream, Error> {
-        self.begin_watch(table, Some(dialect), range, since)
+        self.begin_watch(table, Kind::Edits(dialect), range, since)
+    }
+
+    /// Watches a range for a caller that applies whole commits, from a token or from now. It also shows hidden rows.
+    ///
+    /// The first `Resolved` is at or above every write that was acknowledged before the call. Within one tablet, a
+    /// `Resolved` then follows each batch of commits at once, and comes every 30 s otherwise. Over several tablets it
+    /// comes about once a second, and changes above its timestamp may precede it.
+    ///
+    /// # Errors
+    /// As [`Self::watch`]. The `BAD_REQUEST` for a token of another table has the fact `other_table`.
+    pub fn watch_commits(
+        &self,
+        table: &str,
+        range: KeyRange,
+        from: Option<WatchToken>,
+    ) -> Result<WatchStream, Error> {
+        self.begin_watch(table, Kind::Commits, range, from.map_or(Since::Now, Since::Token))
+    }
+
+    /// Whether all keys with `prefix` lie in one row group; none if the table has no row groups. It uses no cache.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    pub async fn is_one_group(&self, table: &str, prefix: &[u8]) -> Result<Option<bool>, Error> {
+        let definitions = definitions(&*self.current_table(table).await?);
+        Ok(definitions.groups().map(|groups| groups.prefix_len(prefix).is_some()))
     }
 
     fn begin_watch(
         &self,
         table: &str,
-        dialect: Option<&'static str>,
+        kind: Kind,
         range: KeyRange,
         since: Since,
     ) -> Result<WatchStream, Error> {
@@ -255,7 +282,7 @@ impl Client {
         };
         let (out, events) = mpsc::channel(WATCH_MESSAGES_AHEAD);
         let coordinator =
-            Coordinator { dialect, ..Coordinator::new(self.clone(), table.to_owned(), range, since) };
+            Coordinator { kind, ..Coordinator::new(self.clone(), table.to_owned(), range, since) };
         let mut tasks = JoinSet::new();
         tasks.spawn(coordinator.run(begin, out));
         Ok(WatchStream { events, ready: VecDeque::new(), ended: false, _tasks: tasks })
@@ -300,13 +327,14 @@ impl futures::Stream for WatchStream {
 struct Coordinator {
     client: Client,
     table: String,
-    dialect: Option<&'static str>,
+    kind: Kind,
     range: KeyRange,
     since: Since,
     /// How far the whole watch is; none before its first piece has begun.
     token: Option<Token>,
     /// Pieces that have not begun.
     waiting: usize,
+    /// The next resolved timestamp must be above this one.
     resolved: Hlc,
     told_resolved: Option<Instant>,
     pieces: JoinSet<()>,
@@ -320,13 +348,13 @@ impl Coordinator {
         let (told, hearing) = mpsc::channel(WATCH_MESSAGES_AHEAD);
         let go = watch::Sender::new(since != Since::Snapshot);
         let token = match &since {
-            Since::Token(WatchToken(token)) => Some(token.clone()),
+            Since::Token(WatchToken(token)) => Some(token.narrowed(&range)),
             Since::Now | Since::Ts(_) | Since::Snapshot => None,
         };
         Self {
             client,
             table,
-            dialect: None,
+            kind: Kind::Rows,
             range,
             since,
             token,
@@ -359,7 +387,8 @@ impl Coordinator {
         let piece = Piece {
             client: self.client.clone(),
             table: self.table.clone(),
-            dialect: self.dialect,
+            kind: self.kind,
+            is_quiet: self.kind == Kind::Commits && range == self.range,
             range,
             begin,
             out: self.told.clone(),
@@ -372,12 +401,15 @@ impl Coordinator {
     fn hear(&mut self, told: Told) -> Events {
         match told {
             Told::Failed(error) => Err(self.name_token(error)),
-            Told::Covered { cover, rest, is_first } => {
+            Told::Covered { cover, rest } => {
                 self.begin(&cover);
-                self.waiting -= usize::from(is_first);
                 if let Some((range, begin)) = rest {
                     self.spawn(range, begin);
                 }
+                Ok(Vec::new())
+            }
+            Told::Begun => {
+                self.waiting -= 1;
                 Ok(self.resolve().into_iter().collect())
             }
             Told::Events(range, events) => {
@@ -408,6 +440,11 @@ impl Coordinator {
         if let Some(token) = &mut self.token {
             of_piece.pieces().iter().for_each(|piece| token.put(piece.clone()));
         }
+        let is_catching_up = self.kind == Kind::Commits && self.waiting > 0;
+        if is_catching_up && event.r#type() != v1::WatchEventType::Resolved {
+            // The leader of another piece may have a slower clock.
+            self.resolved = self.resolved.max(Hlc(event.ts.saturating_sub(1)));
+        }
         match change(event)? {
             WatchChange::Resolved { .. } => Ok(self.resolve()),
             change => Ok(self.token(range).map(|token| WatchEvent { change, token })),
@@ -421,7 +458,9 @@ impl Coordinator {
     /// What is resolved in the whole range, if there is news.
     fn resolve(&mut self) -> Option<WatchEvent> {
         let ts = self.token.as_ref()?.resolved().filter(|ts| *ts > self.resolved && self.waiting == 0)?;
-        if self.told_resolved.is_some_and(|at| at.elapsed() < WATCH_RESOLVED_EVERY) {
+        if self.kind != Kind::Commits
+            && self.told_resolved.is_some_and(|at| at.elapsed() < WATCH_RESOLVED_EVERY)
+        {
             return None;
         }
         self.resolved = ts;

@@ -7,7 +7,7 @@
 use crate::channel::Lane;
 use crate::client::{Client, Taker, Tries};
 use crate::error::Error;
-use crate::limits::{MESSAGE_BYTES_MAX, WATCH_SILENCE};
+use crate::limits::{MESSAGE_BYTES_MAX, QUIET_WATCH_SILENCE, WATCH_SILENCE};
 use crate::retry::Deadline;
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
@@ -19,18 +19,27 @@ use ebla_proto::v1::watch_request::Begin;
 use ebla_proto::v1::watch_service_client::WatchServiceClient;
 use tokio::sync::{mpsc, watch};
 
+/// Which call a watch makes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    Rows,
+    /// With the name of the dialect.
+    Edits(&'static str),
+    Commits,
+}
+
 /// What pieces tell.
 #[derive(Debug)]
 pub(crate) enum Told {
-    /// A piece began; the rest of its range is for another.
+    /// A stream began; the rest of the piece's range is for another.
     Covered {
         /// What the server says of it.
         cover: v1::WatchCover,
         /// What it does not cover, and how to begin there.
         rest: Option<(KeyRange, Option<Begin>)>,
-        /// Whether it is the first time.
-        is_first: bool,
     },
+    /// A piece has begun; that of a commit watch has also caught up. Each piece tells it once.
+    Begun,
     /// Changes, in order.
     Events(KeyRange, Vec<v1::WatchEvent>),
     /// A piece cannot continue.
@@ -41,7 +50,9 @@ pub(crate) enum Told {
 pub(crate) struct Piece {
     pub(crate) client: Client,
     pub(crate) table: String,
-    pub(crate) dialect: Option<&'static str>,
+    pub(crate) kind: Kind,
+    /// Whether it is the only piece of a commit watch, so that no other waits for its resolved timestamps.
+    pub(crate) is_quiet: bool,
     pub(crate) range: KeyRange,
     /// Where to begin; none for now.
     pub(crate) begin: Option<Begin>,
@@ -88,23 +99,29 @@ impl Piece {
     async fn stream(&mut self, tries: &mut Tries) -> Result<Enough, Error> {
         let address = self.client.leader(&self.table, self.range.start(), tries).await?.address;
         let (channel, request) = (self.client.shared.channels.get(&address, Lane::Watches)?, self.request());
-        let dialect = self.dialect;
+        let (kind, quiet) = (self.kind, self.is_quiet);
+        let watches = |channel| WatchServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let opening = tokio::time::timeout(WATCH_SILENCE, async move {
-            let Some(dialect) = dialect.map(str::to_owned) else {
-                return WatchServiceClient::new(channel)
-                    .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                    .watch(request)
-                    .await;
-            };
-            let request = v1::WatchEditsRequest { dialect, watch: Some(request) };
-            EditServiceClient::new(channel)
-                .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                .watch_edits(request)
-                .await
+            match kind {
+                Kind::Rows => watches(channel).watch(request).await,
+                Kind::Commits => {
+                    watches(channel)
+                        .watch_commits(v1::WatchCommitsRequest { watch: Some(request), quiet })
+                        .await
+                }
+                Kind::Edits(dialect) => {
+                    let request = v1::WatchEditsRequest { dialect: dialect.to_owned(), watch: Some(request) };
+                    EditServiceClient::new(channel)
+                        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+                        .watch_edits(request)
+                        .await
+                }
+            }
         });
         let mut messages = heard(opening.await)?.into_inner();
         loop {
-            let message = heard(tokio::time::timeout(WATCH_SILENCE, messages.message()).await)?;
+            let silence = if self.is_quiet { QUIET_WATCH_SILENCE } else { WATCH_SILENCE };
+            let message = heard(tokio::time::timeout(silence, messages.message()).await)?;
             let Some(message) = message else {
                 return Err(Error::new(Reason::Unavailable, "the server ended the watch"));
             };
@@ -141,7 +158,7 @@ impl Piece {
             return false;
         }
         // Rows come before changes, those of other pieces too.
-        !is_resolved || self.go.wait_for(|go| *go).await.is_ok()
+        !is_resolved || self.tell_begun().await && self.go.wait_for(|go| *go).await.is_ok()
     }
 
     async fn cover(&mut self, cover: v1::WatchCover) -> bool {
@@ -157,9 +174,14 @@ impl Piece {
         if let Some(within) = self.range.intersect(&covered) {
             self.range = within;
         }
-        let is_first = !std::mem::replace(&mut self.has_begun, true);
+        self.is_quiet &= above.is_none();
         let rest = above.map(|above| (above, begin));
-        self.out.send(Told::Covered { cover, rest, is_first }).await.is_ok()
+        self.out.send(Told::Covered { cover, rest }).await.is_ok()
+            && (self.kind == Kind::Commits || self.tell_begun().await)
+    }
+
+    async fn tell_begun(&mut self) -> bool {
+        std::mem::replace(&mut self.has_begun, true) || self.out.send(Told::Begun).await.is_ok()
     }
 }
 

@@ -117,6 +117,18 @@ impl Definitions {
         std::str::from_utf8(&self.get(TABLE, DIALECT)?.bytes).ok()
     }
 
+    /// Whether scans and watches leave out [hidden rows](crate::key::is_hidden).
+    #[must_use]
+    pub fn hides_rows(&self) -> bool {
+        self.groups().is_some() && self.dialect().is_none()
+    }
+
+    /// Whether this table hides the row of `key`.
+    #[must_use]
+    pub fn hides(&self, key: &[u8]) -> bool {
+        crate::key::is_hidden(key) && self.hides_rows()
+    }
+
     /// Whether the table must not be dropped.
     #[must_use]
     pub fn is_protected(&self) -> bool {

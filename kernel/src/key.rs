@@ -20,6 +20,10 @@ pub const TS_BYTES: usize = 8;
 /// them out. Such a row should be written once.
 pub const LARGE_MARK: &[u8] = b"\xffebla.large\xff";
 
+/// The key of a hidden row ends with these bytes and an id.
+pub const HIDDEN_MARK: &[u8] = b"\xffreplica";
+
+const HIDDEN_ID_BYTES: usize = 16;
 const ESCAPE: u8 = 0x00;
 const ESCAPED_ZERO: u8 = 0xFF;
 const END: u8 = 0x01;
@@ -38,6 +42,13 @@ pub fn is_large(key: &[u8]) -> bool {
 pub fn is_stored_large(stored: &[u8]) -> bool {
     stored.len().checked_sub(2 + TS_BYTES).is_some_and(|end| is_large(&stored[..end]))
         && matches!(decode(stored), Ok(StoredKey::Row { key, .. }) if is_large(&key))
+}
+
+/// Whether a key is that of a hidden row, in a table that [has them](crate::definition::Definitions::hides_rows).
+#[must_use]
+#[inline]
+pub fn is_hidden(key: &[u8]) -> bool {
+    key.split_last_chunk::<HIDDEN_ID_BYTES>().is_some_and(|(rest, _)| rest.ends_with(HIDDEN_MARK))
 }
 
 /// A stored key that no encoder wrote.
@@ -251,6 +262,13 @@ mod tests {
 
     proptest! {
         #[test]
+    fn a_hidden_key_ends_with_the_mark_and_an_id() {
+        let hidden = [15, 16, 17].map(|bytes| is_hidden(&[b"a/", HIDDEN_MARK, &vec![0; bytes]].concat()));
+        assert_eq!(hidden, [false, true, false]);
+        assert!(!is_hidden(HIDDEN_MARK));
+    }
+
+    #[test]
         fn order_of_stored_keys_is_key_then_newest_first(a in key(), b in key(), s: u64, t: u64) {
             let (x, y) = (encode_row(TableId(7), &a, Hlc(s)), encode_row(TableId(7), &b, Hlc(t)));
             prop_assert_eq!(x.cmp(&y), a.cmp(&b).then(t.cmp(&s)));

@@ -105,6 +105,13 @@ impl KeyRange {
         self.end.as_ref() == Some(&other.start)
     }
 
+    /// The smallest range that covers both.
+    #[must_use]
+    pub fn hull(&self, other: &Self) -> Self {
+        let end = self.end().zip(other.end()).map(|(own, other)| own.max(other).clone());
+        Self { start: self.start().min(other.start()).clone(), end }
+    }
+
     /// Both as one, if `other` begins where this one ends.
     #[must_use]
     pub fn followed_by(&self, other: &Self) -> Option<Self> {

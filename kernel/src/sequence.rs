@@ -13,6 +13,7 @@ pub use recent::Recent;
 
 use crate::hlc::Hlc;
 use crate::ids::{Pos, Seq};
+use crate::key::is_hidden;
 use crate::limits::{CHANGE_FRAMING_BYTES, DELETE_RANGE_EXPANDED_BYTES_MAX, DELETE_RANGE_EXPANDED_ROWS_MAX};
 use crate::mutated;
 use crate::op::{Action, Body, Cause, Change, Condition, Op, OpResult, Version};
@@ -40,6 +41,8 @@ pub struct Evidence {
     pub follows: Option<Pos>,
     /// The batch runs only if its timestamp is at most this one.
     pub until: Option<Hlc>,
+    /// Whether a range that is deleted row by row keeps its hidden rows.
+    pub spares_hidden: bool,
 }
 
 /// The live keys of a range.
@@ -257,14 +260,15 @@ impl Batch<'_> {
         let asked = KeyRange::new(from.clone(), to.cloned()).expect("checked when it arrived");
         let Some(range) = asked.intersect(self.tablet) else { return Ok(OpResult::Done) };
         let keys = self.live_keys(&range, evidence)?;
-        self.rows.retain(|key, _| !range.contains(key));
         let bytes = keys.iter().map(|key| key.len() + CHANGE_FRAMING_BYTES).sum::<usize>();
         let bytes = self.expanded_bytes + bytes;
         if keys.len() > DELETE_RANGE_EXPANDED_ROWS_MAX || bytes > DELETE_RANGE_EXPANDED_BYTES_MAX {
+            self.rows.retain(|key, _| !range.contains(key));
             self.note_deleted(range);
         } else {
             self.expanded_bytes = bytes;
-            self.rows.extend(keys.into_iter().map(|key| (key, (Body::Tombstone(Cause::Deleted), None))));
+            let deleted = keys.into_iter().filter(|key| !(self.evidence.spares_hidden && is_hidden(key)));
+            self.rows.extend(deleted.map(|key| (key, (Body::Tombstone(Cause::Deleted), None))));
         }
         Ok(OpResult::Done)
     }

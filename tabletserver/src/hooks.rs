@@ -40,7 +40,8 @@ pub fn check_of<'a>(
 /// Refuses values that do not fit the schema of their table.
 pub fn check_values(extensions: &Extensions, table: &TableInfo, ops: &[Op]) -> Result<(), ApiError> {
     let Some(check) = check_of(extensions, table)? else { return Ok(()) };
-    ops.iter().try_for_each(|op| match &op.action {
+    let check_op = |op: &Op| match &op.action {
+        Action::Set { key, .. } | Action::Add { key, .. } if table.definitions.hides(key) => Ok(()),
         Action::Set { key, value, .. } => check.check(Some(key), value),
         Action::Append { value, .. } => {
             check.check(None, &Message::decode(value).map(|message| message.value).unwrap_or_default())
@@ -50,5 +51,6 @@ pub fn check_values(extensions: &Extensions, table: &TableInfo, ops: &[Op]) -> R
             "a table with a schema has no counters: use `UPDATE`, or keep counters in another table",
         )),
         Action::Delete { .. } | Action::DeleteRange { .. } | Action::Room { .. } => Ok(()),
-    })
+    };
+    ops.iter().enumerate().try_for_each(|(at, op)| check_op(op).map_err(|error| error.with("op", at)))
 }

@@ -331,7 +331,7 @@ fn reads_from_data_files() {
 /// A scan of the newest versions of all rows.
 fn all_rows() -> ScanSpec {
     let (range, order, projection) = (KeyRange::all(), Order::Forward, Projection::Rows);
-    ScanSpec { table: TABLE, range, at: Hlc::MAX, order, projection }
+    ScanSpec { table: TABLE, range, at: Hlc::MAX, order, projection, skips_hidden: false }
 }
 
 #[test]

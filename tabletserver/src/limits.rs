@@ -679,8 +679,7 @@ pub const ROOM_SWEEP_ROWS: usize = 10_000;
 /// Pause between two steps of a sweep.
 pub const ROOM_SWEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// Watches that a server serves at once; each costs some kilobytes and wakes up at every commit
-/// of its tablet.
+/// Watches that a server serves at once; each costs some kilobytes and a message per second.
 pub const WATCHES_MAX: usize = 10_000;
 
 /// Bytes of entries that a watch reads at once, but for the last one.

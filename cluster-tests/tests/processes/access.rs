@@ -255,6 +255,10 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         _ if call.starts_with("FileService.") => {
             v1::DeleteFileRequest { bucket: name, path: "a".into(), ..Default::default() }.encode_to_vec()
         }
+        "WatchService.WatchCommits" => {
+            let watch = Some(v1::WatchRequest { table: name, ..Default::default() });
+            v1::WatchCommitsRequest { watch, quiet: false }.encode_to_vec()
+        }
         "WatchService.Watch" => v1::WatchRequest { table: name, ..Default::default() }.encode_to_vec(),
         _ => Vec::new(),
     }

@@ -54,6 +54,15 @@ impl Event {
         }
     }
 
+    /// Its row; none for a range.
+    #[must_use]
+    pub fn key(&self) -> Option<&Bytes> {
+        match self {
+            Self::Set { key, .. } | Self::Gone { key, .. } => Some(key),
+            Self::RangeGone { .. } => None,
+        }
+    }
+
     /// Bytes that it costs in memory and on the wire, about.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `window.rs` | which log entries may be shown |
 //! | `event.rs` | which events an entry becomes |
+//! | `index.rs` | which watches a change wakes |
 //! | `resume.rs` | where an interrupted watch continues |
 //! | `token.rs` | the token that names how far a watch is |
 //!
@@ -28,11 +29,13 @@
 //! Nothing here knows streams, queues or consumers.
 
 mod event;
+mod index;
 mod resume;
 mod token;
 mod window;
 
 pub use event::{Event, events_of};
+pub use index::RangeIndex;
 pub use resume::{FirstEntry, History, LostWhy, Start};
 pub use token::{MalformedToken, Piece, Place, Token};
 pub use window::{Shown, Window};

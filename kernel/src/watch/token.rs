@@ -98,6 +98,12 @@ impl Token {
         self.pieces.iter().filter_map(part).collect()
     }
 
+    /// The token for a watch of only `range`.
+    #[must_use]
+    pub fn narrowed(&self, range: &KeyRange) -> Self {
+        Self { table: self.table, pieces: self.within(range) }
+    }
+
     /// Puts `piece` over what is known of its range; equal neighbours become one.
     pub fn put(&mut self, piece: Piece) {
         let mut pieces = Vec::with_capacity(self.pieces.len() + 2);

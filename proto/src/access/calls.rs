@@ -277,6 +277,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.UpgradeService/FinalizeUpgrade", Cluster(Operate), CLUSTER).act(),
     Call::new("/ebla.v1.VerifyService/VerifyTablet", Named(Operate), TABLETS).streaming().act(),
     Call::new("/ebla.v1.WatchService/Watch", Named(Read), "the range").streaming(),
+    Call::new("/ebla.v1.WatchService/WatchCommits", Named(Read), "the range").streaming(),
     Call::new("/ebla.v1.WorkerService/AnnounceWorker", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.WorkerService/ListWorkers", Token, "lists all workers"),
     Call::new("/grpc.health.v1.Health/Check", Nothing, "anywhere"),

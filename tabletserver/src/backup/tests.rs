@@ -200,7 +200,7 @@ fn check_reads(store: &dyn Store, model: &Model, times: std::ops::RangeInclusive
     let limits = PageLimits { rows_max: 1_000, bytes_max: 1 << 20, work_max: 100_000 };
     for time in times {
         let (order, projection, range) = (Order::Forward, Projection::Rows, KeyRange::all());
-        let spec = ScanSpec { table: RESTORED, range, at: at(time), order, projection };
+        let spec = ScanSpec { table: RESTORED, range, at: at(time), order, projection, skips_hidden: false };
         let page = scan_page(store, &tombstones, &spec, &limits).unwrap();
         assert_eq!(page.rows, model.scan(&KeyRange::all(), at(time), order), "at {time}");
     }

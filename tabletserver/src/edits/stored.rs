@@ -95,7 +95,14 @@ impl Stored for TabletRows<'_> {
             Order::Reverse => scan::Order::Reverse,
         };
         let (table, tombstones) = (self.tablet.table, self.tablet.tombstones.load());
-        let spec = ScanSpec { table, range: range.clone(), at: self.at, order, projection: Projection::Rows };
+        let spec = ScanSpec {
+            table,
+            range: range.clone(),
+            at: self.at,
+            order,
+            projection: Projection::Rows,
+            skips_hidden: false,
+        };
         let scan = ShortScan {
             store: self.node.reader.small_rows(),
             tombstones: &tombstones,

@@ -193,7 +193,7 @@ impl Node {
             return Ok(Vec::new());
         };
         let (order, projection) = (Order::Forward, Projection::Keys);
-        let spec = ScanSpec { table: tablet.table, range, at: at.ts, order, projection };
+        let spec = ScanSpec { table: tablet.table, range, at: at.ts, order, projection, skips_hidden: false };
         let limits = PageLimits {
             rows_max: DELETE_RANGE_EXPANDED_ROWS_MAX + 1,
             bytes_max: usize::MAX,

@@ -117,7 +117,7 @@ pub(super) fn scan(
     projection: Projection,
     limits: &PageLimits,
 ) -> Result<Page, ApiError> {
-    let spec = ScanSpec { table: tablet.table, range, at, order, projection };
+    let spec = ScanSpec { table: tablet.table, range, at, order, projection, skips_hidden: false };
     scan_page(&*node.reader.store, &tablet.tombstones.load(), &spec, limits).map_err(store_error)
 }
 

@@ -189,6 +189,7 @@ impl Reader {
             at: self.clock.now(),
             order: Order::Forward,
             projection: Projection::Keys,
+            skips_hidden: false,
         };
         let limits = PageLimits {
             rows_max: DELETE_RANGE_EXPANDED_ROWS_MAX + 1,

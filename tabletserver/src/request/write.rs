@@ -332,6 +332,8 @@ impl Node {
     ) -> Result<Evidence, ApiError> {
         let mut evidence = read.map_err(store_error)?;
         self.keys.open_evidence(tablet.table, ops, &mut evidence)?;
+        evidence.spares_hidden = !evidence.ranges.is_empty()
+            && self.routes.now().table_of(tablet.table).is_some_and(|table| table.definitions.hides_rows());
         Ok(evidence)
     }
 

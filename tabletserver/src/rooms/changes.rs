@@ -137,6 +137,9 @@ impl Rooms {
         if room.len() > ROOM_NAME_BYTES_MAX || self.is_known_empty(&room) {
             return Ok(());
         }
+        if self.node.routes.now().table_of(id).is_some_and(|table| table.definitions.hides(key)) {
+            return Ok(());
+        }
         let is_sealed = matches!(event, Event::Set { body: Body::Sealed(_), .. });
         let keys = if is_sealed { Some(self.node.keys.of(id)?) } else { None };
         let message = message_of(&self.node.keys.open_event(id, event)?, ts, |message| match &keys {

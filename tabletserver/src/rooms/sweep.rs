@@ -78,6 +78,7 @@ impl Rooms {
             at: self.node.clock.now(),
             order: Order::Forward,
             projection: Projection::Rows,
+            skips_hidden: false,
         };
         let limits = PageLimits {
             rows_max: limits::ROOM_SWEEP_ROWS,

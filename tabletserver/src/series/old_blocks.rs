@@ -105,6 +105,7 @@ fn find(node: &Node, tablet: &TabletHandle, at: Hlc, first: u32) -> Result<Vec<K
             at,
             order: Order::Forward,
             projection: Projection::Keys,
+            skips_hidden: false,
         };
         let page = scan_page(&*node.reader.store, &tablet.tombstones.load(), &spec, &FIRST);
         if !page.map_err(store_error)?.rows.is_empty() {

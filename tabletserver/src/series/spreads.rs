@@ -88,7 +88,14 @@ async fn read(
     let tablet = node.locate_at(table, range.start(), at)?;
     node.reach(&tablet, at).await?;
     let mut rows = Vec::new();
-    let spec = ScanSpec { table: table.id, range, at, order: Order::Forward, projection: Projection::Keys };
+    let spec = ScanSpec {
+        table: table.id,
+        range,
+        at,
+        order: Order::Forward,
+        projection: Projection::Keys,
+        skips_hidden: false,
+    };
     let mut rest = Some(spec);
     while let Some(spec) = rest {
         let page = scan_page(&*node.reader.store, &tablet.tombstones.load(), &spec, &SCAN_PAGE);

@@ -200,7 +200,14 @@ impl Walk<'_> {
     }
 
     fn spec(&self, range: KeyRange, projection: Projection) -> ScanSpec {
-        ScanSpec { table: self.tablet.table, range, at: self.at, order: Order::Forward, projection }
+        ScanSpec {
+            table: self.tablet.table,
+            range,
+            at: self.at,
+            order: Order::Forward,
+            projection,
+            skips_hidden: false,
+        }
     }
 }
 

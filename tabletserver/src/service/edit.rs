@@ -3,7 +3,7 @@
 use super::pipe::Pipe;
 use crate::edits::{CheckedEdits, check_watch};
 use crate::request::Node;
-use crate::watch::{Watches, watch_edits};
+use crate::watch::{self, Kind, Watches};
 use ebla_proto::access::Caller;
 use ebla_proto::v1::edit_service_server::EditService;
 use ebla_proto::v1::{EditFrame, WatchEditsRequest, WatchResponse};
@@ -38,7 +38,7 @@ impl EditService for Edit {
         let (caller, WatchEditsRequest { dialect, watch }) = (Caller::of(&request)?, request.into_inner());
         let watch = watch.unwrap_or_default();
         let range = check_watch(&self.node, &caller, &dialect, &watch)?;
-        let responses = watch_edits(&self.watches, &watch, range).await?;
+        let responses = watch::watch(&self.watches, &watch, Kind::Edits(range)).await?;
         Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
     }
 }

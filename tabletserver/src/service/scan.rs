@@ -289,7 +289,14 @@ impl Scan {
     fn spec(&self, tablet: &TabletHandle) -> Option<ScanSpec> {
         let range = self.range.intersect(&tablet.range)?;
         let (table, at) = (self.table.id, self.at);
-        Some(ScanSpec { table, range, at, order: self.order, projection: self.projection })
+        Some(ScanSpec {
+            table,
+            range,
+            at,
+            order: self.order,
+            projection: self.projection,
+            skips_hidden: self.table.definitions.hides_rows(),
+        })
     }
 
     /// Reads the page that answers a call in a frame.

@@ -149,7 +149,8 @@ impl Asked {
             let at = journal.at().ok_or_else(|| not_open(&tablet))?;
             let range = journal.narrowed(&whole, self.order == Order::Reverse, limits.rows_max);
             let (table, order, projection) = (self.table.id, self.order, Projection::Rows);
-            let spec = ScanSpec { table, range: range.clone(), at: at.ts, order, projection };
+            let spec =
+                ScanSpec { table, range: range.clone(), at: at.ts, order, projection, skips_hidden: false };
             let page = scan_page(&*node.reader.store, &tablet.tombstones.load(), &spec, limits);
             let page = page.map_err(store_error)?;
             let seen = match &page.next {

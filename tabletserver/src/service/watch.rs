@@ -2,14 +2,16 @@
 
 use super::rights::needed;
 use crate::request::Node;
-use crate::watch::{Watches, watch};
+use crate::watch::{Kind, Watches, watch};
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::v1::watch_service_server::WatchService;
-use ebla_proto::v1::{WatchRequest, WatchResponse};
+use ebla_proto::v1::{WatchCommitsRequest, WatchRequest, WatchResponse};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
+
+type Responses = BoxStream<'static, Result<WatchResponse, Status>>;
 
 /// The service.
 pub struct Watch {
@@ -21,15 +23,34 @@ pub struct Watch {
 
 #[tonic::async_trait]
 impl WatchService for Watch {
-    type WatchStream = BoxStream<'static, Result<WatchResponse, Status>>;
+    type WatchStream = Responses;
+    type WatchCommitsStream = Responses;
 
-    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let (caller, asked) = (Caller::of(&request)?, request.get_ref());
+    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Responses>, Status> {
+        self.begin(Caller::of(&request)?, request.get_ref(), Kind::Rows).await
+    }
+
+    async fn watch_commits(
+        &self,
+        request: Request<WatchCommitsRequest>,
+    ) -> Result<Response<Responses>, Status> {
+        let (caller, WatchCommitsRequest { watch, quiet }) = (Caller::of(&request)?, request.into_inner());
+        self.begin(caller, &watch.unwrap_or_default(), Kind::Commits { quiet }).await
+    }
+}
+
+impl Watch {
+    async fn begin(
+        &self,
+        caller: Caller,
+        asked: &WatchRequest,
+        kind: Kind,
+    ) -> Result<Response<Responses>, Status> {
         caller.check_watch(asked)?;
         if let Keys::All = needed(&self.node.routes.now(), &asked.table, Keys::One(&asked.key)) {
             caller.check(Action::Read, Object::Table(&asked.table, Keys::All))?;
         }
-        let responses = watch(&self.watches, request.get_ref()).await?;
+        let responses = watch(&self.watches, asked, kind).await?;
         Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
     }
 }

@@ -14,7 +14,7 @@ use super::{Cursor, Store, StoreError, after_row, malformed_key, split_stored, t
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::key::{plain_user_key, put_user_key};
+use ebla_kernel::key::{is_hidden, plain_user_key, put_user_key};
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
@@ -66,6 +66,8 @@ pub struct ScanSpec {
     pub order: Order,
     /// What of each row to give.
     pub projection: Projection,
+    /// Whether to leave out [hidden rows](is_hidden).
+    pub skips_hidden: bool,
 }
 
 impl ScanSpec {
@@ -179,7 +181,9 @@ impl<'a> Scanner<'a> {
         limits: &PageLimits,
         mut page: Page<R>,
     ) -> Result<Page<R>, StoreError> {
-        let needs_keys = self.view.projection != Projection::Count || !self.view.tombstones.is_empty();
+        let needs_keys = self.view.projection != Projection::Count
+            || !self.view.tombstones.is_empty()
+            || self.view.skips_hidden;
         let (mut stored, mut unescaped) = (Vec::new(), Vec::new());
         loop {
             let Some(here) = self.cursor.stored_key()? else { return Ok(page) };
@@ -282,6 +286,7 @@ pub(super) struct View<'a> {
     tombstones: &'a RangeTombstones,
     at: Hlc,
     projection: Projection,
+    skips_hidden: bool,
 }
 
 /// A version of a row.
@@ -296,7 +301,7 @@ pub(super) struct Stored<'a> {
 
 impl<'a> View<'a> {
     pub(super) fn new(tombstones: &'a RangeTombstones, spec: &ScanSpec) -> Self {
-        Self { tombstones, at: spec.at, projection: spec.projection }
+        Self { tombstones, at: spec.at, projection: spec.projection, skips_hidden: spec.skips_hidden }
     }
 
     /// Adds `version` if it is a value that has not expired and that no range tombstone hides. `cursor` is at
@@ -310,7 +315,7 @@ impl<'a> View<'a> {
     ) -> Result<Found, StoreError> {
         let Stored { key, ts, value } = version;
         let head = Head::read(value)?;
-        if !head.is_live(self.at) {
+        if !head.is_live(self.at) || self.skips_hidden && is_hidden(key) {
             return Ok(Found::Nothing);
         }
         let body = (self.projection == Projection::Rows).then(|| &value[head.body_at..]);
@@ -338,7 +343,7 @@ struct At<'a> {
 /// What a scan finds of a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Found {
-    /// It is deleted, expired or younger than the read.
+    /// It is deleted, expired, skipped, or younger than the read.
     Nothing,
     /// A range tombstone hides it.
     Hidden,

@@ -142,6 +142,7 @@ impl Counter {
             at: node.clock.now(),
             order: Order::Forward,
             projection: Projection::Rows,
+            skips_hidden: false,
         };
         let (store, tombstones) = (node.reader.small_rows(), handle.tombstones.load());
         let (mut count, is_new) = match self.under_way.remove(&handle.id) {
@@ -257,6 +258,7 @@ mod tests {
             at: Hlc(1_000),
             order: Order::Forward,
             projection: Projection::Rows,
+            skips_hidden: false,
         };
         let mut steps = 0;
         while count.rest.is_some() {

@@ -1,7 +1,9 @@
 //! How a watch begins: which range it covers, from which position it continues, and which rows or old
 //! versions come first.
 
-use super::past::Past;
+use super::feed::log_error;
+use super::limits::{CATCH_UP_ENTRIES, COMMIT_WATCHES_MAX};
+use super::past::{Past, place_after};
 use crate::limits;
 use crate::oplog::{Oplog, OplogError};
 use crate::pipeline::Control;
@@ -31,6 +33,9 @@ pub struct Watches {
     pub(super) node: Arc<Node>,
     pub(super) oplog: Arc<Oplog>,
     open: AtomicUsize,
+    open_of_commits: AtomicUsize,
+    /// How many tablets are watched.
+    pub(super) tablets: AtomicUsize,
     /// Pages of the past that are read at once.
     pub(super) pages: Semaphore,
 }
@@ -39,39 +44,58 @@ impl Watches {
     /// No watches.
     #[must_use]
     pub fn new(node: Arc<Node>, oplog: Arc<Oplog>) -> Self {
-        Self { node, oplog, open: AtomicUsize::new(0), pages: Semaphore::new(limits::WATCH_PAGES_AT_ONCE) }
-    }
-
-    /// How many there are.
-    #[must_use]
-    pub(super) fn count(&self) -> usize {
-        self.open.load(Ordering::Relaxed)
+        Self {
+            node,
+            oplog,
+            open: AtomicUsize::new(0),
+            open_of_commits: AtomicUsize::new(0),
+            tablets: AtomicUsize::new(0),
+            pages: Semaphore::new(limits::WATCH_PAGES_AT_ONCE),
+        }
     }
 }
 
+/// Which call a watch serves.
+pub enum Kind {
+    /// `Watch`.
+    Rows,
+    /// `WatchEdits`, with its range of stored keys.
+    Edits(KeyRange),
+    /// `WatchCommits`.
+    Commits {
+        /// Whether it beats rarely if one tablet covers its range.
+        quiet: bool,
+    },
+}
+
 /// Space for one watch; gives it back when dropped.
-pub(super) struct Slot(pub(super) Arc<Watches>);
+pub(super) struct Slot {
+    pub(super) watches: Arc<Watches>,
+    pub(super) is_of_commits: bool,
+}
 
 impl Slot {
-    fn take(watches: &Arc<Watches>) -> Result<Self, ApiError> {
-        let slot = Self(Arc::clone(watches));
-        let open = watches.open.fetch_add(1, Ordering::Relaxed) + 1;
-        metrics::gauge!("ebla_watches").set(open as f64);
-        if open <= limits::WATCHES_MAX {
+    fn take(watches: &Arc<Watches>, is_of_commits: bool) -> Result<Self, ApiError> {
+        let slot = Self { watches: Arc::clone(watches), is_of_commits };
+        let max = if is_of_commits { COMMIT_WATCHES_MAX } else { limits::WATCHES_MAX };
+        metrics::gauge!("ebla_watches").increment(1);
+        if slot.open().fetch_add(1, Ordering::Relaxed) < max {
             return Ok(slot);
         }
-        let hint = format!(
-            "this server already serves {} watches: end some, or watch ranges instead of keys",
-            limits::WATCHES_MAX
-        );
+        let hint =
+            format!("this server already serves {max} watches: end some, or watch ranges instead of keys");
         Err(ApiError::new(Reason::LimitReached, hint))
+    }
+
+    fn open(&self) -> &AtomicUsize {
+        if self.is_of_commits { &self.watches.open_of_commits } else { &self.watches.open }
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let open = self.0.open.fetch_sub(1, Ordering::Relaxed) - 1;
-        metrics::gauge!("ebla_watches").set(open as f64);
+        self.open().fetch_sub(1, Ordering::Relaxed);
+        metrics::gauge!("ebla_watches").decrement(1);
     }
 }
 
@@ -90,32 +114,43 @@ pub(super) struct Plan {
     pub(super) past: Vec<(Past, ReadPin)>,
     /// The watch continues in the log after this.
     pub(super) log_after: Seq,
+    /// A definite entry. For a commit watch, it follows all writes that were acknowledged before the call.
+    pub(super) closed: LogEnd,
+    pub(super) is_quiet: bool,
 }
 
-/// Checks a request and finds out where it begins. For a table with a dialect, `stored` is its range.
+/// Checks a request and finds out where it begins.
 ///
 /// # Errors
 /// As the API says of `Watch`, for everything that can be known before the first event.
 pub(super) async fn plan(
     watches: &Arc<Watches>,
     request: &v1::WatchRequest,
-    stored: Option<KeyRange>,
+    kind: &Kind,
 ) -> Result<Plan, ApiError> {
-    let (node, is_of_edits) = (&watches.node, stored.is_some());
-    let asked = stored.map_or_else(|| asked_range(request), Ok)?;
+    let node = &watches.node;
+    let (is_of_edits, is_of_commits) = (matches!(kind, Kind::Edits(_)), matches!(kind, Kind::Commits { .. }));
+    let asked = if let Kind::Edits(stored) = kind { stored.clone() } else { asked_range(request)? };
     let token = token(request)?;
     let table = node.table(&request.table)?;
     if table.definitions.dialect().is_some() != is_of_edits {
         return Err(crate::request::wrong_shape(&table));
     }
-    let slot = Slot::take(watches)?;
+    let slot = Slot::take(watches, is_of_commits)?;
     let tablet = node.locate(&table, asked.start())?;
     node.check_serving(&table, &tablet, asked.start())?;
     node.keys.check(&table)?;
     let range = asked.intersect(&tablet.range).ok_or_else(|| node.elsewhere(&table, asked.start()))?;
     let planning = Planning { watches, table: &table, tablet: &tablet, began: Instant::now() };
+    let present = if is_of_commits { Some(planning.present().await?) } else { None };
     let pieces = match &request.begin {
-        None => vec![Piece { range: range.clone(), place: Place::Time(planning.now()?) }],
+        None => {
+            let place = match present {
+                Some(end) => place_after(&tablet, end),
+                None => Place::Time(planning.now()?),
+            };
+            vec![Piece { range: range.clone(), place }]
+        }
         Some(Begin::SinceTs(ts)) => {
             // As a read at that time would be refused, so is a watch, whatever the log has.
             planning.pin(Hlc(*ts))?;
@@ -127,7 +162,8 @@ pub(super) async fn plan(
         Some(Begin::SnapshotTs(ts)) => vec![Piece { range: range.clone(), place: Place::Rows(Hlc(*ts)) }],
         Some(Begin::Token(_)) => pieces_of(token.as_ref(), &table, &range)?,
     };
-    let Planned { pieces, past, log_after } = planning.all(pieces).await?;
+    let log_entries_max = if is_of_commits && range != tablet.range { CATCH_UP_ENTRIES } else { u64::MAX };
+    let Planned { pieces, past, log_after, closed } = planning.all(pieces, log_entries_max).await?;
     let mut pieces = pieces.into_iter();
     let first = pieces.next().ok_or_else(|| no_token("it does not cover this range"))?;
     let begin = place_ts(&first.place);
@@ -137,7 +173,19 @@ pub(super) async fn plan(
         token.put(piece);
         begin.min(ts)
     });
-    Ok(Plan { slot, range, token, begin, past, log_after, table: Arc::clone(&table), tablet })
+    let is_quiet = matches!(kind, Kind::Commits { quiet: true }) && range == asked;
+    Ok(Plan {
+        slot,
+        range,
+        token,
+        begin,
+        past,
+        log_after,
+        closed,
+        is_quiet,
+        table: Arc::clone(&table),
+        tablet,
+    })
 }
 
 fn place_ts(place: &Place) -> Hlc {
@@ -183,7 +231,8 @@ fn pieces_of(token: Option<&Token>, table: &TableInfo, range: &KeyRange) -> Resu
     let token = token.ok_or_else(|| no_token("it is empty"))?;
     if token.table != table.id {
         let name = &table.table.name;
-        return Err(no_token(&format!("it is from a different table than the current {name:?}")));
+        let why = format!("it is from a different table than the current {name:?}");
+        return Err(no_token(&why).with("other_table", true));
     }
     if !token.covers(range) {
         return Err(no_token("it is from a watch of other keys"));
@@ -218,6 +267,7 @@ struct Planned {
     pieces: Vec<Piece>,
     past: Vec<(Past, ReadPin)>,
     log_after: Seq,
+    closed: LogEnd,
 }
 
 impl Planning<'_> {
@@ -227,25 +277,36 @@ impl Planning<'_> {
         now.map_err(|error| ApiError::new(Reason::Internal, error.to_string()))
     }
 
-    async fn all(&self, pieces: Vec<Piece>) -> Result<Planned, ApiError> {
+    /// A definite entry above everything that was answered before.
+    pub(super) async fn present(&self) -> Result<LogEnd, ApiError> {
+        self.closed(self.now()?).await
+    }
+
+    /// A piece that is more than `log_entries_max` behind reads old versions, if they are kept.
+    async fn all(&self, pieces: Vec<Piece>, log_entries_max: u64) -> Result<Planned, ApiError> {
         let named = pieces.iter().map(|piece| match piece.place {
             Place::Time(ts) | Place::Rows(ts) => ts,
             // What was shown is below what is safe here; if not, it is lost.
             Place::Entry { .. } => Hlc::MIN,
         });
         let end = self.closed(named.max().unwrap_or_default()).await?;
-        let mut planned = Planned { log_after: end.pos.seq, ..Planned::default() };
+        let mut planned = Planned { log_after: end.pos.seq, closed: end, ..Planned::default() };
         for piece in pieces {
-            self.add(&mut planned, piece, end).await?;
+            self.add(&mut planned, piece, log_entries_max).await?;
         }
         Ok(planned)
     }
 
-    async fn add(&self, planned: &mut Planned, piece: Piece, end: LogEnd) -> Result<(), ApiError> {
-        let Piece { range, mut place } = piece;
+    async fn add(&self, planned: &mut Planned, piece: Piece, log_entries_max: u64) -> Result<(), ApiError> {
+        let (Piece { range, mut place }, end) = (piece, planned.closed);
         let seen_upto = place.seen_upto().unwrap_or_default();
         match self.start(&place).await? {
-            Start::Log(seq) => planned.log_after = planned.log_after.min(seq),
+            Start::Log(seq) => {
+                let is_near = end.pos.seq.0.saturating_sub(seq.0) <= log_entries_max;
+                if is_near || self.versions(planned, &range, seen_upto, end).is_err() {
+                    planned.log_after = planned.log_after.min(seq);
+                }
+            }
             Start::LogSince(ts) => self.go_on_since(planned, ts).await?,
             Start::Versions(since) => self.versions(planned, &range, since, end)?,
             Start::Rows(at) => place = self.rows(planned, &range, at, end).await?,
@@ -352,7 +413,8 @@ impl Planning<'_> {
                 let wanted = ts.max(self.tablet.applied_ts().next());
                 node.sequencers.send(self.tablet.id, Control::CloseWanted(self.tablet.id, wanted));
             }
-            tokio::time::sleep(limits::REPLICA_READ_LOOK_EVERY).await;
+            // Thousands of watches may begin at once.
+            tokio::time::sleep(limits::REPLICA_READ_LOOK_EVERY.max(self.began.elapsed() / 4)).await;
         }
     }
 
@@ -389,12 +451,6 @@ impl Planning<'_> {
             Err(error) => Err(log_error(&error.to_string())),
         }
     }
-}
-
-/// What a consumer is told of a log that cannot be read.
-pub(super) fn log_error(what: &str) -> ApiError {
-    tracing::error!(what, "a watch cannot read the log");
-    ApiError::new(Reason::Internal, format!("cannot read the log: {what}"))
 }
 
 /// What is told of a break.

@@ -140,7 +140,7 @@ impl Read {
             for entry in entries.iter().take_while(|entry| entry.ts <= upto) {
                 bytes += entry.changes().iter().map(Change::bytes).sum::<usize>();
                 for event in events_of(entry, &self.range) {
-                    keys.insert(Bytes::copy_from_slice(key_of(&event)?));
+                    keys.insert(Bytes::copy_from_slice(event.key()?));
                     if keys.len() > DIFFERENCE_KEYS {
                         next = keys.pop_last().into_iter().chain(next).min();
                     }
@@ -190,14 +190,14 @@ impl Read {
             &limits,
         )
         .map_err(store_error)?;
-        let keys: BTreeSet<_> = page.changes.iter().filter_map(|(_, event)| key_of(event)).cloned().collect();
+        let keys: BTreeSet<_> = page.changes.iter().filter_map(|(_, event)| event.key()).cloned().collect();
         let next = page.next.map(|(key, _)| if keys.contains(&key) { successor(&key) } else { key });
         Ok((keys, next))
     }
 
     fn compare(&self, (keys, mut next): Candidates) -> Result<ReadChangesResponse, ApiError> {
         let (mut changes, mut bytes) = (Vec::with_capacity(keys.len()), 0);
-        for key in keys {
+        for key in keys.into_iter().filter(|key| !self.table.definitions.hides(key)) {
             if bytes >= DIFFERENCE_BYTES {
                 next = Some(key);
                 break;
@@ -217,6 +217,7 @@ impl Read {
             at: self.upto,
             order: Order::Forward,
             projection: Projection::Rows,
+            skips_hidden: self.table.definitions.hides_rows(),
         };
         let limits =
             PageLimits { rows_max: DIFFERENCE_KEYS, bytes_max: DIFFERENCE_BYTES, work_max: DIFFERENCE_WORK };
@@ -274,12 +275,5 @@ impl Read {
             expires_ms: expires_ms.unwrap_or(0),
             ..Default::default()
         }))
-    }
-}
-
-fn key_of(event: &Event) -> Option<&Bytes> {
-    match event {
-        Event::Set { key, .. } | Event::Gone { key, .. } => Some(key),
-        Event::RangeGone { .. } => None,
     }
 }

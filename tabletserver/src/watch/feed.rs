@@ -6,6 +6,7 @@ use crate::tablets::{TabletHandle, entries};
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::ids::Seq;
 use ebla_kernel::watch::{Shown, Window};
+use ebla_proto::error::{ApiError, Reason};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,12 +52,44 @@ impl From<OplogError> for FeedError {
     }
 }
 
+impl From<FeedError> for ApiError {
+    fn from(error: FeedError) -> Self {
+        match error {
+            FeedError::Purged => {
+                let hint = "the log lacks the next changes: continue with the token, from old versions";
+                Self::new(Reason::Unavailable, hint)
+            }
+            FeedError::Failed(error) => log_error(&error.to_string()),
+        }
+    }
+}
+
+/// What a consumer is told of a log that cannot be read.
+pub(super) fn log_error(what: &str) -> ApiError {
+    tracing::error!(what, "a watch cannot read the log");
+    ApiError::new(Reason::Internal, format!("cannot read the log: {what}"))
+}
+
 impl Feed {
     /// A feed that shows what comes after `seen`.
     #[must_use]
     pub fn after(oplog: Arc<Oplog>, tablet: Arc<TabletHandle>, seen: Seq) -> Self {
         tablet.progress.begin_watch();
         Self { oplog, tablet, window: Window::after(seen), ahead: Vec::new() }
+    }
+
+    /// The first entry that it has not shown.
+    pub(super) fn next_seq(&self) -> Seq {
+        self.window.next()
+    }
+
+    /// Skips the entries below `next`, which another feed has shown. False if it has passed them already.
+    pub(super) fn skip_to(&mut self, next: Seq) -> bool {
+        let is_behind = self.window.next() < next;
+        if is_behind {
+            (self.window, self.ahead) = (Window::after(Seq(next.0 - 1)), Vec::new());
+        }
+        is_behind
     }
 
     /// Some of the entries that can be shown now.

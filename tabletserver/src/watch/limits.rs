@@ -1,4 +1,23 @@
-//! The bounds of one page of a difference.
+//! The bounds of dispatchers, of commit watches, and of one page of a difference.
+
+use std::time::Duration;
+
+/// How often a dispatcher checks its tablet and closes its past. It is below the beat of a watch, so that each beat
+/// finds a new timestamp.
+pub(super) const DISPATCHER_TICK: Duration = Duration::from_millis(950);
+
+/// Commit watches that a server serves beside its other watches: the replicas of ten full HTTP servers.
+pub(super) const COMMIT_WATCHES_MAX: usize = 100_000;
+
+/// How often an idle quiet watch renews its token. The log usually reaches back ten times as far.
+pub(super) const QUIET_BEAT: Duration = Duration::from_secs(30);
+
+/// A commit watch that took longer to catch up closes a new timestamp. The shortest retention is a second.
+pub(super) const CATCH_UP_FRESH: Duration = Duration::from_millis(100);
+
+/// A commit watch that is further behind reads the versions of its range instead of the log. After a failover,
+/// thousands of them would each read the writes of all others.
+pub(super) const CATCH_UP_ENTRIES: u64 = 1_000;
 
 /// Keys in a page. Each page reads the log again, so pages are large.
 pub(super) const DIFFERENCE_KEYS: usize = 20_000;

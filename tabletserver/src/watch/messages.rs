@@ -104,6 +104,11 @@ impl Messages {
         }
     }
 
+    /// Resolves when the consumer is gone.
+    pub(super) async fn gone(&self) {
+        self.out.closed().await;
+    }
+
     /// Ends the stream with an error that has the token in it.
     pub(super) fn fail(mut self, error: ApiError, token: &Token) {
         if let Some(end) = self.end.take() {

@@ -1,8 +1,8 @@
 //! Watches: streams of the changes of a tablet.
 //!
 //! ```text
-//!   commit ──moved──▶ Progress ──wakes──▶ Feed: entries at or below Q, out of memory or the log
-//!                                           │
+//!   commit ──moved──▶ Progress ──wakes──▶ Dispatcher: entries at or below Q, out of memory or the log
+//!                                           │ wakes, if they touch the range
 //!   Session: token ─▶ rows or versions ─▶ events of its range ─▶ bounded messages ─▶ consumer
 //! ```
 //!
@@ -18,17 +18,20 @@
 //! | `begin.rs` | where a watch begins or continues |
 //! | `past.rs` | rows and old versions, shown before the log |
 //! | `feed.rs` | entries of a tablet as they become definite |
-//! | `difference.rs`, `limits.rs` | the rows that differ between two timestamps; the bounds of their pages |
+//! | `dispatcher.rs` | wakes the watches whose range a commit touches |
+//! | `difference.rs` | the rows that differ between two timestamps |
+//! | `limits.rs` | bounds, each with its reason |
 //! | `messages.rs` | events that wait for their consumer |
 
 mod begin;
 mod difference;
+mod dispatcher;
 pub mod feed;
 mod limits;
 mod messages;
 mod past;
 mod session;
 
-pub use begin::Watches;
+pub use begin::{Kind, Watches};
 pub use difference::read_changes;
-pub use session::{watch, watch_edits};
+pub use session::watch;

@@ -1,6 +1,7 @@
 //! Rows and versions that a watch shows before the log: rows as of a time, versions between two times.
 
 use super::begin::{Watches, too_old};
+use super::feed::Feed;
 use crate::edits::group_events;
 use crate::limits;
 use crate::request::{SCAN_PAGE, from_file, shown_event, store_error};
@@ -13,11 +14,13 @@ use bytes::Bytes;
 use ebla_kernel::edit::InOrder;
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::Seq;
 use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::{Event, LostWhy, Piece, Place};
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Something of the past that is shown.
 #[derive(Clone, Debug)]
@@ -58,11 +61,13 @@ pub(super) struct Page {
     pub(super) next: Option<(Bytes, Hlc)>,
 }
 
-/// Reads rows and versions of one tablet.
+/// Reads rows, versions and entries of one tablet.
+#[derive(Clone)]
 pub(super) struct Pages {
     pub(super) watches: Arc<Watches>,
     pub(super) table: Arc<TableInfo>,
     pub(super) tablet: Arc<TabletHandle>,
+    pub(super) shows_hidden: bool,
 }
 
 impl Pages {
@@ -115,6 +120,29 @@ impl Pages {
         page.places.extend(order.given().map(|(range, ts)| Piece { range, place: Place::Time(ts) }));
     }
 
+    pub(super) fn feed_after(&self, seen: Seq) -> Feed {
+        Feed::after(Arc::clone(&self.watches.oplog), Arc::clone(&self.tablet), seen)
+    }
+
+    /// Whether the tablet is still served here. What was shown stands either way.
+    pub(super) fn check_serving(&self, key: &[u8]) -> Result<(), ApiError> {
+        let node = &self.watches.node;
+        if node.stopping.load(Ordering::Relaxed) {
+            let hint = "this server is stopping: continue with the token at another server";
+            return Err(ApiError::new(Reason::Draining, hint));
+        }
+        let (tablet, directory) = (&self.tablet, node.directory.load());
+        let is_here = directory.tablet(tablet.id).is_some_and(|known| Arc::ptr_eq(known, tablet));
+        if is_here && tablet.serving().is_some() {
+            return Ok(());
+        }
+        Err(node.elsewhere(&self.table, key))
+    }
+
+    fn hides(&self, event: &Event) -> bool {
+        !self.shows_hidden && event.key().is_some_and(|key| self.table.definitions.hides(key))
+    }
+
     pub(super) fn has_dialect(&self) -> bool {
         self.table.definitions.dialect().is_some()
     }
@@ -133,7 +161,11 @@ impl Pages {
             let event = node.keys.open_event(self.tablet.table, event)?;
             Ok((ts, shown_event(&self.table, event, node.clock.now())?))
         };
-        let events = events.into_iter().map(open).collect::<Result<Vec<_>, ApiError>>()?;
+        let events = events
+            .into_iter()
+            .filter(|(_, event)| !self.hides(event))
+            .map(open)
+            .collect::<Result<Vec<_>, ApiError>>()?;
         if events.is_empty() || !self.has_dialect() {
             return Ok(events);
         }
@@ -169,6 +201,7 @@ fn read_rows(
         at,
         order: Order::Forward,
         projection: Projection::Rows,
+        skips_hidden: false,
     };
     let Some(spec) = begun.map_or(Some(spec.clone()), |(key, _)| spec.resume(&key)) else {
         return Ok(Page::default());

@@ -1,55 +1,38 @@
 //! One watch, from its first message to its end.
 
 use super::Watches;
-use super::begin::{Plan, Slot, log_error, plan, reason_of, upper_bound};
-use super::feed::{Batch, Feed, FeedError};
+use super::begin::{Kind, Plan, Planning, Slot, plan, reason_of, upper_bound};
+use super::dispatcher::{Subscription, Unread};
+use super::feed::{Batch, Feed};
+use super::limits::{CATCH_UP_FRESH, QUIET_BEAT};
 use super::messages::{self, Messages, Responses, Unsent, to_wire, too_slow};
 use super::past::{Page, Pages, Past};
 use crate::limits;
 use crate::oplog::Logged;
-use crate::pipeline::Control;
 use crate::store::gc::ReadPin;
 use ebla_kernel::edit::InOrder;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::Seq;
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::watch::{Event, Piece, Place, Token, close_every_ms, events_of};
-use ebla_proto::clock::whole_ms;
-use ebla_proto::error::{ApiError, Reason};
+use ebla_kernel::watch::{Event, Piece, Place, Token, events_of};
+use ebla_proto::error::ApiError;
 use ebla_proto::message::ReaderLimit;
 use ebla_proto::v1::{WatchCover, WatchEvent, WatchEventType, WatchRequest};
+use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Begins a watch; its messages come out of the stream.
 ///
 /// # Errors
 /// As the API says of `Watch`, for everything that can be known before the first event.
-pub async fn watch(watches: &Arc<Watches>, request: &WatchRequest) -> Result<Responses, ApiError> {
-    begin(watches, request, None).await
-}
-
-/// The same for a range of stored keys in a table with a dialect.
-///
-/// # Errors
-/// As [`watch`].
-pub async fn watch_edits(
+pub async fn watch(
     watches: &Arc<Watches>,
     request: &WatchRequest,
-    range: KeyRange,
-) -> Result<Responses, ApiError> {
-    begin(watches, request, Some(range)).await
-}
-
-async fn begin(
-    watches: &Arc<Watches>,
-    request: &WatchRequest,
-    stored: Option<KeyRange>,
+    kind: Kind,
 ) -> Result<Responses, ApiError> {
     let reader = ReaderLimit::new(request.message_bytes_max)?;
-    let plan = plan(watches, request, stored).await?;
+    let plan = plan(watches, request, &kind).await?;
     let (messages, responses) = messages::channel(reader);
     watches.node.spawn(Session::run(plan, messages));
     Ok(responses)
@@ -96,17 +79,16 @@ struct Session {
     resolved: Hlc,
     /// When it was last told.
     beat: Instant,
-    /// When the tablet was last asked to close its past, or moved.
-    closed: Instant,
-    /// Since when the lease is not held.
-    lapsed: Option<Instant>,
+    beat_every: Duration,
+    feed: Feed,
+    subscription: Subscription,
     messages: Messages,
-    _slot: Slot,
+    slot: Slot,
 }
 
 impl Session {
     async fn run(plan: Plan, messages: Messages) {
-        let Plan { slot, table, tablet, range, token, begin, past, log_after } = plan;
+        let Plan { slot, table, tablet, range, token, begin, past, log_after, closed, is_quiet } = plan;
         let cover = WatchCover {
             from: range.start().clone(),
             to: upper_bound(&range),
@@ -114,20 +96,23 @@ impl Session {
             table_id: table.id.0,
             begin_ts: begin.0,
         };
-        let now = Instant::now();
+        let pages =
+            Pages { watches: Arc::clone(&slot.watches), table, tablet, shows_hidden: slot.is_of_commits };
         let mut session = Self {
-            pages: Pages { watches: Arc::clone(&slot.0), table, tablet },
+            feed: pages.feed_after(log_after),
+            subscription: Subscription::new(&pages, &range, closed),
+            pages,
             range,
             token,
             resolved: Hlc::MIN,
-            beat: now,
-            closed: now,
-            lapsed: None,
+            beat: Instant::now(),
+            beat_every: if is_quiet { QUIET_BEAT } else { limits::WATCH_BEAT },
             messages,
-            _slot: slot,
+            slot,
         };
         session.messages.cover(cover);
-        let error = match session.go(past, log_after).await {
+        let Err(end) = session.go(past, closed).await;
+        let error = match end {
             End::Unsent(Unsent::Gone) => return,
             End::Unsent(Unsent::TooSlow) => too_slow(),
             End::Failed(error) => error,
@@ -135,25 +120,29 @@ impl Session {
         session.messages.fail(error, &session.token);
     }
 
-    async fn go(&mut self, past: Vec<(Past, ReadPin)>, log_after: Seq) -> End {
-        if let Err(end) = self.show_all_past(past).await {
-            return end;
-        }
-        let mut feed =
-            Feed::after(Arc::clone(&self.pages.watches.oplog), Arc::clone(&self.pages.tablet), log_after);
+    async fn go(&mut self, past: Vec<(Past, ReadPin)>, closed: LogEnd) -> Result<Infallible, End> {
+        let began = Instant::now();
+        self.show_all_past(past).await?;
         let part =
             |piece: &Piece| Some(Part { range: piece.range.clone(), seen_upto: piece.place.seen_upto()? });
         let parts: Vec<Part> = self.token.pieces().iter().filter_map(part).collect();
-        loop {
-            if let Err(end) = self.follow(&mut feed, &parts).await {
-                return end;
+        if self.slot.is_of_commits {
+            self.catch_up(closed, &parts).await?;
+            if began.elapsed() > CATCH_UP_FRESH {
+                let Pages { watches, table, tablet, .. } = &self.pages;
+                let present = Planning { watches, table, tablet, began: Instant::now() }.present().await?;
+                self.catch_up(present, &parts).await?;
             }
+            self.beat().await?;
+        }
+        loop {
+            self.follow(&parts).await?;
         }
     }
 
     /// Shows what comes before the log.
     async fn show_all_past(&mut self, past: Vec<(Past, ReadPin)>) -> Result<(), End> {
-        self.tell_resolved().await?;
+        self.resolve_past().await?;
         self.messages.send().await?;
         for (past, _pin) in past {
             if let Past::Break { range, why } = &past {
@@ -173,16 +162,12 @@ impl Session {
                 let page = self.pages.read(&past, begun, &mut order).await?;
                 begun = page.next.clone();
                 self.show_page(page).await?;
-                if self.beat.elapsed() >= limits::WATCH_BEAT {
-                    self.beat = Instant::now();
-                    self.check_lease()?;
-                    self.messages.send().await?;
-                }
+                self.keep_alive().await?;
                 if begun.is_none() {
                     break;
                 }
             }
-            self.tell_resolved().await?;
+            self.resolve_past().await?;
             self.messages.flush().await?;
         }
         Ok(())
@@ -202,34 +187,65 @@ impl Session {
         Ok(())
     }
 
-    /// Shows what is new, or waits for it.
-    async fn follow(&mut self, feed: &mut Feed, parts: &[Part]) -> Result<(), End> {
-        if self.beat.elapsed() >= limits::WATCH_BEAT {
-            self.tick().await?;
+    /// Shows the log up to `end` at least, and leaves the token at an exact position.
+    async fn catch_up(&mut self, end: LogEnd, parts: &[Part]) -> Result<(), End> {
+        while self.feed.next_seq() <= end.pos.seq {
+            self.show_entries(parts).await?;
+            self.keep_alive().await?;
         }
-        let Batch { entries, upto } = feed.next().await.map_err(|error| self.feed_error(error))?;
-        if let Some(upto) = upto {
-            self.closed = Instant::now();
-            return self.show_entries(&entries, upto, parts).await;
+        if self.token.resolved() <= Some(end.ts) {
+            self.move_to(end, parts);
         }
-        self.check_serving()?;
-        let is_sealed = self.pages.tablet.is_sealed();
-        let until_beat = limits::WATCH_BEAT.saturating_sub(self.beat.elapsed());
-        feed.wait(if is_sealed { limits::WATCH_SEALED_LOOK } else { until_beat }).await;
         Ok(())
     }
 
-    async fn show_entries(
-        &mut self,
-        entries: &[Arc<Logged>],
-        upto: LogEnd,
-        parts: &[Part],
-    ) -> Result<(), End> {
+    /// Shows what is new, or waits for it.
+    async fn follow(&mut self, parts: &[Part]) -> Result<(), End> {
+        let is_due = self.beat.elapsed() >= self.beat_every;
+        // Asked first, so that a watch ends after the last entry that was dispatched.
+        let served = self.check_dispatcher();
+        match self.subscription.unread(self.feed.next_seq()) {
+            Unread::From(first) => {
+                self.feed.skip_to(first);
+                let is_shown = self.show_entries(parts).await?;
+                if is_due || is_shown && self.slot.is_of_commits {
+                    self.beat().await?;
+                    served?;
+                }
+                Ok(self.messages.flush().await?)
+            }
+            Unread::NothingUpto(end) => {
+                if self.feed.skip_to(end.pos.seq.next()) {
+                    self.move_to(end, parts);
+                }
+                // The last beat gives the consumer a recent token to continue with.
+                if is_due || served.is_err() {
+                    self.beat().await?;
+                }
+                served?;
+                tokio::select! {
+                    () = self.subscription.woken() => Ok(()),
+                    () = tokio::time::sleep_until((self.beat + self.beat_every).into()) => Ok(()),
+                    () = self.messages.gone() => Err(Unsent::Gone.into()),
+                }
+            }
+        }
+    }
+
+    /// Adds the events of the next entries, and tells whether there were any.
+    async fn show_entries(&mut self, parts: &[Part]) -> Result<bool, End> {
+        let Batch { entries, upto } = self.feed.next().await.map_err(ApiError::from)?;
+        let Some(upto) = upto else {
+            // The beginning of an epoch is shown only with the entry after it.
+            self.check_dispatcher()?;
+            self.feed.wait(limits::WATCH_BEAT).await;
+            return Ok(false);
+        };
         // First: a watch that ends because a value does not open continues before all of these entries.
-        let opened = self.open_entries(entries, parts).await?;
+        let opened = self.open_entries(&entries, parts).await?;
         if self.pages.has_dialect() {
             // Its events rest on earlier versions, which a copy that has left no longer has.
-            self.check_serving()?;
+            self.pages.check_serving(self.range.start())?;
         }
         let mut is_shown = false;
         for (logged, events) in entries.iter().zip(opened) {
@@ -249,11 +265,8 @@ impl Session {
             let now_ms = self.pages.watches.node.clock.now_ms();
             let lag_ms = now_ms.saturating_sub(first.entry.ts.ms());
             metrics::histogram!("ebla_watch_lag_seconds").record(lag_ms as f64 / 1_000.0);
-        } else if self.beat.elapsed() >= limits::WATCH_BEAT * 9 / 10 {
-            self.beat = Instant::now();
-            self.tell_resolved().await?;
         }
-        Ok(self.messages.flush().await?)
+        Ok(is_shown)
     }
 
     /// What each entry says, as the consumer gets it.
@@ -285,24 +298,26 @@ impl Session {
         }
     }
 
-    /// Says once in a while that the watch lives and what it has not missed; an idle tablet is
-    /// asked to close its past.
-    async fn tick(&mut self) -> Result<(), End> {
+    /// Says that the watch lives, and what it has not missed.
+    async fn beat(&mut self) -> Result<(), End> {
         self.beat = Instant::now();
-        self.check_lease()?;
-        // Of a table whose keys were destroyed nothing follows.
-        self.pages.watches.node.keys.check(&self.pages.table)?;
         self.tell_resolved().await?;
-        let close_every = Duration::from_millis(close_every_ms(self.pages.watches.count()));
-        if self.closed.elapsed() >= close_every * 9 / 10 {
-            self.closed = Instant::now();
-            // Others may have asked for it less than a second ago.
-            let beat_ms = whole_ms(limits::WATCH_BEAT);
-            let node = &self.pages.watches.node;
-            let wanted = Hlc::new(node.clock.now_ms().saturating_sub(beat_ms / 2), 0);
-            node.sequencers.send(self.pages.tablet.id, Control::CloseWanted(self.pages.tablet.id, wanted));
-        }
         Ok(self.messages.send().await?)
+    }
+
+    /// Says once in a while that a watch lives that has not caught up.
+    async fn keep_alive(&mut self) -> Result<(), End> {
+        if self.beat.elapsed() >= limits::WATCH_BEAT {
+            self.beat = Instant::now();
+            self.check_dispatcher()?;
+            self.messages.send().await?;
+        }
+        Ok(())
+    }
+
+    /// A commit watch resolves nothing until it has caught up.
+    async fn resolve_past(&mut self) -> Result<(), End> {
+        if self.slot.is_of_commits { Ok(()) } else { self.tell_resolved().await }
     }
 
     async fn tell_resolved(&mut self) -> Result<(), End> {
@@ -312,41 +327,10 @@ impl Session {
         Ok(())
     }
 
-    /// Whether the tablet is still served here. What was shown stands either way.
-    fn check_serving(&self) -> Result<(), End> {
-        let node = &self.pages.watches.node;
-        if node.stopping.load(Ordering::Relaxed) {
-            let hint = "this server is stopping: continue with the token at another server";
-            return Err(ApiError::new(Reason::Draining, hint).into());
-        }
-        let (tablet, directory) = (&self.pages.tablet, node.directory.load());
-        let is_here = directory.tablet(tablet.id).is_some_and(|known| Arc::ptr_eq(known, tablet));
-        if is_here && tablet.serving().is_some() {
-            return Ok(());
-        }
-        Err(node.elsewhere(&self.pages.table, self.range.start()).into())
-    }
-
-    /// A leader that has lost touch with the other copies may have been replaced: after a while
-    /// the consumer had better look elsewhere.
-    fn check_lease(&mut self) -> Result<(), End> {
-        self.check_serving()?;
-        let node = &self.pages.watches.node;
-        let Err(error) = node.check_serving(&self.pages.table, &self.pages.tablet, self.range.start()) else {
-            self.lapsed = None;
-            return Ok(());
-        };
-        let since = *self.lapsed.get_or_insert_with(Instant::now);
-        if since.elapsed() < limits::WATCH_BEAT { Ok(()) } else { Err(error.into()) }
-    }
-
-    fn feed_error(&self, error: FeedError) -> End {
-        match error {
-            FeedError::Purged => {
-                let hint = "the log lacks the next changes: continue with the token, from old versions";
-                ApiError::new(Reason::Unavailable, hint).into()
-            }
-            FeedError::Failed(error) => log_error(&error.to_string()).into(),
-        }
+    /// Fails if the dispatcher has ended. After a split, the error names the leader of this watch's keys.
+    fn check_dispatcher(&self) -> Result<(), ApiError> {
+        self.subscription
+            .check()
+            .or_else(|error| self.pages.check_serving(self.range.start()).and(Err(error)))
     }
 }

@@ -8,6 +8,7 @@ use ebla_backup::{Manifest, Repository, TableEntry};
 use ebla_client::{Client, Error, Hlc, Reason, Row, Scan, Value};
 use ebla_kernel::op::{Body, Version};
 use ebla_kernel::text::escape;
+use ebla_proto::definition::definitions;
 use ebla_tabletserver::{BackupRow, BackupTable};
 use futures::StreamExt as _;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -102,7 +103,8 @@ async fn compare_table(client: &Client, at: Hlc, wanted: &Wanted<'_>) -> anyhow:
         table: wanted.table.id,
         dir: wanted.dir.to_owned(),
     };
-    let mut kept = backup.rows(move |key| is_drawn(key, share));
+    let definitions = definitions(&*client.current_table(&wanted.table.name).await?);
+    let mut kept = backup.rows(move |key| is_drawn(key, share) && !definitions.hides(key));
     let mut live = client.scan(&wanted.table.name, Scan { at: Some(at), ..Scan::default() })?;
     let mut same = 0;
     loop {

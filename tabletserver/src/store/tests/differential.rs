@@ -38,6 +38,7 @@ fn spec() -> impl Strategy<Value = ScanSpec> {
         at: at(time),
         order,
         projection,
+        skips_hidden: false,
     })
 }
 
@@ -211,6 +212,7 @@ fn long_histories_are_seeked_past() {
                     at: at(time),
                     order,
                     projection: Projection::Rows,
+                    skips_hidden: false,
                 };
                 let page = scan_page(store, &none, &spec, &limits).unwrap();
                 assert_eq!(page.rows, model.scan(&KeyRange::all(), at(time), order));
@@ -239,7 +241,14 @@ fn rows_that_a_scan_does_not_see_are_counted() {
     let limits = PageLimits { rows_max: 10, bytes_max: 1_000, work_max: 1_000 };
     for order in [Order::Forward, Order::Reverse] {
         let range = KeyRange::all();
-        let spec = ScanSpec { table: TABLE, range, at: at(8), order, projection: Projection::Keys };
+        let spec = ScanSpec {
+            table: TABLE,
+            range,
+            at: at(8),
+            order,
+            projection: Projection::Keys,
+            skips_hidden: false,
+        };
         let page = scan_page(&memory, &covered, &spec, &limits).unwrap();
         assert_eq!((page.count, page.tombstones), (1, 4), "{order:?}");
     }

@@ -45,6 +45,7 @@ fn check_reads(store: &dyn Store, tombstones: &RangeTombstones, model: &Model, f
             at: at(time),
             order: Order::Forward,
             projection: Projection::Rows,
+            skips_hidden: false,
         };
         let page = scan_page(store, tombstones, &spec, &LIMITS).unwrap();
         assert_eq!(page.rows, model.scan(&KeyRange::all(), at(time), Order::Forward), "at {time}");
@@ -159,7 +160,7 @@ fn a_row_stays_that_a_batch_puts_after_it_deleted_the_range() {
     let mut tombstones = RangeTombstones::new();
     tombstones.insert(Bytes::new(), None, at(2));
     let (range, order, projection) = (KeyRange::all(), Order::Forward, Projection::Keys);
-    let spec = ScanSpec { table: TABLE, range, at: at(9), order, projection };
+    let spec = ScanSpec { table: TABLE, range, at: at(9), order, projection, skips_hidden: false };
     let keys = |tombstones: &RangeTombstones| -> Vec<Bytes> {
         let page = scan_page(&store, tombstones, &spec, &LIMITS).unwrap();
         page.rows.into_iter().map(|row| row.key).collect()

@@ -64,7 +64,14 @@ fn row(number: u32) -> Bytes {
 }
 
 fn forward(range: KeyRange, time: u64) -> ScanSpec {
-    ScanSpec { table: TABLE, range, at: at(time), order: Order::Forward, projection: Projection::Rows }
+    ScanSpec {
+        table: TABLE,
+        range,
+        at: at(time),
+        order: Order::Forward,
+        projection: Projection::Rows,
+        skips_hidden: false,
+    }
 }
 
 fn count_of(row: &Row) -> u64 {
