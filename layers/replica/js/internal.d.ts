@@ -96,6 +96,7 @@ export interface Receipt {
   number: number
   name: string
   refused: Refusal[]
+  pruned: number
 }
 
 export interface Update {
@@ -162,8 +163,8 @@ export type scan = (tx: Tx, range?: Range) => ReturnType<Replica['scan']>
 export type append = (tx: Tx, drafts: Draft[]) => Promise<number>
 /** Reads up to `count` pending writes, and ends with the one that passes `size`. */
 export type writesOf = (tx: Tx, count: number, from?: number, size?: number) => Promise<Write[]>
-/** Removes the oldest writes from the outbox. The refused ones become conflicts. */
-export type settle = (tx: Tx, writes: Write[], refusalOf: (number: number) => Failure | undefined) => Promise<void>
+/** Removes the oldest writes from the outbox. The refused ones, and those up to `pruned`, become conflicts. */
+export type settle = (tx: Tx, writes: Write[], receipt: Pick<Receipt, 'pruned' | 'refused'>) => Promise<void>
 /** The four cases of docs/replica-protocol.md. `rewound` means that the table went back. */
 export type applyReceipt = (tx: Tx, receipt: Receipt | null) => Promise<{ pushed?: number; rewound?: true; lost?: true }>
 /** Returns the ranges of a `have`. `staged` has the sorted rows of each message, and may gain deletions. */

@@ -8,6 +8,7 @@ const STORES = ['meta', 'pages', 'outbox', 'refused']
 const EMPTY = { id: null, cursor: null, ts: null, settled: 0, after: '', pending: 0, conflicts: 0, head: 0, tail: 0 }
 /** @type {T.States} */
 const LASTING = { UNAUTHENTICATED: 'denied', PERMISSION_DENIED: 'denied', BAD_REQUEST: 'failed', WRONG_SHAPE: 'failed' }
+const UNKNOWN = { reason: 'unknown', message: '' }
 const RECONNECT = Symbol()
 
 const failure = (message = '', reason = 'UNAVAILABLE') => Object.assign(new Error(message), { reason })
@@ -179,10 +180,10 @@ const writesOf = async (tx, count, from = tx.head, size = Infinity) =>
 	count > 0 && from < tx.tail ? result(tx.outbox.getAll(IDBKeyRange.bound(from, from + size), count)) : []
 
 /** @type {T.settle} */
-async function settle(tx, writes, refusalOf) {
+async function settle(tx, writes, { pruned, refused }) {
 	for (const { number, name, ops, end } of writes) {
 		Object.assign(tx, { settled: number, after: name, head: end, pending: tx.pending - 1 })
-		const refusal = refusalOf(number)
+		const refusal = number <= pruned ? UNKNOWN : refused.find(each => each.number === number)
 		if (!refusal) continue
 		tx.refused.put({ ...refusal, number, ops }, number)
 		tx.conflicts++
@@ -206,13 +207,13 @@ async function applyReceipt(tx, receipt) {
 		const pushed = receipt.number - tx.settled
 		const writes = await writesOf(tx, pushed)
 		if (writes[pushed - 1]?.name === receipt.name) {
-			await settle(tx, writes, number => receipt.refused.find(refusal => refusal.number === number))
+			await settle(tx, writes, receipt)
 			return { pushed }
 		}
 		tx.after = receipt.name
 		if (pushed < 0) return { rewound: true }
 	}
-	await settle(tx, await writesOf(tx, tx.pending), () => ({ reason: 'unknown', message: 'it may have taken effect' }))
+	await settle(tx, await writesOf(tx, tx.pending), { pruned: Infinity, refused: [] })
 	tx.id = null
 	tx.after = ''
 	return { lost: true }
