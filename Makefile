@@ -26,7 +26,7 @@ KILLS ?= 6
 CASES ?= 60
 MINUTES ?= 10
 
-.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-files bench-logs bench-memory bench-meta bench-ops bench-peers bench-rooms bench-search bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix storm partitions released deb doc
+.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-files bench-logs bench-memory bench-meta bench-ops bench-peers bench-replicas bench-rooms bench-search bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix storm partitions released deb doc
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -68,7 +68,8 @@ check-deps:
 check-files: check-deps ## part of check: protos and shell scripts
 	sh scripts/lint-protos.sh
 	shellcheck scripts/bigtable-check.sh scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh scripts/lint-rust.sh \
-		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh scripts/sql-check.sh scripts/files-check.sh scripts/s3-check.sh scripts/unittest.sh
+		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh scripts/sql-check.sh scripts/files-check.sh scripts/s3-check.sh scripts/unittest.sh \
+		scripts/replica-js-check.sh
 
 LINT = sh scripts/lint-rust.sh "$(TARGET_DIR)"
 
@@ -91,12 +92,14 @@ check-package: check-deps build ## part of check: the demo of `make run`, and th
 check-embedding: build ## part of check: a program outside the checkout embeds Ebla; ARGS=--alone shares no build
 	sh scripts/embedding-check.sh "$(TARGET_DIR)" $(ARGS)
 
-check-clients: check-deps build ## part of check: Python, a Bigtable client, psql and psycopg, files, boto3, the OpenAPI document, Prometheus and its alerts, the console in a browser
+check-clients: check-deps build ## part of check: Python, a Bigtable client, psql and psycopg, files, boto3, offline replicas, the OpenAPI document, Prometheus and its alerts, the console in a browser
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/python-client.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/bigtable-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/sql-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/files-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/s3-check.sh
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/unittest.sh replicas
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/replica-js-check.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/openapi-check.sh
 	sh scripts/check-alerts.sh
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/prometheus-check.sh
@@ -147,6 +150,13 @@ bench-files: deps ## measure files and the S3 port beside MinIO, if installed; A
 	cargo build --locked --release --bin ebla --bin ebla-bench
 	"$(TARGET_DIR)/release/ebla-bench" files --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
+bench-replicas: deps ## measure offline replicas beside PouchDB, if npm is installed; ARGS="--rows 10000"
+	cargo build --locked --release --bin ebla --bin ebla-bench
+	install -D -m 644 bench/pouchdb/package.json "$(TARGET_DIR)/pouchdb/package.json"
+	-npm install --silent --no-audit --no-fund --prefix "$(TARGET_DIR)/pouchdb"
+	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" replicas --ebla "$(TARGET_DIR)/release/ebla" \
+		--pouchdb "$(TARGET_DIR)/pouchdb" $(ARGS)
+
 bench-series: deps ## measure series beside Prometheus, if installed; ARGS="--days 1"
 	cargo build --locked --release --bin ebla --bin ebla-bench
 	"$(TARGET_DIR)/release/ebla-bench" series --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
@@ -188,6 +198,7 @@ sim: deps ## check the models, then run many simulator seeds; SEEDS=20000, or ex
 	$(if $(SEED),,SPLIT_SEEDS=$(SEEDS) ROOM_SEEDS=1000 cargo test --locked --release -p ebla-kernel \
 		--test split_world --test room_world)
 	$(if $(SEED),,FEED_SEEDS=$(SEEDS) cargo test --locked --release -p ebla-feed)
+	$(if $(SEED),,REPLICA_SEEDS=$(SEEDS) cargo test --locked --release -p ebla-replica simulation)
 
 sql-mutants: check-deps ## inject one known bug per invariant of schemas, SQL and search; its test must fail, and pass without it
 	cargo build --locked --workspace --bin ebla --features ebla-schema/mutations

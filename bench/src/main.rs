@@ -33,6 +33,8 @@ enum Suite {
     Backup(suites::backup::Args),
     /// Files beside MinIO; the cost of uploads
     Files(suites::files::Args),
+    /// Offline replicas beside PouchDB; the cost of resyncs and idle replicas
+    Replicas(suites::replicas::Args),
     /// Logs beside NATS JetStream and Redis Streams
     Logs(suites::logs::Args),
     /// A table in memory beside one on disk
@@ -65,6 +67,7 @@ async fn main() -> anyhow::Result<()> {
         Suite::Rows(args) => suites::rows::run(args).await,
         Suite::Backup(args) => suites::backup::run(args).await,
         Suite::Files(args) => suites::files::run(args).await,
+        Suite::Replicas(args) => suites::replicas::run(args).await,
         Suite::Logs(args) => suites::logs::run(args).await,
         Suite::Memory(args) => suites::memory::run(args).await,
         Suite::Meta(args) => suites::meta::run(&args),

@@ -104,3 +104,17 @@ fn processor() -> String {
     let name = line.and_then(|line| line.split(": ").nth(1));
     name.unwrap_or("unknown processor").trim().to_owned()
 }
+
+/// Begins a table that compares two columns.
+pub fn print_head(title: &str, [first, second]: [&str; 2]) {
+    println!("\n| {title} | {first} | {second} | Ratio |\n|---|---:|---:|---:|");
+}
+
+/// NaN stands for a figure that was not measured.
+pub fn print_row(what: &str, [first, second]: [f64; 2], digits: usize) {
+    if second.is_nan() {
+        println!("| {what} | {first:.digits$} | - | - |");
+    } else {
+        println!("| {what} | {first:.digits$} | {second:.digits$} | {:.2} |", first / second);
+    }
+}

@@ -48,6 +48,7 @@ pub fn start(cli: &Cli) {
         | Command::Load(_)
         | Command::Export(_)
         | Command::File(_)
+        | Command::Replica(_)
         | Command::Module(_)
         | Command::Bootstrap(_)
         | Command::Watch(_)

@@ -12,6 +12,7 @@
 //! | `sql/` | SQL beside PostgreSQL |
 //! | `search/` | search beside tantivy, SQLite FTS5 and Meilisearch; the cost of an index |
 //! | `files/` | files beside MinIO; the cost of uploads |
+//! | `replicas/` | offline replicas beside PouchDB; the cost of resyncs and idle replicas |
 
 pub mod backup;
 pub mod files;
@@ -20,6 +21,7 @@ pub mod memory;
 pub mod meta;
 pub mod ops;
 pub mod peers;
+pub mod replicas;
 pub mod rooms;
 pub mod rows;
 pub mod search;

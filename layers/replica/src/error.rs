@@ -50,7 +50,18 @@ impl Error {
 
     /// Whether it may pass within seconds, as a failover does.
     pub(crate) fn is_transient(&self) -> bool {
-        let transient = ["UNAVAILABLE", "TIMED_OUT", "OVERLOADED", "RATE_LIMITED", "DRAINING", "REVERTED"];
+        let transient = [
+            "UNAVAILABLE",
+            "TIMED_OUT",
+            "OVERLOADED",
+            "RATE_LIMITED",
+            "DRAINING",
+            "REVERTED",
+            "NOT_ENOUGH_REPLICAS",
+            "NOT_LEADER",
+            "STALE_ROUTE",
+            "TOKEN_FENCED",
+        ];
         transient.contains(&self.reason())
     }
 }
@@ -68,9 +79,10 @@ impl From<rusqlite::Error> for Error {
     fn from(error: rusqlite::Error) -> Self {
         let Some(cause) = error.sqlite_error() else { return Self::corrupt(error) };
         match (cause.code, cause.extended_code.get()) {
-            (ErrorCode::DiskFull, _) | (_, ffi::SQLITE_IOERR_SHMSIZE) => {
-                Self::new("DISK_FULL", "the device is full, and nothing was changed: free some space")
-            }
+            (ErrorCode::DiskFull, _) | (_, ffi::SQLITE_IOERR_SHMSIZE) => Self::new(
+                "DISK_FULL",
+                "the device is full, and nothing was changed: free space for the replica and for temporary files",
+            ),
             (ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase, _) => Self::corrupt(error),
             (ErrorCode::DatabaseBusy, _) => {
                 Self::new("TIMED_OUT", "another process keeps the replica locked: end it, and try again")

@@ -16,7 +16,7 @@ pub struct Replica {
 
 impl Replica {
     /// Creates a replica without contacting a server. If the directory already has one of the same rows, this opens
-    /// it and replaces its URLs.
+    /// it and replaces its URLs. While its first sync keeps failing, this can also correct the table and the prefix.
     ///
     /// # Errors
     /// `BAD_REQUEST` for invalid settings, and for a directory with another replica.

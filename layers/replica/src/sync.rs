@@ -92,23 +92,30 @@ impl<'a> Link<'a> {
 
     async fn catch_up(&mut self) -> Result<()> {
         let position = self.with(|session| session.store.head()).await?.position;
-        let (mut settled, mut progress) = (position.settled, Instant::now());
+        let (mut settled, mut failing_since) = (position.settled, None);
+        // Without a network, this fails at once. Later connections wait for a server that restarts.
+        let mut socket = Ok(self.connect().await?);
         loop {
-            let socket = self.connect().await?;
-            let Err(end) = self.run_until(socket, position.last).await else { return Ok(()) };
-            // Each connection brings an update, so only settled writes count.
+            let Err(end) = async { self.run_until(socket?, position.last).await }.await else {
+                return Ok(());
+            };
+            // Each connection brings an update, so only settled writes count as progress.
             let now = self.with(|session| session.store.head()).await?.position.settled;
             if std::mem::replace(&mut settled, now) < now {
-                (progress, self.backoff) = (Instant::now(), BACKOFF_MIN);
+                (failing_since, self.backoff) = (None, BACKOFF_MIN);
             }
             match end {
                 End::Outdated => self.yield_to_others().await,
-                End::Failed(error) if self.has_expired(&error) => {}
-                End::Failed(error) if error.is_transient() && progress.elapsed() < self.options.timeout => {
+                End::Failed(error) => {
+                    let is_patient =
+                        failing_since.get_or_insert_with(Instant::now).elapsed() < self.options.timeout;
+                    if !(is_patient && (error.is_transient() || self.has_expired(&error))) {
+                        return Err(error);
+                    }
                     self.back_off().await;
                 }
-                End::Failed(error) => return Err(error),
             }
+            socket = self.connect().await;
         }
     }
 
@@ -148,7 +155,7 @@ impl<'a> Link<'a> {
         for _ in 0..self.addresses.len() {
             let address = &self.addresses[0];
             let opening = Socket::open(address, self.options.ca_file.as_deref(), self.silence);
-            opened = timeout(self.options.timeout, opening)
+            opened = timeout(self.options.timeout / self.addresses.len() as u32, opening)
                 .await
                 .unwrap_or_else(|_| Err(address.unreachable("timed out")));
             self.addresses.rotate_left(1);

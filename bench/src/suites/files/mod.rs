@@ -17,7 +17,7 @@ mod writes;
 
 use crate::brokers::find;
 use crate::dev::scratch;
-use crate::report::machine;
+use crate::report::{machine, print_head, print_row};
 use anyhow::Result;
 use clap::value_parser;
 use std::path::PathBuf;
@@ -107,17 +107,4 @@ pub async fn run(args: Args) -> Result<()> {
         memory::peaks(&args).await?;
     }
     Ok(())
-}
-
-fn print_head(title: &str, [first, second]: [&str; 2]) {
-    println!("\n| {title} | {first} | {second} | Ratio |\n|---|---:|---:|---:|");
-}
-
-/// NaN stands for a figure that was not measured.
-fn print_row(what: &str, [first, second]: [f64; 2], digits: usize) {
-    if second.is_nan() {
-        println!("| {what} | {first:.digits$} | - | - |");
-    } else {
-        println!("| {what} | {first:.digits$} | {second:.digits$} | {:.2} |", first / second);
-    }
 }

@@ -1,15 +1,15 @@
 //! Cuts a watch at its resolved timestamps, so that each update shows one moment of the table.
 
 use super::cursor::Cursor;
-use super::limits::CHANGES_BYTES_MAX;
+use super::limits::{CHANGES_BYTES_MAX, WATCH_SILENCE_MAX};
 use super::table::Table;
 use crate::http::body::Capacity;
 use bytes::Bytes;
 use ebla_client::{Error, Hlc, Reason, Value, WatchChange, WatchEvent, WatchStream, WatchToken};
 use ebla_gateway::Reservation;
-use ebla_kernel::range::KeyRange;
 use futures::{FutureExt as _, StreamExt as _};
 use std::collections::BTreeMap;
+use tokio::time::timeout;
 
 /// The step from one cursor to the next.
 pub struct Cut {
@@ -87,23 +87,21 @@ impl<'a> Changes<'a> {
     /// Waits for a resolved timestamp, and takes the latest one that has arrived.
     pub async fn next(&mut self) -> Result<Cut, Error> {
         loop {
-            let (Table { client, name, prefix, .. }, token) = (self.table, &self.cursor.token);
             let watch = match &mut self.watch {
                 Some(watch) => Ok(watch),
-                closed => client
-                    .watch_commits(name, KeyRange::prefix(prefix.clone()), token.clone())
-                    .map(|watch| closed.insert(watch)),
+                closed => self.table.watch(self.cursor.token.clone()).map(|watch| closed.insert(watch)),
             };
             let event = match (watch, &self.resolved) {
                 (Err(error), _) => Some(Err(error)),
-                (Ok(watch), None) => watch.next().await,
+                (Ok(watch), None) => timeout(WATCH_SILENCE_MAX, watch.next()).await.unwrap_or_default(),
                 (Ok(watch), Some(resolved)) => match watch.next().now_or_never() {
                     Some(event) => event,
                     None => return Ok(self.cut(resolved.clone())),
                 },
             };
-            match event.unwrap_or_else(|| Err(Error::new(Reason::Unavailable, "the watch ended: reconnect")))
-            {
+            match event.unwrap_or_else(|| {
+                Err(Error::new(Reason::Unavailable, "this server cannot reach the table: reconnect"))
+            }) {
                 Ok(event) => self.take(event),
                 Err(error) => self.recover(error)?,
             }
@@ -122,6 +120,7 @@ impl<'a> Changes<'a> {
             WatchChange::Delete { key, ts, .. } | WatchChange::Expire { key, ts } => {
                 self.hold(Change { ts, key, value: None })
             }
+            WatchChange::Resolved { ts } if ts < self.cursor.ts && !self.has_gap => {}
             WatchChange::Resolved { ts } => {
                 self.resolved = self.cursor.token.clone().map(|token| (ts, token, self.held.len()))
             }

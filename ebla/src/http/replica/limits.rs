@@ -29,8 +29,11 @@ pub const CHANGES_BYTES_MAX: usize = 20 << 20;
 /// How long a watch stays open while its replica takes nothing. An unread watch holds buffers.
 pub const WATCH_UNREAD_MAX: Duration = Duration::from_secs(1);
 
-/// How long a replica may take for an `ack` or a `have`. The largest value crosses a slow network in it.
-pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a replica may take to send, read or answer a message. The largest value crosses a slow network in it.
+pub const MESSAGE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Silence of a watch after which its replica had better try another server: more than two beats.
+pub const WATCH_SILENCE_MAX: Duration = Duration::from_secs(70);
 
 /// Silence after which a replica gets a ping. Proxies close what is idle for a minute.
 pub const PING_INTERVAL: Duration = Duration::from_secs(30);

@@ -1,7 +1,7 @@
 //! Sends a replica its updates: changes if the watch has them, otherwise a scan.
 
 use super::changes::{Changes, Cut, Rows};
-use super::limits::{ANSWER_TIMEOUT, CURSOR_INTERVAL, PAGE_BYTES, UPDATE_BYTES, WATCH_UNREAD_MAX};
+use super::limits::{CURSOR_INTERVAL, MESSAGE_TIMEOUT, PAGE_BYTES, UPDATE_BYTES, WATCH_UNREAD_MAX};
 use super::socket::{End, Output};
 use super::table::Table;
 use crate::http::Site;
@@ -135,7 +135,7 @@ impl Puller<'_> {
         self.send_all(newer, Vec::new()).await?;
         self.output.send(Response::Digests(page.digests())).await?;
         let (have, _memory) =
-            timeout(ANSWER_TIMEOUT, self.had.recv()).await.ok().flatten().ok_or_else(silent)?;
+            timeout(MESSAGE_TIMEOUT, self.had.recv()).await.ok().flatten().ok_or_else(silent)?;
         let (rows, deleted) = page.corrections(have);
         self.send_all(rows, deleted).await
     }
@@ -168,7 +168,7 @@ impl Puller<'_> {
     }
 
     async fn send(&self, update: Update) -> Result<(), End> {
-        timeout(ANSWER_TIMEOUT, self.window.acquire())
+        timeout(MESSAGE_TIMEOUT, self.window.acquire())
             .await
             .ok()
             .and_then(Result::ok)

@@ -1,6 +1,6 @@
 //! The two halves of a replica's socket.
 
-use super::limits::PING_INTERVAL;
+use super::limits::{MESSAGE_TIMEOUT, PING_INTERVAL};
 use crate::http::body::Capacity;
 use crate::http::limits::{SOCKET_FAREWELL, SOCKET_READ_BYTES};
 use crate::http::trouble::Trouble;
@@ -13,7 +13,7 @@ use std::convert::Infallible;
 use std::io;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 /// Why a socket ends.
 pub enum End {
@@ -88,7 +88,7 @@ pub async fn close(mut input: Input, output: Output, end: End) {
 impl Input {
     /// The next message, with its share of the memory for requests.
     pub async fn next(&mut self, output: &Output, bytes_max: usize) -> Result<(Request, Reservation), End> {
-        let mut memory = None;
+        let (mut memory, mut deadline) = (None, None);
         loop {
             match self.reader.next(bytes_max) {
                 Ok(Some(Heard::Text(text))) => return Ok((Request::decode(&text)?, memory)),
@@ -101,7 +101,7 @@ impl Input {
                 Ok(Some(Heard::Pong)) => {}
                 Ok(Some(Heard::Close(code))) => return Err(End::Closed(Closing::Echo(code))),
                 Ok(None) => {
-                    self.read().await?;
+                    self.read(&mut deadline).await?;
                     self.memory.reserve(&mut memory, self.reader.held())?;
                 }
                 Err(Closing::TooLong) => {
@@ -114,14 +114,15 @@ impl Input {
         }
     }
 
-    async fn read(&mut self) -> io::Result<()> {
+    /// Half of a message must not hold its memory for ever, so its first bytes set a deadline.
+    async fn read(&mut self, deadline: &mut Option<Instant>) -> io::Result<()> {
         let mut space = [0; SOCKET_READ_BYTES];
         let reading = self.stream.read(&mut space);
-        // Half of a message must not hold its memory for ever.
-        let read = if self.reader.held() > 0 {
-            timeout(2 * PING_INTERVAL, reading).await??
-        } else {
-            reading.await?
+        *deadline =
+            (self.reader.held() > 0).then(|| deadline.unwrap_or_else(|| Instant::now() + MESSAGE_TIMEOUT));
+        let read = match deadline {
+            Some(deadline) => timeout_at(*deadline, reading).await??,
+            None => reading.await?,
         };
         self.reader.put(&space[..read]);
         if read == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
@@ -150,7 +151,7 @@ impl Output {
         let Writer { stream, rest, written } = &mut *self.0.lock().await;
         stream.write_all_buf(rest).await?;
         *rest = frame;
-        stream.write_all_buf(rest).await?;
+        timeout(MESSAGE_TIMEOUT, stream.write_all_buf(rest)).await??;
         // An empty rest would keep the memory of the whole.
         (*rest, *written) = (Bytes::new(), Instant::now());
         stream.flush().await

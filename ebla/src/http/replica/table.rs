@@ -3,9 +3,14 @@
 use super::limits::{RECEIPT_RENEWAL_MS, RECEIPT_TTL_MS};
 use crate::http::accounts::Account;
 use bytes::Bytes;
-use ebla_client::{AckLevel, Action, Batch, Cell, Client, Condition, Error, Hlc, Reason, WriteOptions};
+use ebla_client::{
+    AckLevel, Action, Batch, Cell, Client, Condition, Error, Hlc, Reason, WatchStream, WatchToken,
+    WriteOptions,
+};
+use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_replica::protocol::{Hello, Id, Receipt};
+use futures::TryStreamExt as _;
 
 pub struct Table {
     pub client: Client,
@@ -43,9 +48,16 @@ impl Table {
         let is_new = id.is_some() && hello.id.is_none();
         let table = Self { client, name, prefix, has_groups: is_one_group.is_some(), id, is_new };
         if is_new {
+            // Otherwise each attempt of a replica that cannot watch would leave a receipt behind.
+            table.watch(None)?.try_next().await?;
             table.write(table.replace_receipt(None, &Receipt::default())?).await?;
         }
         Ok(table)
+    }
+
+    /// The commits behind a token, or from now on.
+    pub fn watch(&self, token: Option<WatchToken>) -> Result<WatchStream, Error> {
+        self.client.watch_commits(&self.name, KeyRange::prefix(self.prefix.clone()), token)
     }
 
     pub fn receipt_key(&self) -> Result<Bytes, Error> {

@@ -5,7 +5,7 @@ use crate::limits::{REFUSAL_BYTES_MAX, UNSETTLED_WRITES_MAX};
 use crate::{Error, Result};
 use serde::de::Error as _;
 use serde::de::value::MapDeserializer;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
@@ -112,10 +112,10 @@ impl Request {
 
     /// For a tagged enum, serde would first build a tree that is many times as large as the text.
     fn parse(text: &str) -> serde_json::Result<Self> {
-        let mut fields: BTreeMap<&str, &RawValue> = serde_json::from_str(text)?;
-        let kind = fields.remove("type").ok_or_else(|| serde_json::Error::missing_field("type"))?;
-        let first = fields.keys().next().copied();
-        let rest = MapDeserializer::new(fields.into_iter());
+        let mut fields: BTreeMap<Field<'_>, &RawValue> = serde_json::from_str(text)?;
+        let kind = fields.remove(&Field("type")).ok_or_else(|| serde_json::Error::missing_field("type"))?;
+        let first = fields.keys().next().map(|field| field.0);
+        let rest = MapDeserializer::new(fields.into_iter().map(|(field, value)| (field.0, value)));
         match <&str>::deserialize(kind)? {
             "hello" => Hello::deserialize(rest).map(Self::Hello),
             "push" => Push::deserialize(rest).map(Self::Push),
@@ -123,6 +123,33 @@ impl Request {
             "ack" => first.map_or(Ok(Self::Ack), |field| Err(serde_json::Error::unknown_field(field, &[]))),
             other => Err(serde_json::Error::unknown_variant(other, &["hello", "push", "have", "ack"])),
         }
+    }
+}
+
+/// A field that some request has. So a request has few of them.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Field<'a>(&'a str);
+
+impl<'de> Deserialize<'de> for Field<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let known = [
+            "type",
+            "version",
+            "prefix",
+            "id",
+            "cursor",
+            "read_only",
+            "token",
+            "after",
+            "settled",
+            "writes",
+            "ranges",
+        ];
+        let name = Deserialize::deserialize(deserializer)?;
+        known
+            .contains(&name)
+            .then_some(Self(name))
+            .ok_or_else(|| D::Error::custom(format!("unknown field `{name}`")))
     }
 }
 

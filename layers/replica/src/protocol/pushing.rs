@@ -107,9 +107,12 @@ impl<'a> Pushing<'a> {
     /// A refusal advances the receipt too, which lists it until it is settled (o4).
     fn next_receipt(&self) -> Option<Receipt> {
         let last = self.batch().last()?;
-        let known = self.receipt.refused.iter().filter(|refusal| refusal.number > self.settled);
+        let listed = &self.receipt.refused;
+        let (settled, known) =
+            listed.split_at(listed.partition_point(|refusal| refusal.number <= self.settled));
+        let pruned = settled.last().map_or(self.receipt.pruned, |refusal| refusal.number);
         let new = self.refused.range(..=last.number).filter(|_| !Bug::RefusalForgotten.is_seeded());
-        let refused = known.chain(new.map(|(_, refusal)| refusal)).cloned().collect();
-        Some(Receipt { number: last.number, name: last.name.clone(), refused })
+        let refused = known.iter().chain(new.map(|(_, refusal)| refusal)).cloned().collect();
+        Some(Receipt { number: last.number, name: last.name.clone(), refused, pruned })
     }
 }

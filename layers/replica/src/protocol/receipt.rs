@@ -30,6 +30,9 @@ pub struct Receipt {
     pub number: u64,
     pub name: String,
     pub refused: Vec<Refusal>,
+    /// The last refusal that left the list. A copy of the replica may still have that write pending.
+    #[serde(default)]
+    pub pruned: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -45,9 +45,9 @@ impl Transaction<'_> {
         })?;
         self.head.conflicts = self.head.conflicts.saturating_sub(1);
         match keep {
-            Keep::Mine => {
-                self.write(from_json::<Vec<Op>>(&ops)?.into_iter().fold(Batch::new(), Batch::op)).map(drop)
-            }
+            Keep::Mine => self
+                .write(from_json::<Vec<Op>>(&ops)?.into_iter().fold(Batch::new(), Batch::repeat))
+                .map(drop),
             Keep::Theirs => Ok(()),
         }
     }

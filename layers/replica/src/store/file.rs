@@ -68,7 +68,7 @@ impl Store {
                 transaction.pragma_update(None, "user_version", FORMAT)?;
             }
             Some(known) if known == *settings => {}
-            Some(known) if known.has_rows_of(settings) => {
+            Some(known) if known.has_rows_of(settings) || can_correct(&transaction, settings)? => {
                 transaction.execute("UPDATE replica SET settings = ?", [to_json(settings)])?;
             }
             Some(known) => {
@@ -122,6 +122,15 @@ fn connect(directory: &Path) -> Result<Connection> {
 fn wait_for_lock(tries: i32) -> bool {
     std::thread::sleep(Duration::from_millis(1));
     tries < LOCK_WAIT_MS_MAX
+}
+
+/// A mistyped table or prefix shows only at the first sync, when writes may be pending.
+fn can_correct(sqlite: &Connection, settings: &Settings) -> Result<bool> {
+    let Head { position, error, .. } = Head::read(sqlite)?;
+    let misfits = "SELECT count(*) FROM overlays WHERE substr(key, 1, length(?1)) != ?1 OR ?2";
+    let misfits: u64 =
+        sqlite.query_row(misfits, (settings.prefix(), settings.is_read_only()), |row| row.get(0))?;
+    Ok(error.is_some() && position.id.is_none() && position.cursor.is_none() && misfits == 0)
 }
 
 fn read_settings(sqlite: &Connection) -> Result<Option<Settings>> {

@@ -129,10 +129,12 @@ impl Transaction<'_> {
         let refused: HashMap<_, _> =
             refused.map(|one| (one.number, (&one.reason[..], &one.message[..]))).collect();
         for number in before.saturating_add(1)..=self.head.position.settled {
-            match verdict {
-                Verdict::Handled | Verdict::WentBack => self.settle(number, refused.get(&number).copied())?,
-                Verdict::Unknown => self.settle(number, Some(("unknown", UNKNOWN)))?,
-            }
+            let is_unknown =
+                verdict == Verdict::Unknown || receipt.is_some_and(|receipt| number <= receipt.pruned);
+            self.settle(
+                number,
+                if is_unknown { Some(("unknown", UNKNOWN)) } else { refused.get(&number).copied() },
+            )?;
         }
         Ok(verdict)
     }

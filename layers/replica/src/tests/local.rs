@@ -103,11 +103,14 @@ async fn changes_name_own_keys_and_notice_other_processes() {
 
 #[tokio::test]
 async fn a_silent_server_ends_the_sync_and_keeps_the_outbox() {
-    let ((replica, _directory), silent) = (replica(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let ((replica, directory), silent) = (replica(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     replica.write(Batch::new().set("ann/a", "1")).unwrap();
     let options = SyncOptions::new().url(format!("http://{}", silent.local_addr().unwrap()));
     let (options, syncing) = (options.timeout(std::time::Duration::from_millis(50)), replica.clone());
     let error = tokio::spawn(async move { syncing.sync(&options).await }).await.unwrap().unwrap_err();
     let status = replica.status().unwrap();
     assert_eq!((error.reason(), status.state, status.pending), ("UNAVAILABLE", State::Offline, 1));
+    // Its settings may have been the cause.
+    assert!(Replica::create(&directory, &settings("bob/")).is_err());
+    assert_eq!(Replica::create(&directory, &settings("ann/a")).unwrap().status().unwrap().pending, 1);
 }

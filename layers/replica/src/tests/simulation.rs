@@ -96,7 +96,7 @@ fn take(world: &mut World, step: Step, dice: &mut SmallRng) -> Checked {
         }
         // Copies of a replica without an id cannot notice each other.
         Step::CopyDirectory if world.replicas.len() > 1 || world.position(0).id.is_none() => {}
-        Step::CopyDirectory => world.replicas.push(world.copy(0)),
+        Step::CopyDirectory => world.copy_directory(),
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ fn copied_and_restored() -> Checked {
     world.write(0, None, false);
     world.table.truncate(2);
     world.went_back = true;
-    world.replicas.push(world.copy(0));
+    world.copy_directory();
     (0..2).try_for_each(|_| world.sync(1))?;
     world.write(1, None, false);
     world.sync(1)?;

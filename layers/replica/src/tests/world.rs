@@ -31,8 +31,8 @@ pub(super) struct World {
     pub(super) updates: Vec<(Id, Vec<Update>)>,
     /// What the author of each write saw.
     seen: Vec<Option<Value>>,
-    /// The digits of the writes that a program was promised.
-    promised: i64,
+    /// For each replica, the digits of the writes that its program was promised.
+    promised: Vec<i64>,
     pub(super) went_back: bool,
     pub(super) lost_receipts: bool,
 }
@@ -46,7 +46,7 @@ impl World {
             working: Vec::new(),
             updates: Vec::new(),
             seen: Vec::new(),
-            promised: 0,
+            promised: vec![0],
             went_back: false,
             lost_receipts: false,
         }
@@ -67,18 +67,23 @@ impl World {
             None => batch,
         };
         store.transact(|transaction| transaction.write(batch)).unwrap();
-        self.promised |= digit;
+        self.promised[replica] |= digit;
     }
 
     /// A write that is pushed, and then lost with the power.
     pub(super) fn write_unsynced(&mut self, replica: usize) {
-        let (on_disk, promised) = (self.copy(replica), self.promised);
+        let (on_disk, promised) = (self.copy(replica), self.promised.clone());
         self.write(replica, None, false);
         self.push(replica, 0);
         (self.replicas[replica], self.promised) = (on_disk, promised);
     }
 
-    pub(super) fn copy(&self, replica: usize) -> Session {
+    pub(super) fn copy_directory(&mut self) {
+        self.replicas.push(self.copy(0));
+        self.promised.push(self.promised[0]);
+    }
+
+    fn copy(&self, replica: usize) -> Session {
         let mut copy = Connection::open_in_memory().unwrap();
         Backup::new(&self.replicas[replica].store.sqlite, &mut copy).unwrap().step(-1).unwrap();
         session(copy)
@@ -235,8 +240,8 @@ impl World {
     pub(super) fn check(&mut self) -> Checked {
         let (effects, is_alone) = (count(self.table.newest().rows.get(COUNTER)), self.replicas.len() == 1);
         require(is_once(effects), "a write took effect twice")?;
-        let mut kept = count(self.table.newest_safe().rows.get(COUNTER));
-        for Session { store, .. } in &mut self.replicas {
+        let safe = count(self.table.newest_safe().rows.get(COUNTER));
+        for (Session { store, .. }, promised) in self.replicas.iter_mut().zip(&self.promised) {
             let (rows, ts) = (synced(store), store.head().unwrap().status().ts.unwrap_or(0));
             require(rows == self.table.history[ts as usize], "the rows are not those of one moment")?;
             let (shown, mut conflicts) = (count(store.get(COUNTER).unwrap().as_ref()), 0);
@@ -253,14 +258,12 @@ impl World {
                     require(self.went_back || effects & digit == 0, "a refused write took effect")?;
                 }
             }
-            let missing = self.promised & !(shown | conflicts);
-            require(self.went_back || !is_alone || missing == 0, "a replica does not show its own write")?;
-            kept |= conflicts | (shown - count(rows.get(COUNTER)));
+            let owed = if self.went_back { 0 } else { promised & !conflicts };
+            require(owed & !shown == 0, "a replica does not show its own write")?;
+            let pending = shown - count(rows.get(COUNTER));
+            require(owed & !(safe | pending) == 0, "a write is neither safe, pending nor a conflict")?;
         }
-        require(
-            self.went_back || self.promised & !kept == 0,
-            "a write is neither safe, pending nor a conflict",
-        )
+        Ok(())
     }
 }
 
