@@ -12,11 +12,11 @@ export async function openTokens(place) {
   const all = await get('tokens')
   show(place, make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => create(again) }, 'New token')),
     panel('Access tokens', all.length === 0 ? quiet('No access tokens yet.') : table('Access tokens', [
-      ['Name', each => make('b', {}, each.name)],
+      ['Name', each => make('div', {}, make('b', {}, each.name), each.issuer !== null && quiet(`JWTs of ${each.issuer} for ${each.audience}`))],
       ['Rights', each => make('ul', { class: 'plain' }, each.rights.map(right => make('li', {}, make('code', {}, right))))],
       ['Limits', each => limitsOf(each), 'wide'],
       ['Expires', each => each.expires ?? 'never', 'wide'],
-      ['', each => make('span', { class: 'buttons' }, !each.certificate && button('Rotate', each, () => rotate(each, again)), button('Revoke', each, () => revoke(each, again)))],
+      ['', each => make('span', { class: 'buttons' }, !each.certificate && !each.issuer && button('Rotate', each, () => rotate(each, again)), button('Revoke', each, () => revoke(each, again)))],
     ], all)))
 }
 

@@ -118,10 +118,15 @@ fn tell_open_secret(path: &Path) {
 
 fn read(flag: &str, path: &Path) -> anyhow::Result<String> {
     tell_open_secret(path);
+    read_text(flag, path)
+}
+
+/// The text of the file that a flag names.
+pub fn read_text(flag: &str, path: &Path) -> anyhow::Result<String> {
     let cannot =
         |why: &str| Failure::usage(format!("cannot read the file {} of {flag}: {why}", path.display()));
     let bytes = fs::read(path).map_err(|error| match error.kind() {
-        ErrorKind::NotFound if is_secret(path) => Failure::usage(format!(
+        ErrorKind::NotFound | ErrorKind::InvalidFilename if is_secret(path) => Failure::usage(format!(
             "{flag} takes the path of a file, and this is a secret: write it into a file, because every user \
              of this machine can read the arguments of a process"
         )),
@@ -141,7 +146,9 @@ fn is_secret(path: &Path) -> bool {
     const SECRET_CHARS_MIN: usize = 32;
     let text = path.to_string_lossy();
     let digits = text.strip_prefix("ebla_").unwrap_or(&text);
-    digits.len() >= SECRET_CHARS_MIN && digits.chars().all(|it| it.is_ascii_hexdigit() || it == '_')
+    let is_jwt = text.starts_with("eyJ");
+    digits.len() >= SECRET_CHARS_MIN
+        && (is_jwt || digits.chars().all(|it| it.is_ascii_hexdigit() || it == '_'))
 }
 
 #[cfg(test)]

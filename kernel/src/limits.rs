@@ -558,6 +558,12 @@ pub const GRANTS_PER_TOKEN_MAX: usize = 100;
 /// cluster fit into half of the longest message of a master.
 pub const GRANTS_BYTES_MAX: usize = 16 * 1024;
 
+/// Keys of one identity provider. A JWT without a key id may cost one verification for each.
+pub const ISSUER_KEYS_MAX: usize = 32;
+
+/// Longest issuer, audience or key id in bytes: every tablet server keeps them.
+pub const ISSUER_TEXT_BYTES_MAX: usize = 512;
+
 /// Keys of one encrypted table: a new one every week for nineteen years. Each value names the key that sealed
 /// it, so no key is ever removed.
 pub const TABLE_KEYS_MAX: usize = 1_000;

@@ -89,6 +89,7 @@ impl From<Rejection> for ApiError {
             Rejection::NoAccessToken(_) => Reason::RecordNotFound,
             Rejection::AccessTokenExists(_)
             | Rejection::NoSecret(_)
+            | Rejection::Issuer(_)
             | Rejection::BadAccessTokenName
             | Rejection::BadAccessTokenRights
             | Rejection::NotEncrypted(_) => Reason::BadRequest,

@@ -165,6 +165,7 @@ mod tests {
             expires_ms: None,
             created_ms: 1,
             limits: TokenLimits { requests_per_s: 5, ..TokenLimits::default() },
+            issuer: None,
         };
         let tokens = AccessTokens::from_parts(vec![token], AccessTokenId(1), 17);
         let list = wire::list_to_wire(ClusterId(7), &tokens, &[]);

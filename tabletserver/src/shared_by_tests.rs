@@ -84,6 +84,7 @@ pub(crate) fn open_asking_server(
         expires_ms: None,
         created_ms: 1,
         limits,
+        issuer: None,
     };
     node.access.gate.take(Some(cluster), &AccessTokens::from_parts(vec![token], id, 1), Vec::new());
     (Arc::new(node), secret.to_string(), asked)

@@ -58,6 +58,38 @@ impl Admin {
         self.change(&request.name, call).await
     }
 
+    /// Creates an access token for all users of an identity provider, who present JSON Web Tokens with this issuer
+    /// and audience. `keys` is the text of a JWKS or PEM file. In the rights, `{sub}` stands for the user.
+    ///
+    /// # Errors
+    /// As [`Self::create_token`]; `BAD_REQUEST` also for unusable keys, and for `operate` or `admin`.
+    pub async fn create_jwt_token(
+        &self,
+        token: v1::CreateTokenRequest,
+        issuer: &str,
+        audience: &str,
+        keys: &str,
+    ) -> Result<v1::CreateJwtTokenResponse, Error> {
+        let call = |mut tokens: Tokens| {
+            let [issuer, audience, keys] = [issuer, audience, keys].map(str::to_owned);
+            let request = v1::CreateJwtTokenRequest { token: Some(token.clone()), issuer, audience, keys };
+            async move { tokens.create_jwt_token(request).await }
+        };
+        self.change(&token.name, call).await
+    }
+
+    /// Replaces the keys of a token for JSON Web Tokens. Streams end if the key of their JWT is removed.
+    ///
+    /// # Errors
+    /// `BAD_REQUEST` for unusable keys, `RECORD_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
+    pub async fn set_token_keys(&self, name: &str, keys: &str) -> Result<v1::SetTokenKeysResponse, Error> {
+        let call = |mut tokens: Tokens| {
+            let request = v1::SetTokenKeysRequest { name: name.to_owned(), keys: keys.to_owned() };
+            async move { tokens.set_token_keys(request).await }
+        };
+        self.change(name, call).await
+    }
+
     /// Every access token, without its secret.
     ///
     /// # Errors

@@ -9,6 +9,7 @@
 mod absent;
 mod access;
 mod access_sizes;
+mod access_users;
 mod always_writable;
 mod backpressure;
 mod backup_buckets;

@@ -33,7 +33,7 @@ pub enum AuthMode {
 
 #[derive(Subcommand, Debug)]
 pub enum Token {
-    /// Create a token and print its secret once, or grant permissions to a client certificate
+    /// Create a token and print its secret once, or grant permissions to a client certificate or to users' JWTs
     Create(CreateToken),
     /// List all tokens
     List(Wait),
@@ -45,6 +45,21 @@ pub enum Token {
     Rotate(RotateToken),
     /// Change a token's rate and connection limits; its secret stays the same
     Limit(LimitToken),
+    /// Replace the public keys that verify users' JSON Web Tokens
+    #[command(group = clap::ArgGroup::new("keys").required(true))]
+    #[command(override_usage = "ebla token set-keys [OPTIONS] <NAME> <FILE>")]
+    SetKeys {
+        /// Name of the token
+        name: String,
+        /// JWKS or PEM file with the new keys
+        #[arg(group = "keys")]
+        file: Option<String>,
+        /// The same file, as in `ebla token create`
+        #[arg(long, group = "keys", value_name = "FILE")]
+        jwt_keys: Option<String>,
+        #[command(flatten)]
+        wait: Wait,
+    },
 }
 
 #[derive(Subcommand, Debug)]

@@ -2,7 +2,8 @@
 
 use super::{context, note, output};
 use crate::cli::{Global, Token};
-use crate::operations::token::{self, ChangedToken, CreateToken, LimitToken, TokenName};
+use crate::credential::read_text;
+use crate::operations::token::{self, ChangedToken, CreateToken, SetKeys, TokenName};
 use crate::output::Output;
 use ebla_client::Client;
 use ebla_kernel::access::{Action, Grant};
@@ -10,8 +11,17 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 /// What people see of each token in a list.
-const COLUMNS: [&str; 8] =
-    ["id", "name", "rights", "created", "expires", "requests_per_second", "bytes_per_second", "connections"];
+const COLUMNS: [&str; 9] = [
+    "id",
+    "name",
+    "rights",
+    "created",
+    "expires",
+    "requests_per_second",
+    "bytes_per_second",
+    "connections",
+    "issuer",
+];
 
 /// Runs one of the commands about access tokens.
 pub async fn run(global: &Global, command: Token) -> anyhow::Result<ExitCode> {
@@ -31,17 +41,42 @@ pub async fn run(global: &Global, command: Token) -> anyhow::Result<ExitCode> {
         Token::Rotate(args) => {
             print_secret(&mut out, &token::rotate(&context(global, args.wait).await?, &args).await?)?
         }
-        Token::Limit(args) => limit(global, args, &mut out).await?,
+        Token::Limit(args) => {
+            print_changed(&mut out, token::limit(&context(global, args.wait).await?, &args).await?)?
+        }
+        Token::SetKeys { name, file, jwt_keys, wait } => {
+            let args = SetKeys { name, jwt_keys: read_keys(file.or(jwt_keys).unwrap_or_default())? };
+            print_changed(&mut out, token::set_keys(&context(global, wait).await?, &args).await?)?
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn create(global: &Global, args: CreateToken, out: &mut Output) -> anyhow::Result<()> {
+async fn create(global: &Global, mut args: CreateToken, out: &mut Output) -> anyhow::Result<()> {
+    args.jwt_keys = args.jwt_keys.map(read_keys).transpose()?;
     let context = context(global, args.wait).await?;
     let created = token::create(&context, &args).await?;
     print_secret(out, &created)?;
     note_missing_tables(&context.client, &created.token.rights).await;
+    note_older_token(&context.client, &created.token).await;
     Ok(())
+}
+
+/// A command names a file, and an operation takes its text: a request must not read the server's files.
+fn read_keys(path: String) -> anyhow::Result<String> {
+    read_text("--jwt-keys", path.as_ref())
+}
+
+/// Names an older token for the same JWTs.
+async fn note_older_token(client: &Client, new: &token::Token) {
+    let (Some(issuer), Some(audience)) = (&new.issuer, &new.audience) else { return };
+    let tokens = client.admin().list_tokens().await.unwrap_or_default();
+    let oldest = tokens.into_iter().find(|token| token.issuer == *issuer && token.audience == *audience);
+    if let Some(name) = oldest.map(|token| token.name).filter(|name| *name != new.name) {
+        note(&format!(
+            "token {name} has the same issuer and audience, and takes precedence until it is revoked"
+        ));
+    }
 }
 
 /// Names tables of the rights that do not exist. The rights hold as soon as they do, but a misspelled name
@@ -64,12 +99,10 @@ async fn note_missing_tables(client: &Client, rights: &[String]) {
     }
 }
 
-/// Changes the limits that are given.
-async fn limit(global: &Global, args: LimitToken, out: &mut Output) -> anyhow::Result<()> {
-    let mut limited = token::limit(&context(global, args.wait).await?, &args).await?;
-    limited.token = shown(out, limited.token);
-    out.describe(&limited)?;
-    note_open(&limited.unconfirmed_servers);
+fn print_changed(out: &mut Output, mut changed: ChangedToken) -> anyhow::Result<()> {
+    changed.token = shown(out, changed.token);
+    out.describe(&changed)?;
+    note_open(&changed.unconfirmed_servers);
     Ok(())
 }
 
@@ -85,14 +118,17 @@ async fn revoke(global: &Global, args: TokenName, out: &mut Output) -> anyhow::R
     out.one(&revoked, || format!("token {} is revoked", args.name))
 }
 
-/// Prints a secret alone, so that it can go into a file. The token of a certificate has none.
+/// Prints a secret alone, so that it can go into a file. A token for a certificate or for JWTs has none.
 fn print_secret(out: &mut Output, changed: &ChangedToken) -> anyhow::Result<()> {
     let name = &changed.token.name;
     if out.is_table() && changed.secret.is_some() {
         note(&format!("this is the secret of token {name}; it is not shown again:"));
     }
-    let certificate = || format!("token {name} belongs to the client certificate with the name {name}");
-    out.one(changed, || changed.secret.clone().unwrap_or_else(certificate))?;
+    let holder = || match &changed.token.issuer {
+        Some(issuer) => format!("token {name} accepts the JWTs of {issuer}"),
+        None => format!("token {name} belongs to the client certificate with the name {name}"),
+    };
+    out.one(changed, || changed.secret.clone().unwrap_or_else(holder))?;
     note_open(&changed.unconfirmed_servers);
     Ok(())
 }
@@ -107,10 +143,12 @@ fn ids(servers: &[u64]) -> String {
     servers.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// A token as people read it. A right contains a blank, so semicolons separate rights.
+/// A token as people read it. Rights and keys contain blanks, so semicolons separate them.
 fn shown(out: &Output, mut token: token::Token) -> token::Token {
     if out.is_table() {
-        token.rights = vec![token.rights.join("; ")];
+        for list in [&mut token.rights, &mut token.jwt_keys].into_iter().filter(|list| !list.is_empty()) {
+            *list = vec![list.join("; ")];
+        }
     }
     token
 }

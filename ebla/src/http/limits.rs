@@ -155,3 +155,6 @@ pub const ROW_CELLS_MAX: usize = 10_000;
 
 /// Their bytes: the longest value fits.
 pub const ROW_BYTES_MAX: usize = 16 << 20;
+
+/// The part of a token in one cookie: browsers drop a cookie above 4,096 bytes.
+pub const COOKIE_BYTES_MAX: usize = 4_000;

@@ -1,12 +1,14 @@
 //! The token of a browser. A page cannot send headers with its events and sockets, so the browser keeps the
 //! token in a cookie, which no script can read and no page of another site can send.
+//! A long token continues in further cookies. The last part is the first one that is not full.
 
 use super::answers::Answer;
 use super::api::Call;
+use super::limits::COOKIE_BYTES_MAX;
 use super::trouble::Trouble;
 use axum::http::header::{AUTHORIZATION, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::response::IntoResponse as _;
+use axum::response::{AppendHeaders, IntoResponse as _};
 use ebla_client::Reason;
 use headers::{Authorization, Cookie, HeaderMapExt as _};
 
@@ -33,10 +35,24 @@ pub fn show_cookie(headers: &mut HeaderMap) {
         return;
     }
     let bearer =
-        headers.typed_get::<Cookie>().and_then(|cookies| Authorization::bearer(cookies.get(NAME)?).ok());
+        headers.typed_get::<Cookie>().and_then(|cookies| Authorization::bearer(&joined(&cookies)?).ok());
     if let Some(bearer) = bearer {
         headers.typed_insert(bearer);
     }
+}
+
+fn joined(cookies: &Cookie) -> Option<String> {
+    let mut token = cookies.get(NAME)?.to_owned();
+    let mut parts = 1;
+    while token.len() == parts * COOKIE_BYTES_MAX {
+        token.push_str(cookies.get(&name_of(parts)).unwrap_or_default());
+        parts += 1;
+    }
+    Some(token)
+}
+
+fn name_of(part: usize) -> String {
+    if part == 0 { NAME.to_owned() } else { format!("{NAME}_{part}") }
 }
 
 /// Lets the browser keep the token that it has shown with this request.
@@ -54,26 +70,31 @@ pub fn open(call: Call) -> Answer {
 /// For fields behind the `?`.
 pub fn close(call: Call) -> Answer {
     call.query.end()?;
-    keep("", "; Max-Age=0")
+    let token = call.headers.typed_get().as_ref().and_then(joined).unwrap_or_default();
+    keep(parts_of(&token).map(|_| ""), "; Max-Age=0")
 }
 
 fn remember(headers: &HeaderMap, is_plain: bool) -> Answer {
     let hint = "the request has no access token: send the header `authorization: Bearer TOKEN`";
     let missing = || Trouble::new(StatusCode::UNAUTHORIZED, Reason::Unauthenticated, hint);
     let token = token_of(headers).ok_or_else(missing)?;
-    keep(token, if is_plain { "" } else { "; Secure" })
+    if !token.bytes().all(|byte| byte.is_ascii_graphic() && !b"\",;\\".contains(&byte)) {
+        let hint = "the token has invalid characters: give the whole line that `ebla token create` printed";
+        return Err(Trouble::new(StatusCode::UNAUTHORIZED, Reason::Unauthenticated, hint));
+    }
+    keep(parts_of(token), if is_plain { "" } else { "; Secure" })
 }
 
-fn keep(token: &str, more: &str) -> Answer {
-    let cookie = format!("{NAME}={token}; Path=/; HttpOnly; SameSite=Strict{more}");
-    let hint = "the token has invalid characters: give the whole line that `ebla token create` printed";
-    let refused = || Trouble::new(StatusCode::UNAUTHORIZED, Reason::Unauthenticated, hint);
-    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\",;\\".contains(&byte);
-    if !token.bytes().all(is_plain) {
-        return Err(refused());
-    }
-    let cookie = HeaderValue::try_from(cookie).map_err(|_| refused())?;
-    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, cookie)]).into_response())
+fn parts_of(token: &str) -> impl Iterator<Item = &str> {
+    let part = |start: usize| token.get(start..token.len().min(start + COOKIE_BYTES_MAX));
+    (0..=token.len()).step_by(COOKIE_BYTES_MAX).filter_map(part)
+}
+
+fn keep<'a>(parts: impl Iterator<Item = &'a str>, more: &str) -> Answer {
+    let cookies = parts.enumerate().map(|(part, text)| {
+        (SET_COOKIE, format!("{}={text}; Path=/; HttpOnly; SameSite=Strict{more}", name_of(part)))
+    });
+    Ok((StatusCode::NO_CONTENT, AppendHeaders(cookies)).into_response())
 }
 
 #[cfg(test)]
@@ -95,6 +116,22 @@ mod tests {
         headers.insert(AUTHORIZATION, HeaderValue::from_static("Bearer ebla_2"));
         show_cookie(&mut headers);
         assert_eq!(token_of(&headers), Some("ebla_2"), "a header counts for more");
+    }
+
+    #[test]
+    fn a_long_token_takes_several_cookies() {
+        for length in [3_999, 4_000, 4_001, 9_000] {
+            let token = "t".repeat(length);
+            let answer = keep(parts_of(&token), "").unwrap();
+            let mut headers = HeaderMap::new();
+            for cookie in answer.headers().get_all(SET_COOKIE) {
+                assert!(cookie.len() <= 4_096);
+                headers.append(COOKIE, cookie.clone());
+            }
+            headers.append(COOKIE, HeaderValue::from_static("ebla_token_1=stale; ebla_token_3=stale"));
+            show_cookie(&mut headers);
+            assert_eq!(token_of(&headers), Some(&*token));
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::time_text;
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::json;
 use std::time::Duration;
 
 /// The routes of this file.
@@ -24,6 +25,10 @@ pub fn routes() -> Vec<Route> {
             .about("operations", "List access tokens, as `ebla token list`"),
         Route::call("POST /v1/tokens", "createToken", create)
             .about("operations", "Create an access token, as `ebla token create`")
+            .field(
+                "jwt_keys",
+                json!({ "description": "Public keys that verify JWTs: the text of a JWKS or PEM file." }),
+            )
             .secret(),
         Route::call("GET /v1/tokens/{name}", "describeToken", describe)
             .about("operations", "Describe an access token, as `ebla token describe`")
@@ -35,6 +40,8 @@ pub fn routes() -> Vec<Route> {
         Route::call("POST /v1/tokens/{name}:rotate", "rotateToken", rotate)
             .about("operations", "Generate a new secret for an access token, as `ebla token rotate`")
             .secret(),
+        Route::call("POST /v1/tokens/{name}:set-keys", "setTokenKeys", set_keys)
+            .about("operations", "Replace the keys that verify JWTs, as `ebla token set-keys`"),
         Route::http("POST /v1/session", "openSession", Handler::OpenSession)
             .about("http", "Store the token of this request in a cookie")
             .responds(204, "The cookie is set.", &[]),
@@ -102,6 +109,17 @@ pub struct CreateToken {
     /// Make it usable at the S3 port, with its name as the access key; the cluster then keeps its secret
     #[arg(long, conflicts_with_all = ["admin", "certificate"])]
     pub s3: bool,
+    /// Create no secret: accept users' JSON Web Tokens signed by a key in this JWKS or PEM file; {sub} in a
+    /// permission stands for the user
+    #[arg(long, value_name = "FILE", requires_all = ["issuer", "audience"])]
+    #[arg(conflicts_with_all = ["admin", "certificate", "s3"])]
+    pub jwt_keys: Option<String>,
+    /// Required `iss` claim of the JSON Web Tokens
+    #[arg(long, requires = "jwt_keys", conflicts_with_all = ["admin", "certificate", "s3"])]
+    pub issuer: Option<String>,
+    /// Required `aud` claim of the JSON Web Tokens
+    #[arg(long, requires = "jwt_keys", conflicts_with_all = ["admin", "certificate", "s3"])]
+    pub audience: Option<String>,
     /// How long the token is valid, such as 90d; default: until it is revoked
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub expires: Option<Duration>,
@@ -125,6 +143,10 @@ pub async fn create(context: &Context, args: &CreateToken) -> anyhow::Result<Cha
         certificate: args.certificate,
         limits: Some(limits),
     };
+    if let (Some(issuer), Some(audience), Some(keys)) = (&args.issuer, &args.audience, &args.jwt_keys) {
+        let created = context.admin().create_jwt_token(request, issuer, audience, keys).await?;
+        return Ok(ChangedToken::new(created.token, None, created.unconfirmed_server_ids));
+    }
     if args.s3 {
         check_for_s3(args)?;
         s3_keys::prepare(&context.client).await?;
@@ -189,6 +211,21 @@ fn number(limit: Limit) -> u64 {
 }
 
 #[derive(Args, Debug)]
+pub struct SetKeys {
+    /// Name of the token
+    pub name: String,
+    /// The new public keys: the text of a JWKS or PEM file
+    #[arg(long)]
+    pub jwt_keys: String,
+}
+
+/// `ebla token set-keys`.
+pub async fn set_keys(context: &Context, args: &SetKeys) -> anyhow::Result<ChangedToken> {
+    let changed = context.admin().set_token_keys(&args.name, &args.jwt_keys).await?;
+    Ok(ChangedToken::new(changed.token, None, changed.unconfirmed_server_ids))
+}
+
+#[derive(Args, Debug)]
 pub struct RotateToken {
     /// Name of the token
     pub name: String,
@@ -239,6 +276,12 @@ pub struct Token {
     requests_per_second: Option<u64>,
     bytes_per_second: Option<u64>,
     connections: Option<u64>,
+    /// The `iss` of the JWTs that it accepts in place of a secret.
+    pub issuer: Option<String>,
+    /// Their `aud`.
+    pub audience: Option<String>,
+    /// The algorithm and id of each key that verifies them.
+    pub jwt_keys: Vec<String>,
 }
 
 impl From<v1::AccessToken> for Token {
@@ -255,6 +298,9 @@ impl From<v1::AccessToken> for Token {
             requests_per_second: nonzero(limits.requests_per_second),
             bytes_per_second: nonzero(limits.bytes_per_second),
             connections: nonzero(limits.connections),
+            issuer: Some(token.issuer).filter(|issuer| !issuer.is_empty()),
+            audience: Some(token.audience).filter(|audience| !audience.is_empty()),
+            jwt_keys: token.jwt_keys,
         }
     }
 }

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-/// A message before the password is accepted, as in PostgreSQL.
+/// The first message, as in PostgreSQL.
 pub const STARTUP_BYTES_MAX: usize = 10_000;
+
+/// The message with the password: it has room for the longest JWT.
+pub const PASSWORD_BYTES_MAX: usize = 16 * 1024;
 
 /// The time from the connection to the accepted password.
 pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,7 +1,7 @@
 //! The port, and the start of a connection: TLS, the password, and requests to cancel.
 
 use crate::connection::serve;
-use crate::limits::{BUDGET_BYTES, STARTUP_BYTES_MAX, STARTUP_TIMEOUT};
+use crate::limits::{BUDGET_BYTES, PASSWORD_BYTES_MAX, STARTUP_BYTES_MAX, STARTUP_TIMEOUT};
 use crate::wire::{Body, Wire, lost, malformed, put_text, refusal};
 use bytes::BufMut as _;
 use ebla_client::{Client, Error, Reason};
@@ -170,7 +170,7 @@ impl Server {
             return anonymous;
         }
         wire.send(b'R', |out| out.put_u32(3));
-        let (b'p', password) = wire.receive(STARTUP_BYTES_MAX).await? else { return Err(malformed()) };
+        let (b'p', password) = wire.receive(PASSWORD_BYTES_MAX).await? else { return Err(malformed()) };
         self.client(Some(Body(&password).text()?.to_owned()))
             .await
             .map_err(|error| error.context("the password must be an access token"))

@@ -4,6 +4,7 @@
 //! - The rights of a token never change. To change them, people create another token. Its limits may change.
 
 use super::access_token::{AccessToken, AccessTokens, NewAccessToken, SecretHash, TokenLimitsChange};
+use super::issuer::{BadIssuer, Issuer, IssuerKey};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::state::State;
@@ -23,9 +24,13 @@ impl State {
 pub(super) fn create(
     state: &mut State,
     new: NewAccessToken,
+    issuer: Option<Issuer>,
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
     check(&new)?;
+    if let Some(issuer) = &issuer {
+        issuer.check(&new.grants).map_err(Rejection::Issuer)?;
+    }
     let access = &mut state.access;
     if access.named(&new.name).is_some() {
         return Err(Rejection::AccessTokenExists(new.name));
@@ -35,7 +40,8 @@ pub(super) fn create(
     }
     let NewAccessToken { name, grants, secret, expires_ms, time_ms, limits } = new;
     let (id, former, created_ms) = (access.last.next(), None, time_ms);
-    let token = AccessToken { id, name, grants, secret, former, expires_ms, created_ms, limits };
+    let secret = if issuer.is_some() { Some(SecretHash::UNMATCHED) } else { secret };
+    let token = AccessToken { id, name, grants, secret, former, expires_ms, created_ms, limits, issuer };
     access.last = id;
     access.tokens.insert(id, token.clone());
     Ok(changed(state, token, changes))
@@ -58,6 +64,9 @@ pub(super) fn rotate(
 ) -> Result<Reply, Rejection> {
     let id = find(state, name)?;
     let token = state.access.tokens.get_mut(&id).ok_or_else(|| no_token(name))?;
+    if token.issuer.is_some() {
+        return Err(Rejection::Issuer(BadIssuer::NoSecret(name.to_owned())));
+    }
     let former = token.secret.ok_or_else(|| Rejection::NoSecret(name.to_owned()))?;
     token.former = Some((former, former_until_ms));
     token.secret = Some(secret);
@@ -76,6 +85,22 @@ pub(super) fn limit(
     let token = state.access.tokens.get_mut(&id).ok_or_else(|| no_token(name))?;
     token.limits = token.limits.changed(change);
     let token = token.clone();
+    Ok(changed(state, token, changes))
+}
+
+/// Replaces the keys of a token for JWTs.
+pub(super) fn set_keys(
+    state: &mut State,
+    name: &str,
+    keys: Vec<IssuerKey>,
+    changes: &mut Changes,
+) -> Result<Reply, Rejection> {
+    let mut token = state.access.named(name).ok_or_else(|| no_token(name))?.clone();
+    let issuer =
+        token.issuer.as_mut().ok_or_else(|| Rejection::Issuer(BadIssuer::NoKeys(name.to_owned())))?;
+    issuer.keys = keys;
+    issuer.check(&token.grants).map_err(Rejection::Issuer)?;
+    state.access.tokens.insert(token.id, token.clone());
     Ok(changed(state, token, changes))
 }
 

@@ -1,6 +1,7 @@
 //! Access tokens, as the masters record them: who may call, and what they may do. A record has the hash
 //! of a secret, never the secret. A token without one belongs to the holder of a certificate with its name.
 
+use super::issuer::Issuer;
 use crate::access::Grant;
 use crate::ids::AccessTokenId;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -9,6 +10,12 @@ use std::collections::BTreeMap;
 /// SHA-256 of a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct SecretHash(pub [u8; 32]);
+
+impl SecretHash {
+    /// The hash of no known secret. A token for JWTs has it, so a server that ignores the issuer accepts neither a
+    /// secret nor a certificate for that token.
+    pub const UNMATCHED: Self = Self([0; 32]);
+}
 
 /// How much each server takes from the holder of a token; 0 for no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
@@ -78,6 +85,9 @@ pub struct AccessToken {
     pub created_ms: u64,
     /// How much servers take from its holder.
     pub limits: TokenLimits,
+    /// Whose JWTs it accepts in place of a secret. A snapshot stores this apart from the released record.
+    #[borsh(skip)]
+    pub issuer: Option<Issuer>,
 }
 
 /// All access tokens of a cluster.
@@ -124,6 +134,16 @@ impl AccessTokens {
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    /// The issuer of each token for JWTs.
+    #[must_use]
+    pub fn issuers(&self) -> BTreeMap<AccessTokenId, &Issuer> {
+        self.iter().filter_map(|token| Some((token.id, token.issuer.as_ref()?))).collect()
+    }
+
+    pub(super) fn set_issuers(&mut self, mut issuers: BTreeMap<AccessTokenId, Issuer>) {
+        self.tokens.values_mut().for_each(|token| token.issuer = issuers.remove(&token.id));
     }
 
     /// Whether there never was one.

@@ -126,7 +126,11 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
             let recover = |asked: UncleanRecovery| unclean::recover(state, &asked, time_ms, &mut changes);
             Ok(Reply::Elections(tablets.into_iter().map(recover).collect()))
         }
-        Command::CreateAccessToken { token } => access::create(state, *token, &mut changes),
+        Command::CreateAccessToken { token } => access::create(state, *token, None, &mut changes),
+        Command::CreateJwtToken { token, issuer } => {
+            access::create(state, *token, Some(issuer), &mut changes)
+        }
+        Command::SetTokenKeys { name, keys } => access::set_keys(state, &name, keys, &mut changes),
         Command::RevokeAccessToken { name } => access::revoke(state, &name, &mut changes),
         Command::RotateAccessToken { name, secret, former_until_ms } => {
             access::rotate(state, &name, secret, former_until_ms, &mut changes)

@@ -6,6 +6,7 @@ use super::backup::{BackupStep, RefusedWish, RestoreStep};
 use super::cluster_version::ClusterVersion;
 use super::command_12;
 use super::guarantees::GuaranteeChange;
+use super::issuer::{Issuer, IssuerKey};
 use super::job::{JobEnd, Origin, TransferJob, Wish};
 use super::keys::{KeyChange, WrappedKey};
 use super::left_journals::JournalReport;
@@ -385,6 +386,20 @@ pub enum Command {
         /// Whether to remove it instead.
         removes: bool,
     },
+    /// Creates an access token for the users of an identity provider. Since format 14.
+    CreateJwtToken {
+        /// What. Its secret is ignored.
+        token: Box<NewAccessToken>,
+        /// Whose JWTs it accepts.
+        issuer: Issuer,
+    },
+    /// Replaces the keys of such a token. Since format 14.
+    SetTokenKeys {
+        /// Its name.
+        name: String,
+        /// The new keys.
+        keys: Vec<IssuerKey>,
+    },
 }
 
 /// How a server process presents itself.
@@ -477,7 +492,10 @@ impl Command {
             Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
             Self::StartReconfiguration { .. } | Self::AdvanceReconfiguration { .. } => ClusterVersion::THIRD,
             Self::DeclareDead { .. } | Self::ReportJournals(_) => ClusterVersion::THIRD,
-            Self::CreateDefinedTable { .. } | Self::Define { .. } => ClusterVersion::THIRD,
+            Self::CreateDefinedTable { .. }
+            | Self::Define { .. }
+            | Self::CreateJwtToken { .. }
+            | Self::SetTokenKeys { .. } => ClusterVersion::THIRD,
             Self::ChangeRestore { step: RestoreStep::CreateShaped { shapes, .. }, .. }
                 if shapes.contains(&Shape::Dialect) =>
             {

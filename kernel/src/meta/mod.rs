@@ -40,6 +40,7 @@
 //! | `masters.rs`, `master_steps.rs` | the members of the metadata group; the steps in which they change |
 //! | `journal.rs`, `refound.rs` | metadata as tablet servers keep it; a new group on that |
 //! | `access_token.rs`, `access.rs` | access tokens; how masters create, change and revoke them |
+//! | `issuer.rs` | the identity provider whose users share an access token |
 //! | `keys.rs` | keys of encrypted tables |
 //! | `owed.rs` | which deposed leaders may alone hold acknowledged writes |
 //! | `unclean.rs` | tablets that continue without copies that they needed, because an operator says so |
@@ -65,6 +66,7 @@ mod duty;
 mod guarantees;
 mod history;
 mod in_sync;
+mod issuer;
 mod job;
 mod journal;
 mod keys;
@@ -109,6 +111,7 @@ pub use define::check_first as check_first_definitions;
 pub use guarantees::{GuaranteeChange, Guarantees, ReconfigureJob};
 pub use history::{HeldReplica, MetaVersion, Seen};
 pub use in_sync::PROGRESS_IN_SYNC;
+pub use issuer::{BadIssuer, Issuer, IssuerKey, PublicKey};
 pub use job::{Job, JobEnd, JobKind, JobState, MoveJob, Origin, TransferJob, Wish};
 pub use journal::{journal_entry, journal_with, read_journal};
 pub use keys::{KeyChange, Keyring, WrappedKey};

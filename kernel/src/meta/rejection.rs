@@ -1,6 +1,7 @@
 //! Why the metadata refuses a command: closed, typed, with the record as it stands.
 
 use super::cluster_version::ClusterVersion;
+use super::issuer::BadIssuer;
 use super::job::{Job, JobKind};
 use super::masters::MasterRefusal;
 use super::spec::BadTable;
@@ -144,6 +145,8 @@ pub enum Rejection {
     BadAccessTokenName,
     /// An access token would have no right, or too many.
     BadAccessTokenRights,
+    /// A command about a token for JWTs is invalid.
+    Issuer(BadIssuer),
     /// The table of this name is not encrypted.
     NotEncrypted(String),
     /// The keys of the table of this name were destroyed.
@@ -413,6 +416,7 @@ impl fmt::Display for Rejection {
                 "access token {name} has no secret: its holder authenticates with a certificate, which \
                  `ebla cert client {name}` renews"
             ),
+            Self::Issuer(bad) => bad.fmt(f),
             Self::BadAccessTokenName => write!(
                 f,
                 "the name of an access token has 1 to {ACCESS_TOKEN_NAME_BYTES_MAX} letters, digits and \

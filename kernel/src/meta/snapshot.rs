@@ -3,7 +3,8 @@
 //! The body begins with the state of the first release (format 9). Records that later releases added follow
 //! it. A master writes format 9 while it has none of these records. Access tokens and keys of tables stand at
 //! the end, since format 11: a cluster that never had one stays at format 10. A cluster of version 3 writes
-//! format 12, which has all of these and then the records of that version. The definitions of tables come last.
+//! format 12, which has all of these and then the records of that version. The definitions of tables and
+//! the issuers of tokens come last.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -24,6 +25,8 @@ const FORMAT_WITHOUT_SECRETS: u8 = 10;
 /// That of the first release, whose state ends before the news.
 const FORMAT_0_1: u8 = 9;
 const HEADER_BYTES: usize = 17;
+/// Ends the definitions if issuers follow. No table has the id 0.
+const ISSUERS_MARK: [u8; 4] = [0; 4];
 
 /// A snapshot that cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -126,11 +129,15 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         state.set_first_retentions(&BTreeMap::deserialize(&mut body)?);
         state.dead = BorshDeserialize::deserialize(&mut body)?;
         state.left_journals = BTreeMap::deserialize(&mut body)?;
-        while !body.is_empty() {
+        while !body.is_empty() && !body.starts_with(&ISSUERS_MARK) {
             let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
             let table =
                 state.tables.get_mut(&id).ok_or_else(|| std::io::Error::other("a table is missing"))?;
             table.definitions = definitions;
+        }
+        if let Some(rest) = body.strip_prefix(&ISSUERS_MARK) {
+            body = rest;
+            state.access.set_issuers(BTreeMap::deserialize(&mut body)?);
         }
     }
     match body {
@@ -172,6 +179,10 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         for table in state.tables().filter(|table| !table.definitions.is_empty()) {
             put(&(table.id, &table.definitions), &mut body);
         }
+        let issuers = state.access.issuers();
+        if !issuers.is_empty() {
+            put(&(ISSUERS_MARK, issuers), &mut body);
+        }
     }
     body
 }
@@ -183,8 +194,8 @@ fn put(part: &impl borsh::BorshSerialize, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::super::{
-        ClusterId, Command, NewAccessToken, NewTablet, RegisterServer, Reign, Rejection, Reply, SecretHash,
-        TableSpec, TokenLimits, Unclean, apply,
+        ClusterId, Command, Issuer, IssuerKey, NewAccessToken, NewTablet, PublicKey, RegisterServer, Reign,
+        Rejection, Reply, SecretHash, TableSpec, TokenLimits, Unclean, apply,
     };
     use super::*;
     use crate::access::Grant;
@@ -278,6 +289,21 @@ mod tests {
         let too_long = "z".repeat(SERVER_TEXT_BYTES_MAX + 1);
         let (reply, _) = apply(&mut state, 7, Command::SetLeaderZone { table: log, zone: too_long });
         assert_eq!(reply, Reply::Rejected(Rejection::TextTooLong));
+    }
+
+    #[test]
+    fn an_issuer_needs_version_3_and_is_in_the_snapshot() {
+        let mut state = State { cluster_version: ClusterVersion::THIRD, ..State::default() };
+        let (name, grants) = ("app".to_owned(), vec!["read t/{sub}/".parse().unwrap()]);
+        let limits = TokenLimits::default();
+        let token = NewAccessToken { name, grants, secret: None, expires_ms: None, time_ms: 5, limits };
+        let keys = vec![IssuerKey { id: None, public: PublicKey::Ed25519(vec![7; 32].into()) }];
+        let issuer = Issuer { name: "id".to_owned(), audience: "ebla".to_owned(), keys };
+        let command = Command::CreateJwtToken { token: Box::new(token), issuer };
+        assert!(command.encode_for(ClusterVersion::SECOND, &state).is_err());
+        let _ = apply(&mut state, 1, command);
+        assert_eq!(state.access.named("app").unwrap().secret, Some(SecretHash::UNMATCHED));
+        assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state));
     }
 
     #[test]

@@ -125,6 +125,8 @@ pub fn command_text(command: &Command) -> String {
         | Command::RevokeAccessToken { .. }
         | Command::RotateAccessToken { .. }
         | Command::LimitAccessToken { .. }
+        | Command::CreateJwtToken { .. }
+        | Command::SetTokenKeys { .. }
         | Command::CreateEncryptedTable { .. }
         | Command::ChangeKeys { .. }
         | Command::Finalize { .. }

@@ -3,17 +3,21 @@
 
 use super::Shared;
 use super::answers::{unexpected, within};
+use crate::issuer_keys;
 use crate::limits::{ADMIN_TIMEOUT, SETTLE_POLL, TOKENS_CONFIRMED_TIMEOUT};
 use ebla_kernel::ids::{AccessTokenId, ServerId};
-use ebla_kernel::meta::{AccessToken, ClusterId, Command, NewAccessToken, Rejection, Reply, SecretHash};
+use ebla_kernel::meta::{
+    AccessToken, ClusterId, Command, Issuer, NewAccessToken, Rejection, Reply, SecretHash,
+};
 use ebla_proto::access::wire::{grants, limits, limits_change, token_to_wire};
 use ebla_proto::access::{Caller, Secret, random_secret};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::access_service_server::AccessService;
 use ebla_proto::v1::{
-    CreateTokenRequest, CreateTokenResponse, DescribeTokenRequest, DescribeTokenResponse, LimitTokenRequest,
-    LimitTokenResponse, ListTokensRequest, ListTokensResponse, RevokeTokenRequest, RevokeTokenResponse,
-    RotateTokenRequest, RotateTokenResponse,
+    CreateJwtTokenRequest, CreateJwtTokenResponse, CreateTokenRequest, CreateTokenResponse,
+    DescribeTokenRequest, DescribeTokenResponse, LimitTokenRequest, LimitTokenResponse, ListTokensRequest,
+    ListTokensResponse, RevokeTokenRequest, RevokeTokenResponse, RotateTokenRequest, RotateTokenResponse,
+    SetTokenKeysRequest, SetTokenKeysResponse,
 };
 use std::time::Instant;
 use tonic::{Request, Response, Status};
@@ -25,20 +29,55 @@ pub(crate) struct Tokens {
 
 impl Tokens {
     async fn create(&self, request: CreateTokenRequest) -> Result<CreateTokenResponse, ApiError> {
-        let grants = grants(&request.rights)?;
-        self.shared.confirm_leading().await?;
         let secret = if request.certificate { None } else { Some(new_secret()?) };
         let (bytes, secret) = secret.unzip();
-        let time_ms = self.shared.now_ms();
-        let expires_ms = (request.ttl_ms > 0).then(|| time_ms.saturating_add(request.ttl_ms));
-        let limits = limits(request.limits);
-        let token = NewAccessToken { name: request.name, grants, secret, expires_ms, time_ms, limits };
+        let token = self.prepare(request, secret).await?;
         let token = self.propose(Command::CreateAccessToken { token: Box::new(token) }).await?;
         Ok(CreateTokenResponse {
             token: Some(token_to_wire(&token)),
             secret: bytes.map(|bytes| self.text(token.id, bytes)).transpose()?.unwrap_or_default(),
             unconfirmed_server_ids: self.unconfirmed().await,
         })
+    }
+
+    async fn create_for_jwts(
+        &self,
+        request: CreateJwtTokenRequest,
+    ) -> Result<CreateJwtTokenResponse, ApiError> {
+        let token = request.token.unwrap_or_default();
+        if token.certificate {
+            return Err(ApiError::new(
+                Reason::BadRequest,
+                "a token accepts JWTs or a certificate: choose one",
+            ));
+        }
+        let keys = issuer_keys::parse(&request.keys)?;
+        let issuer = Issuer { name: request.issuer, audience: request.audience, keys };
+        let token = Box::new(self.prepare(token, None).await?);
+        let token = self.propose(Command::CreateJwtToken { token, issuer }).await?;
+        let unconfirmed_server_ids = self.unconfirmed().await;
+        Ok(CreateJwtTokenResponse { token: Some(token_to_wire(&token)), unconfirmed_server_ids })
+    }
+
+    async fn prepare(
+        &self,
+        request: CreateTokenRequest,
+        secret: Option<SecretHash>,
+    ) -> Result<NewAccessToken, ApiError> {
+        let grants = grants(&request.rights)?;
+        self.shared.confirm_leading().await?;
+        let time_ms = self.shared.now_ms();
+        let expires_ms = (request.ttl_ms > 0).then(|| time_ms.saturating_add(request.ttl_ms));
+        let limits = limits(request.limits);
+        Ok(NewAccessToken { name: request.name, grants, secret, expires_ms, time_ms, limits })
+    }
+
+    async fn set_keys(&self, request: SetTokenKeysRequest) -> Result<SetTokenKeysResponse, ApiError> {
+        let keys = issuer_keys::parse(&request.keys)?;
+        self.shared.confirm_leading().await?;
+        let token = self.propose(Command::SetTokenKeys { name: request.name, keys }).await?;
+        let unconfirmed_server_ids = self.unconfirmed().await;
+        Ok(SetTokenKeysResponse { token: Some(token_to_wire(&token)), unconfirmed_server_ids })
     }
 
     async fn list(&self) -> Result<ListTokensResponse, ApiError> {
@@ -141,6 +180,21 @@ impl AccessService for Tokens {
         request: Request<CreateTokenRequest>,
     ) -> Result<Response<CreateTokenResponse>, Status> {
         within(ADMIN_TIMEOUT, self.create(noted(request, |token| &token.name)?)).await
+    }
+
+    async fn create_jwt_token(
+        &self,
+        request: Request<CreateJwtTokenRequest>,
+    ) -> Result<Response<CreateJwtTokenResponse>, Status> {
+        let request = noted(request, |request| request.token.as_ref().map_or("", |token| &token.name))?;
+        within(ADMIN_TIMEOUT, self.create_for_jwts(request)).await
+    }
+
+    async fn set_token_keys(
+        &self,
+        request: Request<SetTokenKeysRequest>,
+    ) -> Result<Response<SetTokenKeysResponse>, Status> {
+        within(ADMIN_TIMEOUT, self.set_keys(noted(request, |token| &token.name)?)).await
     }
 
     async fn list_tokens(

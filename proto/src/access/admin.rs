@@ -1,7 +1,7 @@
 //! Secrets that masters accept from a file, `--admin-token-file`: each allows everything. Operators use them
 //! before there is any access token, and masters recognise each other by them.
 
-use super::limits::{ADMIN_SECRET_CHARS_MIN, TOKEN_BYTES_MAX};
+use super::limits::{ADMIN_SECRET_CHARS_MAX, ADMIN_SECRET_CHARS_MIN};
 use super::secret::{Secret, hash};
 use ebla_kernel::meta::SecretHash;
 
@@ -27,11 +27,11 @@ impl AdminSecrets {
             );
         }
         for (line, number) in lines.iter().zip(1..) {
-            let is_sound = (ADMIN_SECRET_CHARS_MIN..=TOKEN_BYTES_MAX).contains(&line.len())
+            let is_sound = (ADMIN_SECRET_CHARS_MIN..=ADMIN_SECRET_CHARS_MAX).contains(&line.len())
                 && line.bytes().all(|byte| byte.is_ascii_graphic());
             if !is_sound {
                 return Err(format!(
-                    "has a bad secret (number {number}): give {ADMIN_SECRET_CHARS_MIN} to {TOKEN_BYTES_MAX} \
+                    "has a bad secret (number {number}): give {ADMIN_SECRET_CHARS_MIN} to {ADMIN_SECRET_CHARS_MAX} \
                      letters and digits without spaces, such as the output of `openssl rand -hex 32`"
                 ));
             }

@@ -6,7 +6,8 @@
 use super::audit::Event;
 use super::calls::Call;
 use super::gate::{Gate, Mode};
-use super::limits::EXPIRY_LOOK_EVERY;
+use super::jwt::User;
+use super::limits::{EXPIRY_LOOK_EVERY, JWT_EXPIRY_LOOK_EVERY};
 use super::usage::Usage;
 use crate::error::{ApiError, Reason};
 use ebla_kernel::access::{Action, Denied, Identity, Keys, Object, decide, decide_known};
@@ -55,7 +56,9 @@ pub(super) struct Pass {
     pub id: AccessTokenId,
     /// None: the caller showed a certificate.
     pub secret: Option<SecretHash>,
-    /// What the token uses of this server.
+    /// The user, if the caller showed a JWT.
+    pub user: Option<Arc<User>>,
+    /// What the token, or its user, uses of this server.
     pub usage: Arc<Usage>,
 }
 
@@ -279,6 +282,7 @@ impl Caller {
         let Some((parts, pass)) = held else { return std::future::pending().await };
         let gate = &parts.record.gate;
         let mut lists = gate.watch_lists();
+        let look_every = if pass.user.is_some() { JWT_EXPIRY_LOOK_EVERY } else { EXPIRY_LOOK_EVERY };
         loop {
             let until_ms = match gate.accepted_until(pass) {
                 Ok(until_ms) => until_ms,
@@ -290,7 +294,7 @@ impl Caller {
                 }
             };
             let left = Duration::from_millis(until_ms.saturating_sub(gate.now_ms()));
-            let look_again = tokio::time::sleep(left.clamp(Duration::from_millis(1), EXPIRY_LOOK_EVERY));
+            let look_again = tokio::time::sleep(left.clamp(Duration::from_millis(1), look_every));
             tokio::select! {
                 // The sender lives in the gate.
                 _ = lists.changed() => {}

@@ -106,12 +106,14 @@ const CLUSTER: &str = "the cluster";
 
 /// Sorted by path.
 pub static CALLS: &[Call] = &[
+    Call::new("/ebla.v1.AccessService/CreateJwtToken", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.AccessService/CreateToken", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.AccessService/DescribeToken", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.AccessService/LimitToken", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.AccessService/ListTokens", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.AccessService/RevokeToken", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.AccessService/RotateToken", Cluster(Admin), CLUSTER).act(),
+    Call::new("/ebla.v1.AccessService/SetTokenKeys", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.AdminService/AddMaster", Cluster(Admin), CLUSTER).act(),
     Call::new("/ebla.v1.AdminService/CancelJob", Named(Operate), "the tablets of the job").act(),
     Call::new("/ebla.v1.AdminService/ChangeTable", Named(Operate), "the table; `read`, too, to publish it")

@@ -1,6 +1,7 @@
 //! The token that a program shows with its calls, in the header `authorization: Bearer TOKEN`.
 
 use super::limits::TOKEN_BYTES_MAX;
+use super::stranger::Stranger;
 use crate::error::{ApiError, Reason};
 use std::task::{Context, Poll};
 use tonic::body::Body;
@@ -30,8 +31,11 @@ impl Credential {
         if token.contains(char::is_whitespace) {
             return Err(bad("contains a space or a line break"));
         }
-        if token.len() > TOKEN_BYTES_MAX || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(bad("is too long, or contains invalid characters"));
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(ApiError::new(Reason::BadRequest, Stranger::TooLong.to_string()));
+        }
+        if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(bad("contains invalid characters"));
         }
         let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| bad("is malformed"))?;
         // Neither logs nor tables of compressed headers keep it.

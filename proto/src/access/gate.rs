@@ -9,12 +9,14 @@
 use super::audit::Audit;
 use super::caller::{Caller, Pass, Record};
 use super::calls::{Call, Needs};
+use super::jwt::{BadJwt, Jwt};
 use super::layer::GateLayer;
 use super::limits::{NEWS_PATIENCE, TOKEN_BYTES_MAX};
 use super::lobby::{Lobby, Visitor};
 use super::secret::{BadSecret, ClusterTag, Secret, hash, is_same};
 use super::stranger::Stranger;
 use super::usage::Usage;
+use super::users::{Login, Users, Verified};
 use crate::error::{ApiError, Reason};
 use arc_swap::ArcSwap;
 use ebla_kernel::access::{Holder, Identity, Object, Rights};
@@ -109,9 +111,18 @@ struct Known {
     tokens: HashMap<AccessTokenId, KnownToken>,
     /// Tokens of certificates by their names.
     certificates: HashMap<String, AccessTokenId>,
+    /// Tokens for JWTs by their issuers, the oldest first.
+    issuers: HashMap<String, Vec<AccessTokenId>>,
+    verified: Box<Verified>,
     last: AccessTokenId,
     /// Secrets of the masters' file.
     admin: Vec<SecretHash>,
+}
+
+impl Known {
+    fn users(&self, id: AccessTokenId) -> Option<&Users> {
+        self.tokens.get(&id)?.users.as_ref()
+    }
 }
 
 struct KnownToken {
@@ -121,6 +132,8 @@ struct KnownToken {
     former: Option<(SecretHash, u64)>,
     expires_ms: Option<u64>,
     usage: Arc<Usage>,
+    /// None: it accepts no JWTs.
+    users: Option<Users>,
 }
 
 impl KnownToken {
@@ -140,7 +153,7 @@ impl KnownToken {
 
     /// Who holds it, and what a call remembers of it.
     fn let_in(&self, id: AccessTokenId, secret: Option<SecretHash>) -> (Arc<Identity>, Option<Pass>) {
-        let pass = Pass { id, secret, usage: Arc::clone(&self.usage) };
+        let pass = Pass { id, secret, user: None, usage: Arc::clone(&self.usage) };
         (Arc::clone(&self.identity), Some(pass))
     }
 }
@@ -233,14 +246,21 @@ impl Gate {
             let (secret, former, expires_ms) = (token.secret, token.former, token.expires_ms);
             let usage = before.tokens.get(&id).map(|before| Arc::clone(&before.usage)).unwrap_or_default();
             usage.limit(token.limits);
-            (id, KnownToken { identity, secret, former, expires_ms, usage })
+            let users = Users::of(token, before.users(id));
+            (id, KnownToken { identity, secret, former, expires_ms, usage, users })
         });
+        let mut issuers: HashMap<_, Vec<_>> = HashMap::new();
+        for (id, issuer) in tokens.issuers() {
+            issuers.entry(issuer.name.clone()).or_default().push(id);
+        }
         let of_certificates = tokens.iter().filter(|token| token.secret.is_none());
         let known = Known {
             is_told: true,
             cluster: cluster.map(ClusterTag::of),
             tokens: known.collect(),
             certificates: of_certificates.map(|token| (token.name.clone(), token.id)).collect(),
+            issuers,
+            verified: Box::default(),
             last: tokens.last(),
             admin,
         };
@@ -255,7 +275,11 @@ impl Gate {
 
     /// Until when a token is accepted, in milliseconds since 1970; the greatest number if it never expires.
     pub(super) fn accepted_until(&self, pass: &Pass) -> Result<u64, Stranger> {
-        self.accepted(&self.0.known.load(), pass.id, pass.secret).map(|(_, until_ms)| until_ms)
+        let known = self.0.known.load();
+        let (token, until_ms) = self.accepted(&known, pass.id, pass.secret)?;
+        let Some(user) = &pass.user else { return Ok(until_ms) };
+        let users = token.users.as_ref().ok_or(Stranger::Revoked(pass.id))?;
+        Ok(user.until_ms(&users.issuer, self.now_ms()).map_err(Stranger::Jwt)?.min(until_ms))
     }
 
     /// The token of an id, and until when it is accepted with this secret, or with a certificate.
@@ -332,7 +356,7 @@ impl Gate {
             (None, Proof::Nothing | Proof::Server) => return Ok((Arc::new(Identity::Anonymous), None)),
         };
         if token.len() > TOKEN_BYTES_MAX {
-            return Err(Stranger::NoToken);
+            return Err(Stranger::TooLong);
         }
         let is_early = |why: &Stranger| matches!(why, Stranger::NothingHeard | Stranger::NotKnown(_));
         let found = self.look_up(&token);
@@ -357,6 +381,9 @@ impl Gate {
             let is_admin = known.admin.iter().any(|admin| is_same(*admin, shown));
             return match (is_admin, known.is_told) {
                 (true, _) => Ok((Arc::new(Identity::Cluster), None)),
+                (false, true) if Jwt::is_meant(text) => {
+                    self.look_up_user(&known, text, shown).map(|(identity, pass)| (identity, Some(pass)))
+                }
                 (false, true) => Err(Stranger::NoToken),
                 (false, false) => Err(Stranger::NothingHeard),
             };
@@ -373,6 +400,29 @@ impl Gate {
         let (id, shown) = (secret.id, Some(secret.hash()));
         let (token, _) = self.accepted(&known, id, shown)?;
         Ok(token.let_in(id, shown))
+    }
+
+    /// The user of a JWT, with the rights of the oldest token that accepts it.
+    fn look_up_user(&self, known: &Known, text: &str, hash: SecretHash) -> Result<Login, Stranger> {
+        let accept = |login: Login| self.accepted_until(&login.1).map(|_| login);
+        if let Some(Ok(login)) = known.verified.get(hash).map(accept) {
+            return Ok(login);
+        }
+        let jwt = Jwt::parse(text).map_err(Stranger::Jwt)?;
+        let ids = known.issuers.get(&jwt.issuer).ok_or(Stranger::Jwt(BadJwt::Issuer))?;
+        let (mut unverified, mut refused) = (BadJwt::Audience, None);
+        for users in ids.iter().filter_map(|id| known.users(*id)).filter(|it| jwt.is_for(&it.issuer.audience))
+        {
+            match jwt.verify(&users.issuer).map(|user| accept(users.log_in(user))) {
+                Ok(Ok(login)) => {
+                    known.verified.insert(hash, login.clone());
+                    return Ok(login);
+                }
+                Ok(Err(why)) => refused = Some(why),
+                Err(why) => unverified = why,
+            }
+        }
+        Err(refused.unwrap_or(Stranger::Jwt(unverified)))
     }
 
     /// The token that belongs to the certificate of this name.

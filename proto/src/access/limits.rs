@@ -9,11 +9,27 @@ pub(super) const NEWS_PATIENCE: Duration = Duration::from_millis(800);
 /// How often a stream checks whether its token has expired, if no news of tokens comes before.
 pub(super) const EXPIRY_LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// The same for a JWT, because a server may have many thousands of idle users. A stream still ends on time,
+/// unless the cluster's time jumps.
+pub(super) const JWT_EXPIRY_LOOK_EVERY: Duration = Duration::from_secs(10);
+
 /// Least length of a secret in the masters' file: 32 random hexadecimal digits cannot be guessed.
 pub(super) const ADMIN_SECRET_CHARS_MIN: usize = 32;
 
-/// Longest token that is looked at, in bytes: a secret of the masters' file may be a text of its own.
-pub(super) const TOKEN_BYTES_MAX: usize = 1_024;
+/// Its greatest length: servers of 0.2.0 accept no longer token.
+pub(super) const ADMIN_SECRET_CHARS_MAX: usize = 1_024;
+
+/// Longest token that is looked at, in bytes: JWTs reach 8 KiB, and all headers of a call must fit into 16 KiB.
+pub(super) const TOKEN_BYTES_MAX: usize = 12 * 1024;
+
+/// Longest `sub` of a JWT in bytes, as in OpenID Connect.
+pub(super) const SUBJECT_BYTES_MAX: usize = 255;
+
+/// How long before its `nbf` a JWT is accepted: the clock of its issuer may be ahead.
+pub(super) const NOT_BEFORE_LEEWAY_MS: u64 = 2_000;
+
+/// JWTs whose signatures need no second verification. Each takes about a kilobyte for each table in its rights.
+pub(super) const VERIFIED_JWTS_MAX: usize = 32 * 1024;
 
 /// Lines of the audit file that wait for its disk. Callers never wait for it: further lines are counted
 /// and lost.

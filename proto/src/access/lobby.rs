@@ -14,9 +14,10 @@
 //! [`Visitor`], by which the gate lets it out of the lobby.
 
 use super::limits::{LOBBY_BYTES_MAX, LOBBY_CALLS_MAX, LOBBY_ROOM_PART};
-use super::usage::{CountedConnection, Kind, Reached, Usage};
+use super::usage::{CountedConnection, Kind, Reached, Usage, sweep};
 use crate::error::{ApiError, Reason};
-use std::collections::BTreeMap;
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -108,8 +109,8 @@ struct Visit {
     has_called: AtomicBool,
     /// Bytes that came since the last answer.
     bytes: AtomicUsize,
-    /// Tokens with a limit of connections for which it counts.
-    tokens: Mutex<Vec<CountedConnection>>,
+    /// Tokens with a limit of connections for which it counts, by the address of their usage.
+    tokens: Mutex<HashMap<usize, CountedConnection>>,
 }
 
 impl Visitor {
@@ -149,8 +150,9 @@ impl Visitor {
     pub(super) fn count_for(&self, usage: &Arc<Usage>, kind: Kind) -> Result<(), Reached> {
         let Some(visit) = self.0.as_deref() else { return Ok(()) };
         let mut tokens = visit.tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        if !tokens.iter().any(|counted| counted.is_of(usage)) {
-            tokens.push(usage.connect(kind)?);
+        sweep(&mut tokens, CountedConnection::is_known);
+        if let Entry::Vacant(entry) = tokens.entry(Arc::as_ptr(usage).addr()) {
+            entry.insert(usage.connect(kind)?);
         }
         Ok(())
     }

@@ -14,6 +14,7 @@
 //! | `calls.rs` | the right that each call needs |
 //! | `layer.rs` | the gate before all services of a server |
 //! | `gate.rs`, `stranger.rs` | the known tokens; why a token is not accepted |
+//! | `jwt.rs`, `users.rs` | JSON Web Tokens; what the gate keeps for their users |
 //! | `recorded.rs` | the mode that a data directory remembers |
 //! | `caller.rs`, `messages.rs` | the caller as services see it; which rows a request is about |
 //! | `usage.rs`, `fair_use.rs` | what a token uses of this server, and what happens at its limits |
@@ -35,6 +36,7 @@ mod calls;
 mod credential;
 mod fair_use;
 mod gate;
+mod jwt;
 mod layer;
 mod limits;
 mod line;
@@ -49,6 +51,7 @@ mod stranger;
 #[cfg(test)]
 mod tests;
 mod usage;
+mod users;
 pub mod wire;
 
 pub use admin::AdminSecrets;

@@ -1,5 +1,7 @@
 //! Why the token of a call is not accepted, and what to do.
 
+use super::jwt::BadJwt;
+use super::limits::TOKEN_BYTES_MAX;
 use crate::convert::time_text;
 use crate::error::{ApiError, Reason};
 use ebla_kernel::ids::AccessTokenId;
@@ -17,6 +19,10 @@ pub(super) enum Stranger {
     Blank,
     /// It is neither an access token nor a secret of the masters' file.
     NoToken,
+    /// The token is longer than any that is accepted.
+    TooLong,
+    /// The token is a JWT that is not accepted.
+    Jwt(BadJwt),
     /// The end of the token is missing.
     CutOff,
     /// A letter of the token is another one.
@@ -49,6 +55,8 @@ impl fmt::Display for Stranger {
                 "the token does not begin with `ebla_`, and the masters' --admin-token-file does not have \
                  it: {WHOLE}, or a secret of that file"
             ),
+            Self::TooLong => write!(f, "the token is too long: give at most {TOKEN_BYTES_MAX} bytes"),
+            Self::Jwt(bad) => bad.fmt(f),
             Self::CutOff => write!(f, "the token is cut off: {WHOLE}"),
             Self::Misspelled => write!(f, "the token is misspelled: copy it again, and {WHOLE}"),
             Self::OtherCluster => f.write_str(
@@ -97,6 +105,8 @@ impl From<Stranger> for ApiError {
             | Stranger::OtherScheme
             | Stranger::Blank
             | Stranger::NoToken
+            | Stranger::TooLong
+            | Stranger::Jwt(_)
             | Stranger::CutOff
             | Stranger::Misspelled
             | Stranger::OtherCluster

@@ -1,6 +1,7 @@
 //! The gate as callers meet it: requests go through the layer to a service that asks for rights.
 
 mod fair_use;
+mod users;
 
 use super::secret::{ClusterTag, hash};
 use super::*;
@@ -152,6 +153,7 @@ fn token(id: u64, right: &str) -> (AccessToken, String) {
         expires_ms: None,
         created_ms: 1,
         limits: TokenLimits::default(),
+        issuer: None,
     };
     (token, secret.to_string())
 }

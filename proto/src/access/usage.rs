@@ -7,8 +7,10 @@
 use super::limits::CONNECTION_RETRY;
 use ebla_kernel::access::{Bucket, Nanos, Rate};
 use ebla_kernel::meta::TokenLimits;
+use std::collections::HashMap;
+use std::hash::Hash;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
 /// What one token uses.
@@ -53,7 +55,8 @@ pub(super) struct Reached {
 
 /// A connection that counts for a token until this is dropped.
 pub(super) struct CountedConnection {
-    usage: Arc<Usage>,
+    /// Weak, because the connection of a gateway outlives many users.
+    usage: Weak<Usage>,
     kind: Kind,
 }
 
@@ -102,6 +105,11 @@ impl Usage {
         Some(bucket.wait(now())).filter(|wait| wait.0 > 0).map(duration)
     }
 
+    /// Whether no earlier call counts against a rate any more.
+    pub fn has_full_quota(&self) -> bool {
+        [&self.requests, &self.bytes].iter().all(|meter| meter.full_at.load(Ordering::Relaxed) <= now().0)
+    }
+
     /// Whether connections are limited.
     pub fn limits_connections(&self) -> bool {
         self.connections_max.load(Ordering::Relaxed) > 0
@@ -109,7 +117,7 @@ impl Usage {
 
     /// Counts one more connection for a token, unless it has as many of this kind as it may have.
     pub fn connect(self: &Arc<Self>, kind: Kind) -> Result<CountedConnection, Reached> {
-        let counted = CountedConnection { usage: Arc::clone(self), kind };
+        let counted = CountedConnection { usage: Arc::downgrade(self), kind };
         let before = self.open(kind).fetch_add(1, Ordering::Relaxed);
         let limit = self.connections_max.load(Ordering::Relaxed);
         if limit > 0 && before >= limit {
@@ -128,15 +136,17 @@ impl Usage {
 }
 
 impl CountedConnection {
-    /// Whether it counts for this token.
-    pub fn is_of(&self, usage: &Arc<Usage>) -> bool {
-        Arc::ptr_eq(&self.usage, usage)
+    /// Whether the gate still knows its token or user.
+    pub fn is_known(&self) -> bool {
+        self.usage.strong_count() > 0
     }
 }
 
 impl Drop for CountedConnection {
     fn drop(&mut self) {
-        self.usage.open(self.kind).fetch_sub(1, Ordering::Relaxed);
+        if let Some(usage) = self.usage.upgrade() {
+            usage.open(self.kind).fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -162,6 +172,15 @@ impl Meter {
                 Err(present) => full_at = present,
             }
         }
+    }
+}
+
+/// Removes unneeded entries from a map that is about to grow. Called before each insertion, it takes amortized
+/// constant time.
+pub(super) fn sweep<K: Eq + Hash, V>(map: &mut HashMap<K, V>, is_needed: impl Fn(&V) -> bool) {
+    if map.len() == map.capacity() {
+        map.retain(|_, value| is_needed(value));
+        map.reserve(map.len());
     }
 }
 
@@ -226,7 +245,7 @@ mod tests {
         let usage = usage(0, 0, 2);
         let connect = || usage.connect(Kind::Grpc);
         let (first, second) = (connect().unwrap(), connect().unwrap());
-        assert!(first.is_of(&usage) && second.is_of(&usage));
+        assert!(first.is_known() && second.is_known());
         assert_eq!(connect().err().map(|reached| reached.limit), Some(2));
         drop(first);
         assert!(connect().is_ok());

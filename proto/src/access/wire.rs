@@ -5,7 +5,9 @@ use crate::v1;
 use bytes::Bytes;
 use ebla_kernel::access::{BadGrant, Grant};
 use ebla_kernel::ids::AccessTokenId;
-use ebla_kernel::meta::{AccessToken, AccessTokens, ClusterId, SecretHash, TokenLimits, TokenLimitsChange};
+use ebla_kernel::meta::{
+    AccessToken, AccessTokens, ClusterId, Issuer, IssuerKey, SecretHash, TokenLimits, TokenLimitsChange,
+};
 
 /// Rights out of their texts.
 ///
@@ -19,6 +21,11 @@ pub fn grants(rights: &[String]) -> Result<Vec<Grant>, ApiError> {
 /// A token for people: without any hash.
 #[must_use]
 pub fn token_to_wire(token: &AccessToken) -> v1::AccessToken {
+    let issuer = token.issuer.as_ref();
+    let describe = |key: &IssuerKey| match &key.id {
+        Some(id) => format!("{} {id}", key.public.algorithm()),
+        None => key.public.algorithm().to_owned(),
+    };
     v1::AccessToken {
         id: token.id.0,
         name: token.name.clone(),
@@ -28,6 +35,9 @@ pub fn token_to_wire(token: &AccessToken) -> v1::AccessToken {
         former_until_ms: token.former.map_or(0, |(_, until_ms)| until_ms),
         certificate: token.secret.is_none(),
         limits: limits_to_wire(token.limits),
+        issuer: issuer.map(|issuer| issuer.name.clone()).unwrap_or_default(),
+        audience: issuer.map(|issuer| issuer.audience.clone()).unwrap_or_default(),
+        jwt_keys: issuer.iter().flat_map(|issuer| &issuer.keys).map(describe).collect(),
     }
 }
 
@@ -72,6 +82,7 @@ pub fn list_to_wire(cluster: ClusterId, tokens: &AccessTokens, admin: &[SecretHa
         expires_ms: token.expires_ms.unwrap_or(0),
         created_ms: token.created_ms,
         limits: limits_to_wire(token.limits),
+        issuer: token.issuer.as_ref().map(Issuer::encode).unwrap_or_default(),
     };
     v1::AccessList {
         version: tokens.version().max(1),
@@ -95,6 +106,10 @@ pub fn list(wire: &v1::AccessList) -> Option<(ClusterId, AccessTokens, Vec<Secre
             [] => None,
             hash => Some(secret_hash(hash)?),
         };
+        let issuer = match &token.issuer[..] {
+            [] => None,
+            issuer => Some(Issuer::decode(issuer)?),
+        };
         Some(AccessToken {
             id: AccessTokenId(token.id),
             name: token.name.clone(),
@@ -104,6 +119,7 @@ pub fn list(wire: &v1::AccessList) -> Option<(ClusterId, AccessTokens, Vec<Secre
             expires_ms: (token.expires_ms > 0).then_some(token.expires_ms),
             created_ms: token.created_ms,
             limits: limits(token.limits),
+            issuer,
         })
     };
     let tokens = wire.tokens.iter().map(token).collect::<Option<Vec<_>>>()?;
@@ -135,6 +151,7 @@ mod tests {
             expires_ms: None,
             created_ms: 5,
             limits: TokenLimits { requests_per_s: 100, bytes_per_s: 0, connections: 3 },
+            issuer: None,
         };
         let limits = TokenLimits::default();
         let certificate =

@@ -92,8 +92,9 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 105] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 109] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
+    ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
     ("BACKUP_KEEP_MAX", "a schedule"),
     ("BACKUP_TEXT_BYTES_MAX", "URL and name of a backup"),
@@ -130,6 +131,8 @@ const LIMITS_IN_ERRORS: [(&str, &str); 105] = [
     ("HEADERS_BYTES_MAX", "a request at the S3 port"),
     ("HEADER_END_MAX", "header of a file for `ebla load`"),
     ("INDEX_COLUMNS_MAX", "columns of an index"),
+    ("ISSUER_KEYS_MAX", "keys of a JWT issuer"),
+    ("ISSUER_TEXT_BYTES_MAX", "JWT issuer, audience and key id"),
     ("KEYS_MAX", "a request at the S3 port"),
     ("KEYS_REMEMBERED_MAX", "keys that `ebla load` checks for repeats"),
     ("KEY_BYTES_MAX", "key"),
@@ -188,11 +191,12 @@ const LIMITS_IN_ERRORS: [(&str, &str); 105] = [
     ("SPLIT_CHILDREN_MAX", "tablets that one split makes"),
     ("STATEMENT_BYTES_MAX", "a statement"),
     ("STORED_VALUE_BYTES_MAX", "row key, qualifier and value of a cell"),
+    ("SUBJECT_BYTES_MAX", "`sub` of a JWT"),
     ("TABLE_ID_BYTES_MAX", "id of a table at the Bigtable port"),
     ("TABLE_KEYS_MAX", "keys of an encrypted table"),
     ("TABLE_NAME_BYTES_MAX", "table name"),
     ("TEXTS_MAX", "text fields of a search index"),
-    ("TOKEN_BYTES_MAX", "secret in `--admin-token-file`"),
+    ("TOKEN_BYTES_MAX", "a JWT"),
     ("TRANSFERS_MAX", "transfers by HTTP, S3 and `FileService`"),
     ("UPLOADS_MAX", "open uploads of one path"),
     ("VALUE_BYTES_MAX", "value"),

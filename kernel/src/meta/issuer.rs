@@ -1,0 +1,143 @@
+//! The identity provider whose users share an access token. Each user presents a JSON Web Token (JWT).
+
+use crate::access::{Action, Grant};
+use crate::limits::{ISSUER_KEYS_MAX, ISSUER_TEXT_BYTES_MAX};
+use crate::meta::is_system_name;
+use borsh::{BorshDeserialize, BorshSerialize};
+use bytes::Bytes;
+use std::fmt;
+
+/// Which JWTs an access token accepts.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Issuer {
+    /// The claim `iss`.
+    pub name: String,
+    /// One value of the claim `aud`.
+    pub audience: String,
+    /// The keys that may have signed them.
+    pub keys: Vec<IssuerKey>,
+}
+
+/// A key of an issuer.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct IssuerKey {
+    /// Its `kid`.
+    pub id: Option<String>,
+    /// What verifies signatures.
+    pub public: PublicKey,
+}
+
+/// A public key. Each has exactly one algorithm.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub enum PublicKey {
+    /// The modulus and the exponent, big-endian without leading zeros.
+    Rsa(Bytes, Bytes),
+    /// An uncompressed point.
+    P256(Bytes),
+    /// The 32 bytes of RFC 8032.
+    Ed25519(Bytes),
+}
+
+impl PublicKey {
+    /// The name of its algorithm.
+    #[must_use]
+    pub fn algorithm(&self) -> &'static str {
+        match self {
+            Self::Rsa(..) => "RS256",
+            Self::P256(_) => "ES256",
+            Self::Ed25519(_) => "EdDSA",
+        }
+    }
+
+    /// Whether `alg` names its algorithm. RFC 9864 adds the name `Ed25519`.
+    #[must_use]
+    pub fn is_for(&self, alg: &str) -> bool {
+        alg == self.algorithm() || (alg == "Ed25519" && matches!(self, Self::Ed25519(_)))
+    }
+}
+
+impl Issuer {
+    /// Its bytes for tablet servers.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        borsh::to_vec(self).expect("writing to a vector does not fail").into()
+    }
+
+    /// Reads what [`Self::encode`] wrote.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        borsh::from_slice(bytes).ok()
+    }
+
+    /// Checks its bounds, and the rights of its users.
+    pub(super) fn check(&self, grants: &[Grant]) -> Result<(), BadIssuer> {
+        let is_plain = |text: &String| {
+            (1..=ISSUER_TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
+        };
+        if !self.keys.iter().flat_map(|key| &key.id).chain([&self.name, &self.audience]).all(is_plain) {
+            return Err(BadIssuer::Text);
+        }
+        if !(1..=ISSUER_KEYS_MAX).contains(&self.keys.len()) {
+            return Err(BadIssuer::KeyCount);
+        }
+        for grant in grants {
+            // `admin` includes `operate`.
+            if grant.actions().any(|action| action == Action::Operate)
+                || grant.table().is_some_and(|(name, _)| is_system_name(name))
+            {
+                return Err(BadIssuer::Privileged);
+            }
+            if !grant.separates_users() {
+                return Err(BadIssuer::Placeholder(grant.to_string()));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Why a command about a token for JWTs is refused.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum BadIssuer {
+    /// The issuer, the audience or a key id is empty, too long or not printable.
+    Text,
+    /// There is no key, or there are too many.
+    KeyCount,
+    /// A right is not for users.
+    Privileged,
+    /// This right has a misplaced or unknown placeholder.
+    Placeholder(String),
+    /// The token of this name has no issuer.
+    NoKeys(String),
+    /// The token of this name has an issuer.
+    NoSecret(String),
+}
+
+impl fmt::Display for BadIssuer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text => write!(
+                f,
+                "invalid issuer, audience or key id: give 1 to {ISSUER_TEXT_BYTES_MAX} bytes without control \
+                 characters"
+            ),
+            Self::KeyCount => write!(f, "an issuer has 1 to {ISSUER_KEYS_MAX} keys: remove unused ones"),
+            Self::Privileged => f.write_str(
+                "a token for JWTs cannot have `operate`, `admin` or a right to a system table: give it `read`, \
+                 `write` or `room`",
+            ),
+            Self::Placeholder(right) => write!(
+                f,
+                "the right `{right}` does not keep users apart: the only placeholder is {{sub}}; put it after \
+                 the first `/` and directly before another, as in 'read todos/{{sub}}/'"
+            ),
+            Self::NoKeys(name) => write!(
+                f,
+                "access token {name} accepts no JWTs: create one that does with `ebla token create --jwt-keys`"
+            ),
+            Self::NoSecret(name) => write!(
+                f,
+                "access token {name} accepts JWTs and has no secret: replace its keys with `ebla token set-keys`"
+            ),
+        }
+    }
+}
