@@ -59,6 +59,8 @@ fn users_have_their_own_rows_also_after_the_masters_are_lost() -> Result<()> {
     let dir = cluster.place.path().join("new").to_string_lossy().into_owned();
     let rebuild =
         ["masters", "rebuild", "--from-servers", &server, "--listen", &master, "--data-dir", &dir, "--yes"];
+    let look = [&rebuild[..4], &["--dry-run"]].concat();
+    eventually("the server misses the master", READY_MAX, || admin.run(&look).code == exit::OK)?;
     let made = admin.json(&rebuild);
     let script = made["start"].as_str().context("a command is printed")?.replacen("ebla", "exec \"$0\"", 1);
     let args = ["-c".to_owned(), script, binary::ebla().to_string_lossy().into_owned()];
