@@ -118,7 +118,7 @@ async fn follow_all(shared: &Weak<Shared>, table: &str) {
 
 /// How following one source ended.
 enum Followed {
-    /// The table is gone or no longer in use, or the client is.
+    /// The table is gone or no longer in use, or the client or its token is.
     Gone,
     /// The stream ended after it had worked.
     Lost,
@@ -132,7 +132,12 @@ async fn follow(shared: &Weak<Shared>, address: &str, table: &str) -> Followed {
     };
     let request = v1::WatchRoutesRequest { tables: vec![table.to_owned()], ..Default::default() };
     let Ok(mut client) = client else { return Followed::Refused };
-    let Ok(response) = client.watch_routes(request).await else { return Followed::Refused };
+    let response = match client.watch_routes(request).await {
+        Ok(response) => response,
+        // A gateway keeps the clients of many expired tokens. Only a new call asks again.
+        Err(status) if status.code() == tonic::Code::Unauthenticated => return Followed::Gone,
+        Err(_) => return Followed::Refused,
+    };
     let mut pushes = response.into_inner();
     let mut worked = false;
     while let Ok(Some(push)) = pushes.message().await {
