@@ -219,7 +219,7 @@ impl Filling {
         self.handle.tombstones.store(Arc::new(tombstones.iter().cloned().collect()));
         // Versions that are older than the table's retention may be garbage already.
         self.handle.size.may_have_garbage();
-        self.handle.size.may_expire.store(true, Ordering::Relaxed);
+        self.handle.size.first_expiry_ms.store(0, Ordering::Relaxed);
         self.handle.size.set(rows, bytes);
         failpoint!("import.size");
         // A start shows the counts of the registry until the rows are counted again.

@@ -448,8 +448,8 @@ fn note_end(handle: &TabletHandle, (body, expires_ms): (&Body, Option<u64>), ts:
         Body::Value(row) => handle.journal().is_some() && Row::has_several(row),
         Body::Counter(_) | Body::Sealed(_) | Body::Tombstone(_) => false,
     };
-    if expires_ms.is_some() || has_several {
-        handle.size.may_expire.store(true, std::sync::atomic::Ordering::Relaxed);
+    if let Some(first_ms) = has_several.then_some(0).or(expires_ms) {
+        handle.size.first_expiry_ms.fetch_min(first_ms, std::sync::atomic::Ordering::Relaxed);
     }
 }
 

@@ -36,8 +36,8 @@ pub struct Expired {
     pub rows: Vec<(Bytes, Hlc)>,
     /// Rows that show another value since their latest one has ended.
     pub ended: Vec<Bytes>,
-    /// Whether what readers see of any row has a time to end, expired or not.
-    pub has_expiry: bool,
+    /// Nothing that readers see of any row ends before this time; none if nothing ends.
+    pub first_expiry_ms: Option<u64>,
     /// Where to continue; none when the range is finished.
     pub next: Option<Bytes>,
 }
@@ -68,7 +68,7 @@ pub fn expired(
         }
         work += 1;
         let head = Head::read(cursor.stored_head().0)?;
-        found.has_expiry |= head.expires_ms.is_some();
+        found.first_expiry_ms = found.first_expiry_ms.into_iter().chain(head.expires_ms).min();
         let body = &cursor.stored_head().0[head.body_at..];
         if !head.is_tombstone() && head.is_expired(spec.at) {
             let key = user_key(stored)?;
@@ -78,7 +78,9 @@ pub fn expired(
             }
         } else if spec.are_folded && Row::has_several(body) {
             let row = Row::decode(body).map_err(|bad| StoreError::corrupt(format!("row: {bad}")))?;
-            found.has_expiry |= row.may_end();
+            if row.may_end() {
+                found.first_expiry_ms = Some(0);
+            }
             if row.ended(spec.at).is_some() {
                 found.ended.push(user_key(stored)?);
             }

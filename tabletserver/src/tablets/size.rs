@@ -29,8 +29,8 @@ pub struct Size {
     expires_ms: AtomicU64,
     /// A garbage pass has taken these two, and has not ended.
     is_in_pass: AtomicBool,
-    /// May hold rows that expire; the sweeper clears this after a look at all rows.
-    pub may_expire: AtomicBool,
+    /// No row expires before this time, in milliseconds since 1970. The sweeper raises it after a look at all rows.
+    pub first_expiry_ms: AtomicU64,
     /// Changes of the numbers.
     pub(super) news: News,
 }
@@ -59,7 +59,7 @@ impl Default for Size {
             garbage_ts: AtomicU64::new(u64::MAX),
             expires_ms: AtomicU64::new(u64::MAX),
             is_in_pass: AtomicBool::new(false),
-            may_expire: AtomicBool::new(true),
+            first_expiry_ms: AtomicU64::new(0),
             news: News::default(),
         }
     }

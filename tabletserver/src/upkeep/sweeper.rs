@@ -21,22 +21,37 @@ use ebla_kernel::journal::operation::Row;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
 use ebla_proto::error::{ApiError, Reason};
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use tracing::debug;
 
 /// Looks for expired rows of watched tablets.
 pub struct Sweeper {
     node: Arc<Node>,
     /// Where to continue in tablets that are too large for one look.
-    places: HashMap<TabletId, Place>,
+    places: HashMap<TabletId, Walk>,
 }
 
-/// How far a walk through a tablet is.
-#[derive(Default)]
-struct Place {
-    next: Bytes,
-    has_expiry: bool,
+/// A walk through a tablet. One that is dropped before its end leaves the tablet due.
+struct Walk {
+    tablet: Weak<TabletHandle>,
+    next: Option<Bytes>,
+}
+
+impl Walk {
+    fn begin(tablet: &Arc<TabletHandle>) -> Self {
+        // Writes and the rows on the way lower it again.
+        tablet.size.first_expiry_ms.store(u64::MAX, Ordering::Relaxed);
+        Self { tablet: Arc::downgrade(tablet), next: Some(Bytes::new()) }
+    }
+}
+
+impl Drop for Walk {
+    fn drop(&mut self) {
+        if let Some(tablet) = self.tablet.upgrade().filter(|_| self.next.is_some()) {
+            tablet.size.first_expiry_ms.store(0, Ordering::Relaxed);
+        }
+    }
 }
 
 impl Sweeper {
@@ -56,7 +71,8 @@ impl Sweeper {
             };
             let is_due = |tablet: &&Arc<TabletHandle>| {
                 let is_led = tablet.serving().is_some() && !tablet.is_sealed();
-                let may_expire = tablet.size.may_expire.load(Ordering::Relaxed);
+                let may_expire = self.places.contains_key(&tablet.id)
+                    || tablet.size.first_expiry_ms.load(Ordering::Relaxed) <= self.node.clock.now().ms();
                 is_led && tablet.progress.is_watched() && may_expire && has_keys(tablet)
             };
             let due: Vec<Arc<TabletHandle>> = directory.tablets().filter(is_due).map(Arc::clone).collect();
@@ -70,25 +86,13 @@ impl Sweeper {
     }
 
     async fn sweep(&mut self, tablet: &Arc<TabletHandle>) -> Result<(), ApiError> {
-        let place = self.places.entry(tablet.id).or_default();
-        if place.next.is_empty() {
-            // A write of a row that expires sets it again.
-            tablet.size.may_expire.store(false, Ordering::Relaxed);
-            place.has_expiry = false;
+        let mut walk = self.places.remove(&tablet.id).unwrap_or_else(|| Walk::begin(tablet));
+        let found = find(&self.node, tablet, walk.next.clone().unwrap_or_default()).await?;
+        tablet.size.first_expiry_ms.fetch_min(found.first_expiry_ms.unwrap_or(u64::MAX), Ordering::Relaxed);
+        walk.next = found.next;
+        if walk.next.is_some() {
+            self.places.insert(tablet.id, walk);
         }
-        let from = place.next.clone();
-        let found = find(&self.node, tablet, from).await;
-        match &found {
-            Ok(found) => {
-                place.has_expiry |= found.has_expiry;
-                place.next = found.next.clone().unwrap_or_default();
-            }
-            Err(_) => place.has_expiry = true,
-        }
-        if place.has_expiry || !place.next.is_empty() {
-            tablet.size.may_expire.store(true, Ordering::Relaxed);
-        }
-        let found = found?;
         for rows in found.rows.chunks(limits::SWEEP_BATCH_ROWS) {
             delete(&self.node, tablet, rows).await?;
         }
@@ -219,7 +223,21 @@ mod tests {
         let tablet = tablet(&node);
         put(&node, [Some(5_000), None]);
         Sweeper::new(node).sweep(&tablet).await.unwrap();
-        assert!(!tablet.size.may_expire.load(Ordering::Relaxed));
+        assert_eq!(tablet.size.first_expiry_ms.load(Ordering::Relaxed), u64::MAX);
+    }
+
+    #[tokio::test]
+    async fn a_tablet_is_not_due_before_its_first_expiry() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_opened, node) = open_server(dir.path());
+        node.clock.hear(None);
+        let later_ms = node.clock.now_ms() + 3_600_000;
+        put(&node, [Some(later_ms); 2]);
+        let tablet = Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(1), TableId(1), ReplicaId(1))));
+        Sweeper::new(Arc::new(node)).sweep(&tablet).await.unwrap();
+        assert_eq!(tablet.size.first_expiry_ms.load(Ordering::Relaxed), later_ms);
+        drop(Walk::begin(&tablet));
+        assert_eq!(tablet.size.first_expiry_ms.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test]
