@@ -1,17 +1,20 @@
 //! Connections: one per address and lane, opened on first use, kept, and opened again by the
 //! transport after a loss. Knows nothing of tables or routes.
+//!
+//! The clients of a gateway, one for each token, take their connections from one pool.
 
 use crate::error::Error;
 use crate::limits::{
-    CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT,
-    ROOM_STREAM_WINDOW_BYTES, STREAM_WINDOW_BYTES,
+    CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, POOL_LINES_MAX,
+    POOL_STREAMS_MAX, ROOM_STREAM_WINDOW_BYTES, STREAM_WINDOW_BYTES,
 };
-use ebla_proto::access::Line;
+use ebla_proto::access::{Credential, Line};
 use ebla_proto::error::Reason;
 use ebla_proto::message::WIRE_FRAME_BYTES;
 use ebla_tls::{OneTask, Transport};
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::Semaphore;
 use tonic::transport::{Endpoint, Uri};
 
 /// What a connection carries: a scan's rows must not stand in the way of small calls.
@@ -32,16 +35,59 @@ pub(crate) enum Lane {
 pub(crate) struct Channels {
     transport: Transport,
     open: Mutex<HashMap<(String, Lane), Line>>,
+    pool: Arc<Pool>,
+    /// The token for connections of the pool; none if this client has its own connections.
+    pooled_as: Option<Credential>,
+}
+
+/// Connections that clients with different tokens share.
+#[derive(Debug)]
+struct Pool {
+    open: Mutex<HashMap<(String, Lane), Vec<Line>>>,
+    lines: Arc<Semaphore>,
+}
+
+impl Pool {
+    fn get(&self, transport: &Transport, address: &str, lane: Lane) -> Result<Line, Error> {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let connections = open.entry((address.to_owned(), lane)).or_default();
+        // The answers of small calls are always read.
+        let has_space = |line: &&Line| lane == Lane::Calls || line.users() < POOL_STREAMS_MAX as usize;
+        if let Some(line) = connections.iter().find(has_space) {
+            return Ok(line.clone());
+        }
+        let endpoint =
+            endpoint(address)?.initial_connection_window_size(POOL_STREAMS_MAX * STREAM_WINDOW_BYTES);
+        let line = transport.connect_lazy(&endpoint);
+        connections.push(Credential::default().sharing(&line));
+        Ok(line)
+    }
 }
 
 impl Channels {
     /// Connections of this transport.
     pub(crate) fn new(transport: Transport) -> Self {
-        Self { transport, open: Mutex::default() }
+        let pool = Pool { open: Mutex::default(), lines: Arc::new(Semaphore::new(POOL_LINES_MAX)) };
+        Self { transport, open: Mutex::default(), pool: Arc::new(pool), pooled_as: None }
+    }
+
+    /// Connections of the pool, for the holder of a token.
+    pub(crate) fn pooled_as(&self, credential: Credential) -> Self {
+        let transport = self.transport.clone().showing(credential.clone());
+        Self { transport, open: Mutex::default(), pool: Arc::clone(&self.pool), pooled_as: Some(credential) }
+    }
+
+    /// The permits for lines, if this client uses the pool.
+    pub(crate) fn pooled_lines(&self) -> Option<Arc<Semaphore>> {
+        self.pooled_as.as_ref().map(|_| Arc::clone(&self.pool.lines))
     }
 
     /// The connection to `address`; made lazily, so this never waits.
     pub(crate) fn get(&self, address: &str, lane: Lane) -> Result<Line, Error> {
+        // A server slows a publisher down by not reading its connection.
+        if let Some(credential) = self.pooled_as.as_ref().filter(|_| lane != Lane::Rooms) {
+            return Ok(credential.sharing(&self.pool.get(&self.transport, address, lane)?));
+        }
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(line) = open.get(&(address.to_owned(), lane)) {
             return Ok(line.clone());
@@ -56,8 +102,11 @@ impl Channels {
         Ok(line)
     }
 
-    /// Keeps a connection that was made eagerly.
+    /// Keeps a connection that was made eagerly, unless the pool serves this client.
     pub(crate) fn keep(&self, address: &str, line: Line) {
+        if self.pooled_as.is_some() {
+            return;
+        }
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         open.insert((address.to_owned(), Lane::Calls), line);
     }
@@ -104,6 +153,17 @@ fn endpoint(address: &str) -> Result<Endpoint, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_pool_opens_another_connection_only_while_the_others_are_full() {
+        let gateway = Channels::new(Transport::default());
+        let get = || gateway.pooled_as(Credential::default()).get("127.0.0.1:1", Lane::Watches).unwrap();
+        let connections = || gateway.pool.open.lock().unwrap().values().flatten().count();
+        (0..POOL_STREAMS_MAX).for_each(|_| drop(get()));
+        assert_eq!(connections(), 1);
+        let _held: Vec<_> = (0..POOL_STREAMS_MAX).map(|_| get()).collect();
+        assert_eq!(connections(), 2);
+    }
 
     #[test]
     fn addresses_are_checked() {

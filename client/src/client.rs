@@ -123,7 +123,8 @@ impl Builder {
         let credential = self.credential.map_err(Error::from_api)?;
         let transport = Transport::of_client(self.tls.as_ref()).map_err(|error| unusable(&error))?;
         let transport = transport.showing(credential).within(self.network);
-        let mut shared = Shared::new(self.endpoints.clone(), transport.clone(), self.zone.clone());
+        let mut shared =
+            Shared::new(self.endpoints.clone(), Channels::new(transport.clone()), self.zone.clone());
         let mut failed = Vec::new();
         if let Err(error) = shared.reach_one(&self.endpoints, &mut failed, self.timeout).await {
             let mut known = self.remember.as_deref().map(remembered::read).unwrap_or_default();
@@ -132,7 +133,7 @@ impl Builder {
                 return Err(error);
             }
             let all = distinct(self.endpoints.into_iter().chain(known.iter().cloned()));
-            shared = Shared::new(all, transport, self.zone);
+            shared = Shared::new(all, Channels::new(transport), self.zone);
             shared.reach_one(&known, &mut failed, self.timeout).await?;
         }
         if let Some(path) = self.remember {
@@ -177,10 +178,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    fn new(endpoints: Vec<String>, transport: Transport, zone: Option<String>) -> Self {
+    fn new(endpoints: Vec<String>, channels: Channels, zone: Option<String>) -> Self {
         Self {
             endpoints,
-            channels: Channels::new(transport),
+            channels,
             pipes: Pipes::default(),
             edit_pipes: Pipes::for_edits(),
             routes: RouteCache::default(),
@@ -459,6 +460,19 @@ impl Client {
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { shared: self.shared.clone(), timeout }
+    }
+
+    /// A client for one caller of a gateway, with that caller's token. All such clients of this one share their
+    /// connections and its certificate, and no cache. An idle one holds no file descriptor, unless it has used rooms.
+    ///
+    /// # Errors
+    /// `BAD_REQUEST` for a token that cannot be one.
+    #[doc(hidden)]
+    pub fn for_caller(&self, token: Option<&str>) -> Result<Self, Error> {
+        let credential = token.map(Credential::new).transpose().map_err(Error::from_api)?.unwrap_or_default();
+        let Shared { endpoints, channels, zone, .. } = &*self.shared;
+        let shared = Shared::new(endpoints.clone(), channels.pooled_as(credential), zone.clone());
+        Ok(Self { shared: Arc::new(shared), timeout: self.timeout })
     }
 
     /// Waits for the answer of one server, at most for the client's deadline.

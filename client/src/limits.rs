@@ -177,6 +177,21 @@ pub const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// See [`STREAM_WINDOW_BYTES`].
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
+/// Streams of scans or watches on a connection that the callers of a gateway share. Its window is the sum of theirs, so
+/// unread streams hold up no others. HTTP/2 allows less than 2 GiB.
+pub(crate) const POOL_STREAMS_MAX: u32 = 500;
+
+/// Lines of all callers of a gateway. Each takes a file descriptor at both ends.
+pub(crate) const POOL_LINES_MAX: usize = 512;
+
+/// A caller of a gateway gets a line when it makes so many calls within [`POOL_LINE_LOOK_EVERY`].
+pub(crate) const POOL_CALLS_WORTH_A_LINE: u64 = 8;
+/// See [`POOL_CALLS_WORTH_A_LINE`].
+pub(crate) const POOL_LINE_LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Its pipe closes after so long without a call, or twice as long. Opening another one costs no round trip.
+pub(crate) const POOL_PIPE_IDLE: Duration = Duration::from_secs(5);
+
 /// Flow control window of a subscriber: one that does not read holds so much of the window of the
 /// connection that it shares with others, and many of them must not fill that.
 pub const ROOM_STREAM_WINDOW_BYTES: u32 = 256 * 1024;

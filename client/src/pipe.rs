@@ -6,7 +6,8 @@
 //!
 //! The stream is one of gRPC at first. Where the server knows lines (`line.rs`), a line takes the place of it
 //! after a moment. Calls that were made before keep their stream until they have their answers. So no call
-//! waits for a line or fails because of one.
+//! waits for a line or fails because of one. A caller of a gateway gets a line only if it is busy, and loses an
+//! idle pipe.
 //!
 //! A caller puts its call into the queue and wakes what makes frames (`frames.rs`). A frame takes what waits
 //! when the transport is ready for one. So a lone call leaves at once, and many share a message.
@@ -39,7 +40,10 @@ pub(crate) use calls::{Call, EncodedWrite, KeyHash, WriteCall};
 
 use crate::channel::{Channels, Lane};
 use crate::error::Error;
-use crate::limits::{LINE_AFTER, MESSAGE_BYTES_MAX, PIPE_UNITS_MAX};
+use crate::limits::{
+    LINE_AFTER, MESSAGE_BYTES_MAX, PIPE_UNITS_MAX, POOL_CALLS_WORTH_A_LINE, POOL_LINE_LOOK_EVERY,
+    POOL_PIPE_IDLE,
+};
 use callers::{Callers, News, Place};
 use ebla_proto::access::Line;
 use ebla_proto::codec::Whole;
@@ -147,7 +151,11 @@ impl Pipes {
         let (transport, uri) = channels.way_to(address)?;
         let opening = line::Opening { client: KvServiceClient::new(channel.clone()), transport, uri };
         let places = (Arc::downgrade(&self.open), Arc::downgrade(&entrance));
-        tokio::spawn(change_to_line(places, address.to_owned(), opening));
+        let lines = channels.pooled_lines();
+        if lines.is_some() {
+            tokio::spawn(close_when_idle(places.clone()));
+        }
+        tokio::spawn(change_to_line(places, address.to_owned(), opening, lines));
         let path = if self.are_for_edits { "/ebla.v1.EditService/Edit" } else { "/ebla.v1.KvService/Pipe" };
         tokio::spawn(run(channel, path, Answers::new(&pipe, address)));
         open.insert(address.to_owned(), Arc::clone(&entrance));
@@ -207,6 +215,8 @@ struct State {
     /// When all callers wake up.
     alarm: Option<Instant>,
     calls_without_alarm: usize,
+    /// All calls so far.
+    calls: u64,
 }
 
 #[derive(Debug)]
@@ -309,18 +319,44 @@ fn empty_answer() -> Failure {
     Failure::Lost(Error::new(Reason::Internal, hint))
 }
 
+/// Lets a pipe go that has had no call for a while. Calls in flight still get their answers.
+async fn close_when_idle((open, pipe): (Weak<Open>, Weak<Entrance>)) {
+    let mut calls = None;
+    while let Some(now) = pipe.upgrade().map(|pipe| pipe.state().calls)
+        && calls.replace(now) != Some(now)
+    {
+        tokio::time::sleep(POOL_PIPE_IDLE).await;
+    }
+    if let Some(open) = open.upgrade() {
+        open.write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .retain(|_, known| Arc::as_ptr(known) != pipe.as_ptr());
+    }
+}
+
 /// Opens a line to a server and drives it to its end. It takes the calls in place of `stream`, unless that has
 /// ended with its client or before it: the next stream changes to a line itself.
+/// With `lines`, it waits until the stream is busy and one of them is free.
 async fn change_to_line(
     (open, stream): (Weak<Open>, Weak<Entrance>),
     address: String,
     opening: line::Opening,
+    lines: Option<Arc<Semaphore>>,
 ) {
     let wanted = || stream.upgrade().filter(|stream| !stream.is_closed());
     tokio::time::sleep(LINE_AFTER).await;
-    if wanted().is_none() {
-        return;
-    }
+    let mut calls_before = 0;
+    let permit = loop {
+        let Some(calls) = wanted().map(|stream| stream.state().calls) else { return };
+        let Some(lines) = &lines else { break None };
+        if calls - calls_before >= POOL_CALLS_WORTH_A_LINE
+            && let Ok(permit) = lines.try_acquire()
+        {
+            break Some(permit);
+        }
+        calls_before = calls;
+        tokio::time::sleep(POOL_LINE_LOOK_EVERY).await;
+    };
     let line = match opening.open().await {
         Ok(line) => line,
         Err(error) => {
@@ -331,8 +367,11 @@ async fn change_to_line(
     let (Some(open), Some(stream)) = (open.upgrade(), wanted()) else { return };
     let pipe = Arc::new(Pipe::new(Arc::clone(&stream.is_crowded)));
     let (frames, mut answers) = (frames::Frames::new(&pipe), Answers::new(&pipe, &address));
-    let before =
-        open.write().unwrap_or_else(PoisonError::into_inner).insert(address, Arc::new(Entrance(pipe)));
+    let entrance = Arc::new(Entrance(pipe));
+    if permit.is_some() {
+        tokio::spawn(close_when_idle((Arc::downgrade(&open), Arc::downgrade(&entrance))));
+    }
+    let before = open.write().unwrap_or_else(PoisonError::into_inner).insert(address, entrance);
     drop((before, open, stream));
     answers.lost_by = line.run(frames, &answers.pipe).await;
     tracing::debug!(address = answers.address, end = answers.lost_by, "a line ended");

@@ -195,7 +195,7 @@ mod tests {
             (Arc::new(Open::default()), Arc::new(Entrance(Arc::new(Pipe::new(Arc::default())))));
         stream.close();
         let places = (Arc::downgrade(&open), Arc::downgrade(&stream));
-        change_to_line(places, address, Opening { client, transport, uri }).await;
+        change_to_line(places, address, Opening { client, transport, uri }, None).await;
         assert!(listener.accept().is_err(), "it connects");
     }
 }

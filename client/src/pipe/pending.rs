@@ -98,6 +98,7 @@ impl Pending {
         let place = state.callers.add(units, waker);
         self.place = Some(place);
         state.queue.push_back(Queued { call, bytes: self.bytes, place });
+        state.calls += 1;
         state.calls_without_alarm += usize::from(state.alarm.is_none());
         let (alarm, writer) = (state.alarm, state.writer.take());
         let is_busy = state.calls_without_alarm == PIPE_CALLS_WORTH_AN_ALARM;

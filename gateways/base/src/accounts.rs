@@ -14,10 +14,10 @@ use tokio::sync::OnceCell;
 /// are not checked here.
 pub struct Accounts<A = LazyClient> {
     cluster: Arc<Cluster>,
-    cached: Mutex<HashMap<Option<String>, Cached<A>>>,
+    cached: Mutex<Cache<A>>,
 }
 
-/// The client of one token. It connects at its first use.
+/// The client of one token. All tokens share their connections, which open at their first use.
 pub struct LazyClient {
     cluster: Arc<Cluster>,
     token: Option<String>,
@@ -28,6 +28,28 @@ struct Cluster {
     endpoints: Vec<String>,
     tls: Option<TlsSettings>,
     zone: Option<String>,
+    /// The client from which those of the callers derive.
+    client: OnceCell<Client>,
+}
+
+struct Cache<A> {
+    accounts: HashMap<Option<String>, Cached<A>>,
+    swept: Instant,
+}
+
+impl<A> Cache<A> {
+    /// Evicts idle accounts, and the older quarter of a full cache. So few misses need a sweep.
+    fn sweep(&mut self, now: Instant) {
+        self.swept = now;
+        let mut uses: Vec<_> = self.accounts.values().map(|known| known.used).collect();
+        let evicted_upto =
+            (uses.len() >= ACCOUNTS_MAX).then(|| *uses.select_nth_unstable(ACCOUNTS_MAX / 4).1);
+        self.accounts.retain(|_, known| {
+            let is_used =
+                Arc::strong_count(&known.account) > 1 || now.duration_since(known.used) < ACCOUNT_IDLE;
+            is_used && Some(known.used) > evicted_upto
+        });
+    }
 }
 
 struct Cached<A> {
@@ -42,7 +64,8 @@ impl<A: From<LazyClient>> Accounts<A> {
     pub fn new(endpoints: Vec<String>, tls: Option<TlsSettings>, zone: Option<String>) -> Self {
         // The certificate of this process would allow everything.
         let tls = tls.map(|tls| TlsSettings { own: None, ..tls });
-        Self { cluster: Arc::new(Cluster { endpoints, tls, zone }), cached: Mutex::default() }
+        let cluster = Arc::new(Cluster { endpoints, tls, zone, client: OnceCell::new() });
+        Self { cluster, cached: Mutex::new(Cache { accounts: HashMap::new(), swept: Instant::now() }) }
     }
 
     /// The account of a token. An evicted account keeps working for those who hold it.
@@ -52,22 +75,16 @@ impl<A: From<LazyClient>> Accounts<A> {
 
     fn at(&self, now: Instant, token: Option<String>) -> Arc<A> {
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = cached.get_mut(&token) {
+        if let Some(known) = cached.accounts.get_mut(&token) {
             known.used = now;
             return Arc::clone(&known.account);
         }
-        cached.retain(|_, known| {
-            Arc::strong_count(&known.account) > 1 || now.duration_since(known.used) < ACCOUNT_IDLE
-        });
-        if cached.len() >= ACCOUNTS_MAX {
-            let oldest = cached.iter().min_by_key(|(_, known)| known.used).map(|(token, _)| token.clone());
-            if let Some(oldest) = oldest {
-                cached.remove(&oldest);
-            }
+        if cached.accounts.len() >= ACCOUNTS_MAX || now.duration_since(cached.swept) >= ACCOUNT_IDLE {
+            cached.sweep(now);
         }
         let (cluster, client) = (Arc::clone(&self.cluster), OnceCell::new());
         let account = Arc::new(A::from(LazyClient { cluster, token: token.clone(), client }));
-        cached.insert(token, Cached { account: Arc::clone(&account), used: now });
+        cached.accounts.insert(token, Cached { account: Arc::clone(&account), used: now });
         account
     }
 }
@@ -82,14 +99,21 @@ impl LazyClient {
     }
 
     async fn connect(&self) -> Result<Client, Error> {
-        let mut builder = Client::builder().endpoints(&self.cluster.endpoints).timeout(CALL_TIMEOUT);
-        if let Some(tls) = &self.cluster.tls {
+        self.cluster
+            .client
+            .get_or_try_init(|| self.cluster.connect())
+            .await?
+            .for_caller(self.token.as_deref())
+    }
+}
+
+impl Cluster {
+    async fn connect(&self) -> Result<Client, Error> {
+        let mut builder = Client::builder().endpoints(&self.endpoints).timeout(CALL_TIMEOUT);
+        if let Some(tls) = &self.tls {
             builder = builder.tls(tls.clone());
         }
-        if let Some(token) = &self.token {
-            builder = builder.token(token);
-        }
-        if let Some(zone) = &self.cluster.zone {
+        if let Some(zone) = &self.zone {
             builder = builder.zone(zone);
         }
         builder.connect().await
@@ -109,7 +133,7 @@ mod tests {
         for token in 1..2 * ACCOUNTS_MAX {
             let _ = of(&token.to_string());
         }
-        assert_eq!(accounts.cached.lock().unwrap().len(), ACCOUNTS_MAX);
+        assert!((ACCOUNTS_MAX / 2..=ACCOUNTS_MAX).contains(&accounts.cached.lock().unwrap().accounts.len()));
     }
 
     #[test]

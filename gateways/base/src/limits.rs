@@ -15,7 +15,7 @@ pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// A budget counts memory in units of this size, so that most chunks of a body need no new reservation.
 pub const BUDGET_UNIT_BYTES: usize = 4 * 1024;
 
-/// Access tokens that have a cached client. The least recently used one is evicted.
+/// Access tokens that have a cached client. The least recently used ones are evicted.
 pub const ACCOUNTS_MAX: usize = 1_000;
 
 /// How long an unused client stays in the cache.

@@ -2,10 +2,15 @@
 
 use super::limits::TOKEN_BYTES_MAX;
 use crate::error::{ApiError, Reason};
+use http_body::Frame;
+use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderValue, Request, Response};
+use tonic::codegen::{BoxFuture, Bytes};
 use tonic::transport::{Channel, Error};
 use tower::Service;
 
@@ -48,7 +53,13 @@ impl Credential {
     /// A connection whose calls show the token.
     #[must_use]
     pub fn on(&self, channel: Channel) -> Line {
-        Line { channel, authorization: self.0.clone() }
+        Line { channel, authorization: self.0.clone(), users: Arc::default() }
+    }
+
+    /// The connection of `line`, with this token in place of its own.
+    #[must_use]
+    pub fn sharing(&self, line: &Line) -> Line {
+        Line { authorization: self.0.clone(), ..line.clone() }
     }
 }
 
@@ -57,12 +68,21 @@ impl Credential {
 pub struct Line {
     channel: Channel,
     authorization: Option<HeaderValue>,
+    users: Arc<()>,
+}
+
+impl Line {
+    /// How many clones and unfinished calls use the connection.
+    #[must_use]
+    pub fn users(&self) -> usize {
+        Arc::strong_count(&self.users)
+    }
 }
 
 impl Service<Request<Body>> for Line {
     type Response = Response<Body>;
     type Error = Error;
-    type Future = <Channel as Service<Request<Body>>>::Future;
+    type Future = BoxFuture<Response<Body>, Error>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
         Service::<Request<Body>>::poll_ready(&mut self.channel, context)
@@ -72,7 +92,30 @@ impl Service<Request<Body>> for Line {
         if let Some(value) = &self.authorization {
             request.headers_mut().insert(AUTHORIZATION, value.clone());
         }
-        Service::<Request<Body>>::call(&mut self.channel, request)
+        let (response, user) = (self.channel.call(request), Arc::clone(&self.users));
+        Box::pin(async move { Ok(response.await?.map(|body| Body::new(Counted { body, _user: user }))) })
+    }
+}
+
+/// A response that counts as a user of its connection.
+struct Counted {
+    body: Body,
+    _user: Arc<()>,
+}
+
+impl http_body::Body for Counted {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
     }
 }
 

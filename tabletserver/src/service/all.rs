@@ -146,6 +146,7 @@ impl Services {
         let route = RouteServiceServer::new(Route::new(Arc::clone(&node)));
         tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(limits::KEEPALIVE_INTERVAL))
+            .initial_connection_window_size(super::limits::CONNECTION_WINDOW_BYTES)
             .max_frame_size(WIRE_FRAME_BYTES)
             .layer(transport.guard())
             .layer(gate.layer())

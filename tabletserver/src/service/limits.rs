@@ -26,3 +26,7 @@ pub const FRAGMENTS_PER_CORE: usize = 2;
 
 /// Bytes in files for which a part of a tablet is worth its own calls.
 pub const FRAGMENT_PART_BYTES_MIN: u64 = 1 << 20;
+
+/// Bytes that a connection may send ahead; each stream may send 1 MiB. The callers of a gateway share a connection, and
+/// a stream that waits must not hold up the others.
+pub(super) const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
