@@ -24,6 +24,7 @@ mod backups;
 mod balance;
 mod cli;
 mod clocks;
+mod commit_watch;
 mod consumers;
 mod containers;
 mod copies;
