@@ -260,15 +260,15 @@ mod tests {
         proptest::collection::vec(prop_oneof![Just(0u8), Just(1), Just(0xFF), any::<u8>()], 0..6)
     }
 
-    proptest! {
-        #[test]
+    #[test]
     fn a_hidden_key_ends_with_the_mark_and_an_id() {
         let hidden = [15, 16, 17].map(|bytes| is_hidden(&[b"a/", HIDDEN_MARK, &vec![0; bytes]].concat()));
         assert_eq!(hidden, [false, true, false]);
         assert!(!is_hidden(HIDDEN_MARK));
     }
 
-    #[test]
+    proptest! {
+        #[test]
         fn order_of_stored_keys_is_key_then_newest_first(a in key(), b in key(), s: u64, t: u64) {
             let (x, y) = (encode_row(TableId(7), &a, Hlc(s)), encode_row(TableId(7), &b, Hlc(t)));
             prop_assert_eq!(x.cmp(&y), a.cmp(&b).then(t.cmp(&s)));
