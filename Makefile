@@ -69,7 +69,7 @@ check-files: check-deps ## part of check: protos and shell scripts
 	sh scripts/lint-protos.sh
 	shellcheck scripts/bigtable-check.sh scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh scripts/lint-rust.sh \
 		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh scripts/sql-check.sh scripts/files-check.sh scripts/s3-check.sh scripts/unittest.sh \
-		scripts/replica-js-check.sh
+		scripts/browser-tools.sh scripts/replica-js-check.sh
 
 LINT = sh scripts/lint-rust.sh "$(TARGET_DIR)"
 

@@ -10,6 +10,6 @@ tests=cluster-tests/tests/browser_replicas
 
 "$project/node_modules/.bin/tsc" --project "$tests"
 "$project/node_modules/.bin/tsc" --checkJs --noEmit --strict --noImplicitAny false --skipLibCheck --target es2024 --module preserve \
-    --baseUrl "$project/node_modules" --typeRoots "$project/node_modules/@types" --types node "$tests"/*.mjs
-"$project/node_modules/.bin/biome" lint --error-on-warnings layers/replica/js examples/todo "$tests"
+    --baseUrl "$project/node_modules" --typeRoots "$project/node_modules/@types" --types node "$tests"/*.mjs bench/pouchdb/measure.mjs
+"$project/node_modules/.bin/biome" lint --error-on-warnings layers/replica/js examples/todo bench/pouchdb "$tests"
 NODE_PROJECT="$project" EBLA_BIN="${EBLA_BIN:-target/debug/ebla}" CHROMIUM="$browser" exec node "$tests/main.mjs" "$@"

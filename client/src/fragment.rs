@@ -37,12 +37,9 @@ impl Client {
     }
 
     /// A text that no other table has, in this cluster or another one. A restored table gets a new one.
-    ///
-    /// # Errors
-    /// As [`Self::route`].
-    pub async fn table_identity(&self, name: &str) -> Result<String, Error> {
-        let table = self.current_table(name).await?;
-        Ok(format!("{}-{}", self.shared.routes.cluster_id(), table.id))
+    #[must_use]
+    pub fn table_identity(&self, table: &v1::Table) -> String {
+        format!("{}-{}", self.shared.routes.cluster_id(), table.id)
     }
 
     /// Cuts `range` at the bounds of tablets, as far as the client knows them.

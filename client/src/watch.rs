@@ -27,7 +27,6 @@ use ebla_kernel::op::{BadRequest, check_key};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::{self as kernel, MalformedToken, Token};
 use ebla_proto::convert::scan_range;
-use ebla_proto::definition::definitions;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::watch_request::Begin;
@@ -250,15 +249,6 @@ impl Client {
         from: Option<WatchToken>,
     ) -> Result<WatchStream, Error> {
         self.begin_watch(table, Kind::Commits, range, from.map_or(Since::Now, Since::Token))
-    }
-
-    /// Whether all keys with `prefix` lie in one row group; none if the table has no row groups. It uses no cache.
-    ///
-    /// # Errors
-    /// As [`Self::route`].
-    pub async fn is_one_group(&self, table: &str, prefix: &[u8]) -> Result<Option<bool>, Error> {
-        let definitions = definitions(&*self.current_table(table).await?);
-        Ok(definitions.groups().map(|groups| groups.prefix_len(prefix).is_some()))
     }
 
     fn begin_watch(

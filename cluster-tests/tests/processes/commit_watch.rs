@@ -63,8 +63,7 @@ async fn only_its_key_and_commit_watches_show_a_hidden_row() -> Result<()> {
     let dev = Dev::with_servers(1)?;
     let (cli, client) = (dev.cli(), dev.connect(PATIENCE).await?);
     run(&cli, "table create t --together 1");
-    assert_eq!(client.is_one_group("t", b"a/b").await?, Some(true));
-    assert_eq!(client.is_one_group("t", b"a").await?, Some(false));
+    let identity = client.table_identity(&*client.current_table("t").await?);
     let mut commits = watch(&client, "a/", None)?;
     let (_, began, token) = until(&mut commits, Hlc::MIN).await?;
     let ts = write(&client, Batch::new().set("a/1", "v").set(HIDDEN, "v")).await?;
@@ -94,7 +93,7 @@ async fn only_its_key_and_commit_watches_show_a_hidden_row() -> Result<()> {
     run(&cli, "table drop t --yes");
     assert_eq!(failure(&mut commits).await?.reason(), Reason::TableNotFound);
     run(&cli, "table create t");
-    assert_eq!(client.is_one_group("t", b"a/").await?, None);
+    assert_ne!(client.table_identity(&*client.current_table("t").await?), identity);
     assert!(failure(&mut watch(&client, "a/", Some(token))?).await?.fact("other_table").is_some());
     set(&client, HIDDEN).await?;
     assert_eq!(client.count("t", Scan::all()).await?.count, 1);

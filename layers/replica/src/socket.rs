@@ -93,7 +93,7 @@ impl Socket {
                 Err(refusal
                     .unwrap_or_else(|_| address.unreachable(format!("HTTP status {}", response.status()))))
             }
-            Err(error) => Err(address.unreachable(format!("it opens no WebSocket: {error}"))),
+            Err(error) => Err(address.unreachable(format!("is this the HTTP port? {error}"))),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Wakes watches of clients, and journals, when their tablet moves on.
 
-use std::sync::atomic::{AtomicUsize, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -10,6 +10,8 @@ pub struct Progress {
     followers: AtomicUsize,
     /// Those of them that are watches of clients.
     watches: AtomicUsize,
+    /// Whether a watch has said that it will return.
+    is_polled: AtomicBool,
     moved: Notify,
 }
 
@@ -20,10 +22,15 @@ impl Progress {
         self.followers.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether a client watches the tablet.
+    /// Whether a client watches the tablet, now or from time to time.
     #[must_use]
     pub fn is_watched(&self) -> bool {
-        self.watches.load(Ordering::Relaxed) > 0
+        self.watches.load(Ordering::Relaxed) > 0 || self.is_polled.load(Ordering::Relaxed)
+    }
+
+    /// Counts the tablet as watched from now on. A watch that connects for moments must still learn of expired rows.
+    pub fn stay_watched(&self) {
+        self.is_polled.store(true, Ordering::Relaxed);
     }
 
     /// Something that followers look at has changed.

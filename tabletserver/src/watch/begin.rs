@@ -142,6 +142,9 @@ pub(super) async fn plan(
     node.keys.check(&table)?;
     let range = asked.intersect(&tablet.range).ok_or_else(|| node.elsewhere(&table, asked.start()))?;
     let planning = Planning { watches, table: &table, tablet: &tablet, began: Instant::now() };
+    if is_of_commits {
+        tablet.progress.stay_watched();
+    }
     let present = if is_of_commits { Some(planning.present().await?) } else { None };
     let pieces = match &request.begin {
         None => {
@@ -300,7 +303,7 @@ impl Planning<'_> {
     async fn add(&self, planned: &mut Planned, piece: Piece, log_entries_max: u64) -> Result<(), ApiError> {
         let (Piece { range, mut place }, end) = (piece, planned.closed);
         let seen_upto = place.seen_upto().unwrap_or_default();
-        match self.start(&place).await? {
+        match self.verified_start(&place, end).await? {
             Start::Log(seq) => {
                 let is_near = end.pos.seq.0.saturating_sub(seq.0) <= log_entries_max;
                 if is_near || self.versions(planned, &range, seen_upto, end).is_err() {
@@ -325,6 +328,15 @@ impl Planning<'_> {
         }
         planned.pieces.push(Piece { range, place });
         Ok(())
+    }
+
+    /// A data directory that was restored from a disk snapshot repeats positions, but not timestamps.
+    async fn verified_start(&self, place: &Place, end: LogEnd) -> Result<Start, ApiError> {
+        let start = self.start(place).await?;
+        let Place::Entry { pos, ts, .. } = *place else { return Ok(start) };
+        let is_lost = (start == Start::Wait && end.ts > ts)
+            || (start == Start::Log(pos.seq) && self.ts_at(pos.seq).await?.is_some_and(|logged| logged > ts));
+        Ok(if is_lost { Start::Lost(LostWhy::CutOff) } else { start })
     }
 
     /// Where a place is in the history of this tablet; waits a little for a new leader to know.

@@ -22,7 +22,8 @@ const PLACES: &[(&str, &[&str])] = &[
     ("datafusion", &["layers/sql/"]),
     ("pprof", &["libs/inspect/src/profile.rs"]),
     ("raft", &["master/src/raft/", "master/src/error.rs"]),
-    ("rustls", &["libs/tls/", "libs/backup/src/target/s3/"]),
+    ("rusqlite", &["layers/replica/"]),
+    ("rustls", &["libs/tls/", "layers/replica/src/socket.rs", "libs/backup/src/target/s3/"]),
     ("tantivy", &["layers/search/", "bench/src/suites/search/"]),
     (
         "tonic",

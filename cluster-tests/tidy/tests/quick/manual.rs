@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 109] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 116] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -156,6 +156,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 109] = [
     ("NAMED_MAX", "prepared statements, and portals, of a connection"),
     ("OPERATION_BYTES_MAX", "keys and values of a write to a `crdt` table"),
     ("OPLOG_GROUP_BYTES_MAX", ""),
+    ("OUTBOX_BYTES_MAX", "outbox"),
     ("PAGE_ROWS_MAX", "rows of a page, or of a result over HTTP"),
     ("PART_BYTES_MIN", "a request at the S3 port"),
     ("PATH_BYTES_MAX", "path of a file"),
@@ -164,6 +165,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 109] = [
     ("POINTS_BYTES_MAX", "body with points in an HTTP request"),
     ("POINTS_SHOWN_MAX", "points, steps or series in an HTTP answer"),
     ("POINT_VALUES_MAX", "values of a point"),
+    ("PREFIX_BYTES_MAX", "prefix of a replica"),
     ("PRE_SPLIT_TABLETS_MAX", "tablets of a new table"),
     ("QUALIFIER_BYTES_MAX", "row key, qualifier and value of a cell"),
     ("QUERIES_MAX", "concurrent statements"),
@@ -172,6 +174,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 109] = [
     ("REGION_BYTES_MAX", "a request at the S3 port"),
     ("RELATIONS_MAX", "a statement with its views expanded"),
     ("REPLICAS_MAX", "copies of a tablet"),
+    ("REPLICA_SOCKETS_MAX", "connected replicas"),
     ("REQUEST_BYTES_MAX", "a request, values of conditions included"),
     ("ROOM_MESSAGE_BYTES_MAX", "message to a room"),
     ("ROOM_NAME_BYTES_MAX", "room name"),
@@ -198,11 +201,15 @@ const LIMITS_IN_ERRORS: [(&str, &str); 109] = [
     ("TEXTS_MAX", "text fields of a search index"),
     ("TOKEN_BYTES_MAX", "a JWT"),
     ("TRANSFERS_MAX", "transfers by HTTP, S3 and `FileService`"),
+    ("UNSETTLED_WRITES_MAX", "pushed writes that are not settled"),
     ("UPLOADS_MAX", "open uploads of one path"),
     ("VALUE_BYTES_MAX", "value"),
     ("WORKERS_MAX", "workers"),
     // Users cannot exceed these.
     // Wide tables.
+    ("WRITE_BYTES_MAX", "a write of a replica"),
+    ("WRITE_JSON_BYTES_MAX", "a write of a replica"),
+    ("WRITE_OPS_MAX", "a write of a replica"),
     ("XML_BYTES_MAX", "a request at the S3 port"),
 ];
 

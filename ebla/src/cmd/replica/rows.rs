@@ -9,7 +9,9 @@ use serde_json::{Value as Json, json};
 
 pub fn get(global: &Global, replica: &Replica, key: &[u8], is_raw: bool) -> anyhow::Result<()> {
     let mut out = output(global);
-    let missing = || Failure::key_not_found(format!("there is no key {:?} in the replica", out.text(key)));
+    let advice = if replica.status()?.ts.is_none() { ": sync it first" } else { "" };
+    let missing =
+        || Failure::key_not_found(format!("there is no key {:?} in the replica{advice}", out.text(key)));
     let value = replica.get(key)?.ok_or_else(missing)?;
     let (object, text) = show(&out, key, &value);
     if is_raw { out.bytes(value.as_bytes().unwrap_or(text.as_bytes())) } else { out.one(&object, || text) }

@@ -56,7 +56,7 @@ async fn follow(
         }
         Err(error) => {
             if last_error.as_ref() != Some(&error) {
-                note(&format!("reconnecting: {error}"));
+                note(&format!("{}; reconnecting", error.to_string().trim_end_matches(": sync again later")));
             }
             (is_connected, last_error) = (false, Some(error));
         }

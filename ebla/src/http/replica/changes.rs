@@ -60,7 +60,7 @@ impl<'a> Changes<'a> {
         capacity: &'a Capacity,
         cursor: Option<&str>,
     ) -> Result<Self, Error> {
-        let history = table.client.table_identity(&table.name).await?;
+        let history = table.history.clone();
         let given = cursor
             .and_then(Cursor::parse)
             .unwrap_or(Cursor { history: history.clone(), ..Cursor::default() });
@@ -160,7 +160,11 @@ impl<'a> Changes<'a> {
 
     fn cut(&mut self, (ts, token, before): (Hlc, WatchToken, usize)) -> Cut {
         // One of several tablets may be ahead. A watch with this token would skip its later changes.
-        let token = self.held[..before].iter().all(|change| change.ts <= ts).then_some(token);
+        let token = self.held[..before]
+            .iter()
+            .all(|change| change.ts <= ts)
+            .then_some(token)
+            .or_else(|| self.table.token_at(ts));
         let (mut due, later): (Vec<_>, _) =
             std::mem::take(&mut self.held).into_iter().partition(|change| change.ts <= ts);
         (self.bytes, self.held, self.resolved) = (later.iter().map(Change::bytes).sum(), later, None);

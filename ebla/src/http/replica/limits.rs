@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Connected replicas. Each holds a socket and a watch.
-pub const REPLICAS_MAX: usize = 10_000;
+pub const REPLICA_SOCKETS_MAX: usize = 10_000;
 
 /// Scans of more than one page at once. Each reads some MiB ahead.
 pub const LONG_SCANS_MAX: usize = 64;

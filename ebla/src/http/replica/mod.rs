@@ -34,7 +34,7 @@ use ebla_gateway::Reservation;
 use ebla_replica::limits::{REQUEST_BYTES_MAX, UNSETTLED_WRITES_MAX};
 use ebla_replica::protocol::{DECLARATIONS, Have, MODULE, Push, Request};
 use headers::{Authorization, HeaderMapExt as _};
-use limits::{HELLO_BYTES_MAX, HELLO_TIMEOUT, LONG_SCANS_MAX, REPLICAS_MAX, UPDATES_UNACKED_MAX};
+use limits::{HELLO_BYTES_MAX, HELLO_TIMEOUT, LONG_SCANS_MAX, REPLICA_SOCKETS_MAX, UPDATES_UNACKED_MAX};
 use pull::Puller;
 use socket::{End, Input, Output};
 use std::convert::Infallible;
@@ -50,7 +50,7 @@ pub struct Places {
 
 impl Default for Places {
     fn default() -> Self {
-        Self { sockets: Semaphore::new(REPLICAS_MAX), long_scans: Semaphore::new(LONG_SCANS_MAX) }
+        Self { sockets: Semaphore::new(REPLICA_SOCKETS_MAX), long_scans: Semaphore::new(LONG_SCANS_MAX) }
     }
 }
 
@@ -96,7 +96,10 @@ async fn converse(
     }
     let account = Box::pin(call.site.let_in(&call.headers, call.address)).await?;
     let _place = call.site.0.replicas.sockets.try_acquire().map_err(|_| {
-        Error::new(Reason::LimitReached, format!("this server has {REPLICAS_MAX} replicas: use another one"))
+        Error::new(
+            Reason::LimitReached,
+            format!("this server has {REPLICA_SOCKETS_MAX} replicas: use another one"),
+        )
     })?;
     let table = Box::pin(Table::open(&account, table, &hello)).await?;
 

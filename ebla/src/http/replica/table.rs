@@ -5,10 +5,13 @@ use crate::http::accounts::Account;
 use bytes::Bytes;
 use ebla_client::{
     AckLevel, Action, Batch, Cell, Client, Condition, Error, Hlc, Reason, WatchStream, WatchToken,
-    WriteOptions,
+    WriteOptions, v1,
 };
+use ebla_kernel::ids::TableId;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
+use ebla_kernel::watch::{Place, Token};
+use ebla_proto::definition::definitions;
 use ebla_replica::protocol::{Hello, Id, Receipt};
 use futures::TryStreamExt as _;
 
@@ -16,19 +19,26 @@ pub struct Table {
     pub client: Client,
     pub name: String,
     pub prefix: Bytes,
+    /// Differs after a restore.
+    pub history: String,
     /// Only then it has hidden rows.
     pub has_groups: bool,
     /// None for a read-only replica.
     pub id: Option<Id>,
     /// Whether this connection has chosen the id.
     pub is_new: bool,
+    /// The id of the table, unless a failover can lose what its watches have shown.
+    strict_id: Option<TableId>,
 }
 
 impl Table {
     /// Checks that the table allows this replica. A new replica gets its receipt (o7).
     pub async fn open(account: &Account, name: String, hello: &Hello) -> Result<Self, Error> {
         let (client, prefix) = (account.client().await?, Bytes::from(hello.prefix.0.clone()));
-        let is_one_group = client.is_one_group(&name, &prefix).await?;
+        let described = client.current_table(&name).await?;
+        let is_strict = described.spec.as_ref().is_some_and(|spec| spec.policy() != v1::Policy::Degraded);
+        let is_one_group =
+            definitions(&described).groups().map(|groups| groups.prefix_len(&prefix).is_some());
         if client.shape(&name).await? != Shape::Rows {
             let hint = format!("table {name:?} has another shape than `rows`: replicate a table of rows");
             return Err(Error::new(Reason::WrongShape, hint));
@@ -46,7 +56,10 @@ impl Table {
         }
         let id = (!hello.read_only).then(|| hello.id.unwrap_or_else(|| Id(rand::random())));
         let is_new = id.is_some() && hello.id.is_none();
-        let table = Self { client, name, prefix, has_groups: is_one_group.is_some(), id, is_new };
+        let (history, strict_id) =
+            (client.table_identity(&described), is_strict.then_some(TableId(described.id)));
+        let table =
+            Self { client, name, prefix, history, has_groups: is_one_group.is_some(), id, is_new, strict_id };
         if is_new {
             // Otherwise each attempt of a replica that cannot watch would leave a receipt behind.
             table.watch(None)?.try_next().await?;
@@ -58,6 +71,14 @@ impl Table {
     /// The commits behind a token, or from now on.
     pub fn watch(&self, token: Option<WatchToken>) -> Result<WatchStream, Error> {
         self.client.watch_commits(&self.name, KeyRange::prefix(self.prefix.clone()), token)
+    }
+
+    /// A token without log positions. It would hide a failover that loses writes, so a `degraded` table has none.
+    pub fn token_at(&self, ts: Hlc) -> Option<WatchToken> {
+        Token::new(self.strict_id?, KeyRange::prefix(self.prefix.clone()), Place::Time(ts))
+            .to_string()
+            .parse()
+            .ok()
     }
 
     pub fn receipt_key(&self) -> Result<Bytes, Error> {

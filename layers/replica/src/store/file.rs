@@ -47,7 +47,7 @@ impl Store {
             );
             Error::bad_request(hint)
         };
-        if directory.join(FILE).try_exists().is_ok_and(|exists| !exists) {
+        if directory.is_file() || directory.join(FILE).try_exists().is_ok_and(|exists| !exists) {
             return Err(missing());
         }
         let sqlite = connect(directory)?;
