@@ -1,0 +1,156 @@
+"""Replicas in directories, a proxy for their network, and a table for each test."""
+
+import contextlib
+import json
+import shutil
+import socket
+import subprocess
+import threading
+import unittest
+import uuid
+from pathlib import Path
+
+from cluster import EBLA, Client, directory, free_addresses, shared, spawn, wait
+
+PATIENT = "--timeout", "60s"
+
+
+def pick(record, names):
+    return tuple(record.get(name) for name in names.split())
+
+
+def by_key(rows):
+    return {row["key"]: row["value"] for row in rows}
+
+
+def end(process):
+    process.kill()
+    process.wait()
+
+
+class Dev(Client):
+    """`ebla dev` with one server."""
+
+    def __init__(self, *flags):
+        (self.master, self.web, self.postgres), self.place = free_addresses(3), directory()
+        ports = "--listen", self.master, "--http", self.web, "--postgres", self.postgres
+        command = [EBLA, "dev", "--servers", "1", "--data-dir", f"{self.place}/data", *ports, *flags]
+        self.process = spawn(command, f"{self.place}/log", stdout=subprocess.PIPE)
+        assert self.process.stdout.readline(), Path(self.place, "log").read_text()
+
+
+class Device(Client):
+    """Runs `ebla replica COMMAND DIRECTORY`."""
+
+    def __init__(self, *flags):
+        self.dir, self.flags = Path(directory(), "replica"), flags
+
+    def line(self, command, *arguments):
+        return [EBLA, "-o", "json", *self.flags, "replica", command, self.dir, *map(str, arguments)]
+
+    def run(self, *arguments, **options):
+        return subprocess.run(
+            self.line(*arguments), check=False, capture_output=True, text=True, timeout=120, **options
+        )
+
+    def do(self, *lines):
+        for line in lines:
+            self.ebla(*line.split())
+
+    def refused(self, *arguments, **options):
+        return pick(self.refusal(*arguments, **options), "reason exit")
+
+    def sync(self, *flags, conflicts=0):
+        done = self.run("sync", *PATIENT, *flags)
+        assert done.stdout, done.stderr
+        report = json.loads(done.stdout)
+        assert (done.returncode, report["conflicts"]) == (min(conflicts, 1), conflicts), self.ebla("conflicts")
+        return report
+
+    def rows(self, *flags):
+        return by_key(self.ebla("range", *flags))
+
+    def status(self):
+        return pick(self.ebla("status"), "state pending")
+
+    def conflicts(self, names):
+        return [pick(conflict, names) for conflict in self.ebla("conflicts")]
+
+    def copy(self):
+        other = Device(*self.flags)
+        shutil.copytree(self.dir, other.dir)
+        return other
+
+
+class Proxy:
+    """Forwards TCP and counts its bytes. `drops` can end a connection at a chunk from the server."""
+
+    def __init__(self, target, drops=lambda chunk: False):
+        self.listener, self.target, self.drops, self.sizes = socket.create_server(("127.0.0.1", 0)), target, drops, []
+        self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            near, far = self.listener.accept()[0], socket.create_connection(tuple(self.target.split(":")))
+            for half in (near, far, lambda chunk: False), (far, near, self.drops):
+                threading.Thread(target=self.forward, args=half, daemon=True).start()
+
+    def forward(self, source, sink, drops):
+        with contextlib.suppress(OSError):
+            while (chunk := source.recv(1 << 16)) and not drops(chunk):
+                self.sizes.append(len(chunk))
+                sink.sendall(chunk)
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
+
+
+class WithTable(unittest.TestCase):
+    scheme = "http"
+
+    @classmethod
+    def setUpClass(cls):
+        cls.db = shared()
+
+    def create(self, *flags, groups=("--together", 1)):
+        self.table = f"t{uuid.uuid4().hex}"
+        self.db.ebla("table", "create", self.table, *groups, *flags, *PATIENT)
+        self.addCleanup(self.db.run, "table", "drop", self.table, "--yes")
+
+    def remote(self, command, *arguments, **options):
+        return self.db.ebla(*command.split(), self.table, *arguments, *PATIENT, **options)
+
+    def fill(self, rows):
+        lines = "".join(json.dumps({"key": key, "value": value}) + "\n" for key, value in rows.items())
+        self.remote("load", "-", "--format", "jsonl", "--value-field", "value", input=lines)
+
+    def stored(self, *flags):
+        return by_key(self.remote("range", *flags))
+
+    def device(self, *settings, prefix="ann/", flags=()):
+        device = Device(*flags)
+        device.ebla("create", self.table, "--prefix", prefix, "--url", f"{self.scheme}://{self.db.web}", *settings)
+        return device
+
+    def synced(self, *lines, **options):
+        device = self.device(**options)
+        device.do(*lines)
+        device.sync()
+        return device
+
+    def follow(self, device, *flags):
+        """Starts `sync --follow`, and waits for its first report."""
+        log = Path(directory(), "log")
+        process = spawn(device.line("sync", "--follow", *flags), log)
+        self.addCleanup(end, process)
+        wait(lambda: self.assertIn('"pulled"', log.read_text()) or True)
+        return process
+
+    def shows(self, device, rows):
+        wait(lambda: self.assertEqual((device.status(), device.rows()), (("synced", 0), rows)) or True)
+
+    def agree(self, rows, *devices):
+        for device in devices:
+            device.sync()
+            self.assertEqual((device.status(), device.rows()), (("synced", 0), rows))
+        self.assertEqual(self.stored(), rows)

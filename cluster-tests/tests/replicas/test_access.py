@@ -1,0 +1,119 @@
+"""TLS, encryption, access tokens and users' JSON Web Tokens."""
+
+import json
+import time
+from pathlib import Path
+
+import jwt
+from cluster import Client, directory
+from cryptography.hazmat.primitives.asymmetric import ec
+from devices import Dev, WithTable, end
+
+ISSUER = "https://id.example.com"
+KEY, OTHER_KEY = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
+
+
+def private_file(text):
+    path = Path(directory(), "file")
+    path.touch(0o600)
+    path.write_text(text)
+    return path
+
+
+class Access(WithTable):
+    scheme = "https"
+
+    @classmethod
+    def setUpClass(cls):
+        cls.db = Dev("--secure", "--key-file", private_file("ab" * 32))
+        cls.addClassCleanup(end, cls.db.process)
+        cls.ca = "--tls-ca", f"{cls.db.place}/data/certificates/ca.crt"
+        cls.db.flags = *cls.ca, "--token-file", f"{cls.db.place}/data/admin.token"
+
+    def setUp(self):
+        self.create("--encrypt")
+        self.file = private_file("")
+        self.ann = self.device(flags=(*self.ca, "--token-file", self.file))
+
+    def use(self, token):
+        private_file(token).replace(self.file)
+
+    def token(self, name, rights="read,write"):
+        return self.db.ebla("token", "create", name, "--allow", f"{rights} {self.table}/ann/")["secret"]
+
+    def trust_issuer(self):
+        keys = private_file(json.dumps({"keys": [jwt.algorithms.ECAlgorithm.to_jwk(KEY.public_key(), as_dict=True)]}))
+        flags = "--jwt-keys", keys, "--issuer", ISSUER, "--audience", self.table
+        self.remote("token create", *flags, "--allow", f"read,write {self.table}/{{sub}}/")
+
+    def signed(self, key=KEY, algorithm="ES256", life=3600, **claims):
+        claims = {"iss": ISSUER, "aud": self.table, "sub": "ann", "exp": int(time.time()) + life, **claims}
+        return jwt.encode(claims, key, algorithm)
+
+    def denied(self, reason="UNAUTHENTICATED"):
+        self.assertEqual((self.ann.refused("sync"), self.ann.status()), ((reason, 1), ("denied", 1)))
+
+    def test_conditions_work_on_encrypted_values(self):
+        self.use(secret := self.token("sealed"))
+        for value in "first", "confidential":
+            self.ann.do(f"set ann/a {value}")
+            self.agree({"ann/a": value}, self.ann)
+        self.ann.do("set ann/b mine")
+        self.remote("set", "ann/b", "theirs")
+        self.ann.sync(conflicts=1)
+        self.assertFalse(any(secret.encode() in file.read_bytes() for file in self.ann.dir.iterdir()))
+
+    def test_a_sync_needs_the_ca_and_a_token(self):
+        self.assertIn("TLS", self.device().refusal("sync")["message"])
+        self.assertEqual(self.device(flags=self.ca).refused("sync"), ("UNAUTHENTICATED", 1))
+
+    def test_lost_rights_keep_the_pending_writes(self):
+        self.use(self.token("first"))
+        follower = self.follow(self.ann)
+        self.db.ebla("token", "revoke", "first")
+        self.assertEqual(follower.wait(60), 1)
+        self.ann.do("add ann/n 1")
+        self.denied()
+        self.use(self.token("reader", "read"))
+        self.denied("PERMISSION_DENIED")
+        self.agree({}, self.device("--read-only", flags=self.ann.flags))
+        self.use(self.token("second"))
+        self.agree({"ann/n": 1}, self.ann)
+
+    def test_a_bad_jwt_keeps_the_pending_writes(self):
+        self.trust_issuer()
+        self.ann.do("add ann/n 1")
+        forged = {"key": OTHER_KEY}, {"key": None, "algorithm": "none"}, {"key": "k" * 32, "algorithm": "HS256"}
+        claims = {"life": -60}, {"exp": None}, {"aud": "other"}, {"iss": "other"}, {"sub": "ann/n"}, {"sub": ""}
+        for fault in *forged, *claims:
+            with self.subTest(fault):
+                self.use(self.signed(**fault))
+                self.denied()
+        for user in "bob", "an", "*":
+            self.use(self.signed(sub=user))
+            self.denied("PERMISSION_DENIED")
+        self.use(self.signed())
+        self.agree({"ann/n": 1}, self.ann)
+
+    def test_a_jwt_reaches_only_its_prefix_in_any_call(self):
+        self.trust_issuer()
+        self.use(self.signed())
+        user = Client()
+        user.master, user.flags = self.db.master, self.ann.flags
+        user.ebla("set", self.table, "ann/a", 1)
+        self.assertEqual(user.refusal("get", self.table, "bob/a")["reason"], "PERMISSION_DENIED")
+        for prefix in "", "ann", "bob/":
+            reader = self.device("--read-only", prefix=prefix, flags=user.flags)
+            self.assertEqual((reader.refused("sync"), reader.rows()), (("PERMISSION_DENIED", 1), {}))
+
+    def test_a_follower_outlives_its_jwt_only_with_a_new_one(self):
+        self.trust_issuer()
+        self.use(short := self.signed(life=6))
+        stale = self.device(flags=(*self.ca, "--token-file", private_file(short)))
+        renewed, expiring = self.follow(self.ann), self.follow(stale)
+        self.use(self.signed())
+        self.assertEqual((expiring.wait(60), stale.status()), (1, ("denied", 0)))
+        self.ann.do("add ann/n 1")
+        self.shows(self.ann, {"ann/n": 1})
+        self.remote("token revoke")
+        self.assertEqual((renewed.wait(60), self.ann.status()), (1, ("denied", 0)))

@@ -1,0 +1,111 @@
+"""Lost answers, killed syncs, failovers, splits and merges."""
+
+import itertools
+import random
+import signal
+import subprocess
+import time
+
+from cluster import Cluster, free_addresses, meanwhile, wait
+from devices import Proxy, WithTable, end
+
+
+class Network(WithTable):
+    def test_a_write_whose_answer_is_lost_runs_once(self):
+        self.create()
+        ann = self.synced()
+        ann.do("add ann/n 1")
+        follower = self.follow(ann, "--url", Proxy(self.db.web, lambda chunk: b'"number":1' in chunk).url)
+        wait(self.stored)
+        end(follower)
+        self.assertEqual((ann.ebla("status")["pending"], ann.rows()), (1, {"ann/n": 1}))
+        self.agree({"ann/n": 1}, ann)
+
+    def test_half_of_an_update_shows_nothing(self):
+        self.create()
+        self.fill(rows := {f"ann/{number:03}": "v" * 1000 for number in range(600)})
+        ann, proxy = self.device(), Proxy(self.db.web, lambda chunk: b"ann/59" in chunk)
+        self.assertEqual(ann.refusal("sync", "--url", proxy.url, "--timeout", "1s")["exit"], 4)
+        self.assertEqual(ann.rows(), {})
+        self.agree(rows, ann)
+
+    def test_a_read_only_replica_shows_one_moment_of_many_tablets(self):
+        self.create("--split-at", "b", groups=())
+        live, away = (self.device("--read-only", prefix="") for _ in range(2))
+        self.assertEqual(live.refused("set", "a", 1), ("READ_ONLY", 1))
+        keys = itertools.cycle("abcde")
+        with meanwhile(lambda: self.remote("add", next(keys), 1)):
+            for key in "cde":
+                follower = self.follow(live)
+                self.db.ebla("tablet", "split", self.remote("tablet list")[-1]["id"], "--at", key)
+                ts = int(away.sync()["ts"])
+                wait(lambda ts=ts: int(live.ebla("status")["ts"]) > ts)
+                end(follower)
+                for device in live, away:
+                    self.assertEqual(device.rows(), self.stored("--at", device.ebla("status")["ts"]))
+        self.agree(self.stored(), live, away)
+
+
+class Servers(WithTable):
+    @classmethod
+    def setUpClass(cls):
+        cls.db = Cluster()
+        cls.addClassCleanup(lambda: [*map(cls.db.kill, cls.db.processes)])
+
+    def test_a_follower_continues_at_another_server(self):
+        self.create()
+        worker, web = free_addresses(2)
+        self.db.start_worker(worker, "--http", web)
+        ann, urls = self.device(), f"http://{web},http://{self.db.web}"
+        wait(lambda: ann.sync("--url", f"http://{web}"))
+        self.follow(ann, "--url", urls)
+        self.db.processes[worker].send_signal(signal.SIGSTOP)
+        ann.do("add ann/n 1")
+        self.remote("add", "ann/n", 10)
+        self.db.kill(worker)
+        self.shows(ann, {"ann/n": 11})
+        self.assertFalse(ann.sync("--url", urls)["resynced"])
+
+    def leader(self):
+        leader = wait(lambda: self.remote("tablet list")[0]["leader"])
+        return next(server["address"] for server in self.db.ebla("server", "list") if server["id"] == leader)
+
+    def test_counters_are_exact_after_kills_failovers_splits_and_merges(self):
+        self.create()
+        db, live, killed, turns = self.db, self.device(), self.device(), []
+        follower = self.follow(live)
+
+        def write():
+            turns.append(turn := len(turns) + 1)
+            for name, device in ("live", live), ("killed", killed):
+                self.assertEqual(device.ebla("add", f"ann/{name}", 1)["value"], turn)
+                device.do("add ann/both 1")
+            killed.do(f"set ann/last {turn}")
+            sync = subprocess.Popen(killed.line("sync"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            time.sleep(random.uniform(0, 0.2))
+            end(sync)
+
+        def progress():
+            turn = len(turns)
+            wait(lambda: killed.sync() and killed.rows().get("ann/live", 0) > turn)
+
+        with meanwhile(write):
+            progress()
+            db.ebla("tablet", "split", self.remote("tablet list")[0]["id"], "--at", "bob/")
+            progress()
+            frozen = db.processes[self.leader()]
+            frozen.send_signal(signal.SIGSTOP)
+            progress()
+            frozen.send_signal(signal.SIGCONT)
+            wait(lambda: db.ebla("tablet", "merge", *(tablet["id"] for tablet in self.remote("tablet list"))))
+            progress()
+            db.kill(address := self.leader())
+            db.start_server(address)
+            progress()
+        count = len(turns)
+        rows = {"ann/both": 2 * count, "ann/killed": count, "ann/last": str(count), "ann/live": count}
+        killed.sync()
+        self.shows(live, rows)
+        self.agree(rows, killed, live)
+        self.assertIsNone(follower.poll())
+        self.assertNotIn("went_back", {**live.ebla("status"), **killed.ebla("status")})

@@ -1,0 +1,133 @@
+"""Replicas that were away too long, restored tables, and copied directories."""
+
+from cluster import directory, wait
+from devices import PATIENT, Dev, Proxy, WithTable, end, pick
+
+
+def numbered(count, value="v"):
+    return {f"ann/{number:04}": value for number in range(count)}
+
+
+class Resync(WithTable):
+    def outlive(self, device):
+        """Waits until the cursor is older than the retention."""
+        ts = device.ebla("status")["ts"]
+        self.remote("table set", "--retention", "5s")
+        wait(lambda: self.db.refusal("get", self.table, "ann/", "--at", ts)["reason"] == "TIMESTAMP_OUT_OF_RANGE")
+
+    def test_a_resync_moves_few_bytes_and_no_deleted_row_returns(self):
+        self.create()
+        self.fill(rows := numbered(2000, "v" * 1000))
+        ann, first, second = self.device(), Proxy(self.db.web), Proxy(self.db.web)
+        ann.sync("--url", first.url)
+        ann.do("add ann/n 1")
+        self.fill(changed := dict.fromkeys(list(rows)[100::200], "w" * 1000))
+        for key in list(rows)[::222]:
+            self.remote("delete", key)
+            del rows[key]
+        self.outlive(ann)
+        report = ann.sync("--url", second.url)
+        self.assertEqual(pick(report, "resynced pushed pulled went_back"), (True, 1, 21, None))
+        self.assertLess(sum(second.sizes), 0.05 * sum(first.sizes))
+        self.agree({**rows, **changed, "ann/n": 1}, ann)
+
+    def test_range_deletes_arrive(self):
+        self.create()
+        self.fill(numbered(1200))
+        away, live = self.synced(), self.device()
+        self.follow(live)
+        for kept in 1190, 2:
+            self.remote("delete-range", f"ann/{kept:04}", "ann/9", "--yes")
+            self.shows(live, numbered(kept))
+            self.agree(numbered(kept), away)
+
+    def test_a_deleted_receipt_turns_pending_writes_into_conflicts(self):
+        self.create()
+        self.fill(numbered(1200))
+        ann = self.synced()
+        ann.do("add ann/n 1")
+        self.remote("delete-range", "ann/", "ann0", "--yes")
+        self.assertTrue(ann.sync(conflicts=1)["new_id"])
+        self.assertEqual((ann.conflicts("reason delta"), ann.rows()), ([("unknown", 1)], {}))
+        ann.do("resolve 1 --keep mine")
+        self.agree({"ann/n": 1}, ann)
+
+    def test_expired_rows_leave(self):
+        self.create()
+        self.fill({"ann/a": "1", "ann/b": "2"})
+        away, live = self.synced(), self.device()
+        self.follow(live)
+        self.remote("set", "ann/a", "1", "--ttl", "1s")
+        away.sync()
+        self.shows(live, {"ann/b": "2"})
+        self.outlive(away)
+        self.agree({"ann/b": "2"}, away)
+
+
+class Restores(WithTable):
+    def diverge(self):
+        """Returns a backup, and a replica with later writes, of which one is pending."""
+        self.create()
+        ann, target = self.synced("set ann/a old", "set ann/b old", "add ann/n 1"), f"file://{directory()}"
+        self.db.ebla("backup", "create", "--table", self.table, "--to", target, "--wait", *PATIENT)
+        ann.do("set ann/a new", "delete ann/b", "set ann/c new", "add ann/n 10")
+        ann.sync()
+        ann.do("add ann/n 100")
+        return ann, target
+
+    def check(self, ann):
+        # The id stays, because the backup has the receipt.
+        self.assertEqual(pick(ann.sync(), "went_back resynced pushed new_id"), (True, True, 1, None))
+        self.agree({"ann/a": "old", "ann/b": "old", "ann/n": 101}, ann)
+        self.assertIn("went_back", ann.ebla("status"))
+
+    def test_in_the_same_cluster(self):
+        ann, target = self.diverge()
+        late, live = self.synced(), self.device("--read-only")
+        late.do("set ann/d mine")
+        self.follow(live)
+        self.remote("table drop", "--yes")
+        self.db.ebla("backup", "restore", "--from", target, *PATIENT)
+        self.check(ann)
+        self.assertEqual(pick(late.sync(conflicts=1), "went_back new_id"), (True, True))
+        self.assertEqual(late.conflicts("reason mine"), [("unknown", "mine")])
+        self.shows(live, ann.rows())
+        self.assertIn("went_back", live.ebla("status"))
+
+    def test_in_a_new_cluster(self):
+        ann, target = self.diverge()
+        self.db = Dev()
+        self.addCleanup(end, self.db.process)
+        self.db.ebla("backup", "restore", "--from", target, "--replicas", 1, *PATIENT)
+        ann.do(f"create {self.table} --prefix ann/ --url http://{self.db.web}")
+        self.check(ann)
+
+
+class Copies(WithTable):
+    def setUp(self):
+        self.create()
+
+    def test_a_shared_write_runs_once_and_the_copy_takes_a_new_id(self):
+        ann = self.synced()
+        ann.do("add ann/n 1")
+        copy = ann.copy()
+        self.agree({"ann/n": 1}, ann, copy)
+        ann.do("add ann/n 10")
+        copy.do("add ann/n 100")
+        ann.sync()
+        self.assertTrue(copy.sync(conflicts=1)["new_id"])
+        self.assertEqual(copy.conflicts("reason delta"), [("unknown", 100)])
+        copy.do("resolve 2 --keep mine")
+        self.agree({"ann/n": 111}, copy, ann)
+
+    def test_a_copy_keeps_a_write_whose_refusal_the_original_has_settled(self):
+        ann = self.synced()
+        self.remote("set", "ann/a", "theirs")
+        ann.do("set ann/a mine")
+        # These fill the window, so the last push comes after the refusal is settled.
+        for number in range(3):
+            ann.ebla("set", f"ann/{number}", "--file", "-", input="\0" * 750_000)
+        copy = ann.copy()
+        ann.sync(conflicts=1)
+        copy.run("sync", *PATIENT)
+        self.assertIn(("ann/a", "mine"), copy.conflicts("key mine"))
