@@ -9,8 +9,9 @@
 //!   `OVERLOADED`, and nothing is written.
 //! - Reads, tables in memory, and entries from other servers never wait here.
 //!
-//! `backpressure/limits.rs` has the bounds, and `upkeep/regulator.rs` moves the level.
+//! `backpressure/limits.rs` has the bounds, and `upkeep/regulator.rs` moves the level. `backpressure/bulk.rs` paces uploads.
 
+mod bulk;
 pub mod limits;
 
 use self::limits::{BYTES_PER_S, DELAY_MAX, DELAY_MIN, FALL, PACE, RISE};
@@ -27,6 +28,8 @@ pub const DEBT_FULL: u32 = 1_000;
 /// The backpressure of one server.
 #[derive(Default)]
 pub struct Backpressure {
+    /// It does not depend on the level.
+    pub bulk: bulk::BulkPace,
     level: AtomicU32,
     /// Bytes of the waiting writes. Each [`Delay`] holds a reference.
     waiting: Arc<AtomicU64>,

@@ -27,3 +27,15 @@ pub const FALL: u32 = 10;
 
 /// How often the log of the server warns of backpressure.
 pub const WARN_EVERY: Duration = Duration::from_secs(60);
+
+/// An edit or an append from this size on is large: its bytes take longer than its sync.
+pub const BULK_BYTES_MIN: u64 = 128 << 10;
+
+/// Beside other writes, large edits get one in so many parts of the log's time. Their flushes take as much again.
+pub const BULK_LOG_SHARE: u32 = 4;
+
+/// How long large edits are paced after another write. A write each second costs an upload little.
+pub const BULK_YIELDS_FOR: Duration = Duration::from_millis(50);
+
+/// The longest wait of a large edit. Hundreds of uploads get more than their share, and none times out.
+pub const BULK_BACKLOG_MAX: Duration = Duration::from_secs(1);

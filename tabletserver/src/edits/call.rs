@@ -113,6 +113,12 @@ impl CheckedEdits {
         Ok(Self { table, tablet, key, edits, bytes, reads, level, deadline })
     }
 
+    /// The length of its edits on the wire.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Whether the call changes nothing, so that it may run twice.
     #[must_use]
     pub fn is_read(&self) -> bool {
@@ -154,6 +160,9 @@ impl CheckedEdits {
     /// # Errors
     /// As [`Self::run`].
     pub async fn write(&self, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
+        if let Some(turn) = node.disk.backpressure.bulk.turn((self.bytes / self.edits.len()) as u64) {
+            Box::pin(tokio::time::sleep_until(turn)).await;
+        }
         let call = Call {
             edits: Arc::clone(&self.edits),
             bytes: self.bytes,

@@ -131,7 +131,9 @@ impl Log {
         gauge.read_in_time(bytes);
         let began = Instant::now();
         let appended = syncs.watch(|| self.append(groups, &parts));
-        slow.syncs.note(began.elapsed());
+        let time = began.elapsed();
+        slow.syncs.note(time);
+        gauge.backpressure.bulk.note_append(bytes, time);
         appended
     }
 
