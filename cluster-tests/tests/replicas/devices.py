@@ -33,6 +33,9 @@ class Dev(Client):
 
     def __init__(self, *flags):
         (self.master, self.web, self.postgres), self.place = free_addresses(3), directory()
+        self.start(*flags)
+
+    def start(self, *flags):
         ports = "--listen", self.master, "--http", self.web, "--postgres", self.postgres
         command = [EBLA, "dev", "--servers", "1", "--data-dir", f"{self.place}/data", *ports, *flags]
         self.process = spawn(command, f"{self.place}/log", stdout=subprocess.PIPE)

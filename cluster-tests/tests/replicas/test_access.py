@@ -80,6 +80,16 @@ class Access(WithTable):
         self.use(self.token("second"))
         self.agree({"ann/n": 1}, self.ann)
 
+    def test_a_push_above_the_quota_of_a_second_passes_and_is_paid_for(self):
+        limited = "--allow", f"read,write {self.table}/ann/", "--bytes-per-second", "100KB"
+        self.use(self.db.ebla("token", "create", "slow", *limited)["secret"])
+        self.ann.ebla("set", "ann/a", "--file", "-", input="v" * 200_000)
+        began = time.monotonic()
+        self.assertEqual(self.ann.sync()["pushed"], 1)
+        self.ann.sync()
+        # The value travels both ways, and the first second is free.
+        self.assertGreater(time.monotonic() - began, 3)
+
     def test_a_bad_jwt_keeps_the_pending_writes(self):
         self.trust_issuer()
         self.ann.do("add ann/n 1")

@@ -1,5 +1,7 @@
 """Replicas that were away too long, restored tables, and copied directories."""
 
+import shutil
+
 from cluster import directory, wait
 from devices import PATIENT, Dev, Proxy, WithTable, end, pick
 
@@ -63,6 +65,12 @@ class Resync(WithTable):
         self.outlive(away)
         self.agree({"ann/b": "2"}, away)
 
+    def test_an_expired_row_leaves_a_replica_that_is_rarely_connected(self):
+        self.create()
+        ann = self.synced()
+        self.remote("set", "ann/a", "1", "--ttl", "1s")
+        wait(lambda: ann.sync() and not ann.rows())
+
 
 class Restores(WithTable):
     def diverge(self):
@@ -101,6 +109,27 @@ class Restores(WithTable):
         self.db.ebla("backup", "restore", "--from", target, "--replicas", 1, *PATIENT)
         ann.do(f"create {self.table} --prefix ann/ --url http://{self.db.web}")
         self.check(ann)
+
+    def test_from_a_disk_snapshot(self):
+        self.db = Dev()
+        self.addCleanup(lambda: end(self.db.process))
+        self.create()
+        early, late, snapshot = self.device("--read-only"), self.device("--read-only"), directory()
+        self.remote("set", "ann/a", "kept")
+        end(self.db.process)
+        shutil.copytree(self.db.place, snapshot, dirs_exist_ok=True)
+        self.db.start()
+        for _ in range(5):
+            self.remote("set", "ann/a", "lost")
+        self.agree({"ann/a": "lost"}, early, late)
+        end(self.db.process)
+        self.db.place = snapshot
+        self.db.start()
+        # The log ends before the first cursor, and then grows past the second one.
+        for device in early, late:
+            self.assertEqual((device.sync()["went_back"], device.rows()), (True, {"ann/a": "kept"}))
+            for _ in range(15):
+                self.remote("set", "bob/a", "other")
 
 
 class Copies(WithTable):

@@ -185,7 +185,7 @@ mod tests {
     use crate::http::body::Capacity;
     use crate::http::load::Places;
     use crate::http::origin::Origins;
-    use crate::http::{Pages, Shared};
+    use crate::http::{Pages, Shared, replica};
     use axum::http::StatusCode;
     use tokio::sync::Semaphore;
 
@@ -200,6 +200,7 @@ mod tests {
             answers: Capacity::default(),
             streams: Arc::new(Semaphore::new(1)),
             loads: Places::default(),
+            replicas: replica::Places::default(),
         }));
         let request = axum::http::Request::get(path)
             .header("last-event-id", last_event_id)

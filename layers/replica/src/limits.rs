@@ -71,6 +71,9 @@ pub(crate) const LOCK_WAIT_MS_MAX: i32 = 120_000;
 /// The default wait without progress: longer than a failover.
 pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
+/// How much longer a socket waits. A server with the same timeout can then name the cause.
+pub(crate) const TIMEOUT_MARGIN: Duration = Duration::from_secs(2);
+
 /// Silence after which a live connection counts as lost: more than two pings.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(75);
 

@@ -1,7 +1,7 @@
 //! Runs a session over a socket, and reconnects.
 
 use crate::changes::Commit;
-use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, POLL_INTERVAL, SILENCE_MAX};
+use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, POLL_INTERVAL, SILENCE_MAX, TIMEOUT_MARGIN};
 use crate::protocol::Response;
 use crate::session::{End, Session};
 use crate::socket::{Address, Socket};
@@ -20,7 +20,7 @@ impl Replica {
     /// # Errors
     /// `UNAVAILABLE` without a server, and what the server refuses. Conflicts are no error.
     pub async fn sync(&self, options: &SyncOptions) -> Result<Report> {
-        let mut link = Link::new(self, options, options.timeout).await?;
+        let mut link = Link::new(self, options, options.timeout.saturating_add(TIMEOUT_MARGIN)).await?;
         if let Err(error) = link.catch_up().await {
             link.record(&error).await;
             return Err(error);

@@ -131,8 +131,12 @@ async fn let_in(
 }
 
 /// Counts the bytes of a request, if that matters: the limit of a token may come while a stream is open.
+/// A call in a frame counts after it is admitted. Otherwise its own bytes could refuse it at every try.
 fn metered_request(call: &Call, caller: &Caller, request: Request<Body>) -> Request<Body> {
-    match caller.usage().filter(|usage| call.streams || call.listens || usage.limits_bytes()) {
+    match caller
+        .usage()
+        .filter(|usage| !call.has_calls && (call.streams || call.listens || usage.limits_bytes()))
+    {
         Some(usage) => request.map(|body| Body::new(Metered::counting(body, usage))),
         None => request,
     }

@@ -23,10 +23,17 @@ impl Caller {
         Ok(caller)
     }
 
-    /// Counts bytes that came or left.
+    /// Counts bytes that left.
     pub fn count_bytes(&self, bytes: usize) {
         if let Some(usage) = self.usage() {
             usage.count_bytes(bytes);
+        }
+    }
+
+    /// Counts the bytes of a call in a frame. They are computed only for a token with such a limit.
+    pub fn count_admitted(&self, bytes: impl FnOnce() -> usize) {
+        if let Some(usage) = self.usage().filter(|usage| usage.limits_bytes()) {
+            usage.count_bytes(bytes());
         }
     }
 

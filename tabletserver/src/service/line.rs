@@ -35,7 +35,7 @@ pub struct Lines {
 }
 
 /// What comes on a line, and from whom.
-type Calls = (Incoming<ReadHalf<Connection>>, Caller);
+type Calls = Incoming<ReadHalf<Connection>>;
 
 impl Lines {
     /// Serves all lines, each in a task of its own. Those that are open stay open when this ends.
@@ -52,7 +52,7 @@ impl Lines {
         let (from, to) = split(connection);
         let incoming = Incoming::new(from, limits::MESSAGE_BYTES_MAX, LINE_SILENCE_MAX);
         let mut outgoing = Outgoing::new(to, LINE_SILENCE_MAX);
-        let calls = stream::try_unfold((incoming, caller.clone()), next_frame);
+        let calls = stream::try_unfold(incoming, next_frame);
         let mut answers = Pipe::with_edits(Arc::clone(&self.node), caller.clone(), calls);
         let mut ended = pin!(caller.clone().line_ended());
         let mut beat = line::beat();
@@ -86,12 +86,11 @@ impl Lines {
 }
 
 /// The next frame of calls; none when the client sends no more.
-async fn next_frame((mut incoming, caller): Calls) -> Result<Option<(EditFrame, Calls)>, Status> {
+async fn next_frame(mut incoming: Calls) -> Result<Option<(EditFrame, Calls)>, Status> {
     let Some(frame) = incoming.next().await.map_err(broken)? else { return Ok(None) };
-    caller.count_bytes(frame.len());
     let frame = EditFrame::decode(frame)
         .map_err(|error| Status::invalid_argument(format!("a frame is malformed: {error}")))?;
-    Ok(Some((frame, (incoming, caller))))
+    Ok(Some((frame, incoming)))
 }
 
 /// One of the lines that the metric shows.

@@ -364,6 +364,7 @@ impl Pipe {
     /// Insists on the right that the same call needs outside of a frame, and counts it for the same limits.
     fn check(&self, call: &Call) -> Result<(), ApiError> {
         self.caller.count_calls(if let Call::Write(write) = call { calls_in(write) } else { 1 })?;
+        self.caller.count_admitted(|| call.encoded_len());
         match call {
             Call::Get(get) => self.caller.check_get(get),
             Call::Write(write) => self.caller.check_write(write),
@@ -438,6 +439,7 @@ impl Pipe {
             Ok(edits) => edits,
             Err(error) => return Some(answer(id, self.node.meters.count_refusal(Err(error)))),
         };
+        self.caller.count_admitted(|| edits.bytes());
         match edits.at_once(&self.node) {
             Ok(read) => Some(answer(id, Ok(WireAnswer::Edit(read)))),
             Err(Unread::Failed(error)) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
