@@ -45,6 +45,11 @@ const fn number_field(number: u8) -> u8 {
 const ANSWERS: u8 = bytes_field(1);
 const ID: u8 = number_field(1);
 const SCAN: u8 = bytes_field(5);
+const EDIT: u8 = bytes_field(6);
+
+// Fields of `EditResponse` and `EditResult`.
+const RESULTS: u8 = bytes_field(1);
+const ANSWER: u8 = bytes_field(1);
 
 // Fields of `ScanResponse`.
 const ROWS: u8 = bytes_field(1);
@@ -188,34 +193,51 @@ fn put_number(out: &mut Vec<u8>, (tag, number): (u8, u64)) {
     }
 }
 
-/// The bytes of a frame in pieces, so that its long pages are not copied; none if it has no long page.
+/// The bytes of a frame in pieces, so that its long pages and results are not copied; none if it has neither.
 #[must_use]
 pub fn pieces(frame: &v1::PipeResponse) -> Option<Vec<Bytes>> {
-    if !frame.answers.iter().any(|answer| long_page(answer).is_some()) {
+    if !frame.answers.iter().any(|answer| long_part(answer).is_some()) {
         return None;
     }
     let (mut pieces, mut short) = (Vec::new(), Vec::new());
     for answer in &frame.answers {
-        short.push(ANSWERS);
-        if let Some(page) = long_page(answer) {
-            let id = (ID, answer.id);
-            put_varint(&mut short, (number_len(id) + bytes_len(page)) as u64);
-            put_number(&mut short, id);
-            short.push(SCAN);
-            put_varint(&mut short, page.len() as u64);
-            pieces.push(Bytes::from(std::mem::take(&mut short)));
-            pieces.push(page.clone());
+        put_head(&mut short, ANSWERS, answer.encoded_len());
+        let Some(long) = long_part(answer) else {
+            answer.encode(&mut short).expect("a vector has space for everything");
+            continue;
+        };
+        put_number(&mut short, (ID, answer.id));
+        let mut behind = Vec::new();
+        if let Some(Answer::Edit(edit)) = &answer.answer {
+            put_head(&mut short, EDIT, edit.encoded_len());
+            put_head(&mut short, RESULTS, bytes_len(long));
+            put_head(&mut short, ANSWER, long.len());
+            behind = v1::EditResponse { results: Vec::new(), ..*edit }.encode_to_vec();
         } else {
-            answer.encode_length_delimited(&mut short).expect("a vector has space for everything");
+            put_head(&mut short, SCAN, long.len());
         }
+        pieces.extend([std::mem::replace(&mut short, behind).into(), long.clone()]);
     }
     pieces.push(short.into());
     Some(pieces)
 }
 
-fn long_page(answer: &v1::PipeAnswer) -> Option<&Bytes> {
-    let Some(Answer::Scan(page)) = &answer.answer else { return None };
-    (page.len() >= LONG_BYTES).then_some(page)
+fn put_head(out: &mut Vec<u8>, tag: u8, length: usize) {
+    out.push(tag);
+    put_varint(out, length as u64);
+}
+
+/// The page of a scan, or the result of a single edit.
+fn long_part(answer: &v1::PipeAnswer) -> Option<&Bytes> {
+    let part = match answer.answer.as_ref()? {
+        Answer::Scan(page) => page,
+        Answer::Edit(edit) => match &edit.results[..] {
+            [v1::EditResult { answer, error: None }] => answer,
+            _ => return None,
+        },
+        Answer::Get(_) | Answer::Write(_) | Answer::Error(_) => return None,
+    };
+    (part.len() >= LONG_BYTES).then_some(part)
 }
 
 /// Reads a page. Its keys and values are parts of `page`, and hold all of it.
@@ -389,11 +411,18 @@ mod tests {
             let answer = |id| {
                 let get = v1::GetResponse { value: random.bytes(0), ..v1::GetResponse::default() };
                 let page = vec![7; random.below(2 * LONG_BYTES as u64) as usize];
-                let answer = if random.below(2) == 0 { Answer::Get(get) } else { Answer::Scan(page.into()) };
+                let answer = match random.below(4) as usize {
+                    0 => Answer::Get(get),
+                    3 => Answer::Scan(page.into()),
+                    count => {
+                        let results = vec![v1::EditResult { answer: page.into(), error: None }; count];
+                        Answer::Edit(v1::EditResponse { results, ts: random.number(), unknown: false })
+                    }
+                };
                 v1::PipeAnswer { id, answer: Some(answer) }
             };
             let frame = v1::PipeResponse { answers: (0..seed % 6).map(answer).collect() };
-            let is_long = frame.answers.iter().any(|answer| long_page(answer).is_some());
+            let is_long = frame.answers.iter().any(|answer| long_part(answer).is_some());
             let pieces = pieces(&frame);
             assert_eq!(pieces.is_some(), is_long);
             assert!(pieces.is_none_or(|pieces| pieces.concat() == frame.encode_to_vec()), "seed {seed}");
