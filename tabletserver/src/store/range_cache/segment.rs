@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// What a cached segment costs beside its fields, rows and bounds, about: its place in the cache, and what the
 /// allocator adds.
-const CACHED_BYTES: usize = 192;
+const CACHED_BYTES: usize = 272;
 
 /// The rows of a range, tombstones included.
 pub struct Segment {

@@ -8,12 +8,13 @@ use crate::store::limits::{SEGMENT_SHARE_MAX, SEGMENTS_SPARED_MAX};
 use bytes::Bytes;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::range::KeyRange;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-/// The segments of a table, by their starts.
-type OfTable = BTreeMap<Bytes, Arc<Segment>>;
+/// The segments of a table, by their starts. Short keys lie in the nodes, so a comparison causes no further cache miss.
+type OfTable = BTreeMap<SmallVec<[u8; 64]>, Arc<Segment>>;
 
 /// The segments of all tables.
 pub(super) struct Segments {
@@ -68,7 +69,7 @@ impl Segments {
         }
         let segment = self.join_neighbours(table, Arc::clone(segment));
         self.bytes += segment.weight();
-        self.tables.entry(table).or_default().insert(segment.range().start().clone(), segment);
+        self.tables.entry(table).or_default().insert(segment.range().start()[..].into(), segment);
         while self.bytes > self.bytes_max {
             self.evict();
         }
@@ -107,7 +108,7 @@ impl Segments {
 
     fn remove(&mut self, table: TableId, segment: &Segment) {
         let Some(segments) = self.tables.get_mut(&table) else { return };
-        self.bytes -= segments.remove(segment.range().start()).map_or(0, |removed| removed.weight());
+        self.bytes -= segments.remove(&segment.range().start()[..]).map_or(0, |removed| removed.weight());
         if segments.is_empty() {
             self.tables.remove(&table);
         }
