@@ -89,6 +89,11 @@ impl Claim {
 
     /// Writes to a table of the sink. One such write runs at a time.
     pub(crate) async fn write(&self, table: &str, mut ops: Vec<Op>) -> Result<()> {
+        // The first bytes decide most comparisons, and a sort by them alone causes fewer cache misses.
+        ops.sort_by_cached_key(|op| {
+            let key = key_of(op);
+            u128::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)))
+        });
         ops.sort_by(|a, b| key_of(a).cmp(key_of(b)));
         let mut ops = ops.into_iter();
         while ops.len() > 0 {

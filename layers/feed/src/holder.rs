@@ -106,7 +106,11 @@ impl Walk<'_> {
                 .flat_map(|change| change.old.iter().chain(&change.new))
                 .map(|row| row.value.len())
                 .sum::<usize>();
-            changes.extend(page.changes);
+            if changes.is_empty() {
+                changes = page.changes;
+            } else {
+                changes.extend(page.changes);
+            }
             let is_full =
                 changes.len() >= BATCH_ROWS || bytes >= BATCH_BYTES || page.end.as_ref() == rest.end();
             if let Some(first) = changes.first().filter(|_| is_full) {

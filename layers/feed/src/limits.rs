@@ -43,6 +43,9 @@ pub(crate) const LOG_KEPT_MS: u64 = 120_000;
 pub(crate) const BATCH_ROWS: usize = if cfg!(test) { 2 } else { 5_000 };
 pub(crate) const BATCH_BYTES: usize = 4 << 20;
 
+/// Changes that an index converts together. Their buffers then stay in the CPU's caches.
+pub(crate) const CONVERTED_ROWS: usize = 1_024;
+
 /// Operations and bytes at which a write of a sink closes. Other writes at its sequencer wait for it.
 pub(crate) const WRITE_OPS: usize = 2_000;
 pub(crate) const WRITE_BYTES: usize = 1 << 20;

@@ -212,3 +212,9 @@ pub const LARGE_DISK_SHORT_PART: u64 = 10;
 
 /// Disk space that is kept for a flush and a compaction of large rows.
 pub const LARGE_RESERVE_BYTES: u64 = 64 << 20;
+
+/// Steps of a cursor that cost about as much as a get.
+pub const NEIGHBOUR_STEPS_MAX: usize = 8;
+
+/// Gets of distant rows after which a cursor is tried again.
+pub const NEIGHBOUR_PAUSE_MAX: usize = 512;

@@ -16,6 +16,7 @@
 //! | `cache.rs`, `cache/`, `range_cache/` | the row cache, for gets; the range cache, for short scans |
 //! | `value.rs`, `format.rs` | the bytes of a stored value; the version that wrote a directory |
 //! | `scan.rs`, `live.rs` | rows of a range at a timestamp; how many there are |
+//! | `neighbours.rs` | gets of rows that lie close together |
 //! | `sample.rs` | rows and bytes of a large range, estimated from samples |
 //! | `page_cache.rs` | reads of data files that never wait for the disk |
 //! | `short_scan.rs` | a single page, from the range cache where that has its rows |
@@ -41,6 +42,7 @@ mod limits;
 pub mod live;
 pub mod memory;
 pub mod memory_tables;
+pub mod neighbours;
 mod newest;
 mod page_bytes;
 pub mod page_cache;

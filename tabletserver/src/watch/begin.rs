@@ -1,6 +1,7 @@
 //! How a watch begins: which range it covers, from which position it continues, and which rows or old
 //! versions come first.
 
+use super::candidates::LaterPages;
 use super::feed::log_error;
 use super::limits::{CATCH_UP_ENTRIES, COMMIT_WATCHES_MAX};
 use super::past::{Past, place_after};
@@ -38,6 +39,7 @@ pub struct Watches {
     pub(super) tablets: AtomicUsize,
     /// Pages of the past that are read at once.
     pub(super) pages: Semaphore,
+    pub(super) later_pages: LaterPages,
 }
 
 impl Watches {
@@ -51,6 +53,7 @@ impl Watches {
             open_of_commits: AtomicUsize::new(0),
             tablets: AtomicUsize::new(0),
             pages: Semaphore::new(limits::WATCH_PAGES_AT_ONCE),
+            later_pages: LaterPages::default(),
         }
     }
 }

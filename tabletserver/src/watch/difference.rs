@@ -4,21 +4,24 @@
 //! If the log is purged, long or has a range tombstone, a walk through the stored versions names the keys.
 
 use super::begin::{Planning, Watches, too_old};
+use super::candidates::{Candidates, PageName};
 use super::limits::{DIFFERENCE_BYTES, DIFFERENCE_KEYS, DIFFERENCE_LOG_BYTES, DIFFERENCE_WORK};
 use super::past::place_after;
 use crate::limits::WATCH_READ_BYTES;
 use crate::request::{body_to_wire, from_file, shown_event, store_error};
 use crate::routes::TableInfo;
 use crate::store::changes::{ChangesLimits, ChangesSpec, changes_page};
+use crate::store::neighbours::{Declined, Neighbours};
 use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
+use ebla_kernel::entry::Entry;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::Seq;
+use ebla_kernel::ids::{Pos, Seq};
 use ebla_kernel::key::successor;
 use ebla_kernel::op::{Change, Version};
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::watch::{Event, Place, Start, Token, events_of};
+use ebla_kernel::watch::{Event, Place, Start, Token};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::hooks::schema_of;
 use ebla_proto::v1::{self, ChangedRow, ReadChangesRequest, ReadChangesResponse};
@@ -69,7 +72,7 @@ pub async fn read_changes(
         with_old: request.with_old,
     };
     let _turn = if upto == Hlc::MIN { None } else { watches.pages.acquire().await.ok() };
-    let mut page = from_file(move || read.page(has_log.then_some(end.pos.seq))).await??;
+    let mut page = from_file(move || read.page(has_log.then_some(end.pos))).await??;
     node.check_serving(&table, &tablet, asked.start())?;
     if page.next.is_empty() {
         (page.next, page.skips_log) = (tablet.range.end().cloned().unwrap_or_default(), false);
@@ -102,19 +105,25 @@ struct Read {
     with_old: bool,
 }
 
-/// Keys that may have changed, and the key at which to look further.
-type Candidates = (BTreeSet<Bytes>, Option<Bytes>);
-
 impl Read {
     /// `log_end` is the last entry that counts, if the log reaches back far enough.
-    fn page(&self, log_end: Option<Seq>) -> Result<ReadChangesResponse, ApiError> {
+    fn page(&self, log_end: Option<Pos>) -> Result<ReadChangesResponse, ApiError> {
         if self.since == self.upto && self.upto > Hlc::MIN {
             return Ok(ReadChangesResponse::default());
         }
-        let (node, logged) = (&self.watches.node, log_end.and_then(|end| self.logged_keys(end)));
         if self.upto == Hlc::MIN {
-            return self.compare(logged.ok_or_else(|| too_old(&self.table, self.since))?);
+            let logged = log_end.and_then(|end| self.logged_keys(end.seq));
+            return self.compare(&mut logged.ok_or_else(|| too_old(&self.table, self.since))?);
         }
+        let Watches { node, later_pages, .. } = &*self.watches;
+        let logged = log_end.and_then(|end| {
+            let name = PageName {
+                log: (self.tablet.id, end.epoch),
+                times: (self.since, self.upto),
+                range: self.range.clone(),
+            };
+            Some((later_pages.take(&name).or_else(|| self.logged_keys(end.seq))?, name))
+        });
         let skips_log = logged.is_none();
         let oldest =
             if self.since > Hlc::MIN && (self.with_old || skips_log) { self.since } else { self.upto };
@@ -122,8 +131,18 @@ impl Read {
         let page = match logged {
             _ if oldest < node.oldest_held(&self.table) => return Err(too_old(&self.table, oldest)),
             _ if self.since == Hlc::MIN => self.all_rows()?,
-            Some(keys) => self.compare(keys)?,
-            None => self.compare(self.stored_keys()?)?,
+            Some((mut candidates, name)) => {
+                let page = self.compare(&mut candidates)?;
+                let rest = candidates
+                    .keys
+                    .front()
+                    .map(|next| KeyRange::new(next.clone(), self.range.end().cloned()));
+                if let Some(Ok(range)) = rest {
+                    later_pages.keep(PageName { range, ..name }, candidates);
+                }
+                page
+            }
+            None => self.compare(&mut self.stored_keys()?)?,
         };
         node.check_floor(&self.table, oldest).map_err(|_| too_old(&self.table, oldest))?;
         Ok(ReadChangesResponse { skips_log, ..page })
@@ -131,26 +150,27 @@ impl Read {
 
     fn logged_keys(&self, end: Seq) -> Option<Candidates> {
         let upto = if self.upto == Hlc::MIN { Hlc::MAX } else { self.upto };
-        let (mut from, mut keys, mut next, mut bytes) =
-            (self.first_after_since(end)?, BTreeSet::new(), None, 0);
+        let (mut from, mut candidates, mut bytes) = (self.first_after_since(end)?, Candidates::default(), 0);
         while from <= end {
             let entries = self.watches.oplog.read(self.tablet.id, from, WATCH_READ_BYTES).ok()?;
             let last = entries.last()?;
             from = if last.ts > upto { end.next() } else { last.seq().next() };
-            for entry in entries.iter().take_while(|entry| entry.ts <= upto) {
-                bytes += entry.changes().iter().map(Change::bytes).sum::<usize>();
-                for event in events_of(entry, &self.range) {
-                    keys.insert(Bytes::copy_from_slice(event.key()?));
-                    if keys.len() > DIFFERENCE_KEYS {
-                        next = keys.pop_last().into_iter().chain(next).min();
-                    }
+            for change in entries.iter().take_while(|entry| entry.ts <= upto).flat_map(Entry::changes) {
+                bytes += change.bytes();
+                if let Change::Put { key, .. } = change
+                    && self.range.contains(key)
+                {
+                    candidates.add(key);
+                } else if let Some(event) = Event::of(change, &self.range) {
+                    candidates.add(event.key()?);
                 }
             }
             if bytes > DIFFERENCE_LOG_BYTES {
                 return None;
             }
         }
-        Some((keys, next))
+        candidates.sort();
+        Some(candidates)
     }
 
     /// An exponential search from the end, because callers are usually a few entries behind.
@@ -192,22 +212,41 @@ impl Read {
         .map_err(store_error)?;
         let keys: BTreeSet<_> = page.changes.iter().filter_map(|(_, event)| event.key()).cloned().collect();
         let next = page.next.map(|(key, _)| if keys.contains(&key) { successor(&key) } else { key });
-        Ok((keys, next))
+        Ok(Candidates { keys: keys.into_iter().collect(), next })
     }
 
-    fn compare(&self, (keys, mut next): Candidates) -> Result<ReadChangesResponse, ApiError> {
-        let (mut changes, mut bytes) = (Vec::with_capacity(keys.len()), 0);
-        for key in keys.into_iter().filter(|key| !self.table.definitions.hides(key)) {
-            if bytes >= DIFFERENCE_BYTES {
-                next = Some(key);
-                break;
+    /// Takes the candidates of one page.
+    fn compare(&self, Candidates { keys, next }: &mut Candidates) -> Result<ReadChangesResponse, ApiError> {
+        // Before the rows: garbage collection removes a range tombstone after what it hid.
+        let (tombstones, store) = (self.tablet.tombstones.load(), &*self.watches.node.reader.store);
+        let needs_rows = self.upto > Hlc::MIN && !keys.is_empty();
+        let mut rows = needs_rows
+            .then(|| Neighbours::new(store, self.table.id, &self.range))
+            .transpose()
+            .map_err(store_error)?;
+        let mut row_at = |key: &Bytes, at| {
+            let Some(rows) = &mut rows else { return Ok(None) };
+            let version = match rows.get(key, at).map_err(store_error)? {
+                Ok(version) => version.filter(|version| !tombstones.hides(key, version.ts, at)),
+                Err(Declined) => self.version_at(key, at)?,
+            };
+            self.shown(key, version, at)
+        };
+        let (mut changes, mut bytes) = (Vec::with_capacity(keys.len().min(DIFFERENCE_KEYS)), 0);
+        while let Some(key) =
+            keys.pop_front_if(|_| bytes < DIFFERENCE_BYTES && changes.len() < DIFFERENCE_KEYS)
+        {
+            if self.table.definitions.hides(&key) {
+                continue;
             }
-            let old = if self.with_old { self.row_at(&key, self.since)? } else { None };
-            let change = ChangedRow { old, new: self.row_at(&key, self.upto)?, key };
+            let new = row_at(&key, self.upto)?;
+            let change =
+                ChangedRow { new, old: if self.with_old { row_at(&key, self.since)? } else { None }, key };
             bytes += change.encoded_len();
             changes.push(change);
         }
-        Ok(ReadChangesResponse { changes, next: next.unwrap_or_default(), ..Default::default() })
+        let next = keys.front().or(next.as_ref()).cloned().unwrap_or_default();
+        Ok(ReadChangesResponse { changes, next, ..Default::default() })
     }
 
     fn all_rows(&self) -> Result<ReadChangesResponse, ApiError> {
@@ -236,22 +275,18 @@ impl Read {
         Ok(ReadChangesResponse { changes, next: page.next.unwrap_or_default(), ..Default::default() })
     }
 
-    fn row_at(&self, key: &Bytes, at: Hlc) -> Result<Option<v1::Row>, ApiError> {
-        if self.upto == Hlc::MIN {
-            return Ok(None);
-        }
+    fn version_at(&self, key: &Bytes, at: Hlc) -> Result<Option<Version>, ApiError> {
         let reader = &self.watches.node.reader;
         // The row cache usually has the new version.
         let cached = (at == self.upto).then(|| reader.newest_in_memory(&self.tablet, key).ok()?).flatten();
-        let version = match cached.filter(|newest| newest.ts <= at) {
+        match cached.filter(|newest| newest.ts <= at) {
             // The first way reuses an iterator.
             None => reader
                 .at_in_memory(&self.tablet, key, at)
                 .or_else(|_| reader.at(&self.tablet, key, at))
-                .map_err(store_error)?,
-            cached => cached,
-        };
-        self.shown(key, version, at)
+                .map_err(store_error),
+            cached => Ok(cached),
+        }
     }
 
     /// A version as readers see it.

@@ -19,8 +19,14 @@ pub(super) const CATCH_UP_FRESH: Duration = Duration::from_millis(100);
 /// thousands of them would each read the writes of all others.
 pub(super) const CATCH_UP_ENTRIES: u64 = 1_000;
 
-/// Keys in a page. Each page reads the log again, so pages are large.
+/// Keys in a page. An index sorts the entries of a page, so a large one is cheaper to write.
 pub(super) const DIFFERENCE_KEYS: usize = 20_000;
+
+/// Keys that one read of the log collects: about 10 MB.
+pub(super) const CANDIDATE_KEYS: usize = 8 * DIFFERENCE_KEYS;
+
+/// Differences whose further keys a server keeps between two pages.
+pub(super) const CANDIDATES_KEPT: usize = 4;
 
 /// Bytes after which a page ends.
 pub(super) const DIFFERENCE_BYTES: usize = 8 << 20;

@@ -19,11 +19,12 @@
 //! | `past.rs` | rows and old versions, shown before the log |
 //! | `feed.rs` | entries of a tablet as they become definite |
 //! | `dispatcher.rs` | wakes the watches whose range a commit touches |
-//! | `difference.rs` | the rows that differ between two timestamps |
+//! | `difference.rs`, `candidates.rs` | the rows that differ between two timestamps; the keys to compare |
 //! | `limits.rs` | bounds, each with its reason |
 //! | `messages.rs` | events that wait for their consumer |
 
 mod begin;
+mod candidates;
 mod difference;
 mod dispatcher;
 pub mod feed;

@@ -1,15 +1,16 @@
 //! A sink with one entry for each row. The entry expires with its row (f6).
 
-use super::converter::{Converter, Derive};
+use super::converter::{Converted, Converter, Derive};
 use super::layout::Layout;
 use crate::Result;
 use crate::claim::Claim;
 use crate::cluster::{delete, set};
-use crate::limits::ENTRY_GRACE_MS;
+use crate::limits::{CONVERTED_ROWS, ENTRY_GRACE_MS};
 use crate::pure::{Part, Progress, Skipped};
 use crate::sink::{Batch, Sink, note_difference};
 use bytes::Bytes;
 use ebla_client::v1;
+use ebla_kernel::op::Op;
 use ebla_kernel::range::KeyRange;
 use futures::TryStreamExt as _;
 use std::sync::Arc;
@@ -41,6 +42,16 @@ impl Mapped {
         row.expires_ms.saturating_add(if self.is_index && row.expires_ms > 0 { ENTRY_GRACE_MS } else { 0 })
     }
 
+    /// The delete and the set that a changed row needs.
+    fn ops(&self, both: Converted<'_, Entry>) -> [Option<Op>; 2] {
+        let [old, new] = both.map(|one| one.map(|(row, (key, value))| (key, value, self.expires_ms(row))));
+        if old == new {
+            return [None, None];
+        }
+        let gone = old.map(|old| old.0).filter(|key| new.as_ref().is_none_or(|new| new.0 != key));
+        [gone.map(delete), new.map(|(key, value, expires_ms)| set(key, value, expires_ms))]
+    }
+
     /// The entries of a part that never expire.
     async fn count_lasting(&self, claim: &Claim, part: &Part) -> Result<u64> {
         let keys = if self.is_index { &Layout::all_rows() } else { &part.range };
@@ -69,18 +80,16 @@ impl Sink for Mapped {
     }
 
     async fn apply(&self, claim: &Claim, batch: Batch) -> Result<()> {
-        let mut ops = Vec::new();
-        for both in self.converter.changes(claim, &batch.changes).await? {
-            let [old, new] =
-                both.map(|one| one.map(|(row, (key, value))| (key, value, self.expires_ms(row))));
-            if old != new {
-                ops.extend(
-                    old.map(|old| old.0)
-                        .filter(|key| new.as_ref().is_none_or(|new| new.0 != key))
-                        .map(delete),
-                );
-                ops.extend(new.map(|(key, value, expires_ms)| set(key, value, expires_ms)));
-            }
+        let mut ops = Vec::with_capacity(2 * batch.changes.len());
+        for changes in batch.changes.chunks(CONVERTED_ROWS) {
+            ops.extend(
+                self.converter
+                    .changes(claim, changes)
+                    .await?
+                    .into_iter()
+                    .flat_map(|both| self.ops(both))
+                    .flatten(),
+            );
         }
         claim.write(&self.table, ops).await
     }
