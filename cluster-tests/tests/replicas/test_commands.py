@@ -177,6 +177,16 @@ class Tables(WithTable):
         self.assertIn("done", ann.ebla("conflicts")[0]["message"])
         self.assertEqual(ann.rows(), {"ann/a": '{"done":true}'})
 
+    def test_a_table_of_sql_has_replicas(self):
+        self.table, create = "notes", "CREATE TABLE notes (who text, id text, PRIMARY KEY (who, id)) WITH "
+        for wrong in "(together = 2)", "(together = -1)", "(fillfactor = 1)":
+            self.assertNotEqual(self.db.run("sql", create + wrong).returncode, 0)
+        self.db.ebla("sql", create + "(together = 1)")
+        ann = self.synced('set ann/a {"who":"ann","id":"a"}')
+        self.db.ebla("sql", "INSERT INTO notes SELECT who, 'b' FROM notes")
+        ann.sync()
+        self.assertEqual(list(ann.rows()), ["ann/a", "ann/b"])
+
     def test_receipts_are_hidden(self):
         self.create()
         log, command = Path(directory(), "log"), [EBLA, "--endpoints", self.db.master, "-o", "jsonl"]

@@ -8,10 +8,13 @@ use crate::syntax::{folded, table_name, type_of};
 use crate::view::View;
 use datafusion::sql::sqlparser::ast::{
     AlterTable, AlterTableOperation, ColumnDef, ColumnOption, CreateTable, CreateTableOptions, CreateView,
-    Expr, ObjectType, Statement, TableConstraint,
+    Expr, ObjectType, SqlOption, Statement, TableConstraint,
 };
 use ebla_client::{Reason, v1};
 use ebla_feed::Kind;
+use ebla_kernel::definition::{Definition, GROUPS, TABLE};
+use ebla_kernel::shape::row_groups::RowGroups;
+use ebla_proto::definition::to_wire;
 use ebla_schema::{Column, Fields, Schema, SetOptions, Type, set_schema};
 use futures::future::BoxFuture;
 use std::collections::HashSet;
@@ -93,6 +96,23 @@ fn schema(columns: Vec<Column>, key: Option<&str>) -> Result<Schema> {
     key.into_iter().try_fold(schema, Schema::with_key).map_err(invalid)
 }
 
+/// `WITH (together = N)`: rows that agree in the first N columns of the primary key stay in one tablet.
+fn row_groups(options: &CreateTableOptions, key_columns: usize) -> Result<Option<v1::Definition>> {
+    let CreateTableOptions::With(list) = options else {
+        return refuse_if(*options != CreateTableOptions::None, "this form of CREATE TABLE").map(|()| None);
+    };
+    let count = match &list[..] {
+        [SqlOption::KeyValue { key, value }] if folded(key) == "together" => value.to_string().parse().ok(),
+        _ => return Err(unsupported(options)),
+    };
+    let count = count.filter(|count| usize::from(*count) < key_columns.max(1)).ok_or_else(|| {
+        invalid(
+            "`together` counts leading columns of the primary key: give a number below that of its columns",
+        )
+    })?;
+    Ok(Some(to_wire(&Definition::new(TABLE, GROUPS, RowGroups { count, separator: b"/" }.encode()))))
+}
+
 async fn create_table(run: &mut Run, create: CreateTable) -> Result<()> {
     refuse_if(create.query.is_some() || create.like.is_some(), "CREATE TABLE with AS or LIKE")?;
     let is_special = create.temporary
@@ -100,7 +120,7 @@ async fn create_table(run: &mut Run, create: CreateTable) -> Result<()> {
         || create.or_replace
         || create.inherits.is_some()
         || create.partition_by.is_some();
-    refuse_if(is_special || create.table_options != CreateTableOptions::None, "this form of CREATE TABLE")?;
+    refuse_if(is_special, "this form of CREATE TABLE")?;
     let (name, mut columns, mut keys) = (table_name(&create.name)?, Vec::new(), Vec::new());
     for definition in &create.columns {
         let (column, is_key) = column(definition)?;
@@ -131,7 +151,8 @@ async fn create_table(run: &mut Run, create: CreateTable) -> Result<()> {
         [key] => Some(key.iter().map(part).collect::<Result<Vec<_>>>()?.join("/")),
         _ => return Err(invalid("a table has one primary key: write PRIMARY KEY (a, b)")),
     };
-    let definitions = vec![schema(columns, pattern.as_deref())?.definition()];
+    let mut definitions = vec![schema(columns, pattern.as_deref())?.definition()];
+    definitions.extend(row_groups(&create.table_options, keys.iter().flatten().count())?);
     let table = Some(v1::CreateTableRequest { name: name.clone(), ..Default::default() });
     let created = match run.is_taken(&name).await? {
         true => Err(exists(&name).0),
