@@ -10,8 +10,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 const [script, project, ...numbers] = process.argv.slice(1);
 const [rows, writes, samples, valueBytes] = numbers.map(Number);
-const require = createRequire(`${project}/`);
-const PouchDB = require('pouchdb');
+const load = createRequire(`${project}/`);
+const PouchDB = load('pouchdb');
 
 /** Faster than the default of 100. */
 const BATCH = 1000;
@@ -58,7 +58,7 @@ async function live(remote) {
 }
 
 if (process.send) {
-  const app = require('express-pouchdb')(PouchDB, { mode: 'minimumForPouchDB' });
+  const app = load('express-pouchdb')(PouchDB, { mode: 'minimumForPouchDB' });
   const server = app.listen(0, '127.0.0.1', () => process.send?.(server.address().port));
   process.on('disconnect', () => process.exit());
 } else {

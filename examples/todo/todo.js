@@ -61,6 +61,7 @@ addEventListener('submit', event => {
   byId('new').value = ''
 })
 addEventListener('unhandledrejection', event => byId('error').replaceChildren(event.reason.message))
+addEventListener('focusout', render)
 replica.changes(render)
 render()
 navigator.serviceWorker?.register('offline.js')

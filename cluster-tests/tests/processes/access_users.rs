@@ -39,19 +39,21 @@ fn create(admin: &Cli, keys: &str, right: &str) -> Output {
 fn users_have_their_own_rows_also_after_the_masters_are_lost() -> Result<()> {
     let mut cluster = Cluster::start_asking(SECRET, &[])?;
     let (admin, master, server) = (cluster.cli(), cluster.master_endpoints(), cluster.server_endpoints());
-    let _ = admin.run(&["table", "create", "t"]).expect(exit::OK);
-    for right in ["admin", "operate t", "read ebla.secrets", "read t/{sub}"] {
+    let _ = admin.run(&["table", "create", "todos"]).expect(exit::OK);
+    for right in ["admin", "operate todos", "read ebla.secrets", "read todos/{sub}"] {
         ensure!(create(&admin, KEYS, right).code != exit::OK, "{right}");
     }
-    let _ = create(&admin, KEYS, "read,write t/{sub}/").expect(exit::OK);
+    let _ = create(&admin, KEYS, "read,write todos/{sub}/").expect(exit::OK);
     let _ = admin.run(&["token", "rotate", "app"]).saying(&["set-keys"]);
     let user = |jwt: &str| Cli::new(&server).with_environment(&[("EBLA_TOKEN", jwt.to_owned())]);
-    let all_write = || JWTS.lines().all(|jwt| user(jwt).run(&["set", "t", "ann/1", "v"]).code == exit::OK);
+    let all_write =
+        || JWTS.lines().all(|jwt| user(jwt).run(&["set", "todos", "ann/1", "v"]).code == exit::OK);
     let ann = user(JWTS.lines().next().context("there is a JWT")?);
     let is_denied =
-        || ann.run(&["get", "t", "anna/1", "-o", "json"]).error()["reason"] == "PERMISSION_DENIED";
+        || ann.run(&["get", "todos", "anna/1", "-o", "json"]).error()["reason"] == "PERMISSION_DENIED";
     ensure!(all_write() && is_denied());
 
+    eventually("the server has stored its map", READY_MAX, || cluster.servers[0].has_stored_table("todos"))?;
     cluster.masters[0].process().kill()?;
     cluster.servers[0].kill_and_restart()?;
     eventually("the server knows the issuer from its disk", READY_MAX, is_denied)?;
@@ -77,8 +79,8 @@ fn an_idle_watch_ends_at_exp_and_with_its_key() -> Result<()> {
     let (admin, file) = (cluster.cli(), cluster.place.path().join("jwk.json"));
     let key = json!({ "kty": "OKP", "crv": "Ed25519", "x": BASE64.encode(pair.public_key()) });
     std::fs::write(&file, key.to_string())?;
-    let _ = admin.run(&["table", "create", "t"]).expect(exit::OK);
-    let _ = create(&admin, &file.to_string_lossy(), "read t").expect(exit::OK);
+    let _ = admin.run(&["table", "create", "todos"]).expect(exit::OK);
+    let _ = create(&admin, &file.to_string_lossy(), "read todos").expect(exit::OK);
     let watch = async |seconds: u64| {
         let exp = UNIX_EPOCH.elapsed()?.as_secs() + seconds;
         let claims =
@@ -87,7 +89,7 @@ fn an_idle_watch_ends_at_exp_and_with_its_key() -> Result<()> {
             [json!({ "alg": "EdDSA" }), claims].map(|part| BASE64.encode(part.to_string())).join(".");
         let jwt = format!("{signed}.{}", BASE64.encode(pair.sign(signed.as_bytes())));
         let client = Client::builder().endpoints([cluster.server_endpoints()]).token(&jwt).connect().await?;
-        let mut events = client.watch("t", Watch::default())?;
+        let mut events = client.watch("todos", Watch::default())?;
         events.next().await.context("the watch begins")??;
         anyhow::Ok(async move |why: &str| {
             let end = timeout(READY_MAX, events.try_collect::<Vec<_>>()).await?.err().context("it fails")?;

@@ -147,6 +147,7 @@ impl Services {
         tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(limits::KEEPALIVE_INTERVAL))
             .initial_connection_window_size(super::limits::CONNECTION_WINDOW_BYTES)
+            .http2_max_pending_accept_reset_streams(Some(super::limits::EARLY_RESETS_MAX))
             .max_frame_size(WIRE_FRAME_BYTES)
             .layer(transport.guard())
             .layer(gate.layer())

@@ -30,3 +30,7 @@ pub const FRAGMENT_PART_BYTES_MIN: u64 = 1 << 20;
 /// Bytes that a connection may send ahead; each stream may send 1 MiB. The callers of a gateway share a connection, and
 /// a stream that waits must not hold up the others.
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+
+/// Streams that a connection may cancel before they are accepted. More end the connection, which all callers of a
+/// gateway share, and hundreds of them may leave at once.
+pub(super) const EARLY_RESETS_MAX: usize = 1_024;

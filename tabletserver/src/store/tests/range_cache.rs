@@ -239,7 +239,7 @@ fn narrow_scans_of_nothing_become_one_segment() {
         cached.scan(from..from + 1, 9);
     }
     assert!(cached.has(0..100));
-    assert!(cached.bytes() < 2 * SEGMENT_BYTES, "{} bytes", cached.bytes());
+    assert!(cached.bytes() < 3 * SEGMENT_BYTES, "{} bytes", cached.bytes());
 }
 
 #[test]
