@@ -117,8 +117,7 @@ impl RowWriter {
             bytes_len(row.key) + bytes_len(row.value) + numbers.map(number_len).iter().sum::<usize>();
         self.make_room(1 + encoded_len_varint(length as u64) + length);
         self.last = self.bytes.len();
-        self.bytes.push(ROWS);
-        put_varint(&mut self.bytes, length as u64);
+        put_head(&mut self.bytes, ROWS, length);
         put_bytes(&mut self.bytes, KEY, row.key);
         if self.last == 0 {
             self.first_key = self.bytes.len() - row.key.len()..self.bytes.len();
@@ -180,8 +179,7 @@ fn put_varint(out: &mut Vec<u8>, mut number: u64) {
 
 fn put_bytes(out: &mut Vec<u8>, tag: u8, content: &[u8]) {
     if !content.is_empty() {
-        out.push(tag);
-        put_varint(out, content.len() as u64);
+        put_head(out, tag, content.len());
         out.extend_from_slice(content);
     }
 }

@@ -34,7 +34,7 @@ pub struct Lines {
     pub tickets: Arc<Tickets<Caller>>,
 }
 
-/// What comes on a line, and from whom.
+/// What comes on a line.
 type Calls = Incoming<ReadHalf<Connection>>;
 
 impl Lines {

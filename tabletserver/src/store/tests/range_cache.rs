@@ -240,6 +240,9 @@ fn narrow_scans_of_nothing_become_one_segment() {
     }
     assert!(cached.has(0..100));
     assert!(cached.bytes() < 3 * SEGMENT_BYTES, "{} bytes", cached.bytes());
+    let whole = Cached::new();
+    whole.scan(0..100, 9);
+    assert_eq!(cached.bytes(), whole.bytes());
 }
 
 #[test]
