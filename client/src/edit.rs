@@ -9,10 +9,11 @@ use crate::retry::Deadline;
 use crate::route::TabletRoute;
 use crate::silence::Unanswered;
 use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::Reason;
 use ebla_proto::v1::pipe_answer::Answer;
-use ebla_proto::v1::{EditRequest, EditResponse};
+use ebla_proto::v1::{EditRequest, EditResponse, EditResult};
 use prost::Message as _;
 
 impl Client {
@@ -23,48 +24,48 @@ impl Client {
     /// A definite error means that no edit has run. After any other, each of them may have.
     pub async fn edit(&self, mut request: EditRequest) -> Result<EditResponse, Error> {
         let (table, key) = (request.table.clone(), request.key.clone());
-        self.send_edits((&table, &key), request.edits.len(), request.reads_only, |timeout_ms| {
+        let (count, reads_only) = (request.edits.len(), request.reads_only);
+        let call = |timeout_ms| {
             request.timeout_ms = timeout_ms;
-            Call::Edit(request.encode_to_vec())
-        })
-        .await
+            Call::Edit(request.encode_to_vec().into())
+        };
+        self.send_edits((&table, &key), reads_only, call, |answer| response(answer, count)).await
     }
 
-    /// The same for one edit of the newest rows. It builds no request, and so allocates less.
+    /// The same for one edit of the newest rows. Gives its answer, and the timestamp of its commit. It allocates less.
     ///
     /// # Errors
-    /// As [`Self::edit`].
+    /// As [`Self::edit`], and the error of the edit.
     pub fn edit_one(
         &self,
         (table, key): (&str, &Bytes),
         (dialect, edit): (&str, &[u8]),
         reads_only: bool,
-    ) -> impl Future<Output = Result<EditResponse, Error>> {
-        self.send_edits((table, key), 1, reads_only, move |timeout_ms| {
-            let how = EditRequest { reads_only, timeout_ms, ..EditRequest::default() };
-            Call::edit([table.as_bytes(), dialect.as_bytes(), key, edit], &how)
-        })
+    ) -> impl Future<Output = Result<(Bytes, Hlc), Error>> {
+        let call = move |timeout_ms| {
+            Call::edit([table.as_bytes(), dialect.as_bytes(), key, edit], reads_only, timeout_ms)
+        };
+        self.send_edits((table, key), reads_only, call, only_result)
     }
 
-    /// Sends `count` edits. `call` encodes them with a timeout.
-    async fn send_edits(
+    /// Sends edits. `call` encodes them with a timeout, and `take` reads their answer.
+    async fn send_edits<T>(
         &self,
         (table, key): (&str, &Bytes),
-        count: usize,
         reads_only: bool,
         mut call: impl FnMut(u64) -> Call,
-    ) -> Result<EditResponse, Error> {
+        take: impl FnOnce(Answer) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let mut tries = Tries::starting(Deadline::after(self.timeout), None);
         loop {
             let failure = match self.leader_in_time(table, key, &mut tries).await {
                 Some(Ok(sent)) => {
-                    let call = call(whole_ms(tries.deadline.at.duration_since(sent.at)).max(1));
-                    match self.on_pipe((table, key), &sent, tries.deadline, call).await {
-                        Ok(Ok(Answer::Edit(response))) => return checked(response, count),
+                    // Only writes wait in a queue.
+                    let timeout_ms =
+                        if reads_only { 0 } else { whole_ms(tries.deadline.at - sent.at).max(1) };
+                    match self.on_pipe((table, key), &sent, tries.deadline, call(timeout_ms)).await {
                         Ok(Ok(Answer::Error(error))) => Ok(error.into()),
-                        Ok(Ok(Answer::Get(_) | Answer::Write(_) | Answer::Scan(_))) => {
-                            return Err(mismatch().indefinite());
-                        }
+                        Ok(Ok(answer)) => return take(answer),
                         Ok(Err(Failure::NotSent(error))) => Ok(error),
                         Ok(Err(Failure::Lost(error))) if reads_only => Ok(error),
                         Err(unanswered) if reads_only => Err(unanswered),
@@ -92,7 +93,26 @@ impl Client {
     }
 }
 
-fn checked(response: EditResponse, count: usize) -> Result<EditResponse, Error> {
+fn only_result(answer: Answer) -> Result<(Bytes, Hlc), Error> {
+    if let Answer::Read(answer) = answer {
+        return Ok((answer, Hlc(0)));
+    }
+    let EditResponse { mut results, ts, .. } = response(answer, 1)?;
+    let EditResult { answer, error } = results.pop().unwrap_or_default();
+    error.map_or(Ok((answer, Hlc(ts))), |error| Err(error.into()))
+}
+
+/// The response to `count` edits.
+fn response(answer: Answer, count: usize) -> Result<EditResponse, Error> {
+    let response = match answer {
+        Answer::Edit(response) => response,
+        Answer::Read(answer) => {
+            EditResponse { results: vec![EditResult { answer, error: None }], ..EditResponse::default() }
+        }
+        Answer::Get(_) | Answer::Write(_) | Answer::Scan(_) | Answer::Error(_) => {
+            return Err(mismatch().indefinite());
+        }
+    };
     if response.unknown {
         return Err(unknown("its leader changed, or its copies did not answer"));
     }

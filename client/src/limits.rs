@@ -118,6 +118,9 @@ pub const FRAME_CALLS_MAX: usize = 128;
 /// Bytes of a get that needs no memory of its own. Most gets take a few bytes beside their table and key.
 pub(crate) const GET_INLINE_BYTES: usize = 72;
 
+/// The same for an edit. It has no hash of its key, and uses that space.
+pub(crate) const EDIT_INLINE_BYTES: usize = GET_INLINE_BYTES + 8;
+
 /// Operations in a batch that joins writes of several callers: far more would gain little, and a write
 /// waits for its whole batch.
 pub const WRITES_JOINED_MAX: usize = 128;

@@ -456,7 +456,7 @@ pub(crate) fn expect_get(told: Told) -> Result<v1::GetResponse, Error> {
     match told.map_err(Failure::of_read)? {
         Answer::Get(get) => Ok(get),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
-        Answer::Write(_) | Answer::Scan(_) | Answer::Edit(_) => Err(mismatch()),
+        Answer::Write(_) | Answer::Scan(_) | Answer::Edit(_) | Answer::Read(_) => Err(mismatch()),
     }
 }
 
@@ -465,7 +465,7 @@ pub(crate) fn expect_write(answer: Answer) -> Result<v1::WriteResponse, Error> {
     match answer {
         Answer::Write(write) => Ok(write),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
-        Answer::Get(_) | Answer::Scan(_) | Answer::Edit(_) => Err(mismatch().indefinite()),
+        Answer::Get(_) | Answer::Scan(_) | Answer::Edit(_) | Answer::Read(_) => Err(mismatch().indefinite()),
     }
 }
 
@@ -477,7 +477,7 @@ fn expect_scan(told: Told) -> Result<v1::ScanResponse, Error> {
             Error::new(Reason::Internal, hint)
         }),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
-        Answer::Get(_) | Answer::Write(_) | Answer::Edit(_) => Err(mismatch()),
+        Answer::Get(_) | Answer::Write(_) | Answer::Edit(_) | Answer::Read(_) => Err(mismatch()),
     }
 }
 

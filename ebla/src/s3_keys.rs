@@ -4,7 +4,6 @@
 //! was left behind grants nothing.
 
 use ebla_client::{Client, Error, Hlc, Reason, v1};
-use ebla_kernel::definition::{Definition, GROUPS, TABLE};
 use ebla_kernel::meta::SECRETS_TABLE;
 use ebla_kernel::op::{Action, Cause, Op};
 use ebla_kernel::shape::row_groups::RowGroups;
@@ -34,7 +33,7 @@ pub async fn prepare(client: &Client) -> Result<(), Error> {
             spec: Some(spec),
             split_keys: Vec::new(),
         });
-        let whole = Definition::new(TABLE, GROUPS, RowGroups { count: 0, separator: b"/" }.encode());
+        let whole = RowGroups::by_slashes(0).definition();
         let definitions = vec![ebla_proto::definition::to_wire(&whole)];
         client
             .admin()

@@ -46,6 +46,7 @@ const ANSWERS: u8 = bytes_field(1);
 const ID: u8 = number_field(1);
 const SCAN: u8 = bytes_field(5);
 const EDIT: u8 = bytes_field(6);
+const READ: u8 = bytes_field(7);
 
 // Fields of `EditResponse` and `EditResult`.
 const RESULTS: u8 = bytes_field(1);
@@ -212,7 +213,8 @@ pub fn pieces(frame: &v1::PipeResponse) -> Option<Vec<Bytes>> {
             put_head(&mut short, ANSWER, long.len());
             behind = v1::EditResponse { results: Vec::new(), ..*edit }.encode_to_vec();
         } else {
-            put_head(&mut short, SCAN, long.len());
+            let is_read = matches!(answer.answer, Some(Answer::Read(_)));
+            put_head(&mut short, if is_read { READ } else { SCAN }, long.len());
         }
         pieces.extend([std::mem::replace(&mut short, behind).into(), long.clone()]);
     }
@@ -228,7 +230,7 @@ fn put_head(out: &mut Vec<u8>, tag: u8, length: usize) {
 /// The page of a scan, or the result of a single edit.
 fn long_part(answer: &v1::PipeAnswer) -> Option<&Bytes> {
     let part = match answer.answer.as_ref()? {
-        Answer::Scan(page) => page,
+        Answer::Scan(part) | Answer::Read(part) => part,
         Answer::Edit(edit) => match &edit.results[..] {
             [v1::EditResult { answer, error: None }] => answer,
             _ => return None,
@@ -409,9 +411,10 @@ mod tests {
             let answer = |id| {
                 let get = v1::GetResponse { value: random.bytes(0), ..v1::GetResponse::default() };
                 let page = vec![7; random.below(2 * LONG_BYTES as u64) as usize];
-                let answer = match random.below(4) as usize {
+                let answer = match random.below(5) as usize {
                     0 => Answer::Get(get),
                     3 => Answer::Scan(page.into()),
+                    4 => Answer::Read(page.into()),
                     count => {
                         let results = vec![v1::EditResult { answer: page.into(), error: None }; count];
                         Answer::Edit(v1::EditResponse { results, ts: random.number(), unknown: false })

@@ -7,7 +7,9 @@ use crate::report::machine;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use ebla_client::{Batch, Client, Scan, WriteOptions, v1};
-use ebla_wide::{Families, Filter, Mutation, ReadRows, RowWrite, Rule, WideClient as _, WideTable};
+use ebla_wide::{
+    CellRef, Cells, Families, Filter, Mutation, ReadRows, RowWrite, Rule, WideClient as _, WideTable,
+};
 use futures::future::{BoxFuture, try_join_all};
 use futures::{FutureExt as _, TryStreamExt as _};
 use prost::Message as _;
@@ -33,6 +35,9 @@ const CELL_BYTES: usize = 100;
 /// Rows of a batch, and of a scan.
 const BATCH_ROWS: usize = 100;
 const SCAN_ROWS: usize = 1_000;
+
+/// Keys for new rows: so many that batches rarely overlap.
+const NEW_KEYS: usize = 900_000_000;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -73,7 +78,7 @@ struct Tables {
 type Work = for<'a> fn(&'a Tables) -> BoxFuture<'a, Result<()>>;
 
 /// What is measured, its number of callers, the work on wide rows, and the work beside it.
-const PAIRS: [(&str, usize, Work, Work); 9] = [
+const PAIRS: [(&str, usize, Work, Work); 10] = [
     ("read a row; get", 256, |all| all.read(all.key(), Filter::Pass).boxed(), |all| all.get().boxed()),
     (
         "one cell among 100,000; among 1,000",
@@ -100,14 +105,20 @@ const PAIRS: [(&str, usize, Work, Work); 9] = [
         |all| all.read_at_port().boxed(),
         |all| all.get_unary().boxed(),
     ),
-    ("write a row; set", 256, |all| all.write(CELLS).boxed(), |all| all.set(1).boxed()),
-    ("write one cell of a row; set", 256, |all| all.write(1).boxed(), |all| all.set(1).boxed()),
+    ("write a row; set", 256, |all| all.write(CELLS).boxed(), |all| all.set(all.first(1), 1).boxed()),
+    ("write one cell of a row; set", 256, |all| all.write(1).boxed(), |all| all.set(all.first(1), 1).boxed()),
     ("increment one cell; `add` of one key", 256, |all| all.increment().boxed(), |all| all.add().boxed()),
     (
-        "`MutateRows` of 100 rows; batch of 100",
+        "`MutateRows` of 100 existing rows; batch of 100",
         16,
-        |all| all.write_at_port().boxed(),
-        |all| all.set(BATCH_ROWS).boxed(),
+        |all| all.write_at_port(all.first(BATCH_ROWS)).boxed(),
+        |all| all.set(all.first(BATCH_ROWS), BATCH_ROWS).boxed(),
+    ),
+    (
+        "`MutateRows` of 100 new rows; batch of 100",
+        16,
+        |all| all.write_at_port(all.first_new()).boxed(),
+        |all| all.set(all.first_new(), BATCH_ROWS).boxed(),
     ),
 ];
 
@@ -176,6 +187,13 @@ fn cells(count: usize) -> Vec<Mutation> {
         .collect()
 }
 
+/// Visits every cell, because the client decodes them on demand.
+fn check_cells(cells: &Cells) -> Result<()> {
+    let is_whole = |cell| std::hint::black_box::<CellRef<'_>>(cell).value.len() == CELL_BYTES;
+    ensure!(!cells.is_empty() && cells.iter().all(is_whole), "a row is missing or damaged");
+    Ok(())
+}
+
 impl Tables {
     async fn connect(dev: &Dev, port: &str, rows: usize) -> Result<Arc<Self>> {
         let client =
@@ -216,13 +234,17 @@ impl Tables {
         rand::rng().random_range(0..=self.rows - rows)
     }
 
+    /// The first row of a batch at a random place in the unused key space.
+    fn first_new(&self) -> usize {
+        self.rows + rand::rng().random_range(0..NEW_KEYS)
+    }
+
     fn key(&self) -> Bytes {
         key(self.first(1))
     }
 
     async fn read(&self, key: Bytes, filter: Filter) -> Result<()> {
-        ensure!(!self.wide.get(key, filter).await?.is_empty(), "a row is missing");
-        Ok(())
+        check_cells(&self.wide.get(key, filter).await?)
     }
 
     async fn one_among(&self, count: usize, rows: usize) -> Result<()> {
@@ -247,7 +269,9 @@ impl Tables {
         let mut scan = self
             .wide
             .scan(ReadRows::default().range(key(first), Some(key(first + SCAN_ROWS))).filter(some))?;
-        while scan.next_row().await?.is_some() {}
+        while let Some(row) = scan.next_row().await? {
+            check_cells(&row.cells)?;
+        }
         ensure!(scan.stats().rows_returned == SCAN_ROWS as u64, "rows are missing");
         Ok(())
     }
@@ -267,8 +291,7 @@ impl Tables {
         Ok(self.wide.mutate(self.key(), cells(count)).await.map(drop)?)
     }
 
-    async fn set(&self, rows: usize) -> Result<()> {
-        let first = self.first(rows);
+    async fn set(&self, first: usize, rows: usize) -> Result<()> {
         let batch = (first..first + rows)
             .fold(Batch::new(), |batch, row| batch.set(key(row), value(CELLS * CELL_BYTES)));
         if rows == 1 {
@@ -307,7 +330,7 @@ impl Tables {
         Ok(())
     }
 
-    async fn write_at_port(&self) -> Result<()> {
+    async fn write_at_port(&self, first: usize) -> Result<()> {
         let entry = |row| {
             let values = value(CELLS * CELL_BYTES);
             let set = |at: usize| SetCell {
@@ -319,7 +342,6 @@ impl Tables {
             let mutations = (0..CELLS).map(|at| WireMutation { set: Some(set(at)) }).collect();
             Entry { key: key(row), mutations }.encode_to_vec()
         };
-        let first = self.first(BATCH_ROWS);
         let results = self
             .at_port(
                 "/google.bigtable.v2.Bigtable/MutateRows",

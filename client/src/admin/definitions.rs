@@ -4,7 +4,7 @@ use super::{Admin, Kind, incomplete};
 use crate::channel::Lane;
 use crate::error::Error;
 use crate::limits::{CREATE_TABLE_TIMEOUT, DEFINITION_LOOK_EVERY, DEFINITION_SPREADS_WITHIN};
-use ebla_kernel::definition::{Definition, GROUPS, PROTECTED, TABLE};
+use ebla_kernel::definition::{Definition, PROTECTED, TABLE};
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_proto::error::Reason;
@@ -45,7 +45,7 @@ impl Admin {
         slashes: u8,
         zone: &str,
     ) -> Result<v1::Table, Error> {
-        let groups = Definition::new(TABLE, GROUPS, RowGroups { count: slashes, separator: b"/" }.encode());
+        let groups = RowGroups::by_slashes(slashes).definition();
         let (leader_zone, definitions) = (zone.to_owned(), vec![to_wire(&groups)]);
         self.create_defined_table(v1::CreateDefinedTableRequest {
             table: Some(request),

@@ -11,7 +11,7 @@
 
 use crate::error::Error;
 use crate::joined::Fate;
-use crate::limits::{GET_INLINE_BYTES, REQUEST_BYTES_MAX, WRITES_JOINED_MAX};
+use crate::limits::{EDIT_INLINE_BYTES, GET_INLINE_BYTES, REQUEST_BYTES_MAX, WRITES_JOINED_MAX};
 use bytes::{Buf, BufMut};
 use ebla_kernel::op::{AckLevel, Token};
 use ebla_proto::error::Reason;
@@ -39,6 +39,10 @@ const KEY: u32 = 2;
 const OPS: u32 = 2;
 const ACK: u32 = 3;
 
+// Fields of `EditRequest`.
+const READS_ONLY: u32 = 5;
+const TIMEOUT_MS: u32 = 8;
+
 /// The most that time, token and number of calls add to a write.
 const WRITE_END_BYTES_MAX: usize = 64;
 
@@ -59,7 +63,7 @@ pub(crate) enum Call {
     Get(SmallVec<[u8; GET_INLINE_BYTES]>, KeyHash),
     Write(WriteCall),
     Scan(Vec<u8>),
-    Edit(Vec<u8>),
+    Edit(SmallVec<[u8; EDIT_INLINE_BYTES]>),
 }
 
 /// One try of a write.
@@ -178,12 +182,14 @@ impl Call {
         Self::Get(bytes, KeyHash::of(key))
     }
 
-    /// One edit. `first` has the fields 1 to 4 of its request, and `how` the others.
-    pub(crate) fn edit(first: [&[u8]; 4], how: &v1::EditRequest) -> Self {
+    /// One edit. `first` has the fields 1 to 4 of its request. A read needs no timeout.
+    pub(crate) fn edit(first: [&[u8]; 4], reads_only: bool, timeout_ms: u64) -> Self {
+        let (last, number) = if reads_only { (READS_ONLY, 1) } else { (TIMEOUT_MS, timeout_ms) };
         let length: usize = first.iter().map(|field| field_bytes(field.len())).sum();
-        let mut bytes = Vec::with_capacity(length + how.encoded_len());
-        (1..).zip(first).for_each(|(number, field)| put_field(number, field, &mut bytes));
-        how.encode_raw(&mut bytes);
+        let mut bytes = smallvec![0; length + encoding::uint64::encoded_len(last, &number)];
+        let mut space = &mut bytes[..];
+        (1..).zip(first).for_each(|(number, field)| put_field(number, field, &mut space));
+        encoding::uint64::encode(last, &number, &mut space);
         Self::Edit(bytes)
     }
 
@@ -196,7 +202,8 @@ impl Call {
         match self {
             Self::Get(get, _) => get.len(),
             Self::Write(call) => call.write.bytes.len() + WRITE_END_BYTES_MAX,
-            Self::Scan(request) | Self::Edit(request) => request.len(),
+            Self::Scan(scan) => scan.len(),
+            Self::Edit(edit) => edit.len(),
         }
     }
 

@@ -7,7 +7,7 @@ use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Dev, eventually};
 use ebla_embedded::Database;
 use ebla_wide::limits::{QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use ebla_wide::{Families, Filter, Mutation, ReadRows, RowWrite, Rule, Time, WideClient as _};
+use ebla_wide::{Cells, Families, Filter, Mutation, ReadRows, RowWrite, Rule, Time, WideClient as _};
 use futures::TryStreamExt as _;
 use serde_json::json;
 use std::time::Duration;
@@ -148,8 +148,13 @@ fn readers_see_whole_writes_of_a_spilled_row_while_its_tablet_moves() -> Result<
             let write = table.mutate("r", vec![set("a", value.into()), set("z", value.into())]);
             let reads = futures::future::try_join_all((0..4).map(|_| table.get("r", Filter::Pass)));
             let (written, rows) = tokio::join!(write, reads);
-            assert!(rows?.iter().all(|cells| cells.len() == 3 && cells[0].value == cells[2].value));
-            assert!(written.is_err() || table.get("r", Filter::Pass).await?[0].value == value[..]);
+            assert!(
+                rows?
+                    .iter()
+                    .map(Cells::to_vec)
+                    .all(|cells| cells.len() == 3 && cells[0].value == cells[2].value)
+            );
+            assert!(written.is_err() || table.get("r", Filter::Pass).await?.to_vec()[0].value == value[..]);
         }
         anyhow::Ok(())
     })?;

@@ -159,6 +159,7 @@ impl Bigtable for Data {
             self.cluster.table(&headers, &request.table_name, &[&request.authorized_view_name]).await?;
         let rules = request.rules.into_iter().map(modify).collect::<Result<_, _>>()?;
         let (cells, _) = table.modify(request.row_key.clone(), rules).await.map_err(status)?;
+        let cells = cells.to_vec();
         // Each column has one new cell.
         let column = |cell: &ebla_wide::Cell| data::Column {
             qualifier: cell.qualifier.clone(),

@@ -6,7 +6,7 @@ use crate::wire::data::value::Kind;
 use crate::wire::data::{self, AddToCell, DeleteFromColumn, Entry, ModifyRule, SetCell, modify_rule};
 use bytes::Bytes;
 use ebla_proto::clock::wall_ms;
-use ebla_wide::limits::TOKEN_KEPT_MS;
+use ebla_wide::limits::{MUTATIONS_MAX, TOKEN_KEPT_MS};
 use ebla_wide::{Modify, Mutation, RowWrite, Time};
 use tonic::Status;
 
@@ -34,7 +34,12 @@ pub(crate) fn row_write(
 }
 
 pub(crate) fn mutations(encoded: &[Bytes]) -> Result<Vec<Mutation>, Status> {
-    encoded.iter().map(mutation).collect()
+    // `collect` would grow the list several times for each row.
+    let mut mutations = Vec::with_capacity(encoded.len().min(MUTATIONS_MAX));
+    for encoded in encoded {
+        mutations.push(mutation(encoded)?);
+    }
+    Ok(mutations)
 }
 
 fn mutation(encoded: &Bytes) -> Result<Mutation, Status> {

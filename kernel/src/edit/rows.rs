@@ -221,7 +221,8 @@ impl<'a> Rows<'a> {
 
     fn may_change(&self, key: &[u8]) -> bool {
         let groups = self.scope.groups;
-        self.writable.is_some_and(|writable| groups.group_of(writable) == groups.group_of(key))
+        self.writable
+            .is_some_and(|writable| writable == key || groups.group_of(writable) == groups.group_of(key))
     }
 
     fn check_size(&self) -> Result<(), Stop> {

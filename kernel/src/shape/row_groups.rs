@@ -3,6 +3,7 @@
 //! The prefix of a key ends with the Nth occurrence of a separator. A key with fewer occurrences is a group of its
 //! own. It cannot lie between two keys of another group, because it would then have their prefix.
 
+use crate::definition::{Definition, GROUPS, TABLE};
 use crate::limits::{GROUP_SEPARATOR_BYTES_MAX, KEY_BYTES_MAX};
 use crate::op::{Action, Op};
 use crate::range::KeyRange;
@@ -18,6 +19,18 @@ pub struct RowGroups<'a> {
 }
 
 impl<'a> RowGroups<'a> {
+    /// The rule of `--together`: keys that agree up to so many slashes.
+    #[must_use]
+    pub const fn by_slashes(count: u8) -> Self {
+        Self { count, separator: b"/" }
+    }
+
+    /// The definition that gives a new table this rule.
+    #[must_use]
+    pub fn definition(self) -> Definition {
+        Definition::new(TABLE, GROUPS, self.encode())
+    }
+
     /// The rule as a definition holds it: the count, then the separator.
     #[must_use]
     pub fn encode(self) -> Bytes {
@@ -37,7 +50,8 @@ impl<'a> RowGroups<'a> {
     #[must_use]
     pub fn prefix_len(self, key: &[u8]) -> Option<usize> {
         (0..self.count).try_fold(0, |from, _| {
-            let at = key[from..].windows(self.separator.len()).position(|bytes| bytes == self.separator)?;
+            let is_separator = |bytes: &[u8]| bytes[0] == self.separator[0] && bytes == self.separator;
+            let at = key[from..].windows(self.separator.len()).position(is_separator)?;
             Some(from + at + self.separator.len())
         })
     }

@@ -1,5 +1,6 @@
 //! Cells and rows as programs read them.
 
+use crate::cells::Cells;
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -19,12 +20,28 @@ pub struct Cell {
     pub label: Option<Arc<str>>,
 }
 
+/// A [`Cell`] that borrows from its row.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct CellRef<'a> {
+    /// The name of its family.
+    pub family: &'a str,
+    /// The name of its column within the family.
+    pub qualifier: &'a [u8],
+    /// Microseconds since 1970.
+    pub time_us: i64,
+    /// Its value.
+    pub value: &'a [u8],
+    /// What [`crate::Filter::Label`] has attached.
+    pub label: Option<&'a str>,
+}
+
 /// A row with at least one cell.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Row {
     /// Its key.
     pub key: Bytes,
-    /// Family by family in the order of their creation, then by qualifier, and the newest first.
-    pub cells: Vec<Cell>,
+    /// Its cells.
+    pub cells: Cells,
 }

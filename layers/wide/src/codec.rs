@@ -7,6 +7,10 @@ use prost::encoding::{decode_varint, encode_varint};
 use std::cell::Cell;
 use std::io::{self, Read};
 
+/// The continuation bits of a varint of eight bytes, read as little-endian. Times from 1988 to 4253 have this length.
+const EIGHT_BYTES: u64 = 0x0080_8080_8080_8080;
+const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
+
 /// Most numbers are lengths of one byte, so that case is inlined.
 #[inline]
 pub(crate) fn put_varint(number: u64, out: &mut Vec<u8>) {
@@ -18,20 +22,62 @@ pub(crate) fn put_varint(number: u64, out: &mut Vec<u8>) {
 
 #[inline(never)]
 fn put_long_varint(number: u64, out: &mut Vec<u8>) {
-    encode_varint(number, out);
+    if !(1 << 49..1 << 56).contains(&number) {
+        return encode_varint(number, out);
+    }
+    let word = (0..8).fold(EIGHT_BYTES, |word, at| word | (number << at) & (0x7F << (8 * at)));
+    out.extend_from_slice(&word.to_le_bytes());
 }
 
 #[inline]
 pub(crate) fn take_varint(from: &mut &[u8]) -> Option<u64> {
-    match from.first()? {
-        ..0x80 => from.split_off_first().map(|byte| u64::from(*byte)),
-        _ => take_long_varint(from),
-    }
+    let (number, rest) = match *from {
+        [byte @ ..0x80, rest @ ..] => (u64::from(*byte), rest),
+        long => split_long_varint(long)?,
+    };
+    *from = rest;
+    Some(number)
 }
 
 #[inline(never)]
-fn take_long_varint(from: &mut &[u8]) -> Option<u64> {
-    decode_varint(from).ok()
+fn split_long_varint(mut from: &[u8]) -> Option<(u64, &[u8])> {
+    Some((decode_varint(&mut from).ok()?, from))
+}
+
+/// As [`take_varint`], but faster for a time.
+#[inline]
+pub(crate) fn take_time_varint(from: &mut &[u8]) -> Option<u64> {
+    match from.split_first_chunk().map(|(word, rest)| (u64::from_le_bytes(*word), rest)) {
+        Some((word, rest)) if word & HIGH_BITS == EIGHT_BYTES => {
+            *from = rest;
+            Some((0..8).fold(0, |number, at| number | (word >> at) & (0x7F << (7 * at))))
+        }
+        _ => take_varint(from),
+    }
+}
+
+/// The place of a length of four bytes, which is written after its content.
+#[derive(Clone, Copy)]
+pub(crate) struct Size(usize);
+
+impl Size {
+    pub(crate) fn reserve(out: &mut Vec<u8>) -> Self {
+        out.extend_from_slice(&[0; size_of::<u32>()]);
+        Self(out.len())
+    }
+
+    /// Lets the content reach to the end of `out`.
+    pub(crate) fn update(self, out: &mut [u8]) {
+        let length = u32::try_from(out.len() - self.0).expect("the limits of a page are far lower");
+        out[self.0 - size_of::<u32>()..self.0].copy_from_slice(&length.to_le_bytes());
+    }
+}
+
+/// Reads a [`Size`] and its content.
+#[inline]
+pub(crate) fn take_sized<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = from.split_off(..size_of::<u32>())?.try_into().ok()?;
+    from.split_off(..u32::from_le_bytes(length) as usize)
 }
 
 /// Writes the length, then the bytes.
@@ -47,6 +93,7 @@ pub(crate) fn take_bytes<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
     from.split_off(..length)
 }
 
+#[inline]
 pub(crate) fn take_text<'a>(from: &mut &'a [u8]) -> Option<&'a str> {
     std::str::from_utf8(take_bytes(from)?).ok()
 }

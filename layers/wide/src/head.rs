@@ -5,7 +5,7 @@
 //!   cell  := family id · length · qualifier · time · length · value        (numbers are varints)
 //! ```
 
-use crate::codec::{put_bytes, put_varint, take_bytes, take_varint};
+use crate::codec::{put_bytes, put_varint, take_bytes, take_time_varint, take_varint};
 use crate::key::{Column, NameRef};
 use bytes::Bytes;
 use ebla_kernel::edit::{Fault, Stop};
@@ -16,27 +16,27 @@ const PACKED: u8 = 1;
 pub(crate) const SPILLED: Bytes = Bytes::from_static(&[2]);
 
 pub(crate) enum Head<'a> {
-    Packed(Cells<'a>),
+    Packed(Packed<'a>),
     Spilled,
 }
 
 /// The cells of a packed row, in order.
 #[derive(Clone, Default)]
-pub(crate) struct Cells<'a>(&'a [u8]);
+pub(crate) struct Packed<'a>(pub &'a [u8]);
 
 impl<'a> Head<'a> {
     /// A row without a head has no cell.
     pub(crate) fn decode(value: Option<&'a Bytes>) -> Result<Self, Stop> {
         match value {
-            None => Ok(Self::Packed(Cells::default())),
-            Some(value) if value.first() == Some(&PACKED) => Ok(Self::Packed(Cells(&value[1..]))),
+            None => Ok(Self::Packed(Packed::default())),
+            Some(value) if value.first() == Some(&PACKED) => Ok(Self::Packed(Packed(&value[1..]))),
             Some(value) if *value == SPILLED => Ok(Self::Spilled),
             Some(_) => Err(damaged()),
         }
     }
 }
 
-impl<'a> Iterator for Cells<'a> {
+impl<'a> Iterator for Packed<'a> {
     type Item = Result<(NameRef<'a>, &'a [u8]), Stop>;
 
     #[inline]
@@ -52,23 +52,27 @@ impl<'a> Iterator for Cells<'a> {
     }
 }
 
-#[inline]
-fn take_cell<'a>(from: &mut &'a [u8]) -> Option<(NameRef<'a>, &'a [u8])> {
+/// It is always inlined, so that each loop decodes only the fields that it uses.
+#[inline(always)]
+pub(crate) fn take_cell<'a>(from: &mut &'a [u8]) -> Option<(NameRef<'a>, &'a [u8])> {
     let column = Column { family: take_varint(from)?.try_into().ok()?, qualifier: take_bytes(from)? };
-    Some((column.at(take_varint(from)?.try_into().ok()?), take_bytes(from)?))
+    Some((column.at(take_time_varint(from)?.try_into().ok()?), take_bytes(from)?))
 }
 
 /// The head of a packed row whose cells have about so many `bytes`.
 pub(crate) fn pack<'a>(cells: impl Iterator<Item = (NameRef<'a>, &'a [u8])>, bytes: usize) -> Bytes {
     let mut head = Vec::with_capacity(1 + bytes + bytes / 8);
     head.push(PACKED);
-    for (name, value) in cells {
-        put_varint(name.column.family.into(), &mut head);
-        put_bytes(name.column.qualifier, &mut head);
-        put_varint(name.time_us.0.cast_unsigned(), &mut head);
-        put_bytes(value, &mut head);
-    }
+    cells.for_each(|(name, value)| put_cell(name, value, &mut head));
     head.into()
+}
+
+#[inline]
+pub(crate) fn put_cell(name: NameRef<'_>, value: &[u8], out: &mut Vec<u8>) {
+    put_varint(name.column.family.into(), out);
+    put_bytes(name.column.qualifier, out);
+    put_varint(name.time_us.0.cast_unsigned(), out);
+    put_bytes(value, out);
 }
 
 /// About what a cell takes in a head.

@@ -7,7 +7,7 @@
 //! let users = client.wide("users");
 //! users.mutate("ada", vec![Mutation::set("info", "city", "Uruk")]).await?;
 //! let cells = users.get("ada", Filter::CellsPerColumn(1)).await?;
-//! assert_eq!(cells[0].value, "Uruk");
+//! assert_eq!(cells.newest("info", "city").unwrap().value, b"Uruk");
 //! # Ok(())
 //! # }
 //! ```
@@ -25,7 +25,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `cell.rs`, `mutation.rs`, `filter.rs` | what programs read, write and ask for |
+//! | `cell.rs`, `cells.rs`, `mutation.rs`, `filter.rs` | what programs read, write and ask for |
 //! | `family.rs`, `rule.rs`, `versions.rs` | the families of a table; their rules for garbage; the count of versions |
 //! | `key.rs`, `head.rs` | stored keys; the value that holds the cells of a small row |
 //! | `request.rs`, `mutations.rs`, `page.rs`, `codec.rs` | edits and their answers as bytes |
@@ -35,6 +35,7 @@
 
 mod bug;
 mod cell;
+mod cells;
 mod client;
 mod codec;
 mod family;
@@ -52,7 +53,8 @@ mod rule;
 mod tests;
 mod versions;
 
-pub use cell::{Cell, Row};
+pub use cell::{Cell, CellRef, Row};
+pub use cells::{CellIter, Cells};
 pub use client::{
     Piece, ReadRows, RowScan, RowWrite, WideChange, WideClient, WideEvent, WideTable, whole_rows,
 };

@@ -1,31 +1,29 @@
 //! The answer to a read.
 //!
 //! ```text
-//!   page   := borsh(stats) · item* · 00 · borsh(next)
-//!   item   := 01 · row key                                  the following cells belong to this row
-//!           | flags · [family] · [qualifier] · [label] · [time] · value
+//!   page := row* · 00 · borsh(stats) · borsh(next)
+//!   row  := 01 · length · row key · length (4 LE) · cells
 //! ```
 //!
-//! Flags have the bit 02. A cell without a family, qualifier or time has that of the cell before it. Each text has its
-//! length in front, and numbers are varints.
+//! An edit of one row is answered by its cells alone. `cells.rs` has their format.
 
-use crate::cell::{Cell, Row};
-use crate::codec::{put, put_bytes, put_varint, take_bytes, take_text, take_varint};
+use crate::cell::Row;
+use crate::cells::Cells;
+use crate::codec::{Size, put, put_bytes, take_bytes, take_sized};
+use crate::head::put_cell;
 use crate::key::NameRef;
 use crate::request::Next;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
-use std::ops::Range;
-use std::sync::Arc;
 
-const STATS_BYTES: usize = size_of::<ReadStats>();
 const END: u8 = 0;
 const ROW: u8 = 1;
-const CELL: u8 = 2;
-const HAS_FAMILY: u8 = 4;
-const HAS_QUALIFIER: u8 = 8;
-const HAS_LABEL: u8 = 16;
-const HAS_TIME: u8 = 32;
+
+/// The answer to a get of a row that needs several pages. It is shorter than any cell.
+pub(crate) const LONG_ROW: Bytes = Bytes::from_static(&[0]);
+
+/// Space for the names of a few families, and for the end of a page.
+const FRAMING_BYTES: usize = 128;
 
 /// What a read has looked at, and what it has returned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
@@ -55,65 +53,74 @@ pub(crate) struct PageWriter {
     bytes: Vec<u8>,
     /// Where the present row begins, until it has a cell.
     empty_row_at: Option<usize>,
-    /// The family of the last cell, and where its qualifier lies.
-    column: Option<(u32, Range<usize>)>,
-    time_us: i64,
+    row: Option<Size>,
+    /// The last run and its family, if it has no label.
+    run: Option<(u32, Size)>,
     pub stats: ReadStats,
 }
 
 impl PageWriter {
     pub(crate) fn bytes(&self) -> usize {
-        self.empty_row_at.unwrap_or(self.bytes.len()).saturating_sub(STATS_BYTES)
+        self.empty_row_at.unwrap_or(self.bytes.len())
     }
 
-    /// Begins a row of about so many bytes. It takes no space unless a cell follows.
-    pub(crate) fn begin_row(&mut self, key: &[u8], bytes: usize) {
-        self.bytes.reserve(key.len() + bytes + 128);
+    /// Makes space for cells of about so many bytes.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes + FRAMING_BYTES);
+    }
+
+    /// Begins a row. It takes no space unless a cell follows.
+    pub(crate) fn begin_row(&mut self, key: &[u8]) {
         self.end_row();
         self.empty_row_at = Some(self.bytes.len());
         self.bytes.push(ROW);
         put_bytes(key, &mut self.bytes);
+        (self.row, self.run) = (Some(Size::reserve(&mut self.bytes)), None);
     }
 
     fn end_row(&mut self) {
-        self.bytes.resize(STATS_BYTES + self.bytes(), 0);
+        if let Some(row) = self.row.take() {
+            row.update(&mut self.bytes);
+        }
+        self.bytes.truncate(self.bytes());
     }
 
     pub(crate) fn put(&mut self, (family, name): (&str, NameRef<'_>), value: &[u8], label: Option<&str>) {
-        let out = &mut self.bytes;
-        let before = self.column.as_ref().filter(|(before, _)| *before == name.column.family);
-        let has_family = before.is_none();
-        let has_qualifier = before.is_none_or(|(_, at)| out[at.clone()] != *name.column.qualifier);
-        let has_time = std::mem::replace(&mut self.time_us, name.time_us.0) != name.time_us.0;
-        let flag = |flag, is_set: bool| flag * u8::from(is_set);
-        out.push(
-            CELL | flag(HAS_FAMILY, has_family)
-                | flag(HAS_QUALIFIER, has_qualifier)
-                | flag(HAS_LABEL, label.is_some())
-                | flag(HAS_TIME, has_time),
-        );
-        if has_family {
-            put_bytes(family.as_bytes(), out);
-        }
-        if has_qualifier {
-            put_bytes(name.column.qualifier, out);
-            self.column = Some((name.column.family, out.len() - name.column.qualifier.len()..out.len()));
-        }
-        if let Some(label) = label {
-            put_bytes(label.as_bytes(), out);
-        }
-        if has_time {
-            put_varint(name.time_us.0.cast_unsigned(), out);
-        }
-        put_bytes(value, out);
-        self.empty_row_at = None;
+        let run = self.run((name.column.family, family), label);
+        put_cell(name, value, &mut self.bytes);
+        run.update(&mut self.bytes);
         self.stats.cells_returned += 1;
+    }
+
+    /// Copies `count` consecutive cells of one family out of a packed row.
+    pub(crate) fn put_packed(&mut self, family: (u32, &str), cells: &[u8], count: u64) {
+        let run = self.run(family, None);
+        self.bytes.extend_from_slice(cells);
+        run.update(&mut self.bytes);
+        self.stats.cells_returned += count;
+    }
+
+    /// Continues the last run, or begins one.
+    #[inline]
+    fn run(&mut self, (id, family): (u32, &str), label: Option<&str>) -> Size {
+        if let Some((_, run)) = self.run.filter(|(last, _)| *last == id && label.is_none()) {
+            return run;
+        }
+        put_bytes(family.as_bytes(), &mut self.bytes);
+        put_bytes(label.unwrap_or_default().as_bytes(), &mut self.bytes);
+        let run = Size::reserve(&mut self.bytes);
+        (self.run, self.empty_row_at) = (label.is_none().then_some((id, run)), None);
+        run
     }
 
     pub(crate) fn finish(mut self, next: &Next) -> Bytes {
         self.end_row();
-        self.stats.serialize(&mut &mut self.bytes[..STATS_BYTES]).expect("the page has space for them");
-        put(&(END, next), &mut self.bytes);
+        put(&(END, self.stats, next), &mut self.bytes);
+        self.bytes.into()
+    }
+
+    /// The cells alone, if no row was begun.
+    pub(crate) fn into_cells(self) -> Bytes {
         self.bytes.into()
     }
 }
@@ -128,37 +135,12 @@ pub(crate) struct Page {
 
 impl Page {
     pub(crate) fn decode(page: &Bytes) -> Option<Self> {
-        let from = &mut &page[..];
-        let stats = ReadStats::deserialize(from).ok()?;
-        // Every cell has some bytes, so wrong counts cannot cause large allocations.
-        let at_most =
-            |count: u64, bound: usize| usize::try_from(count).map_or(bound, |count| count.min(bound));
-        let mut rows = Vec::<Row>::with_capacity(at_most(stats.rows_returned, page.len() / 4));
-        let row_cells = at_most(stats.cells_returned / stats.rows_returned.max(1), page.len() / 4);
-        let (mut family, mut qualifier, mut time_us) = (None::<Arc<str>>, None, 0);
-        loop {
-            let flags = *from.split_off_first()?;
-            if flags == END {
-                return Some(Self { rows, stats, next: borsh::from_slice(from).ok()? });
-            }
-            if flags == ROW {
-                let cells = Vec::with_capacity(rows.last().map_or(row_cells, |row| row.cells.len()));
-                rows.push(Row { key: page.slice_ref(take_bytes(from)?), cells });
-                continue;
-            }
-            if flags & HAS_FAMILY != 0 {
-                family = Some(take_text(from)?.into());
-            }
-            if flags & HAS_QUALIFIER != 0 {
-                qualifier = Some(take_bytes(from)?);
-            }
-            let label = if flags & HAS_LABEL == 0 { None } else { Some(take_text(from)?.into()) };
-            if flags & HAS_TIME != 0 {
-                time_us = take_varint(from)?.cast_signed();
-            }
-            let value = page.slice_ref(take_bytes(from)?);
-            let (family, qualifier) = (family.clone()?, page.slice_ref(qualifier?));
-            rows.last_mut()?.cells.push(Cell { family, qualifier, time_us, value, label });
+        let (from, mut rows) = (&mut &page[..], Vec::new());
+        while *from.split_off_first()? != END {
+            let key = page.slice_ref(take_bytes(from)?);
+            rows.push(Row { key, cells: Cells::decode(page.slice_ref(take_sized(from)?))? });
         }
+        let (stats, next) = borsh::from_slice(from).ok()?;
+        Some(Self { rows, stats, next })
     }
 }

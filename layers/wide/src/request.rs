@@ -18,13 +18,13 @@ use std::io;
 pub(crate) enum Request<M = Vec<Mutation>> {
     /// Answered by a page.
     Read(Box<Read>),
-    /// Reads one row. Answered by a page, or by nothing if the row needs several.
+    /// Reads one row. Answered by its cells, or by `LONG_ROW`.
     Get { row: Bytes, filter: Filter },
     /// Answered by nothing. An empty token is none.
     Mutate { row: Bytes, mutations: M, token: Option<Bytes> },
     /// Answered by one byte: 1 if the predicate gave a cell.
     Check { row: Bytes, predicate: Filter, then: M, otherwise: M },
-    /// Answered by a page with the new cells.
+    /// Answered by the new cells.
     Modify { row: Bytes, rules: Vec<Modify> },
     /// Deletes the rows of a range that lie in the tablet of its start. Answered as `Describe` is.
     DropRows { rows: KeyRange },
@@ -43,7 +43,7 @@ impl Request {
             |list: &[Mutation], out: &mut Vec<u8>| list.iter().for_each(|one| MutationRef::of(one).put(out));
         match self {
             Self::Read(read) => put(read, begin(0, &[], 128, &mut out)),
-            Self::Get { row, filter } => put(filter, begin(1, row, 64, &mut out)),
+            Self::Get { row, filter } => out = get(row, filter),
             Self::Mutate { row, mutations, token } => {
                 let bytes = mutations.iter().map(|one| MutationRef::of(one).bytes()).sum();
                 put_bytes(token.as_deref().unwrap_or_default(), begin(2, row, bytes, &mut out));
@@ -64,9 +64,16 @@ impl Request {
     }
 }
 
+/// A [`Request::Get`] from borrowed parts.
+pub(crate) fn get(row: &[u8], filter: &Filter) -> Vec<u8> {
+    let mut out = Vec::new();
+    put(filter, begin(1, row, 64, &mut out));
+    out
+}
+
 /// Begins an edit whose other parts have about so many bytes.
 fn begin<'a>(kind: u8, row: &[u8], bytes: usize, out: &'a mut Vec<u8>) -> &'a mut Vec<u8> {
-    out.reserve(4 + row.len() + bytes);
+    *out = Vec::with_capacity(4 + row.len() + bytes);
     out.push(kind);
     put_bytes(row, out);
     out

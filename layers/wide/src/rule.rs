@@ -26,8 +26,13 @@ pub enum Rule {
 
 impl Rule {
     /// Whether it drops a cell that has `newer` versions above it.
+    #[inline]
     pub(crate) fn drops(&self, newer: u32, time_us: i64, now_us: i64) -> bool {
-        self.due_us(newer, time_us) <= now_us
+        match self {
+            Self::Never => false,
+            Self::Versions(kept) => newer >= *kept,
+            _ => self.due_us(newer, time_us) <= now_us,
+        }
     }
 
     /// When it drops that cell.

@@ -25,7 +25,7 @@ struct Turns {
 }
 
 impl BulkPace {
-    /// Notes a write that is no edit.
+    /// Notes a write to a durable table that is no edit.
     pub fn note_write(&self) {
         if !self.is_contended.load(Relaxed) {
             self.is_contended.store(true, Relaxed);

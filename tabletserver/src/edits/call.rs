@@ -2,7 +2,7 @@
 
 use super::dialects::{dialect_of, stopped};
 use super::limits::CALL_EDITS_MAX;
-use super::queue::{self, Call, Edits};
+use super::queue::{self, Call};
 use super::stored::{TabletRows, scope};
 use crate::request::{Node, check_level, from_file, stopping, wrong_shape};
 use crate::routes::TableInfo;
@@ -10,13 +10,14 @@ use crate::store::Unread;
 use crate::store::short_scan::Files;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::edit::{self, Answers, RowEdit, Rows, Stop};
+use ebla_kernel::edit::{self, Answers, RowEdit, Rows, Scope, Stop};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::Tick;
 use ebla_kernel::op::AckLevel;
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1::pipe_answer::Answer;
 use ebla_proto::v1::{EditRequest, EditResponse, EditResult};
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -25,13 +26,13 @@ pub struct CheckedEdits {
     table: Arc<TableInfo>,
     tablet: Arc<TabletHandle>,
     key: Bytes,
-    edits: Edits,
+    edits: SmallVec<[Box<dyn RowEdit>; 1]>,
     bytes: usize,
     /// It only reads, at this timestamp or else the newest rows.
     reads: Option<Option<Hlc>>,
     /// None for that of the table.
     level: Option<AckLevel>,
-    deadline: Tick,
+    timeout_ms: u64,
 }
 
 /// An edit that could not be decoded. It fails in its turn, and the others of its call run.
@@ -80,11 +81,11 @@ impl CheckedEdits {
         }
         let (dialect, bytes) = (dialect_of(node, &table)?, edits.iter().map(Bytes::len).sum());
         let decode = |edit| {
-            Arc::clone(&dialect)
+            Arc::clone(dialect)
                 .decode(edit)
                 .unwrap_or_else(|stop| Box::new(Malformed { key: key.clone(), stop }))
         };
-        let edits: Edits = edits.iter().map(decode).collect();
+        let edits: SmallVec<[_; 1]> = edits.iter().map(decode).collect();
         if !caller.is_free() {
             for (action, keys) in edits.iter().flat_map(|edit| edit.needs()) {
                 caller.check(action, Object::Table(&name, keys))?;
@@ -104,13 +105,13 @@ impl CheckedEdits {
             (true, false) => node.meters.get(),
             (false, _) => node.meters.write(count),
         }
-        let (reads, deadline) = (are_reads.then_some(at), node.deadline(timeout_ms));
+        let reads = are_reads.then_some(at);
         let level = match ebla_proto::convert::ack(ack.as_ref())?.unwrap_or(table.ack) {
             AckLevel::Leader if dialect.needs_copies() => AckLevel::Copies(table.min_in_sync as u8),
             level => level,
         };
         let level = (level != table.ack).then(|| check_level(level, &table)).transpose()?;
-        Ok(Self { table, tablet, key, edits, bytes, reads, level, deadline })
+        Ok(Self { table, tablet, key, edits, bytes, reads, level, timeout_ms })
     }
 
     /// The length of its edits on the wire.
@@ -129,27 +130,47 @@ impl CheckedEdits {
     ///
     /// # Errors
     /// `InFile` if the call has to wait: [`Self::run`] follows.
-    pub fn at_once(&self, node: &Node) -> Result<EditResponse, Unread<ApiError>> {
-        if self.reads != Some(None) {
-            return Err(Unread::InFile);
-        }
-        self.read_newest(node, Files::NotRead).map_err(Unread::Failed)?.ok_or(Unread::InFile)
+    pub fn at_once(&self, node: &Node) -> Result<Answer, Unread<ApiError>> {
+        let read = match (self.reads, &self.edits[..]) {
+            (Some(None), [edit]) => self.read_newest(node, Files::NotRead, |scope, rows| {
+                match edit.run(&mut Rows::reading(scope, rows)) {
+                    Ok(answer) => Some(Answer::Read(answer)),
+                    Err(Stop::Failed(fault, text)) => {
+                        Some(Answer::Edit(response(vec![Err((fault, text))], Hlc(0))))
+                    }
+                    Err(Stop::WouldWait) => None,
+                }
+            }),
+            (Some(None), _) => {
+                self.read_newest(node, Files::NotRead, self.all(Hlc(0))).map(|read| read.map(Answer::Edit))
+            }
+            _ => Ok(None),
+        };
+        read.map_err(Unread::Failed)?.ok_or(Unread::InFile)
     }
 
     /// Runs the call to its end.
     ///
     /// # Errors
     /// As the API says of `EditRequest`; no edit has run.
-    pub async fn run(self: &Arc<Self>, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
-        let Some(at) = self.reads else { return self.write(node).await };
+    pub async fn run(self, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
+        if self.is_read() { Arc::new(self).read(node).await } else { self.write(node).await }
+    }
+
+    /// The same for a read, which may be repeated.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub async fn read(self: &Arc<Self>, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
+        let at = self.reads.flatten();
         let _pin = at.map(|at| node.pin(&self.table, at)).transpose()?;
         if let Some(at) = at {
             node.reach(&self.tablet, at).await?;
         }
         let (call, node) = (Arc::clone(self), Arc::clone(node));
         let read = from_file(move || match at {
-            Some(at) => call.read_at(&node, at),
-            None => call.read_newest(&node, Files::Read),
+            Some(at) => call.read_snapshot(&node, at),
+            None => call.read_newest(&node, Files::Read, call.all(Hlc(0))),
         });
         read.await??
             .ok_or_else(|| ApiError::new(Reason::Overloaded, "the row changed during the read: try again"))
@@ -159,16 +180,13 @@ impl CheckedEdits {
     ///
     /// # Errors
     /// As [`Self::run`].
-    pub async fn write(&self, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
+    pub async fn write(self, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
+        let deadline = node.deadline(self.timeout_ms);
         if let Some(turn) = node.disk.backpressure.bulk.turn((self.bytes / self.edits.len()) as u64) {
             Box::pin(tokio::time::sleep_until(turn)).await;
         }
-        let call = Call {
-            edits: Arc::clone(&self.edits),
-            bytes: self.bytes,
-            level: self.level,
-            deadline: self.deadline,
-        };
+        let call =
+            Call { edits: self.edits.into_vec().into(), bytes: self.bytes, level: self.level, deadline };
         Ok(match queue::run(node, (&self.table, &self.tablet), call).await? {
             (answers, Some(ts)) => response(answers, ts),
             (answers, None) => {
@@ -178,31 +196,54 @@ impl CheckedEdits {
         })
     }
 
+    /// Runs all reads, for a response with this timestamp.
+    fn all(&self, ts: Hlc) -> impl Reading<EditResponse> {
+        move |scope: Scope<'_>, rows: &mut TabletRows<'_>| {
+            Some(response(edit::read(&self.edits, scope, rows).ok()?, ts))
+        }
+    }
+
     /// Reads at the tablet's applied timestamp. None if the read has to be repeated.
-    fn read_newest(&self, node: &Node, files: Files) -> Result<Option<EditResponse>, ApiError> {
+    fn read_newest<T>(
+        &self,
+        node: &Node,
+        files: Files,
+        reading: impl Reading<T>,
+    ) -> Result<Option<T>, ApiError> {
         let at = self.tablet.applied_ts();
-        let answers = self.read(node, (at, node.clock.now_ms()), files)?;
+        let read = self.read_at(node, (at, node.clock.now_ms()), files, reading)?;
         // Below the floor, garbage collection removes only what a later write has replaced.
         let is_whole = self.tablet.applied_ts() == at || node.floors.can_read(self.table.id, at);
-        Ok(answers.filter(|_| is_whole).map(|answers| response(answers, Hlc(0))))
+        Ok(read.filter(|_| is_whole))
     }
 
-    fn read_at(&self, node: &Node, at: Hlc) -> Result<Option<EditResponse>, ApiError> {
-        let answers = self.read(node, (at, at.ms()), Files::Read)?;
+    fn read_snapshot(&self, node: &Node, at: Hlc) -> Result<Option<EditResponse>, ApiError> {
+        let read = self.read_at(node, (at, at.ms()), Files::Read, self.all(at))?;
         node.check_floor(&self.table, at)?;
-        Ok(answers.map(|answers| response(answers, at)))
+        Ok(read)
     }
 
-    fn read(&self, node: &Node, (at, now_ms): (Hlc, u64), files: Files) -> Result<Option<Answers>, ApiError> {
+    fn read_at<T>(
+        &self,
+        node: &Node,
+        (at, now_ms): (Hlc, u64),
+        files: Files,
+        reading: impl Reading<T>,
+    ) -> Result<Option<T>, ApiError> {
         let mut rows = TabletRows::new(node, &self.tablet, at, files);
-        let Ok(answers) = edit::read(&self.edits, scope(&self.table, &self.tablet, now_ms), &mut rows) else {
+        let Some(read) = reading(scope(&self.table, &self.tablet, now_ms), &mut rows) else {
             return Ok(None);
         };
         rows.note_read(&self.key);
         node.check_serving(&self.table, &self.tablet, &self.key)?;
-        Ok(Some(answers))
+        Ok(Some(read))
     }
 }
+
+/// Runs reads on the rows of a tablet. It gives none if they have to wait.
+trait Reading<T>: FnOnce(Scope<'_>, &mut TabletRows<'_>) -> Option<T> {}
+
+impl<T, F: FnOnce(Scope<'_>, &mut TabletRows<'_>) -> Option<T>> Reading<T> for F {}
 
 fn response(answers: Answers, ts: Hlc) -> EditResponse {
     let results = answers.into_iter().map(|answer| match answer {

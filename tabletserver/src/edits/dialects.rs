@@ -18,9 +18,12 @@ impl Dialects {
 }
 
 /// The dialect of a table, prepared with its definitions.
-pub(super) fn dialect_of(node: &Node, table: &TableInfo) -> Result<Arc<dyn TableDialect>, ApiError> {
+pub(super) fn dialect_of<'a>(
+    node: &Node,
+    table: &'a TableInfo,
+) -> Result<&'a Arc<dyn TableDialect>, ApiError> {
     if let Some(dialect) = table.dialect.get() {
-        return Ok(Arc::clone(dialect));
+        return Ok(dialect);
     }
     let (dialects, name) =
         (node.extensions.get::<Dialects>(), table.definitions.dialect().unwrap_or_default());
@@ -33,7 +36,7 @@ pub(super) fn dialect_of(node: &Node, table: &TableInfo) -> Result<Arc<dyn Table
         return Err(ApiError::new(Reason::WrongShape, hint));
     };
     let opened = (dialect.open)(&table.definitions).map_err(stopped)?;
-    Ok(Arc::clone(table.dialect.get_or_init(|| opened)))
+    Ok(table.dialect.get_or_init(|| opened))
 }
 
 /// The error for a caller whose edit has stopped.

@@ -137,7 +137,7 @@ pub(super) fn scope<'a>(table: &'a TableInfo, tablet: &'a TabletHandle, now_ms: 
         tablet_bytes: tablet.size.get().1,
         range_tombstones: tablet.tombstones.load().len(),
         // The metadata accepts no dialect without groups.
-        groups: table.definitions.groups().unwrap_or(RowGroups { count: 0, separator: b"/" }),
+        groups: table.definitions.groups().unwrap_or(RowGroups::by_slashes(0)),
         now_ms,
     }
 }

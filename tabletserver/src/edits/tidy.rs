@@ -105,5 +105,5 @@ fn step(node: &Node, table: &TableInfo, tablet: &TabletHandle, place: &Bytes) ->
     let now = node.clock.now();
     let mut stored = TabletRows::new(node, tablet, now, Files::Read);
     let mut rows = Rows::reading(scope(table, tablet, now.ms()), &mut stored);
-    dialect_of(node, table)?.tidy(&mut rows, place).map_err(stopped)
+    Arc::clone(dialect_of(node, table)?).tidy(&mut rows, place).map_err(stopped)
 }

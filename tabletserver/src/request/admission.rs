@@ -10,6 +10,7 @@ use ebla_kernel::limits::{RANGE_TOMBSTONES_PER_TABLET_MAX, SEALED_OP_BYTES};
 use ebla_kernel::meta::{Eviction, TableKind};
 use ebla_kernel::op::{Action, Op};
 use ebla_kernel::room::row::ROOM_BIT_BYTES;
+use ebla_kernel::shape::Shape;
 use ebla_proto::convert::route_key;
 use ebla_proto::error::{ApiError, Reason};
 use std::time::Duration;
@@ -26,6 +27,9 @@ impl Node {
     ) -> Result<Option<Reserved>, ApiError> {
         let ops = &write.ops;
         if tablet.kind == TableKind::Durable {
+            if write.table.shape != Shape::Dialect {
+                self.disk.backpressure.bulk.note_write();
+            }
             let adds_row = |op: &Op| {
                 matches!(op.action, Action::Set { .. } | Action::Add { .. } | Action::Append { .. })
             };

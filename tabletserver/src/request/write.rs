@@ -145,7 +145,6 @@ impl Node {
         }
         let calls = calls_in(&request);
         self.meters.write(calls);
-        self.disk.backpressure.bulk.note_write();
         let checked = self.routes.checked.enter();
         let table = self.table(&request.table)?;
         check_shape(&request.ops, &table)?;

@@ -48,6 +48,6 @@ pub(super) fn handed_services(node: Arc<Node>) -> Routes {
     let Some(open) = crate::hooks::of(&node.extensions).services else { return Routes::default() };
     open(Arc::new(move |caller, request| {
         let node = Arc::clone(&node);
-        Box::pin(async move { Arc::new(CheckedEdits::new(&node, &caller, request)?).run(&node).await })
+        Box::pin(async move { CheckedEdits::new(&node, &caller, request)?.run(&node).await })
     }))
 }

@@ -88,7 +88,7 @@ impl Call {
     async fn edit(self, read: EditRequest) -> Result<RunResponse, ApiError> {
         let table = read.table.clone();
         let read = CheckedEdits::new(&self.node, &self.caller, EditRequest { snapshot: true, ..read })?;
-        let result = Arc::new(read).run(&self.node).await?.results.pop().unwrap_or_default();
+        let result = read.run(&self.node).await?.results.pop().unwrap_or_default();
         let page = result.error.map_or(Ok(result.answer), Err)?;
         at_low_priority(move || self.apply(&table, Input::Answer(&page), page.len())).await
     }

@@ -121,7 +121,7 @@ impl Read {
         let read = match self {
             Self::Get(get) => node.get_fitting(get).await.map(WireAnswer::Get),
             Self::GetFromFile(get) => node.get_fitting_from_file(get).await.map(WireAnswer::Get),
-            Self::Edits(edits) => edits.run(node).await.map(WireAnswer::Edit),
+            Self::Edits(edits) => edits.read(node).await.map(WireAnswer::Edit),
             Self::Scan(scan, prepared) => {
                 scan_call::page(node, scan, prepared.take()).await.map(WireAnswer::Scan)
             }
@@ -289,7 +289,7 @@ impl Pipe {
                 taken += 1;
                 answered.limit(self.frame_bytes_max);
                 if answer.is_some() && answered.is_empty() {
-                    answered.reserve(1 + self.calls.len());
+                    answered.reserve(1 + self.calls.len() + self.edits.len());
                 }
                 self.left_over = answer.and_then(|answer| answered.add(answer));
             }
@@ -441,7 +441,7 @@ impl Pipe {
         };
         self.caller.count_admitted(|| edits.bytes());
         match edits.at_once(&self.node) {
-            Ok(read) => Some(answer(id, Ok(WireAnswer::Edit(read)))),
+            Ok(read) => Some(answer(id, Ok(read))),
             Err(Unread::Failed(error)) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
             Err(Unread::InFile) if edits.is_read() => self.read_later(id, Read::Edits(Arc::new(edits))),
             Err(Unread::InFile) => self.edit(id, edits),

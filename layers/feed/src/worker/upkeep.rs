@@ -9,7 +9,7 @@ use crate::pure::{Chore, Part, PartId, chores, parts_wanted};
 use crate::{Result, lock};
 use bytes::Bytes;
 use ebla_client::{Client, Hlc, Reason, Scan, v1};
-use ebla_kernel::definition::{Definition, GROUPS, HOLD, TABLE};
+use ebla_kernel::definition::{Definition, HOLD, TABLE};
 use ebla_kernel::meta::FEEDS_TABLE;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
@@ -136,11 +136,7 @@ async fn create_tables(client: &Client, feed: &Feed) -> Result<()> {
     let strict =
         v1::TableSpec { policy: v1::Policy::Strict.into(), retention_ms: RETENTION_MS, ..Default::default() };
     let v1::TableSpec { replicas, min_in_sync, .. } = feed.table_spec();
-    let progress = (
-        FEEDS_TABLE.to_owned(),
-        strict,
-        Definition::new(TABLE, GROUPS, RowGroups { count: 0, separator: b"/" }.encode()),
-    );
+    let progress = (FEEDS_TABLE.to_owned(), strict, RowGroups::by_slashes(0).definition());
     let sink = (
         PartId::first_of(feed).sink_table(),
         v1::TableSpec { replicas, min_in_sync, ..strict },

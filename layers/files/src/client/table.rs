@@ -79,10 +79,7 @@ impl FileClient for Client {
         }
         spec.set_shape(v1::TableShape::Dialect);
         spec.split_bytes = if spec.split_bytes == 0 { SPLIT_BYTES } else { spec.split_bytes };
-        let fixed = [
-            Definition::new(TABLE, definition::DIALECT, FILES),
-            Definition::new(TABLE, definition::GROUPS, GROUPS.encode()),
-        ];
+        let fixed = [Definition::new(TABLE, definition::DIALECT, FILES), GROUPS.definition()];
         let kept =
             keep_uploads.map(|time| Definition::new(FILES, KEEP_UPLOADS_MS, encode(&whole_ms(time), &[])));
         let (leader_zone, definitions) = (zone.to_owned(), fixed.iter().chain(&kept).map(to_wire).collect());

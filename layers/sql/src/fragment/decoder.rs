@@ -38,11 +38,7 @@ impl Records<'_> {
             Self::Points(points) => {
                 points.iter().map(|point| point.series.len() + size_of_val(point.values)).sum()
             }
-            Self::Wide(rows) => rows
-                .iter()
-                .flat_map(|row| &row.cells)
-                .map(|cell| cell.qualifier.len() + cell.value.len())
-                .sum(),
+            Self::Wide(rows) => rows.iter().map(|row| row.cells.bytes()).sum(),
         }
     }
 }
@@ -230,10 +226,10 @@ fn of_wide_row<'a>(row: &'a ebla_wide::Row, origin: Origin, families: &[Family])
     };
     let Family { name, is_aggregate } = &families[place];
     let entries = row.cells.iter().filter(|cell| *cell.family == **name).map(|cell| {
-        let number = integer(&cell.value)
+        let number = integer(cell.value)
             .filter(|_| *is_aggregate)
             .map(|number| Datum::Text(number.to_string().into()));
-        Datum::List(vec![printable(&cell.qualifier), number.unwrap_or_else(|| printable(&cell.value))])
+        Datum::List(vec![printable(cell.qualifier), number.unwrap_or_else(|| printable(cell.value))])
     });
     Datum::List(entries.collect())
 }

@@ -264,7 +264,7 @@ impl Job {
             let Some(row) = scan.next_row().await? else {
                 return Ok((self.run_here(Records::Wide(&rows)).await?, State::Done));
             };
-            bytes += row.cells.iter().map(|cell| size_of_val(cell) + cell.value.len()).sum::<usize>();
+            bytes += row.cells.bytes();
             rows.push(row);
         }
         Ok((self.run_here(Records::Wide(&rows)).await?, State::FetchingWide(scan)))

@@ -12,7 +12,6 @@ use datafusion::sql::sqlparser::ast::{
 };
 use ebla_client::{Reason, v1};
 use ebla_feed::Kind;
-use ebla_kernel::definition::{Definition, GROUPS, TABLE};
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::definition::to_wire;
 use ebla_schema::{Column, Fields, Schema, SetOptions, Type, set_schema};
@@ -110,7 +109,7 @@ fn row_groups(options: &CreateTableOptions, key_columns: usize) -> Result<Option
             "`together` counts leading columns of the primary key: give a number below that of its columns",
         )
     })?;
-    Ok(Some(to_wire(&Definition::new(TABLE, GROUPS, RowGroups { count, separator: b"/" }.encode()))))
+    Ok(Some(to_wire(&RowGroups::by_slashes(count).definition())))
 }
 
 async fn create_table(run: &mut Run, create: CreateTable) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use crate::bug::{Bug, is_seeded};
 use crate::cell::Row;
+use crate::cells::Cells;
 use crate::filter::Filter;
 use crate::key::{HeadKey, stored_range};
 use crate::limits::SPANS_MAX;
@@ -157,8 +158,9 @@ impl Cursor {
             .cloned();
         // The rest of the open row may have had no cell.
         let ended = self.open_row.take().filter(|key| rows.first().is_none_or(|row| row.key != key));
-        let ended =
-            ended.filter(|key| Some(key) != unfinished.as_ref()).map(|key| Row { key, cells: Vec::new() });
+        let ended = ended
+            .filter(|key| Some(key) != unfinished.as_ref())
+            .map(|key| Row { key, cells: Cells::default() });
         let last_given = rows.last().or(ended.as_ref()).map(|row| row.key.clone());
         for row in ended.into_iter().chain(rows) {
             let is_last = Some(&row.key) != unfinished.as_ref();

@@ -22,11 +22,8 @@ impl WideTable {
         request.name.clone_from(&self.name);
         request.spec.get_or_insert_default().set_shape(v1::TableShape::Dialect);
         request.split_keys = request.split_keys.iter().map(|row| HeadKey::of(row).0).collect();
-        let definitions = [
-            Definition::new(TABLE, definition::DIALECT, WIDE),
-            Definition::new(TABLE, definition::GROUPS, GROUPS.encode()),
-            families.definition(0),
-        ];
+        let definitions =
+            [Definition::new(TABLE, definition::DIALECT, WIDE), GROUPS.definition(), families.definition(0)];
         let (leader_zone, definitions) = (zone.to_owned(), definitions.iter().map(to_wire).collect());
         let request = v1::CreateDefinedTableRequest { table: Some(request), leader_zone, definitions };
         self.client.admin().create_defined_table(request).await

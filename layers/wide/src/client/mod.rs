@@ -70,12 +70,9 @@ impl WideTable {
     /// Runs one edit at the tablet of a stored key. Gives its answer, and the timestamp of its commit. The edit is
     /// encoded and freed at once.
     fn call(&self, key: Bytes, edit: Request) -> impl Future<Output = Result<(Bytes, Hlc), Error>> {
-        let reads_only = matches!(edit, Request::Get { .. } | Request::Describe { .. });
+        let reads_only = matches!(edit, Request::Describe { .. });
         let edit = edit.to_vec();
-        async move {
-            let mut response = self.client.edit_one((&self.name, &key), (WIDE, &edit), reads_only).await?;
-            Ok((answer(response.results.pop().unwrap_or_default())?, Hlc(response.ts)))
-        }
+        async move { self.client.edit_one((&self.name, &key), (WIDE, &edit), reads_only).await }
     }
 }
 

@@ -1,13 +1,14 @@
 //! Reads and writes of single rows, batches of rows, and ranges.
 
 use super::{ReadRows, WideTable, answer, check_filter, malformed};
-use crate::cell::Cell;
+use crate::cells::Cells;
+use crate::family::WIDE;
 use crate::filter::Filter;
 use crate::key::HeadKey;
 use crate::limits::{CALL_BYTES, CALL_EDITS, TABLETS_IN_FLIGHT};
 use crate::mutation::{Modify, Mutation};
-use crate::page::Page;
-use crate::request::{Request, Tablet};
+use crate::page::LONG_ROW;
+use crate::request::{self, Request, Tablet};
 use bytes::Bytes;
 use ebla_client::{Error, Hlc, Reason};
 use ebla_kernel::range::KeyRange;
@@ -46,18 +47,18 @@ impl WideTable {
     ///
     /// # Errors
     /// As [`super::RowScan::next_row`].
-    pub async fn get(&self, row: impl Into<Bytes>, filter: Filter) -> Result<Vec<Cell>, Error> {
+    pub async fn get(&self, row: impl Into<Bytes>, filter: Filter) -> Result<Cells, Error> {
         check_filter(&filter)?;
         let row = row.into();
-        let (page, _) =
-            self.call(HeadKey::of(&row).0, Request::Get { row: row.clone(), filter: filter.clone() }).await?;
-        let row = if page.is_empty() {
-            // Boxed, so that the futures of short reads stay small.
+        let (key, get) = (HeadKey::of(&row).0, request::get(&row, &filter));
+        let (cells, _) = self.client.edit_one((&self.name, &key), (WIDE, &get), true).await?;
+        if cells != LONG_ROW {
+            return Cells::decode(cells).ok_or_else(malformed);
+        }
+        // Boxed, so that the futures of short reads stay small.
+        let row =
             Box::pin(async { self.scan(ReadRows::default().key(row).filter(filter))?.next_row().await })
-                .await?
-        } else {
-            Page::decode(&page).ok_or_else(malformed)?.rows.pop()
-        };
+                .await?;
         Ok(row.map(|row| row.cells).unwrap_or_default())
     }
 
@@ -154,13 +155,10 @@ impl WideTable {
     ///
     /// # Errors
     /// As [`Self::mutate`], and `NOT_A_COUNTER`.
-    pub async fn modify(&self, row: impl Into<Bytes>, rules: Vec<Modify>) -> Result<(Vec<Cell>, Hlc), Error> {
+    pub async fn modify(&self, row: impl Into<Bytes>, rules: Vec<Modify>) -> Result<(Cells, Hlc), Error> {
         let row = row.into();
         let (answer, ts) = self.call(HeadKey::of(&row).0, Request::Modify { row, rules }).await?;
-        Page::decode(&answer)
-            .and_then(|mut page| page.rows.pop())
-            .map(|row| (row.cells, ts))
-            .ok_or_else(malformed)
+        Ok((Cells::decode(answer).ok_or_else(malformed)?, ts))
     }
 
     /// Increments one cell. Gives the sum, and the timestamp of the commit.
@@ -176,7 +174,7 @@ impl WideTable {
     ) -> Result<(i64, Hlc), Error> {
         let increment = Modify::Increment { family: family.into(), qualifier: qualifier.into(), amount };
         let (cells, ts) = self.modify(row, vec![increment]).await?;
-        let sum = cells.first().and_then(|cell| cell.value[..].try_into().ok()).ok_or_else(malformed)?;
+        let sum = cells.iter().next().and_then(|cell| cell.value.try_into().ok()).ok_or_else(malformed)?;
         Ok((i64::from_be_bytes(sum), ts))
     }
 

@@ -56,7 +56,7 @@ impl RowScan {
                 (Piece::Cells(row, true), None) => return Ok(Some(row)),
                 (Piece::Cells(row, false), None) => self.collected = Some(row),
                 (Piece::Cells(row, is_last), Some(collected)) => {
-                    collected.cells.extend(row.cells);
+                    collected.cells.append(&row.cells);
                     if is_last {
                         return Ok(self.collected.take());
                     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `sieve.rs`, `seek.rs` | a compiled filter, which takes cells one by one; the cells that it can do without |
 //! | `walk.rs`, `ahead.rs` | passes one row through a filter; reads stored rows ahead |
+//! | `packed.rs`, `live.rs` | copies a packed row that needs no filter; tells its live cells from garbage |
 //! | `read.rs` | a page of rows |
 //! | `write.rs`, `row.rs`, `unpacked.rs` | the edits that change rows; a row while it is changed; the cells of a packed one |
 //! | `event.rs` | what a watch shows of changed stored rows |
@@ -11,6 +12,8 @@
 
 mod ahead;
 mod event;
+mod live;
+mod packed;
 mod read;
 mod row;
 mod seek;

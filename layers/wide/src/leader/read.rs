@@ -10,7 +10,7 @@ use crate::filter::Filter;
 use crate::head::damaged;
 use crate::key::{HeadKey, row_from, rows_in};
 use crate::limits::{CHUNK_ROWS_MAX, CHUNK_ROWS_MIN, SPANS_MAX};
-use crate::page::PageWriter;
+use crate::page::{LONG_ROW, PageWriter};
 use crate::request::{Next, Progress, Read, Tablet};
 use bytes::Bytes;
 use ebla_kernel::access::{Action, Keys};
@@ -175,6 +175,9 @@ impl Reader<'_> {
         if is_seeded(Bug::ResumedWithinRow) {
             progress = Progress { counts: self.edit.sieve.fresh().counts, ..progress };
         }
+        if let Some(page) = &mut self.walker.page {
+            page.begin_row(row.1);
+        }
         if !self.walker.walk(rows, row, &mut progress)? {
             self.next.within = Some(progress);
             return Ok(false);
@@ -222,9 +225,9 @@ impl RowEdit for Get {
         if let Some(value) = rows.get(&self.head.0)?
             && !walker.walk(rows, (&self.head, &self.row, &value), &mut self.sieve.fresh())?
         {
-            return Ok(Bytes::new());
+            return Ok(LONG_ROW);
         }
-        Ok(walker.page.unwrap_or_default().finish(&Next::default()))
+        Ok(walker.page.unwrap_or_default().into_cells())
     }
 }
 

@@ -1,13 +1,13 @@
 //! A row while an edit changes it. A packed row is changed in memory, and a spilled one in its cell rows.
 
 use super::ahead::{each_row, first_rows, range_from};
+use super::live::Live;
 use super::unpacked::{Unpacked, Value};
 use super::{Table, now_us};
 use crate::bug::{Bug, is_seeded};
 use crate::head::{Head, SPILLED, cell_bytes, damaged, pack};
 use crate::key::{Column, ColumnRef, HeadKey, Name, NameRef};
 use crate::limits::POINT_DELETES_MAX;
-use crate::versions::Versions;
 use bytes::Bytes;
 use ebla_kernel::edit::{Rows, Stop};
 use ebla_kernel::range::KeyRange;
@@ -33,14 +33,10 @@ impl<'a, 'r> OpenRow<'a, 'r> {
         head: &'a HeadKey,
         before: Option<&'a Bytes>,
     ) -> Result<Self, Stop> {
-        let mut packed = None;
-        if let Head::Packed(cells) = Head::decode(before)? {
-            let packed = packed.insert(Unpacked::new());
-            for cell in cells {
-                let (name, value) = cell?;
-                packed.set(name, value.into());
-            }
-        }
+        let packed = match Head::decode(before)? {
+            Head::Packed(cells) => Some(Unpacked::new(cells)?),
+            Head::Spilled => None,
+        };
         Ok(Self { table, now_us: now_us(rows), rows, head, before, packed, written: 0 })
     }
 
@@ -101,7 +97,7 @@ impl<'a, 'r> OpenRow<'a, 'r> {
     }
 
     pub(super) fn delete_all(&mut self) -> Result<(), Stop> {
-        if self.packed.replace(Unpacked::new()).is_none() {
+        if self.packed.replace(Unpacked::default()).is_none() {
             self.remove(&self.head.cells())?;
         }
         Ok(())
@@ -132,16 +128,16 @@ impl<'a, 'r> OpenRow<'a, 'r> {
     /// Writes the head. A packed row loses its garbage, and spills if it is too large.
     pub(super) fn close(self) -> Result<(), Stop> {
         let Self { table, rows, head, before, packed, written, now_us } = self;
-        let Some(mut cells) = packed.map(Unpacked::into_sorted) else { return Ok(()) };
-        let mut versions = Versions::default();
-        cells.retain(|(name, _)| versions.due_us(&table.families, *name) > now_us);
+        let Some(mut packed) = packed else { return Ok(()) };
+        let mut live = Live::new(&table.families, now_us);
+        let mut cells = packed.sorted(|name| live.keeps(name));
         if cells.is_empty() {
             return if before.is_some() { rows.delete(head.0.clone()) } else { Ok(()) };
         }
         let bytes: usize = cells.iter().map(|(name, value)| cell_bytes(*name, value)).sum();
         let is_whole = (written == 0 || 2 * written >= bytes) && bytes <= table.sizes.whole_packed_bytes;
         if bytes <= table.sizes.packed_bytes || is_whole {
-            let value = pack(cells.iter().map(|(name, value)| (*name, &value[..])), bytes);
+            let value = pack(cells.into_iter(), bytes);
             return if before == Some(&value) { Ok(()) } else { rows.put(head.0.clone(), value, None) };
         }
         if is_seeded(Bug::SpillLosesCell) {
@@ -150,7 +146,7 @@ impl<'a, 'r> OpenRow<'a, 'r> {
         rows.put(head.0.clone(), SPILLED, None)?;
         cells
             .into_iter()
-            .try_for_each(|(name, value)| rows.put(head.cell(name), value.into_owned().into(), None))
+            .try_for_each(|(name, value)| rows.put(head.cell(name), Bytes::copy_from_slice(value), None))
     }
 
     /// The times of the newest `count` cells of a column.

@@ -1,25 +1,36 @@
 //! The cells of a packed row while an edit changes them.
 //!
-//! Most edits only set cells, so these collect in a list that is sorted once. The first search builds a tree.
+//! Most edits only set cells. These collect in a list, which is merged with the stored cells at the end. The first
+//! search builds a tree.
 
+use crate::head::Packed;
 use crate::key::NameRef;
+use ebla_kernel::edit::Stop;
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 pub(super) type Value<'a> = Cow<'a, [u8]>;
 
-/// Cells for which a list has space at first: those of a usual row, and as many new ones.
-const LIST_CELLS: usize = 32;
+type Entry<'a> = (NameRef<'a>, Value<'a>);
 
+/// Cells for which a list has space at first.
+const LIST_CELLS: usize = 16;
+
+/// A cell of a later field replaces one of an earlier field.
+#[derive(Default)]
 pub(super) struct Unpacked<'a> {
+    /// Well-formed. Empty once the tree is built.
+    stored: Packed<'a>,
     tree: BTreeMap<NameRef<'a>, Value<'a>>,
-    /// Set after those of the tree, in this order.
-    list: Vec<(NameRef<'a>, Value<'a>)>,
+    /// In the order in which they were set.
+    list: Vec<Entry<'a>>,
 }
 
 impl<'a> Unpacked<'a> {
-    pub(super) fn new() -> Self {
-        Self { tree: BTreeMap::new(), list: Vec::with_capacity(LIST_CELLS) }
+    pub(super) fn new(stored: Packed<'a>) -> Result<Self, Stop> {
+        stored.clone().try_for_each(|cell| cell.map(drop))?;
+        Ok(Self { stored, tree: BTreeMap::new(), list: Vec::with_capacity(LIST_CELLS) })
     }
 
     pub(super) fn set(&mut self, name: NameRef<'a>, value: Value<'a>) {
@@ -27,21 +38,40 @@ impl<'a> Unpacked<'a> {
     }
 
     pub(super) fn tree(&mut self) -> &mut BTreeMap<NameRef<'a>, Value<'a>> {
+        self.tree.extend(self.stored.by_ref().flatten().map(|(name, value)| (name, value.into())));
         self.tree.extend(self.list.drain(..));
         &mut self.tree
     }
 
-    pub(super) fn into_sorted(self) -> Vec<(NameRef<'a>, Value<'a>)> {
-        let Self { tree, mut list } = self;
-        list.splice(..0, tree);
-        list.sort_by_key(|(name, _)| *name);
-        list.dedup_by(|later, earlier| {
-            let replaces = later.0 == earlier.0;
-            if replaces {
-                std::mem::swap(later, earlier);
+    /// The cells in order, without those that `keeps` refuses.
+    pub(super) fn sorted(&mut self, mut keeps: impl FnMut(NameRef<'a>) -> bool) -> Vec<(NameRef<'a>, &[u8])> {
+        if !self.list.is_sorted_by(|a, b| a.0 < b.0) {
+            // The sort is stable, so the last cell of a name comes first.
+            self.list.reverse();
+            self.list.sort_by_key(|(name, _)| *name);
+            self.list.dedup_by_key(|(name, _)| *name);
+        }
+        let mut cells = Vec::with_capacity(LIST_CELLS + self.tree.len() + self.list.len());
+        let mut add = |name, value| {
+            if keeps(name) {
+                cells.push((name, value));
             }
-            replaces
-        });
-        list
+        };
+        let mut later = &self.list[..];
+        let mut merge = |name: NameRef<'a>, mut value| {
+            while let Some(((set, set_value), rest)) = later.split_first() {
+                match set.cmp(&name) {
+                    Ordering::Less => add(*set, &set_value[..]),
+                    Ordering::Equal => value = &set_value[..],
+                    Ordering::Greater => break,
+                }
+                later = rest;
+            }
+            add(name, value);
+        };
+        self.stored.clone().flatten().for_each(|(name, value)| merge(name, value));
+        self.tree.iter().for_each(|(name, value)| merge(*name, &value[..]));
+        later.iter().for_each(|(name, value)| add(*name, &value[..]));
+        cells
     }
 }

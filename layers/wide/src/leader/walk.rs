@@ -1,10 +1,11 @@
 //! Passes the cells of one row through a filter. A walk can pause after any cell, and continue in another call.
 
 use super::ahead::{Ahead, Found};
+use super::live::Live;
 use super::seek::Wanted;
 use super::sieve::{Sieve, Sifting};
-use super::{Table, now_us};
-use crate::head::{Cells, Head, damaged};
+use super::{Table, now_us, packed};
+use crate::head::{Head, Packed, damaged};
 use crate::key::{Column, HeadKey, NameRef};
 use crate::limits::COPIES_BYTES_MAX;
 use crate::page::PageWriter;
@@ -57,11 +58,15 @@ impl<'a> Walker<'a> {
     ) -> Result<bool, Stop> {
         let form = Head::decode(Some(value))?;
         if let Some(page) = &mut self.page {
-            page.begin_row(row, value.len());
-        }
-        if let (Head::Packed(cells), Some(versions)) = (&form, self.sieve.only_versions()) {
-            progress.has_cells = self.copy_packed(cells.clone(), versions)?;
-            return Ok(true);
+            page.reserve(value.len());
+            if let (Head::Packed(cells), Some(versions)) = (&form, self.sieve.only_versions()) {
+                let (live, before) =
+                    (Live::new(&self.table.families, self.now_us), page.stats.cells_returned);
+                let stored = packed::copy(cells.clone(), live, versions, page)?;
+                self.work_left = self.work_left.saturating_sub(stored);
+                progress.has_cells = page.stats.cells_returned > before;
+                return Ok(true);
+            }
         }
         let mut sifting = self.sieve.begin_row(row, self.seed, rows.may_wait())?;
         loop {
@@ -82,25 +87,6 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Takes the newest `versions` of each column, without the sieve and without a pause. Tells whether there were any.
-    fn copy_packed(&mut self, cells: Cells<'_>, versions: u32) -> Result<bool, Stop> {
-        let (mut column, mut newer, mut has_cells) = (None, 0, false);
-        for cell in cells {
-            let (name, value) = cell?;
-            newer = if column.replace(name.column) == Some(name.column) { newer + 1 } else { 0 };
-            self.work_left = self.work_left.saturating_sub(1);
-            let Some(family) = self.family_if_live(name, newer) else { continue };
-            has_cells |= newer < versions;
-            if let Some(page) = &mut self.page {
-                page.stats.cells_seen += 1;
-                if newer < versions {
-                    page.put((family, name), value, None);
-                }
-            }
-        }
-        Ok(has_cells)
-    }
-
     /// The family of a cell that has so many `newer` versions; none if the cell is garbage.
     fn family_if_live(&self, name: NameRef<'_>, newer: u32) -> Option<&'a str> {
         let family = self.table.families.with_id(name.column.family)?;
@@ -109,7 +95,7 @@ impl<'a> Walker<'a> {
 
     fn pass_packed(
         &mut self,
-        cells: Cells<'_>,
+        cells: Packed<'_>,
         sifting: &mut Sifting<'a>,
         progress: &mut Progress,
     ) -> Result<Pass, Stop> {

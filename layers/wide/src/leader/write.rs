@@ -16,7 +16,7 @@ use crate::limits::{
 use crate::mutation::{Modify, Time};
 use crate::mutations::{self, MutationRef};
 use crate::page::PageWriter;
-use crate::request::{Next, Tablet};
+use crate::request::Tablet;
 use bytes::Bytes;
 use ebla_kernel::access::{Action, Keys};
 use ebla_kernel::edit::limits::EDIT_BYTES_MAX;
@@ -298,9 +298,9 @@ impl WriteEdit {
         }
         row.close()?;
         let mut page = PageWriter::default();
-        page.begin_row(&self.row, 0);
+        page.reserve(0);
         cells.iter().for_each(|(name, (family, value))| page.put((family, *name), value, None));
-        Ok(page.finish(&Next::default()))
+        Ok(page.into_cells())
     }
 }
 

@@ -1,5 +1,7 @@
 //! Rows as maps of cells. Garbage goes at once, and a filter works on the list of all cells of a row.
 
+use crate::key::Column;
+use crate::page::PageWriter;
 use crate::{Cell, Family, Filter, Mutation, Rule, Time};
 use bytes::Bytes;
 use ebla_re2::{Options, Pattern};
@@ -154,4 +156,16 @@ fn drops(rule: &Rule, version: u32, age_us: i64) -> bool {
         Rule::Union(rules) => rules.iter().any(|rule| drops(rule, version, age_us)),
         Rule::Intersection(rules) => rules.iter().all(|rule| drops(rule, version, age_us)),
     }
+}
+
+/// Cells as a client has them.
+pub fn encoded(cells: &[Cell]) -> crate::Cells {
+    let mut page = PageWriter::default();
+    for (family, cell) in (0..).zip(cells) {
+        let name = Column { family, qualifier: &cell.qualifier[..] }.at(cell.time_us);
+        page.put((&cell.family, name), &cell.value, cell.label.as_deref());
+    }
+    let encoded = crate::Cells::decode(page.into_cells()).unwrap();
+    assert_eq!(encoded.to_vec(), cells);
+    encoded
 }

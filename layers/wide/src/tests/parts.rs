@@ -3,6 +3,7 @@
 use super::simulation::Simulation;
 use super::world::World;
 use crate::client::cursor::Cursor;
+use crate::codec::{put_varint, take_time_varint, take_varint};
 use crate::key::{HeadKey, rows_in, stored_range};
 use crate::limits::{DEPTH_MAX, QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, SIZES, VALUE_BYTES_MAX};
 use crate::page::Page;
@@ -60,6 +61,25 @@ fn stored_bytes_stay() {
 
     let families = b"\x01\0\x02\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0f\0\0\x01\0\0\0\x03\0\0\0max\x02\x40\x42\x0f\0\0\0\0\0\x01\x02";
     assert_eq!(world.families.definition(0).bytes, &families[..]);
+}
+
+#[test]
+fn varints_are_those_of_protobuf() {
+    let mut random = StdRng::seed_from_u64(1);
+    for number in (0..64).flat_map(|bits| [1 << bits, u64::MAX >> bits, random.random::<u64>() >> bits]) {
+        let (mut own, mut theirs) = (Vec::new(), Vec::new());
+        put_varint(number, &mut own);
+        prost::encoding::encode_varint(number, &mut theirs);
+        assert_eq!(own, theirs);
+        for take in [take_varint, take_time_varint] {
+            assert_eq!(take(&mut &own[..own.len() - 1]), None);
+            for tail in [&[][..], &[0; 8], &[0x80; 8]] {
+                let bytes = [&own, tail].concat();
+                let rest = &mut &bytes[..];
+                assert_eq!((take(rest), *rest), (Some(number), tail));
+            }
+        }
+    }
 }
 
 #[test]
@@ -197,7 +217,8 @@ fn a_sample_has_its_share_of_rows_and_garbage_has_a_due_time() {
     }
     let (rows, stats) = world.scan(ReadRows::all().filter(Filter::Sample(0.2))).unwrap();
     assert!((150..250).contains(&rows.len()) && stats.rows_seen == 1_000, "{} rows", rows.len());
-    assert_eq!((rows[0].cells[0].time_us, &rows[0].cells[0].value[..]), (5_000, &(-7_i64).to_be_bytes()[..]));
+    let cell = rows[0].cells.newest("max", "q").unwrap();
+    assert_eq!((cell.time_us, cell.value), (5_000, &(-7_i64).to_be_bytes()[..]));
     world.now_ms = world.tidy().unwrap();
     assert_eq!((world.now_ms, world.tidy(), world.store.rows.len()), (1_006, None, 0));
 }
@@ -215,7 +236,9 @@ fn fuzz() {
             let world = &mut simulation.world;
             refused += usize::from(world.send_bytes(&changed(&request.encode(), &mut random)).is_err());
             if let Ok(page) = world.send(&read) {
-                Page::decode(&changed(&page, &mut random));
+                for row in Page::decode(&changed(&page, &mut random)).into_iter().flat_map(|page| page.rows) {
+                    assert_eq!(row.cells.to_vec().len(), row.cells.len());
+                }
                 crate::mutations::owned(&changed(&request.encode(), &mut random));
             }
             let keys: Vec<_> = world.store.rows.keys().cloned().collect();

@@ -1,14 +1,16 @@
 //! Random edits, scans, watches, splits, changes of families and walks for garbage, on the dialect and on the model.
 
 use super::model::Model;
+use super::model::encoded;
 use super::watcher::Watcher;
 use super::world::World;
 use crate::bug::{Bug, SEEDED};
+use crate::cells::Cells;
 use crate::client::cursor::Cursor;
 use crate::head::Head;
 use crate::key::HeadKey;
 use crate::limits::Sizes;
-use crate::page::Page;
+use crate::page::LONG_ROW;
 use crate::request::{Request, Tablet};
 use crate::{Aggregate, Families, Filter, Modify, Mutation, ReadRows, Row, Time};
 use bytes::Bytes;
@@ -204,7 +206,7 @@ impl Simulation {
                 let (time_us, value) = newest.map(|cell| (cell.time_us, cell.value)).unwrap_or_default();
                 let (time_us, value) =
                     (time_us.max(self.model.now_us), Bytes::from([&value[..], b"+"].concat()));
-                let cell = &Page::decode(&answer).unwrap().rows[0].cells[0];
+                let cell = &Cells::decode(answer).unwrap().to_vec()[0];
                 same(&(cell.time_us, &cell.value), &(time_us, &value), &rules)?;
                 (row, vec![Mutation::Set { family, qualifier, time: Time::Exact(time_us), value }])
             }
@@ -232,7 +234,7 @@ impl Simulation {
             .rows
             .keys()
             .filter(|row| **row == key || from <= **row && to.as_ref().is_none_or(|to| *row < to));
-        let rows = keys.map(|key| Row { key: key.clone(), cells: self.model.read(key, &filter) });
+        let rows = keys.map(|key| Row { key: key.clone(), cells: encoded(&self.model.read(key, &filter)) });
         let mut rows: Vec<_> = rows.filter(|row| !row.cells.is_empty()).collect();
         if is_reversed {
             rows.reverse();
@@ -274,7 +276,7 @@ impl Simulation {
             self.model
                 .rows
                 .keys()
-                .map(|key| Row { key: key.clone(), cells: self.model.read(key, &Filter::Pass) }),
+                .map(|key| Row { key: key.clone(), cells: encoded(&self.model.read(key, &Filter::Pass)) }),
         )
     }
 
@@ -286,12 +288,8 @@ impl Simulation {
     fn check_get(&mut self) -> Result<(), String> {
         let (row, filter) = (self.row(), self.filter(2, true, true));
         let page = self.world.send(&Request::Get { row: row.clone(), filter: filter.clone() }).unwrap();
-        let Some(mut page) = Page::decode(&page) else { return same(&page.len(), &0, &"a long row") };
-        same(
-            &page.rows.pop().map(|row| row.cells).unwrap_or_default(),
-            &self.model.read(&row, &filter),
-            &filter,
-        )
+        let Some(cells) = Cells::decode(page.clone()) else { return same(&page, &LONG_ROW, &"a long row") };
+        same(&cells.to_vec(), &self.model.read(&row, &filter), &filter)
     }
 
     /// A row changes after its first page, and the scan continues at a new timestamp.
@@ -305,7 +303,7 @@ impl Simulation {
             self.model.collect_garbage();
             cursor.restart_row(&mut pieces);
         }
-        let cells = self.world.finish_scan(cursor, pieces).unwrap().0.pop().map(|row| row.cells);
+        let cells = self.world.finish_scan(cursor, pieces).unwrap().0.pop().map(|row| row.cells.to_vec());
         same(&cells.unwrap_or_default(), &self.model.read(&row, &Filter::Pass), &"a row at a new timestamp")
     }
 

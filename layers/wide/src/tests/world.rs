@@ -199,7 +199,7 @@ impl World {
             match rows.last_mut().filter(|_| is_open) {
                 Some(open) => {
                     assert_eq!(open.key, row.key);
-                    open.cells.extend(row.cells);
+                    open.cells.append(&row.cells);
                 }
                 None => rows.push(row),
             }
