@@ -162,6 +162,25 @@ class Data(unittest.TestCase):
         early = filters.RowFilterChain([filters.CellsRowOffsetFilter(0), filters.ColumnQualifierRegexFilter("0001")])
         self.assertEqual(len(table.read_row("b", row_filter=early)), 1)
 
+    def test_responses_end_between_rows_as_the_go_client_needs(self):
+        table = create("whole")
+        for key, count in [*((f"a{number}", 150) for number in range(12)), ("b", 1500)]:
+            table.mutate_row(key, [data.SetCell("f", f"{number:04}", bytes(2000)) for number in range(count)])
+        for qualifier in "xy":
+            table.mutate_row("c", data.SetCell("f", qualifier, bytes(9 << 20)))
+        go = data_client(grpc.insecure_channel(CLUSTER.gateway, [("grpc.primary_user_agent", "grpc-go/1.64.0")]))
+
+        def read(client, end):
+            rows = {"row_ranges": [{"end_key_open": end}]}
+            return [response.chunks for response in client.read_rows({"table_name": table.table_name, "rows": rows})]
+
+        for client, end, count in [(RAW, b"b", 1800), (go, b"c", 3300)]:
+            responses = read(client, end)
+            self.assertTrue(all(chunks[-1].commit_row for chunks in responses))
+            self.assertEqual(sum(map(len, responses)), count)
+        with self.assertRaisesRegex(exceptions.FailedPrecondition, "read it in parts"):
+            read(go, b"d")
+
     def test_checks_increments_rules_and_aggregates(self):
         total = {"aggregate_type": {"input_type": {"int64_type": {}}, "sum": {}}}
         table = create("writes", f={"gc_rule": {"max_num_versions": 1}}, total={"value_type": total})

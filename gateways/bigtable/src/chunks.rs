@@ -1,11 +1,15 @@
 //! Rows as the chunks of `ReadRows`. A chunk names only what differs from the one before it.
+//!
+//! A response ends between two rows, unless one row is too long for it. The protocol allows any place, but Go's client
+//! fails if a response ends within a row.
 
-use crate::limits::RESPONSE_BYTES;
+use crate::limits::{RESPONSE_BYTES, WHOLE_ROW_BYTES_MAX};
 use crate::wire::data::{BytesValue, CellChunk, StringValue};
 use bytes::Bytes;
 use ebla_wide::{Cell, Row};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use tonic::Status;
 
 /// What a chunk takes beside its texts, or a little more.
 const CHUNK_OVERHEAD_BYTES: usize = 48;
@@ -16,6 +20,8 @@ pub(crate) struct Chunks {
     waiting: VecDeque<(CellChunk, Bytes)>,
     /// That client also needs the key within a split value, where all other clients refuse it.
     repeats_key_in_values: bool,
+    /// Even a long row has to travel in one response.
+    needs_whole_rows: bool,
     /// Rows that were sent. A response has at most one more, so the first rows arrive early.
     rows_sent: usize,
     /// The column of the last cell of an unfinished row. That cell waits, because it may have to commit the row.
@@ -23,10 +29,11 @@ pub(crate) struct Chunks {
 }
 
 impl Chunks {
-    /// For a client that has sent this header `x-goog-api-client`.
-    pub(crate) fn for_client(client: &str) -> Self {
+    /// For a client that has sent these headers: `x-goog-api-client` and `user-agent`.
+    pub(crate) fn for_client(client: &str, agent: &str) -> Self {
         Self {
             repeats_key_in_values: client.contains("gl-python/") && client.contains("-data"),
+            needs_whole_rows: agent.contains("grpc-go/"),
             ..Self::default()
         }
     }
@@ -74,21 +81,41 @@ impl Chunks {
         self.waiting.iter().map(|(chunk, _)| chunk_bytes(chunk)).sum()
     }
 
-    /// The chunks of the next response.
-    pub(crate) fn take(&mut self) -> Vec<CellChunk> {
-        let (mut bytes, mut rows) = (0, 0);
-        let fits = |(chunk, _): &&(CellChunk, Bytes)| {
-            // A reset must have no key, so it cannot begin a response.
-            let had_space = bytes < RESPONSE_BYTES && rows <= self.rows_sent || chunk.reset_row;
-            rows += usize::from(had_space && chunk.commit_row);
-            bytes += chunk_bytes(chunk);
-            had_space
-        };
-        let ready = self.waiting.len().saturating_sub(self.open.is_some().into());
-        let count = self.waiting.iter().take(ready).take_while(fits).count();
-        self.rows_sent += rows;
+    /// The chunks of the next response; none if it has to wait for more.
+    pub(crate) fn take(&mut self) -> Result<Vec<CellChunk>, Status> {
+        let count = self.next_count()?;
         let chunk = |(at, (chunk, row_key))| if at == 0 { CellChunk { row_key, ..chunk } } else { chunk };
-        self.waiting.drain(..count).enumerate().map(chunk).collect()
+        let chunks: Vec<_> = self.waiting.drain(..count).enumerate().map(chunk).collect();
+        self.rows_sent += chunks.iter().filter(|chunk| chunk.commit_row).count();
+        Ok(chunks)
+    }
+
+    fn next_count(&self) -> Result<usize, Status> {
+        // `whole` counts the chunks up to the last end of a row.
+        let (mut bytes, mut rows, mut whole) = (0, 0, 0);
+        for (at, (chunk, _)) in self.waiting.iter().enumerate() {
+            // A reset must have no key, so it cannot begin a response.
+            if (bytes >= RESPONSE_BYTES || rows > self.rows_sent) && !chunk.reset_row {
+                if whole > 0 {
+                    break;
+                }
+                if !self.needs_whole_rows {
+                    return Ok(at);
+                }
+            }
+            bytes += chunk_bytes(chunk);
+            if bytes > WHOLE_ROW_BYTES_MAX {
+                return Err(Status::failed_precondition(format!(
+                    "a row has more than {WHOLE_ROW_BYTES_MAX} bytes, and Go's client needs it in one response: \
+                     read it in parts with a filter on columns"
+                )));
+            }
+            rows += usize::from(chunk.commit_row);
+            if chunk.commit_row || chunk.reset_row {
+                whole = at + 1;
+            }
+        }
+        Ok(whole)
     }
 }
 

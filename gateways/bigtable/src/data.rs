@@ -63,7 +63,7 @@ impl Bigtable for Data {
         };
         let reading = Reading {
             scan: table.scan(read).map_err(status)?,
-            chunks: Chunks::for_client(text(&headers, "x-goog-api-client")),
+            chunks: Chunks::for_client(text(&headers, "x-goog-api-client"), text(&headers, "user-agent")),
             scanned_at: features(&headers).last_scanned_row_responses.then_some(began),
             stats_since: (request.request_stats_view == REQUEST_STATS_FULL).then_some(began),
         };

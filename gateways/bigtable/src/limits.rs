@@ -32,3 +32,6 @@ pub const LONG_SCANS_MAX: usize = 512;
 
 /// How long a scan waits for its client to take a response.
 pub const READER_PATIENCE: Duration = Duration::from_secs(60);
+
+/// The longest row for a client that needs each row in one response. The port buffers it. The longest value fits.
+pub(crate) const WHOLE_ROW_BYTES_MAX: usize = 16 << 20;

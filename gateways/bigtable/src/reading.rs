@@ -99,7 +99,7 @@ impl Reading {
 
     async fn next(&mut self) -> Result<Option<ReadRowsResponse>, Status> {
         loop {
-            let chunks = self.chunks.take();
+            let chunks = self.chunks.take()?;
             if !chunks.is_empty() {
                 return Ok(Some(ReadRowsResponse { chunks, ..ReadRowsResponse::default() }));
             }

@@ -66,7 +66,7 @@ fn no_two_instances_share_a_table() {
 fn a_reset_between_rows_sends_nothing() {
     let mut chunks = Chunks::default();
     chunks.reset();
-    assert!(chunks.take().is_empty());
+    assert!(chunks.take().unwrap().is_empty());
 }
 
 proptest! {

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 116] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 117] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -204,6 +204,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 116] = [
     ("UNSETTLED_WRITES_MAX", "pushed writes that are not settled"),
     ("UPLOADS_MAX", "open uploads of one path"),
     ("VALUE_BYTES_MAX", "value"),
+    ("WHOLE_ROW_BYTES_MAX", "a row that a Go client reads at the Bigtable port"),
     ("WORKERS_MAX", "workers"),
     // Users cannot exceed these.
     // Wide tables.
