@@ -57,9 +57,20 @@ pub struct TableInfo {
     /// Its definitions.
     pub definitions: Definitions,
     /// Its dialect, once an edit has needed it.
-    pub dialect: OnceLock<Arc<dyn TableDialect>>,
+    pub dialect: OnceLock<OpenDialect>,
     /// The check of its schema, once a call has needed it.
     pub check: OnceLock<Arc<dyn WriteCheck>>,
+}
+
+/// The dialect of a table, with the definitions that each edit needs.
+#[derive(Clone, Debug)]
+pub struct OpenDialect {
+    /// Its name.
+    pub name: &'static str,
+    /// The encoded rule of the row groups.
+    pub groups: Bytes,
+    /// Decodes the edits.
+    pub edits: Arc<dyn TableDialect>,
 }
 
 impl TableInfo {

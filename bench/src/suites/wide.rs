@@ -1,6 +1,7 @@
 //! `ebla-bench wide`: rows of ten cells of 100 bytes beside ordinary rows of 1,000 bytes, in one server.
 //!
-//! The callers share one client, or each has its own. Both sides of a pair take turns, and the median turn counts.
+//! The callers share one client, or each has its own. Both sides of a pair take turns. Each round gives one ratio, so a
+//! drift of the machine's speed affects both sides alike.
 
 use crate::dev::{Dev, scratch};
 use crate::report::machine;
@@ -48,8 +49,8 @@ pub struct Args {
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(2_000..))]
     rows: u32,
     /// Seconds of a turn
-    #[arg(long, default_value_t = 1)]
-    seconds: u64,
+    #[arg(long, default_value_t = 1.0)]
+    seconds: f64,
     /// Turns of each side
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u8).range(1..))]
     turns: u8,
@@ -123,6 +124,7 @@ const PAIRS: [(&str, usize, Work, Work); 10] = [
 ];
 
 pub async fn run(args: Args) -> Result<()> {
+    let time = Duration::try_from_secs_f64(args.seconds).context("give a positive --seconds")?;
     let (place, port) = (scratch(&args.dir)?, TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string());
     let mut flags = vec!["--servers", "1", "--bigtable", &port];
     flags.extend(args.memory.iter().flat_map(|memory| ["--memory", memory]));
@@ -133,23 +135,27 @@ pub async fn run(args: Args) -> Result<()> {
     let clients = try_join_all((0..count).map(|_| connect())).await?;
     dev.settle().await?;
     println!("{} rows, one copy, {}\n", args.rows, machine(place.path())?);
-    println!("| Wide; beside it | Callers | Calls/s | Beside it | Ratio |\n|---|---:|---:|---:|---:|");
+    println!(
+        "| Wide; beside it | Callers | Calls/s | Beside it | Ratio | Quartiles |\n|---|---:|---:|---:|---:|---:|"
+    );
     for (name, callers, wide, plain) in PAIRS.into_iter().filter(|(name, ..)| name.contains(&args.only)) {
         let mut rates = [Vec::new(), Vec::new()];
         for _ in 0..args.turns {
             for (rates, work) in rates.iter_mut().zip([wide, plain]) {
-                rates.push(
-                    turn(&clients, work, callers, Duration::from_secs(args.seconds)).await.context(name)?,
-                );
+                rates.push(turn(&clients, work, callers, time).await.context(name)?);
             }
         }
-        let [wide, plain] = rates.map(|mut rates| {
-            rates.sort_by(f64::total_cmp);
-            rates[rates.len() / 2]
-        });
-        println!("| {name} | {callers} | {wide:.0} | {plain:.0} | {:.2} |", wide / plain);
+        let [low, ratio, high] =
+            quartiles(rates[0].iter().zip(&rates[1]).map(|(wide, plain)| wide / plain).collect());
+        let [wide, plain] = rates.map(|rates| quartiles(rates)[1]);
+        println!("| {name} | {callers} | {wide:.0} | {plain:.0} | {ratio:.2} | {low:.2} to {high:.2} |");
     }
     Ok(())
+}
+
+fn quartiles(mut numbers: Vec<f64>) -> [f64; 3] {
+    numbers.sort_by(f64::total_cmp);
+    [1, 2, 3].map(|quarter| numbers[numbers.len() * quarter / 4])
 }
 
 /// Calls per second.

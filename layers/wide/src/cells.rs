@@ -6,18 +6,21 @@
 //! ```
 //!
 //! Family and label have their length in front, and an empty label is none. A cell has the format of `head.rs`, so the
-//! leader copies whole runs out of a packed row.
+//! leader copies whole runs out of a packed row. In place of its family id, a cell may have [`SAME_QUALIFIER`].
 
 use crate::cell::{Cell, CellRef};
-use crate::codec::{take_sized, take_text};
+use crate::codec::{take_bytes, take_sized, take_text};
 use crate::head::take_cell;
 use bytes::{Bytes, BytesMut};
 use std::fmt;
 use std::sync::Arc;
 
+/// Marks a cell that has the qualifier of the cell before it, and leaves it out. No family has this id.
+pub(crate) const SAME_QUALIFIER: u32 = u32::MAX;
+
 /// The cells of a row: family by family in the order of their creation, then by qualifier, and the newest first.
 ///
-/// They share the buffer of the response. [`Self::iter`] borrows them without an allocation, and [`Self::to_vec`] gives
+/// They share one buffer. [`Self::iter`] borrows them without an allocation, and [`Self::to_vec`] gives
 /// owned cells.
 #[derive(Clone, Default)]
 pub struct Cells {
@@ -59,16 +62,10 @@ impl Cells {
         self.count == 0
     }
 
-    /// Their encoded size in bytes.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        self.bytes.len()
-    }
-
     /// The cells in order.
     #[must_use]
     pub fn iter(&self) -> CellIter<'_> {
-        CellIter { run: Run::default(), rest: &self.bytes, left: self.count }
+        CellIter { run: Run::default(), rest: &self.bytes, qualifier: &[], left: self.count }
     }
 
     /// The newest cell of a column. The search is linear.
@@ -131,21 +128,26 @@ impl<'a> IntoIterator for &'a Cells {
 pub struct CellIter<'a> {
     run: Run<'a>,
     rest: &'a [u8],
+    /// That of the last cell.
+    qualifier: &'a [u8],
     left: usize,
 }
 
 impl<'a> Iterator for CellIter<'a> {
     type Item = CellRef<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<CellRef<'a>> {
         self.left = self.left.checked_sub(1)?;
         while self.run.cells.is_empty() {
             self.run = Run::take(&mut self.rest)?;
         }
         let (name, value) = take_cell(&mut self.run.cells)?;
+        if name.column.family != SAME_QUALIFIER {
+            self.qualifier = name.column.qualifier;
+        }
         let Run { family, label, .. } = self.run;
-        Some(CellRef { family, qualifier: name.column.qualifier, time_us: name.time_us.0, value, label })
+        Some(CellRef { family, qualifier: self.qualifier, time_us: name.time_us.0, value, label })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -166,7 +168,8 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     #[inline]
     fn take(from: &mut &'a [u8]) -> Option<Self> {
-        let (family, label) = (take_text(from)?, take_text(from)?);
-        Some(Self { family, label: (!label.is_empty()).then_some(label), cells: take_sized(from)? })
+        let (family, label) = (take_text(from)?, take_bytes(from)?);
+        let label = if label.is_empty() { None } else { Some(str::from_utf8(label).ok()?) };
+        Some(Self { family, label, cells: take_sized(from)? })
     }
 }

@@ -50,7 +50,10 @@ pub(crate) fn take_time_varint(from: &mut &[u8]) -> Option<u64> {
     match from.split_first_chunk().map(|(word, rest)| (u64::from_le_bytes(*word), rest)) {
         Some((word, rest)) if word & HIGH_BITS == EIGHT_BYTES => {
             *from = rest;
-            Some((0..8).fold(0, |number, at| number | (word >> at) & (0x7F << (7 * at))))
+            // Joins the groups of 7 bits to groups of 14, 28 and 56.
+            let word = word & 0x007F_007F_007F_007F | (word & 0x7F00_7F00_7F00_7F00) >> 1;
+            let word = word & 0x0000_3FFF_0000_3FFF | (word & 0x3FFF_0000_3FFF_0000) >> 2;
+            Some(word & 0x0FFF_FFFF | (word >> 32) << 28)
         }
         _ => take_varint(from),
     }

@@ -8,10 +8,10 @@
 //! An edit of one row is answered by its cells alone. `cells.rs` has their format.
 
 use crate::cell::Row;
-use crate::cells::Cells;
+use crate::cells::{Cells, SAME_QUALIFIER};
 use crate::codec::{Size, put, put_bytes, take_bytes, take_sized};
 use crate::head::put_cell;
-use crate::key::NameRef;
+use crate::key::{Column, NameRef};
 use crate::request::Next;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
@@ -24,6 +24,9 @@ pub(crate) const LONG_ROW: Bytes = Bytes::from_static(&[0]);
 
 /// Space for the names of a few families, and for the end of a page.
 const FRAMING_BYTES: usize = 128;
+
+/// A qualifier up to this length is repeated for each version and copy.
+const SHORT_QUALIFIER_BYTES: usize = if cfg!(test) { 1 } else { 16 };
 
 /// What a read has looked at, and what it has returned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
@@ -56,6 +59,8 @@ pub(crate) struct PageWriter {
     row: Option<Size>,
     /// The last run and its family, if it has no label.
     run: Option<(u32, Size)>,
+    /// The qualifier of the last cell of the row, if it is long.
+    qualifier: Vec<u8>,
     pub stats: ReadStats,
 }
 
@@ -73,6 +78,7 @@ impl PageWriter {
     pub(crate) fn begin_row(&mut self, key: &[u8]) {
         self.end_row();
         self.empty_row_at = Some(self.bytes.len());
+        self.qualifier.clear();
         self.bytes.push(ROW);
         put_bytes(key, &mut self.bytes);
         (self.row, self.run) = (Some(Size::reserve(&mut self.bytes)), None);
@@ -85,8 +91,13 @@ impl PageWriter {
         self.bytes.truncate(self.bytes());
     }
 
-    pub(crate) fn put(&mut self, (family, name): (&str, NameRef<'_>), value: &[u8], label: Option<&str>) {
+    pub(crate) fn put(&mut self, (family, mut name): (&str, NameRef<'_>), value: &[u8], label: Option<&str>) {
         let run = self.run((name.column.family, family), label);
+        match name.column.qualifier {
+            short if short.len() <= SHORT_QUALIFIER_BYTES => self.qualifier.clear(),
+            same if same == self.qualifier => name.column = Column::first_of(SAME_QUALIFIER),
+            long => long.clone_into(&mut self.qualifier),
+        }
         put_cell(name, value, &mut self.bytes);
         run.update(&mut self.bytes);
         self.stats.cells_returned += 1;
@@ -95,6 +106,7 @@ impl PageWriter {
     /// Copies `count` consecutive cells of one family out of a packed row.
     pub(crate) fn put_packed(&mut self, family: (u32, &str), cells: &[u8], count: u64) {
         let run = self.run(family, None);
+        self.qualifier.clear();
         self.bytes.extend_from_slice(cells);
         run.update(&mut self.bytes);
         self.stats.cells_returned += count;

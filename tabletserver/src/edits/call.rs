@@ -76,7 +76,8 @@ impl CheckedEdits {
         caller.count_calls(count)?;
         caller.check_knows(&name)?;
         let table = node.table(&name)?;
-        if table.definitions.dialect() != Some(&dialect) {
+        if table.dialect.get().map(|open| open.name).or_else(|| table.definitions.dialect()) != Some(&dialect)
+        {
             return Err(wrong_shape(&table));
         }
         let (dialect, bytes) = (dialect_of(node, &table)?, edits.iter().map(Bytes::len).sum());

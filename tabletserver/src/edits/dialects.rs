@@ -1,8 +1,9 @@
 //! The dialects that the program has handed to this server.
 
 use crate::request::Node;
-use crate::routes::TableInfo;
+use crate::routes::{OpenDialect, TableInfo};
 use ebla_kernel::edit::{Dialect, Fault, Stop, TableDialect};
+use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::{Arc, OnceLock};
 
@@ -23,7 +24,7 @@ pub(super) fn dialect_of<'a>(
     table: &'a TableInfo,
 ) -> Result<&'a Arc<dyn TableDialect>, ApiError> {
     if let Some(dialect) = table.dialect.get() {
-        return Ok(dialect);
+        return Ok(&dialect.edits);
     }
     let (dialects, name) =
         (node.extensions.get::<Dialects>(), table.definitions.dialect().unwrap_or_default());
@@ -35,8 +36,9 @@ pub(super) fn dialect_of<'a>(
         );
         return Err(ApiError::new(Reason::WrongShape, hint));
     };
-    let opened = (dialect.open)(&table.definitions).map_err(stopped)?;
-    Ok(table.dialect.get_or_init(|| opened))
+    let edits = (dialect.open)(&table.definitions).map_err(stopped)?;
+    let groups = table.definitions.groups().map(RowGroups::encode).unwrap_or_default();
+    Ok(&table.dialect.get_or_init(|| OpenDialect { name: dialect.name, groups, edits }).edits)
 }
 
 /// The error for a caller whose edit has stopped.

@@ -132,12 +132,16 @@ impl Stored for TabletRows<'_> {
 
 /// Where and when edits of a tablet run.
 pub(super) fn scope<'a>(table: &'a TableInfo, tablet: &'a TabletHandle, now_ms: u64) -> Scope<'a> {
+    let groups = table
+        .dialect
+        .get()
+        .map_or_else(|| table.definitions.groups(), |open| RowGroups::decode(&open.groups));
     Scope {
         tablet: &tablet.range,
         tablet_bytes: tablet.size.get().1,
         range_tombstones: tablet.tombstones.load().len(),
         // The metadata accepts no dialect without groups.
-        groups: table.definitions.groups().unwrap_or(RowGroups::by_slashes(0)),
+        groups: groups.unwrap_or(RowGroups::by_slashes(0)),
         now_ms,
     }
 }

@@ -228,7 +228,7 @@ fn share(hash: u32, parts: usize) -> usize {
 }
 
 /// Asks the processor to fetch the memory of `value` into its caches, and does not wait for it.
-fn prefetch<T>(value: &T) {
+pub(super) fn prefetch<T>(value: &T) {
     #[cfg(target_arch = "x86_64")]
     // SAFETY: every processor of this kind has SSE, and the instruction changes no memory.
     unsafe {

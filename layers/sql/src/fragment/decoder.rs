@@ -38,7 +38,11 @@ impl Records<'_> {
             Self::Points(points) => {
                 points.iter().map(|point| point.series.len() + size_of_val(point.values)).sum()
             }
-            Self::Wide(rows) => rows.iter().map(|row| row.cells.bytes()).sum(),
+            Self::Wide(rows) => rows
+                .iter()
+                .flat_map(|row| &row.cells)
+                .map(|cell| cell.qualifier.len() + cell.value.len())
+                .sum(),
         }
     }
 }

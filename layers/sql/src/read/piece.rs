@@ -264,7 +264,11 @@ impl Job {
             let Some(row) = scan.next_row().await? else {
                 return Ok((self.run_here(Records::Wide(&rows)).await?, State::Done));
             };
-            bytes += row.cells.bytes();
+            bytes += row
+                .cells
+                .iter()
+                .map(|cell| size_of_val(&cell) + cell.qualifier.len() + cell.value.len())
+                .sum::<usize>();
             rows.push(row);
         }
         Ok((self.run_here(Records::Wide(&rows)).await?, State::FetchingWide(scan)))

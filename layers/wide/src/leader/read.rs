@@ -1,13 +1,14 @@
 //! Reads: a page of rows, one row, and the size of a tablet.
 
-use super::Table;
 use super::ahead::{Found, range_from};
+use super::live::Live;
 use super::sieve::Sieve;
 use super::walk::Walker;
+use super::{Table, now_us, packed};
 use crate::bug::{Bug, is_seeded};
 use crate::codec::encode;
 use crate::filter::Filter;
-use crate::head::damaged;
+use crate::head::{Head, damaged};
 use crate::key::{HeadKey, row_from, rows_in};
 use crate::limits::{CHUNK_ROWS_MAX, CHUNK_ROWS_MIN, SPANS_MAX};
 use crate::page::{LONG_ROW, PageWriter};
@@ -197,12 +198,30 @@ pub(super) struct Get {
     table: Arc<Table>,
     row: Bytes,
     head: HeadKey,
-    sieve: Sieve,
+    selection: Selection,
+}
+
+/// The filter of a get. Most gets only limit versions, which needs no sieve for a packed row.
+enum Selection {
+    Versions(u32),
+    Sieve(Box<Sieve>),
 }
 
 impl Get {
     pub(super) fn new(table: Arc<Table>, row: Bytes, filter: &Filter) -> Result<Self, Stop> {
-        Ok(Self { sieve: Sieve::compile(filter, &table.families)?, head: HeadKey::of(&row), table, row })
+        let selection = match filter {
+            Filter::Pass => Selection::Versions(u32::MAX),
+            Filter::CellsPerColumn(versions) => Selection::Versions(*versions),
+            _ => Selection::Sieve(Box::new(Sieve::compile(filter, &table.families)?)),
+        };
+        Ok(Self { head: HeadKey::of(&row), table, row, selection })
+    }
+
+    fn walk(&self, rows: &mut Rows<'_>, value: &Bytes, sieve: &Sieve) -> Result<Bytes, Stop> {
+        let mut walker = Walker::new(&self.table, sieve, rows, rows.scope().now_ms);
+        walker.page = Some(PageWriter::default());
+        let is_whole = walker.walk(rows, (&self.head, &self.row, value), &mut sieve.fresh())?;
+        Ok(if is_whole { walker.page.unwrap_or_default().into_cells() } else { LONG_ROW })
     }
 }
 
@@ -220,14 +239,20 @@ impl RowEdit for Get {
     }
 
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
-        let mut walker = Walker::new(&self.table, &self.sieve, rows, rows.scope().now_ms);
-        walker.page = Some(PageWriter::default());
-        if let Some(value) = rows.get(&self.head.0)?
-            && !walker.walk(rows, (&self.head, &self.row, &value), &mut self.sieve.fresh())?
-        {
-            return Ok(LONG_ROW);
+        let Some(value) = rows.get(&self.head.0)? else { return Ok(Bytes::new()) };
+        let families = &self.table.families;
+        match (&self.selection, Head::decode(Some(&value))?) {
+            (Selection::Versions(versions), Head::Packed(cells)) => {
+                let mut page = PageWriter::default();
+                page.reserve(value.len());
+                packed::copy(cells, Live::new(families, now_us(rows)), *versions, &mut page)?;
+                Ok(page.into_cells())
+            }
+            (Selection::Versions(versions), Head::Spilled) => {
+                self.walk(rows, &value, &Sieve::compile(&Filter::CellsPerColumn(*versions), families)?)
+            }
+            (Selection::Sieve(sieve), _) => self.walk(rows, &value, sieve),
         }
-        Ok(walker.page.unwrap_or_default().into_cells())
     }
 }
 

@@ -83,6 +83,23 @@ fn varints_are_those_of_protobuf() {
 }
 
 #[test]
+fn versions_and_copies_do_not_repeat_a_long_qualifier() {
+    let (mut world, long) = (world(), Bytes::from(vec![b'q'; QUALIFIER_BYTES_MAX]));
+    let set = |at: i64| Mutation::Set {
+        family: "f".into(),
+        qualifier: long.clone(),
+        time: Time::Exact(1_000 * at),
+        value: "v".into(),
+    };
+    world.send(&write("r", (0..100).map(set).collect())).unwrap();
+    let filter = Filter::Interleave(vec![Filter::Pass, Filter::Label("copy".into())]);
+    let answer = world.send(&Request::Get { row: "r".into(), filter }).unwrap();
+    assert!(answer.len() < 2 * QUALIFIER_BYTES_MAX);
+    let cells = crate::Cells::decode(answer).unwrap();
+    assert_eq!(cells.iter().filter(|cell| cell.qualifier == long).count(), 200);
+}
+
+#[test]
 fn rights_cover_every_row_that_a_stored_range_touches() {
     let mut keys = vec![Bytes::new()];
     for at in 0..85 {

@@ -69,7 +69,7 @@ impl RangeCache {
         wanted: &PageLimits,
         open: impl FnOnce(&KeyRange) -> Result<Box<dyn Cursor + 'a>, StoreError>,
     ) -> Result<Found, StoreError> {
-        if let Some(segment) = self.state().segments.holding(table, range.start()) {
+        if let Some(segment) = self.state().segments.for_scan(table, range.start()) {
             segment.note_read();
             return Ok(Found { segments: smallvec![Arc::clone(segment)], work: 0 });
         }

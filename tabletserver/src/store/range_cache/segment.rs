@@ -1,6 +1,7 @@
 //! A segment: the newest version of every row of a range, in one piece of memory.
 
 use super::Found;
+use crate::store::cache::prefetch;
 use crate::store::limits::{CURSOR_WORK, FILL_ROWS_MIN, SEGMENT_BYTES, VERSIONS_STEPPED_MAX};
 use crate::store::scan::{PageLimits, Stored};
 use crate::store::{Cursor, StoreError, after_row, malformed_key, split_stored, ts_of, user_key};
@@ -15,6 +16,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// What a cached segment costs beside its fields, rows and bounds, about: its place in the cache, and what the
 /// allocator adds.
 const CACHED_BYTES: usize = 272;
+
+/// Hints in a cache line.
+const LINE_HINTS: usize = 64 / size_of::<u32>();
 
 /// The rows of a range, tombstones included.
 pub struct Segment {
@@ -54,6 +58,12 @@ impl Segment {
         Self { range, bytes, places, shared, hints, newest_ts, was_read: false.into() }
     }
 
+    /// Prefetches what every search reads first, so that these cache misses overlap.
+    pub(super) fn prefetch(&self) {
+        self.range.end().and_then(|end| end.first()).into_iter().chain(self.bytes.first()).for_each(prefetch);
+        self.hints.iter().step_by(LINE_HINTS).chain(self.hints.last()).for_each(prefetch);
+    }
+
     fn key(&self, place: &Place) -> &[u8] {
         &self.bytes[place.key_at..place.value_at]
     }
@@ -90,7 +100,8 @@ impl Segment {
 
     /// What of `range` follows the segment.
     pub(in crate::store) fn beyond(&self, range: &KeyRange) -> Option<KeyRange> {
-        KeyRange::new(self.range.end()?.clone(), range.end().cloned()).ok()
+        let start = self.range.end().filter(|end| !range.is_below(end))?;
+        KeyRange::new(start.clone(), range.end().cloned()).ok()
     }
 
     /// Both as one, if `next` begins where this one ends and both are short.
@@ -120,7 +131,10 @@ impl Segment {
     }
 
     pub(super) fn note_read(&self) {
-        self.was_read.store(true, Ordering::Relaxed);
+        // A store would take the cache line away from other cores.
+        if !self.was_read.load(Ordering::Relaxed) {
+            self.was_read.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Whether a scan has found it in the cache since the last call.

@@ -40,6 +40,13 @@ impl Segments {
         self.last_up_to(table, key).filter(|segment| !segment.range().is_below(key))
     }
 
+    /// The same for a scan, which is about to search the segment.
+    pub(super) fn for_scan(&self, table: TableId, key: &[u8]) -> Option<&Arc<Segment>> {
+        let segment = self.last_up_to(table, key)?;
+        segment.prefetch();
+        (!segment.range().is_below(key)).then_some(segment)
+    }
+
     fn last_up_to(&self, table: TableId, key: &[u8]) -> Option<&Arc<Segment>> {
         let (_, segment) =
             self.tables.get(&table)?.range::<[u8], _>((Unbounded, Included(key))).next_back()?;
