@@ -227,18 +227,6 @@ fn share(hash: u32, parts: usize) -> usize {
     ((u64::from(hash) * parts as u64) >> u32::BITS) as usize
 }
 
-/// Asks the processor to fetch the memory of `value` into its caches, and does not wait for it.
-pub(super) fn prefetch<T>(value: &T) {
-    #[cfg(target_arch = "x86_64")]
-    // SAFETY: every processor of this kind has SSE, and the instruction changes no memory.
-    unsafe {
-        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(value).cast());
-    }
-    #[cfg(not(target_arch = "x86_64"))]
-    let _ = value;
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,6 +14,7 @@
 //! | `large/` | large rows, in an engine of their own |
 //! | `memory_tables.rs`, `newest.rs` | what tables in memory take; their newest versions by hash |
 //! | `cache.rs`, `cache/`, `range_cache/` | the row cache, for gets; the range cache, for short scans |
+//! | `prefetch.rs` | prefetches memory for the caches |
 //! | `value.rs`, `format.rs` | the bytes of a stored value; the version that wrote a directory |
 //! | `scan.rs`, `live.rs` | rows of a range at a timestamp; how many there are |
 //! | `neighbours.rs` | gets of rows that lie close together |
@@ -47,6 +48,7 @@ mod newest;
 mod page_bytes;
 pub mod page_cache;
 pub mod page_rows;
+mod prefetch;
 pub mod range_cache;
 pub mod rocks;
 pub mod sample;

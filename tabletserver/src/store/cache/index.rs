@@ -100,7 +100,7 @@ impl Index {
 
     /// Asks the processor to fetch the slots for this hash.
     pub(super) fn prefetch(&self, hash: u32) {
-        super::prefetch(self.bucket(hash));
+        crate::store::prefetch::prefetch(self.bucket(hash));
     }
 
     fn bucket(&self, hash: u32) -> &Bucket {

@@ -9,11 +9,12 @@
 //!
 //! Invariant: records fill all bytes outside of the gap, and each slot of the index names the start of one.
 
+use super::Row;
 use super::index::{ALIGNMENT, Index, REACH_BYTES, Slot};
-use super::{Row, prefetch};
 use crate::store::limits::{
     ROW_CACHE_INDEX_SHARE, ROW_CACHE_PREFETCHED_BYTES, ROW_CACHE_ROW_SHARE_MAX, ROWS_SPARED_MAX,
 };
+use crate::store::prefetch::prefetch;
 use crate::store::value;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::Version;

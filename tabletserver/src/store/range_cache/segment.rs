@@ -1,8 +1,8 @@
 //! A segment: the newest version of every row of a range, in one piece of memory.
 
 use super::Found;
-use crate::store::cache::prefetch;
 use crate::store::limits::{CURSOR_WORK, FILL_ROWS_MIN, SEGMENT_BYTES, VERSIONS_STEPPED_MAX};
+use crate::store::prefetch::prefetch;
 use crate::store::scan::{PageLimits, Stored};
 use crate::store::{Cursor, StoreError, after_row, malformed_key, split_stored, ts_of, user_key};
 use bytes::Bytes;
