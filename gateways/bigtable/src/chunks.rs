@@ -18,7 +18,11 @@ const CHUNK_OVERHEAD_BYTES: usize = 48;
 pub(crate) struct Chunks {
     /// Each with the row key that it repeats if it begins a response. Python's data client needs that.
     waiting: VecDeque<(CellChunk, Bytes)>,
-    /// That client also needs the key within a split value, where all other clients refuse it.
+    /// About their bytes.
+    bytes: usize,
+    /// How many of them end a row.
+    row_ends: usize,
+    /// Python's data client also needs the key within a split value, where all other clients refuse it.
     repeats_key_in_values: bool,
     /// Even a long row has to travel in one response.
     needs_whole_rows: bool,
@@ -60,37 +64,50 @@ impl Chunks {
                     ..std::mem::take(&mut chunk)
                 };
                 let later = if self.repeats_key_in_values { key.clone() } else { Bytes::new() };
-                self.waiting.push_back((part, std::mem::replace(&mut repeated, later)));
+                self.push(part, std::mem::replace(&mut repeated, later));
             }
-            self.waiting.push_back((CellChunk { value, ..chunk }, repeated));
+            self.push(CellChunk { value, ..chunk }, repeated);
         }
         if let Some((last, _)) = self.waiting.back_mut().filter(|_| is_last && self.open.take().is_some()) {
             last.commit_row = true;
+            self.row_ends += 1;
         }
     }
 
     /// Voids the unfinished row.
     pub(crate) fn reset(&mut self) {
         if self.open.take().is_some() {
-            self.waiting.push_back((CellChunk { reset_row: true, ..CellChunk::default() }, Bytes::new()));
+            self.push(CellChunk { reset_row: true, ..CellChunk::default() }, Bytes::new());
+            self.row_ends += 1;
         }
     }
 
     /// About the bytes of those that wait.
     pub(crate) fn bytes(&self) -> usize {
-        self.waiting.iter().map(|(chunk, _)| chunk_bytes(chunk)).sum()
+        self.bytes
+    }
+
+    fn push(&mut self, chunk: CellChunk, row_key: Bytes) {
+        self.bytes += chunk_bytes(&chunk);
+        self.waiting.push_back((chunk, row_key));
     }
 
     /// The chunks of the next response; none if it has to wait for more.
     pub(crate) fn take(&mut self) -> Result<Vec<CellChunk>, Status> {
         let count = self.next_count()?;
-        let chunk = |(at, (chunk, row_key))| if at == 0 { CellChunk { row_key, ..chunk } } else { chunk };
-        let chunks: Vec<_> = self.waiting.drain(..count).enumerate().map(chunk).collect();
-        self.rows_sent += chunks.iter().filter(|chunk| chunk.commit_row).count();
-        Ok(chunks)
+        let chunks = self.waiting.drain(..count).enumerate().map(|(at, (chunk, row_key))| {
+            self.bytes -= chunk_bytes(&chunk);
+            self.row_ends -= usize::from(chunk.commit_row || chunk.reset_row);
+            self.rows_sent += usize::from(chunk.commit_row);
+            if at == 0 { CellChunk { row_key, ..chunk } } else { chunk }
+        });
+        Ok(chunks.collect())
     }
 
     fn next_count(&self) -> Result<usize, Status> {
+        if self.needs_whole_rows && self.row_ends == 0 && self.bytes <= WHOLE_ROW_BYTES_MAX {
+            return Ok(0);
+        }
         // `whole` counts the chunks up to the last end of a row.
         let (mut bytes, mut rows, mut whole) = (0, 0, 0);
         for (at, (chunk, _)) in self.waiting.iter().enumerate() {

@@ -5,7 +5,7 @@ use crate::chunks::Chunks;
 use crate::filter::{filter, row_bounds};
 use crate::limits::{LONG_SCANS_MAX, RESULTS_PER_RESPONSE};
 use crate::mutation::{modify, mutations, row_write};
-use crate::reading::Reading;
+use crate::reading::{Permit, Reading};
 use crate::wire::data::bigtable_server::Bigtable;
 use crate::wire::data::row_range::End;
 use crate::wire::data::{
@@ -64,10 +64,11 @@ impl Bigtable for Data {
         let reading = Reading {
             scan: table.scan(read).map_err(status)?,
             chunks: Chunks::for_client(text(&headers, "x-goog-api-client"), text(&headers, "user-agent")),
+            permit: Permit::among(&self.long_scans),
             scanned_at: features(&headers).last_scanned_row_responses.then_some(began),
             stats_since: (request.request_stats_view == REQUEST_STATS_FULL).then_some(began),
         };
-        Ok(Response::new(reading.responses(&self.long_scans, extensions).await?))
+        Ok(Response::new(reading.responses(extensions).await?))
     }
 
     async fn sample_row_keys(

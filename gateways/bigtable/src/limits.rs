@@ -27,8 +27,11 @@ pub const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// A request or a scan that holds no more than this is never refused because of long ones.
 pub const SHORT_BYTES: usize = 64 << 10;
 
-/// Long scans in flight. Each holds up to 3 MiB.
+/// Long scans in flight. One that buffers more than its share counts as several.
 pub const LONG_SCANS_MAX: usize = 512;
+
+/// That share: a page of rows, and the rest of the page before it.
+pub const LONG_SCAN_BYTES: usize = 3 << 20;
 
 /// How long a scan waits for its client to take a response.
 pub const READER_PATIENCE: Duration = Duration::from_secs(60);

@@ -2,13 +2,12 @@
 
 use crate::caller::status;
 use crate::chunks::Chunks;
-use crate::limits::{LONG_SCANS_MAX, READER_PATIENCE, SCANNED_EVERY, SHORT_BYTES};
+use crate::limits::{LONG_SCAN_BYTES, READER_PATIENCE, SCANNED_EVERY, SHORT_BYTES};
 use crate::wire::data::{self, ReadRowsResponse};
 use ebla_wide::{Piece, RowScan};
 use futures::FutureExt as _;
 use futures::future::ready;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use prost::Message;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -21,28 +20,41 @@ type Responses = BoxStream<'static, Result<ReadRowsResponse, Status>>;
 pub(crate) struct Reading {
     pub scan: RowScan,
     pub chunks: Chunks,
+    pub permit: Permit,
     /// When it last told how far it is, if its client wants to know.
     pub scanned_at: Option<Instant>,
     /// When it began, as long as it owes statistics.
     pub stats_since: Option<Instant>,
 }
 
-/// A scan's place among the long ones, once it needs one.
-struct Permit {
+/// A scan's share of the memory for long ones. A short scan has none.
+pub(crate) struct Permit {
     long_scans: Arc<Semaphore>,
     held: Option<OwnedSemaphorePermit>,
 }
 
 impl Permit {
-    fn cover(&mut self, bytes: usize) -> Result<(), Status> {
-        if bytes > SHORT_BYTES && self.held.is_none() {
-            let hint = |_| format!("the port already serves {LONG_SCANS_MAX} long scans: try again later");
-            self.held = Some(
-                Arc::clone(&self.long_scans)
-                    .try_acquire_owned()
-                    .map_err(hint)
-                    .map_err(Status::unavailable)?,
-            );
+    pub(crate) fn among(long_scans: &Arc<Semaphore>) -> Self {
+        Self { long_scans: Arc::clone(long_scans), held: None }
+    }
+
+    /// Grows or shrinks to so many bytes. A long scan keeps one share to its end.
+    pub(crate) fn cover(&mut self, bytes: usize) -> Result<(), Status> {
+        if bytes <= SHORT_BYTES && self.held.is_none() {
+            return Ok(());
+        }
+        let shares = bytes.div_ceil(LONG_SCAN_BYTES).max(1);
+        let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        if let Some(permit) = self.held.as_mut().filter(|_| shares <= held) {
+            drop(permit.split(held - shares));
+            return Ok(());
+        }
+        let more = Arc::clone(&self.long_scans)
+            .try_acquire_many_owned(u32::try_from(shares - held).unwrap_or(u32::MAX))
+            .map_err(|_| Status::unavailable("the port already serves too many long scans: try again later"))?;
+        match &mut self.held {
+            Some(permit) => permit.merge(more),
+            None => self.held = Some(more),
         }
         Ok(())
     }
@@ -51,23 +63,15 @@ impl Permit {
 impl Reading {
     /// The responses of the call. Unless they are short and all here, a task reads ahead and watches the client. It
     /// keeps the `extensions` of the request, which reserve the memory of its keys.
-    pub(crate) async fn responses(
-        mut self,
-        long_scans: &Arc<Semaphore>,
-        extensions: Extensions,
-    ) -> Result<Responses, Status> {
-        let first = self.next().await?;
-        let bytes = first.as_ref().map_or(0, Message::encoded_len) + self.chunks.bytes();
-        let first = stream::iter(first.map(Ok));
-        if self.scan.has_all_pages() && bytes <= SHORT_BYTES {
+    pub(crate) async fn responses(mut self, extensions: Extensions) -> Result<Responses, Status> {
+        let first = stream::iter(self.next().await?.map(Ok));
+        if self.scan.has_all_pages() && self.permit.held.is_none() {
             let next =
                 |mut reading: Self| async { Ok(reading.next().await?.map(|response| (response, reading))) };
             return Ok(first.chain(stream::try_unfold(self, next)).boxed());
         }
-        let mut permit = Permit { long_scans: Arc::clone(long_scans), held: None };
-        permit.cover(bytes)?;
         let (sender, mut receiver) = mpsc::channel(1);
-        let sending = tokio::spawn(self.send_all(sender, permit).inspect(|_| drop(extensions)));
+        let sending = tokio::spawn(self.send_all(sender).inspect(|_| drop(extensions)));
         let failure = stream::once(sending).filter_map(|sent| {
             ready(sent.unwrap_or_else(|error| Err(Status::internal(error.to_string()))).err().map(Err))
         });
@@ -78,11 +82,7 @@ impl Reading {
     }
 
     /// Reads one response ahead of the client, until the scan ends or the client is gone.
-    async fn send_all(
-        mut self,
-        sender: mpsc::Sender<ReadRowsResponse>,
-        mut permit: Permit,
-    ) -> Result<(), Status> {
+    async fn send_all(mut self, sender: mpsc::Sender<ReadRowsResponse>) -> Result<(), Status> {
         let too_slow =
             |_| Status::aborted("Response was not consumed in time: resume the scan, and read faster");
         while let Ok(space) = timeout(READER_PATIENCE, sender.reserve()).await.map_err(too_slow)? {
@@ -91,7 +91,6 @@ impl Reading {
                 () = sender.closed() => None,
             };
             let Some(response) = next else { break };
-            permit.cover(response.encoded_len() + self.chunks.bytes())?;
             space.send(response);
         }
         Ok(())
@@ -120,6 +119,7 @@ impl Reading {
                     _ => {}
                 }
             }
+            self.permit.cover(self.chunks.bytes())?;
         }
     }
 

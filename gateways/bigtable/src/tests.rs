@@ -3,7 +3,9 @@
 use crate::caller::table_name;
 use crate::chunks::Chunks;
 use crate::filter::{filter, row_bounds};
+use crate::limits::{LONG_SCAN_BYTES, SHORT_BYTES};
 use crate::mutation::mutations;
+use crate::reading::Permit;
 use crate::wire::data::row_filter::Filter as Wire;
 use crate::wire::data::row_range::{End, Start};
 use crate::wire::data::{Filters, RowFilter, RowRange};
@@ -12,6 +14,8 @@ use ebla_wide::Filter;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use prost::Message as _;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
 use tonic::Code;
 
 fn encoded(wire: Wire) -> Bytes {
@@ -67,6 +71,21 @@ fn a_reset_between_rows_sends_nothing() {
     let mut chunks = Chunks::default();
     chunks.reset();
     assert!(chunks.take().unwrap().is_empty());
+}
+
+#[test]
+fn a_scan_that_buffers_a_long_row_counts_as_several() {
+    let long_scans = Arc::new(Semaphore::new(3));
+    let [mut first, mut second] = [(); 2].map(|()| Permit::among(&long_scans));
+    first.cover(3 * LONG_SCAN_BYTES).unwrap();
+    second.cover(SHORT_BYTES).unwrap();
+    assert_eq!(second.cover(SHORT_BYTES + 1).unwrap_err().code(), Code::Unavailable);
+    first.cover(0).unwrap();
+    assert_eq!(long_scans.available_permits(), 2);
+    second.cover(2 * LONG_SCAN_BYTES).unwrap();
+    assert_eq!(first.cover(LONG_SCAN_BYTES + 1).unwrap_err().code(), Code::Unavailable);
+    drop((first, second));
+    assert_eq!(long_scans.available_permits(), 3);
 }
 
 proptest! {
