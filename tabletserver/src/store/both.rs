@@ -80,6 +80,10 @@ impl Store for BothStores {
         self.of(table).get_in_memory(table, key, at)
     }
 
+    fn multi_get(&self, table: TableId, keys: &[&[u8]]) -> Vec<Option<Version>> {
+        self.of(table).multi_get(table, keys)
+    }
+
     fn apply(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
         let tables = self.tables.known();
         let is_in_memory = |change: &&Applied<'_>| tables.contains_key(&change.table);

@@ -123,6 +123,13 @@ impl RowCache {
         self.shard(hash).get(&hash.row(owner, key))
     }
 
+    /// Whether it has `key`. This is no read that keeps the row.
+    #[must_use]
+    pub fn has(&self, owner: Owner, key: &[u8]) -> bool {
+        let hash = Hash::of(owner.table, key);
+        self.shard(hash).look(&hash.row(owner, key)).is_some()
+    }
+
     /// Lets the processor fetch rows that are about to be read or written. It then waits for memory once for all of
     /// them, and not twice for each.
     pub fn prefetch<'k>(&self, rows: impl IntoIterator<Item = (TableId, &'k [u8])>) {

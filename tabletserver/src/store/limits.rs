@@ -218,3 +218,15 @@ pub const NEIGHBOUR_STEPS_MAX: usize = 8;
 
 /// Gets of distant rows after which a cursor is tried again.
 pub const NEIGHBOUR_PAUSE_MAX: usize = 512;
+
+/// Steps that a multi-get may take for each row that it reads, on average. They cost about as much as a get.
+pub const MULTI_GET_STEPS_PER_ROW: usize = 16;
+
+/// What a step over another row counts. Gets would not have read its block.
+pub const MULTI_GET_FOREIGN_STEP_COST: usize = 4;
+
+/// Bytes of the versions that a multi-get steps over. They take a few milliseconds on a thread of the runtime.
+pub const MULTI_GET_BYTES_MAX: usize = 4 << 20;
+
+/// Removed versions at which one step gives up.
+pub const MULTI_GET_REMOVED_KEYS_MAX: u64 = 256;

@@ -332,6 +332,12 @@ pub trait Store: Send + Sync {
         Ok(self.get(table, key, at)?)
     }
 
+    /// The newest versions of the first ones of the rising `keys`, as far as they lie so close together that this is
+    /// faster than gets. It never waits for a file. The caller gets the other rows one by one.
+    fn multi_get(&self, _table: TableId, _keys: &[&[u8]]) -> Vec<Option<Version>> {
+        Vec::new()
+    }
+
     /// Puts exact versions, all or none. Putting a version again changes nothing. Waits for space on a full
     /// disk.
     ///

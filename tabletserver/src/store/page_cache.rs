@@ -86,7 +86,7 @@ pub(super) fn waiting<T>(get: impl FnOnce() -> T) -> T {
 }
 
 /// Runs a get that must not wait. None if it needs the disk.
-fn at_once<T>(get: impl FnOnce() -> T) -> Option<T> {
+pub(super) fn at_once<T>(get: impl FnOnce() -> T) -> Option<T> {
     let (result, doing) = run(Doing::GetAtOnce, get);
     (doing != Doing::Missed).then_some(result)
 }

@@ -1,5 +1,8 @@
 //! Prefetching of memory, for the row cache and the range cache.
 
+/// A line of the processor's caches.
+pub(super) const LINE_BYTES: usize = 64;
+
 /// Asks the processor to fetch the memory of `value` into its caches, and does not wait for it.
 pub(super) fn prefetch<T>(value: &T) {
     #[cfg(target_arch = "x86_64")]

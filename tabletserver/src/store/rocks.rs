@@ -13,6 +13,7 @@
 //! | `rocks/run.rs` | the versions that enter the memtable together |
 //! | `rocks/drainer.rs` | the thread that writes them to the engine |
 //! | `rocks/lookup.rs` | gets, and the iterators that they reuse |
+//! | `rocks/multi_get.rs` | reads of many rows that lie close together |
 //! | `rocks/merged.rs` | a cursor over the engine and the buffer |
 //! | `rocks/options.rs` | how the engine is set up |
 
@@ -20,6 +21,7 @@ mod drainer;
 mod insert_buffer;
 mod lookup;
 mod merged;
+mod multi_get;
 mod options;
 mod run;
 
@@ -221,6 +223,11 @@ impl Store for RocksStore {
         at: Hlc,
     ) -> Result<Option<Version>, Unread<StoreError>> {
         self.lookups.at_once(&self.buffer, &key::encode_row(table, key, at))
+    }
+
+    fn multi_get(&self, table: TableId, keys: &[&[u8]]) -> Vec<Option<Version>> {
+        let wanted: Vec<_> = keys.iter().map(|key| key::encode_row(table, key, Hlc::MAX)).collect();
+        self.lookups.multi_get(&self.buffer, &wanted)
     }
 
     fn apply(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {

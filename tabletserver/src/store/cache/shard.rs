@@ -14,14 +14,11 @@ use super::index::{ALIGNMENT, Index, REACH_BYTES, Slot};
 use crate::store::limits::{
     ROW_CACHE_INDEX_SHARE, ROW_CACHE_PREFETCHED_BYTES, ROW_CACHE_ROW_SHARE_MAX, ROWS_SPARED_MAX,
 };
-use crate::store::prefetch::prefetch;
+use crate::store::prefetch::{LINE_BYTES, prefetch};
 use crate::store::value;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::Version;
 use std::ops::Range;
-
-/// A line of the processor's caches.
-const LINE_BYTES: usize = 64;
 
 /// The most memory that a shard can use.
 pub(super) const SHARD_BYTES_MAX: usize = REACH_BYTES;

@@ -2,7 +2,7 @@
 
 use super::Found;
 use crate::store::limits::{CURSOR_WORK, FILL_ROWS_MIN, SEGMENT_BYTES, VERSIONS_STEPPED_MAX};
-use crate::store::prefetch::prefetch;
+use crate::store::prefetch::{LINE_BYTES, prefetch};
 use crate::store::scan::{PageLimits, Stored};
 use crate::store::{Cursor, StoreError, after_row, malformed_key, split_stored, ts_of, user_key};
 use bytes::Bytes;
@@ -18,7 +18,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const CACHED_BYTES: usize = 272;
 
 /// Hints in a cache line.
-const LINE_HINTS: usize = 64 / size_of::<u32>();
+const LINE_HINTS: usize = LINE_BYTES / size_of::<u32>();
+
+/// Lines that a search prefetches where it expects its row.
+const GUESSED_LINES: usize = 4;
 
 /// The rows of a range, tombstones included.
 pub struct Segment {
@@ -74,6 +77,9 @@ impl Segment {
             return if key < prefix { 0 } else { self.places.len() };
         };
         let below = self.hints.iter().filter(|hint| **hint < wanted).count();
+        // Rows of a segment have about the same length. So their bytes can arrive together with their place.
+        let guess = self.bytes.len() * below / self.places.len().max(1);
+        self.bytes[guess..].iter().step_by(LINE_BYTES).take(GUESSED_LINES).for_each(prefetch);
         let ties = self.hints[below..].iter().take_while(|hint| **hint == wanted).count();
         below + self.places[below..below + ties].partition_point(|place| self.key(place) < key)
     }

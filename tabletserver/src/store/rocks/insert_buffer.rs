@@ -110,7 +110,27 @@ impl<E: Clone + Send + 'static> InsertBuffer<E> {
         read_version: impl FnOnce(Stored<'_>) -> V,
         snapshot: impl FnOnce() -> S,
     ) -> (Option<V>, S) {
-        let ([closed, open], row, mut searched) = (self.runs.both(), row_of(wanted), 0);
+        let runs = self.runs.both();
+        (self.find(&runs, wanted).map(read_version), snapshot())
+    }
+
+    /// The same for several rows.
+    pub(super) fn seek_all<V, S>(
+        &self,
+        wanted: &[Vec<u8>],
+        read_version: impl Fn(Stored<'_>) -> V,
+        snapshot: impl FnOnce() -> S,
+    ) -> (Vec<Option<V>>, S) {
+        let runs = self.runs.both();
+        (wanted.iter().map(|wanted| self.find(&runs, wanted).map(&read_version)).collect(), snapshot())
+    }
+
+    fn find<'a>(
+        &self,
+        [closed, open]: &'a [RwLockReadGuard<'_, Run>; 2],
+        wanted: &'a [u8],
+    ) -> Option<Stored<'a>> {
+        let (row, mut searched) = (row_of(wanted), 0);
         let versions = open.versions_of(row).inspect(|_| searched += 1).chain(closed.versions_of(row));
         let found = versions
             .filter(|(stored_key, _)| *stored_key >= wanted)
@@ -118,7 +138,7 @@ impl<E: Clone + Send + 'static> InsertBuffer<E> {
         if searched > INSERT_SEARCHED_VERSIONS_MAX {
             self.hurry();
         }
-        (found.map(read_version), snapshot())
+        found
     }
 
     /// A copy of the versions between two stored keys, and the snapshot of the engine that belongs to them.

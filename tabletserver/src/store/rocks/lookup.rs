@@ -6,6 +6,7 @@
 //! Once the block cache is full, only some gets add their blocks. Hot blocks still enter soon, and cold ones evict few.
 
 use super::insert_buffer::InsertBuffer;
+use super::multi_get::multi_get;
 use super::run::{Stored, row_of};
 use crate::store::limits::GETS_PER_CACHE_FILL;
 use crate::store::page_cache::{self, Misses};
@@ -73,9 +74,7 @@ impl Lookups {
         wanted: &[u8],
     ) -> Result<Option<Version>, Unread<StoreError>> {
         let mut own = lock(self.threads.get_or_default());
-        own.gets = own.gets.wrapping_add(1);
-        let fills =
-            own.gets.is_multiple_of(GETS_PER_CACHE_FILL) || !self.is_cache_full.load(Ordering::Relaxed);
+        let fills = self.fills(&mut own);
         let kept = if fills { &mut own.filling } else { &mut own.passing };
         let found = self.misses.try_at_once(|| {
             let (buffered, rows) = buffer.seek(wanted, read_version, || self.refreshed(kept.take(), fills));
@@ -86,6 +85,18 @@ impl Lookups {
         found.unwrap_or(Err(Unread::InFile)).inspect_err(|_| *kept = None)
     }
 
+    /// The same for the first ones of many rows that lie close together.
+    pub(super) fn multi_get(&self, buffer: &Buffer, wanted: &[Vec<u8>]) -> Vec<Option<Version>> {
+        let fills = self.fills(&mut lock(self.threads.get_or_default()));
+        multi_get(&self.db, buffer, wanted, fills)
+    }
+
+    /// Counts a read. Tells whether it adds its blocks to the cache.
+    fn fills(&self, own: &mut Iterators) -> bool {
+        own.gets = own.gets.wrapping_add(1);
+        own.gets.is_multiple_of(GETS_PER_CACHE_FILL) || !self.is_cache_full.load(Ordering::Relaxed)
+    }
+
     /// An iterator that sees all writes so far.
     fn refreshed(&self, kept: Option<OwnedIterator>, fills: bool) -> OwnedIterator {
         if let Some(mut rows) = kept
@@ -94,12 +105,7 @@ impl Lookups {
             return rows;
         }
         let mut options = options();
-        options.fill_cache(fills);
-        options.set_read_tier(if page_cache::is_intercepted() {
-            ReadTier::All
-        } else {
-            ReadTier::BlockCache
-        });
+        forbid_waiting(&mut options, fills);
         OwnedIterator::new(Arc::clone(&self.db), |db| db.raw_iterator_opt(options))
     }
 
@@ -127,7 +133,12 @@ fn options() -> ReadOptions {
     options
 }
 
-/// The newer one of the engine's version and the `buffered` one.
+/// Lets a read fail that would need the disk.
+pub(super) fn forbid_waiting(options: &mut ReadOptions, fills_cache: bool) {
+    options.fill_cache(fills_cache);
+    options.set_read_tier(if page_cache::is_intercepted() { ReadTier::All } else { ReadTier::BlockCache });
+}
+
 fn seek<E: From<StoreError>>(
     rows: &mut DBRawIterator<'_>,
     wanted: &[u8],
@@ -135,6 +146,16 @@ fn seek<E: From<StoreError>>(
     failed: impl FnOnce(rocksdb::Error) -> E,
 ) -> Result<Option<Version>, E> {
     rows.seek(wanted);
+    newer(rows, wanted, buffered, failed)
+}
+
+/// The newer one of the `buffered` version and that of the engine, whose iterator has come to `wanted`.
+pub(super) fn newer<E: From<StoreError>>(
+    rows: &DBRawIterator<'_>,
+    wanted: &[u8],
+    buffered: Option<Version>,
+    failed: impl FnOnce(rocksdb::Error) -> E,
+) -> Result<Option<Version>, E> {
     let Some((stored_key, stored_value)) = rows.item() else {
         return rows.status().map(|()| buffered).map_err(failed);
     };
@@ -146,6 +167,6 @@ fn seek<E: From<StoreError>>(
     Ok(Some(value::decode_copied(ts, stored_value)?))
 }
 
-fn read_version((stored_key, stored_value): Stored<'_>) -> Result<Version, StoreError> {
+pub(super) fn read_version((stored_key, stored_value): Stored<'_>) -> Result<Version, StoreError> {
     value::decode_copied(split_stored(stored_key)?.1, stored_value)
 }

@@ -49,3 +49,49 @@ fn a_release_frees_the_files_that_another_thread_has_pinned() {
         std::thread::sleep(Duration::from_millis(5));
     }
 }
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    /// Versions lie in files, in the memtable and in the insert buffer, and some are applied after later ones.
+    #[test]
+    fn a_multi_get_finds_what_gets_find(
+        steps in batches().prop_map(|all| Vec::from_iter((1..).zip(all))).prop_shuffle(),
+        keys in proptest::collection::btree_set(key(), 1..20),
+    ) {
+        let disk = Disk::new();
+        let (store, keys) = (disk.store(), Vec::from_iter(keys.iter().map(|key| &key[..])));
+        for (time, changes) in steps {
+            apply_all(store, at(time), &changes);
+            if time % 8 == 0 {
+                store.flush().unwrap();
+            }
+            // The cursor caches the blocks.
+            store.cursor(TABLE, &KeyRange::all()).unwrap().seek_first();
+            let got = Vec::from_iter(keys.iter().map(|key| store.get(TABLE, key, Hlc::MAX).unwrap()));
+            let read = store.multi_get(TABLE, &keys);
+            prop_assert!(!read.is_empty() && got.starts_with(&read), "{read:?} of {got:?}");
+        }
+    }
+}
+
+#[test]
+fn a_multi_get_ends_at_a_block_on_disk_and_after_many_bytes() {
+    let (disk, keys) = (Disk::new(), [b"a", b"b", b"c"].map(|key| &key[..]));
+    let store = disk.store();
+    let put = |key| Change::Put {
+        key: Bytes::from_static(key),
+        body: Body::Value(vec![7; 3 << 20].into()),
+        expires_ms: None,
+    };
+    apply_all(store, at(1), &keys.map(put));
+    store.flush().unwrap();
+    let read_before_get = |key| {
+        let read = store.multi_get(TABLE, &keys).len();
+        store.get(TABLE, key, Hlc::MAX).unwrap();
+        read
+    };
+    assert_eq!(keys.map(read_before_get), [0, 1, 2]);
+    assert_eq!(store.multi_get(TABLE, &keys).len(), 2);
+    assert_eq!(store.multi_get(TABLE, &[b"A", b"d"]).len(), 1, "other rows count, too");
+}
