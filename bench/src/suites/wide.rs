@@ -16,6 +16,7 @@ use futures::{FutureExt as _, TryStreamExt as _};
 use prost::Message as _;
 use rand::Rng as _;
 use std::net::TcpListener;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -79,7 +80,7 @@ struct Tables {
 type Work = for<'a> fn(&'a Tables) -> BoxFuture<'a, Result<()>>;
 
 /// What is measured, its number of callers, the work on wide rows, and the work beside it.
-const PAIRS: [(&str, usize, Work, Work); 10] = [
+const PAIRS: [(&str, usize, Work, Work); 11] = [
     ("read a row; get", 256, |all| all.read(all.key(), Filter::Pass).boxed(), |all| all.get().boxed()),
     (
         "one cell among 100,000; among 1,000",
@@ -106,20 +107,26 @@ const PAIRS: [(&str, usize, Work, Work); 10] = [
         |all| all.read_at_port().boxed(),
         |all| all.get_unary().boxed(),
     ),
-    ("write a row; set", 256, |all| all.write(CELLS).boxed(), |all| all.set(all.first(1), 1).boxed()),
-    ("write one cell of a row; set", 256, |all| all.write(1).boxed(), |all| all.set(all.first(1), 1).boxed()),
+    ("write a row; set", 256, |all| all.write(CELLS).boxed(), |all| all.set(all.run(1)).boxed()),
+    ("write one cell of a row; set", 256, |all| all.write(1).boxed(), |all| all.set(all.run(1)).boxed()),
     ("increment one cell; `add` of one key", 256, |all| all.increment().boxed(), |all| all.add().boxed()),
     (
         "`MutateRows` of 100 existing rows; batch of 100",
         16,
-        |all| all.write_at_port(all.first(BATCH_ROWS)).boxed(),
-        |all| all.set(all.first(BATCH_ROWS), BATCH_ROWS).boxed(),
+        |all| all.write_at_port(all.run(BATCH_ROWS)).boxed(),
+        |all| all.set(all.run(BATCH_ROWS)).boxed(),
     ),
     (
         "`MutateRows` of 100 new rows; batch of 100",
         16,
-        |all| all.write_at_port(all.first_new()).boxed(),
-        |all| all.set(all.first_new(), BATCH_ROWS).boxed(),
+        |all| all.write_at_port(all.new_run()).boxed(),
+        |all| all.set(all.new_run()).boxed(),
+    ),
+    (
+        "`MutateRows` of 100 scattered rows, all new; batch of 100",
+        16,
+        |all| all.write_at_port((0..BATCH_ROWS).map(|_| all.new_row())).boxed(),
+        |all| all.set((0..BATCH_ROWS).map(|_| all.new_row())).boxed(),
     ),
 ];
 
@@ -240,9 +247,21 @@ impl Tables {
         rand::rng().random_range(0..=self.rows - rows)
     }
 
-    /// The first row of a batch at a random place in the unused key space.
-    fn first_new(&self) -> usize {
+    /// So many adjacent rows that exist.
+    fn run(&self, rows: usize) -> Range<usize> {
+        let first = self.first(rows);
+        first..first + rows
+    }
+
+    /// A row at a random place in the unused key space.
+    fn new_row(&self) -> usize {
         self.rows + rand::rng().random_range(0..NEW_KEYS)
+    }
+
+    /// A batch of adjacent rows there.
+    fn new_run(&self) -> Range<usize> {
+        let first = self.new_row();
+        first..first + BATCH_ROWS
     }
 
     fn key(&self) -> Bytes {
@@ -297,10 +316,10 @@ impl Tables {
         Ok(self.wide.mutate(self.key(), cells(count)).await.map(drop)?)
     }
 
-    async fn set(&self, first: usize, rows: usize) -> Result<()> {
-        let batch = (first..first + rows)
-            .fold(Batch::new(), |batch, row| batch.set(key(row), value(CELLS * CELL_BYTES)));
-        if rows == 1 {
+    async fn set(&self, rows: impl ExactSizeIterator<Item = usize>) -> Result<()> {
+        let is_single = rows.len() == 1;
+        let batch = rows.fold(Batch::new(), |batch, row| batch.set(key(row), value(CELLS * CELL_BYTES)));
+        if is_single {
             return Ok(self
                 .client
                 .write(PLAIN, batch, WriteOptions::default())
@@ -336,7 +355,7 @@ impl Tables {
         Ok(())
     }
 
-    async fn write_at_port(&self, first: usize) -> Result<()> {
+    async fn write_at_port(&self, rows: impl Iterator<Item = usize>) -> Result<()> {
         let entry = |row| {
             let values = value(CELLS * CELL_BYTES);
             let set = |at: usize| SetCell {
@@ -348,12 +367,8 @@ impl Tables {
             let mutations = (0..CELLS).map(|at| WireMutation { set: Some(set(at)) }).collect();
             Entry { key: key(row), mutations }.encode_to_vec()
         };
-        let results = self
-            .at_port(
-                "/google.bigtable.v2.Bigtable/MutateRows",
-                (first..first + BATCH_ROWS).map(entry).collect(),
-            )
-            .await?;
+        let results =
+            self.at_port("/google.bigtable.v2.Bigtable/MutateRows", rows.map(entry).collect()).await?;
         let has_succeeded = |result: &&Bytes| result.ends_with(&EMPTY_STATUS);
         ensure!(results.iter().filter(has_succeeded).count() == BATCH_ROWS, "rows were not written");
         Ok(())
