@@ -330,6 +330,9 @@ class Admin(unittest.TestCase):
         with self.assertRaises(exceptions.AlreadyExists):
             ADMIN.modify_column_families(name=name, modifications=[{"id": "h", "create": {}}, {"id": "f", "create": {}}])
         self.assertEqual(sorted(ADMIN.get_table(name=name).column_families), ["f", "g"])
+        typed = {"id": "g", "update": {"value_type": {"string_type": {}}}, "update_mask": {"paths": ["value_type"]}}
+        with self.assertRaises(exceptions.MethodNotImplemented):
+            ADMIN.modify_column_families(name=name, modifications=[typed])
 
         def protect(is_protected):
             wanted = {"name": name, "deletion_protection": is_protected}

@@ -24,15 +24,15 @@ impl Change {
     }
 
     pub(crate) fn of(Modification { id, change, update_mask }: Modification) -> Result<Self, Status> {
+        let paths = update_mask.unwrap_or_default().paths;
         match change {
             Some(WireChange::Create(family)) => Self::create(id, family),
-            Some(WireChange::Update(_))
-                if update_mask.iter().flat_map(|mask| &mask.paths).any(|path| path != "gc_rule") =>
-            {
-                Err(Status::invalid_argument(
-                    "only the gc_rule of a family can change: leave other paths out",
-                ))
+            Some(WireChange::Update(_)) if paths.iter().any(|path| path == "value_type") => {
+                Err(Status::unimplemented("Ebla does not change the type of a family: create another family"))
             }
+            Some(WireChange::Update(_)) if paths.iter().any(|path| path != "gc_rule") => Err(
+                Status::invalid_argument("only the gc_rule of a family can change: leave other paths out"),
+            ),
             Some(WireChange::Update(family)) => {
                 Ok(Self::Update(id, rule(family.gc_rule.unwrap_or_default())?, aggregate(family.value_type)?))
             }
