@@ -44,19 +44,20 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("ebla_descriptor.bin"), descriptors.encode_to_vec())?;
-    leave_pages_encoded(&mut descriptors);
+    // `src/page.rs` writes and reads pages, and servers read most edits in place.
+    leave_encoded(&mut descriptors, "PipeAnswer", "scan");
+    leave_encoded(&mut descriptors, "EditCall", "request");
     tonic_prost_build::configure().bytes(".").codec_path("crate::codec::Whole").compile_fds(descriptors)?;
     Ok(())
 }
 
-/// Lets the generated code take the answer to a scan in a frame as its bytes, which are the same on the wire.
-/// `src/page.rs` writes and reads them. Reflection still tells what they are.
-fn leave_pages_encoded(descriptors: &mut FileDescriptorSet) {
+/// Lets the generated code take the message in a field as its bytes, which are the same on the wire. Reflection still
+/// tells what they are.
+fn leave_encoded(descriptors: &mut FileDescriptorSet, message: &str, field: &str) {
     let messages = descriptors.file.iter_mut().flat_map(|file| &mut file.message_type);
-    let answers = messages.filter(|message| message.name() == "PipeAnswer");
-    let pages = answers.flat_map(|answer| &mut answer.field).filter(|field| field.name() == "scan");
-    for page in pages {
-        page.r#type = Some(Type::Bytes as i32);
-        page.type_name = None;
+    let fields = messages.filter(|one| one.name() == message).flat_map(|one| &mut one.field);
+    for field in fields.filter(|one| one.name() == field) {
+        field.r#type = Some(Type::Bytes as i32);
+        field.type_name = None;
     }
 }

@@ -11,7 +11,7 @@
 //! | `reconfigure.rs`, `definition.rs` | the same of the settings that a job changes, and of those that features keep |
 //! | `error.rs`, `header.rs` | the one shape of errors; errors short enough for headers |
 //! | `message.rs`, `listing.rs` | how large a message may become; long lists in several |
-//! | `codec.rs` | how messages become bytes |
+//! | `codec.rs`, `fields.rs` | how messages become bytes; reads one in place |
 //! | `page.rs` | rows of scans, straight into bytes and out of them |
 //! | `line.rs` | frames on connections without gRPC |
 //! | `access/` | tokens, the right that each call needs, the gate before all services, the audit log |
@@ -27,6 +27,7 @@ pub mod codec;
 pub mod convert;
 pub mod definition;
 pub mod error;
+pub mod fields;
 mod header;
 pub mod hex;
 pub mod history;

@@ -62,13 +62,11 @@ pub struct TableInfo {
     pub check: OnceLock<Arc<dyn WriteCheck>>,
 }
 
-/// The dialect of a table, with the definitions that each edit needs.
+/// The dialect of a table.
 #[derive(Clone, Debug)]
 pub struct OpenDialect {
     /// Its name.
     pub name: &'static str,
-    /// The encoded rule of the row groups.
-    pub groups: Bytes,
     /// Decodes the edits.
     pub edits: Arc<dyn TableDialect>,
 }

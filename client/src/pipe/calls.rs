@@ -321,6 +321,16 @@ mod tests {
         (0..200).chain(16_330..16_400)
     }
 
+    /// A server takes its fast path only for these fields, in this order.
+    #[test]
+    fn a_single_read_can_be_read_in_place() {
+        let first = [&b"table"[..], b"dialect", b"key", &[7; 300]];
+        let Call::Edit(request) = Call::edit(first, true, 0) else { panic!() };
+        let mut fields = ebla_proto::fields::Fields::of(&request);
+        assert_eq!([1, 2, 3, 4].map(|field| fields.bytes(field).unwrap()), first);
+        assert!(fields.number(5) == Some(1) && fields.is_done());
+    }
+
     /// What a server reads of a frame with one call.
     fn travelled(id: u64, call: Call) -> Wire {
         let frame = Frame(vec![(id, call)]);

@@ -235,7 +235,9 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         }
         "DefinitionService.Define" => v1::DefineRequest { table: name, ..Default::default() }.encode_to_vec(),
         "EditService.Edit" => {
-            let request = Some(v1::EditRequest { table: name, edits: vec![key], ..Default::default() });
+            let request = v1::EditRequest { table: name, edits: vec![key], ..Default::default() }
+                .encode_to_vec()
+                .into();
             v1::EditFrame { edits: vec![v1::EditCall { id: 1, request }], ..Default::default() }
                 .encode_to_vec()
         }

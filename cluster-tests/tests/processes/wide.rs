@@ -1,6 +1,7 @@
 //! Wide tables through commands and the Rust client. `tests/bigtable/` has the gateway, and failovers.
 
 use anyhow::{Context as _, Result};
+use ebla_client::v1::edit_service_client::EditServiceClient;
 use ebla_client::{Client, Reason, Watch, v1};
 use ebla_cluster_tests::backups::url;
 use ebla_cluster_tests::cli::{Cli, exit};
@@ -164,6 +165,31 @@ fn readers_see_whole_writes_of_a_spilled_row_while_its_tablet_moves() -> Result<
     Ok(())
 }
 
+/// After a restart no cache has the rows, so the leader reads those of a batch together.
+#[test]
+fn batches_merge_their_cells_into_rows_that_are_not_cached() -> Result<()> {
+    let (mut dev, runtime) = (Dev::with_servers(1)?, Runtime::new()?);
+    create(&dev.cli(), "--split-at 0700");
+    let table = runtime.block_on(dev.connect(PATIENCE))?.wide("t");
+    let write = |step: usize, qualifier: &'static str| {
+        let write = |row| RowWrite::new(format!("{row:04}"), vec![Mutation::set("f", qualifier, "v")]);
+        let writes = (0..1_500).step_by(step).map(write).collect();
+        runtime.block_on(table.write_all(writes)).into_iter().collect::<Result<(), _>>()
+    };
+    write(2, "old")?;
+    runtime.block_on(table.delete_prefix("01"))?;
+    dev.node.kill_and_restart()?;
+    dev.node.wait_for_ready_line()?;
+    runtime.block_on(table.get("0000", Filter::Pass))?;
+    write(1, "new")?;
+    let mut scan = table.scan(ReadRows::all())?;
+    for row in 0..1_500 {
+        let cells = runtime.block_on(scan.next_row())?.context("a row is missing")?.cells;
+        assert_eq!(cells.len(), 1 + usize::from(row % 2 == 0 && row / 100 != 1), "row {row}");
+    }
+    Ok(())
+}
+
 #[test]
 fn a_stricter_rule_removes_cells_from_the_store() -> Result<()> {
     let dev = Dev::with_servers(1)?;
@@ -201,6 +227,7 @@ fn rights_apply_to_prefixes_of_row_keys() -> Result<()> {
             while scan.next_row().await?.is_some() {}
             assert_eq!(scan.stats().rows_returned, 2);
         }
+        assert_eq!(table.get("ada/1", Filter::Pass).await?.len(), 1);
         table.mutate("drop/1", set()).await?;
         table.watch(Watch::prefix("ada/"))?.try_next().await?.context("the watch begins")?;
         let refused = [
@@ -221,6 +248,46 @@ fn rights_apply_to_prefixes_of_row_keys() -> Result<()> {
         );
         Ok(())
     })
+}
+
+/// The client library would fail at the route, so the test sends the call itself.
+#[test]
+fn a_get_does_not_tell_a_stranger_that_a_table_exists() -> Result<()> {
+    let (dev, runtime) = (Dev::start_asking()?, Runtime::new()?);
+    let admin = dev.cli();
+    create(&admin, "--replicas 1");
+    run(&admin, "set t r v --column f:x");
+    let token = admin.json(&["token", "create", "ada", "--allow", "read other"]);
+    let bearer = format!("Bearer {}", token["secret"].as_str().context("a secret")?);
+    let leader = admin.json(&["tablet", "list", "t"])[0]["leader"].clone();
+    let servers = admin.list(&["server", "list"]).unwrap_or_default();
+    let address =
+        servers.iter().find(|server| server["id"] == leader).and_then(|server| server["address"].as_str());
+    let refusal = async |table: &str| {
+        let get = v1::EditRequest {
+            table: table.to_owned(),
+            dialect: "wide".to_owned(),
+            key: "r\0\x01".into(),
+            edits: vec!["\x07\x01\0\0\0r".into()],
+            reads_only: true,
+            ..Default::default()
+        };
+        let edits = vec![v1::EditCall { id: 1, request: prost::Message::encode_to_vec(&get).into() }];
+        let mut frames =
+            tonic::Request::new(futures::stream::iter([v1::EditFrame { edits, ..Default::default() }]));
+        frames.metadata_mut().insert("authorization", bearer.parse()?);
+        let mut client =
+            EditServiceClient::connect(format!("http://{}", address.context("a leader")?)).await?;
+        let frame = client.edit(frames).await?.into_inner().message().await?.context("an answer")?;
+        let Some(v1::pipe_answer::Answer::Error(error)) = &frame.answers[0].answer else {
+            anyhow::bail!("{frame:?}")
+        };
+        anyhow::Ok(error.message.replace(&format!("table {table}"), "table"))
+    };
+    let existing = runtime.block_on(refusal("t"))?;
+    assert!(existing.contains("has no right"), "{existing}");
+    assert_eq!(existing, runtime.block_on(refusal("u"))?);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,7 +4,7 @@ use crate::caller::{Cluster, status};
 use crate::chunks::Chunks;
 use crate::filter::{filter, row_bounds};
 use crate::limits::{LONG_SCANS_MAX, RESULTS_PER_RESPONSE};
-use crate::mutation::{modify, mutations, row_write};
+use crate::mutation::{modify, mutations, row_write, row_writes};
 use crate::reading::{Permit, Reading};
 use crate::wire::data::bigtable_server::Bigtable;
 use crate::wire::data::row_range::End;
@@ -18,7 +18,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use ebla_wide::ReadRows;
-use ebla_wide::limits::MUTATIONS_MAX;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use prost::Message as _;
 use std::sync::Arc;
@@ -112,16 +111,12 @@ impl Bigtable for Data {
         if entries.is_empty() {
             return Err(Status::invalid_argument("No mutations provided"));
         }
-        if entries.iter().map(|entry| entry.mutations.len().max(1)).sum::<usize>() > MUTATIONS_MAX {
-            return Err(Status::invalid_argument(format!(
-                "a call has at most {MUTATIONS_MAX} mutations: split it"
-            )));
-        }
+        let entries = row_writes(&entries)?;
         // A missing table fails the call, and a missing family only its entry.
         self.cluster.client(&headers).await?.route(table.name(), &Bytes::new()).await.map_err(status)?;
-        let mut writes = Vec::new();
+        let mut writes = Vec::with_capacity(entries.len());
         let decoded: Vec<_> =
-            entries.into_iter().map(|entry| row_write(entry).map(|write| writes.push(write))).collect();
+            entries.into_iter().map(|entry| entry.map(|write| writes.push(write))).collect();
         let mut written = table.write_all(writes).await.into_iter();
         let results = (0..).zip(decoded).map(move |(index, decoded)| {
             let failure = decoded.and_then(|()| written.next().unwrap_or(Ok(())).map_err(status)).err();

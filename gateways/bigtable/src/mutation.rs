@@ -1,6 +1,7 @@
 //! Mutations from the wire.
 
 use crate::filter::{strictly, times};
+use crate::plain_entry;
 use crate::wire::data::mutation::Mutation as Wire;
 use crate::wire::data::value::Kind;
 use crate::wire::data::{self, AddToCell, DeleteFromColumn, Entry, ModifyRule, SetCell, modify_rule};
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use ebla_proto::clock::wall_ms;
 use ebla_wide::limits::{MUTATIONS_MAX, TOKEN_KEPT_MS};
 use ebla_wide::{Modify, Mutation, RowWrite, Time};
+use prost::Message as _;
 use tonic::Status;
 
 /// The number of the last field of a `Mutation`.
@@ -15,6 +17,25 @@ const MUTATION_FIELDS: u32 = 7;
 
 /// The `timestamp_origin` of a time that a client library has made.
 const CLIENT_AUTO_GENERATED: i32 = 2;
+
+/// The entries of `MutateRows`. A bad one fails alone, unless it is no valid protobuf.
+pub(crate) fn row_writes(entries: &[Bytes]) -> Result<Vec<Result<RowWrite, Status>>, Status> {
+    let mut left = MUTATIONS_MAX;
+    let mut count = |mutations: usize| {
+        let too_many = || format!("a call has at most {MUTATIONS_MAX} mutations: split it");
+        left = left.checked_sub(mutations.max(1)).ok_or_else(too_many).map_err(Status::invalid_argument)?;
+        Ok::<_, Status>(())
+    };
+    let write = |encoded: &Bytes| {
+        if let Some((write, mutations)) = plain_entry::read(encoded) {
+            return count(mutations).map(|()| Ok(write));
+        }
+        let entry = Entry::decode(encoded.clone())
+            .map_err(|error| Status::invalid_argument(format!("an entry is malformed: {error}")))?;
+        count(entry.mutations.len()).map(|()| row_write(entry))
+    };
+    entries.iter().map(write).collect()
+}
 
 pub(crate) fn row_write(
     Entry { row_key, mutations: encoded, idempotency }: Entry,
@@ -34,21 +55,12 @@ pub(crate) fn row_write(
 }
 
 pub(crate) fn mutations(encoded: &[Bytes]) -> Result<Vec<Mutation>, Status> {
-    // `collect` would grow the list several times for each row.
-    let mut mutations = Vec::with_capacity(encoded.len().min(MUTATIONS_MAX));
-    for encoded in encoded {
-        mutations.push(mutation(encoded)?);
-    }
-    Ok(mutations)
+    encoded.iter().map(mutation).collect()
 }
 
 fn mutation(encoded: &Bytes) -> Result<Mutation, Status> {
     let data::Mutation { mutation, timestamp_origin } = strictly(encoded, "mutation", MUTATION_FIELDS)?;
-    let time = |time_us| match time_us {
-        -1 => Time::Server,
-        _ if timestamp_origin == CLIENT_AUTO_GENERATED => Time::About(time_us),
-        _ => Time::Exact(time_us),
-    };
+    let time = |time_us| time(time_us, timestamp_origin);
     Ok(
         match mutation.ok_or_else(|| Status::invalid_argument("a mutation is empty: set one of its kinds"))? {
             Wire::SetCell(SetCell { family_name, qualifier, timestamp_micros, value }) => {
@@ -68,6 +80,14 @@ fn mutation(encoded: &Bytes) -> Result<Mutation, Status> {
             })?,
         },
     )
+}
+
+pub(crate) fn time(time_us: i64, origin: i32) -> Time {
+    match time_us {
+        -1 => Time::Server,
+        _ if origin == CLIENT_AUTO_GENERATED => Time::About(time_us),
+        _ => Time::Exact(time_us),
+    }
 }
 
 fn aggregate(add: AddToCell, time: impl Fn(i64) -> Time) -> Option<Mutation> {

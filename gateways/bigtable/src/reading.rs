@@ -51,7 +51,9 @@ impl Permit {
         }
         let more = Arc::clone(&self.long_scans)
             .try_acquire_many_owned(u32::try_from(shares - held).unwrap_or(u32::MAX))
-            .map_err(|_| Status::unavailable("the port already serves too many long scans: try again later"))?;
+            .map_err(|_| {
+                Status::unavailable("the port already serves too many long scans: try again later")
+            })?;
         match &mut self.held {
             Some(permit) => permit.merge(more),
             None => self.held = Some(more),

@@ -4,13 +4,15 @@ use crate::caller::table_name;
 use crate::chunks::Chunks;
 use crate::filter::{filter, row_bounds};
 use crate::limits::{LONG_SCAN_BYTES, SHORT_BYTES};
-use crate::mutation::mutations;
+use crate::mutation::{mutations, row_write, row_writes};
+use crate::plain_entry;
 use crate::reading::Permit;
 use crate::wire::data::row_filter::Filter as Wire;
 use crate::wire::data::row_range::{End, Start};
-use crate::wire::data::{Filters, RowFilter, RowRange};
+use crate::wire::data::{Entry, Filters, Mutation, RowFilter, RowRange, SetCell, mutation};
 use bytes::Bytes;
 use ebla_wide::Filter;
+use ebla_wide::limits::MUTATIONS_MAX;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use prost::Message as _;
@@ -88,7 +90,57 @@ fn a_scan_that_buffers_a_long_row_counts_as_several() {
     assert_eq!(long_scans.available_permits(), 3);
 }
 
+fn entry(mutations: Vec<Bytes>) -> Vec<u8> {
+    Entry { row_key: "r".into(), mutations, idempotency: None }.encode_to_vec()
+}
+
+fn set_cell(cell: SetCell, timestamp_origin: i32) -> Bytes {
+    Mutation { mutation: Some(mutation::Mutation::SetCell(cell)), timestamp_origin }.encode_to_vec().into()
+}
+
+#[test]
+fn the_mutations_of_all_entries_count_together() {
+    let set = set_cell(SetCell { family_name: "f".into(), ..SetCell::default() }, 0);
+    let (plain, bad) = (entry(vec![set; MUTATIONS_MAX - 2]), entry(vec![Bytes::new(); 2]));
+    let entries = [plain, bad, entry(Vec::new())].map(Bytes::from);
+    assert_eq!(Vec::from_iter(row_writes(&entries[..2]).unwrap().iter().map(Result::is_ok)), [true, false]);
+    assert_eq!(row_writes(&entries).unwrap_err().code(), Code::InvalidArgument);
+}
+
+fn any_set_cell() -> impl Strategy<Value = Bytes> {
+    let bytes = |most| vec(any::<u8>(), 0..most).prop_map(Bytes::from);
+    let time = prop_oneof![-1..2_i64, any::<i64>()];
+    ("[fä]{1,2}", bytes(2), time, prop_oneof![bytes(2), bytes(200)], 0..3).prop_map(
+        |(family_name, qualifier, timestamp_micros, value, origin)| {
+            set_cell(SetCell { family_name, qualifier, timestamp_micros, value }, origin)
+        },
+    )
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(2_000))]
+
+    #[test]
+    fn the_fast_path_reads_what_the_generated_decoder_reads(
+        cells in vec(any_set_cell(), 0..3),
+        changes in vec((0..30_usize, prop_oneof![0..64_u8, any::<u8>()]), 0..3),
+    ) {
+        let mut bytes = entry(cells);
+        for &(at, byte) in &changes {
+            match bytes.get_mut(at) {
+                Some(old) => *old = byte,
+                None => bytes.push(byte),
+            }
+        }
+        let bytes = Bytes::from(bytes);
+        let Some((write, count)) = plain_entry::read(&bytes) else {
+            prop_assert!(!changes.is_empty());
+            return Ok(());
+        };
+        let entry = Entry::decode(bytes).unwrap();
+        prop_assert_eq!((count, write), (entry.mutations.len(), row_write(entry).unwrap()));
+    }
+
     #[test]
     fn random_bytes_are_decoded_or_refused(bytes in vec(prop_oneof![0..32_u8, any::<u8>()], 0..24), levels in 0..3_usize) {
         let bytes = Bytes::from(bytes);

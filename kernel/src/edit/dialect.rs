@@ -26,6 +26,17 @@ pub trait TableDialect: Send + Sync + fmt::Debug {
     /// When the bytes are malformed, or the edit breaks a limit.
     fn decode(self: Arc<Self>, edit: &Bytes) -> Result<Box<dyn RowEdit>, Stop>;
 
+    /// If an edit usually needs nothing but the stored row `key`: that row's key as users name it. The server may then
+    /// check the right to read it and call [`Self::answer_get`], which saves the work of [`Self::decode`].
+    fn row_of_get<'a>(&self, _edit: &'a [u8], _key: &[u8]) -> Option<&'a [u8]> {
+        None
+    }
+
+    /// The answer of such an edit, if its row has this value. With none, the server decodes and runs the edit.
+    fn answer_get(&self, _edit: &[u8], _value: Option<&Bytes>, _now_ms: u64) -> Option<Bytes> {
+        None
+    }
+
     /// Takes one bounded step of a walk through a tablet, and looks for garbage. `place` is empty at first.
     ///
     /// # Errors

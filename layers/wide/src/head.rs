@@ -60,11 +60,11 @@ pub(crate) fn take_cell<'a>(from: &mut &'a [u8]) -> Option<(NameRef<'a>, &'a [u8
 }
 
 /// The head of a packed row whose cells have about so many `bytes`.
-pub(crate) fn pack<'a>(cells: impl Iterator<Item = (NameRef<'a>, &'a [u8])>, bytes: usize) -> Bytes {
+pub(crate) fn pack<'n, 'v>(cells: impl Iterator<Item = (NameRef<'n>, &'v [u8])>, bytes: usize) -> Bytes {
     let mut head = Vec::with_capacity(1 + bytes + bytes / 8);
     head.push(PACKED);
     cells.for_each(|(name, value)| put_cell(name, value, &mut head));
-    head.into()
+    head.into_boxed_slice().into()
 }
 
 #[inline]

@@ -77,6 +77,11 @@ impl HeadKey {
         Self(key.into())
     }
 
+    /// Whether `stored` is the head of `row`.
+    pub(crate) fn is_of(stored: &[u8], row: &[u8]) -> bool {
+        if row.contains(&0) { Self::of(row).0 == stored } else { stored.strip_suffix(&END) == Some(row) }
+    }
+
     /// The head with which a stored key begins, and the key of its row.
     pub(crate) fn within(stored: &Bytes) -> Option<(Self, Bytes)> {
         let (row, length) = take_escaped(stored)?;

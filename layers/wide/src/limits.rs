@@ -75,8 +75,11 @@ pub(crate) const POINT_DELETES_MAX: usize = 32;
 /// Bytes of edits at which the client ends a call. The leader's batches are as large.
 pub(crate) const CALL_BYTES: usize = 1 << 20;
 
-/// Edits at which it ends a call.
-pub(crate) const CALL_EDITS: usize = 1_000;
+/// Edits at which it ends a call. A leader repeats a call on another thread if it reads more than 512 rows.
+pub(crate) const CALL_EDITS: usize = 500;
+
+/// Bytes of a get that needs no allocation: one of a usual key, without a filter.
+pub(crate) const GET_INLINE_BYTES: usize = 48;
 
 /// Tablets to which one batch of rows is written at once.
 pub(crate) const TABLETS_IN_FLIGHT: usize = 16;

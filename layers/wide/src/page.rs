@@ -133,7 +133,8 @@ impl PageWriter {
 
     /// The cells alone, if no row was begun.
     pub(crate) fn into_cells(self) -> Bytes {
-        self.bytes.into()
+        // With spare capacity, `Bytes` would allocate a header.
+        self.bytes.into_boxed_slice().into()
     }
 }
 
@@ -148,11 +149,12 @@ pub(crate) struct Page {
 impl Page {
     pub(crate) fn decode(page: &Bytes) -> Option<Self> {
         let (from, mut rows) = (&mut &page[..], Vec::new());
-        while *from.split_off_first()? != END {
+        while let Some(row) = from.strip_prefix(&[ROW]) {
+            *from = row;
             let key = page.slice_ref(take_bytes(from)?);
             rows.push(Row { key, cells: Cells::decode(page.slice_ref(take_sized(from)?))? });
         }
-        let (stats, next) = borsh::from_slice(from).ok()?;
+        let (stats, next) = borsh::from_slice(from.strip_prefix(&[END])?).ok()?;
         Some(Self { rows, stats, next })
     }
 }

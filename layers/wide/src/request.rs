@@ -5,13 +5,18 @@
 
 use crate::codec::{put, put_bytes, take_bytes};
 use crate::filter::Filter;
+use crate::limits::GET_INLINE_BYTES;
 use crate::mutation::{Modify, Mutation};
 use crate::mutations::MutationRef;
 use crate::versions::Versions;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
+use smallvec::SmallVec;
 use std::io;
+
+/// The kind of a get that at most limits versions, as most do: `07 · versions (4 LE) · row key`.
+const PLAIN_GET: u8 = 7;
 
 /// An edit. At the leader, a list of mutations `M` is still bytes.
 #[derive(Clone, Debug)]
@@ -43,10 +48,10 @@ impl Request {
             |list: &[Mutation], out: &mut Vec<u8>| list.iter().for_each(|one| MutationRef::of(one).put(out));
         match self {
             Self::Read(read) => put(read, begin(0, &[], 128, &mut out)),
-            Self::Get { row, filter } => out = get(row, filter),
+            Self::Get { row, filter } => out = get(row, filter).into_vec(),
             Self::Mutate { row, mutations, token } => {
-                let bytes = mutations.iter().map(|one| MutationRef::of(one).bytes()).sum();
-                put_bytes(token.as_deref().unwrap_or_default(), begin(2, row, bytes, &mut out));
+                out = mutate(row, 0);
+                set_token(&mut out, token.as_deref().unwrap_or_default());
                 put_all(mutations, &mut out);
             }
             Self::Check { row, predicate, then, otherwise } => {
@@ -65,10 +70,41 @@ impl Request {
 }
 
 /// A [`Request::Get`] from borrowed parts.
-pub(crate) fn get(row: &[u8], filter: &Filter) -> Vec<u8> {
-    let mut out = Vec::new();
-    put(filter, begin(1, row, 64, &mut out));
+pub(crate) fn get(row: &[u8], filter: &Filter) -> SmallVec<[u8; GET_INLINE_BYTES]> {
+    let versions = match filter {
+        Filter::Pass => u32::MAX,
+        Filter::CellsPerColumn(versions) => *versions,
+        _ => {
+            let mut out = Vec::new();
+            put(filter, begin(1, row, 64, &mut out));
+            return out.into();
+        }
+    };
+    let mut out = SmallVec::new();
+    [&[PLAIN_GET][..], &versions.to_le_bytes(), row].iter().for_each(|part| out.extend_from_slice(part));
     out
+}
+
+/// The row and the versions of a plain get.
+pub(crate) fn plain_get(edit: &[u8]) -> Option<(&[u8], u32)> {
+    let (versions, row) = edit.strip_prefix(&[PLAIN_GET])?.split_first_chunk()?;
+    Some((row, u32::from_le_bytes(*versions)))
+}
+
+/// Begins a [`Request::Mutate`] without a token. About so many bytes of mutations follow.
+pub(crate) fn mutate(row: &[u8], bytes: usize) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_bytes(&[], begin(2, row, bytes, &mut out));
+    out
+}
+
+/// Replaces the token of an edit that [`mutate`] has begun.
+pub(crate) fn set_token(edit: &mut Vec<u8>, token: &[u8]) {
+    let rest = &mut &edit[1..];
+    let [start, end] = [(); 2].map(|()| take_bytes(rest).map_or(0, |_| edit.len() - rest.len()));
+    let mut encoded = Vec::new();
+    put_bytes(token, &mut encoded);
+    edit.splice(start..end, encoded);
 }
 
 /// Begins an edit whose other parts have about so many bytes.
@@ -81,6 +117,9 @@ fn begin<'a>(kind: u8, row: &[u8], bytes: usize, out: &'a mut Vec<u8>) -> &'a mu
 
 impl Request<Bytes> {
     pub(crate) fn decode(edit: &Bytes) -> io::Result<Self> {
+        if let Some((row, versions)) = plain_get(edit) {
+            return Ok(Self::Get { row: edit.slice_ref(row), filter: Filter::CellsPerColumn(versions) });
+        }
         let from = &mut &edit[..];
         let part = |from: &mut &[u8]| {
             take_bytes(from).map(|part| edit.slice_ref(part)).ok_or_else(|| io::Error::other("it ends early"))

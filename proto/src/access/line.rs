@@ -30,6 +30,12 @@ impl Caller {
         }
     }
 
+    /// Whether its calls have to be counted, because its token has a limit of requests or bytes.
+    #[must_use]
+    pub fn has_rate_limit(&self) -> bool {
+        self.usage().is_some_and(|usage| usage.limits_rates())
+    }
+
     /// Counts the bytes of a call in a frame. They are computed only for a token with such a limit.
     pub fn count_admitted(&self, bytes: impl FnOnce() -> usize) {
         if let Some(usage) = self.usage().filter(|usage| usage.limits_bytes()) {

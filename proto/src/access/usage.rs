@@ -73,6 +73,11 @@ impl Usage {
         self.bytes.rate().is_some()
     }
 
+    /// Whether requests or bytes are limited.
+    pub fn limits_rates(&self) -> bool {
+        self.requests.rate().is_some() || self.limits_bytes()
+    }
+
     /// Counts a call, unless the token has reached a limit. How many bytes the call brings is not known
     /// yet: it only has to wait until those before it are paid for.
     pub fn count_call(&self) -> Result<(), Reached> {

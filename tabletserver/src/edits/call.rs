@@ -10,7 +10,7 @@ use crate::store::Unread;
 use crate::store::short_scan::Files;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::edit::{self, Answers, RowEdit, Rows, Scope, Stop};
+use ebla_kernel::edit::{self, Answers, RowEdit, Rows, Stop};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::AckLevel;
 use ebla_proto::access::{Action, Caller, Keys, Object};
@@ -76,8 +76,7 @@ impl CheckedEdits {
         caller.count_calls(count)?;
         caller.check_knows(&name)?;
         let table = node.table(&name)?;
-        if table.dialect.get().map(|open| open.name).or_else(|| table.definitions.dialect()) != Some(&dialect)
-        {
+        if table.definitions.dialect() != Some(&dialect) {
             return Err(wrong_shape(&table));
         }
         let (dialect, bytes) = (dialect_of(node, &table)?, edits.iter().map(Bytes::len).sum());
@@ -127,27 +126,20 @@ impl CheckedEdits {
         self.reads.is_some()
     }
 
-    /// Answers reads of the newest rows without waiting for anything.
+    /// Answers reads of the newest rows without waiting for anything. `now_ms` gives the time of the server.
     ///
     /// # Errors
     /// `InFile` if the call has to wait: [`Self::run`] follows.
-    pub fn at_once(&self, node: &Node) -> Result<Answer, Unread<ApiError>> {
-        let read = match (self.reads, &self.edits[..]) {
-            (Some(None), [edit]) => self.read_newest(node, Files::NotRead, |scope, rows| {
-                match edit.run(&mut Rows::reading(scope, rows)) {
-                    Ok(answer) => Some(Answer::Read(answer)),
-                    Err(Stop::Failed(fault, text)) => {
-                        Some(Answer::Edit(response(vec![Err((fault, text))], Hlc(0))))
-                    }
-                    Err(Stop::WouldWait) => None,
-                }
-            }),
-            (Some(None), _) => {
-                self.read_newest(node, Files::NotRead, self.all(Hlc(0))).map(|read| read.map(Answer::Edit))
-            }
-            _ => Ok(None),
-        };
-        read.map_err(Unread::Failed)?.ok_or(Unread::InFile)
+    pub fn at_once(&self, node: &Node, now_ms: impl FnOnce() -> u64) -> Result<Answer, Unread<ApiError>> {
+        if self.reads != Some(None) {
+            return Err(Unread::InFile);
+        }
+        let read = self.read_newest(node, now_ms(), Files::NotRead).map_err(Unread::Failed)?;
+        let mut answers = read.ok_or(Unread::InFile)?;
+        Ok(match &mut answers[..] {
+            [Ok(answer)] => Answer::Read(std::mem::take(answer)),
+            _ => Answer::Edit(response(answers, Hlc(0))),
+        })
     }
 
     /// Runs the call to its end.
@@ -171,9 +163,10 @@ impl CheckedEdits {
         let (call, node) = (Arc::clone(self), Arc::clone(node));
         let read = from_file(move || match at {
             Some(at) => call.read_snapshot(&node, at),
-            None => call.read_newest(&node, Files::Read, call.all(Hlc(0))),
+            None => call.read_newest(&node, node.clock.now_ms(), Files::Read),
         });
         read.await??
+            .map(|answers| response(answers, at.unwrap_or(Hlc(0))))
             .ok_or_else(|| ApiError::new(Reason::Overloaded, "the row changed during the read: try again"))
     }
 
@@ -197,54 +190,34 @@ impl CheckedEdits {
         })
     }
 
-    /// Runs all reads, for a response with this timestamp.
-    fn all(&self, ts: Hlc) -> impl Reading<EditResponse> {
-        move |scope: Scope<'_>, rows: &mut TabletRows<'_>| {
-            Some(response(edit::read(&self.edits, scope, rows).ok()?, ts))
-        }
-    }
-
     /// Reads at the tablet's applied timestamp. None if the read has to be repeated.
-    fn read_newest<T>(
-        &self,
-        node: &Node,
-        files: Files,
-        reading: impl Reading<T>,
-    ) -> Result<Option<T>, ApiError> {
-        let at = self.tablet.applied_ts();
-        let read = self.read_at(node, (at, node.clock.now_ms()), files, reading)?;
-        // Below the floor, garbage collection removes only what a later write has replaced.
-        let is_whole = self.tablet.applied_ts() == at || node.floors.can_read(self.table.id, at);
-        Ok(read.filter(|_| is_whole))
+    fn read_newest(&self, node: &Node, now_ms: u64, files: Files) -> Result<Option<Answers>, ApiError> {
+        let mut rows = TabletRows::new(node, &self.tablet, self.tablet.applied_ts(), files);
+        Ok(self.read_from(node, &mut rows, now_ms)?.filter(|_| rows.was_whole()))
     }
 
-    fn read_snapshot(&self, node: &Node, at: Hlc) -> Result<Option<EditResponse>, ApiError> {
-        let read = self.read_at(node, (at, at.ms()), Files::Read, self.all(at))?;
+    fn read_snapshot(&self, node: &Node, at: Hlc) -> Result<Option<Answers>, ApiError> {
+        let read =
+            self.read_from(node, &mut TabletRows::new(node, &self.tablet, at, Files::Read), at.ms())?;
         node.check_floor(&self.table, at)?;
         Ok(read)
     }
 
-    fn read_at<T>(
+    /// None if the reads have to wait.
+    fn read_from(
         &self,
         node: &Node,
-        (at, now_ms): (Hlc, u64),
-        files: Files,
-        reading: impl Reading<T>,
-    ) -> Result<Option<T>, ApiError> {
-        let mut rows = TabletRows::new(node, &self.tablet, at, files);
-        let Some(read) = reading(scope(&self.table, &self.tablet, now_ms), &mut rows) else {
+        rows: &mut TabletRows<'_>,
+        now_ms: u64,
+    ) -> Result<Option<Answers>, ApiError> {
+        let Ok(answers) = edit::read(&self.edits, scope(&self.table, &self.tablet, now_ms), rows) else {
             return Ok(None);
         };
         rows.note_read(&self.key);
         node.check_serving(&self.table, &self.tablet, &self.key)?;
-        Ok(Some(read))
+        Ok(Some(answers))
     }
 }
-
-/// Runs reads on the rows of a tablet. It gives none if they have to wait.
-trait Reading<T>: FnOnce(Scope<'_>, &mut TabletRows<'_>) -> Option<T> {}
-
-impl<T, F: FnOnce(Scope<'_>, &mut TabletRows<'_>) -> Option<T>> Reading<T> for F {}
 
 fn response(answers: Answers, ts: Hlc) -> EditResponse {
     let results = answers.into_iter().map(|answer| match answer {

@@ -3,7 +3,6 @@
 use crate::request::Node;
 use crate::routes::{OpenDialect, TableInfo};
 use ebla_kernel::edit::{Dialect, Fault, Stop, TableDialect};
-use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::{Arc, OnceLock};
 
@@ -37,8 +36,7 @@ pub(super) fn dialect_of<'a>(
         return Err(ApiError::new(Reason::WrongShape, hint));
     };
     let edits = (dialect.open)(&table.definitions).map_err(stopped)?;
-    let groups = table.definitions.groups().map(RowGroups::encode).unwrap_or_default();
-    Ok(&table.dialect.get_or_init(|| OpenDialect { name: dialect.name, groups, edits }).edits)
+    Ok(&table.dialect.get_or_init(|| OpenDialect { name: dialect.name, edits }).edits)
 }
 
 /// The error for a caller whose edit has stopped.

@@ -14,6 +14,12 @@ pub const CALL_EDITS_MAX: usize = 10_000;
 /// Rows that a call reads on the runtime's thread: about half a millisecond.
 pub const AT_ONCE_ROWS_MAX: usize = 512;
 
+/// Rows that are worth a multi-get. Its seek reads a block of every file, which costs as much as about ten gets.
+pub const MULTI_GET_ROWS_MIN: usize = 16;
+
+/// Calls of a tablet that try no multi-get after one has failed. A failed multi-get then costs less than one get per call.
+pub const MULTI_GETS_SKIPPED: u8 = 15;
+
 /// Bytes at which a chunk of a scan ends. An edit may need only its first row.
 pub const CHUNK_BYTES_MAX: usize = 256 << 10;
 

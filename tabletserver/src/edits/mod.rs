@@ -11,7 +11,9 @@
 //! |---|---|
 //! | `dialects.rs` | the dialects that the program has handed over |
 //! | `call.rs` | checks a call, and answers reads |
+//! | `get.rs` | the fast path for a read of one stored row |
 //! | `stored.rs` | the store as edits read it |
+//! | `preload.rs` | reads the rows of a long call together |
 //! | `queue.rs` | the calls that wait at a tablet, and the task of its editor |
 //! | `commit.rs` | writes one batch |
 //! | `events.rs` | what a watch shows |
@@ -22,7 +24,9 @@ mod call;
 mod commit;
 mod dialects;
 mod events;
+mod get;
 mod limits;
+mod preload;
 mod queue;
 mod stored;
 mod tidy;
@@ -30,4 +34,5 @@ mod tidy;
 pub use call::CheckedEdits;
 pub use dialects::Dialects;
 pub use events::{check_watch, group_events};
+pub use get::EditTarget;
 pub use tidy::keep_tidy;

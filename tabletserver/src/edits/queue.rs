@@ -4,6 +4,7 @@
 use super::commit::{Outcome, commit};
 use super::dialects::stopped;
 use super::limits::{QUEUE_BYTES_MAX, QUEUE_CALLS_MAX};
+use super::preload::Preloader;
 use super::stored::{TabletRows, scope};
 use crate::request::{Node, from_file};
 use crate::routes::TableInfo;
@@ -60,6 +61,7 @@ struct Queued {
 struct Queue {
     state: Mutex<State>,
     arrived: Notify,
+    preloader: Preloader,
 }
 
 #[derive(Default)]
@@ -252,7 +254,9 @@ impl Task {
         files: Files,
     ) -> Result<Answers, WouldWait> {
         let now = self.node.clock.now();
-        let mut rows = TabletRows::new(&self.node, &self.tablet, now, files);
+        let keys = queued.call.edits.iter().map(|edit| &edit.key()[..]);
+        let preloaded = self.queue.preloader.load(&self.node.reader, &self.tablet, keys);
+        let mut rows = TabletRows::new(&self.node, &self.tablet, now, files).with(preloaded);
         editor.run(&queued.call.edits, scope(&queued.table, &self.tablet, now.ms()), &mut rows)
     }
 }

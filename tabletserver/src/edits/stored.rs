@@ -1,6 +1,7 @@
 //! The store as edits read it: live rows with their values in the clear.
 
 use super::limits::{AT_ONCE_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_WORK_MAX};
+use super::preload::Preloaded;
 use crate::heat::Counts;
 use crate::request::{Node, body_to_wire, store_error};
 use crate::routes::TableInfo;
@@ -22,18 +23,46 @@ pub(super) struct TabletRows<'a> {
     tablet: &'a TabletHandle,
     at: Hlc,
     files: Files,
+    preloaded: Preloaded<'a>,
+    /// Its scans use and fill the range cache.
+    is_cached: bool,
     rows_read: usize,
     bytes_read: usize,
 }
 
 impl<'a> TabletRows<'a> {
     pub(super) fn new(node: &'a Node, tablet: &'a TabletHandle, at: Hlc, files: Files) -> Self {
-        Self { node, tablet, at, files, rows_read: 0, bytes_read: 0 }
+        Self {
+            node,
+            tablet,
+            at,
+            files,
+            preloaded: Preloaded::default(),
+            is_cached: true,
+            rows_read: 0,
+            bytes_read: 0,
+        }
+    }
+
+    /// For a walk through the whole tablet, which would drive what clients read out of the range cache.
+    pub(super) fn for_walk(node: &'a Node, tablet: &'a TabletHandle, at: Hlc) -> Self {
+        Self { is_cached: false, ..Self::new(node, tablet, at, Files::Read) }
+    }
+
+    /// Takes rows from here first.
+    pub(super) fn with(self, preloaded: Preloaded<'a>) -> Self {
+        Self { preloaded, ..self }
     }
 
     /// Counts what was read for reports of busy tablets and keys.
     pub(super) fn note_read(&self, key: &[u8]) {
         self.node.heat.note(self.tablet, key, Counts::read(key.len() + self.bytes_read));
+    }
+
+    /// After a read at the tablet's applied timestamp: whether garbage collection has removed none of its versions.
+    /// Below the floor, that removes only what a later write has replaced.
+    pub(super) fn was_whole(&self) -> bool {
+        self.tablet.applied_ts() == self.at || self.node.floors.can_read(self.tablet.table, self.at)
     }
 
     fn spend(&mut self, rows: usize) -> Result<(), Stop> {
@@ -45,18 +74,22 @@ impl<'a> TabletRows<'a> {
         }
     }
 
-    fn version(&self, key: &[u8]) -> Result<Option<Version>, Unread<crate::store::StoreError>> {
+    fn version(&mut self, key: &[u8]) -> Result<Option<Version>, Unread<crate::store::StoreError>> {
         let Self { node: Node { reader, .. }, tablet, at, .. } = *self;
         let may_wait = self.may_wait();
         if ebla_kernel::key::is_large(key) {
             return if may_wait { Ok(reader.at(tablet, key, at)?) } else { Err(Unread::InFile) };
         }
         // The row cache has only newest versions.
-        let newest =
-            if may_wait { reader.newest(tablet, key)? } else { reader.newest_in_memory(tablet, key)? };
+        let newest = match self.preloaded.take(key) {
+            Some(newest) => newest,
+            None if may_wait => reader.newest(tablet, key)?,
+            None => reader.newest_in_memory(tablet, key)?,
+        };
         match newest {
             Some(version) if sees_newest(at, version.ts) => Ok(Some(version)),
-            None if tablet.tombstones.load().is_empty() => Ok(None),
+            // Only a later range tombstone can hide a version that this read sees.
+            None if !tablet.tombstones.load().hides(key, at, Hlc::MAX) => Ok(None),
             Some(_) | None if may_wait => Ok(reader.at(tablet, key, at)?),
             Some(_) | None => reader.at_in_memory(tablet, key, at),
         }
@@ -103,18 +136,15 @@ impl Stored for TabletRows<'_> {
             projection: Projection::Rows,
             skips_hidden: false,
         };
-        let scan = ShortScan {
-            store: self.node.reader.small_rows(),
-            tombstones: &tombstones,
-            spec: &spec,
-            files: self.files,
+        let store = self.node.reader.small_rows();
+        let limits = PageLimits { rows_max, bytes_max: CHUNK_BYTES_MAX, work_max: CHUNK_WORK_MAX };
+        let page = if self.is_cached {
+            ShortScan { store, tombstones: &tombstones, spec: &spec, files: self.files }.page(&limits)
+        } else {
+            scan::scan_page(store, &tombstones, &spec, &limits)
         };
         let page =
-            match scan.page(&PageLimits { rows_max, bytes_max: CHUNK_BYTES_MAX, work_max: CHUNK_WORK_MAX }) {
-                Ok(page) => page,
-                Err(_) if self.files == Files::NotRead => return Err(Stop::WouldWait),
-                Err(error) => return Err(failed(store_error(error))),
-            };
+            page.map_err(|error| if self.may_wait() { failed(store_error(error)) } else { Stop::WouldWait })?;
         self.rows_read += page.work.saturating_sub(rows_max);
         let timestamps = page.rows.iter().map(|row| row.ts).collect();
         let mut rows = Vec::with_capacity(page.rows.len());
@@ -132,16 +162,12 @@ impl Stored for TabletRows<'_> {
 
 /// Where and when edits of a tablet run.
 pub(super) fn scope<'a>(table: &'a TableInfo, tablet: &'a TabletHandle, now_ms: u64) -> Scope<'a> {
-    let groups = table
-        .dialect
-        .get()
-        .map_or_else(|| table.definitions.groups(), |open| RowGroups::decode(&open.groups));
     Scope {
         tablet: &tablet.range,
         tablet_bytes: tablet.size.get().1,
         range_tombstones: tablet.tombstones.load().len(),
         // The metadata accepts no dialect without groups.
-        groups: groups.unwrap_or(RowGroups::by_slashes(0)),
+        groups: table.definitions.groups().unwrap_or(RowGroups::by_slashes(0)),
         now_ms,
     }
 }

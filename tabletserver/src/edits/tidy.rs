@@ -7,7 +7,6 @@ use super::queue::{self, Call};
 use super::stored::{TabletRows, scope};
 use crate::request::{Node, from_file};
 use crate::routes::TableInfo;
-use crate::store::short_scan::Files;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::edit::{Rows, Tidied};
@@ -103,7 +102,7 @@ async fn walk(
 
 fn step(node: &Node, table: &TableInfo, tablet: &TabletHandle, place: &Bytes) -> Result<Tidied, ApiError> {
     let now = node.clock.now();
-    let mut stored = TabletRows::new(node, tablet, now, Files::Read);
+    let mut stored = TabletRows::for_walk(node, tablet, now);
     let mut rows = Rows::reading(scope(table, tablet, now.ms()), &mut stored);
     Arc::clone(dialect_of(node, table)?).tidy(&mut rows, place).map_err(stopped)
 }

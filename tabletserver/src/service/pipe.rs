@@ -13,11 +13,15 @@
 //! A stream holds a bounded number of calls, and of bytes of long answers. Past it, no further call is
 //! taken. The connection asks for a frame of answers once the one before has space to leave, so none of them
 //! waits here.
+//!
+//! `pipe/edits.rs` takes the edits of a frame.
+
+mod edits;
 
 use super::pipe_delays::{Delays, PipedWrite};
 use super::pipe_frames::Frame;
 use super::scan_call::{self, AtOnce, Prepared, Taken};
-use crate::edits::CheckedEdits;
+use crate::edits::{CheckedEdits, EditTarget};
 use crate::id_map::IdMap;
 use crate::limits;
 use crate::pipeline::{Answered, Reply, Request};
@@ -36,7 +40,7 @@ use ebla_proto::v1::{
 };
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
-use futures::{FutureExt as _, Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _};
 use prost::Message as _;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -58,6 +62,8 @@ pub struct Pipe {
     edits: std::vec::IntoIter<EditCall>,
     /// What scans may still do here, before a frame comes or leaves.
     at_once: AtOnce,
+    /// The time for the edits that read meanwhile. The clock has a lock, which all connections share.
+    now_ms: Option<u64>,
     /// How many calls wait for an answer.
     waiting: usize,
     /// Writes at the sequencer, by a number of our own: a client may use one of its twice.
@@ -160,7 +166,7 @@ impl Stream for Pipe {
             return Poll::Pending;
         }
         let mut frame = Frame::new(pipe.frame_bytes_max);
-        pipe.at_once = AtOnce::default();
+        (pipe.at_once, pipe.now_ms) = (AtOnce::default(), None);
         pipe.left_over = pipe.left_over.take().and_then(|answer| frame.add(answer));
         pipe.take_done(&mut frame, context);
         let editing = pipe.editing.len();
@@ -211,6 +217,7 @@ impl Pipe {
             calls: Vec::new().into_iter(),
             edits: Vec::new().into_iter(),
             at_once: AtOnce::default(),
+            now_ms: None,
             waiting: 0,
             sequenced: IdMap::default(),
             next: 0,
@@ -332,11 +339,11 @@ impl Pipe {
             }));
         }
         if frame.edits.len() > 1 {
-            let requests = frame.edits.iter().filter_map(|call| call.request.as_ref());
-            self.node.prefetch(requests.map(|request| (&request.table[..], &request.key[..])));
+            let targets = frame.edits.iter().filter_map(|call| EditTarget::of(&call.request));
+            self.node.prefetch(targets.map(|target| (target.table, target.key)));
         }
         (self.calls, self.edits) = (frame.calls.into_iter(), frame.edits.into_iter());
-        self.at_once = AtOnce::default();
+        (self.at_once, self.now_ms) = (AtOnce::default(), None);
         Ok(())
     }
 
@@ -432,35 +439,6 @@ impl Pipe {
             Ok(Place::Alone(write)) => self.write_alone(id, write),
             Err(error) => Some(answer(id, Err(error))),
         }
-    }
-
-    fn take_edits(&mut self, EditCall { id, request }: EditCall) -> Option<PipeAnswer> {
-        let edits = match CheckedEdits::new(&self.node, &self.caller, request.unwrap_or_default()) {
-            Ok(edits) => edits,
-            Err(error) => return Some(answer(id, self.node.meters.count_refusal(Err(error)))),
-        };
-        self.caller.count_admitted(|| edits.bytes());
-        match edits.at_once(&self.node) {
-            Ok(read) => Some(answer(id, Ok(read))),
-            Err(Unread::Failed(error)) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
-            Err(Unread::InFile) if edits.is_read() => self.read_later(id, Read::Edits(Arc::new(edits))),
-            Err(Unread::InFile) => self.edit(id, edits),
-        }
-    }
-
-    /// Queues edits at once, even if the client is slow to read.
-    fn edit(&mut self, id: u64, edits: CheckedEdits) -> Option<PipeAnswer> {
-        let node = Arc::clone(&self.node);
-        // Past the task's budget, each poll of the set would visit all finished calls in vain.
-        let mut call = Box::pin(tokio::task::coop::unconstrained(async move {
-            answer(id, node.meters.count_refusal(edits.write(&node).await).map(WireAnswer::Edit))
-        }));
-        let done = call.as_mut().now_or_never();
-        if done.is_none() {
-            self.waiting += 1;
-            self.editing.push(call);
-        }
-        done
     }
 
     /// Lets a write wait while compaction is behind.

@@ -3,6 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `rows.rs` | reads and writes of single rows, batches, and ranges |
+//! | `row_write.rs` | the mutations of one row, as bytes |
 //! | `scan.rs`, `cursor.rs` | scans; what is left of one, without I/O |
 //! | `fragment.rs` | reads for a function at the leader |
 //! | `watch.rs` | watches |
@@ -11,13 +12,14 @@
 pub(crate) mod cursor;
 mod families;
 mod fragment;
+mod row_write;
 mod rows;
 mod scan;
 mod watch;
 
 pub use cursor::{Piece, ReadRows};
 pub use fragment::whole_rows;
-pub use rows::RowWrite;
+pub use row_write::RowWrite;
 pub use scan::RowScan;
 pub use watch::{WideChange, WideEvent};
 

@@ -1,10 +1,10 @@
 //! Reads and writes of single rows, batches of rows, and ranges.
 
-use super::{ReadRows, WideTable, answer, check_filter, malformed};
+use super::{ReadRows, RowWrite, WideTable, answer, check_filter, malformed};
 use crate::cells::Cells;
 use crate::family::WIDE;
 use crate::filter::Filter;
-use crate::key::HeadKey;
+use crate::key::{HeadKey, row_from};
 use crate::limits::{CALL_BYTES, CALL_EDITS, TABLETS_IN_FLIGHT};
 use crate::mutation::{Modify, Mutation};
 use crate::page::LONG_ROW;
@@ -14,31 +14,10 @@ use ebla_client::{Error, Hlc, Reason};
 use ebla_kernel::range::KeyRange;
 use futures::StreamExt as _;
 
-/// The write of one row in a batch.
-#[derive(Clone, Debug)]
-#[must_use]
-pub struct RowWrite {
-    row: Bytes,
-    mutations: Vec<Mutation>,
-    token: Option<Bytes>,
-}
-
-impl RowWrite {
-    /// The mutations of a row.
-    pub fn new(row: impl Into<Bytes>, mutations: Vec<Mutation>) -> Self {
-        Self { row: row.into(), mutations, token: None }
-    }
-
-    /// Names the write. For 15 minutes, another write of the row with this token succeeds and changes nothing.
-    pub fn token(self, token: impl Into<Bytes>) -> Self {
-        Self { token: Some(token.into()), ..self }
-    }
-}
-
 /// An encoded write, with its place in the batch.
 struct Entry {
     place: usize,
-    key: Bytes,
+    row: Bytes,
     edit: Bytes,
 }
 
@@ -49,17 +28,18 @@ impl WideTable {
     /// As [`super::RowScan::next_row`].
     pub async fn get(&self, row: impl Into<Bytes>, filter: Filter) -> Result<Cells, Error> {
         check_filter(&filter)?;
-        let row = row.into();
-        let (key, get) = (HeadKey::of(&row).0, request::get(&row, &filter));
-        let (cells, _) = self.client.edit_one((&self.name, &key), (WIDE, &get), true).await?;
+        let (head, get) = {
+            let row = row.into();
+            (HeadKey::of(&row), request::get(&row, &filter))
+        };
+        let (cells, _) = self.client.edit_one((&self.name, &head.0), (WIDE, &get), true).await?;
         if cells != LONG_ROW {
             return Cells::decode(cells).ok_or_else(malformed);
         }
         // Boxed, so that the futures of short reads stay small.
-        let row =
-            Box::pin(async { self.scan(ReadRows::default().key(row).filter(filter))?.next_row().await })
-                .await?;
-        Ok(row.map(|row| row.cells).unwrap_or_default())
+        let scan =
+            async { self.scan(ReadRows::default().key(row_from(&head.0)).filter(filter))?.next_row().await };
+        Ok(Box::pin(scan).await?.map(|row| row.cells).unwrap_or_default())
     }
 
     /// Changes a row atomically. Gives the timestamp of the commit.
@@ -67,36 +47,31 @@ impl WideTable {
     /// # Errors
     /// `TABLE_NOT_FOUND`, also for a family; `BAD_REQUEST` past a limit; `UNAVAILABLE` and what a server reports.
     pub async fn mutate(&self, row: impl Into<Bytes>, mutations: Vec<Mutation>) -> Result<Hlc, Error> {
-        self.write(RowWrite::new(row, mutations)).await
+        let write = RowWrite::new(row, mutations);
+        self.write(write).await
     }
 
     /// The same for a write that may have a token.
     ///
     /// # Errors
     /// As [`Self::mutate`].
-    pub async fn write(&self, RowWrite { row, mutations, token }: RowWrite) -> Result<Hlc, Error> {
-        let (key, request) = (HeadKey::of(&row).0, Request::Mutate { row, mutations, token });
-        self.call(key, request).await.map(|(_, ts)| ts)
+    pub async fn write(&self, RowWrite { row, edit }: RowWrite) -> Result<Hlc, Error> {
+        self.client.edit_one((&self.name, &HeadKey::of(&row).0), (WIDE, &edit), false).await.map(|(_, ts)| ts)
     }
 
     /// Changes many rows. Each write is atomic and has its own result. Those of one row run in order.
     pub async fn write_all(&self, writes: Vec<RowWrite>) -> Vec<Result<(), Error>> {
         let mut results = vec![Ok(()); writes.len()];
-        let entries =
-            writes.into_iter().enumerate().map(|(place, RowWrite { row, mutations, token })| Entry {
-                place,
-                key: HeadKey::of(&row).0,
-                edit: Request::Mutate { row, mutations, token }.encode(),
-            });
-        let mut entries: Vec<Entry> = entries.collect();
-        entries.sort_by(|a, b| a.key.cmp(&b.key));
+        let entry = |(place, RowWrite { row, edit })| Entry { place, row, edit: edit.into() };
+        let mut entries: Vec<Entry> = writes.into_iter().enumerate().map(entry).collect();
+        entries.sort_by(|a, b| a.row.cmp(&b.row));
         let (mut calls, mut rest) = (Vec::new(), &entries[..]);
         while let Some(first) = rest.first() {
             // Without a route, the call itself reports the error.
-            let end =
-                self.client.route(&self.name, &first.key).await.map(|route| route.end).unwrap_or_default();
+            let route = self.client.route(&self.name, &HeadKey::of(&first.row).0).await;
+            let end = route.ok().filter(|route| !route.end.is_empty()).map(|route| row_from(&route.end));
             let (here, later) =
-                rest.split_at(rest.partition_point(|entry| end.is_empty() || entry.key < end));
+                rest.split_at(rest.partition_point(|entry| end.as_ref().is_none_or(|end| entry.row < end)));
             calls.push(self.write_in_order(here));
             rest = later;
         }
@@ -118,7 +93,8 @@ impl WideTable {
             };
             let count = entries.iter().take(CALL_EDITS).take_while(fits).count().max(1);
             let edits = entries[..count].iter().map(|entry| entry.edit.clone()).collect();
-            let results: Vec<_> = match self.client.edit(self.request(first.key.clone(), edits)).await {
+            let results: Vec<_> = match self.client.edit(self.request(HeadKey::of(&first.row).0, edits)).await
+            {
                 Ok(response) => response.results.into_iter().map(answer).collect(),
                 // The first entry alone may be too long.
                 Err(error) if error.reason() == Reason::BadRequest => vec![Err(error)],

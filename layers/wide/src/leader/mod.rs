@@ -24,9 +24,9 @@ mod walk;
 mod write;
 
 use crate::family::{Families, WIDE};
-use crate::key::rows_in;
+use crate::key::{HeadKey, rows_in};
 use crate::limits::{SIZES, Sizes};
-use crate::request::Request;
+use crate::request::{Request, plain_get};
 use bytes::Bytes;
 use ebla_kernel::definition::Definitions;
 use ebla_kernel::edit::{Context, Dialect, Fault, GroupChange, RowEdit, Rows, Stop, TableDialect, Tidied};
@@ -67,6 +67,14 @@ impl TableDialect for Table {
         }
     }
 
+    fn row_of_get<'a>(&self, edit: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
+        plain_get(edit).map(|(row, _)| row).filter(|row| HeadKey::is_of(key, row))
+    }
+
+    fn answer_get(&self, edit: &[u8], value: Option<&Bytes>, now_ms: u64) -> Option<Bytes> {
+        read::answer_get(self, plain_get(edit)?.1, value, micros(now_ms))
+    }
+
     fn tidy(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop> {
         tidy::step(&self, rows, place)
     }
@@ -82,5 +90,9 @@ impl TableDialect for Table {
 
 /// The time of an edit, in the unit of cells.
 fn now_us(rows: &Rows<'_>) -> i64 {
-    i64::try_from(rows.scope().now_ms).unwrap_or(i64::MAX).saturating_mul(1_000)
+    micros(rows.scope().now_ms)
+}
+
+fn micros(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX).saturating_mul(1_000)
 }

@@ -4,7 +4,7 @@ use super::ahead::{Found, range_from};
 use super::live::Live;
 use super::sieve::Sieve;
 use super::walk::Walker;
-use super::{Table, now_us, packed};
+use super::{Table, packed};
 use crate::bug::{Bug, is_seeded};
 use crate::codec::encode;
 use crate::filter::Filter;
@@ -198,31 +198,22 @@ pub(super) struct Get {
     table: Arc<Table>,
     row: Bytes,
     head: HeadKey,
-    selection: Selection,
-}
-
-/// The filter of a get. Most gets only limit versions, which needs no sieve for a packed row.
-enum Selection {
-    Versions(u32),
-    Sieve(Box<Sieve>),
+    sieve: Sieve,
 }
 
 impl Get {
     pub(super) fn new(table: Arc<Table>, row: Bytes, filter: &Filter) -> Result<Self, Stop> {
-        let selection = match filter {
-            Filter::Pass => Selection::Versions(u32::MAX),
-            Filter::CellsPerColumn(versions) => Selection::Versions(*versions),
-            _ => Selection::Sieve(Box::new(Sieve::compile(filter, &table.families)?)),
-        };
-        Ok(Self { head: HeadKey::of(&row), table, row, selection })
+        Ok(Self { sieve: Sieve::compile(filter, &table.families)?, head: HeadKey::of(&row), table, row })
     }
+}
 
-    fn walk(&self, rows: &mut Rows<'_>, value: &Bytes, sieve: &Sieve) -> Result<Bytes, Stop> {
-        let mut walker = Walker::new(&self.table, sieve, rows, rows.scope().now_ms);
-        walker.page = Some(PageWriter::default());
-        let is_whole = walker.walk(rows, (&self.head, &self.row, value), &mut sieve.fresh())?;
-        Ok(if is_whole { walker.page.unwrap_or_default().into_cells() } else { LONG_ROW })
-    }
+/// What a [`Get`] of the newest `versions` answers, unless its row is spilled or damaged.
+pub(super) fn answer_get(table: &Table, versions: u32, head: Option<&Bytes>, now_us: i64) -> Option<Bytes> {
+    let Head::Packed(cells) = Head::decode(head).ok()? else { return None };
+    let mut page = PageWriter::default();
+    page.reserve(cells.0.len());
+    packed::copy(cells, Live::new(&table.families, now_us), versions, &mut page).ok()?;
+    Some(page.into_cells())
 }
 
 impl RowEdit for Get {
@@ -240,19 +231,10 @@ impl RowEdit for Get {
 
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
         let Some(value) = rows.get(&self.head.0)? else { return Ok(Bytes::new()) };
-        let families = &self.table.families;
-        match (&self.selection, Head::decode(Some(&value))?) {
-            (Selection::Versions(versions), Head::Packed(cells)) => {
-                let mut page = PageWriter::default();
-                page.reserve(value.len());
-                packed::copy(cells, Live::new(families, now_us(rows)), *versions, &mut page)?;
-                Ok(page.into_cells())
-            }
-            (Selection::Versions(versions), Head::Spilled) => {
-                self.walk(rows, &value, &Sieve::compile(&Filter::CellsPerColumn(*versions), families)?)
-            }
-            (Selection::Sieve(sieve), _) => self.walk(rows, &value, sieve),
-        }
+        let mut walker = Walker::new(&self.table, &self.sieve, rows, rows.scope().now_ms);
+        walker.page = Some(PageWriter::default());
+        let is_whole = walker.walk(rows, (&self.head, &self.row, &value), &mut self.sieve.fresh())?;
+        Ok(if is_whole { walker.page.unwrap_or_default().into_cells() } else { LONG_ROW })
     }
 }
 

@@ -6,6 +6,7 @@
 use crate::head::Packed;
 use crate::key::NameRef;
 use ebla_kernel::edit::Stop;
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ pub(super) type Value<'a> = Cow<'a, [u8]>;
 
 type Entry<'a> = (NameRef<'a>, Value<'a>);
 
-/// Cells for which a list has space at first.
+/// Cells for which a list needs no allocation.
 const LIST_CELLS: usize = 16;
 
 /// A cell of a later field replaces one of an earlier field.
@@ -24,13 +25,13 @@ pub(super) struct Unpacked<'a> {
     stored: Packed<'a>,
     tree: BTreeMap<NameRef<'a>, Value<'a>>,
     /// In the order in which they were set.
-    list: Vec<Entry<'a>>,
+    list: SmallVec<[Entry<'a>; LIST_CELLS]>,
 }
 
 impl<'a> Unpacked<'a> {
     pub(super) fn new(stored: Packed<'a>) -> Result<Self, Stop> {
         stored.clone().try_for_each(|cell| cell.map(drop))?;
-        Ok(Self { stored, tree: BTreeMap::new(), list: Vec::with_capacity(LIST_CELLS) })
+        Ok(Self { stored, tree: BTreeMap::new(), list: SmallVec::new() })
     }
 
     pub(super) fn set(&mut self, name: NameRef<'a>, value: Value<'a>) {
@@ -44,14 +45,17 @@ impl<'a> Unpacked<'a> {
     }
 
     /// The cells in order, without those that `keeps` refuses.
-    pub(super) fn sorted(&mut self, mut keeps: impl FnMut(NameRef<'a>) -> bool) -> Vec<(NameRef<'a>, &[u8])> {
+    pub(super) fn sorted(
+        &mut self,
+        mut keeps: impl FnMut(NameRef<'a>) -> bool,
+    ) -> SmallVec<[(NameRef<'a>, &[u8]); LIST_CELLS]> {
         if !self.list.is_sorted_by(|a, b| a.0 < b.0) {
             // The sort is stable, so the last cell of a name comes first.
             self.list.reverse();
             self.list.sort_by_key(|(name, _)| *name);
             self.list.dedup_by_key(|(name, _)| *name);
         }
-        let mut cells = Vec::with_capacity(LIST_CELLS + self.tree.len() + self.list.len());
+        let mut cells = SmallVec::with_capacity(self.tree.len() + self.list.len());
         let mut add = |name, value| {
             if keeps(name) {
                 cells.push((name, value));

@@ -8,9 +8,9 @@ use crate::key::{HeadKey, rows_in, stored_range};
 use crate::limits::{DEPTH_MAX, QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, SIZES, VALUE_BYTES_MAX};
 use crate::page::Page;
 use crate::request::Request;
-use crate::{Aggregate, Families, Filter, Modify, Mutation, ReadRows, Rule, Time};
+use crate::{Aggregate, Families, Filter, Modify, Mutation, ReadRows, RowWrite, Rule, Time};
 use bytes::Bytes;
-use ebla_kernel::edit::Fault;
+use ebla_kernel::edit::{Fault, TableDialect as _};
 use ebla_kernel::range::KeyRange;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -240,6 +240,34 @@ fn a_sample_has_its_share_of_rows_and_garbage_has_a_due_time() {
     assert_eq!((world.now_ms, world.tidy(), world.store.rows.len()), (1_006, None, 0));
 }
 
+#[test]
+fn a_row_write_is_the_same_however_it_is_built() {
+    let (row, time, long) = (Bytes::from(vec![0; 200]), Time::Exact(1_000), [7; 300]);
+    let mut built = RowWrite::new(row.clone(), vec![Mutation::DeleteRow]).token(long);
+    built.set("f", b"q", time, b"v");
+    let mutations = vec![Mutation::DeleteRow, set_at(time)];
+    assert_eq!(built.clone().token("").edit, RowWrite::new(row.clone(), mutations.clone()).edit);
+    let Ok(Request::Mutate { row: named, mutations: list, token }) = Request::decode(&built.edit.into())
+    else {
+        panic!()
+    };
+    assert_eq!(
+        (named, crate::mutations::owned(&list), token),
+        (row, Some(mutations), Some(long.to_vec().into()))
+    );
+}
+
+/// Otherwise a caller could read one row with the right to another.
+#[test]
+fn the_fast_path_of_a_get_takes_only_the_head_of_its_row() {
+    let (table, rows) = (world().table(), [&b""[..], b"a", b"a\0", b"a\0\xff", b"a\0\x01"]);
+    for (named, stored) in rows.iter().flat_map(|named| rows.map(|stored| (*named, stored))) {
+        let get = crate::request::get(named, &Filter::Pass);
+        assert_eq!(table.row_of_get(&get, &HeadKey::of(stored).0), (named == stored).then_some(named));
+        assert_eq!(table.row_of_get(&get, &[named, b"\0\x01\0\x01"].concat()), None);
+    }
+}
+
 /// Requests, stored rows and pages with random changes fail or work, but never panic.
 #[test]
 fn fuzz() {
@@ -249,7 +277,11 @@ fn fuzz() {
         (0..40).try_for_each(|_| simulation.step()).unwrap();
         for round in 0..300 {
             let read = Request::Read(Box::new(Cursor::new(simulation.read().0, 1).read(HeadKey::of(b"a").0)));
-            let request = if round % 2 == 0 { simulation.write() } else { read.clone() };
+            let request = match round % 6 {
+                1 => Request::Get { row: "a".into(), filter: Filter::CellsPerColumn(1) },
+                3 | 5 => read.clone(),
+                _ => simulation.write(),
+            };
             let world = &mut simulation.world;
             refused += usize::from(world.send_bytes(&changed(&request.encode(), &mut random)).is_err());
             if let Ok(page) = world.send(&read) {

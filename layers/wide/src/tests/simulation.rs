@@ -14,6 +14,7 @@ use crate::page::LONG_ROW;
 use crate::request::{Request, Tablet};
 use crate::{Aggregate, Families, Filter, Modify, Mutation, ReadRows, Row, Time};
 use bytes::Bytes;
+use ebla_kernel::edit::TableDialect as _;
 use ebla_kernel::range::KeyRange;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -288,6 +289,11 @@ impl Simulation {
     fn check_get(&mut self) -> Result<(), String> {
         let (row, filter) = (self.row(), self.filter(2, true, true));
         let page = self.world.send(&Request::Get { row: row.clone(), filter: filter.clone() }).unwrap();
+        let (table, get) = (self.world.table(), crate::request::get(&row, &filter));
+        let head = self.world.store.rows.get(&HeadKey::of(&row).0);
+        if let Some(fast) = table.answer_get(&get, head, self.world.now_ms) {
+            same(&fast, &page, &"the fast path of a get")?;
+        }
         let Some(cells) = Cells::decode(page.clone()) else { return same(&page, &LONG_ROW, &"a long row") };
         same(&cells.to_vec(), &self.model.read(&row, &filter), &filter)
     }

@@ -99,7 +99,7 @@ impl World {
             KeyRange::cut_at(&rows.iter().map(|row| HeadKey::of(row).0).collect::<Vec<_>>()).unwrap();
     }
 
-    fn table(&self) -> Arc<Table> {
+    pub fn table(&self) -> Arc<Table> {
         Arc::new(Table { families: self.families.clone(), sizes: self.sizes })
     }
 

@@ -1,0 +1,57 @@
+//! The edits of a frame.
+
+use super::{Pipe, Read, answer};
+use crate::edits::{CheckedEdits, EditTarget};
+use crate::store::Unread;
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
+use ebla_proto::v1::{EditCall, EditRequest, PipeAnswer};
+use futures::FutureExt as _;
+use prost::Message as _;
+use std::sync::Arc;
+
+impl Pipe {
+    /// Answers a call at once, or lets it wait.
+    pub(super) fn take_edits(&mut self, EditCall { id, request }: EditCall) -> Option<PipeAnswer> {
+        let mut now_ms = || *self.now_ms.get_or_insert_with(|| self.node.clock.now_ms());
+        let got = EditTarget::of(&request).and_then(|call| call.get(&self.node, &self.caller, &mut now_ms));
+        let is_in_file = match got {
+            Some(Ok(read)) => return Some(answer(id, Ok(WireAnswer::Read(read)))),
+            Some(Err(Unread::Failed(error))) => {
+                return Some(answer(id, self.node.meters.count_refusal(Err(error))));
+            }
+            Some(Err(Unread::InFile)) => true,
+            None => false,
+        };
+        let request = EditRequest::decode(request).map_err(|error| {
+            ApiError::new(Reason::BadRequest, format!("the call is malformed ({error}): correct the client"))
+        });
+        let edits = match request.and_then(|request| CheckedEdits::new(&self.node, &self.caller, request)) {
+            Ok(edits) => edits,
+            Err(error) => return Some(answer(id, self.node.meters.count_refusal(Err(error)))),
+        };
+        self.caller.count_admitted(|| edits.bytes());
+        let read = if is_in_file { Err(Unread::InFile) } else { edits.at_once(&self.node, now_ms) };
+        match read {
+            Ok(read) => Some(answer(id, Ok(read))),
+            Err(Unread::Failed(error)) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
+            Err(Unread::InFile) if edits.is_read() => self.read_later(id, Read::Edits(Arc::new(edits))),
+            Err(Unread::InFile) => self.edit(id, edits),
+        }
+    }
+
+    /// Queues edits at once, even if the client is slow to read.
+    fn edit(&mut self, id: u64, edits: CheckedEdits) -> Option<PipeAnswer> {
+        let node = Arc::clone(&self.node);
+        // Past the task's budget, each poll of the set would visit all finished calls in vain.
+        let mut call = Box::pin(tokio::task::coop::unconstrained(async move {
+            answer(id, node.meters.count_refusal(edits.write(&node).await).map(WireAnswer::Edit))
+        }));
+        let done = call.as_mut().now_or_never();
+        if done.is_none() {
+            self.waiting += 1;
+            self.editing.push(call);
+        }
+        done
+    }
+}
