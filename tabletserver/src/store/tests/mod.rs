@@ -62,8 +62,8 @@ impl Disk {
 fn open(dir: &TempDir, floors: &Arc<Floors>) -> RocksStore {
     let config = RocksConfig {
         write_buffer_bytes: 1 << 20,
-        // Memtables leave space for every block that was read.
-        block_cache_bytes: 64 << 20,
+        // Each shard has space for every block that was read, also beside the memtables.
+        block_cache_bytes: 256 << 20,
         runs_in_background: false,
         ..RocksConfig::default()
     };
