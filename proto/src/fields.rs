@@ -5,6 +5,16 @@
 
 use prost::encoding::decode_varint;
 
+/// The tag of a field whose content has its length before it.
+pub(crate) const fn bytes_field(number: u8) -> u8 {
+    (number << 3) | 2
+}
+
+/// The tag of a field that is a number.
+pub(crate) const fn number_field(number: u8) -> u8 {
+    number << 3
+}
+
 /// The rest of a message. A field that is not the next one has its default, and a malformed one is none. Only numbers
 /// up to 15 are supported.
 #[derive(Debug)]
@@ -26,13 +36,13 @@ impl<'a> Fields<'a> {
     /// A varint.
     #[inline]
     pub fn number(&mut self, field: u8) -> Option<u64> {
-        self.behind(field << 3)
+        self.behind(number_field(field))
     }
 
     /// Bytes or a message.
     #[inline]
     pub fn bytes(&mut self, field: u8) -> Option<&'a [u8]> {
-        let length = self.behind(field << 3 | 2)?.try_into().ok()?;
+        let length = self.behind(bytes_field(field))?.try_into().ok()?;
         self.0.split_off(..length)
     }
 

@@ -12,6 +12,7 @@
 //! As everywhere on the wire, a field that is empty or 0 is left out. A long page leaves from the space in which
 //! it was written: [`pieces`] puts the rest of its frame around it.
 
+use crate::fields::{bytes_field, number_field};
 use crate::v1;
 use crate::v1::pipe_answer::Answer;
 use bytes::Bytes;
@@ -30,16 +31,6 @@ const ROWS_EXPECTED_MAX: usize = 1_000;
 
 /// A shorter page is copied into its frame: the system takes one piece sooner than several.
 const LONG_BYTES: usize = 16 * 1024;
-
-/// The tag of a field whose content has its length before it.
-const fn bytes_field(number: u8) -> u8 {
-    (number << 3) | 2
-}
-
-/// The tag of a field that is a number.
-const fn number_field(number: u8) -> u8 {
-    number << 3
-}
 
 // Fields of `PipeResponse` and `PipeAnswer`.
 const ANSWERS: u8 = bytes_field(1);

@@ -1,7 +1,7 @@
 //! The fast path for an edit that only gets one row, as most reads do. It reads the call in place, and makes no
 //! [`RowEdit`](ebla_kernel::edit::RowEdit).
 //!
-//! It declines whatever is unusual, and `call.rs` then answers or finds the error.
+//! `call.rs` handles all other calls, such as those with a filter, a snapshot or a rate-limited token.
 
 use super::stored::TabletRows;
 use crate::request::Node;

@@ -3,6 +3,7 @@
 use super::{Pipe, Read, answer};
 use crate::edits::{CheckedEdits, EditTarget};
 use crate::store::Unread;
+use bytes::Bytes;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::{EditCall, EditRequest, PipeAnswer};
@@ -13,30 +14,30 @@ use std::sync::Arc;
 impl Pipe {
     /// Answers a call at once, or lets it wait.
     pub(super) fn take_edits(&mut self, EditCall { id, request }: EditCall) -> Option<PipeAnswer> {
+        self.try_edits(id, request)
+            .unwrap_or_else(|error| Some(answer(id, self.node.meters.count_refusal(Err(error)))))
+    }
+
+    fn try_edits(&mut self, id: u64, request: Bytes) -> Result<Option<PipeAnswer>, ApiError> {
         let mut now_ms = || *self.now_ms.get_or_insert_with(|| self.node.clock.now_ms());
         let got = EditTarget::of(&request).and_then(|call| call.get(&self.node, &self.caller, &mut now_ms));
         let is_in_file = match got {
-            Some(Ok(read)) => return Some(answer(id, Ok(WireAnswer::Read(read)))),
-            Some(Err(Unread::Failed(error))) => {
-                return Some(answer(id, self.node.meters.count_refusal(Err(error))));
-            }
+            Some(Ok(read)) => return Ok(Some(answer(id, Ok(WireAnswer::Read(read))))),
+            Some(Err(Unread::Failed(error))) => return Err(error),
             Some(Err(Unread::InFile)) => true,
             None => false,
         };
         let request = EditRequest::decode(request).map_err(|error| {
             ApiError::new(Reason::BadRequest, format!("the call is malformed ({error}): correct the client"))
-        });
-        let edits = match request.and_then(|request| CheckedEdits::new(&self.node, &self.caller, request)) {
-            Ok(edits) => edits,
-            Err(error) => return Some(answer(id, self.node.meters.count_refusal(Err(error)))),
-        };
+        })?;
+        let edits = CheckedEdits::new(&self.node, &self.caller, request)?;
         self.caller.count_admitted(|| edits.bytes());
         let read = if is_in_file { Err(Unread::InFile) } else { edits.at_once(&self.node, now_ms) };
         match read {
-            Ok(read) => Some(answer(id, Ok(read))),
-            Err(Unread::Failed(error)) => Some(answer(id, self.node.meters.count_refusal(Err(error)))),
-            Err(Unread::InFile) if edits.is_read() => self.read_later(id, Read::Edits(Arc::new(edits))),
-            Err(Unread::InFile) => self.edit(id, edits),
+            Ok(read) => Ok(Some(answer(id, Ok(read)))),
+            Err(Unread::Failed(error)) => Err(error),
+            Err(Unread::InFile) if edits.is_read() => Ok(self.read_later(id, Read::Edits(Arc::new(edits)))),
+            Err(Unread::InFile) => Ok(self.edit(id, edits)),
         }
     }
 

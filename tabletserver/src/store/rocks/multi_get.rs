@@ -2,6 +2,8 @@
 //!
 //! A get asks every memtable, every file of level 0 and every level, which takes longest during a load. A multi-get pays
 //! for that once, and then steps from row to row. It has no bloom filters, so it gives up where rows are far apart.
+//!
+//! [`Neighbours`](crate::store::neighbours::Neighbours) does the same for callers that may wait for the disk.
 
 use super::insert_buffer::InsertBuffer;
 use super::run::row_of;
