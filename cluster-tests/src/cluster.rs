@@ -8,19 +8,15 @@ use crate::binary;
 use crate::cli::Cli;
 use crate::process::{Process, Signal};
 use anyhow::{Context as _, Result, bail, ensure};
-use rand::Rng as _;
+use ebla_proto::address::FreePort;
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream, UdpSocket};
-use std::ops::Range;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-
-/// Where ports are looked for: above the services, below outgoing connections.
-const PORTS: Range<u16> = 10_240..32_000;
 
 /// How many of its latest ports a test program keeps reserved. Each takes a file descriptor.
 const RESERVED_MAX: usize = 256;
@@ -85,30 +81,23 @@ pub fn best_within<const N: usize>(
 
 /// Addresses on loopback without a listener now.
 ///
-/// A UDP socket on the same port reserves each one. So no other test chooses it before its owner listens, or
-/// while its owner is dead.
+/// Each one is reserved. So no other test chooses it before its owner listens, or while its owner is dead.
 ///
 /// # Panics
 /// When the machine has no port left.
 #[must_use]
 pub fn free_addresses(count: usize) -> Vec<String> {
-    static RESERVED: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
-    let mut reserved = RESERVED.lock().expect("no holder panics");
-    let mut found = BTreeSet::new();
-    for _ in 0..10_000 {
-        if found.len() == count {
-            return found.into_iter().map(|port: u16| format!("127.0.0.1:{port}")).collect();
-        }
-        let port = rand::rng().random_range(PORTS);
-        if let Ok(reservation) = UdpSocket::bind(("127.0.0.1", port))
-            && TcpListener::bind(("127.0.0.1", port)).is_ok()
-        {
-            found.insert(port);
-            reserved.truncate(RESERVED_MAX - 1);
-            reserved.push_front(reservation);
-        }
-    }
-    panic!("no {count} free ports in {PORTS:?}");
+    let found = (0..count).map(|_| keep_reserved(FreePort::find().expect("a port is free")));
+    found.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Keeps a port reserved for this test program, and returns its address.
+fn keep_reserved(port: FreePort) -> String {
+    static RESERVED: Mutex<VecDeque<FreePort>> = Mutex::new(VecDeque::new());
+    let (mut reserved, address) = (RESERVED.lock().expect("no holder panics"), port.address().to_string());
+    reserved.truncate(RESERVED_MAX - 1);
+    reserved.push_front(port);
+    address
 }
 
 /// One process of a cluster, over its restarts.
@@ -285,6 +274,10 @@ impl Node {
         let line = self.process().stdout_line(READY_MAX + Duration::from_secs(10))?;
         let wanted = format!("ready endpoints={}", self.address);
         ensure!(line == wanted, "printed {line:?} instead of {wanted:?}");
+        // The ports that it has chosen itself. After a restart they are reserved already.
+        for address in [planned(&self.data_dir, "masters")?, planned(&self.data_dir, "servers")?].concat() {
+            address.parse().ok().and_then(|address| FreePort::reserve(address).ok()).map(keep_reserved);
+        }
         Ok(())
     }
 
@@ -356,7 +349,7 @@ impl Dev {
             let mut node = prepare(Node::dev(place.path(), &free_addresses(1)[0], more));
             node.start()?;
             match node.wait_for_ready_line() {
-                Ok(()) => return Ok(Self { servers: planned_servers(&node.data_dir)?, node, place }),
+                Ok(()) => return Ok(Self { servers: planned(&node.data_dir, "servers")?, node, place }),
                 Err(_) if port_was_taken(node.process()) => {}
                 Err(error) => return Err(error),
             }
@@ -365,10 +358,10 @@ impl Dev {
     }
 }
 
-/// The addresses that `ebla dev` has chosen for its tablet servers.
-fn planned_servers(data_dir: &Path) -> Result<Vec<String>> {
+/// The addresses that `ebla dev` has chosen for its "masters" or "servers".
+fn planned(data_dir: &Path, roles: &str) -> Result<Vec<String>> {
     let mut plan: serde_json::Value = serde_json::from_slice(&std::fs::read(data_dir.join("dev.json"))?)?;
-    serde_json::from_value(plan["servers"].take()).context("dev.json lists the tablet servers")
+    serde_json::from_value(plan[roles].take()).with_context(|| format!("dev.json lists the {roles}"))
 }
 
 /// Whether a process ended because its port was not free any more.

@@ -1,7 +1,53 @@
 //! The addresses that a process listens on and advertises.
 
+use rand::Rng as _;
 use std::io::{self, ErrorKind};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::ops::Range;
+
+/// The ports of [`FreePort`]: above most services, and below the ephemeral ports of Linux and macOS.
+const STABLE_PORTS: Range<u16> = 10_240..32_000;
+
+/// How many random ports [`FreePort::find`] tries.
+const PORT_ATTEMPTS: usize = 1_000;
+
+/// A free TCP port on loopback, for a process that needs it again after a restart.
+///
+/// Port 0 would give an ephemeral port. The kernel may assign that to any other socket while the process is down.
+/// A UDP socket reserves the number: no other `FreePort`, in any process, gets it while this one lives.
+#[derive(Debug)]
+pub struct FreePort {
+    address: SocketAddr,
+    _reservation: UdpSocket,
+}
+
+impl FreePort {
+    /// Chooses a port at random.
+    ///
+    /// # Errors
+    /// When no port can be bound.
+    pub fn find() -> io::Result<Self> {
+        let attempt = || {
+            let port = Self::reserve((Ipv4Addr::LOCALHOST, rand::rng().random_range(STABLE_PORTS)).into())?;
+            TcpListener::bind(port.address).map(|_| port)
+        };
+        (1..PORT_ATTEMPTS).find_map(|_| attempt().ok()).map_or_else(attempt, Ok)
+    }
+
+    /// Reserves a port that was chosen before, even if its owner listens on it.
+    ///
+    /// # Errors
+    /// When it is reserved already.
+    pub fn reserve(address: SocketAddr) -> io::Result<Self> {
+        Ok(Self { address, _reservation: UdpSocket::bind(address)? })
+    }
+
+    /// The address to listen on.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
 
 /// Whether HOST:PORT stands for all interfaces, as `0.0.0.0:7400` does. Other machines cannot connect to it.
 #[must_use]
@@ -53,6 +99,14 @@ mod tests {
     fn every_spelling_of_all_interfaces_is_known() {
         assert!(["0.0.0.0:1", "[::]:1", "0:1", "[::0]:1", "[::ffff:0.0.0.0]:1"].into_iter().all(is_wildcard));
         assert!(!["10.0.0.0:1", "[::1]:1", "h0:1", ":1", ""].into_iter().any(is_wildcard));
+    }
+
+    #[test]
+    fn a_free_port_is_reserved_and_can_be_bound() {
+        let port = FreePort::find().unwrap();
+        assert!(STABLE_PORTS.contains(&port.address().port()));
+        assert_eq!(FreePort::reserve(port.address()).unwrap_err().kind(), ErrorKind::AddrInUse);
+        TcpListener::bind(port.address()).unwrap();
     }
 
     #[test]

@@ -16,7 +16,7 @@
 //! | `line.rs` | frames on connections without gRPC |
 //! | `access/` | tokens, the right that each call needs, the gate before all services, the audit log |
 //! | `hex.rs` | bytes as hexadecimal digits |
-//! | `address.rs`, `shell.rs` | why an address cannot be bound; words of commands that people paste |
+//! | `address.rs`, `shell.rs` | free ports, and why an address cannot be bound; words of commands that people paste |
 //! | `hooks.rs` | code of layers that runs at tablet servers |
 
 pub mod access;

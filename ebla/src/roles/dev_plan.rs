@@ -7,7 +7,7 @@ use crate::cli::{Dev, port_of};
 use crate::exit::Failure;
 use anyhow::{Context as _, bail};
 use ebla_embedded::roles::{Addresses, Directory};
-use ebla_proto::address::{bind_advice, is_memory, is_wildcard};
+use ebla_proto::address::{FreePort, bind_advice, is_memory, is_wildcard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -159,7 +159,7 @@ impl Plan {
 
     /// The address of a new role. With `--advertise` the ports follow that of the first master, so that a
     /// container can publish them.
-    fn next_address(&self, args: &Dev, held: &mut Vec<TcpListener>) -> anyhow::Result<String> {
+    fn next_address(&self, args: &Dev, held: &mut Vec<FreePort>) -> anyhow::Result<String> {
         if args.advertise.is_none() || args.listen.as_deref().is_some_and(is_any_port) {
             return free_address(held);
         }
@@ -231,10 +231,10 @@ fn read(path: &Path) -> anyhow::Result<Option<Plan>> {
     Ok(Some(plan))
 }
 
-fn free_address(held: &mut Vec<TcpListener>) -> anyhow::Result<String> {
-    let listener = TcpListener::bind("127.0.0.1:0").context("no free port on loopback")?;
-    let address = listener.local_addr()?.to_string();
-    held.push(listener);
+fn free_address(held: &mut Vec<FreePort>) -> anyhow::Result<String> {
+    let port = FreePort::find().context("no free port on loopback")?;
+    let address = port.address().to_string();
+    held.push(port);
     Ok(address)
 }
 
@@ -277,6 +277,16 @@ mod tests {
         {
             assert!(Plan::load_or_make(&bad).unwrap_err().is::<Failure>());
         }
+    }
+
+    #[test]
+    fn no_kept_port_is_ephemeral() {
+        let dir = tempfile::tempdir().unwrap();
+        let made = Plan::load_or_make(&Dev { masters: Some(3), ..args(dir.path()) }).unwrap();
+        assert!(
+            made.masters.iter().chain(&made.servers).all(|address| port_of(address) < 32_768),
+            "{made:?}"
+        );
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use ebla_master::{Config, Error, Master};
 use ebla_proto::access::{AdminSecrets, Credential, Line, Mode};
+use ebla_proto::address::FreePort;
 use ebla_proto::v1::admin_service_client::AdminServiceClient;
 use ebla_proto::v1::server_control_service_client::ServerControlServiceClient;
 use ebla_proto::v1::session_request::Message as Up;
@@ -30,10 +31,9 @@ pub async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>)
     }
 }
 
-/// Addresses that were free a moment ago.
+/// Free addresses. They stay reserved until the test program ends, as masters stop and start on them.
 pub fn free_addresses(count: usize) -> Vec<String> {
-    let listeners: Vec<_> = (0..count).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
+    (0..count).map(|_| Box::leak(Box::new(FreePort::find().unwrap())).address().to_string()).collect()
 }
 
 /// Some masters and their directories.
