@@ -528,7 +528,9 @@ impl Controller {
         if session.outbox.try_send(Ok(response)).is_ok() {
             return None;
         }
-        tracing::warn!(%server, "a tablet server does not read its messages: the master ends its session");
+        if !session.outbox.is_closed() {
+            tracing::warn!(%server, "a tablet server does not read its messages: the master ends its session");
+        }
         let why = "the server read no messages: it registers again automatically";
         self.end(server, ApiError::new(Reason::Overloaded, why));
         Some(server)

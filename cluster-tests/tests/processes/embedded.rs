@@ -70,6 +70,8 @@ async fn the_library_opens_all_roles_of_a_directory_of_ebla_dev() -> Result<()> 
         let _ = dev.node.cli().run(command).expect(exit::OK);
     }
     dev.node.process().stop()?;
+    let log = dev.node.process().log_text();
+    ensure!(!log.contains("leaderships"), "servers that stop together transfer nothing: {log}");
     let db = Database::builder(&dev.node.data_dir).open().await?;
     expect(&db.client(), "dev").await?;
     db.client().set("t", "k", "embedded").await?.committed()?;

@@ -29,14 +29,15 @@ impl TabletServer {
     /// # Errors
     /// When what is in flight cannot be finished in time; nothing acknowledged is lost.
     pub async fn stop(mut self) -> Result<(), Error> {
+        hand_over(&self.node).await;
         self.drain().await;
         self.finish().await
     }
 
-    /// The first half of [`Self::stop`]: hands leaderships over, finishes the writes in flight, and ends the tasks.
+    /// The first half of a clean stop: finishes the writes in flight, and ends the tasks. Unlike [`Self::stop`] it
+    /// transfers no leadership, so all servers of a cluster can drain at once.
     /// A caller that is cancelled meanwhile still has the server, and can [`crash`](Self::crash) it.
     pub async fn drain(&mut self) {
-        hand_over(&self.node).await;
         self.node.stopping.store(true, Ordering::Relaxed);
         let finished = self.node.sequencers.ask_all(Control::Finish);
         if tokio::time::timeout(limits::STOP_TIMEOUT, finished).await.is_err() {
@@ -48,7 +49,7 @@ impl TabletServer {
         }
     }
 
-    /// The second half of [`Self::stop`]: flushes, and ends the threads.
+    /// The second half of a clean stop: flushes, and ends the threads.
     ///
     /// # Errors
     /// When a thread has panicked.
