@@ -333,6 +333,8 @@ class Admin(unittest.TestCase):
         typed = {"id": "g", "update": {"value_type": {"string_type": {}}}, "update_mask": {"paths": ["value_type"]}}
         with self.assertRaises(exceptions.MethodNotImplemented):
             ADMIN.modify_column_families(name=name, modifications=[typed])
+        with self.assertRaisesRegex(exceptions.MethodNotImplemented, "ebla token create"):
+            ADMIN.get_iam_policy(resource=name)
 
         def protect(is_protected):
             wanted = {"name": name, "deletion_protection": is_protected}

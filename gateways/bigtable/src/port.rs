@@ -32,6 +32,12 @@ fn unserved(path: &str) -> Option<Status> {
         "Ebla does not serve Bigtable's change streams: use `ebla watch`"
     } else if path.contains("InstanceAdmin") {
         "Ebla has no instance admin API: instances need no creation, so create tables in any instance"
+    } else if path.contains("Iam") {
+        "Ebla does not serve IAM: give rights with `ebla token create`"
+    } else if path.ends_with("Query") {
+        "Ebla does not serve Bigtable's SQL: use ReadRows with a filter"
+    } else if path.contains("AuthorizedView") {
+        "Ebla does not serve authorized views: use `ebla token create` with rights to a prefix"
     } else {
         return None;
     };
