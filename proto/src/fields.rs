@@ -33,6 +33,12 @@ impl<'a> Fields<'a> {
         self.0.is_empty()
     }
 
+    /// Whether this field of bytes is the next one. A repeated field may have empty elements.
+    #[inline]
+    pub(crate) fn has_bytes(&self, field: u8) -> bool {
+        self.0.first() == Some(&bytes_field(field))
+    }
+
     /// A varint.
     #[inline]
     pub fn number(&mut self, field: u8) -> Option<u64> {

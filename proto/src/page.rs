@@ -12,7 +12,7 @@
 //! As everywhere on the wire, a field that is empty or 0 is left out. A long page leaves from the space in which
 //! it was written: [`pieces`] puts the rest of its frame around it.
 
-use crate::fields::{bytes_field, number_field};
+use crate::fields::{Fields, bytes_field, number_field};
 use crate::v1;
 use crate::v1::pipe_answer::Answer;
 use bytes::Bytes;
@@ -45,10 +45,6 @@ const ANSWER: u8 = bytes_field(1);
 
 // Fields of `ScanResponse`.
 const ROWS: u8 = bytes_field(1);
-const RESUME: u8 = bytes_field(2);
-const COUNT: u8 = number_field(3);
-const PAGE_TS: u8 = number_field(4);
-const TABLET_DONE: u8 = number_field(5);
 
 // Fields of `Row`.
 const KEY: u8 = bytes_field(1);
@@ -56,7 +52,6 @@ const VALUE: u8 = bytes_field(2);
 const TS: u8 = number_field(3);
 const COUNTER: u8 = number_field(4);
 const EXPIRES_MS: u8 = number_field(5);
-const VALUE_BYTES: u8 = number_field(6);
 
 /// A row to write. Its fields are those of [`v1::Row`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -236,87 +231,40 @@ fn long_part(answer: &v1::PipeAnswer) -> Option<&Bytes> {
 /// # Errors
 /// When it is malformed.
 pub fn read(page: Bytes) -> Result<v1::ScanResponse, DecodeError> {
-    let read = PageReader { page: &page, at: 0 }.read();
-    read.map_or_else(|| v1::ScanResponse::decode(page), Ok)
+    read_in_place(&page).map_or_else(|| v1::ScanResponse::decode(page), Ok)
 }
 
 /// Reads a page as [`RowWriter`] writes it. It gives up at anything else, such as a field of a newer release.
-struct PageReader<'a> {
-    page: &'a Bytes,
-    at: usize,
+fn read_in_place(page: &Bytes) -> Option<v1::ScanResponse> {
+    let (mut fields, mut rows) = (Fields::of(page), Vec::new());
+    while fields.has_bytes(1) {
+        let row = fields.bytes(1)?;
+        if rows.is_empty() {
+            let rows_like_it = page.len() / (row.len() + 2);
+            rows.reserve(rows_like_it.min(ROWS_EXPECTED_MAX));
+        }
+        rows.push(read_row(page, Fields::of(row))?);
+    }
+    let read = v1::ScanResponse {
+        rows,
+        resume: page.slice_ref(fields.bytes(2)?),
+        count: fields.number(3)?,
+        ts: fields.number(4)?,
+        tablet_done: fields.number(5)? != 0,
+    };
+    fields.is_done().then_some(read)
 }
 
-impl PageReader<'_> {
-    fn read(&mut self) -> Option<v1::ScanResponse> {
-        let mut read = v1::ScanResponse::default();
-        while self.at < self.page.len() {
-            match self.byte()? {
-                ROWS => {
-                    let (from, row) = (self.at, self.row()?);
-                    if read.rows.is_empty() {
-                        let rows_like_it = self.page.len() / (self.at - from);
-                        read.rows.reserve(rows_like_it.min(ROWS_EXPECTED_MAX));
-                    }
-                    read.rows.push(row);
-                }
-                RESUME => read.resume = self.bytes()?,
-                COUNT => read.count = self.number()?,
-                PAGE_TS => read.ts = self.number()?,
-                TABLET_DONE => read.tablet_done = self.number()? != 0,
-                _ => return None,
-            }
-        }
-        Some(read)
-    }
-
-    fn row(&mut self) -> Option<v1::Row> {
-        let end = self.end()?;
-        let mut row = v1::Row::default();
-        while self.at < end {
-            match self.byte()? {
-                KEY => row.key = self.bytes()?,
-                VALUE => row.value = self.bytes()?,
-                TS => row.ts = self.number()?,
-                COUNTER => row.counter = self.number()? != 0,
-                EXPIRES_MS => row.expires_ms = self.number()?,
-                VALUE_BYTES => row.value_bytes = self.number()?,
-                _ => return None,
-            }
-        }
-        (self.at == end).then_some(row)
-    }
-
-    fn bytes(&mut self) -> Option<Bytes> {
-        let end = self.end()?;
-        let bytes = self.page.slice(self.at..end);
-        self.at = end;
-        Some(bytes)
-    }
-
-    /// Reads a length; gives the end of the content behind it.
-    fn end(&mut self) -> Option<usize> {
-        let length = usize::try_from(self.number()?).ok()?;
-        self.at.checked_add(length).filter(|end| *end <= self.page.len())
-    }
-
-    /// A number below 2^63.
-    fn number(&mut self) -> Option<u64> {
-        let mut number = 0;
-        for shift in (0..63).step_by(7) {
-            let byte = self.byte()?;
-            number |= u64::from(byte & 0x7F) << shift;
-            if byte < 0x80 {
-                return Some(number);
-            }
-        }
-        None
-    }
-
-    fn byte(&mut self) -> Option<u8> {
-        let byte = *self.page.get(self.at)?;
-        self.at += 1;
-        Some(byte)
-    }
+fn read_row(page: &Bytes, mut fields: Fields<'_>) -> Option<v1::Row> {
+    let row = v1::Row {
+        key: page.slice_ref(fields.bytes(1)?),
+        value: page.slice_ref(fields.bytes(2)?),
+        ts: fields.number(3)?,
+        counter: fields.number(4)? != 0,
+        expires_ms: fields.number(5)?,
+        value_bytes: fields.number(6)?,
+    };
+    fields.is_done().then_some(row)
 }
 
 #[cfg(test)]
@@ -391,6 +339,7 @@ mod tests {
             let page = random.page();
             let bytes = written(&page, &mut random);
             assert!(bytes == page.encode_to_vec(), "seed {seed}");
+            assert!(read_in_place(&bytes).as_ref() == Some(&page), "seed {seed}");
             assert!(read(bytes).unwrap() == page, "seed {seed}");
         }
     }

@@ -60,7 +60,7 @@ impl RowEdit for Malformed {
 }
 
 impl CheckedEdits {
-    /// Decodes the edits, checks their rights, and finds their tablet.
+    /// Decodes the edits, checks their rights, and finds their tablet. The fast path in `get.rs` makes the same checks.
     ///
     /// # Errors
     /// As the API says of `EditRequest`; no edit has run.
