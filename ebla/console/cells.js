@@ -1,16 +1,23 @@
-// The cells of a wide table, by prefix of the row key and by column.
+// @ts-check
+// The cells of a wide table, by prefix of the row key and by column, and changes as they happen.
 
 import { query, tablePath } from '/console/api.js'
 import { bytesOf, percent, told } from '/console/bytes.js'
+import { cellEditor } from '/console/cell.js'
 import { attempt, field, input, make, panel, show, submit, table } from '/console/dom.js'
+import { follower } from '/console/follow.js'
 import { page, preview } from '/console/page.js'
 
 /** Cells of a page that are drawn. A row can have millions. */
 const CELLS = 2000
 
+/** Columns that are named of one change. */
+const CHANGED_COLUMNS = 5
+
 /**
- * @typedef {{ column: string, time_us: string, value: string, escaped?: boolean }} Cell
- * @typedef {{ key: string, cells: Cell[], escaped?: boolean }} Row
+ * @typedef {import('/console/cell.js').Cell} Cell
+ * @typedef {import('/console/cell.js').Row} Row
+ * @typedef {{ type: string, key?: string, cells?: Cell[], deleted?: { column: string }[] }} Change
  */
 
 /**
@@ -20,18 +27,40 @@ const CELLS = 2000
  */
 const timeOf = cell => new Date(Number(cell.time_us) / 1000).toJSON() ?? cell.time_us
 
+/** Eight bytes that begin with 00 or FF are probably a counter. @param {Cell} cell */
+function asNumber(cell) {
+  const bytes = cell.value.length <= 32 ? bytesOf(told(cell, 'value')) : new Uint8Array()
+  const isNumber = bytes.length === 8 && [0, 0xff].includes(bytes[0])
+  return isNumber && make('p', { class: 'quiet' }, `${new DataView(bytes.buffer).getBigInt64(0)} as a number`)
+}
+
+/** @param {Change} change */
+function changeItem(change) {
+  const columns = [
+    ...(change.deleted ?? []).map(deleted => `${told(deleted, 'column')} (deleted)`),
+    ...(change.cells ?? []).map(cell => told(cell, 'column')),
+  ]
+  return change.type !== 'resolved' && [
+    make('b', {}, change.type.replace('_', ' ')), ' ', make('span', { class: 'key' }, told(change, 'key' in change ? 'key' : 'from')), ' ',
+    make('span', { class: 'value' }, columns.slice(0, CHANGED_COLUMNS).join(', '), columns.length > CHANGED_COLUMNS && ', …')]
+}
+
 /**
  * @param {Row[]} rows
+ * @param {(row: Row, cell: Cell) => void} choose
  * @returns {HTMLElement}
  */
-function cellTable(rows) {
+function cellTable(rows, choose) {
   const cells = rows.flatMap(row => row.cells.map(cell => ({ row, cell })))
-  return make('div', {}, table('Cells', [
+  /** @type {[string, (each: { row: Row, cell: Cell }) => unknown, string?][]} */
+  const columns = [
     ['Key', ({ row }) => make('span', { class: 'key' }, told(row, 'key'))],
-    ['Column', ({ cell }) => make('span', { class: 'key' }, told(cell, 'column'))],
-    ['Value', ({ cell }) => preview(cell), 'main'],
+    ['Column', ({ row, cell }) => make('button', { class: 'link key', onclick: () => choose(row, cell) }, told(cell, 'column'))],
+    ['Value', ({ cell }) => [preview(cell), asNumber(cell)], 'main'],
     ['Time', ({ cell }) => timeOf(cell), 'wide'],
-  ], cells.slice(0, CELLS)), cells.length > CELLS && make('p', { class: 'quiet' }, 'These rows have more cells. Enter a column or a longer prefix.'))
+  ]
+  return make('div', {}, table('Cells', columns, cells.slice(0, CELLS)),
+    cells.length > CELLS && make('p', { class: 'quiet' }, 'These rows have more cells. Enter a column or a longer prefix.'))
 }
 
 /**
@@ -39,6 +68,7 @@ function cellTable(rows) {
  * @param {string} name The table.
  * @param {URLSearchParams} fields
  * @param {HTMLElement} chooser The field in which people choose another table.
+ * @returns {() => void} Stops following changes.
  */
 export function openCells(place, name, fields, chooser) {
   const prefix = input('prefix', { value: fields.get('prefix') ?? '' })
@@ -50,10 +80,20 @@ export function openCells(place, name, fields, chooser) {
   })}`
   /** @param {Row} last */
   const behind = last => ({ from: `${percent(bytesOf(told(last, 'key')))}%00` })
-  const begin = () => attempt(rows, () => page(rows, asked, cellTable, { none: 'No cells found.', behind }))
+  const changes = follower(() => `${tablePath(name)}/watch${query({ prefix: percent(bytesOf(prefix.value)) })}`, changeItem)
+  const editor = cellEditor(name, () => list())
+  /** @param {Row[]} found */
+  const drawn = found => cellTable(found, editor.fill)
+  const list = () => attempt(rows, () => page(rows, asked, drawn, { none: 'No cells found.', behind }))
+  const begin = () => {
+    changes.rest()
+    return list()
+  }
   show(place,
     make('form', { class: 'row', onsubmit: submit(begin) },
-      chooser, field('Key prefix', prefix), field('Column', column), field('Versions', versions), make('button', {}, 'Show')),
-    panel('Cells', rows))
+      chooser, field('Key prefix', prefix), field('Column', column), field('Versions', versions), make('button', {}, 'Show'), changes.button),
+    make('div', { class: 'two' }, make('div', { class: 'stack' }, changes.place, panel('Cells', rows)),
+      make('div', { class: 'stack beside' }, editor.place)))
   begin()
+  return changes.rest
 }

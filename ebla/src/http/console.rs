@@ -35,6 +35,7 @@ static FILES: &[(&str, &str)] = &[
     ("backups.js", include_str!("../../console/backups.js")),
     ("balancer.js", include_str!("../../console/balancer.js")),
     ("bytes.js", include_str!("../../console/bytes.js")),
+    ("cell.js", include_str!("../../console/cell.js")),
     ("cells.js", include_str!("../../console/cells.js")),
     ("chart.js", include_str!("../../console/chart.js")),
     ("cluster.js", include_str!("../../console/cluster.js")),
