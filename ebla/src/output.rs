@@ -342,6 +342,21 @@ impl Notation {
         }
     }
 
+    /// The value of a cell as people read it. Binary values, such as counters, have their control bytes escaped too.
+    pub fn cell_text(&self, value: &[u8]) -> String {
+        match std::str::from_utf8(value) {
+            Ok(text) if !value.contains(&0) => text.to_owned(),
+            _ if self.hex => to_hex(value),
+            _ => escape(value).chars().fold(String::new(), |mut text, letter| {
+                match letter {
+                    '\0'..' ' | '\x7f' => text.push_str(&format!("\\x{:02x}", u32::from(letter))),
+                    _ => text.push(letter),
+                }
+                text
+            }),
+        }
+    }
+
     /// A value as people read it.
     pub fn value_text(&self, value: &Value) -> String {
         match value {

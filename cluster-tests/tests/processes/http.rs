@@ -160,6 +160,15 @@ fn wide_rows_have_cells(web: &Web) -> Result<()> {
     ask(&named, "POST", "/c:add?column=f:n", "1")?.expect(400)?;
     ask(&web.with("if-none-match: *"), "PUT", "/c?column=f:n", "v")?.expect(400)?;
     ask(web, "PUT", "/c", "v")?.expect(400)?;
+
+    let line = r#"{"key":"d","cells":[{"column":"f:x","value":"loaded"}]}"#;
+    let load =
+        |format: &str, body: &str| web.ask(&format!("POST /v1/tables/wide:load?format={format}"), body);
+    let report = load("jsonl", &format!("\u{feff}{line}\r\n\r\n{{}}"))?.expect(422)?.json()?;
+    assert_eq!((&report["loaded"], &report["rejected_lines"]), (&json!(1), &json!([3])));
+    assert_eq!(ask(web, "GET", "/d?column=f:x", "")?.body, b"loaded");
+    load("csv", "key,value\nd,1")?.expect(400)?;
+    load("json", &format!("[{line}]"))?.expect(400)?;
     web.json("DELETE /v1/tables/wide", &Json::Null).map(drop)
 }
 

@@ -47,6 +47,7 @@ fn commands_read_and_write_cells() -> Result<()> {
     let newest = json!({ "key": "a", "cells": [{ "column": "f:x", "time_us": "2000", "value": "new" }] });
     assert_eq!(cli.json(&["get", "t", "a", "--column", "f", "--column", "f:x", "--versions", "1"]), newest);
     assert_eq!([run(&cli, "add t c 5 --column f:n"), run(&cli, "add t c -7 --column f:n")], ["5\n", "-2\n"]);
+    assert_eq!(run(&cli, "get t b"), format!("max:n\t0\t{}\\x07\n", r"\x00".repeat(7)));
     assert_eq!(run(&cli, "range t --keys-only --reverse"), "c\nb\na\n");
     assert_eq!(run(&cli, "range t --count --column f"), "2\n");
 
@@ -107,8 +108,14 @@ fn rows_at_the_limits_outlive_export_backup_and_a_crash() -> Result<()> {
     let cells = [r#""f:q","time":"1000""#, r#""unknown:q""#, r#""f:q""#];
     let lines =
         cells.map(|cell| format!(r#"{{"key":"k","cells":[{{"value":"v","column":{cell}}}]}}"#)).join("\n");
-    let loaded = cli.run_with_input(&["load", "loaded", "-", "--format", "jsonl"], lines.as_bytes());
-    assert!(loaded.text().contains("loaded 1 line, rejected 2"));
+    let load = |flags: &[&str]| -> Result<serde_json::Value> {
+        let command = [&["load", "loaded", "-", "--format", "jsonl", "-o", "json"], flags].concat();
+        Ok(serde_json::from_str(&cli.run_with_input(&command, lines.as_bytes()).expect(exit::FAILED).text())?)
+    };
+    assert_eq!(load(&["--dry-run"])?["rejected_lines"], json!([1]));
+    let _ = cli.run(&["get", "loaded", "k"]).expect(exit::NOT_FOUND);
+    let report = load(&[])?;
+    assert_eq!((&report["loaded"], &report["rejected_lines"]), (&json!(1), &json!([1, 2])));
 
     // One range tombstone hides the old cells, but not the one of the same write.
     let largest = vec![Mutation::DeleteRow, Mutation::set("f", "c1", vec![7; VALUE_BYTES_MAX])];

@@ -1,14 +1,16 @@
 //! `ebla load`: loads a file, or with `--dry-run` shows how it would be read. `crate::load` does the work.
 
-use super::{connect, load_wide, output, wide};
+use super::{connect, output};
 use crate::cli::{Global, Load};
 use crate::exit::FAILED;
-use crate::load::{Account, Chunks, Loaded, Shape, load, open, progress, read};
+use crate::load::{Account, Chunks, Loaded, Shape, is_wide, load, open, progress, read, wide};
 use crate::operations::schema::Typed;
 use crate::output::{Field, Output};
 use ebla_client::Reason;
+use ebla_schema::Schema;
 use serde_json::{Value as Json, json};
 use std::process::ExitCode;
+use std::sync::Arc;
 
 /// Rows that are shown.
 const ROWS_SHOWN_MAX: usize = 10;
@@ -21,30 +23,21 @@ pub async fn run(global: &Global, args: Load) -> anyhow::Result<ExitCode> {
     let file = Box::new(progress.wrap_read(file));
     let mut account = Account::new(progress);
     if args.dry_run {
-        // A dry run needs no cluster, but uses the table's schema if it finds one.
-        let schema =
-            match async { anyhow::Ok(Typed::cached(&connect(global, args.wait).await?, &args.table).await?) }
-                .await
-            {
-                Ok(Typed(schema)) => schema,
-                Err(error) => {
-                    let is_absent = |error: &ebla_client::Error| {
-                        matches!(error.reason(), Reason::Unavailable | Reason::TableNotFound)
-                    };
-                    if !error.downcast_ref().is_some_and(is_absent) {
-                        super::note(&format!("note: the rows are not checked against a schema: {error}"));
-                    }
-                    None
-                }
-            };
-        let (read_as, chunks) = read(shape.of_table(schema), file).await?;
-        account.begin(read_as);
-        return dry_run(&mut output(global), account, chunks).await;
+        let first = match describe(global, &args).await {
+            Table::Wide => {
+                wide::check(&args, &shape)?;
+                wide::load(None, file, &mut account).await?;
+                Vec::new()
+            }
+            Table::Rows(schema) => {
+                let (read_as, chunks) = read(shape.of_table(schema), file).await?;
+                account.begin(read_as);
+                count(&output(global), &mut account, chunks).await?
+            }
+        };
+        return print_dry_run(&mut output(global), account, first);
     }
     let client = connect(global, args.wait).await?;
-    if let Some(table) = wide::table(&client, &args.table, false).await? {
-        return load_wide::run(global, &table, &args).await;
-    }
     let (account, result) = load(client, args, shape, file, account, true).await?;
     output(global).one(&account.report(), || account.summary("loaded"))?;
     result?;
@@ -56,8 +49,34 @@ fn exit_code(account: &Account) -> ExitCode {
     if account.rejected == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
 }
 
-/// Reads the whole file and writes nothing.
-async fn dry_run(out: &mut Output, mut account: Account, mut chunks: Chunks) -> anyhow::Result<ExitCode> {
+/// What a dry run knows of its table.
+enum Table {
+    Rows(Option<Arc<Schema>>),
+    Wide,
+}
+
+/// A dry run needs no cluster, but uses the table's shape and schema if it finds them.
+async fn describe(global: &Global, args: &Load) -> Table {
+    let found = async {
+        let client = connect(global, args.wait).await?;
+        if matches!(is_wide(&client, &args.table).await, Ok(true)) {
+            return Ok(Table::Wide);
+        }
+        anyhow::Ok(Table::Rows(Typed::cached(&client, &args.table).await?.0))
+    };
+    found.await.unwrap_or_else(|error| {
+        let is_absent = |error: &ebla_client::Error| {
+            matches!(error.reason(), Reason::Unavailable | Reason::TableNotFound)
+        };
+        if !error.downcast_ref().is_some_and(is_absent) {
+            super::note(&format!("note: the rows are not checked against a schema: {error}"));
+        }
+        Table::Rows(None)
+    })
+}
+
+/// Reads the whole file and writes nothing. Returns its first rows.
+async fn count(out: &Output, account: &mut Account, mut chunks: Chunks) -> anyhow::Result<Vec<Json>> {
     let mut first = Vec::new();
     while let Some(chunk) = chunks.recv().await {
         let chunk = chunk?;
@@ -67,10 +86,16 @@ async fn dry_run(out: &mut Output, mut account: Account, mut chunks: Chunks) -> 
         chunk.rows.iter().for_each(|row| account.take(row.row.bytes()));
         account.show();
     }
+    Ok(first)
+}
+
+fn print_dry_run(out: &mut Output, mut account: Account, first: Vec<Json>) -> anyhow::Result<ExitCode> {
     account.note_if_empty();
     account.close();
     if out.is_table() {
-        out.list(&["line", "key", "value"], &first)?;
+        if !first.is_empty() {
+            out.list(&["line", "key", "value"], &first)?;
+        }
         out.one(&Json::Null, || account.summary("nothing is written: would load"))?;
     } else {
         let mut object = json!(account.report());

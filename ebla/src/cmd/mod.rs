@@ -8,7 +8,7 @@
 //! | `declare_dead.rs` | `ebla server declare-dead` |
 //! | `restart_check.rs`, `rebuild.rs` | `ebla server restart-check`, `ebla masters rebuild` |
 //! | `rebuild_start.rs` | the command that starts a rebuilt master |
-//! | `wide.rs`, `load_wide.rs` | what the commands for rows do on a wide table |
+//! | `wide.rs` | what the commands for rows do on a wide table |
 //! | `written.rs`, `watched.rs` | how writes report their outcome; the wait for a job |
 
 mod add;
@@ -31,7 +31,6 @@ mod get;
 mod job;
 mod load;
 mod load_log;
-mod load_wide;
 mod log;
 mod lost;
 mod masters;

@@ -219,6 +219,6 @@ fn cell_line(out: &Output, cell: &Cell) -> String {
         cell.family,
         out.text(&cell.qualifier),
         cell.time_us,
-        out.fit(out.text(&cell.value))
+        out.fit(out.cell_text(&cell.value))
     )
 }

@@ -57,7 +57,7 @@ impl ChangedRow {
         let key = notation.text(&self.key);
         let line = |shown| match shown {
             Shown::Set(column, time_us, value) => {
-                format!("set\t{key}\t{}\t{time_us}\t{}", notation.text(&column), notation.text(value))
+                format!("set\t{key}\t{}\t{time_us}\t{}", notation.text(&column), notation.cell_text(value))
             }
             Shown::Deleted(column, Some((from_us, to_us))) => {
                 let to_us = to_us.map_or("the end".to_owned(), |to_us| to_us.to_string());

@@ -19,6 +19,7 @@
 //! | `account.rs` | counts and reports every line |
 //! | `export.rs` | the other way: rows as lines that a load reads back |
 //! | `typed.rs` | converts rows for a table with a schema |
+//! | `wide.rs` | the whole way for a wide table |
 
 mod account;
 mod chunk;
@@ -40,6 +41,7 @@ mod shape;
 mod tests;
 mod tsv;
 mod typed;
+pub mod wide;
 
 pub use account::{Account, progress};
 pub use chunk::Loaded;
@@ -59,6 +61,7 @@ use ebla_client::{
     Action, Cause, Client, Error, Hlc, Outcome, Reason, Shape as Meaning, Value, WriteOptions,
 };
 use ebla_proto::clock::{wall_ms, whole_ms};
+use ebla_wide::WideClient as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use patient::Ended;
 use row::LoadedRow;
@@ -96,36 +99,39 @@ pub async fn load(
     waits: bool,
 ) -> anyhow::Result<(Account, anyhow::Result<()>)> {
     // Asked first, so that a missing table is an error even of an empty file.
-    check_keys(&client, &args.table).await?;
-    if let Some(level) = args.ack.ack {
-        client.check_ack(&args.table, level).await?;
-    }
-    let (read_as, chunks) = read(shape.of_table(Typed::cached(&client, &args.table).await?.0), file).await?;
-    account.begin(read_as);
-    let options = WriteOptions { ack: args.ack.ack };
-    let to = Destination { client, table: args.table, options, waits };
-    let mut load = Loading { account, clock: None };
-    let result = load.run(&to, chunks).await;
+    let result = if is_wide(&client, &args.table).await? {
+        wide::check(&args, &shape)?;
+        wide::load(Some(&client.wide(&args.table)), file, &mut account).await
+    } else {
+        if let Some(level) = args.ack.ack {
+            client.check_ack(&args.table, level).await?;
+        }
+        let (read_as, chunks) =
+            read(shape.of_table(Typed::cached(&client, &args.table).await?.0), file).await?;
+        account.begin(read_as);
+        let options = WriteOptions { ack: args.ack.ack };
+        let to = Destination { client, table: args.table, options, waits };
+        Loading { account: &mut account, clock: None }.run(&to, chunks).await
+    };
     if result.is_ok() {
-        load.account.note_if_empty();
+        account.note_if_empty();
     }
-    load.account.is_cut_short = result.is_err();
-    load.account.close();
-    let loaded = load.account.rows;
+    account.is_cut_short = result.is_err();
+    account.close();
+    let loaded = account.rows;
     let result = result.with_context(|| {
         format!("the load ended early, {loaded} rows were written; it is safe to load the file again")
     });
-    Ok((load.account, result))
+    Ok((account, result))
 }
 
-/// Names the right command for a table whose rows have no keys.
-async fn check_keys(client: &Client, table: &str) -> anyhow::Result<()> {
+/// Whether a table is wide. The error names the right command for a table whose rows have no keys.
+pub async fn is_wide(client: &Client, table: &str) -> anyhow::Result<bool> {
     let (shape, command) = match client.shape(table).await? {
-        Meaning::Rows | Meaning::Crdt { .. } => return Ok(()),
+        Meaning::Rows | Meaning::Crdt { .. } => return Ok(false),
         Meaning::Dialect => {
             refuse_bucket(client, table).await?;
-            let hint = format!("table {table:?} is wide: load it with `ebla load {table} FILE`");
-            return Err(Error::new(Reason::WrongShape, hint).into());
+            return Ok(true);
         }
         Meaning::Log { .. } => ("log", format!("ebla log load {table} FILE")),
         Meaning::Series { .. } => ("series", format!("ebla series write {table} --file FILE")),
@@ -146,8 +152,8 @@ pub async fn read(shape: Shape, file: Source) -> anyhow::Result<(ReadAs, Chunks)
 }
 
 /// A load under way.
-struct Loading {
-    account: Account,
+struct Loading<'a> {
+    account: &'a mut Account,
     /// Read when the first row with an expiry comes.
     clock: Option<Clock>,
 }
@@ -196,7 +202,7 @@ impl End {
     }
 }
 
-impl Loading {
+impl Loading<'_> {
     async fn run(&mut self, to: &Destination, mut chunks: Chunks) -> anyhow::Result<()> {
         let mut writes = FuturesUnordered::new();
         let mut keys: HashSet<Bytes> = HashSet::new();

@@ -87,6 +87,11 @@ impl Shape {
         Ok(Self { style, format, encoding: args.encoding, names_fields, wanted, schema: None })
     }
 
+    /// The format that the flags or the name of the file give.
+    pub fn format(&self) -> LoadFormat {
+        self.format
+    }
+
     /// Converts the rows for a table with this schema.
     pub fn of_table(self, schema: Option<Arc<Schema>>) -> Self {
         Self { schema, ..self }
