@@ -59,7 +59,7 @@ enum Table {
 async fn describe(global: &Global, args: &Load) -> Table {
     let found = async {
         let client = connect(global, args.wait).await?;
-        if matches!(is_wide(&client, &args.table).await, Ok(true)) {
+        if is_wide(&client, &args.table).await? {
             return Ok(Table::Wide);
         }
         anyhow::Ok(Table::Rows(Typed::cached(&client, &args.table).await?.0))

@@ -19,7 +19,7 @@
 //! | `account.rs` | counts and reports every line |
 //! | `export.rs` | the other way: rows as lines that a load reads back |
 //! | `typed.rs` | converts rows for a table with a schema |
-//! | `wide.rs` | the whole way for a wide table |
+//! | `wide.rs` | parses and writes the lines for a wide table |
 
 mod account;
 mod chunk;
