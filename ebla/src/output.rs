@@ -14,6 +14,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value as Json, json, to_string};
 use std::ffi::{OsStr, OsString};
+use std::fmt::Write as _;
 use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write};
 use std::ops::Deref;
 use std::os::unix::ffi::OsStrExt as _;
@@ -347,13 +348,7 @@ impl Notation {
         match std::str::from_utf8(value) {
             Ok(text) if !value.contains(&0) => text.to_owned(),
             _ if self.hex => to_hex(value),
-            _ => escape(value).chars().fold(String::new(), |mut text, letter| {
-                match letter {
-                    '\0'..' ' | '\x7f' => text.push_str(&format!("\\x{:02x}", u32::from(letter))),
-                    _ => text.push(letter),
-                }
-                text
-            }),
+            _ => on_one_line(value),
         }
     }
 
@@ -511,6 +506,20 @@ pub fn one_line(text: String) -> String {
         _ => character.to_string(),
     };
     text.chars().map(shown).collect()
+}
+
+/// Bytes escaped, and control characters too.
+pub fn on_one_line(bytes: &[u8]) -> String {
+    let escaped = escape(bytes);
+    let mut line = String::with_capacity(escaped.len());
+    for character in escaped.chars() {
+        if character.is_ascii_control() {
+            write!(line, "\\x{:02x}", u32::from(character)).expect("a string takes everything");
+        } else {
+            line.push(character);
+        }
+    }
+    line
 }
 
 fn bare_table() -> Table {

@@ -3,11 +3,9 @@
 use super::exported::{BYTES, COUNTER, EXPIRY_COLUMN, TEXT_MARK, TYPE_COLUMN};
 use super::input::misleads;
 use super::tsv::ESCAPED_LINE;
-use crate::output::{Notation, RowObject};
+use crate::output::{Notation, RowObject, on_one_line};
 use ebla_client::{Row, Value};
-use ebla_kernel::text::escape;
 use serde::Serialize;
-use std::fmt::Write as _;
 
 /// A row as a JSON object with all that is to come back.
 pub fn json_line(notation: &Notation, row: &Row) -> String {
@@ -112,18 +110,4 @@ fn stays_text(text: &str) -> bool {
     let is_symbol = word.len() <= 3 && (word != lower || ["kr", "lei"].contains(&word));
     let may_be_date = !word.is_ascii() || DATE_WORDS.split(' ').any(|date| lower.starts_with(date));
     rest.starts_with([':', '_']) || !(is_symbol || may_be_date)
-}
-
-/// Bytes escaped, and control characters too.
-fn on_one_line(bytes: &[u8]) -> String {
-    let escaped = escape(bytes);
-    let mut line = String::with_capacity(escaped.len());
-    for character in escaped.chars() {
-        if character.is_ascii_control() {
-            write!(line, "\\x{:02x}", u32::from(character)).expect("a string takes everything");
-        } else {
-            line.push(character);
-        }
-    }
-    line
 }
