@@ -378,7 +378,8 @@ fn mistakes_are_named(cli: &Cli) {
     let _ = cli.run(&absent).expect(exit::NOT_FOUND).saying(&["--key"]);
     let _ = cli.run(&["log", "append", "later", "x"]).expect(exit::NOT_FOUND).saying(&["--shape log"]);
     let consume = ["log", "consume", "shop", "--topic", "paid", "--group", "slow", "--limit", "1"];
-    let slowly = ["--redeliver-after", "400ms", "--exec", "test $EBLA_MESSAGE_TRIES -gt 0 || sleep 0.6"];
+    // The server checks timeouts every 500 ms, and accepts a late acknowledgement until then.
+    let slowly = ["--redeliver-after", "400ms", "--exec", "test $EBLA_MESSAGE_TRIES -gt 0 || sleep 2"];
     let slow = cli.run(&[&consume[..], &slowly].concat()).expect(exit::OK);
     assert!(slow.stderr.contains("a longer --redeliver-after"), "{slow}");
     let misspelt = ["log", "consume", "shop", "--topic", "paid", "--group", "g", "--exec", "no-such-command"];
