@@ -9,6 +9,7 @@
 //! | 1 | release 0.1.0 | |
 //! | 2 | release 0.2.0 | reigns, runs, debts of deposed leaders, unclean recovery, tokens, keys, new masters, shapes |
 //! | 3 | release 0.3.0 | reconfigured tables, dead servers, undelivered journals, tries of groups, long series names, definitions |
+//! | 4 | release 0.4.0 | |
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;
@@ -27,8 +28,11 @@ impl ClusterVersion {
     /// That of release 0.3.0.
     pub const THIRD: Self = Self(3);
 
+    /// That of release 0.4.0.
+    pub const FOURTH: Self = Self(4);
+
     /// The newest one that this program knows.
-    pub const NEWEST: Self = Self::THIRD;
+    pub const NEWEST: Self = Self::FOURTH;
 
     /// The newest one that a member knows, by its own word. A member of release 0.1.0 says nothing, which
     /// arrives as 0.

@@ -31,9 +31,12 @@ use std::fmt;
 
 /// The newest version of the command layout, the first byte of every command. A master that reads one that it
 /// does not know must halt: skipping it would split the group.
-pub const COMMAND_FORMAT: u8 = 14;
+pub const COMMAND_FORMAT: u8 = 15;
 
-/// That of release 0.2.0. Format 14 only adds commands, so all others keep this number.
+/// That of release 0.3.0.
+const FORMAT_14: u8 = 14;
+
+/// That of release 0.2.0. Later formats only add commands, so all others keep this number.
 const FORMAT_13: u8 = 13;
 
 /// One change of the metadata.
@@ -554,7 +557,11 @@ impl Command {
     /// The command's bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![if self.since() > ClusterVersion::SECOND { COMMAND_FORMAT } else { FORMAT_13 }];
+        let mut out = vec![match self.since() {
+            ClusterVersion::FIRST | ClusterVersion::SECOND => FORMAT_13,
+            ClusterVersion::THIRD => FORMAT_14,
+            _ => COMMAND_FORMAT,
+        }];
         self.serialize(&mut out).expect("writing to a vector does not fail");
         out
     }
@@ -581,7 +588,8 @@ impl Command {
         match format {
             ..FORMAT_13 => ClusterVersion::FIRST,
             FORMAT_13 => ClusterVersion::SECOND,
-            COMMAND_FORMAT.. => ClusterVersion::THIRD,
+            FORMAT_14 => ClusterVersion::THIRD,
+            COMMAND_FORMAT.. => ClusterVersion::FOURTH,
         }
     }
 
@@ -592,7 +600,7 @@ impl Command {
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         match bytes.split_first() {
             None => Err(CommandError::Empty),
-            Some((&(FORMAT_13 | COMMAND_FORMAT), body)) => {
+            Some((&(FORMAT_13..=COMMAND_FORMAT), body)) => {
                 borsh::from_slice(body).map_err(|error| CommandError::Malformed(error.to_string()))
             }
             Some((&command_12::FORMAT, body)) => {
@@ -615,12 +623,12 @@ mod tests {
     }
 
     #[test]
-    fn only_the_third_version_raises_the_format() {
+    fn a_command_has_the_format_of_the_version_that_it_needs() {
         let format = |version| Command::Finalize { version }.encode()[0];
-        assert_eq!((format(ClusterVersion::SECOND), format(ClusterVersion::THIRD)), (13, 14));
+        assert_eq!([2, 3, 4].map(ClusterVersion).map(format), [13, 14, 15]);
         assert_eq!(Command::PauseBalancer { paused: true }.encode()[0], 13);
-        let versions = [12, 13, 14].map(|format| Command::version_of_format(format).0);
-        assert_eq!(versions, [1, 2, 3]);
+        let versions = [12, 13, 14, 15].map(|format| Command::version_of_format(format).0);
+        assert_eq!(versions, [1, 2, 3, 4]);
     }
 
     #[test]

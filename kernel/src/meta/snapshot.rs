@@ -4,7 +4,7 @@
 //! it. A master writes format 9 while it has none of these records. Access tokens and keys of tables stand at
 //! the end, since format 11: a cluster that never had one stays at format 10. A cluster of version 3 writes
 //! format 12, which has all of these and then the records of that version. The definitions of tables and
-//! the issuers of tokens come last.
+//! the issuers of tokens come last. A cluster of version 4 writes format 13, which release 0.3.0 refuses.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -17,7 +17,9 @@ use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8; 8] = b"EBLAMETA";
-const FORMAT: u8 = 12;
+const FORMAT: u8 = 13;
+/// That of a cluster of version 3.
+const FORMAT_0_3: u8 = 12;
 /// That of a cluster before version 3.
 const FORMAT_0_2: u8 = 11;
 /// That of a state without access tokens and keys.
@@ -77,7 +79,8 @@ fn encode(state: &State, keys: &Keyring) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
     out.extend_from_slice(MAGIC);
     out.push(match (state.has_secrets(), state.has_news()) {
-        _ if state.is_of_version_3() => FORMAT,
+        _ if state.is_of_version_4() => FORMAT,
+        _ if state.is_of_version_3() => FORMAT_0_3,
         (true, _) => FORMAT_0_2,
         (false, true) => FORMAT_WITHOUT_SECRETS,
         (false, false) => FORMAT_0_1,
@@ -124,7 +127,7 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         state.access = AccessTokens::deserialize(&mut body)?;
         state.keys = Keyring::deserialize(&mut body)?;
     }
-    if format == FORMAT {
+    if format >= FORMAT_0_3 {
         state.preparing = BTreeMap::deserialize(&mut body)?;
         state.set_first_retentions(&BTreeMap::deserialize(&mut body)?);
         state.dead = BorshDeserialize::deserialize(&mut body)?;
@@ -257,6 +260,9 @@ mod tests {
         assert_eq!(kept.cluster_version(), ClusterVersion(2));
         let _ = apply(&mut state, 3, Command::Finalize { version: ClusterVersion::THIRD });
         assert_eq!(encode_snapshot(&state)[8], 12);
+        assert_eq!(decode_snapshot(&encode_snapshot(&state)).as_ref(), Ok(&state));
+        let _ = apply(&mut state, 4, Command::Finalize { version: ClusterVersion::FOURTH });
+        assert_eq!(encode_snapshot(&state)[8], 13);
         assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state));
     }
 

@@ -471,6 +471,10 @@ impl State {
         self.cluster_version >= ClusterVersion::THIRD
     }
 
+    pub(super) fn is_of_version_4(&self) -> bool {
+        self.cluster_version >= ClusterVersion::FOURTH
+    }
+
     /// Whether it holds access tokens or keys of tables, or did.
     pub(super) fn has_secrets(&self) -> bool {
         !(self.access.is_unused() && self.keys.is_unused())
