@@ -7,12 +7,13 @@
 //! The directory also records the runs that used it, so that the masters can tell it from a copy of it
 //! (`kernel::meta::Runs`). A run is recorded before it registers, and again afterwards.
 //!
-//! It also says how far log and registry were durable (`marks.rs`).
+//! It also says how far log, registry and store were durable (`marks.rs`).
 
 use crate::access::AUDIT_DIR;
 use crate::durable_file;
 use crate::limits::IDENTITY_BYTES_MAX;
 use crate::registry_copy::COPY;
+use crate::store::manifests::Manifests;
 use ebla_kernel::ids::{DiskGeneration, ServerId};
 use ebla_kernel::meta::Runs;
 use ebla_logfiles::Reach;
@@ -30,20 +31,26 @@ const LOCK: &str = "LOCK";
 /// looks for itself.
 const NEW_SINCE_0_1: [&str; 3] = ["data/LEFTOVERS", "data/DAMAGED", COPY];
 
-/// How far log and registry were durable. Older versions noted nothing, which is the default.
+/// How far log, registry and store were durable. Older versions noted nothing, which is the default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Reached {
     /// The end of a synced batch of the log.
     pub log: Reach,
     /// How many changes the registry had.
     pub registry: u64,
+    /// The ends of the manifests at the last flush.
+    pub store: Manifests,
 }
 
 impl Reached {
     /// The further place of each.
     #[must_use]
     pub fn furthest(self, other: Self) -> Self {
-        Self { log: self.log.max(other.log), registry: self.registry.max(other.registry) }
+        Self {
+            log: self.log.max(other.log),
+            registry: self.registry.max(other.registry),
+            store: self.store.furthest(other.store),
+        }
     }
 }
 
@@ -435,9 +442,12 @@ fn render(identity: &Identity) -> String {
         let runs: Vec<String> = runs.iter().map(u64::to_string).collect();
         text += &format!("{name} = {}\n", runs.join(","));
     }
-    let Reached { log, registry } = reached;
+    let Reached { log, registry, store } = reached;
     text += &format!("log_file = {}\nlog_bytes = {}\nregistry_changes = {registry}\n", log.file, log.bytes);
     text += &format!("log_first_file = {log_first_file}\n");
+    for (name, Reach { file, bytes }) in [("rows", store.rows), ("large", store.large)] {
+        text += &format!("{name}_manifest = {file}\n{name}_manifest_bytes = {bytes}\n");
+    }
     if let Some(verdict) = verdict {
         text += &format!("verdict = {}\n", verdict.name());
     }
@@ -488,7 +498,9 @@ fn parse(dir: &Path, text: &str) -> Result<Identity, IdentityError> {
     // Older versions kept none of these.
     let reach = |name: &str| number(name).map(Option::unwrap_or_default);
     let log = Reach { file: reach("log_file")?, bytes: reach("log_bytes")? };
-    let reached = Reached { log, registry: reach("registry_changes")? };
+    let rows = Reach { file: reach("rows_manifest")?, bytes: reach("rows_manifest_bytes")? };
+    let large = Reach { file: reach("large_manifest")?, bytes: reach("large_manifest_bytes")? };
+    let reached = Reached { log, registry: reach("registry_changes")?, store: Manifests { rows, large } };
     let (disk_generation, log_first_file) = (DiskGeneration(generation), reach("log_first_file")?);
     let verdict = match field("verdict") {
         Some(text) => {
@@ -658,7 +670,11 @@ mod tests {
             starts: 7,
             runs: Runs { registered: vec![461_168_601, 842_738_790], tried: vec![730_584_300] },
             registered: Some(registered()),
-            reached: Reached { log: Reach { file: 3, bytes: 48_213 }, registry: 912 },
+            reached: Reached {
+                log: Reach { file: 3, bytes: 48_213 },
+                registry: 912,
+                store: Manifests { rows: Reach { file: 41, bytes: 1_870 }, large: Reach::default() },
+            },
             log_first_file: 2,
             verdict: None,
         };

@@ -1,4 +1,4 @@
-//! How far log and registry must reach at the next start.
+//! How far log, registry and store must reach at the next start.
 //!
 //! A log without its last file, or a registry without its last commits, looks like one of a server that
 //! never wrote them: acknowledged rows would be gone without a word. So `IDENTITY` says how far both were
@@ -9,11 +9,14 @@
 //! - before the first entries of a tablet, of a file or of a process are acknowledged ([`crate::oplog`]),
 //! - every few seconds while something is written, and at a clean stop (`upkeep/flusher.rs`).
 //!
-//! The first file of the log is noted, too. It is forgotten before a purge and noted again after it.
+//! The first file of the log is noted, too. It is forgotten before a purge and noted again after it. The ends of
+//! the store's manifests are noted at a start and after each flush (`store/manifests.rs`).
 
 use crate::identity::{DataDir, IdentityError, Reached};
 use crate::registry::Registry;
+use crate::store::StoreError;
 use ebla_logfiles::Reach;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 /// Notes how far log and registry are durable.
@@ -35,8 +38,21 @@ impl Marks {
     /// # Errors
     /// `Io`.
     pub fn note(&self, log: Reach) -> Result<(), IdentityError> {
-        let reached = Reached { log, registry: self.registry.changes() };
+        let reached = Reached { log, registry: self.registry.changes(), ..Reached::default() };
         self.dir.lock().expect("no holder of this lock panics").reach(reached)
+    }
+
+    /// Notes how far the store in `data` is durable; durable on return. Writes nothing if nothing is new.
+    ///
+    /// # Errors
+    /// `Engine` when the disk fails or is full.
+    pub fn note_store(&self, data: &Path) -> Result<(), StoreError> {
+        let dir = || self.dir.lock().expect("no holder of this lock panics");
+        let known = dir().identity().reached.store;
+        let reached = Reached { store: known.advanced(data)?, ..Reached::default() };
+        dir()
+            .reach(reached)
+            .map_err(|error| StoreError::Engine { tried: "record a flush", source: error.into() })
     }
 
     /// Notes with which file the log begins; durable on return. Without that, a log whose oldest file went
@@ -79,8 +95,10 @@ mod tests {
         entry.entry.end()
     }
 
+    /// Of log and registry. Each start writes new manifests.
     fn reached(opened: &Opened) -> Reached {
-        opened.dir.lock().unwrap().identity().reached
+        let Reached { log, registry, store: _ } = opened.dir.lock().unwrap().identity().reached;
+        Reached { log, registry, ..Reached::default() }
     }
 
     /// A server with a new tablet whose log has two entries.

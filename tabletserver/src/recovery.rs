@@ -8,8 +8,10 @@
 //!
 //! Damage is an error, and the files stay as they are
 //! (`docs/decisions/0008-damage-refuses-to-start.md`). Recovery deletes no unknown file.
-//! `recovery/revived.rs` repairs the one break of a log's chain that is no damage.
+//! `recovery/revived.rs` repairs the one break of a log's chain that is no damage. `recovery/lost_rows.rs` handles a
+//! store that went back.
 
+mod lost_rows;
 mod revived;
 
 use crate::bootstrap_tokens::{BootstrapTokens, Past};
@@ -25,12 +27,12 @@ use crate::registry::{EpochSpan, Registry, ReplicaRecord, ReplicaState, StagedRe
 use crate::registry_copy::{self, COPY, REGISTRY};
 use crate::replica_records::ReplicaRecords;
 use crate::retention::Retentions;
+use crate::store::Store;
 use crate::store::both::BothStores;
 use crate::store::gc::Floors;
 use crate::store::large::WithLarge;
 use crate::store::memory::MemoryStore;
 use crate::store::rocks::{RocksConfig, RocksStore};
-use crate::store::{Store, StoreError};
 use crate::succession::{Inherited, apply_sealed, cut_again, load_tombstones};
 use crate::witness::{Found, Witness};
 use ebla_kernel::entry::{Entry, LogEnd, Payload};
@@ -41,6 +43,7 @@ use ebla_kernel::range_tombstones::RangeTombstones;
 use ebla_kernel::tablet::Seals;
 use ebla_kernel::tablet::token::TokenTable;
 use ebla_logfiles::Extent;
+use lost_rows::{check_store, replay_whole_logs};
 use revived::forget_revived;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -136,7 +139,7 @@ pub fn open(config: &Config) -> Result<Opened, Error> {
 ///
 /// # Errors
 /// As [`open`].
-pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
+pub fn open_in(config: &Config, mut dir: DataDir) -> Result<Opened, Error> {
     let (reached, log_first_file) = match config.accepts_loss {
         true => (Reached::default(), 0),
         false => (dir.identity().reached, dir.identity().log_first_file),
@@ -144,10 +147,8 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
     let (registry, content) = registry_copy::open(&config.data_dir, reached.registry)?;
     let registry_changes = registry.changes();
     let data = config.data_dir.join("data");
-    let look = |source| StoreError::Engine { tried: "read its log", source: Box::new(source) };
-    if let Some(what) = ebla_logfiles::inspect_store(&data).map_err(look)? {
-        return Err(Error::Damaged { what });
-    }
+    let has_lost_rows = check_store(config, &mut dir, &data)?;
+    let (registry, dir) = (Arc::new(registry), Arc::new(Mutex::new(dir)));
     let floors = Arc::new(Floors::new());
     let rocks = RocksConfig {
         write_buffer_bytes: config.memory.memtable_bytes(),
@@ -158,7 +159,8 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
     let disk = RocksStore::open(&data, &rocks, Arc::clone(&floors))?;
     let memory = Arc::new(MemoryStore::new());
     let small = BothStores::new(disk, config.memory.range_cache_bytes, Arc::clone(&memory));
-    let store = Arc::new(WithLarge::open(small, &data, &rocks)?);
+    let marks = Marks::new(Arc::clone(&dir), Arc::clone(&registry));
+    let store = Arc::new(WithLarge::open(small, &data, &rocks)?.recording(move || marks.note_store(&data)));
     let wanted = Extent { first_file: log_first_file, end: reached.log };
     let oplog_config = OplogConfig { wanted, ..OplogConfig::default() };
     let log_dir = config.data_dir.join(LOG);
@@ -173,7 +175,6 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
     let ledger = Arc::new(Ledger::open(&config.data_dir.join("lost"))?);
     let path = config.data_dir.join("tokens");
     let tokens = BootstrapTokens::open(&path).map_err(|source| Error::CreateDirectory { path, source })?;
-    let (registry, dir) = (Arc::new(registry), Arc::new(Mutex::new(dir)));
     oplog.keep_marks(Marks::new(Arc::clone(&dir), Arc::clone(&registry)))?;
     let found = Found { log: oplog.found(), registry_changes, is_enough: config.accepts_loss };
     let witness = Witness::new(Arc::clone(&dir), Arc::clone(&oplog), Arc::clone(&registry), found);
@@ -200,6 +201,19 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
         begin_broken_logs_anew(&opened.cut_stores())?;
     }
     finish_cuts(&opened.cut_stores())?;
+    if has_lost_rows {
+        replay_whole_logs(&opened.oplog, &opened.replicas)?;
+    }
+    recover_all(&mut opened)?;
+    if config.accepts_loss {
+        opened.dir.lock().expect("no holder of this lock panics").accept_loss()?;
+    }
+    opened.store.record()?;
+    info!(replicas = opened.recovered.len(), "the data directory is open");
+    Ok(opened)
+}
+
+fn recover_all(opened: &mut Opened) -> Result<(), Error> {
     for retired in opened.replicas.retired() {
         forget_revived(&opened.oplog, retired.tablet, retired.flushed)?;
     }
@@ -214,11 +228,7 @@ pub fn open_in(config: &Config, dir: DataDir) -> Result<Opened, Error> {
         };
         opened.recovered.push(recovered);
     }
-    if config.accepts_loss {
-        opened.dir.lock().expect("no holder of this lock panics").accept_loss()?;
-    }
-    info!(replicas = opened.recovered.len(), "the data directory is open");
-    Ok(opened)
+    Ok(())
 }
 
 impl Opened {

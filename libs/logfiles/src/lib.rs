@@ -15,7 +15,7 @@
 //! | `batches.rs`, `lz4.rs` | damage in files of raft-engine, and in their compressed blocks |
 //! | `numbers.rs` | gaps in the numbers of entries |
 //! | `reach.rs` | from where to where a log reaches |
-//! | `store.rs` | damage in the logs of RocksDB |
+//! | `store.rs` | damage in the logs of RocksDB, and the end of its manifest |
 //! | `sectors.rs`, `disk.rs` | what a power cut leaves of a write; a file as the disk has it |
 
 mod batches;
@@ -31,7 +31,7 @@ mod zeroing;
 pub use batches::cut_damage;
 pub use log::Log;
 pub use reach::{Extent, Follower, Reach};
-pub use store::inspect as inspect_store;
+pub use store::{inspect as inspect_store, manifest_end};
 
 use batches::{inspect, lost_of, remove_unbegun};
 use raft_engine::internals::{EventListener, LogQueue};

@@ -6,9 +6,10 @@
 //! unreadable one is looked for here.
 
 use crate::disk;
+use crate::reach::Reach;
 use crate::sectors::has_unwritten;
-use std::fs;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 const BLOCK_BYTES: usize = 32 * 1024;
@@ -27,6 +28,39 @@ pub fn inspect(dir: &Path) -> io::Result<Option<String>> {
         }
     }
     Ok(None)
+}
+
+/// The end of the readable records in the current manifest of the RocksDB in `dir`; the default if there is none.
+/// Records before `known` are not read again. The engine may be running: the place is durable on return.
+///
+/// # Errors
+/// When a file cannot be read or synced.
+pub fn manifest_end(dir: &Path, known: Reach) -> io::Result<Reach> {
+    // A running engine may replace the manifest that `CURRENT` has just named.
+    let (number, mut file) = match open_manifest(dir).or_else(|_| open_manifest(dir)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Reach::default()),
+        opened => opened?,
+    };
+    let start = if number == known.file { known.bytes - known.bytes % BLOCK_BYTES as u64 } else { 0 };
+    let mut bytes = Vec::new();
+    file.seek(SeekFrom::Start(start))?;
+    file.read_to_end(&mut bytes)?;
+    let end = Reach { file: number, bytes: start + readable_bytes(&bytes) as u64 };
+    // A compaction may not have synced its record yet.
+    if end != known {
+        file.sync_data()?;
+    }
+    if end.file != known.file {
+        File::open(dir)?.sync_all()?;
+    }
+    Ok(end)
+}
+
+fn open_manifest(dir: &Path) -> io::Result<(u64, File)> {
+    let name = String::from_utf8(fs::read(dir.join("CURRENT"))?).unwrap_or_default();
+    let name = name.trim_end();
+    let number = name.strip_prefix("MANIFEST-").and_then(|number| number.parse().ok());
+    Ok((number.ok_or(io::ErrorKind::NotFound)?, File::open(dir.join(name))?))
 }
 
 fn logs(dir: &Path) -> io::Result<Vec<PathBuf>> {
@@ -48,8 +82,8 @@ fn logs(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(logs)
 }
 
-/// Where a log is broken although readable records follow, and all of it was written.
-fn damage_in(bytes: &[u8]) -> Option<usize> {
+/// Where the first unreadable record begins. `bytes` begin with a block.
+fn readable_bytes(bytes: &[u8]) -> usize {
     let mut offset = 0;
     while offset < bytes.len() {
         let left = BLOCK_BYTES - offset % BLOCK_BYTES;
@@ -59,6 +93,12 @@ fn damage_in(bytes: &[u8]) -> Option<usize> {
             None => break,
         };
     }
+    offset.min(bytes.len())
+}
+
+/// Where a log is broken although readable records follow, and all of it was written.
+fn damage_in(bytes: &[u8]) -> Option<usize> {
+    let offset = readable_bytes(bytes);
     let behind = (offset + 1..bytes.len()).find(|at| {
         bytes.get(at + 6).is_some_and(|kind| TYPES.contains(kind)) && read_record(bytes, *at).is_some()
     })?;

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-const FILE: &str = "FORMAT";
+pub(super) const FILE: &str = "FORMAT";
 
 /// Refuses a directory of a newer format than `known`.
 pub(super) fn check(dir: &Path, known: u32) -> Result<(), StoreError> {

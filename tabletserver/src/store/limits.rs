@@ -188,6 +188,9 @@ pub const CURSOR_WORK: usize = 16;
 pub const LARGE_MEMTABLE_BYTES: usize = 16 << 20;
 pub const LARGE_MEMTABLES: i32 = 3;
 
+/// A flush of large rows begins only if it leaves this much of the disk free, for the log and the registry.
+pub const LARGE_FLUSH_MARGIN_BYTES: u64 = 1 << 20;
+
 /// Blob files go to the disk in pieces of this size.
 pub const LARGE_SYNC_BYTES: u64 = 256 << 10;
 

@@ -24,6 +24,7 @@
 //! | `page_rows.rs`, `page_bytes.rs` | where the rows of a page go; the bytes of those that are kept |
 //! | `changes.rs`, `expired.rs` | changes between two timestamps; expired rows |
 //! | `damage.rs` | damaged files, from the moment that they were met |
+//! | `manifests.rs` | how far the engines are durable, to detect a store that went back |
 //! | `digest.rs` | what a read at a timestamp sees, to be compared with other copies |
 //! | `gc.rs`, `leftovers.rs` | garbage floors and collection; files that still hold removed versions |
 //! | `split_points.rs` | keys that cut a range into parts of the same size |
@@ -41,6 +42,7 @@ pub mod large;
 mod leftovers;
 mod limits;
 pub mod live;
+pub mod manifests;
 pub mod memory;
 pub mod memory_tables;
 pub mod neighbours;

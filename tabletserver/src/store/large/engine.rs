@@ -40,6 +40,10 @@ pub(super) struct Engine {
     /// The bytes of values that were removed since the last compaction of all keys. At a start that is unknown.
     pub removed_bytes: AtomicU64,
     pub space_due: Mutex<Instant>,
+    /// Whether the memtable may grow, because the disk is full.
+    pub defers_flushes: Mutex<bool>,
+    /// The bytes of values that were removed since the last flush. It may not have to write them.
+    pub spared_bytes: AtomicU64,
     tables: ArcSwap<BTreeSet<TableId>>,
 }
 
@@ -76,6 +80,8 @@ impl Engine {
             damage,
             space_due: Instant::now().into(),
             removed_bytes: (u64::MAX / 2).into(),
+            defers_flushes: false.into(),
+            spared_bytes: 0.into(),
             tables: ArcSwap::default(),
         };
         match engine.find_tables() {
@@ -112,7 +118,10 @@ impl Engine {
 
     /// Notes damage.
     pub(super) fn failed(&self, tried: &'static str, source: rocksdb::Error) -> StoreError {
-        let error = read_error(tried, source);
+        // The engine looks for a blob file only when it reads one of its values.
+        let is_missing = source.as_ref().contains(".blob: No such file");
+        let error =
+            if is_missing { StoreError::corrupt(source.to_string()) } else { read_error(tried, source) };
         if let StoreError::Corrupt { what } = &error
             && self.damage.note(what)
         {
@@ -162,9 +171,14 @@ impl Engine {
         for &Applied { table, ts, change } in changes {
             let Change::Put { key, body, expires_ms } = change else { continue };
             self.note(table);
+            let stored_key = key::encode_row(table, key, ts);
+            // The log of a restarted server repeats versions that have their space in a blob file already.
+            if matches!(self.db.get_pinned(tagged(HEAD, &stored_key)), Ok(Some(_))) {
+                continue;
+            }
             stored_value.clear();
             value::put(body, *expires_ms, &mut stored_value);
-            put(&mut batch, &key::encode_row(table, key, ts), &stored_value);
+            put(&mut batch, &stored_key, &stored_value);
         }
         self.write(batch, 0)
     }
@@ -193,16 +207,22 @@ impl Engine {
         [HEAD, VALUE].into_iter().for_each(|tag| batch.delete_range(tagged(tag, &from), tagged(tag, &to)));
         self.write(batch, 0)?;
         self.removed_bytes.store(u64::MAX / 2, Ordering::Relaxed);
+        self.spared_bytes.store(u64::MAX / 2, Ordering::Relaxed);
         self.flush()
     }
 
     pub(super) fn flush(&self) -> Result<(), StoreError> {
-        self.db.flush().map_err(|e| self.failed("flush large rows", e))
+        self.check_space()?;
+        self.db.flush().map_err(|e| self.failed("flush large rows", e))?;
+        self.spared_bytes.store(0, Ordering::Relaxed);
+        Ok(())
     }
 
     pub(super) fn write(&self, batch: WriteBatch, removed_bytes: u64) -> Result<(), StoreError> {
+        self.size_memtable(batch.size_in_bytes());
         self.db.write_opt(batch, &without_log()).map_err(|e| self.failed("write large rows", e))?;
         self.removed_bytes.fetch_add(removed_bytes, Ordering::Relaxed);
+        self.spared_bytes.fetch_add(removed_bytes, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -70,7 +70,8 @@ impl<S: Store> Incoming for Divided<'_, S> {
             // The other memtables stay free for uploads.
             engine.flush()?;
         }
-        self.small.install(tombstones)
+        self.small.install(tombstones)?;
+        self.store.record()
     }
 }
 

@@ -7,11 +7,13 @@
 //! |---|---|
 //! | `engine.rs` | heads and values in RocksDB with blob files |
 //! | `cursor.rs` | a cursor that reads values on demand, and one over both engines |
+//! | `headroom.rs` | defers flushes on a full disk |
 //! | `incoming.rs` | a range that arrives from another server or a backup |
 //! | `space.rs` | returns the space of removed values |
 
 mod cursor;
 mod engine;
+mod headroom;
 mod incoming;
 mod space;
 
@@ -32,7 +34,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// The directory of the engine, and the empty file that says that it must exist.
-const DIR: &str = "large";
+pub(super) const DIR: &str = "large";
 const MARKER: &str = "HAS_LARGE";
 
 /// A store, and the large rows beside it.
@@ -44,6 +46,7 @@ pub struct WithLarge<S> {
     config: RocksConfig,
     unflushed_bytes: AtomicU64,
     patience: Patience,
+    recorder: Box<dyn Fn() -> Result<(), StoreError> + Send + Sync>,
 }
 
 impl<S: Store> WithLarge<S> {
@@ -59,14 +62,28 @@ impl<S: Store> WithLarge<S> {
             config: config.clone(),
             unflushed_bytes: 0.into(),
             patience: Patience::new(dir),
+            recorder: Box::new(|| Ok(())),
         };
-        if dir.join(MARKER).exists() {
-            if !dir.join(DIR).join("CURRENT").exists() {
-                return Err(StoreError::corrupt(format!("{} is missing", dir.join(DIR).display())));
-            }
+        if dir.join(DIR).join("CURRENT").exists() {
             store.created()?;
+        } else if dir.join(MARKER).exists() {
+            return Err(StoreError::corrupt(format!("{} is missing", dir.join(DIR).display())));
         }
         Ok(store)
+    }
+
+    /// Runs `recorder` whenever the store has made something durable, before its caller learns of that.
+    #[must_use]
+    pub fn recording(self, recorder: impl Fn() -> Result<(), StoreError> + Send + Sync + 'static) -> Self {
+        Self { recorder: Box::new(recorder), ..self }
+    }
+
+    /// Records how far the store is durable.
+    ///
+    /// # Errors
+    /// Those of the recorder.
+    pub fn record(&self) -> Result<(), StoreError> {
+        (self.recorder)()
     }
 
     fn created(&self) -> Result<&Engine, StoreError> {
@@ -190,12 +207,15 @@ impl<S: Store> Store for WithLarge<S> {
     fn flush(&self) -> Result<(), StoreError> {
         self.unflushed_bytes.store(0, Ordering::Relaxed);
         self.large.get().map_or(Ok(()), Engine::flush)?;
-        self.small.flush()
+        self.small.flush()?;
+        self.record()
     }
 
     fn clear_range(&self, table: TableId, range: &KeyRange) -> Result<(), StoreError> {
         self.of(table).map_or(Ok(()), |engine| engine.clear(table, range))?;
-        self.small.clear_range(table, range)
+        self.small.clear_range(table, range)?;
+        // Tables must be dropped on a full disk too. The next flush records it.
+        self.record().or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })
     }
 
     fn drop_files(&self, table: TableId, range: &KeyRange) -> Result<(), StoreError> {

@@ -1,0 +1,95 @@
+//! A store that has gone back, or whose list of files is damaged, is never served as it is.
+
+use anyhow::{Result, ensure};
+use ebla_cluster_tests::cli::exit;
+use ebla_cluster_tests::cluster::{Cluster, READY_MAX, eventually};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The path and content of an engine's manifest.
+fn manifest(engine: &Path) -> Result<(PathBuf, Vec<u8>)> {
+    let path = engine.join(fs::read_to_string(engine.join("CURRENT"))?.trim());
+    Ok((path.clone(), fs::read(path)?))
+}
+
+/// Stops the first server, which flushes, and removes that flush from the manifest of its rows.
+fn lose_last_flush(cluster: &mut Cluster) -> Result<()> {
+    let (path, before) = manifest(&cluster.servers[0].data_dir.join("data"))?;
+    cluster.servers[0].process().stop()?;
+    Ok(fs::write(path, before)?)
+}
+
+fn assert_refuses(cluster: &mut Cluster, reason: &str) -> Result<()> {
+    let ended = cluster.servers[0].start()?.wait(READY_MAX)?;
+    let log = cluster.servers[0].process().log_text();
+    ensure!(!ended.success() && log.lines().rev().take(3).any(|line| line.contains(reason)), "{log}");
+    Ok(())
+}
+
+#[test]
+fn other_copies_repair_it() -> Result<()> {
+    let mut cluster = Cluster::start(1, 3)?;
+    let cli = cluster.cli();
+    let _ = cli.run(&["table", "create", "t"]).expect(exit::OK);
+    cluster.wait_until_whole(3, &[])?;
+    let id = cluster.id_of(0)?;
+    cluster.let_lead(id);
+    let _ = cli.run(&["add", "t", "n", "100", "--ack", "in-sync"]).expect(exit::OK);
+    lose_last_flush(&mut cluster)?;
+    cluster.servers[0].start()?;
+    let aside = cluster.servers[0].data_dir.join("damaged");
+    eventually("the server replaces its files", READY_MAX, || aside.exists())?;
+    cluster.wait_until_whole(3, &[])?;
+    cluster.let_lead(id);
+    assert_eq!(cli.run(&["add", "t", "n", "1"]).text().trim(), "101");
+    Ok(())
+}
+
+#[test]
+fn a_sole_copy_refuses_until_the_loss_is_accepted_and_then_replays_its_log() -> Result<()> {
+    let mut cluster = Cluster::start(1, 1)?;
+    let cli = cluster.cli();
+    let _ = cli.run(&["table", "create", "t"]).expect(exit::OK);
+    let _ = cli.run(&["add", "t", "n", "100"]).expect(exit::OK);
+    lose_last_flush(&mut cluster)?;
+    for _ in 0..2 {
+        assert_refuses(&mut cluster, "has lost flushed rows")?;
+    }
+    cluster.servers[0].add_flags(&["--accept-loss"]);
+    cluster.servers[0].start()?;
+    cluster.wait_until_serving()?;
+    assert_eq!(cli.run(&["add", "t", "n", "1"]).text().trim(), "101");
+    Ok(())
+}
+
+#[test]
+fn no_damage_to_the_list_of_files_deletes_chunks() -> Result<()> {
+    let mut cluster = Cluster::start(1, 1)?;
+    let (cli, content) = (cluster.cli(), vec![7; 1 << 20]);
+    let _ = cli.run(&["table", "create", "media", "--shape", "files"]).expect(exit::OK);
+    let _ = cli.run_with_input(&["file", "put", "media", "f", "-"], &content).expect(exit::OK);
+    let data = cluster.servers[0].data_dir.join("data");
+    let (large, aside) = (data.join("large"), cluster.place.path().join("aside"));
+    let (path, unflushed) = manifest(&large)?;
+    cluster.servers[0].process().stop()?;
+    let whole = fs::read(&path)?;
+
+    // The length of the flush's record, which no checksum covers.
+    let mut flipped = whole.clone();
+    flipped[unflushed.len() + 5] ^= 0x10;
+    for damaged in [unflushed, flipped] {
+        fs::write(&path, damaged)?;
+        assert_refuses(&mut cluster, "data/large")?;
+    }
+    fs::write(&path, whole)?;
+    fs::remove_file(data.join("HAS_LARGE"))?;
+    for missing in [data.join("CURRENT"), large.join("CURRENT"), large] {
+        fs::rename(&missing, &aside)?;
+        assert_refuses(&mut cluster, "CURRENT is missing")?;
+        fs::rename(&aside, &missing)?;
+    }
+    cluster.servers[0].start()?;
+    cluster.wait_until_serving()?;
+    ensure!(cli.run(&["file", "get", "media", "f"]).expect(exit::OK).stdout == content);
+    Ok(())
+}
