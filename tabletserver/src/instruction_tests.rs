@@ -185,8 +185,8 @@ impl Server {
         let mut submitted: HashMap<u64, SubmittedWrite> = HashMap::new();
         let mut requests = Vec::with_capacity(writes.len());
         for (call, write) in (0..).zip(writes) {
-            let write = self.node.check_write(write).unwrap();
-            let Place::Here(write) = self.node.place_write(write).unwrap() else {
+            let write = self.node.check_write(write).ok().unwrap();
+            let Place::Here(write) = self.node.place_write(write).ok().unwrap() else {
                 panic!("the tablet serves already")
             };
             let (request, write) = write.into_request(Reply::Stream { call, to: self.answers.clone() });

@@ -59,6 +59,7 @@ mod older_metadata;
 mod reconfigure;
 mod released;
 mod restarts;
+mod retries;
 mod rooms;
 mod round_trips;
 mod row_groups;

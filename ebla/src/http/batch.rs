@@ -39,7 +39,17 @@ pub async fn write(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
                  first, or use `ebla delete-range`",
                 escape(&end)
             );
-            return Err(Trouble::new(StatusCode::CONFLICT, Reason::BatchSpansTablets, hint));
+            // The first try may have committed before a split. Only the server knows that. It refuses such a range
+            // beside any other operation, so a lone range goes twice.
+            let doubled = batch(operations.iter().cycle().take(operations.len().max(2)).cloned().collect());
+            return call.write(&table, doubled, ack, &[&body.bytes[..]]).await.map_err(|trouble| {
+                let spans = trouble.object()["reason"] == Reason::BatchSpansTablets.as_str();
+                if spans {
+                    Trouble::new(StatusCode::CONFLICT, Reason::BatchSpansTablets, hint)
+                } else {
+                    trouble
+                }
+            });
         }
     }
     call.write(&table, batch(operations), ack, &[&body.bytes[..]]).await

@@ -60,13 +60,17 @@ impl Tablet {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Stopped> {
         write.level = self.leader.as_ref().map_or(write.level, |leader| leader.level_for(write.level));
-        let epoch = self.check_write(context, &write)?;
+        if self.serving_leader().ok_or(Refusal::NotLeader)?.transfer.is_some() {
+            return Err(Refusal::Transferring.into());
+        }
+        // Before the checks: the first try may have passed them, for example before a split.
         if let Some(token) = write.token
             && self.is_retry(token, &write)?
         {
             self.answer_waiting(context, effects);
             return Ok(());
         }
+        let epoch = self.check_write(context, &write)?;
         if self.holds_writes() {
             return Err(self.park(write));
         }
@@ -182,9 +186,6 @@ impl Tablet {
     /// The epoch to write in, or why not: everything that can be known before writing.
     fn check_write(&self, context: Context<'_>, write: &WriteRequest) -> Result<Epoch, Stopped> {
         let leader = self.serving_leader().ok_or(Refusal::NotLeader)?;
-        if leader.transfer.is_some() {
-            return Err(Refusal::Transferring.into());
-        }
         if !leader.holds_lease(context) || !leader.can_reach(context, write.level) {
             return Err(Refusal::NotEnoughReplicas.into());
         }

@@ -26,6 +26,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+/// The operation that a write with this token has become.
+fn written_as(journal: &CopyJournal, token: Token) -> Option<OpId> {
+    journal.with(|open: &mut Open| open.tokens.get(token).or(open.journal.written(token))).flatten()
+}
+
 impl Node {
     /// Runs a write at the copy here.
     ///
@@ -52,14 +57,23 @@ impl Node {
         token: Token,
     ) -> Result<v1::GetOutcomeResponse, ApiError> {
         let tablet = self.replica_of(table, key)?;
-        let id = tablet.journal().and_then(|journal| {
-            let find = |open: &mut Open| open.tokens.get(token).or(open.journal.written(token));
-            journal.with(find).flatten()
-        });
+        let id = tablet.journal().and_then(|journal| written_as(journal, token));
         let outcome = if id.is_some() { v1::WriteOutcome::Committed } else { v1::WriteOutcome::Unknown };
         let (epoch, seq) = id.map_or((0, 0), |id| (id.writer.0, id.seq.0));
         let ts = id.map_or(0, |_| Hlc::new(token.issued_ms, 0).0);
         Ok(v1::GetOutcomeResponse { outcome: outcome as i32, ts, epoch, seq, results: Vec::new() })
+    }
+
+    /// The outcome of an earlier try of a write, if the copy here knows one.
+    pub(crate) async fn earlier_try_alone(
+        &self,
+        write: &CheckedWrite,
+    ) -> Result<Option<v1::WriteResponse>, ApiError> {
+        let tablet = self.replica_of(&write.table, route_key(&write.ops))?;
+        let Some(journal) = tablet.journal() else { return Ok(None) };
+        let Some(id) = written_as(journal, write.token) else { return Ok(None) };
+        let taken = self.known(journal, write, id)?;
+        Ok(Some(self.acknowledge(write, (&tablet, journal), taken).await))
     }
 
     async fn write_to_journal(&self, write: &CheckedWrite) -> Result<v1::WriteResponse, ApiError> {
@@ -69,18 +83,30 @@ impl Node {
         {
             delay.pass().await;
         }
-        let (tablet, journal, taken) = self.take_alone(write).await?;
+        match self.take_alone(write).await {
+            Ok((tablet, journal, taken)) => Ok(self.acknowledge(write, (&tablet, &journal), taken).await),
+            Err(refusal) => Box::pin(self.earlier_try_alone(write)).await.ok().flatten().ok_or(refusal),
+        }
+    }
+
+    /// Waits until a write in the journal has reached its level, or time is up.
+    async fn acknowledge(
+        &self,
+        write: &CheckedWrite,
+        (tablet, journal): (&TabletHandle, &CopyJournal),
+        taken: Taken,
+    ) -> v1::WriteResponse {
         let Taken { id, stamp, results, durable } = taken;
         let left = Duration::from_millis(write.deadline.ms_since(self.clock.tick()));
         if !matches!(tokio::time::timeout(left, durable).await, Ok(Ok(()))) {
             // The server stops and may have it on disk, or the disk hangs or is full.
-            return Ok(undecided(v1::WriteOutcome::Unknown, write.token));
+            return undecided(v1::WriteOutcome::Unknown, write.token);
         }
         let level = match write.level {
-            AckLevel::Copies(copies) if copies > 1 => self.spread(&journal, id, copies, write).await,
+            AckLevel::Copies(copies) if copies > 1 => self.spread(journal, id, copies, write).await,
             AckLevel::Copies(_) | AckLevel::Local | AckLevel::Leader | AckLevel::InSync => AckLevel::Local,
         };
-        Ok(response(&tablet, write, id, stamp, level, results))
+        response(tablet, write, id, stamp, level, results)
     }
 
     /// Reads what the write looks at, and hands it to the journal, until the rows stand still in between.
@@ -94,7 +120,9 @@ impl Node {
                 return Err(ApiError::new(Reason::Draining, hint));
             }
             let tablet = self.replica_of(&write.table, route_key(&write.ops))?;
-            if !fits(&write.ops, &tablet.range) {
+            // Until its journal is open, the child of a split does not know the tokens of its parent.
+            let open = tablet.journal().map(|journal| (journal, journal.at()));
+            if matches!(open, Some((_, Some(_)))) && !fits(&write.ops, &tablet.range) {
                 let hint = format!(
                     "a batch is atomic within one tablet, and some of its rows are outside of tablet {}: \
                      split the batch by tablet; nothing was written",
@@ -103,7 +131,7 @@ impl Node {
                 return Err(ApiError::new(Reason::BatchSpansTablets, hint).with("tablet", tablet.id.0));
             }
             self.admit(&tablet, write)?;
-            let untaken = match tablet.journal().map(|journal| (journal, journal.at())) {
+            let untaken = match open {
                 Some((journal, Some(at))) => {
                     let request = Request {
                         ops: write.ops.clone(),
@@ -120,7 +148,7 @@ impl Node {
                         }
                         Err(Untaken::Refused(Refusal::Known(id))) => {
                             let journal = Arc::clone(journal);
-                            let taken = self.known(&tablet, &journal, write, id)?;
+                            let taken = self.known(&journal, write, id)?;
                             return Ok((tablet, journal, taken));
                         }
                         Err(untaken) => untaken,
@@ -204,17 +232,20 @@ impl Node {
     }
 
     /// The answer to a retry of a write that is there: counters have the value that the copy shows now.
-    fn known(
-        &self,
-        tablet: &TabletHandle,
-        journal: &CopyJournal,
-        write: &CheckedWrite,
-        id: OpId,
-    ) -> Result<Taken, ApiError> {
+    fn known(&self, journal: &CopyJournal, write: &CheckedWrite, id: OpId) -> Result<Taken, ApiError> {
         let mut results = Vec::with_capacity(write.ops.len());
         for op in &write.ops {
             results.push(match &op.action {
-                Action::Add { key, .. } => OpResult::Counter(self.counter_alone(tablet, journal, key)?),
+                Action::Add { key, .. } => {
+                    // After a split the counter may belong to another tablet, which may have left this server.
+                    let tablet = self.replica_of(&write.table, key).ok();
+                    match tablet.as_ref().and_then(|tablet| Some((tablet, tablet.journal()?))) {
+                        Some((tablet, journal)) => {
+                            OpResult::Counter(self.counter_alone(tablet, journal, key)?)
+                        }
+                        None => OpResult::Done,
+                    }
+                }
                 Action::Set { .. }
                 | Action::Delete { .. }
                 | Action::DeleteRange { .. }

@@ -15,6 +15,7 @@
 //! | `admission.rs` | whether disk, memory and tablet take a write |
 //! | `successor.rs` | requests that wait for the successor of a tablet |
 //! | `refusal.rs` | refusals: what a client is told, and what it can do next |
+//! | `retry.rs` | a refused write that is the retry of a committed one |
 //! | `meters.rs`, `slow.rs` | what is counted of requests; what the slow log hears of them |
 
 mod admission;
@@ -28,6 +29,7 @@ mod read;
 mod reader;
 mod refusal;
 mod replica_read;
+mod retry;
 mod slow;
 mod snapshot;
 mod successor;

@@ -5,6 +5,7 @@
 //! to serve, the children's from when they are there; both only on the server that led.
 
 use super::node::Node;
+use super::retry::Refused;
 use super::write::{CheckedWrite, Place, PlacedWrite};
 use crate::limits;
 use crate::routes::TableInfo;
@@ -44,13 +45,13 @@ impl Node {
     ///
     /// # Errors
     /// As [`Self::place_write`].
-    pub async fn place_at_successor(&self, write: CheckedWrite) -> Result<PlacedWrite, ApiError> {
+    pub async fn place_at_successor(&self, write: CheckedWrite) -> Result<PlacedWrite, Refused> {
         self.await_successor(&write.table, route_key(&write.ops)).await;
         match self.place_write(write)? {
             Place::Here(write) => Ok(write),
             // It waited once, and the client can try elsewhere meanwhile.
             Place::Awaited(write) | Place::Alone(write) => {
-                Err(self.elsewhere(&write.table, route_key(&write.ops)))
+                Err(self.elsewhere(&write.table, route_key(&write.ops)).into())
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The way of a write, from top to bottom. Refusals are in `refusal.rs`.
+//! The way of a write, from top to bottom. Refusals are in `refusal.rs`, and those of retries in `retry.rs`.
 //!
 //! 1. [`Node::check_write`]: the request against the limits, its table, level and token.
 //! 2. [`Node::place_write`]: the tablet of its first row takes it. When other tablets are about to
@@ -10,6 +10,7 @@
 use super::file_reads::or_from_file;
 use super::node::Node;
 use super::refusal::{self, store_error};
+use super::retry::Refused;
 use crate::backpressure::Delay;
 use crate::checked::Checked;
 use crate::heat::Counts;
@@ -103,8 +104,10 @@ impl Node {
     /// # Errors
     /// As the API says of `Write`; nothing was written.
     pub async fn write(&self, request: v1::WriteRequest) -> Result<v1::WriteResponse, ApiError> {
-        let write = self.meters.count_refusal(self.check_write(request))?;
-        self.write_checked(write).await
+        match self.check_write(request) {
+            Ok(write) => self.write_checked(write).await,
+            Err(refused) => Box::pin(self.answer_refused(refused)).await,
+        }
     }
 
     /// Steps 2 to 4.
@@ -116,30 +119,45 @@ impl Node {
             Ok(Place::Here(write)) => Ok(write),
             Ok(Place::Awaited(write)) => self.place_at_successor(write).await,
             Ok(Place::Alone(write)) => return self.write_alone(write).await,
-            Err(error) => Err(error),
+            Err(refused) => Err(refused),
         };
-        self.run_write(self.meters.count_refusal(place)?).await
+        match place {
+            Ok(write) => self.run_write(write).await,
+            Err(refused) => Box::pin(self.answer_refused(refused)).await,
+        }
     }
 
     /// Step 1: the request against the limits and what its table allows.
     ///
     /// # Errors
     /// As the API says of `Write`; nothing was written.
-    pub fn check_write(&self, request: v1::WriteRequest) -> Result<CheckedWrite, ApiError> {
+    pub fn check_write(&self, request: v1::WriteRequest) -> Result<CheckedWrite, Refused> {
         if is_system_name(&request.table) {
             let hint = format!("table {} belongs to the system: write to a table of yours", request.table);
-            return Err(ApiError::new(Reason::BadRequest, hint));
+            return Err(ApiError::new(Reason::BadRequest, hint).into());
         }
-        let write = self.check_any_write(request);
-        if let Some(hint) = write.as_ref().ok().and_then(|write| write.table.definitions.read_only()) {
-            return Err(ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint)));
+        let write = self.check_any_write(request)?;
+        if let Some(hint) = write.table.definitions.read_only() {
+            let error = ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint));
+            return Err(self.refuse(write, error));
         }
-        write
+        Ok(write)
     }
 
     /// The same, also for tables that only feeds write.
     #[inline]
-    pub(super) fn check_any_write(&self, request: v1::WriteRequest) -> Result<CheckedWrite, ApiError> {
+    pub(super) fn check_any_write(&self, request: v1::WriteRequest) -> Result<CheckedWrite, Refused> {
+        let write = self.check_request(request)?;
+        let values = check_values(&self.extensions, &write.table, &write.ops);
+        match values.and_then(|()| check_level(write.level, &write.table)) {
+            Ok(_) => Ok(write),
+            Err(error) => Err(self.refuse(write, error)),
+        }
+    }
+
+    /// The checks that do not depend on settings which can change.
+    #[inline]
+    fn check_request(&self, request: v1::WriteRequest) -> Result<CheckedWrite, ApiError> {
         if self.stopping.load(Ordering::Relaxed) {
             return Err(refusal::stopping());
         }
@@ -161,8 +179,7 @@ impl Node {
             ));
         }
         check_groups(&ops, calls, &table)?;
-        check_values(&self.extensions, &table, &ops)?;
-        let level = check_level(convert::ack(request.ack.as_ref())?.unwrap_or(table.ack), &table)?;
+        let level = convert::ack(request.ack.as_ref())?.unwrap_or(table.ack);
         if table.shape.is_crdt() && ops.iter().any(|op| op.condition.is_some()) {
             return Err(refusal::needs_order(&table));
         }
@@ -187,7 +204,7 @@ impl Node {
     /// # Errors
     /// `NOT_LEADER` or `UNAVAILABLE`, or the reason for which disk, memory or tablet do not take it;
     /// nothing was written.
-    pub fn place_write(&self, write: CheckedWrite) -> Result<Place, ApiError> {
+    pub fn place_write(&self, write: CheckedWrite) -> Result<Place, Refused> {
         if write.table.shape.is_crdt() {
             return Ok(Place::Alone(write));
         }
@@ -196,10 +213,13 @@ impl Node {
             Err(_) if self.awaits_successor(&write.table, route_key(&write.ops)) => {
                 return Ok(Place::Awaited(write));
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         };
         let sealer = self.keys.sealer(&write.table)?;
-        let memory = self.admit(&tablet, &write)?;
+        let memory = match self.admit(&tablet, &write) {
+            Ok(memory) => memory,
+            Err(error) => return Err(self.refuse(write, error)),
+        };
         let delay = self.delay_of(&tablet, &write)?;
         self.note_writes(&tablet, &write.ops);
         let CheckedWrite { table: _, ops, level, token, deadline, calls: _, checked } = write;
@@ -368,7 +388,7 @@ impl Node {
     }
 
     /// What the core said of a write, for the wire.
-    fn write_response(
+    pub(super) fn write_response(
         &self,
         tablet: &TabletHandle,
         answer: Answer,

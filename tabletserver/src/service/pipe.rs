@@ -430,14 +430,21 @@ impl Pipe {
     fn take_write(&mut self, id: u64, write: WriteRequest) -> Option<PipeAnswer> {
         let bytes = write.encoded_len();
         let write = self.node.check_write(write).and_then(|write| self.node.place_write(write));
-        match self.node.meters.count_refusal(write) {
+        match write {
             Ok(Place::Here(write)) if self.delays.holds_up(&write) => {
                 self.delay(PipedWrite { call: id, write, bytes })
             }
             Ok(Place::Here(write)) => self.write(id, write, bytes),
             Ok(Place::Awaited(write)) => self.write_later(id, write),
             Ok(Place::Alone(write)) => self.write_alone(id, write),
-            Err(error) => Some(answer(id, Err(error))),
+            Err(refused) if refused.retry.is_some() => {
+                let node = Arc::clone(&self.node);
+                self.spawn(async move {
+                    Done::Answer(answer(id, node.answer_refused(refused).await.map(WireAnswer::Write)), None)
+                });
+                None
+            }
+            Err(refused) => Some(answer(id, self.node.meters.count_refusal(Err(refused.error)))),
         }
     }
 
@@ -472,9 +479,9 @@ impl Pipe {
     fn write_later(&mut self, id: u64, write: CheckedWrite) -> Option<PipeAnswer> {
         let node = Arc::clone(&self.node);
         self.spawn(async move {
-            let written = match node.meters.count_refusal(node.place_at_successor(write).await) {
+            let written = match node.place_at_successor(write).await {
                 Ok(write) => node.run_write(write).await,
-                Err(error) => Err(error),
+                Err(refused) => node.answer_refused(refused).await,
             };
             Done::Answer(answer(id, written.map(WireAnswer::Write)), None)
         });
