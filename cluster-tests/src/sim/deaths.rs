@@ -68,10 +68,10 @@ impl World {
     /// From the first start until the cluster is whole again without its dead servers.
     pub(super) fn run_with_deaths(&mut self) -> Result<(), Violation> {
         self.start();
-        self.meta.command(&mut self.env, Command::Finalize { version: ClusterVersion::THIRD });
+        self.meta.command(&mut self.env, Command::Finalize { version: ClusterVersion::NEWEST });
         self.run_until(self.env.profile.chaos_us, |_| false)?;
         let state = self.meta.replay();
-        if state.tablet_count() == 0 || state.cluster_version() < ClusterVersion::THIRD {
+        if state.tablet_count() == 0 || state.cluster_version() < ClusterVersion::NEWEST {
             return self.finish();
         }
         let mut disaster = self.strike(&state);

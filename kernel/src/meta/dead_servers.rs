@@ -120,7 +120,7 @@ impl State {
 
     fn sequel(&self, tablet: &Tablet, dead: &BTreeSet<ServerId>) -> Sequel {
         let Some(spec) = self.table(tablet.table).map(|table| &table.spec) else { return Sequel::Safe };
-        let whole = |replica: &&Replica| self.survives(replica, dead) && is_whole(tablet, replica);
+        let whole = |replica: &&Replica| self.survives(replica, dead) && is_whole(self, tablet, replica);
         let whole: BTreeSet<ReplicaId> = tablet.replicas.iter().filter(whole).map(|it| it.id).collect();
         let in_sync = &whole & &tablet.in_sync;
         if in_sync.is_empty() {

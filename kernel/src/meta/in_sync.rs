@@ -10,7 +10,7 @@ use super::rejection::Rejection;
 use super::reply::Changes;
 use super::state::{State, Tablet};
 use super::tablet_changes::InSyncChange;
-use crate::ids::{Incarnation, ServerId};
+use crate::ids::{Incarnation, ServerId, TabletId};
 use crate::mutated;
 
 /// Progress of a move, in thousandths, whose copy is in sync: what is left takes moments.
@@ -44,17 +44,25 @@ pub(super) fn alter(
     Ok(altered)
 }
 
-/// A copy on its way in has come: its job is past its commit point.
+/// A copy on its way in has come: its job is past its commit point. One that leaves the set has come earlier, or is
+/// the heir of a shed copy.
 fn note_arrival(state: &mut State, change: &InSyncChange, changes: &mut Changes) {
+    let has_come = change.add || state.is_of_version_4();
     let Some(id) = state.index.jobs.get(&change.tablet).copied() else { return };
     if let Some(job) = state.jobs.get_mut(&id)
         && let JobKind::Move(moved) = &job.kind
         && change.replicas.contains(&moved.to)
-        && change.add
+        && has_come
     {
         job.progress = PROGRESS_IN_SYNC;
         changes.jobs.insert(id);
     }
+}
+
+/// Whether the target of a tablet's move has been in sync. It then has all rows up to some entry, unlike a learner.
+pub(super) fn has_arrived(state: &State, tablet: TabletId) -> bool {
+    let job = state.job_of(tablet).filter(|job| matches!(job.kind, JobKind::Move(_)));
+    state.is_of_version_4() && job.is_some_and(|job| job.progress >= PROGRESS_IN_SYNC)
 }
 
 fn check(state: &State, proposer: (ServerId, Incarnation), change: &InSyncChange) -> Result<(), Rejection> {

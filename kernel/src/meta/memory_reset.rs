@@ -41,7 +41,7 @@ impl State {
                 && !tablet
                     .replicas
                     .iter()
-                    .any(|replica| self.holds_data(replica) && is_whole(tablet, replica));
+                    .any(|replica| self.holds_data(replica) && is_whole(self, tablet, replica));
         }
         let (here, lost): (Vec<_>, Vec<_>) =
             tablet.in_sync_replicas().partition(|replica| self.holds_data(replica));

@@ -14,7 +14,7 @@
 //!
 //! Each is a job, an operator's or one of the cluster itself, so a tablet has at most one.
 
-use super::in_sync::is_at_its_least;
+use super::in_sync::{has_arrived, is_at_its_least};
 use super::job::{self, JobKind, JobState, MoveJob, Origin};
 use super::merge;
 use super::rejection::Rejection;
@@ -119,7 +119,11 @@ fn add(state: &mut State, new: NewReplica, time_ms: u64, changes: &mut Changes) 
     let moved = insert_replica(state, new, changes)?;
     match state.index.jobs.get(&new.tablet).copied() {
         Some(id) => {
+            let begins_again = has_arrived(state, new.tablet);
             if let Some(job) = state.jobs.get_mut(&id) {
+                if begins_again {
+                    job.progress = 0;
+                }
                 if let JobKind::Move(known) = &mut job.kind {
                     *known = moved;
                 }
@@ -209,7 +213,13 @@ pub(super) fn give_up(state: &mut State, moved: &MoveJob, changes: &mut Changes)
             job.map_or(Rejection::NoTablet(moved.tablet), |job| Rejection::JobCommitted(Box::new(job)))
         );
     }
-    take_out(state, moved.tablet, moved.to, changes);
+    if has_arrived(state, moved.tablet) {
+        // It may be the last copy with rows. If it is surplus, repair sheds a copy.
+        state.replace_tablet(Tablet { moving: None, ..tablet.clone() });
+        changes.tablets.insert(moved.tablet);
+    } else {
+        take_out(state, moved.tablet, moved.to, changes);
+    }
     Ok(())
 }
 

@@ -16,6 +16,7 @@
 //! The leading master checks first which servers are connected, and for how long the others have been
 //! offline ([`super::Control::plan_unclean`]). The guards here check the records.
 
+use super::in_sync::has_arrived;
 use super::job::{self, JobEnd, JobState};
 use super::past::Unclean;
 use super::rejection::Rejection;
@@ -58,8 +59,10 @@ impl State {
 }
 
 /// A copy on its way in may lack rows until it is in sync for the first time.
-pub(super) fn is_whole(tablet: &Tablet, replica: &Replica) -> bool {
-    tablet.in_sync.contains(&replica.id) || tablet.moving.is_none_or(|moving| moving.to != replica.id)
+pub(super) fn is_whole(state: &State, tablet: &Tablet, replica: &Replica) -> bool {
+    tablet.in_sync.contains(&replica.id)
+        || tablet.moving.is_none_or(|moving| moving.to != replica.id)
+        || has_arrived(state, tablet.id)
 }
 
 /// Whether a tablet restarts empty when all of its copies count as lost.
@@ -96,7 +99,9 @@ pub(super) fn recover(
         return Ok(tablet);
     }
     let is_usable = |id: &ReplicaId| {
-        tablet.replica(*id).is_some_and(|replica| state.holds_data(replica) && is_whole(tablet, replica))
+        tablet
+            .replica(*id)
+            .is_some_and(|replica| state.holds_data(replica) && is_whole(state, tablet, replica))
     };
     if asked.keeps.is_empty() || !asked.keeps.iter().all(is_usable) {
         return Err(Rejection::NotEligible(Box::new(tablet.clone())));

@@ -6,12 +6,13 @@ use ebla_kernel::meta::{ClusterVersion, Command, JournalReport, State};
 use std::fmt::Write as _;
 
 /// The commands that this file knows.
-pub const NAMES: [&str; 3] = ["version-3", "dead", "journals"];
+pub const NAMES: [&str; 4] = ["version-3", "version-4", "dead", "journals"];
 
 /// `dead s=SERVER,..`, or `journals s=SERVER of=TABLE,.. index=INDEX`.
 pub fn command(name: &str, args: &Args, time_ms: u64) -> Command {
     match name {
         "version-3" => Command::Finalize { version: ClusterVersion::THIRD },
+        "version-4" => Command::Finalize { version: ClusterVersion::FOURTH },
         "dead" => Command::DeclareDead { servers: args.servers("s"), time_ms },
         _ => Command::ReportJournals(JournalReport {
             server: ServerId(args.number("s")),

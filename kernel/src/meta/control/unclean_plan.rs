@@ -107,7 +107,7 @@ impl Control {
                 return Err(UncleanRefusal::BrieflyAway { tablet: id, server, address, away_ms });
             }
         }
-        let whole = || tablet.replicas.iter().filter(|replica| is_whole(tablet, replica));
+        let whole = || tablet.replicas.iter().filter(|replica| is_whole(state, tablet, replica));
         let keeps =
             if here.is_empty() { whole().filter(is_here).map(|replica| replica.id).collect() } else { here };
         if keeps.is_empty() {
