@@ -367,6 +367,19 @@ impl RouteCache {
         lost_since.map_or(0, |since| whole_ms(since.elapsed()).max(1))
     }
 
+    /// Whether the masters vouch for the map. Otherwise its rules may have changed, and nothing may be deleted by them.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.old_ms() == 0 && self.look().version > 0
+    }
+
+    /// Whether these settings of a table are those of a current map.
+    #[must_use]
+    pub fn confirms(&self, table: &TableInfo) -> bool {
+        let is_same = |now: &Arc<TableInfo>| std::ptr::eq(&**now, table) || now.table == table.table;
+        self.is_current() && self.look().table_of(table.id).is_some_and(is_same)
+    }
+
     /// The map as it is now and every later change. A change may be seen in both.
     #[must_use]
     pub fn watch(&self) -> (Arc<Routes>, broadcast::Receiver<Arc<v1::WatchRoutesResponse>>) {

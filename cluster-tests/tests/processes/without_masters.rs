@@ -113,3 +113,24 @@ fn a_copy_of_a_directory_takes_no_writes() -> Result<()> {
     assert_awaits_masters(&server.cli(), &["set", "t", "k", "other"]);
     Ok(())
 }
+
+#[test]
+fn nothing_is_deleted_by_the_rules_of_the_last_run() -> Result<()> {
+    let mut cluster = Cluster::start(1, 1)?;
+    let cli = cluster.cli();
+    run(&cli, &["table", "create", "audit", "--shape", "wide"]);
+    run(&cli, &["family", "create", "audit", "log", "--keep", "versions=1"]);
+    run(&cli, &["set", "audit", "k", "first", "--column", "log:a"]);
+    cluster.servers[0].process().stop()?;
+    run(&cli, &["family", "set", "audit", "log", "--keep", "all"]);
+    cluster.masters[0].process().stop()?;
+    start(&mut cluster.servers[0])?;
+    // By the old rule this write removes the first cell, and so does the next walk for garbage.
+    run(&cluster.servers[0].cli(), &["set", "audit", "k", "second", "--column", "log:a"]);
+    std::thread::sleep(Duration::from_secs(7));
+    cluster.masters[0].start()?;
+    eventually("the new rule shows the first cell", PATIENCE, || {
+        cli.run(&["get", "audit", "k", "--versions", "2"]).text().contains("first")
+    })?;
+    Ok(())
+}

@@ -78,6 +78,8 @@ pub struct Scope<'a> {
     pub groups: RowGroups<'a>,
     /// Milliseconds since 1970. A read at a timestamp gets that time.
     pub now_ms: u64,
+    /// Whether the table may have newer definitions than the dialect. An edit must then delete nothing by their rules.
+    pub is_outdated: bool,
 }
 
 /// What an edit reads and changes.

@@ -292,7 +292,7 @@ impl World {
 }
 
 fn scope(tablet: &KeyRange) -> Scope<'_> {
-    Scope { tablet, tablet_bytes: 0, range_tombstones: 0, groups: GROUPS, now_ms: 0 }
+    Scope { tablet, tablet_bytes: 0, range_tombstones: 0, groups: GROUPS, now_ms: 0, is_outdated: false }
 }
 
 #[test]

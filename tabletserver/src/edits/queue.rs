@@ -257,7 +257,9 @@ impl Task {
         let keys = queued.call.edits.iter().map(|edit| &edit.key()[..]);
         let preloaded = self.queue.preloader.load(&self.node.reader, &self.tablet, keys);
         let mut rows = TabletRows::new(&self.node, &self.tablet, now, files).with(preloaded);
-        editor.run(&queued.call.edits, scope(&queued.table, &self.tablet, now.ms()), &mut rows)
+        let mut scope = scope(&queued.table, &self.tablet, now.ms());
+        scope.is_outdated = !self.node.routes.confirms(&queued.table);
+        editor.run(&queued.call.edits, scope, &mut rows)
     }
 }
 

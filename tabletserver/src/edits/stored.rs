@@ -169,6 +169,7 @@ pub(super) fn scope<'a>(table: &'a TableInfo, tablet: &'a TabletHandle, now_ms: 
         // The metadata accepts no dialect without groups.
         groups: table.definitions.groups().unwrap_or(RowGroups::by_slashes(0)),
         now_ms,
+        is_outdated: false,
     }
 }
 

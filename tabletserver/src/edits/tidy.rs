@@ -1,5 +1,6 @@
 //! Lets dialects remove their garbage. The leader walks a tablet after it was written or its table was changed, and
 //! when a row becomes garbage by its age. A new leader walks once. After that, an idle tablet is not read.
+//! Walks wait while the map is outdated, because the rules for garbage may have changed.
 
 use super::dialects::{dialect_of, stopped};
 use super::limits::{TIDY_EVERY, TIDY_REST_FACTOR, TIDY_WALKS_APART_MS};
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use ebla_kernel::edit::{Rows, Tidied};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::shape::Shape;
-use ebla_proto::error::ApiError;
+use ebla_proto::error::{ApiError, Reason};
 use futures::future::try_join_all;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -63,7 +64,7 @@ async fn walk_if_due(node: &Arc<Node>, table: &Arc<TableInfo>, tablet: &Arc<Tabl
     // A dropped family or a stricter rule frees its space at once.
     let is_redefined = last.seen.is_some_and(|(_, before)| before != defined);
     let has_rested = is_redefined || now_ms >= last.next_ms;
-    if !has_news || !has_rested {
+    if !has_news || !has_rested || !node.routes.is_current() {
         return;
     }
     let walked = walk(node, table, tablet).await;
@@ -94,6 +95,9 @@ async fn walk(
             queue::run(node, (&table, tablet), call)
         });
         try_join_all(calls).await?;
+        if !node.routes.is_current() {
+            return Err(ApiError::new(Reason::Unavailable, "no master confirms the rules of the table"));
+        }
         (place, due_ms) = (tidied.next, due_ms.into_iter().chain(tidied.due_ms).min());
         tokio::time::sleep(rest).await;
     }

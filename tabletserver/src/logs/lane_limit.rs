@@ -89,6 +89,9 @@ impl Trimmer {
             let ids: HashSet<TabletId> = led.iter().map(|limited| limited.tablet.id).collect();
             self.tablets.retain(|id, _| ids.contains(id));
             for limited in led {
+                if !self.node.routes.confirms(&limited.table) {
+                    continue;
+                }
                 if let Err(error) = self.look_at(&limited).await {
                     debug!(tablet = %limited.tablet.id, %error, "old messages are deleted in a later round");
                 }

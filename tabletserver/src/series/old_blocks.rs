@@ -88,7 +88,7 @@ impl OldBlocks {
 /// A series table with the blocks that it keeps. None while it is restored, or no master tells of changes.
 fn kept(node: &Node, id: TableId) -> Option<(Arc<TableInfo>, Blocks)> {
     let table = Arc::clone(node.routes.now().table_of(id)?);
-    let is_certain = table.table.restoring_job_id == 0 && node.routes.old_ms() == 0;
+    let is_certain = table.table.restoring_job_id == 0 && node.routes.confirms(&table);
     let blocks = Blocks::of(table.shape).filter(|_| is_certain)?;
     Some((table, blocks))
 }

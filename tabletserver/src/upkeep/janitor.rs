@@ -100,11 +100,11 @@ impl Janitor {
     /// version that only one is above which may yet be cut or reverted: so none moves before the
     /// copies are known that say so.
     fn publish_floors(&self) {
-        let routes = self.node.routes.now();
-        // The map of the last run has version 0. It names no backup, and its retentions may be old.
-        if !self.node.has_replicas.load(Ordering::Acquire) || routes.version == 0 {
+        // An outdated map may lack a backup, a hold or a longer retention.
+        if !self.node.has_replicas.load(Ordering::Acquire) || !self.node.routes.is_current() {
             return;
         }
+        let routes = self.node.routes.now();
         let now = self.node.clock.now();
         let oldest_read = self.node.pins.oldest().unwrap_or(Hlc::MAX);
         let mut unsafe_above: BTreeMap<TableId, Hlc> = BTreeMap::new();

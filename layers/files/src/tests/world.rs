@@ -121,7 +121,14 @@ impl State {
     }
 
     fn scope<'a>(&self, tablet: &'a KeyRange) -> Scope<'a> {
-        Scope { tablet, tablet_bytes: 0, range_tombstones: 0, groups: key::GROUPS, now_ms: self.now.ms() }
+        Scope {
+            tablet,
+            tablet_bytes: 0,
+            range_tombstones: 0,
+            groups: key::GROUPS,
+            now_ms: self.now.ms(),
+            is_outdated: false,
+        }
     }
 
     pub fn serve(&mut self, request: &v1::EditRequest) -> Result<v1::EditResponse> {

@@ -8,8 +8,9 @@ use crate::bug::{Bug, is_seeded};
 use crate::head::{Head, SPILLED, cell_bytes, damaged, pack};
 use crate::key::{Column, ColumnRef, HeadKey, Name, NameRef};
 use crate::limits::POINT_DELETES_MAX;
+use crate::rule::Rule;
 use bytes::Bytes;
-use ebla_kernel::edit::{Rows, Stop};
+use ebla_kernel::edit::{Fault, Rows, Stop};
 use ebla_kernel::range::KeyRange;
 
 pub(super) struct OpenRow<'a, 'r> {
@@ -108,6 +109,9 @@ impl<'a, 'r> OpenRow<'a, 'r> {
         let Some(family) = self.table.families.with_id(column.family) else { return Ok(()) };
         // Beyond so many versions only the age decides.
         let counted = family.rule.versions_named();
+        if self.rows.scope().is_outdated {
+            return self.check_no_surplus(column, &family.rule);
+        }
         let times = self.times(column, counted as usize)?;
         let dropped =
             (0..).zip(&times).find(|(newer, time_us)| family.rule.drops(*newer, **time_us, self.now_us));
@@ -125,12 +129,27 @@ impl<'a, 'r> OpenRow<'a, 'r> {
         self.remove_cells(column, 0, last_us)
     }
 
+    /// Fails if an outdated rule hides a cell only because of newer versions. That cell may neither go nor move up.
+    fn check_no_surplus(&mut self, column: ColumnRef<'a>, rule: &Rule) -> Result<(), Stop> {
+        let (counted, now_us) = (rule.versions_named(), self.now_us);
+        let is_surplus = |(newer, time_us)| {
+            !rule.drops(0, time_us, now_us) && (newer == counted || rule.drops(newer, time_us, now_us))
+        };
+        if counted == 0 || !(0..).zip(self.times(column, counted as usize + 1)?).any(is_surplus) {
+            return Ok(());
+        }
+        let hint = "this also deletes old versions by the family's rule, which no master confirms now: \
+                    try again, or start the masters";
+        Err(Stop::Failed(Fault::Unavailable, hint.to_owned()))
+    }
+
     /// Writes the head. A packed row loses its garbage, and spills if it is too large.
     pub(super) fn close(self) -> Result<(), Stop> {
         let Self { table, rows, head, before, packed, written, now_us } = self;
         let Some(mut packed) = packed else { return Ok(()) };
         let mut live = Live::new(&table.families, now_us);
-        let mut cells = packed.sorted(|name| live.keeps(name));
+        let keeps_all = rows.scope().is_outdated;
+        let mut cells = packed.sorted(|name| keeps_all || live.keeps(name));
         if cells.is_empty() {
             return if before.is_some() { rows.delete(head.0.clone()) } else { Ok(()) };
         }
