@@ -79,6 +79,21 @@ pub(crate) fn place(
     Some((0..tablets).map(|index| place_one(&order, index, replicas, &mut load)).collect())
 }
 
+/// Adds other `members` to `candidates` until every copy has a server, if the candidates alone can elect a leader and
+/// commit writes. So a table that is created during a restart gets all its copies. They catch up as after any outage.
+pub(crate) fn fill_up(candidates: &mut Vec<Candidate>, members: &[Candidate], spec: &TableSpec) {
+    let missing = usize::from(spec.replicas).saturating_sub(candidates.len());
+    if missing > spec.failures_tolerated() as usize || members.len() < usize::from(spec.replicas) {
+        return;
+    }
+    for _ in 0..missing {
+        let others = members.iter().filter(|member| candidates.iter().all(|known| known.id != member.id));
+        let best =
+            others.min_by_key(|member| candidates.iter().any(|known| known.zone == member.zone)).cloned();
+        candidates.extend(best);
+    }
+}
+
 /// The number of zones in which `candidates` lie, if each copy of a tablet needs a zone of its own and there
 /// are too few.
 pub(crate) fn too_few_zones(spec: &TableSpec, candidates: &[Candidate]) -> Option<usize> {

@@ -61,7 +61,9 @@ async fn create(global: &Global, args: CreateTable, out: &mut Output) -> anyhow:
         };
         let up = servers.iter().filter(|summary| is_up(summary)).count();
         let (are, copies) = (if up == 1 { "server is" } else { "servers are" }, copies(replicas));
-        note(&format!("{up} {are} up: the table gets {copies} of each tablet"));
+        let later =
+            if up < replicas as usize { ", and an offline server catches up when it returns" } else { "" };
+        note(&format!("{up} {are} up: the table gets {copies} of each tablet{later}"));
     }
     warn_of_two_copies(&described);
     let line = format!(

@@ -216,14 +216,17 @@ impl Shared {
             let health = self.liveness.health(server.id);
             health.connected && health.state == v1::ServerState::Up && server.duty == Duty::Serves
         });
-        let candidate = |server: &Server| Candidate {
+        up.map(|server| self.candidate(state, server)).collect()
+    }
+
+    fn candidate(&self, state: &State, server: &Server) -> Candidate {
+        Candidate {
             id: server.id,
             zone: server.zone.clone(),
             tablets: state.tablet_count_on(server.id),
             is_damaged: self.liveness.has_damage(server.id),
             is_home: false,
-        };
-        up.map(candidate).collect()
+        }
     }
 
     /// Who leads, as far as this master knows.

@@ -3,13 +3,13 @@
 use super::answers::{no_table, unexpected};
 use super::{Shared, keys};
 use crate::limits::{ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX};
-use crate::placement::{place, too_few_zones};
+use crate::placement::{Candidate, fill_up, place, too_few_zones};
 use ebla_kernel::definition::Definitions;
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::REPLICAS_DEFAULT;
 use ebla_kernel::meta::{
-    Command, NewTablet, Rejection, Reply, Table, TableChange, TableSpec, WrappedKey, check_first_definitions,
-    check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
+    Command, Duty, NewTablet, Rejection, Reply, Server, Table, TableChange, TableSpec, WrappedKey,
+    check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::KeepChange;
@@ -72,7 +72,7 @@ pub(super) async fn create_table(
         check_can_name_zones(shared)?;
     }
     shared.settle().await;
-    let spec = table_spec(request.spec.as_ref(), shared.candidates().len())?;
+    let spec = table_spec(request.spec.as_ref(), members(shared).len())?;
     if shared.raft.view().state().table_named(&request.name).is_some() {
         return Err(table_exists(&request.name));
     }
@@ -119,6 +119,13 @@ async fn propose(
     }
 }
 
+/// The servers that stay in the cluster, including those that are offline or drained.
+fn members(shared: &Shared) -> Vec<Candidate> {
+    let state = shared.raft.view().state();
+    let stays = |server: &&Server| server.duty != Duty::Leaves && !state.is_dead(server.id);
+    state.servers().filter(stays).map(|server| shared.candidate(&state, server)).collect()
+}
+
 /// Servers for each of `tablets` tablets, one of them in `zone`, if one is named.
 fn place_copies(
     shared: &Shared,
@@ -134,6 +141,7 @@ fn place_copies(
     if !zone.is_empty() && !candidates.iter().any(|candidate| candidate.is_home) {
         return Err(no_server_in(zone));
     }
+    fill_up(&mut candidates, &members(shared), spec);
     let placed = place(table, tablets, usize::from(spec.replicas), &candidates).ok_or_else(|| {
         let (up, needed) = (candidates.len(), spec.replicas);
         let hint = format!(
