@@ -14,7 +14,8 @@ pub(super) fn spec(entry: &TableEntry, replicas: Option<u8>) -> Result<TableSpec
         spec.min_in_sync = TableSpec::default_min_in_sync(replicas);
         // A level, or else a policy, that only more copies can keep.
         if spec.check().is_err() {
-            spec.ack = if spec.shape.is_crdt() { AckLevel::Local } else { TableSpec::default().ack };
+            spec.ack =
+                if spec.shape.is_crdt() { AckLevel::Local } else { AckLevel::Copies(spec.min_in_sync) };
         }
         if spec.check().is_err() {
             spec.policy = TableSpec::default_policy(spec.kind);
@@ -100,8 +101,8 @@ mod tests {
         assert_eq!(spec(&entry, Some(5)), Ok(TableSpec { replicas: 5, min_in_sync: 2, ..was.clone() }));
         assert!(changes(&entry, &was).is_empty());
         let changed = changes(&entry, &spec(&entry, Some(1)).unwrap());
-        assert_eq!(changed, ["--min-in-sync 1 instead of 3", "--ack leader instead of copies=3"]);
-        let fewer = TableSpec { replicas: 1, min_in_sync: 1, ack: TableSpec::default().ack, ..was };
+        assert_eq!(changed, ["--min-in-sync 1 instead of 3", "--ack copies=1 instead of copies=3"]);
+        let fewer = TableSpec { replicas: 1, min_in_sync: 1, ack: AckLevel::Copies(1), ..was };
         assert_eq!(spec(&entry, Some(1)), Ok(fewer));
         let crdt = TableSpec { shape: Shape::CRDT, replicas: 3, min_in_sync: 2, ..TableSpec::default() };
         let entry = TableEntry {

@@ -11,10 +11,13 @@ use ebla_kernel::meta::{
     Command, Duty, NewTablet, Rejection, Reply, Server, Table, TableChange, TableSpec, WrappedKey,
     check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
 };
+use ebla_kernel::op::AckLevel;
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::shape::KeepChange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
+use ebla_kernel::shape::{KeepChange, Shape};
+use ebla_proto::convert;
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::hooks::schema_of;
 use ebla_proto::meta::{table_change, table_spec, table_to_wire};
 use ebla_proto::shape::keep_change;
 use ebla_proto::v1;
@@ -72,7 +75,12 @@ pub(super) async fn create_table(
         check_can_name_zones(shared)?;
     }
     shared.settle().await;
-    let spec = table_spec(request.spec.as_ref(), members(shared).len())?;
+    let mut spec = table_spec(request.spec.as_ref(), members(shared).len())?;
+    let names_level = convert::ack(request.spec.and_then(|spec| spec.ack).as_ref())?.is_some();
+    if !names_level && shape == Shape::Rows && schema_of(&definitions).is_some() {
+        // SQL creates these tables, and its clients cannot choose a level.
+        spec.ack = AckLevel::Copies(spec.min_in_sync);
+    }
     if shared.raft.view().state().table_named(&request.name).is_some() {
         return Err(table_exists(&request.name));
     }
