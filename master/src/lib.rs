@@ -21,6 +21,7 @@
 //! | `system_tables.rs` | the tables that the cluster keeps for itself |
 //! | `liveness.rs` | which servers are alive, what they report, the cluster's time |
 //! | `refused_servers.rs` | servers that have seen newer metadata than the group has |
+//! | `names.rs` | the namespace of tables, views and feeds |
 //! | `placement.rs` | the servers of a new tablet |
 //! | `service/` | the gRPC services: calls of operators, sessions of servers, routes |
 //! | `clock.rs`, `limits.rs`, `error.rs` | wall clock, bounds, why a master must end |
@@ -39,6 +40,7 @@ mod keys;
 mod limits;
 mod liveness;
 mod master;
+mod names;
 mod placement;
 mod raft;
 mod rebuild;

@@ -139,6 +139,7 @@ impl Master {
             transport,
             protection: Arc::new(PeerProtection::default()),
             versions: Arc::default(),
+            naming: Arc::default(),
             claims: Arc::new(watch::channel(String::new()).0),
             stopping: stop,
         };

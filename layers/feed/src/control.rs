@@ -120,7 +120,7 @@ pub async fn find(client: &Client, name: &str) -> Result<Feed> {
     pick(&Feed::listed(&client.admin().list_tables().await?), name)
 }
 
-/// Masters do not compare the definitions of different tables, so two feeds can have one name.
+/// Two feeds that release 0.3.0 created can have one name.
 pub(crate) fn pick(feeds: &[Feed], name: &str) -> Result<Feed> {
     let mut named = feeds.iter().filter(|feed| feed.is_called(name));
     match (named.next(), named.next()) {

@@ -139,7 +139,12 @@ impl Run {
                     no_relation(name)
                 };
                 // A dashboard reads its view without the masters.
-                let is_materialized = self.reading.feeds.known().iter().any(|feed| feed.name() == name)
+                let is_materialized = self
+                    .reading
+                    .feeds
+                    .known()
+                    .iter()
+                    .any(|feed| feed.spec.sink == Kind::View && feed.name() == name)
                     && self.feed(name).await?.is_some();
                 match if is_materialized { None } else { self.view(name).await? } {
                     None if missing.0.reason() != Reason::PermissionDenied => {

@@ -21,6 +21,8 @@ pub(crate) struct View {
     pub(crate) name: String,
     /// The table that holds it. A copy that is restored under another name has no views.
     pub(crate) table: String,
+    /// The table that holds the view which it replaces. Masters refuse any other view of the same name.
+    pub(crate) replaces: Option<String>,
     /// Of its definition; 0 if it is new.
     #[serde(skip)]
     pub(crate) version: u64,

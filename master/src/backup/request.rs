@@ -290,6 +290,7 @@ pub(crate) async fn restore_backup(
             warnings.extend(settings::warnings(&state, entry, name, replicas));
         }
     }
+    drop(settings::reserve_names(shared, &manifest, &tables, &[]).await?);
     let wish = RestoreWish {
         backup: manifest.id,
         url: request.url,

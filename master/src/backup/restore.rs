@@ -2,7 +2,7 @@
 
 use super::orders::{Heard, Orders};
 use super::servers::{Sight, cluster_id, connected, import, probe};
-use super::settings::{has_leader_zones, leader_zone, spec};
+use super::settings::{has_leader_zones, leader_zone, reserve_names, spec};
 use super::{Stop, keys, open, step};
 use crate::limits::{BACKUP_PLAN_EVERY, BACKUP_SCRATCH, RESTORE_SERVERS_PATIENCE};
 use crate::placement::{place, too_few_zones};
@@ -25,6 +25,7 @@ use ebla_kernel::meta::{
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
+use ebla_proto::error::Reason;
 use ebla_proto::v1::ImportRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -191,6 +192,10 @@ async fn set_leader_zones(shared: &Shared, restore: &RestoreJob, newest: &Manife
 
 /// Gives the new tables the definitions that they lack yet.
 async fn set_definitions(shared: &Shared, restore: &RestoreJob, newest: &Manifest) -> Result<(), Stop> {
+    let _reserved = match reserve_names(shared, newest, &restore.wish.tables, &restore.tables).await {
+        Err(error) if error.reason == Reason::TableExists => return Err(Stop::Failed(error.message)),
+        reserved => reserved.map_err(|_| Stop::Elsewhere)?,
+    };
     for (table, (source, _)) in restore.tables.iter().zip(&restore.wish.tables) {
         let Some(entry) = newest.tables.iter().find(|entry| entry.id == source.0) else { continue };
         for definition in entry.settings.definitions().iter().cloned() {

@@ -1,10 +1,14 @@
 //! The settings of restored tables. A table gets those of its backup, and a warning names every difference
 //! that the request did not ask for.
 
-use ebla_backup::{TableEntry, TableSettings};
+use crate::names::{Name, reserve};
+use crate::service::Shared;
+use ebla_backup::{Manifest, TableEntry, TableSettings};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{Command, State, TableSpec};
 use ebla_kernel::op::AckLevel;
+use ebla_proto::error::ApiError;
+use tokio::sync::MutexGuard;
 
 /// What the table promised, with as many copies as are wanted now.
 pub(super) fn spec(entry: &TableEntry, replicas: Option<u8>) -> Result<TableSpec, String> {
@@ -23,6 +27,21 @@ pub(super) fn spec(entry: &TableEntry, replicas: Option<u8>) -> Result<TableSpec
     }
     spec.check().map_err(|error| format!("cannot restore the settings of table {}: {error}", entry.name))?;
     Ok(spec)
+}
+
+/// Reserves the names of these tables of a backup, and of their views and feeds. The restore has `created` some tables.
+pub(super) async fn reserve_names<'a>(
+    shared: &'a Shared,
+    manifest: &Manifest,
+    tables: &[(TableId, String)],
+    created: &[TableId],
+) -> Result<MutexGuard<'a, ()>, ApiError> {
+    let mut names = Vec::new();
+    for (source, name) in tables {
+        let entry = manifest.tables.iter().find(|entry| entry.id == source.0);
+        names.extend(Name::all(name, &entry.map(|entry| entry.settings.definitions()).unwrap_or_default()));
+    }
+    reserve(shared, &names, |table, _| created.contains(&table.id)).await
 }
 
 /// The zone in which the table had its leaders; none for any zone.

@@ -5,8 +5,9 @@ use super::answers::{no_table, within};
 use super::rights::admitted;
 use super::tables::{create_limit, create_table, propose_change, refuse_system_table};
 use crate::limits::ADMIN_TIMEOUT;
-use ebla_kernel::access::{Action, Object};
-use ebla_kernel::meta::{Command, Rejection};
+use crate::names::{Kind, Name, replaces_view, reserve};
+use ebla_kernel::access::{Action, Keys, Object};
+use ebla_kernel::meta::{Command, Rejection, Table};
 use ebla_proto::access::Caller;
 use ebla_proto::definition::from_wire;
 use ebla_proto::meta::table_to_wire;
@@ -47,7 +48,7 @@ impl DefinitionService for Definitions {
     }
 
     async fn define(&self, request: Request<DefineRequest>) -> Result<Response<DefineResponse>, Status> {
-        let shared = &self.shared;
+        let (shared, caller) = (&self.shared, Caller::of(&request)?);
         let define = async {
             let DefineRequest { table: name, definition, remove } = admitted(shared, request).await?;
             refuse_system_table(&name)?;
@@ -58,6 +59,21 @@ impl DefinitionService for Definitions {
                 return Err(Rejection::TableRestoring(Box::new(known)).into());
             }
             let definition = from_wire(&definition.unwrap_or_default());
+            let present =
+                known.definitions.get(&definition.kind, &definition.name).and_then(|it| Name::of(&name, it));
+            // A view that moves to another table has both definitions for a moment.
+            let is_replaced = |table: &Table, kind| {
+                let may = |action| caller.may(action, Object::Table(&table.name, Keys::All));
+                kind == Kind::View
+                    && replaces_view(&definition, table)
+                    && may(Action::Operate)
+                    && may(Action::Write)
+            };
+            let _reserved =
+                match Name::of(&name, &definition).filter(|new| !remove && present.as_ref() != Some(new)) {
+                    Some(new) => Some(reserve(shared, &[new], is_replaced).await?),
+                    None => None,
+                };
             let command = Command::Define { table: known.id, definition, removes: remove };
             let table = table_to_wire(&propose_change(shared, &name, command).await?);
             Ok(DefineResponse { table: Some(table), version: shared.raft.view().state().version() })

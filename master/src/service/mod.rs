@@ -117,6 +117,8 @@ pub(crate) struct Shared {
     pub keys: Arc<Keys>,
     pub balancer: Arc<Balancer>,
     pub backups: Arc<Backups>,
+    /// Held from the check of a new name until its command is applied.
+    pub naming: Arc<tokio::sync::Mutex<()>>,
     /// How other processes are reached, and how they reach this one.
     pub transport: Transport,
     /// What the other masters ask of their callers.

@@ -3,6 +3,7 @@
 use super::answers::{no_table, unexpected};
 use super::{Shared, keys};
 use crate::limits::{ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX};
+use crate::names::{Name, reserve};
 use crate::placement::{Candidate, fill_up, place, too_few_zones};
 use ebla_kernel::definition::Definitions;
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
@@ -107,6 +108,7 @@ async fn propose(
     key: Option<WrappedKey>,
     definitions: Definitions,
 ) -> Result<(Table, Vec<TabletId>), ApiError> {
+    let _reserved = reserve(shared, &Name::all(&name, &definitions), |_, _| false).await?;
     let time_ms = shared.now_ms();
     let command = if definitions.is_empty() {
         Command::create_table((name, time_ms), spec, tablets, key)

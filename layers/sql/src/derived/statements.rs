@@ -110,14 +110,12 @@ async fn build(run: &mut Run, table: &Table, name: &str, spec: Spec, if_not_exis
         return if if_not_exists { Ok(()) } else { Err(failure(Reason::TableExists, "42P07", hint)) };
     }
     control::check_worker(&client, spec.sink).await?;
-    control::create(
-        &client,
-        table.stored.as_ref().ok_or_else(|| unsupported("a feed of this table"))?,
-        name,
-        spec,
-    )
-    .await?;
-    Ok(feeds.wait(&client, name, control::FOREVER).await.map(drop)?)
+    let stored = table.stored.as_ref().ok_or_else(|| unsupported("a feed of this table"))?;
+    match control::create(&client, stored, name, spec).await {
+        Err(error) if if_not_exists && error.reason() == Reason::TableExists => Ok(()),
+        Err(error) => Err(error.into()),
+        Ok(_) => Ok(feeds.wait(&client, name, control::FOREVER).await.map(drop)?),
+    }
 }
 
 pub(crate) async fn drop_all(

@@ -256,7 +256,11 @@ async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
     let kept = old.as_ref().filter(|old| run.relations.contains_key(&old.table));
     (view.table, view.version) = kept.map_or((first.clone(), 0), |old| (old.table.clone(), old.version));
     let client = run.reading.client.clone();
-    view.store(&client).await?;
+    view.replaces = old.as_ref().map(|old| old.table.clone());
+    match view.store(&client).await {
+        Err(failure) if create.if_not_exists && failure.is("42P07") => return Ok(()),
+        stored => stored?,
+    }
     let Some(old) = old.as_ref().filter(|_| kept.is_none()) else { return Ok(()) };
     let removed = old.remove(&client).await;
     if removed.as_ref().is_err_and(|failure| failure.0.is_definite()) {

@@ -1,0 +1,96 @@
+//! Tables, views and feeds share one namespace.
+//!
+//! Views and feeds are definitions of tables, and only masters see all tables. So the leading master checks each new
+//! name, and holds a lock until its command is applied. Names that are already shared stay usable.
+
+use crate::service::Shared;
+use ebla_kernel::definition::{Definition, Definitions, FEED};
+use ebla_kernel::meta::Table;
+use ebla_proto::error::{ApiError, Reason};
+use serde_json::Value;
+use tokio::sync::MutexGuard;
+
+/// The kind of the definitions of views.
+const VIEW: &str = "view";
+
+/// What has a name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    Table,
+    View,
+    /// An index or a materialized view.
+    Feed,
+    /// A feed such as `TABLE.search`. Only the commands of feeds use its name.
+    Suffixed,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Name {
+    text: String,
+    kind: Kind,
+}
+
+impl Name {
+    /// The names that a new table takes.
+    pub(crate) fn all(table: &str, definitions: &Definitions) -> Vec<Self> {
+        let own = Self { text: table.to_owned(), kind: Kind::Table };
+        definitions.iter().filter_map(|definition| Self::of(table, definition)).chain([own]).collect()
+    }
+
+    /// The name that a definition takes. A copy that was restored under another name has no views, and the names of
+    /// its feeds begin with its own.
+    pub(crate) fn of(table: &str, definition: &Definition) -> Option<Self> {
+        let (name, is_original) = (&definition.name, || content(definition)["table"] == table);
+        let (text, kind) = match definition.kind.as_str() {
+            VIEW if is_original() => (name.clone(), Kind::View),
+            FEED if name.starts_with('.') => {
+                (format!("{table}.{}", name.trim_start_matches('.')), Kind::Suffixed)
+            }
+            FEED if is_original() => (name.clone(), Kind::Feed),
+            FEED => (format!("{table}.{name}"), Kind::Feed),
+            _ => return None,
+        };
+        Some(Self { text, kind })
+    }
+
+    /// The objects of `table` that have this name.
+    fn owners(&self, table: &Table) -> impl Iterator<Item = Kind> {
+        // This saves parsing the other definitions.
+        let similar =
+            table.definitions.iter().filter(|it| self.text.ends_with(it.name.trim_start_matches('.')));
+        let same = similar.filter_map(|it| Self::of(&table.name, it)).filter(|name| name.text == self.text);
+        same.map(|name| name.kind).chain((table.name == self.text).then_some(Kind::Table))
+    }
+}
+
+fn content(definition: &Definition) -> Value {
+    serde_json::from_slice(&definition.bytes).unwrap_or_default()
+}
+
+/// Whether a new view replaces that of another table. Release 0.3.0 does not say which one it replaces.
+pub(crate) fn replaces_view(definition: &Definition, of: &Table) -> bool {
+    definition.kind == VIEW && content(definition).get("replaces").is_none_or(|table| *table == of.name)
+}
+
+/// Checks that nothing has one of these names, except for the objects that `may_share` it. No other request takes a
+/// name while the guard lives.
+pub(crate) async fn reserve<'a>(
+    shared: &'a Shared,
+    names: &[Name],
+    may_share: impl Fn(&Table, Kind) -> bool,
+) -> Result<MutexGuard<'a, ()>, ApiError> {
+    let guard = shared.naming.lock().await;
+    shared.confirm_leading().await?;
+    let state = shared.raft.view().state();
+    let is_taken = |name: &&Name| {
+        let clashes = |kind| {
+            [kind, name.kind].contains(&Kind::Feed)
+                || (kind == Kind::Suffixed) == (name.kind == Kind::Suffixed)
+        };
+        state.tables().any(|table| name.owners(table).any(|kind| clashes(kind) && !may_share(table, kind)))
+    };
+    let Some(Name { text, .. }) = names.iter().find(is_taken) else { return Ok(guard) };
+    let hint =
+        format!("a table, view or index {text:?} already exists: drop it first or choose another name");
+    Err(ApiError::new(Reason::TableExists, hint))
+}
