@@ -18,6 +18,7 @@ use ebla_search::SearchService;
 use ebla_sql::{Engine, Sinks};
 use ebla_tabletserver::machine;
 use ebla_tls::Transport;
+use std::fs::{File, TryLockError};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::ExitCode;
@@ -55,6 +56,23 @@ pub fn bind(address: &str) -> anyhow::Result<TcpListener> {
     bound.with_context(|| format!("cannot serve SQL at {address}: give a free address"))
 }
 
+/// Locks the directory of temporary files, and deletes those that a killed worker has left.
+fn open_spill(spill: &Path) -> anyhow::Result<File> {
+    let opened = std::fs::create_dir_all(spill).and_then(|()| File::open(spill));
+    let lock =
+        opened.with_context(|| format!("cannot create {}: give a writable --data-dir", spill.display()))?;
+    // Two workers would delete each other's files. Some file systems cannot lock a directory.
+    if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+        anyhow::bail!("another worker uses {}: give each worker its own --data-dir", spill.display());
+    }
+    for entry in std::fs::read_dir(spill)?.flatten() {
+        if entry.file_name().to_str().is_some_and(Engine::is_temporary) {
+            std::fs::remove_dir_all(entry.path()).ok();
+        }
+    }
+    Ok(lock)
+}
+
 /// What a worker starts with.
 pub struct Plan<'a> {
     pub listener: TcpListener,
@@ -80,6 +98,7 @@ pub struct Worker {
     /// Dropping the sender ends the task of the feeds.
     following: (oneshot::Sender<()>, JoinHandle<()>),
     _threads: Threads,
+    _lock: File,
 }
 
 /// Statements have their own runtime: they need deep stacks, and must not delay the rest of the process.
@@ -95,10 +114,7 @@ impl Worker {
     pub fn start(plan: Plan<'_>) -> anyhow::Result<Self> {
         let Settings { endpoints, tls, zone, .. } = plan.cluster.clone();
         let spill = plan.data_dir.join("spill");
-        // A worker that was killed has left its files.
-        std::fs::remove_dir_all(&spill).ok();
-        std::fs::create_dir_all(&spill)
-            .with_context(|| format!("cannot create {}: give a writable --data-dir", spill.display()))?;
+        let lock = open_spill(&spill)?;
         let memory = plan.memory.unwrap_or_else(|| machine::memory_budget(MEMORY_SHARE));
         let builder =
             tls.clone().into_iter().fold(Client::builder().endpoints(&endpoints), ebla_client::Builder::tls);
@@ -163,7 +179,7 @@ impl Worker {
             (zone.unwrap_or_else(|| "default".to_owned()), env!("CARGO_PKG_VERSION").to_owned());
         let does = plan.does.iter().map(|work| format!("{work:?}").to_lowercase()).collect();
         let about = v1::Worker { address: plan.advertised, zone, driver_address, version, queries: 0, does };
-        Ok(Self { about, engine, accounts, ports, feeds, following, _threads: threads })
+        Ok(Self { about, engine, accounts, ports, feeds, following, _threads: threads, _lock: lock })
     }
 
     pub async fn announce(&self, leaves: bool) -> Result<(), Error> {

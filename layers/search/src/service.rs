@@ -43,7 +43,7 @@ struct Asked<'a> {
 }
 
 impl SearchService {
-    /// Keeps its indexes below `dir`, and deletes everything else there.
+    /// Keeps its indexes below `dir`. It deletes unused indexes there, and nothing else.
     #[must_use]
     pub fn new(feeds: Arc<Feeds>, dir: PathBuf, memory_bytes: usize) -> Arc<Self> {
         let writer_bytes = (memory_bytes / WRITER_SHARE).clamp(*WRITER_BYTES.start(), *WRITER_BYTES.end());
@@ -248,6 +248,7 @@ impl Opener for SearchService {
             .into_iter()
             .flatten()
             .flatten()
+            .filter(|entry| entry.file_name().to_str().is_some_and(PartId::is_name))
             .map(|entry| entry.path())
             .filter(|path| !kept.contains(path))
         {

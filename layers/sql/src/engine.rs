@@ -44,6 +44,13 @@ impl Engine {
         Arc::new(Self { feeds, memory, query_bytes, spill_dir, slots, states: Default::default() })
     }
 
+    /// Whether statements make folders of this name in the spill directory.
+    #[must_use]
+    pub fn is_temporary(name: &str) -> bool {
+        let is_random = |rest: &str| rest.len() == 6 && rest.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        name.strip_prefix("datafusion-").is_some_and(is_random)
+    }
+
     /// One that runs nothing, and reaches no cluster.
     pub(crate) fn for_planning() -> Arc<Self> {
         Self::new(0, 0, PathBuf::new(), Feeds::new(String::new(), ebla_client::Client::builder(), None))

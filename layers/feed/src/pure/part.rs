@@ -37,6 +37,13 @@ impl PartId {
         Self { table: feed.table.id, feed: feed.spec.id, generation: feed.spec.generation, part: 0, copy: 0 }
     }
 
+    /// Whether this is the text of some id.
+    #[must_use]
+    pub fn is_name(text: &str) -> bool {
+        text.split('.').map(str::len).eq([8, 16, 8, 4, 1])
+            && text.chars().all(|c| c == '.' || c.is_ascii_hexdigit())
+    }
+
     /// How the keys of its feed begin.
     pub(crate) fn feed_prefix(self) -> String {
         format!("{:08x}.{:016x}.", self.table, self.feed)
