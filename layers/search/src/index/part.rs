@@ -6,16 +6,21 @@ use crate::limits::PAGE_KEPT;
 use crate::model::Model;
 use crate::{Result, lock};
 use ebla_client::{Error, Hlc, Reason, v1};
-use ebla_feed::{Batch, Claim, Opening, Progress, Sink, Skipped, note_difference};
+use ebla_feed::{Batch, Claim, Opening, Part, Progress, Sink, Skipped, note_difference};
 use ebla_schema::Schema;
 use futures::TryStreamExt as _;
 use std::collections::HashMap;
+use std::fs::File;
+use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 use tantivy::TantivyError;
+
+/// The file in an index that names its cluster and its table.
+const OWNER: &str = "owner";
 
 /// A snapshot, and the checkpoint up to which it has every change.
 type State = (Arc<Snapshot>, Hlc);
@@ -36,10 +41,20 @@ pub(crate) struct PartIndex {
 impl PartIndex {
     pub(crate) async fn open(path: PathBuf, opening: Opening, memory_bytes: usize) -> Result<Self> {
         let model = Arc::new(Model::new(&opening.part.settings, Schema::of(&opening.feed.table)?)?);
-        let (fields, key) = (Arc::clone(&model), opening.key);
-        let files =
-            blocking(move || Files::open((&path, &opening.part.range), &fields, key.as_ref(), memory_bytes))
-                .await?;
+        // The routes may still be those of a cluster that had the same addresses.
+        opening.client.current_table(&opening.feed.table.name).await?;
+        let (fields, owner) = (Arc::clone(&model), opening.client.table_identity(&opening.feed.table));
+        let (part, key) = (opening.part, opening.key);
+        let open = move || {
+            discard_foreign(&path, &owner, &part)?;
+            let files = Files::open((&path, &part.range), &fields, key.as_ref(), memory_bytes)?;
+            if !path.join(OWNER).exists() {
+                let mut file = File::create(path.join(OWNER))?;
+                file.write_all(owner.as_bytes()).and_then(|()| file.sync_all())?;
+            }
+            Ok(files)
+        };
+        let files = blocking(open).await?;
         Ok(Self {
             table: opening.feed.table.name.clone(),
             newest: Mutex::new((Arc::clone(&files.snapshot), files.opened_at.checkpoint)),
@@ -66,6 +81,18 @@ impl PartIndex {
         let done = catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| Err(damaged("it cannot be read")));
         done.inspect_err(|_| self.is_doubted.store(true, Ordering::Relaxed)).map_err(failed)
     }
+}
+
+/// Deletes an index of another cluster. A restore keeps the ids of feeds, so the folder has the same name.
+fn discard_foreign(path: &Path, owner: &str, part: &Part) -> std::io::Result<()> {
+    // Release 0.3.0 names no owner. Its index cannot be that of a part which was never built.
+    let was_built = part.progress.checkpoint > Hlc::MIN;
+    if !path.exists() || std::fs::read(path.join(OWNER)).map_or(was_built, |found| found == owner.as_bytes())
+    {
+        return Ok(());
+    }
+    tracing::info!(path = %path.display(), "a search index is not from this cluster, and is built again");
+    std::fs::remove_dir_all(path)
 }
 
 fn failed(error: TantivyError) -> Error {
