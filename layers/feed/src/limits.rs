@@ -64,7 +64,7 @@ pub const HOLD_MS_DEFAULT: u64 = 24 * 3_600_000;
 /// at most so often, because each move is a command of the metadata.
 pub(crate) const HOLD_MARGIN_MS: u64 = 30_000;
 
-/// The retention of the tables of feeds: how far back views can be read, and how long a batch can be repeated.
+/// The least retention of the tables of feeds: how far back views can be read, and how long a batch can be repeated.
 pub(crate) const RETENTION_MS: u64 = 3_600_000;
 
 /// How long an index keeps the entry of an expired row, for queries of the past.

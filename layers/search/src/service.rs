@@ -93,6 +93,10 @@ impl SearchService {
 
     async fn until_answered(&self, mut asked: Asked<'_>, mut feed: Feed) -> Result<v1::SearchResponse> {
         let (mut parts, mut now) = self.feeds.recent_parts();
+        if self.feeds.is_stalled() {
+            // No step would notice it.
+            self.refuse_destroyed(&feed).await?;
+        }
         if asked.wire.fresh && asked.wire.page.is_empty() {
             asked.fresh = self.feeds.client().await?.now(&asked.wire.table).await?;
             (parts, now) = Box::pin(self.feeds.reach(asked.caller, &feed, asked.fresh, Duration::MAX))
@@ -100,7 +104,7 @@ impl SearchService {
                 .map(|(parts, now)| (parts.into(), now))?;
         } else if !Generation::newest(&feed, &parts).is_some_and(|newest| newest.has_reached(Hlc::MIN)) {
             // The newest generation may have taken over a moment ago.
-            (parts, now) = Box::pin(self.feeds.current_parts()).await?;
+            (parts, now) = self.parts(&feed).await?;
         }
         loop {
             let failed = match self.try_once(&asked, &feed, &parts, now).await {
@@ -108,17 +112,26 @@ impl SearchService {
                 answer => return answer,
             };
             if asked.failed.contains(&failed) {
-                if let Err(error) = self.feeds.key(&feed).await
-                    && error.reason() == Reason::KeyDestroyed
-                {
-                    return Err(error);
-                }
+                self.refuse_destroyed(&feed).await?;
                 tokio::time::sleep(RETRY_AFTER).await;
-                (feed, (parts, now)) =
-                    (self.feed(&asked.wire.table).await?, Box::pin(self.feeds.current_parts()).await?);
+                feed = self.feed(&asked.wire.table).await?;
+                (parts, now) = self.parts(&feed).await?;
             }
             asked.failed.push(failed);
         }
+    }
+
+    async fn parts(&self, feed: &Feed) -> Result<(Arc<[Part]>, Hlc)> {
+        Box::pin(self.feeds.parts_or_last(feed, None)).await.map(|(parts, now)| (parts.into(), now))
+    }
+
+    async fn refuse_destroyed(&self, feed: &Feed) -> Result<()> {
+        self.feeds
+            .key(feed)
+            .await
+            .err()
+            .filter(|error| error.reason() == Reason::KeyDestroyed)
+            .map_or(Ok(()), Err)
     }
 
     async fn try_once(

@@ -229,7 +229,7 @@ impl Run {
                     )
                     .await?
             } else {
-                feeds.parts_at(view, None).await?
+                feeds.parts_or_last(view, None).await?
             };
             latest = latest.max(Some(read_at));
         }

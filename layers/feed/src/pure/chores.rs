@@ -1,13 +1,14 @@
 //! What makes the parts, hidden tables and holds agree with the definitions. Any worker may do it, also twice.
 
 use super::generation::{Generation, is_wanted, parts_of};
+use super::hidden::{follow_all, follow_source};
 use super::part::{Part, PartId, later};
 use crate::definition::{Feed, Kind, Spec};
 use crate::limits::{HOLD_MARGIN_MS, PART_BYTES, PARTS_MAX, REPLACED_KEPT_MS};
 use ebla_client::v1;
 use ebla_kernel::definition::{FEED, Hold};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{FEEDS_TABLE, is_feed_table, is_system_name};
+use ebla_kernel::meta::{FEEDS_TABLE, SECRETS_TABLE, is_feed_table, is_system_name};
 use std::collections::{BTreeMap, HashSet};
 
 type Tables<'a> = BTreeMap<&'a str, &'a v1::Table>;
@@ -23,8 +24,10 @@ pub(crate) enum Chore<'a> {
     /// Removes the rows of a generation.
     Remove(&'a [Part]),
     DropTable(&'a str),
-    /// Gives a hidden table so many replicas.
-    Replicate(&'a str, u32),
+    /// Gives a hidden table other guarantees.
+    Reconfigure(v1::ReconfigureTableRequest),
+    /// Changes its other settings.
+    Change(v1::ChangeTableRequest),
 }
 
 /// The `tables`, with their `feeds`, must have been read after the `parts`.
@@ -45,7 +48,7 @@ pub(crate) fn chores<'a>(
         .collect();
     let by_name: Tables<'_> =
         tables.iter().flat_map(|summary| &summary.table).map(|table| (&*table.name, table)).collect();
-    chores.extend(replica_changes(&by_name, feeds));
+    chores.extend(setting_changes(&by_name, feeds));
     // These may have a feed of a newer release.
     let mut foreign = HashSet::new();
     for (table, bytes) in tables.iter().filter_map(|summary| Some((summary.table.as_ref()?, summary.bytes))) {
@@ -83,19 +86,20 @@ pub(crate) fn chores<'a>(
     chores
 }
 
-/// A sink has the replicas of its source, and the progress of all feeds has as many as any table.
-fn replica_changes<'a>(tables: &Tables<'a>, feeds: &[Feed]) -> Vec<Chore<'a>> {
-    let replicas = |table: &v1::Table| table.spec.unwrap_or_default().replicas;
-    let most =
-        tables.values().filter(|table| !is_system_name(&table.name)).map(|table| replicas(table)).max();
-    let sinks = feeds.iter().map(|feed| (PartId::first_of(feed).sink_table(), replicas(&feed.table)));
-    let change = |(name, wanted): (String, u32)| {
-        tables
-            .get(&*name)
-            .filter(|table| replicas(table) != wanted)
-            .map(|table| Chore::Replicate(&table.name, wanted))
-    };
-    sinks.chain(most.map(|most| (FEEDS_TABLE.to_owned(), most))).filter_map(change).collect()
+fn setting_changes<'a>(tables: &Tables<'a>, feeds: &[Feed]) -> Vec<Chore<'a>> {
+    let sink =
+        |feed: &Feed| Some(follow_source(tables.get(&*PartId::first_of(feed).sink_table())?, &feed.table));
+    let mut chores: Vec<_> = feeds.iter().filter_map(sink).flatten().collect();
+    let mut specs: Vec<_> =
+        tables.values().filter(|table| !is_system_name(&table.name)).filter_map(|table| table.spec).collect();
+    chores.extend(tables.get(FEEDS_TABLE).and_then(|progress| follow_all(progress, &specs)));
+    if let Some(secrets) = tables.get(SECRETS_TABLE) {
+        // They cannot be rebuilt, so they never get fewer copies.
+        let replicas = secrets.spec.unwrap_or_default().replicas;
+        specs.retain(|spec| spec.replicas > replicas);
+        chores.extend(follow_all(secrets, &specs));
+    }
+    chores
 }
 
 /// `all` are the feeds of its table.
@@ -114,12 +118,16 @@ fn next_generation<'a>(
         return (feed.spec.sink != Kind::Migration || !parts.iter().any(is_rival))
             .then_some(Chore::Create(feed));
     };
-    let is_lost =
-        feed.spec.sink != Kind::Search && !tables.contains_key(&*PartId::first_of(feed).sink_table());
+    let sink = tables.get(&*PartId::first_of(feed).sink_table());
+    let is_lost = feed.spec.sink != Kind::Search && sink.is_none();
+    // Release 0.3.0 made every sink strict. No query reads that of a migration.
+    let has_other_policy = feed.spec.sink != Kind::Migration
+        && newest.is_live()
+        && sink.is_some_and(|sink| sink.spec.unwrap_or_default().policy != feed.table_spec().policy);
     let has_grown = feed.spec.sink != Kind::Migration
         && newest.is_live()
         && parts_by_size(feed, bytes) >= 2 * newest.parts().count();
-    (newest.is_broken() || is_lost || has_grown).then_some(Chore::Rebuild(feed))
+    (newest.is_broken() || is_lost || has_other_policy || has_grown).then_some(Chore::Rebuild(feed))
 }
 
 /// The parts of a new generation, for a table of so many bytes.

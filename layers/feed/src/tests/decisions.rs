@@ -1,7 +1,7 @@
 //! Placement, holds and stored formats.
 
 use super::simulation::feed;
-use crate::pure::{Chore, Placement, chores, later};
+use crate::pure::{Chore, Placement, chores, later, sink_spec};
 use crate::*;
 use ebla_client::{Hlc, v1};
 use ebla_kernel::range::KeyRange;
@@ -54,7 +54,12 @@ fn the_hold_of_a_forgotten_feed_ends_and_a_grown_table_gets_more_parts() {
     let mut parts = Part::all_new(&feeds[0], vec![KeyRange::all()], NOW);
     parts[0].progress.end_step(NOW, NOW);
     let source = (*feeds[0].table).clone();
-    let sink = v1::Table { id: 2, name: parts[0].id.sink_table(), spec: source.spec, ..Default::default() };
+    let sink = v1::Table {
+        id: 2,
+        name: parts[0].id.sink_table(),
+        spec: Some(sink_spec(&source)),
+        ..Default::default()
+    };
     let mut tables =
         [source, sink].map(|table| v1::TableSummary { table: Some(table), ..Default::default() });
     let end = later(NOW, limits::HOLD_MS_DEFAULT);

@@ -166,7 +166,7 @@ impl Simulation {
                 }
                 Chore::Rebuild(_) => self.feed.spec.rebuild(),
                 Chore::Remove(parts) => ops.extend(parts.iter().map(cluster::remove)),
-                Chore::DropTable(_) | Chore::Replicate(..) => {}
+                Chore::DropTable(_) | Chore::Reconfigure(_) | Chore::Change(_) => {}
             }
             world.write((FEEDS_TABLE.to_owned(), ops, UNBOUNDED)).unwrap();
         }

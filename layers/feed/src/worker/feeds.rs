@@ -3,7 +3,8 @@
 use crate::claim::Claim;
 use crate::cluster::Cluster as _;
 use crate::definition::Feed;
-use crate::pure::{Part, PartId};
+use crate::limits::{CLAIM_MS, LOOK_EVERY};
+use crate::pure::{Generation, Part, PartId, later, parts_of};
 use crate::remote::{Remote, read_parts};
 use crate::sink::Sink;
 use crate::{Result, lock};
@@ -28,6 +29,8 @@ pub struct Feeds {
     parts: Mutex<(Arc<[Part]>, Hlc)>,
     /// The parts that it holds, without their number of copy.
     pub(super) held: Mutex<BTreeMap<PartId, Arc<Held>>>,
+    /// Search indexes whose claims have ended. They answer until the parts can be read and claimed again.
+    pub(super) unclaimed: Mutex<BTreeMap<PartId, Arc<dyn Sink>>>,
     /// Wakes the loops that claim parts and do chores.
     pub(super) news: Notify,
     /// Told after each step here.
@@ -68,8 +71,20 @@ impl Feeds {
     /// It connects at its first use. Without `master_keys` it cannot serve encrypted tables.
     #[must_use]
     pub fn new(address: String, builder: ebla_client::Builder, master_keys: Option<KeySource>) -> Arc<Self> {
-        let (remote, keys, catalog, parts, held, news, stepped) = Default::default();
-        Arc::new(Self { address, builder, remote, master_keys, keys, catalog, parts, held, news, stepped })
+        let (remote, keys, catalog, parts, held, unclaimed, news, stepped) = Default::default();
+        Arc::new(Self {
+            address,
+            builder,
+            remote,
+            master_keys,
+            keys,
+            catalog,
+            parts,
+            held,
+            unclaimed,
+            news,
+            stepped,
+        })
     }
 
     pub(super) async fn remote(&self) -> Result<&Arc<Remote>> {
@@ -129,6 +144,36 @@ impl Feeds {
     /// Those of a scan.
     pub async fn parts_at(&self, feed: &Feed, at: Option<Hlc>) -> Result<(Vec<Part>, Hlc)> {
         read_parts(self.client().await?, PartId::first_of(feed).feed_prefix(), at).await
+    }
+
+    /// Whether `ebla.feeds` has not answered for as long as a claim lasts. It is strict, so a degraded table can outlast it.
+    pub fn is_stalled(&self) -> bool {
+        let read_at = lock(&self.parts).1;
+        self.remote.get().is_some_and(|remote| later(read_at, CLAIM_MS) < remote.now())
+    }
+
+    /// As [`Self::parts_at`], for a reader that accepts old results. While the worker [is stalled](Self::is_stalled),
+    /// it gives the parts that were read last.
+    ///
+    /// # Errors
+    /// Those of a scan.
+    pub async fn parts_or_last(&self, feed: &Feed, at: Option<Hlc>) -> Result<(Vec<Part>, Hlc)> {
+        let last = async {
+            loop {
+                tokio::time::sleep(LOOK_EVERY / 2).await;
+                let (parts, read_at) = self.recent_parts();
+                if self.is_stalled()
+                    && at.is_none_or(|at| read_at <= at)
+                    && Generation::serving(feed, &parts).is_some()
+                {
+                    return (parts_of(feed, &parts).to_vec(), read_at);
+                }
+            }
+        };
+        tokio::select! {
+            read = self.parts_at(feed, at) => read,
+            last = last => Ok(last),
+        }
     }
 
     /// The key of a table, if it is encrypted. Each call asks whether the key still exists.

@@ -110,6 +110,9 @@ impl Feeds {
         }
         unwanted.values().for_each(|held| held.stop.notify_one());
         kept.extend(unwanted.into_keys());
+        let held = lock(&self.held).clone();
+        lock(&self.unclaimed).retain(|id, _| held.contains_key(id));
+        drop(held);
         claiming.publish(lags);
         claiming.keep_files(openers, kept).await;
         Ok(())
@@ -121,7 +124,9 @@ impl Feeds {
         match self.claim_and_follow(&held, &*opener, feed, part).await {
             Ok(()) => {}
             Err(error) if matches!(error.reason(), Reason::ClaimEnded | Reason::TableNotFound) => {
-                tracing::debug!(feed = name, %error, "a claim has ended")
+                tracing::debug!(feed = name, %error, "a claim has ended");
+                let index = held.open.get().filter(|(claim, _)| claim.feed.spec.sink == Kind::Search);
+                lock(&self.unclaimed).extend(index.map(|(_, sink)| (id, Arc::clone(sink))));
             }
             Err(error) => {
                 tracing::warn!(feed = name, %error, "a part of a feed has failed; it is opened again");
@@ -170,6 +175,8 @@ impl Feeds {
 
     async fn follow(&self, held: &Held, opener: &dyn Opener, claim: &Arc<Claim>) -> Result<()> {
         let (client, feed) = (self.client().await?, &claim.feed);
+        // It has the lock of the files.
+        lock(&self.unclaimed).remove(&claim.part().id.any_copy());
         let opening = Opening {
             client: client.clone(),
             feed: feed.clone(),

@@ -5,7 +5,7 @@ use super::feeds::{Catalog, Feeds};
 use crate::cluster::{self, Cluster as _};
 use crate::definition::{Feed, Kind};
 use crate::limits::{LOOK_EVERY, RETENTION_MS};
-use crate::pure::{Chore, Part, PartId, chores, parts_wanted};
+use crate::pure::{Chore, Part, PartId, chores, parts_wanted, sink_spec};
 use crate::{Result, lock};
 use bytes::Bytes;
 use ebla_client::{Client, Hlc, Reason, Scan, v1};
@@ -119,27 +119,21 @@ impl Feeds {
                 .await
                 .map(drop),
             Chore::DropTable(name) => admin.drop_table(name).await,
-            Chore::Replicate(name, replicas) => {
-                let request = v1::ReconfigureTableRequest {
-                    name: name.to_owned(),
-                    replicas: Some(replicas),
-                    ..Default::default()
-                };
-                admin.reconfigure_table(request).await.map(drop)
-            }
+            Chore::Reconfigure(request) => admin.reconfigure_table(request).await.map(drop),
+            Chore::Change(request) => admin.change_table(request).await.map(drop),
         }
     }
 }
 
-/// Creates `ebla.feeds`, which stays one tablet, and the hidden table of the newest generation.
+/// Creates `ebla.feeds`, which stays one tablet, and the hidden table of the newest generation. The leader zone
+/// follows as a chore, because its servers may be offline.
 async fn create_tables(client: &Client, feed: &Feed) -> Result<()> {
     let strict =
         v1::TableSpec { policy: v1::Policy::Strict.into(), retention_ms: RETENTION_MS, ..Default::default() };
-    let v1::TableSpec { replicas, min_in_sync, .. } = feed.table_spec();
     let progress = (FEEDS_TABLE.to_owned(), strict, RowGroups::by_slashes(0).definition());
     let sink = (
         PartId::first_of(feed).sink_table(),
-        v1::TableSpec { replicas, min_in_sync, ..strict },
+        sink_spec(&feed.table),
         Definition::new("sink", "feed", feed.name()),
     );
     for (name, spec, definition) in

@@ -25,7 +25,13 @@ pub(super) async fn groups(
     totals: &[Total],
 ) -> Result<Rows> {
     let (feeds, name) = (&reading.feeds, &table.name);
-    let (key, (parts, at)) = tokio::try_join!(feeds.key(feed), feeds.parts_at(feed, Some(reading.at())))?;
+    let parts = async {
+        match reading.settings.is_on(FRESH) {
+            true => feeds.parts_at(feed, Some(reading.at())).await,
+            false => feeds.parts_or_last(feed, Some(reading.at())).await,
+        }
+    };
+    let (key, (parts, at)) = tokio::try_join!(feeds.key(feed), parts)?;
     let part = match Generation::serving(feed, &parts) {
         Some(serving) => serving.first(),
         None if parts.is_empty() => {
@@ -37,11 +43,13 @@ pub(super) async fn groups(
         }
         None => return Err(Feeds::behind(feed, &parts, at).into()),
     };
-    let lag_ms = at.ms().saturating_sub(part.progress.checkpoint.ms());
+    let is_stalled = feeds.is_stalled() && at == feeds.recent_parts().1;
+    let now = if is_stalled { feeds.now().await? } else { at };
+    let lag_ms = now.ms().saturating_sub(part.progress.checkpoint.ms());
     let notes = [
         (part.skipped.count > 0, format!("lacks {} rows on which its query fails", part.skipped.count)),
         (
-            lag_ms > LAG_WARNED_MS || feed.spec.paused || part.is_broken,
+            lag_ms > LAG_WARNED_MS || feed.spec.paused || part.is_broken || is_stalled,
             format!("is {} s behind", lag_ms / 1_000),
         ),
     ];
