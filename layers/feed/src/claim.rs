@@ -4,9 +4,9 @@
 //! even after a long pause or with a wrong clock.
 
 use crate::bug::{Bug, is_seeded};
-use crate::cluster::{self, Cluster, key_of};
+use crate::cluster::{self, Cluster, key_of, value_bytes};
 use crate::definition::{Feed, Kind};
-use crate::limits::{BOUNDED_OPS, CLAIM_MS, RENEW_AFTER_MS};
+use crate::limits::{BOUNDED_BYTES, BOUNDED_OPS, CLAIM_MS, RENEW_AFTER_MS};
 use crate::pure::{Part, later};
 use crate::{Result, lock};
 use ebla_client::{Error, Hlc, Reason, v1};
@@ -97,7 +97,13 @@ impl Claim {
         ops.sort_by(|a, b| key_of(a).cmp(key_of(b)));
         let mut ops = ops.into_iter();
         while ops.len() > 0 {
-            self.write_within(table, ops.by_ref().take(BOUNDED_OPS).collect()).await?;
+            let mut bytes = 0;
+            let fitting = ops.as_slice().iter().take(BOUNDED_OPS).take_while(|op| {
+                bytes += value_bytes(op);
+                bytes <= BOUNDED_BYTES
+            });
+            let count = fitting.count().max(1);
+            self.write_within(table, ops.by_ref().take(count).collect()).await?;
         }
         Ok(())
     }

@@ -80,3 +80,7 @@ pub(crate) fn remove(part: &Part) -> Op {
 pub(crate) fn key_of(op: &Op) -> &Bytes {
     ebla_proto::convert::route_key(std::slice::from_ref(op))
 }
+
+pub(crate) fn value_bytes(op: &Op) -> usize {
+    if let Action::Set { value, .. } = &op.action { value.len() } else { 0 }
+}

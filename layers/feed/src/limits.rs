@@ -50,8 +50,12 @@ pub(crate) const CONVERTED_ROWS: usize = 1_024;
 pub(crate) const WRITE_OPS: usize = 2_000;
 pub(crate) const WRITE_BYTES: usize = 1 << 20;
 
-/// Operations that share one end of a claim. Each may need its own write, and all must arrive before that end.
+/// Operations and bytes that share one end of a claim. Each may need its own write, and all must arrive before that end.
 pub(crate) const BOUNDED_OPS: usize = if cfg!(test) { 3 } else { WRITE_OPS };
+pub(crate) const BOUNDED_BYTES: usize = CALLS_AT_ONCE * WRITE_BYTES;
+
+/// A group of a view is one row, which also needs room for its counts and its seal.
+pub(crate) const GROUP_BYTES_MAX: usize = ebla_kernel::limits::VALUE_BYTES_MAX - 1_024;
 
 /// Calls to tablets that one part has in flight, and gets.
 pub(crate) const CALLS_AT_ONCE: usize = 8;

@@ -1,13 +1,13 @@
 //! A real cluster behind [`Cluster`].
 
-use crate::cluster::{Cluster, Page, key_of};
+use crate::cluster::{Cluster, Page, key_of, value_bytes};
 use crate::limits::{CALLS_AT_ONCE, GETS_AT_ONCE, RETRY_AFTER, WRITE_BYTES, WRITE_OPS};
 use crate::pure::{Part, later};
 use crate::{Result, lock};
 use bytes::Bytes;
 use ebla_client::{Client, Error, Hlc, Reason, Row, Scan, v1};
 use ebla_kernel::meta::FEEDS_TABLE;
-use ebla_kernel::op::{Action, Op};
+use ebla_kernel::op::Op;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::Token;
 use ebla_proto::clock::{wall_ms, whole_ms};
@@ -41,8 +41,7 @@ impl Remote {
         while let Some(first) = ops.first() {
             let (end, mut bytes) = (self.client.route(table, key_of(first)).await?.end, 0);
             let fits = |op: &&'o Op| {
-                bytes += key_of(op).len()
-                    + if let Action::Set { value, .. } = &op.action { value.len() } else { 0 };
+                bytes += key_of(op).len() + value_bytes(op);
                 bytes <= WRITE_BYTES && (end.is_empty() || *key_of(op) < end) && group(op) == group(first)
             };
             let (write, rest) = ops.split_at(ops.iter().take(WRITE_OPS).take_while(fits).count().max(1));

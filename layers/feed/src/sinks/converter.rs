@@ -3,10 +3,10 @@
 use super::layout::Layout;
 use crate::claim::Claim;
 use crate::cluster::{delete, set};
-use crate::limits::{EXAMPLES_MAX, SKIPPED_MAX, WHY_CHARS_MAX};
+use crate::limits::{CLAIM_MS, EXAMPLES_MAX, SKIPPED_MAX, WHY_CHARS_MAX};
 use crate::pure::Skipped;
 use crate::{Result, lock};
-use ebla_client::v1;
+use ebla_client::{Error, Hlc, Reason, v1};
 use ebla_kernel::range::KeyRange;
 use futures::TryStreamExt as _;
 use std::sync::{Arc, Mutex};
@@ -16,6 +16,11 @@ pub type Derive<T> = Box<dyn Fn(&[&v1::Row]) -> Vec<std::result::Result<Option<T
 
 /// What was derived from the old and from the new version of a row, each with that version.
 pub(super) type Converted<'a, T> = [Option<(&'a v1::Row, T)>; 2];
+
+/// Makes the holder ask for a new generation.
+pub(super) fn outdated() -> Error {
+    Error::new(Reason::WriteLost, "the sink has a row that this release skips: the feed is rebuilt")
+}
 
 pub(super) struct Converter<T> {
     derive: Derive<T>,
@@ -35,18 +40,25 @@ impl<T: Send> Converter<T> {
         rows.iter().zip(derived).filter_map(|(row, derived)| Some((row, derived.ok()??))).collect()
     }
 
-    /// Converts both versions of each row, and writes the marks.
+    /// Converts both versions of each row, and writes the marks. `base` is that of the batch.
     pub(super) async fn changes<'a>(
         &self,
         claim: &Claim,
         changes: &'a [v1::ChangedRow],
+        base: Hlc,
     ) -> Result<Vec<Converted<'a, T>>> {
         let rows: Vec<_> = changes.iter().flat_map(|change| change.old.iter().chain(&change.new)).collect();
         let (mut derived, part) = ((self.derive)(&rows).into_iter(), claim.part().id.part);
         let (mut converted, mut marks) = (Vec::with_capacity(changes.len()), Vec::new());
+        let mut expected = Vec::new();
         for v1::ChangedRow { key, old, new } in changes {
             let both = [old, new].map(|row| Some((row.as_ref()?, derived.next()?)));
             let mark = || self.layout.skipped(part, Some(key));
+            // A mark expires at about the same time as its row.
+            if matches!(&both[0], Some((row, Err(_))) if !(1..base.ms() + CLAIM_MS).contains(&row.expires_ms))
+            {
+                expected.push(mark());
+            }
             match &both {
                 [_, Some((row, Err(why)))] => {
                     // A reason may quote a value.
@@ -58,6 +70,12 @@ impl<T: Send> Converter<T> {
                 _ => {}
             }
             converted.push(both.map(|one| one.and_then(|(row, derived)| Some((row, derived.ok()??)))));
+        }
+        // Without a mark, the old version was converted, and what it gave would stay in the sink.
+        if !expected.is_empty()
+            && claim.cluster.get(&self.layout.table, expected, base).await?.contains(&None)
+        {
+            return Err(outdated());
         }
         lock(&self.counted).take_if(|_| !marks.is_empty());
         claim.write(&self.layout.table, marks).await?;

@@ -3,18 +3,19 @@
 //! A batch reads its groups as of its base timestamp, and writes absolute totals. So it can be repeated (f4). A minimum
 //! keeps a count of each value, to find its successor. A row that will expire leaves its contribution in a queue (f6).
 
-use super::converter::{Converter, Derive};
+use super::converter::{Converter, Derive, outdated};
 use super::layout::Layout;
 use crate::Result;
 use crate::bug::{Bug, is_seeded};
 use crate::claim::Claim;
-use crate::cluster::{delete, set};
-use crate::limits::{BATCH_ROWS, CALLS_AT_ONCE};
+use crate::cluster::{delete, set, value_bytes};
+use crate::limits::{BATCH_ROWS, CALLS_AT_ONCE, GROUP_BYTES_MAX};
 use crate::pure::{Progress, Skipped};
 use crate::sink::{Batch, Sink, note_difference};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_client::{Hlc, Row, v1};
+use ebla_kernel::limits::VALUE_BYTES_MAX;
 use ebla_kernel::op::Op;
 use ebla_kernel::range::KeyRange;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -39,6 +40,21 @@ pub struct Group {
 pub type Contribution = Group;
 
 impl Group {
+    /// Refuses a contribution that could make its group too large for a row. Each minimum may come from another row,
+    /// so each gets an equal share.
+    fn bounded(self) -> std::result::Result<Self, String> {
+        let longest = self.minimums.iter().flatten().map(Vec::len).max().unwrap_or(0);
+        let fixed = size_of::<i128>() * (self.values.len() + self.sums.len() + self.minimums.len());
+        if fixed + self.values.iter().map(Vec::len).sum::<usize>() + longest * self.minimums.len()
+            > GROUP_BYTES_MAX
+        {
+            return Err(
+                "its values are too long for a group: shorten them, or use left() in the view".to_owned()
+            );
+        }
+        Ok(self)
+    }
+
     /// Adds `other`, or with a negative `sign` subtracts it. The minimums then remain to be checked.
     fn add(&mut self, other: &Self, sign: i64) {
         self.values.clone_from(&other.values);
@@ -76,7 +92,10 @@ impl Grouped {
     /// Keeps its groups in the hidden table.
     #[must_use]
     pub fn new(layout: Arc<Layout>, derive: Derive<Contribution>) -> Self {
-        Self { converter: Converter::new(derive, &layout), layout }
+        let bounded: Derive<Contribution> = Box::new(move |rows| {
+            derive(rows).into_iter().map(|derived| derived?.map(Group::bounded).transpose()).collect()
+        });
+        Self { converter: Converter::new(bounded, &layout), layout }
     }
 
     fn count(&self, delta: &mut Delta, row: Contribution, sign: i64) {
@@ -178,7 +197,7 @@ impl Sink for Grouped {
 
     async fn apply(&self, claim: &Claim, batch: Batch) -> Result<()> {
         let (mut delta, mut queue) = (Delta::default(), BTreeMap::new());
-        for both in self.converter.changes(claim, &batch.changes).await? {
+        for both in self.converter.changes(claim, &batch.changes, batch.base).await? {
             for ((row, contribution), sign) in
                 both.into_iter().zip([-1, 1]).filter_map(|(one, sign)| Some((one?, sign)))
             {
@@ -208,7 +227,12 @@ impl Sink for Grouped {
             .map(|group| self.renew_minimums(claim, group, &gone))
             .collect();
         stream::iter(renewals).buffer_unordered(CALLS_AT_ONCE).try_collect::<()>().await?;
-        claim.write(&self.layout.table, self.stores(&groups).collect()).await
+        let ops: Vec<_> = self.stores(&groups).collect();
+        // Release 0.3.0 counted rows of any size.
+        if ops.iter().any(|op| value_bytes(op) > VALUE_BYTES_MAX) {
+            return Err(outdated());
+        }
+        claim.write(&self.layout.table, ops).await
     }
 
     async fn has_expired(&self, claim: &Claim, upto: Hlc) -> Result<bool> {

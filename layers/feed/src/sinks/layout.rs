@@ -17,6 +17,7 @@ use crate::pure::PartId;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_client::{Error, Reason};
+use ebla_kernel::key::is_large;
 use ebla_kernel::range::KeyRange;
 use ebla_keys::{Key, TableKey, TableKeys};
 use std::sync::Arc;
@@ -59,9 +60,7 @@ impl Layout {
     /// The key of the entry of a row.
     #[must_use]
     pub fn entry(&self, values: &[Vec<u8>], row: &[u8]) -> Bytes {
-        let mut key = self.prefix(values);
-        key.extend(self.digest(row));
-        key.into()
+        self.with_digest(self.prefix(values), row)
     }
 
     /// A range with all entries or groups whose first values are `equal`, and whose next one lies in `next`.
@@ -99,11 +98,11 @@ impl Layout {
     }
 
     pub(super) fn value(&self, values_of: &[u8], value: &[u8]) -> Bytes {
-        [values_of, self.ordered(value), &self.digest(value)].concat().into()
+        self.with_digest([values_of, self.ordered(value)].concat(), value)
     }
 
     pub(super) fn expiry(&self, expires_ms: u64, row: &[u8]) -> Bytes {
-        [&[EXPIRIES][..], &expires_ms.to_be_bytes(), &self.digest(row)].concat().into()
+        self.with_digest([&[EXPIRIES][..], &expires_ms.to_be_bytes()].concat(), row)
     }
 
     /// The expiries above the first time, up to the second.
@@ -113,9 +112,11 @@ impl Layout {
     }
 
     pub(super) fn skipped(&self, part: u16, row: Option<&[u8]>) -> Bytes {
-        [&[SKIPPED][..], &part.to_be_bytes(), &row.map(|row| self.digest(row)).unwrap_or_default()]
-            .concat()
-            .into()
+        let prefix = [&[SKIPPED][..], &part.to_be_bytes()].concat();
+        match row {
+            Some(row) => self.with_digest(prefix, row),
+            None => prefix.into(),
+        }
     }
 
     pub(super) fn seal(&self, key: &[u8], value: &impl BorshSerialize) -> Bytes {
@@ -146,9 +147,16 @@ impl Layout {
         key
     }
 
-    /// Short bytes stand for themselves.
-    fn digest(&self, bytes: &[u8]) -> Vec<u8> {
-        if bytes.len() < HASH_BYTES && !self.is_hashed() { bytes.to_vec() } else { self.hash(bytes) }
+    /// Appends the digest of `bytes`. Short bytes stand for themselves, unless servers would refuse that key as reserved.
+    fn with_digest(&self, mut key: Vec<u8>, bytes: &[u8]) -> Bytes {
+        let is_short = bytes.len() < HASH_BYTES && !self.is_hashed();
+        if is_short {
+            key.extend(bytes);
+        }
+        if !is_short || is_large(&key) {
+            key.extend(self.hash(bytes));
+        }
+        key.into()
     }
 
     fn hash(&self, bytes: &[u8]) -> Vec<u8> {

@@ -84,7 +84,7 @@ impl Sink for Mapped {
         for changes in batch.changes.chunks(CONVERTED_ROWS) {
             ops.extend(
                 self.converter
-                    .changes(claim, changes)
+                    .changes(claim, changes, batch.base)
                     .await?
                     .into_iter()
                     .flat_map(|both| self.ops(both))
