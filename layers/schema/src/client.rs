@@ -92,6 +92,10 @@ pub async fn set_schema(
     if options.is_dry_run || (report.misfits > 0 && !options.allows_misfits) {
         return Ok(report);
     }
+    if needs_check {
+        // A feed may have been created during the scan.
+        crate::used::check(&client.admin().table(name).await?, old.as_ref(), Some(&schema))?;
+    }
     if let Some(checked_at) = checked_at.filter(|_| !crate::is_seeded("CheckedByOldSchema")) {
         report.schema.state = State::Checking;
         report.store(client, name).await?;

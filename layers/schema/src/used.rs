@@ -3,7 +3,7 @@
 use crate::schema::{Schema, State};
 use ebla_client::{Error, Reason, v1};
 use ebla_kernel::definition::{FEED, READ_ONLY, TABLE};
-use prost_reflect::{FieldDescriptor, Kind};
+use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind};
 use serde::Deserialize;
 use std::collections::HashSet;
 
@@ -37,19 +37,33 @@ impl Schema {
         was == is && self.decodes_same(&old, &new, &mut HashSet::new())
     }
 
-    fn decodes_same(&self, old: &FieldDescriptor, new: &FieldDescriptor, seen: &mut HashSet<String>) -> bool {
+    fn decodes_same(
+        &self,
+        old: &FieldDescriptor,
+        new: &FieldDescriptor,
+        seen: &mut HashSet<[String; 2]>,
+    ) -> bool {
+        // A row with an unknown number would read differently once the number has a name.
+        let may_grow = !self.is_open && self.state == State::Valid;
+        let is_kept = |was: usize, is: usize| was == is || may_grow;
+        // The last member of a oneof clears the others.
+        let [rivals, new_rivals] = [old, new].map(|field| match field.containing_oneof() {
+            Some(oneof) => oneof.fields().map(|member| member.number()).collect(),
+            None => HashSet::from([field.number()]),
+        });
         old.number() == new.number()
+            // An absent field is NULL with presence, and has its default value without.
+            && old.supports_presence() == new.supports_presence()
+            && rivals.is_subset(&new_rivals)
+            && is_kept(rivals.len(), new_rivals.len())
             && match (old.kind(), new.kind()) {
-                // A row with an unknown number would read differently once the number has a name.
                 (Kind::Enum(old), Kind::Enum(new)) => {
-                    old.values().all(|value| {
-                        new.get_value_by_name(value.name())
-                            .is_some_and(|kept| kept.number() == value.number())
-                    }) && (old.values().len() == new.values().len()
-                        || (!self.is_open && self.state == State::Valid))
+                    let name = |of: &EnumDescriptor, number| of.get_value(number).map(|value| value.name().to_owned());
+                    old.values().all(|value| name(&old, value.number()) == name(&new, value.number()))
+                        && (may_grow || new.values().all(|value| old.get_value(value.number()).is_some()))
                 }
-                (Kind::Message(old), Kind::Message(new)) if seen.insert(old.full_name().to_owned()) => {
-                    old.fields().all(|field| {
+                (Kind::Message(old), Kind::Message(new)) if seen.insert([&old, &new].map(|it| it.full_name().to_owned())) => {
+                    is_kept(old.fields().len(), new.fields().len()) && old.fields().all(|field| {
                         new.get_field_by_name(field.name())
                             .is_some_and(|kept| self.decodes_same(&field, &kept, seen))
                     })
