@@ -145,6 +145,16 @@ pub async fn change(client: &Client, name: &str, change: impl Fn(&mut Spec)) -> 
     define(client, name, change, false).await
 }
 
+/// Begins a new generation with other settings, unless the feed has changed since it was read.
+///
+/// # Errors
+/// `CONDITION_FAILED`, and what a master reports.
+pub async fn rebuild_with(client: &Client, mut feed: Feed, settings: &impl serde::Serialize) -> Result<()> {
+    feed.spec.settings = serde_json::json!(settings).to_string();
+    feed.spec.rebuild();
+    client.admin().define(feed.request(false)).await.map(drop)
+}
+
 /// Removes a feed. Workers then delete what it has derived.
 ///
 /// # Errors

@@ -1,7 +1,7 @@
 //! A table as SQL sees it.
 
 use crate::arrays::Row;
-use crate::derived::materialized::Total;
+use crate::derived::materialized::{Stamp, Total};
 use crate::error::Result;
 use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use ebla_client::{Shape, v1};
@@ -22,7 +22,7 @@ pub(crate) enum Content {
     /// A table of the catalog.
     Listed(Vec<Row>),
     /// The aggregate of a materialized view.
-    Groups(Box<Feed>, Vec<Total>),
+    Groups(Box<Feed>, Vec<Total>, Stamp),
     /// `search()`.
     Hits(Box<v1::SearchRequest>),
 }

@@ -1,15 +1,21 @@
 //! A materialized view. Its feed keeps the output of the query's aggregate. A reader runs the rest of the query on that,
 //! so averages, `HAVING` and other expressions of totals are those of the plain query.
+//!
+//! The query is planned on the columns that it had at its creation, so later columns cannot change its meaning. Each
+//! generation records the [`Stamp`] of its plan. A planner that arrives at another one neither reads nor continues it.
 
+use super::REVISION;
 use super::evaluator::Evaluator;
 use crate::arrays::{Row, kind_of};
 use crate::error::{Result, overflow, refuse_if, unsupported};
+use crate::fragment::layout::HIDDEN;
 use crate::read::Source;
 use crate::run::Run;
 use crate::table::{Content, Table};
 use crate::view::View;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{
     Aggregate, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, ident, lit, when,
 };
@@ -18,12 +24,32 @@ use ebla_feed::{Feed, Group, Grouped, Kind, Layout};
 use ebla_schema::{Column, Datum, Decimal, Type};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The settings of its feed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Materialized {
     pub(crate) sql: String,
     pub(crate) columns: Vec<Column>,
+    /// The columns of the table that it reads, in their order at its creation. Release 0.3.0 stored neither field.
+    pub(super) sources: Option<Vec<String>>,
+    pub(super) stamp: Option<Stamp>,
+}
+
+/// Identifies the meaning and the layout of stored groups.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Stamp {
+    pub(super) revision: u32,
+    /// A hash of the filter, and of the kind, the input and the type of each total.
+    plan: String,
+}
+
+impl Stamp {
+    /// Whether a generation with these settings has such groups. Those of release 0.3.0 have revision 1.
+    pub(crate) fn fits(&self, settings: &str) -> bool {
+        super::settings(settings)
+            .is_ok_and(|view: Materialized| view.stamp.map_or(self.revision == 1, |stored| stored == *self))
+    }
 }
 
 /// A column of the aggregate, and what a [`Group`] keeps for it.
@@ -64,7 +90,33 @@ impl Materialized {
         View { sql: self.sql.clone(), columns: self.columns.clone(), ..View::default() }
     }
 
-    pub(super) fn parts(&self, run: &Run, table: &Arc<Table>) -> Result<Parts> {
+    /// Fixes its meaning. Gives the columns that the schema must keep.
+    pub(super) fn bind(&mut self, run: &Run, table: &Arc<Table>) -> Result<Vec<String>> {
+        let parts = self.parts_on(run, table)?;
+        parts.evaluator(run, table)?;
+        let exprs = parts.filter.iter().chain(&parts.aggregate.group_expr).chain(&parts.aggregate.aggr_expr);
+        let used: Vec<_> = exprs.flat_map(Expr::column_refs).map(|column| column.name.clone()).collect();
+        self.sources = Some(in_order(table, &used));
+        self.stamp = Some(self.parts(run, table, &used)?.stamp());
+        Ok(in_order(table, &used))
+    }
+
+    /// `fields` are those of its feed.
+    pub(super) fn parts(&self, run: &Run, table: &Arc<Table>, fields: &[String]) -> Result<Parts> {
+        let sources = self.sources.clone().unwrap_or_else(|| in_order(table, fields));
+        let names = sources.iter().map(String::as_str).chain(HIDDEN);
+        let columns = names
+            .filter_map(|name| table.columns.iter().find(|column| column.name == name))
+            .cloned()
+            .collect();
+        match self.parts_on(run, &Arc::new(Table { columns, ..Table::clone(table) })) {
+            // The query may name a column that no total reads.
+            Err(_) if self.sources.is_none() => self.parts_on(run, table),
+            parts => parts,
+        }
+    }
+
+    fn parts_on(&self, run: &Run, table: &Arc<Table>) -> Result<Parts> {
         let (plan, mut lowest, mut leaves) = (run.plan_on(table, *self.as_view().query()?)?, None, 0);
         plan.apply_with_subqueries(|node| {
             leaves += usize::from(node.inputs().is_empty());
@@ -79,11 +131,15 @@ impl Materialized {
             LogicalPlan::Filter(filter) => (Some(filter.predicate.clone()), &*filter.input),
             below => (None, below),
         };
-        let LogicalPlan::TableScan(_) =
+        let LogicalPlan::TableScan(scan) =
             (if let LogicalPlan::SubqueryAlias(alias) = below { &alias.input } else { below })
         else {
             return Err(other());
         };
+        refuse_if(
+            Source::undecided(scan).is_none(),
+            "a materialized view of search(), of another function or of a catalog",
+        )?;
         refuse_if(
             aggregate.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))),
             "ROLLUP or CUBE in a materialized view",
@@ -93,27 +149,19 @@ impl Materialized {
         Ok(Parts { plan, aggregate, filter, totals, inputs })
     }
 
-    pub(super) fn sink(&self, run: &Run, table: &Arc<Table>, layout: Arc<Layout>) -> Result<Grouped> {
-        let parts = self.parts(run, table)?;
-        let (evaluator, totals) = (parts.evaluator(run, table)?, parts.totals);
-        Ok(Grouped::new(
-            layout,
-            evaluator.derive(move |_, values, kinds| Ok(contribution(&totals, &values, kinds))),
-        ))
-    }
-
     /// The plan with which `run` reads the view.
     pub(crate) fn plan(run: &Run, feed: Feed) -> Result<LogicalPlan> {
         let view: Self = super::settings(&feed.spec.settings)?;
-        let Parts { plan, aggregate, totals, .. } =
-            view.parts(run, &Arc::new(Table::of(Arc::clone(&feed.table))?))?;
+        let parts = view.parts(run, &Arc::new(Table::of(Arc::clone(&feed.table))?), &feed.spec.fields)?;
+        let (stamp, Parts { plan, aggregate, totals, .. }) = (parts.stamp(), parts);
         let columns = aggregate
             .schema
             .fields()
             .iter()
             .enumerate()
             .map(|(place, field)| Column::new(format!("c{place}"), kind_of(field.data_type())));
-        let table = Table::computed(feed.name(), columns.collect(), Content::Groups(Box::new(feed), totals));
+        let table =
+            Table::computed(feed.name(), columns.collect(), Content::Groups(Box::new(feed), totals, stamp));
         let scan = LogicalPlanBuilder::scan(
             "groups",
             provider_as_source(Arc::new(Source::new(Arc::new(table), Arc::clone(&run.reading), false))),
@@ -147,8 +195,32 @@ impl Materialized {
     }
 }
 
+/// Those of the `names` that the table declares, in its order.
+fn in_order(table: &Table, names: &[String]) -> Vec<String> {
+    table.visible().map(|column| &column.name).filter(|name| names.contains(name)).cloned().collect()
+}
+
 impl Parts {
-    pub(super) fn evaluator(&self, run: &Run, table: &Table) -> Result<Evaluator> {
+    /// It does not depend on the name of the table, which a restore can change.
+    pub(super) fn stamp(&self) -> Stamp {
+        let text = |expr: &Expr| unnormalize_col(expr.clone().unalias_nested().data).to_string();
+        let totals = self.totals.iter().zip(&self.inputs).zip(self.aggregate.schema.fields());
+        let totals = totals.map(|((total, input), field)| {
+            format!("{total:?} {} {}\n", text(input), kind_of(field.data_type()))
+        });
+        let plan: String = totals.chain(self.filter.iter().map(text)).collect();
+        Stamp { revision: REVISION, plan: format!("{:016x}", xxh3_64(plan.as_bytes())) }
+    }
+
+    pub(super) fn sink(self, run: &Run, table: &Table, layout: Arc<Layout>) -> Result<Grouped> {
+        let (evaluator, totals) = (self.evaluator(run, table)?, self.totals);
+        Ok(Grouped::new(
+            layout,
+            evaluator.derive(move |_, values, kinds| Ok(contribution(&totals, &values, kinds))),
+        ))
+    }
+
+    fn evaluator(&self, run: &Run, table: &Table) -> Result<Evaluator> {
         let evaluator = Evaluator::new(run, table, self.filter.clone(), self.inputs.clone())?;
         for (total, kind) in self.totals.iter().zip(&evaluator.kinds) {
             refuse_if(

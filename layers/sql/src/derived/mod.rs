@@ -19,6 +19,10 @@ pub use opener::Sinks;
 
 use crate::error::{Result, unsupported};
 
+/// Counts the changes of what expressions compute from a row. Raise it with each such change, and with each change of
+/// the plans of views. Views of a lower revision are then rebuilt, and migrations start again before they finish.
+const REVISION: u32 = 1;
+
 pub(crate) fn settings<T: serde::de::DeserializeOwned>(json: &str) -> Result<T> {
     serde_json::from_str(json).map_err(|_| unsupported("a feed with these settings"))
 }

@@ -1,14 +1,14 @@
 //! Opens the sinks of indexes, materialized views and migrations.
 
 use super::index::Index;
-use super::materialized::Materialized;
+use super::materialized::{Materialized, Stamp};
 use super::migration::Migration;
 use super::settings;
 use crate::engine::Engine;
 use crate::run::Run;
 use crate::table::Table;
-use ebla_client::Error;
-use ebla_feed::{Kind, Layout, Opener, Opening, Sink};
+use ebla_client::{Client, Error, Reason};
+use ebla_feed::{Feed, Kind, Layout, Opener, Opening, Part, Sink, control};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
@@ -26,11 +26,17 @@ impl Opener for Sinks {
         Opening { client, feed, part, key, .. }: Opening,
     ) -> BoxFuture<'f, Result<Arc<dyn Sink>, Error>> {
         Box::pin(async move {
-            let (table, layout) = (Arc::new(Table::of(feed.table)?), Arc::new(Layout::new(part.id, key)?));
+            let (table, layout) =
+                (Arc::new(Table::of(Arc::clone(&feed.table))?), Arc::new(Layout::new(part.id, key)?));
             let run = Run::new(&self.0, client, Default::default());
             let sink: Arc<dyn Sink> = match feed.spec.sink {
                 Kind::Index => Arc::new(settings::<Index>(&part.settings)?.sink(&run, &table, layout)?),
-                Kind::View => Arc::new(settings::<Materialized>(&part.settings)?.sink(&run, &table, layout)?),
+                Kind::View => {
+                    let view: Materialized = settings(&part.settings)?;
+                    let parts = view.parts(&run, &table, &feed.spec.fields)?;
+                    check_stamp(&run.reading.client, (&feed, &part), view, parts.stamp()).await?;
+                    Arc::new(parts.sink(&run, &table, layout)?)
+                }
                 _ => {
                     let migration: Migration = settings(&part.settings)?;
                     if part.id.generation > 1 && !part.progress.is_live {
@@ -41,5 +47,33 @@ impl Opener for Sinks {
             };
             Ok(sink)
         })
+    }
+}
+
+/// Fails unless this worker can continue a generation of a view. Asks for a new one if the view is outdated.
+async fn check_stamp(
+    client: &Client,
+    (feed, part): (&Feed, &Part),
+    view: Materialized,
+    own: Stamp,
+) -> Result<(), Error> {
+    if view.stamp.as_ref().is_some_and(|stored| stored.revision > own.revision) {
+        return Err(Error::new(
+            Reason::FeedBehind,
+            "a newer release has built this view: upgrade this worker",
+        ));
+    }
+    // Release 0.3.0 stopped within a batch if a row was too large, and has written a part of that row.
+    let (fits, was_stuck) = (own.fits(&part.settings), view.stamp.is_none() && !part.error.is_empty());
+    if (!fits || was_stuck) && feed.spec.generation == part.id.generation {
+        let asked =
+            control::rebuild_with(client, feed.clone(), &Materialized { stamp: Some(own), ..view }).await;
+        // A view that can continue does not need the masters.
+        asked.or_else(|error| if fits { Ok(()) } else { Err(error) })?;
+    }
+    if fits {
+        Ok(())
+    } else {
+        Err(Error::new(Reason::ClaimEnded, "the plan of the view has changed: it is rebuilt"))
     }
 }

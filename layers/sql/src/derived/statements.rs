@@ -6,13 +6,16 @@ use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
 use crate::planner::columns;
 use crate::run::{Relation, Run};
-use crate::syntax::{folded, table_name};
+use crate::syntax::{folded, table_name, unqualified};
 use crate::table::Table;
-use datafusion::sql::sqlparser::ast::{CreateIndex, CreateTableOptions, CreateView, Expr, IndexType};
+use datafusion::sql::sqlparser::ast::{
+    CreateIndex, CreateTableOptions, CreateView, Expr, IndexType, visit_expressions,
+};
 use ebla_client::Reason;
 use ebla_feed::{Feed, Kind, Spec, control};
 use ebla_kernel::meta::check_table_name;
 use std::collections::HashSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<()> {
@@ -58,7 +61,17 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
     let mut view = Materialized {
         sql: create.query.to_string(),
         columns: columns(&run.describe(create.query.clone()).await?),
+        sources: None,
+        stamp: None,
     };
+    // They become constants of the plan, which would differ between sessions or workers.
+    let varies = visit_expressions(&create.query, |expr| match expr {
+        Expr::Function(call) if ["current_setting", "version"].contains(&&*unqualified(&call.name)) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    refuse_if(varies.is_break(), "current_setting() or version() in a materialized view")?;
     refuse_if(
         view.as_view().query().ok().as_ref() != Some(&create.query),
         "a view whose text does not read back the same",
@@ -76,7 +89,8 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
     let table = table.ok_or_else(|| unsupported("a materialized view of anything but one table"))?;
     let options = if let CreateTableOptions::With(options) = &create.options { &options[..] } else { &[] };
     check_source(&table, Kind::View, options.iter().map(ToString::to_string))?;
-    let spec = Spec::new(Kind::View, &view, view.parts(run, &table)?.evaluator(run, &table)?.fields);
+    let fields = view.bind(run, &table)?;
+    let spec = Spec::new(Kind::View, &view, fields);
     build(run, &table, &table_name(&create.name)?, spec, create.if_not_exists).await
 }
 

@@ -3,7 +3,7 @@
 use super::ranges::seeks;
 use super::{Scan, scan_of};
 use crate::arrays::Row;
-use crate::derived::materialized::{Total, row_of};
+use crate::derived::materialized::{Stamp, Total, row_of};
 use crate::error::{Failure, Result, failure};
 use crate::limits::BATCH_ROWS;
 use crate::settings::FRESH;
@@ -22,7 +22,7 @@ pub(super) type Rows = BoxStream<'static, Result<Vec<Row>>>;
 pub(super) async fn groups(
     Scan { table, reading, conditions, .. }: &Scan,
     feed: &Feed,
-    totals: &[Total],
+    (totals, stamp): (&[Total], &Stamp),
 ) -> Result<Rows> {
     let (feeds, name) = (&reading.feeds, &table.name);
     let parts = async {
@@ -43,6 +43,12 @@ pub(super) async fn groups(
         }
         None => return Err(Feeds::behind(feed, &parts, at).into()),
     };
+    if !stamp.fits(&part.settings) {
+        let hint = format!(
+            "another release has built the view {name:?}: upgrade all workers, and run `ebla feed wait {name}`"
+        );
+        return Err(failure(Reason::FeedBehind, "55000", hint));
+    }
     let is_stalled = feeds.is_stalled() && at == feeds.recent_parts().1;
     let now = if is_stalled { feeds.now().await? } else { at };
     let lag_ms = now.ms().saturating_sub(part.progress.checkpoint.ms());

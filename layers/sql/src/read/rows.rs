@@ -32,8 +32,8 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
     let job = match &table.content {
         Content::Listed(rows) => return Ok(stream::iter([listed(&scan, rows)]).boxed()),
         Content::Given(rows) => return Ok(stream::iter([Job::new(&scan)?.run_on(rows).await]).boxed()),
-        Content::Groups(feed, totals) => {
-            return Ok(of_rows(&scan, computed::groups(&scan, feed, totals).await?));
+        Content::Groups(feed, totals, stamp) => {
+            return Ok(of_rows(&scan, computed::groups(&scan, feed, (totals, stamp)).await?));
         }
         Content::Hits(search) => return Ok(of_rows(&scan, computed::hits(&scan, search))),
         Content::Tablets => Job::new(&scan)?,
