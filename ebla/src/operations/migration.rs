@@ -49,32 +49,26 @@ pub struct Migration {
     pub state: &'static str,
     /// Its feed, while it runs.
     pub feed: Option<String>,
-    /// At the start: the columns of the present table that the new one lacks.
+    /// At the start and the end: the fields of the present table that the new one lacks.
     pub dropped_columns: Vec<String>,
 }
 
 /// `ebla schema migrate`.
 pub async fn migrate(context: &Context, args: &Migrate) -> anyhow::Result<Migration> {
     let (client, table, target) = (&context.client, args.table.clone(), args.target.as_deref());
-    let mut dropped_columns = Vec::new();
-    let (state, target, feed) = if args.finish {
+    if args.cancel {
+        let target = migration::cancel(client, &table, target).await?.unwrap_or_default();
+        return Ok(Migration { table, target, state: "cancelled", feed: None, dropped_columns: Vec::new() });
+    }
+    let (state, report) = if args.finish {
         (
             "finished",
             migration::finish(client, &table, target, args.patience.timeout.unwrap_or(FOREVER)).await?,
-            None,
         )
-    } else if args.cancel {
-        ("cancelled", migration::cancel(client, &table, target).await?.unwrap_or_default(), None)
     } else {
         let (target, schema) = (target.unwrap_or_default(), args.declaration.schema(client, &table).await?);
-        let old = ebla_schema::Schema::of(&*client.current_table(&table).await?)?;
-        let names = old.iter().flat_map(|old| old.fields().iter()).map(|column| &column.name);
-        dropped_columns.extend(names.filter(|name| schema.fields().place(name).is_none()).cloned());
-        (
-            "building",
-            target.to_owned(),
-            Some(migration::start(client, &table, target, schema, &args.select.join(", ")).await?),
-        )
+        ("building", migration::start(client, &table, target, schema, &args.select.join(", ")).await?)
     };
-    Ok(Migration { table, target, state, feed, dropped_columns })
+    let feed = (!args.finish).then_some(report.feed);
+    Ok(Migration { table, target: report.target, state, feed, dropped_columns: report.left_out })
 }

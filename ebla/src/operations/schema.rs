@@ -74,8 +74,8 @@ impl Declaration {
         let (mut schema, current) =
             (schema.map_err(Failure::usage)?, Schema::of(&*client.current_table(table).await?)?);
         schema.is_open = self.open;
-        let key = self.key.as_deref().or_else(|| Some(&current.as_ref()?.key()?.text));
-        Ok(key.into_iter().try_fold(schema, Schema::with_key).map_err(Failure::usage)?)
+        let key = self.key.clone().or_else(|| current?.key_for(&schema));
+        Ok(key.as_deref().into_iter().try_fold(schema, Schema::with_key).map_err(Failure::usage)?)
     }
 }
 

@@ -63,6 +63,9 @@ pub struct Spec {
     pub fields: Vec<String>,
     /// The least number of parts.
     pub parts: u16,
+    /// It has one part, however large its table is.
+    #[serde(default)]
+    pub undivided: bool,
     /// Copies of each part.
     pub copies: u8,
     /// How long the table keeps old versions for it.
@@ -86,6 +89,7 @@ impl Spec {
             settings: serde_json::json!(settings).to_string(),
             fields,
             parts: 1,
+            undivided: false,
             copies: 1,
             hold_ms: HOLD_MS_DEFAULT,
             paused: false,

@@ -107,6 +107,12 @@ impl Fields {
         self.places.get(name).copied()
     }
 
+    /// Whether an earlier version had this field. Readers ignore it.
+    #[must_use]
+    pub fn is_removed(&self, name: &str) -> bool {
+        self.removed.contains(name)
+    }
+
     pub(crate) fn push(&mut self, column: Column) {
         self.places.insert(column.name.clone(), self.columns.len());
         self.columns.push(column);

@@ -31,9 +31,9 @@ pub struct KeyColumn {
     /// What follows it.
     pub suffix: String,
     /// The digits of a zero-padded number.
-    digits: Option<usize>,
+    pub(crate) digits: Option<usize>,
     /// Whether `/` and `%` in its text are percent-encoded.
-    is_escaped: bool,
+    pub(crate) is_escaped: bool,
 }
 
 impl KeyColumn {
@@ -41,6 +41,16 @@ impl KeyColumn {
     #[must_use]
     pub fn is_ordered(&self) -> bool {
         self.width().is_some() || (self.column.kind == Type::Text && self.suffix.is_empty())
+    }
+
+    /// Whether both make the same part of a key from a value.
+    #[must_use]
+    pub fn formats_as(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|part| {
+            let scale = if let Type::Decimal(_, scale) = part.column.kind { scale } else { 0 };
+            (&part.suffix, part.width(), part.is_escaped, scale)
+        });
+        own == others
     }
 
     #[inline]

@@ -24,7 +24,7 @@
 //! | `columnar.rs` | decodes many protobuf values column by column |
 //! | `evolve.rs`, `client.rs` | compatible changes; sets a schema, and checks existing rows |
 //! | `ordered.rs`, `used.rs` | values as keys of indexes; the columns that feeds use |
-//! | `copy.rs` | protobuf fields that a migration leaves unchanged |
+//! | `copy.rs` | what a migration keeps of keys and protobuf fields |
 //! | `infer.rs`, `cell.rs` | columns from a sample; values from the cells of a spreadsheet |
 //! | `limits.rs`, `bug.rs` | every bound with its reason; seeded bugs |
 
@@ -57,7 +57,7 @@ pub use cell::CellStyle;
 pub use client::{Report, SetOptions, drop_schema, set_schema};
 pub use column::{Column, Fields, Type};
 pub use columnar::ColumnSink;
-pub use copy::copy_field;
+pub use copy::{Unread, copy_field};
 pub use datum::{Datum, object};
 pub use decimal::Decimal;
 pub use infer::infer;

@@ -132,7 +132,7 @@ fn next_generation<'a>(
 
 /// The parts of a new generation, for a table of so many bytes.
 pub(crate) fn parts_wanted(feed: &Feed, bytes: u64) -> usize {
-    if feed.spec.sink == Kind::View {
+    if feed.spec.sink == Kind::View || feed.spec.undivided {
         1
     } else {
         parts_by_size(feed, bytes).max(feed.spec.parts.min(PARTS_MAX).into())

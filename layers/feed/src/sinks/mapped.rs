@@ -32,7 +32,7 @@ impl Mapped {
         Self { converter: Converter::new(derive, layout), table: layout.table.clone(), is_index: true }
     }
 
-    /// A copy in another table. An entry has the key of its row.
+    /// A copy in another table. The key of an entry lies in the same part as that of its row.
     #[must_use]
     pub fn copy(layout: &Arc<Layout>, table: String, derive: Derive<Entry>) -> Self {
         Self { converter: Converter::new(derive, layout), table, is_index: false }

@@ -1,117 +1,276 @@
 //! One row of a migration. It arrives whole, or it is skipped with a reason.
 
+use super::lossless::{Lossless, ROUNDED, is_nested, is_timestamp, takes_any};
+use super::rekey::Rekey;
 use crate::arrays::Row;
 use crate::text::convert;
 use ebla_client::v1;
+use ebla_feed::Entry;
 use ebla_kernel::limits::VALUE_BYTES_MAX;
 use ebla_schema::{Datum, Misfit, Schema, Type, members, object};
+use std::borrow::Cow;
 use std::sync::Arc;
 
-/// The column of the new schema that a value fills.
-#[derive(Clone, Copy)]
-pub(super) struct Filled {
+/// A column of the new schema that an item of the `SELECT` fills.
+pub(super) struct Computed {
     pub place: usize,
-    /// It takes the old column of its name, and no item of the `SELECT`.
-    pub is_kept: bool,
+    /// The old columns that the item reads.
+    pub reads: Vec<String>,
+    /// The old column, if the item is nothing else.
+    pub renames: Option<String>,
+}
+
+/// A column of the new schema that takes the old column of its name.
+struct Kept {
+    from: usize,
+    to: usize,
+    /// The old and the new number of a protobuf field that keeps its bytes.
+    copied: Option<(u32, u32)>,
 }
 
 pub(super) struct Conversion {
     old: Option<Arc<Schema>>,
     new: Schema,
-    filled: Vec<Filled>,
-    /// For each of them, the old and the new number of a protobuf field that keeps its bytes. SQL would cut nanoseconds.
-    copied: Vec<Option<(u32, u32)>>,
+    computed: Vec<Computed>,
+    kept: Vec<Kept>,
+    /// The paths of protobuf timestamps that pass through a column, which has only microseconds.
+    times: Vec<String>,
+    rekey: Option<Rekey>,
+}
+
+/// The parts of a new value.
+struct Draft<'a> {
+    /// Names with JSON, as in a direct write.
+    members: Vec<(Cow<'a, str>, Cow<'a, str>)>,
+    /// By the places of the new schema.
+    columns: Row,
+    copied: Vec<u8>,
 }
 
 impl Conversion {
-    pub(super) fn new(old: Option<Arc<Schema>>, new: Schema, filled: Vec<Filled>) -> Self {
-        let copy = |filled: &Filled| {
-            old.as_ref().filter(|_| filled.is_kept)?.same_message(&new, &new.fields()[filled.place].name)
+    pub(super) fn new(
+        old: Option<Arc<Schema>>,
+        new: Schema,
+        computed: Vec<Computed>,
+        rekey: Option<Rekey>,
+    ) -> Self {
+        let (mut kept, mut times) = (Vec::new(), Vec::new());
+        for (from, column) in old.iter().flat_map(|old| old.fields().iter().enumerate()) {
+            let to = super::left_out::place_in(old.as_deref(), &new, &column.name);
+            let Some(to) = to.filter(|to| computed.iter().all(|it| it.place != *to)) else { continue };
+            let protobuf = old.as_ref().filter(|old| old.message().is_some());
+            let copied = protobuf
+                .filter(|_| !is_in_key(&new, to))
+                .and_then(|old| old.same_message(&new, &column.name));
+            if protobuf.is_some() && copied.is_none() {
+                times.extend(timestamps(column.name.clone(), &column.kind, &new.fields()[to].kind));
+            }
+            kept.push(Kept { from, to, copied });
+        }
+        Self { old, new, computed, kept, times, rekey }
+    }
+
+    /// `values` and `kinds` are those of the items of the `SELECT`.
+    pub(super) fn entry(&self, row: &v1::Row, values: Row, kinds: &[Type]) -> Result<Entry, String> {
+        let mut draft = Draft {
+            members: Vec::new(),
+            columns: vec![Datum::Null; self.new.fields().len()],
+            copied: Vec::new(),
         };
-        let copied = filled.iter().map(copy).collect();
-        Self { old, new, filled, copied }
-    }
-
-    pub(super) fn value(&self, row: &v1::Row, values: Row, kinds: &[Type]) -> Result<Vec<u8>, String> {
-        let (new, why) = (&self.new, |misfit: Misfit| misfit.to_string());
+        let (old, misfit) =
+            self.old.as_ref().map(|old| old.row(Some(&row.key), &row.value)).unwrap_or_default();
         // A field that does not fit would be lost as a NULL.
-        self.old.iter().try_for_each(|old| old.check(Some(&row.key), &row.value)).map_err(why)?;
-        let (mut base, mut fields) =
-            (new.encode_json(self.undeclared(&row.value)?.as_bytes()).map_err(why)?, Vec::new());
-        for ((value, from), (filled, copied)) in
-            values.into_iter().zip(kinds).zip(self.filled.iter().zip(&self.copied))
-        {
-            let column = &new.fields()[filled.place];
-            match copied {
-                Some(numbers) => ebla_schema::copy_field(&row.value, *numbers, &mut base),
-                None => fields.push((
-                    filled.place,
-                    recast(value, (from, &column.kind), filled.is_kept)
-                        .map_err(|why| format!("{}: {why}", column.name))?,
-                )),
-            }
+        misfit.map_or(Ok(()), |misfit| Err(misfit.to_string()))?;
+        self.keep(row, &old, &mut draft)?;
+        for ((value, from), Computed { place, .. }) in values.into_iter().zip(kinds).zip(&self.computed) {
+            let column = &self.new.fields()[*place];
+            draft.columns[*place] =
+                assigned(value, from, &column.kind).map_err(|why| format!("{}: {why}", column.name))?;
         }
-        let value = new.encode(Some(&base), &fields).map_err(why)?;
-        new.check(Some(&row.key), &value).map_err(why)?;
-        Some(value)
-            .filter(|value| value.len() <= VALUE_BYTES_MAX)
-            .ok_or_else(|| format!("the new value has more than {VALUE_BYTES_MAX} bytes"))
+        let key = self
+            .rekey
+            .as_ref()
+            .map_or(Ok(row.key.clone()), |rekey| rekey.key(self.lossless(), [&old, &draft.columns]))?;
+        let value = self.encode(&key, draft).map_err(|misfit| misfit.to_string())?;
+        if value.len() > VALUE_BYTES_MAX {
+            return Err(format!("the new value has more than {VALUE_BYTES_MAX} bytes"));
+        }
+        Ok((key, value.into()))
     }
 
-    /// The members of a JSON value that the old table does not declare, and for which the new one has room.
-    fn undeclared(&self, value: &[u8]) -> Result<String, String> {
-        let (old, new, mut kept) = (self.old.as_deref(), &self.new, Vec::new());
-        if old.is_none_or(|old| old.is_open && old.message().is_none()) {
-            let read = members(value, |name, json| {
-                let is_free = |place| self.filled.iter().all(|filled| filled.place != place);
-                let has_room =
-                    new.fields().place(&name).map_or(new.is_open && new.message().is_none(), is_free);
-                kept.extend(
-                    (has_room && old.is_none_or(|old| old.fields().place(&name).is_none()))
-                        .then_some((name, json)),
-                );
-            });
-            if read.is_none() && self.filled.is_empty() {
-                return Err("the value is no JSON object: compute the columns with --select".to_owned());
+    fn lossless(&self) -> Lossless<'_> {
+        Lossless { old: self.old.as_deref(), new: &self.new }
+    }
+
+    fn is_computed(&self, place: usize) -> bool {
+        self.computed.iter().any(|it| it.place == place)
+    }
+
+    /// Adds everything that the `SELECT` does not compute. `values` are the old columns.
+    fn keep<'a>(
+        &'a self,
+        row: &'a v1::Row,
+        values: &[Datum<'_>],
+        draft: &mut Draft<'a>,
+    ) -> Result<(), String> {
+        let mut written = vec![None; values.len()];
+        let is_json = !row.counter && self.old.as_ref().is_none_or(|old| old.message().is_none());
+        let is_object = is_json
+            && members(&row.value, |name, json| match self.old.as_ref().map(|old| old.fields()) {
+                Some(old) if let Some(place) = old.place(&name) => written[place] = Some(json),
+                Some(old) if old.is_removed(&name) => {}
+                _ if self
+                    .new
+                    .place_of_member(&name)
+                    .map_or(takes_any(&self.new), |place| !self.is_computed(place)) =>
+                {
+                    draft.members.push((name, json.into()));
+                }
+                _ => {}
+            })
+            .is_some();
+        let Some(old) = &self.old else {
+            return if is_object { Ok(()) } else { self.keep_plain(row, draft) };
+        };
+        if !self.times.is_empty()
+            && let Some(path) =
+                old.unread(&row.value).nanoseconds.iter().find(|path| self.times.contains(path))
+        {
+            return Err(format!("{path}: {ROUNDED}"));
+        }
+        for &Kept { from, to, copied } in &self.kept {
+            let (value, was, is) = (&values[from], &old.fields()[from].kind, &self.new.fields()[to]);
+            let named = |why| format!("{}: {why}", is.name);
+            // Protobuf encodes these faster from columns.
+            let is_simple =
+                self.new.message().is_some() && *was == is.kind && (was.is_number() || *was == Type::Text);
+            let json = written[from]
+                .filter(|json| *json != "null")
+                .map(Cow::from)
+                .or_else(|| (is_nested(was) || *was == Type::Json).then(|| value.json(was).into()));
+            match (copied, json.filter(|_| !is_simple && !is_in_key(&self.new, to))) {
+                _ if value.is_null() => {}
+                (Some(numbers), _) if !is_in_key(old, from) => {
+                    ebla_schema::copy_field(&row.value, numbers, &mut draft.copied)
+                }
+                (_, Some(json)) => draft.members.push((
+                    is.name.as_str().into(),
+                    self.lossless().json(&json, was, &is.kind).map_err(named)?.into(),
+                )),
+                (_, None) => {
+                    draft.columns[to] =
+                        self.lossless().datum(value.clone().into_owned(), was, &is.kind).map_err(named)?
+                }
             }
         }
-        Ok(object(kept))
+        Ok(())
+    }
+
+    /// A row that is no JSON object has the columns that SQL shows for it.
+    fn keep_plain(&self, row: &v1::Row, draft: &mut Draft<'_>) -> Result<(), String> {
+        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok().map(|text| Datum::Text(text.into()));
+        let (name, value, kind) = match row.counter {
+            true => (
+                "counter",
+                row.value[..].try_into().ok().map(|bytes| Datum::Integer(i64::from_be_bytes(bytes))),
+                Type::Bigint,
+            ),
+            false => ("value", text(&row.value), Type::Text),
+        };
+        let place = |name| self.new.fields().place(name).filter(|place| !self.is_computed(*place));
+        let is_read = |name| self.computed.iter().flat_map(|it| &it.reads).any(|read| read == name);
+        let is_kept = (value.is_some() && (place(name).is_some() || is_read(name)))
+            || (!row.counter && is_read("_value"));
+        if !is_kept && !row.value.is_empty() {
+            return Err("the value is no JSON object: compute the columns from it with --select".to_owned());
+        }
+        draft.members.clear();
+        for (name, value, from) in [(name, value, kind), ("key", text(&row.key), Type::Text)] {
+            let Some((place, value)) = place(name).zip(value) else { continue };
+            draft.columns[place] = match (&value, &self.new.fields()[place].kind) {
+                (Datum::Text(text), Type::Bytea) => Datum::Bytes(text.as_bytes().to_vec().into()),
+                (Datum::Text(text), Type::Json) if let Some(json) = Datum::parse(text, &Type::Json) => {
+                    json.into_owned()
+                }
+                (_, to) => {
+                    self.lossless().datum(value.clone(), &from, to).map_err(|why| format!("{name}: {why}"))?
+                }
+            };
+        }
+        Ok(())
+    }
+
+    /// Encodes a value, and checks that it reads back.
+    fn encode(&self, key: &[u8], Draft { members, columns, copied }: Draft<'_>) -> Result<Vec<u8>, Misfit> {
+        let new = &self.new;
+        let mut given: Vec<(usize, Datum<'_>)> =
+            columns.into_iter().enumerate().filter(|(_, value)| !value.is_null()).collect();
+        let base =
+            [copied, new.encode_json(object(members.iter().map(|(name, json)| (name, json))).as_bytes())?]
+                .concat();
+        let value = new.encode(Some(&base), &given)?;
+        let (read, misfit) = new.row(Some(key), &value);
+        misfit.map_or(Ok(()), Err)?;
+        for (name, json) in &members {
+            let Some(place) = new.place_of_member(name) else { continue };
+            if given.iter().any(|(other, _)| *other == place) {
+                return Err(Misfit::new(name, "appears twice: remove one"));
+            }
+            let meant = new.message().and_then(|_| Datum::from_json(json, &new.fields()[place].kind));
+            given.push((place, meant.unwrap_or_default()));
+        }
+        for (place, meant) in given.iter().filter(|(_, meant)| new.message().is_some() && !meant.is_null()) {
+            let name = &new.fields()[*place].name;
+            if read[*place].is_null() && *meant != Datum::Text("null".into()) {
+                return Err(Misfit::new(
+                    name,
+                    "is not the only field of its oneof that has a value: give one",
+                ));
+            }
+            if !self.is_computed(*place) && is_rounded(meant, &read[*place]) {
+                return Err(Misfit::new(name, "has more digits than a float: round it with --select"));
+            }
+        }
+        drop(read);
+        Ok(value)
     }
 }
 
-/// Structs keep the fields of the same name, as rows do. With `is_exact`, no number is rounded.
-fn recast(
-    value: Datum<'static>,
-    (from, to): (&Type, &Type),
-    is_exact: bool,
-) -> Result<Datum<'static>, String> {
-    match (value, from, to) {
-        (value, ..) if from == to => Ok(value),
-        (Datum::List(items), Type::Array(from), Type::Array(to)) => items
-            .into_iter()
-            .map(|item| recast(item, (from, to), is_exact))
-            .collect::<Result<_, _>>()
-            .map(Datum::List),
-        (Datum::List(mut items), Type::Struct(from), Type::Struct(to)) if is_exact => {
-            let fields = to.iter().map(|field| match from.place(&field.name) {
-                Some(place) => {
-                    recast(std::mem::take(&mut items[place]), (&from[place].kind, &field.kind), is_exact)
-                }
-                None => Ok(Datum::Null),
+fn is_in_key(schema: &Schema, place: usize) -> bool {
+    schema.key().is_some_and(|key| key.columns.iter().any(|part| part.place == place))
+}
+
+/// Converts a computed value as an `INSERT` does. But text keeps its offset from UTC, as in a direct write.
+fn assigned(value: Datum<'static>, from: &Type, to: &Type) -> Result<Datum<'static>, String> {
+    let to = if *to == Type::Timestamp { &Type::Timestamptz } else { to };
+    convert(value, from, to).map_err(|failure| failure.0.message().to_owned())
+}
+
+/// The paths of the timestamps in `from` that `to` keeps.
+fn timestamps(path: String, from: &Type, to: &Type) -> Vec<String> {
+    match (from, to) {
+        (Type::Array(from), Type::Array(to)) => timestamps(path, from, to),
+        (Type::Array(from), _) => timestamps(path, from, to),
+        (Type::Struct(fields), _) => {
+            let kept = fields.iter().filter_map(|field| {
+                let to = if let Type::Struct(to) = to { &to[to.place(&field.name)?].kind } else { to };
+                Some(timestamps(format!("{path}.{}", field.name), &field.kind, to))
             });
-            fields.collect::<Result<_, _>>().map(Datum::List)
+            kept.flatten().collect()
         }
-        (value, ..) => {
-            let new = convert(value.clone(), from, to).map_err(|failure| failure.0.message().to_owned())?;
-            let is_rounded = is_exact
-                && from.is_number()
-                && to.is_number()
-                && convert(new.clone(), to, from).ok() != Some(value);
-            if is_rounded {
-                Err("the new type cannot hold the number: round it with --select".to_owned())
-            } else {
-                Ok(new)
-            }
+        _ => is_timestamp(from).then_some(path).into_iter().collect(),
+    }
+}
+
+fn is_rounded(meant: &Datum<'_>, read: &Datum<'_>) -> bool {
+    match (meant, read) {
+        // A float reads as the double with its shortest text.
+        (Datum::Double(meant), Datum::Double(read)) => {
+            !meant.is_nan() && ![*read, f64::from(*read as f32)].contains(meant)
         }
+        (Datum::List(meant), Datum::List(read)) => {
+            meant.iter().zip(read).any(|(meant, read)| is_rounded(meant, read))
+        }
+        _ => false,
     }
 }

@@ -4,33 +4,35 @@
 //! fill it. Each function can be repeated after an interruption. Those that race are ordered by the versions of the two
 //! *guards*, the definitions that make the tables read-only.
 
-use super::conversion::{Conversion, Filled};
+use super::REVISION;
+use super::conversion::{Computed, Conversion};
 use super::evaluator::Evaluator;
+use super::left_out::left_out;
+use super::rekey::Rekey;
 use crate::engine::Engine;
 use crate::error::{Result, bad_query, panicked, unsupported};
-use crate::limits::STACK_BYTES;
+use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
 use crate::planner::columns;
 use crate::run::Run;
 use crate::syntax::quote;
 use crate::table::Table;
 use crate::view::View;
 use bytes::Bytes;
-use datafusion::logical_expr::{LogicalPlan, ident};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, Layout, Mapped, Spec, control};
 use ebla_kernel::definition::{Definition, GROUPS, READ_ONLY, TABLE};
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_schema::Schema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The feed of a table's migration is `TABLE.migration`.
 const SUFFIX: &str = ".migration";
-
-/// Kind and name of the definition in which the target keeps the items of the `SELECT`.
-const CONVERSION: (&str, &str) = ("sink", "select");
 
 /// The guard of a target that is about to be dropped.
 const CANCELLED: &str = "its migration was cancelled: drop this table";
@@ -41,10 +43,28 @@ pub(super) struct Migration {
     target: String,
     /// The items of a `SELECT`, named after columns of the target.
     select: String,
+    /// Whether rows get new keys. Then the feed has one part.
+    #[serde(default)]
+    pub(super) rekeys: bool,
+    /// The [`REVISION`] with which all rows are converted; 0 if workers of another release may take part.
+    #[serde(default)]
+    revision: u32,
+}
+
+/// A migration that has started or finished.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Report {
+    /// The name of its feed.
+    pub feed: String,
+    /// The name of the new table.
+    pub target: String,
+    /// The fields of the old table that the new one lacks. The start finds undeclared ones only in the first rows.
+    pub left_out: Vec<String>,
 }
 
 /// Creates the table `target` with the settings of `source` and a new schema, and begins to fill it. `select` computes
-/// some of its columns. The others take the column of the same name. Gives the name of the feed.
+/// some of its columns. The others take the column of the same name.
 ///
 /// # Errors
 /// `BAD_QUERY`, `TABLE_EXISTS`, `NO_WORKER`, and as [`control::create`].
@@ -54,16 +74,20 @@ pub async fn start(
     target: &str,
     schema: Schema,
     select: &str,
-) -> Result<String, Error> {
-    let (stored, migration) = (
-        client.current_table(source).await?,
-        Migration { target: target.to_owned(), select: select.to_owned() },
-    );
+) -> Result<Report, Error> {
+    let stored = client.current_table(source).await?;
     control::check_table(&stored, Kind::Migration)?;
+    let revision = revision_of_workers(client).await?;
+    let migration =
+        Migration { target: target.to_owned(), select: select.to_owned(), rekeys: false, revision };
+    let (migration, fields) =
+        migration.plan(client.clone(), Table::of(Arc::clone(&stored))?, schema.clone()).await?;
+    if migration.rekeys {
+        check_version(client).await?;
+    }
     let mut first = vec![schema.definition(), to_wire(&Definition::new(TABLE, READ_ONLY, filled_by(source)))];
-    first.push(to_wire(&Definition::new(CONVERSION.0, CONVERSION.1, select.to_owned())));
+    first.push(to_wire(&migration.consent()));
     first.extend(definitions(&stored).get(TABLE, GROUPS).map(to_wire));
-    let fields = migration.clone().check(client.clone(), Table::of(Arc::clone(&stored))?, schema).await?;
     if Feed::all(&stored).any(|feed| feed.spec.sink == Kind::Migration && feed.is_original()) {
         return Err(Error::new(
             Reason::TableExists,
@@ -72,11 +96,13 @@ pub async fn start(
     }
     client.check_read(source, &KeyRange::all(), false).await?;
     control::check_worker(client, Kind::Migration).await?;
+    let left_out = left_out(client, source, &schema, LEFT_OUT_SAMPLE_ROWS).await?;
     let split_keys = client
         .tablet_ranges(source, &KeyRange::all())
         .await?
         .iter()
         .filter_map(KeyRange::end)
+        .filter(|_| !migration.rekeys)
         .cloned()
         .collect();
     let table = Some(v1::CreateTableRequest { name: target.to_owned(), spec: stored.spec, split_keys });
@@ -89,10 +115,39 @@ pub async fn start(
         Ok(_) | Err(_) => {}
     }
     client.admin().create_defined_table(request).await?;
-    Ok(control::create(client, &stored, SUFFIX, Spec::new(Kind::Migration, &migration, fields)).await?.name())
+    let mut spec = Spec::new(Kind::Migration, &migration, fields);
+    spec.undivided = migration.rekeys;
+    let feed = control::create(client, &stored, SUFFIX, spec).await?.name();
+    Ok(Report { feed, target: migration.target, left_out })
 }
 
-/// Makes `source` read-only, waits for its last writes, and opens the target for writes. Gives the name of the target.
+/// Refuses new keys while the cluster can return to release 0.3.0. Not every caller may know the version. Such a
+/// worker would refuse the target, so no row depends on this check.
+async fn check_version(client: &Client) -> Result<(), Error> {
+    if client.admin().status().await.is_ok_and(|status| status.cluster_version < ClusterVersion::FOURTH.0) {
+        let hint = "new keys need cluster version 4: run `ebla upgrade finalize`, or give the old pattern with --key";
+        return Err(Error::new(Reason::NotFinalized, hint));
+    }
+    Ok(())
+}
+
+async fn revision_of_workers(client: &Client) -> Result<u32, Error> {
+    let are_current =
+        client.workers().await?.iter().all(|worker| worker.version == env!("CARGO_PKG_VERSION"));
+    Ok(if are_current { REVISION } else { 0 })
+}
+
+/// Converts all rows again if an earlier release may have converted some.
+async fn renew(client: &Client, name: &str) -> Result<(), Error> {
+    let (feed, revision) = (control::find(client, name).await?, revision_of_workers(client).await?);
+    let migration: Migration = super::settings(&feed.spec.settings)?;
+    if migration.revision < revision {
+        control::rebuild_with(client, feed, &Migration { revision, ..migration }).await?;
+    }
+    Ok(())
+}
+
+/// Makes `source` read-only, waits for its last writes, and opens the target for writes.
 ///
 /// # Errors
 /// `SCHEMA_MISMATCH` while rows fail to convert, and as [`control::wait`]. The source then stays writable.
@@ -101,9 +156,10 @@ pub async fn finish(
     source: &str,
     target: Option<&str>,
     timeout: Duration,
-) -> Result<String, Error> {
+) -> Result<Report, Error> {
     let (feed, target) = find(client, source, target).await?;
     if Guard::of(client, &target).await?.says(&filled_by(source)) {
+        renew(client, &feed).await?;
         // Writers are refused only for the last step.
         catch_up(client, &feed, timeout).await?;
     }
@@ -128,7 +184,10 @@ pub async fn finish(
     } else if new.says(CANCELLED.as_bytes()) || !old.says(&replaced_by(&target)) {
         return Err(not_the_target(&target));
     }
-    control::remove(client, &feed).await.map(|()| target)
+    let schema = Schema::of(&*client.current_table(&target).await?)?.unwrap_or_default();
+    let left_out = left_out(client, source, &schema, u64::MAX).await?;
+    control::remove(client, &feed).await?;
+    Ok(Report { feed, target, left_out })
 }
 
 /// Drops the target, and leaves the source as it was. Gives the name of the table that it has dropped. If no migration
@@ -257,32 +316,35 @@ impl<'a> Guard<'a> {
 }
 
 impl Migration {
-    /// Plans it on a thread with the engine's stack. Gives the columns that it reads.
-    async fn check(self, client: Client, source: Table, schema: Schema) -> Result<Vec<String>> {
+    /// The definition with which the target accepts it. Workers that cannot make new keys do not know `rekey`.
+    fn consent(&self) -> Definition {
+        Definition::new("sink", if self.rekeys { "rekey" } else { "select" }, self.select.clone())
+    }
+
+    /// Plans it on a thread with the engine's stack. Also gives the columns that its `SELECT` reads.
+    async fn plan(self, client: Client, source: Table, schema: Schema) -> Result<(Self, Vec<String>)> {
         let (answer, answered) = tokio::sync::oneshot::channel();
         let plan = move || {
-            answer
-                .send(
-                    self.evaluator(
-                        &Run::new(&Engine::for_planning(), client, Default::default()),
-                        &Arc::new(source),
-                        &schema,
-                    )
-                    .map(|(it, _)| it.fields),
-                )
-                .ok()
+            let (run, source) =
+                (Run::new(&Engine::for_planning(), client, Default::default()), Arc::new(source));
+            let planned = self.evaluator(&run, &source, &schema).map(|(evaluator, computed)| {
+                let rekeys = Rekey::new(source.schema.as_deref(), &schema, &computed).is_some();
+                (Self { rekeys, ..self }, evaluator.fields)
+            });
+            answer.send(planned).ok()
         };
         std::thread::Builder::new().stack_size(STACK_BYTES).spawn(plan).map_err(|_| panicked())?;
         answered.await.map_err(|_| panicked())?
     }
 
     /// The evaluator, and the column of `schema` that each of its values fills.
-    fn evaluator(&self, run: &Run, source: &Arc<Table>, schema: &Schema) -> Result<(Evaluator, Vec<Filled>)> {
-        let mut exprs: Vec<_> = schema
-            .fields()
-            .iter()
-            .map(|new| source.visible().any(|old| old.name == new.name).then(|| (ident(&new.name), true)))
-            .collect();
+    fn evaluator(
+        &self,
+        run: &Run,
+        source: &Arc<Table>,
+        schema: &Schema,
+    ) -> Result<(Evaluator, Vec<Computed>)> {
+        let mut exprs = BTreeMap::new();
         if !self.select.trim().is_empty() {
             let query = View {
                 sql: format!("SELECT {}\nFROM {}", self.select, quote(&source.name)),
@@ -302,15 +364,17 @@ impl Migration {
                         format!("the new schema has no column {:?}: name each item with AS", column.name),
                     )
                 };
-                exprs[schema.fields().place(&column.name).ok_or_else(unknown)?] = Some((expr.clone(), false));
+                exprs
+                    .insert(schema.fields().place(&column.name).ok_or_else(unknown)?, expr.clone().unalias());
             }
         }
-        let (places, exprs) = exprs
-            .into_iter()
-            .enumerate()
-            .filter_map(|(place, expr)| expr.map(|(expr, is_kept)| (Filled { place, is_kept }, expr)))
-            .unzip();
-        Ok((Evaluator::new(run, source, None, exprs)?, places))
+        let computed = |(place, expr): (&usize, &Expr)| Computed {
+            place: *place,
+            reads: expr.column_refs().iter().map(|column| column.name.clone()).collect(),
+            renames: expr.try_as_col().map(|column| column.name.clone()),
+        };
+        let computed = exprs.iter().map(computed).collect();
+        Ok((Evaluator::new(run, source, None, exprs.into_values().collect())?, computed))
     }
 
     /// A rebuild empties the target. This makes a [`finish`] fail that has waited for the old generation.
@@ -329,18 +393,17 @@ impl Migration {
 
     pub(super) async fn sink(self, run: &Run, source: &Arc<Table>, layout: &Arc<Layout>) -> Result<Mapped> {
         let target = run.reading.client.current_table(&self.target).await?;
-        let all = definitions(&target);
+        let (all, consent) = (definitions(&target), self.consent());
         let is_meant = all.read_only() == Some(&filled_by(&source.name))
-            && all.get(CONVERSION.0, CONVERSION.1).is_some_and(|select| select.bytes == self.select);
+            && all.get(&consent.kind, &consent.name).is_some_and(|given| given.bytes == consent.bytes);
         let (new, old) = (
             Schema::of(&target)?.filter(|_| is_meant).ok_or_else(|| not_the_target(&self.target))?,
             source.schema.clone(),
         );
-        let (evaluator, places) = self.evaluator(run, source, &new)?;
-        let conversion = Conversion::new(old, new, places);
-        let derive = evaluator.derive(move |row, values, kinds| {
-            Ok((row.key.clone(), conversion.value(row, values, kinds)?.into()))
-        });
+        let (evaluator, computed) = self.evaluator(run, source, &new)?;
+        let rekey = Rekey::new(old.as_deref(), &new, &computed).filter(|_| self.rekeys);
+        let conversion = Conversion::new(old, new, computed, rekey);
+        let derive = evaluator.derive(move |row, values, kinds| conversion.entry(row, values, kinds));
         Ok(Mapped::copy(layout, self.target, derive))
     }
 }

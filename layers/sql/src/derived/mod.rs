@@ -4,15 +4,19 @@
 //! |---|---|
 //! | `index.rs`, `materialized.rs`, `migration.rs` | the settings and the function of each kind |
 //! | `evaluator.rs`, `conversion.rs` | computes expressions row by row; encodes a migrated row |
+//! | `lossless.rs`, `rekey.rs`, `left_out.rs` | the values and the keys of migrated rows; the fields that they lose |
 //! | `statements.rs` | `CREATE` and `DROP` of indexes and materialized views |
 //! | `opener.rs` | opens the sinks in a worker |
 
 mod conversion;
 mod evaluator;
 pub(crate) mod index;
+mod left_out;
+mod lossless;
 pub(crate) mod materialized;
 pub mod migration;
 mod opener;
+mod rekey;
 pub(crate) mod statements;
 
 pub use opener::Sinks;

@@ -9,6 +9,7 @@ use crate::run::Run;
 use crate::table::Table;
 use ebla_client::{Client, Error, Reason};
 use ebla_feed::{Feed, Kind, Layout, Opener, Opening, Part, Sink, control};
+use ebla_kernel::range::KeyRange;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
@@ -39,6 +40,11 @@ impl Opener for Sinks {
                 }
                 _ => {
                     let migration: Migration = settings(&part.settings)?;
+                    // A part clears its own range of the target, where other parts would write.
+                    if migration.rekeys && part.range != KeyRange::all() {
+                        let hint = "an older worker has divided this migration: upgrade it, and start the migration again";
+                        return Err(Error::new(Reason::FeedBehind, hint));
+                    }
                     if part.id.generation > 1 && !part.progress.is_live {
                         migration.fence(&run.reading.client, &table.name).await?;
                     }

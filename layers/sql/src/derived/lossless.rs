@@ -1,0 +1,131 @@
+//! Gives a value another type without loss, or fails. A value that the new type accepts as it is stays as a direct
+//! write would store it. Errors never quote a value.
+
+use crate::text::convert;
+use ebla_schema::{Datum, Decimal, Fields, Schema, Type, members, object};
+use serde_json::value::RawValue;
+
+pub(super) const ROUNDED: &str = "the new type cannot hold the value: round it with --select";
+
+pub(super) fn is_nested(kind: &Type) -> bool {
+    matches!(kind, Type::Array(_) | Type::Struct(_))
+}
+
+pub(super) fn is_timestamp(kind: &Type) -> bool {
+    matches!(kind, Type::Timestamp | Type::Timestamptz)
+}
+
+/// Whether a schema stores members that it does not declare.
+pub(super) fn takes_any(schema: &Schema) -> bool {
+    schema.is_open && schema.message().is_none()
+}
+
+/// The elements of a JSON array; none of anything else.
+pub(super) fn elements(json: &str) -> impl Iterator<Item = &str> {
+    serde_json::from_str::<Vec<&RawValue>>(json).unwrap_or_default().into_iter().map(RawValue::get)
+}
+
+/// Converts the values of one table for another one.
+#[derive(Clone, Copy)]
+pub(super) struct Lossless<'a> {
+    pub old: Option<&'a Schema>,
+    pub new: &'a Schema,
+}
+
+impl Lossless<'_> {
+    pub(super) fn datum(
+        self,
+        value: Datum<'static>,
+        from: &Type,
+        to: &Type,
+    ) -> Result<Datum<'static>, String> {
+        let reversible = |value: Datum<'static>, from: &Type| {
+            convert(value.clone(), from, to)
+                .ok()
+                .filter(|new| convert(new.clone(), to, from).ok() == Some(value))
+        };
+        // Strings and bytes have one encoding there.
+        let is_protobuf = self.old.is_some_and(|old| old.message().is_some());
+        let new = match (&value, from, to) {
+            _ if from == to || value.is_null() => return Ok(value),
+            _ if from.is_number() && to.is_number() => {
+                return reversible(value, from).ok_or_else(|| ROUNDED.to_owned());
+            }
+            (Datum::Text(text), Type::Text, Type::Bytea) if is_protobuf => {
+                Some(Datum::Bytes(text.as_bytes().to_vec().into()))
+            }
+            (Datum::Bytes(bytes), _, Type::Text) if is_protobuf => {
+                String::from_utf8(bytes.to_vec()).ok().map(|text| Datum::Text(text.into()))
+            }
+            _ if let Some(new) = Datum::from_json(&value.json(from), to).map(Datum::into_owned) => Some(new),
+            (.., Type::Bytea) => None,
+            (Datum::Text(text), _, Type::Double) if let Some(number) = Decimal::parse(text.trim()) => {
+                reversible(Datum::Decimal(number), &Type::Decimal(number.digits(), number.1))
+            }
+            (Datum::Text(text), ..)
+                if is_nested(to)
+                    && let Some(new @ Datum::List(_)) = Datum::from_json(text, to) =>
+            {
+                Some(new.into_owned())
+            }
+            _ => Datum::parse(value.text(from).trim(), to)
+                .map(Datum::into_owned)
+                .or_else(|| reversible(value.clone(), from)),
+        };
+        new.ok_or_else(|| format!("the value {}, or convert it with --select", to.expectation()))
+    }
+
+    /// The same for JSON, which can have more digits and members than its type shows.
+    pub(super) fn json(self, json: &str, from: &Type, to: &Type) -> Result<String, String> {
+        match (from, to) {
+            _ if json == "null" => Ok(json.to_owned()),
+            (_, Type::Json) => Ok(json.to_owned()),
+            (Type::Json, _) if is_nested(to) => Ok(json.to_owned()),
+            (Type::Array(from), Type::Array(to)) => {
+                let items: Vec<_> =
+                    elements(json).map(|item| self.json(item, from, to)).collect::<Result<_, _>>()?;
+                Ok(format!("[{}]", items.join(",")))
+            }
+            (Type::Struct(from), Type::Struct(to)) => self.fields(json, from, to),
+            (_, Type::Text) if is_nested(from) => Ok(serde_json::json!(json).to_string()),
+            _ => {
+                let old =
+                    Datum::from_json(json, from).ok_or_else(|| format!("the value {}", to.expectation()))?;
+                let new = self.datum(old.into_owned(), from, to)?;
+                let has_nanoseconds = (is_timestamp(from) || is_timestamp(to)) && has_nanoseconds(json);
+                // Protobuf accepts fewer spellings.
+                let may_stay = self.new.message().is_none() || has_nanoseconds;
+                match Datum::from_json(json, to) {
+                    Some(read)
+                        if may_stay && (read == new || (*to == Type::Text && *from != Type::Bytea)) =>
+                    {
+                        Ok(json.to_owned())
+                    }
+                    _ if has_nanoseconds => Err(ROUNDED.to_owned()),
+                    _ => Ok(new.json(to)),
+                }
+            }
+        }
+    }
+
+    /// Structs keep the fields of the same name, as rows do.
+    fn fields(self, json: &str, from: &Fields, to: &Fields) -> Result<String, String> {
+        let mut kept = Vec::new();
+        members(json.as_bytes(), |name, json| match (from.place(&name), to.place(&name)) {
+            (Some(old), Some(new)) => {
+                kept.push(self.json(json, &from[old].kind, &to[new].kind).map(|json| (name, json)))
+            }
+            (None, new) if !from.is_removed(&name) && (new.is_some() || takes_any(self.new)) => {
+                kept.push(Ok((name, json.to_owned())))
+            }
+            _ => {}
+        });
+        Ok(object(kept.into_iter().collect::<Result<Vec<_>, _>>()?))
+    }
+}
+
+fn has_nanoseconds(time: &str) -> bool {
+    time.split_once('.').is_some_and(|(_, fraction)| {
+        fraction.bytes().take_while(u8::is_ascii_digit).skip(6).any(|digit| digit != b'0')
+    })
+}
