@@ -117,7 +117,9 @@ fn every_setting_and_shape_comes_back() -> Result<()> {
         ensure!(zone_of(&tablet["replicas"][0]) == Some(zone.into()), "{tablet}");
     }
     let fewer = ["backup", "restore", "--from", &to, "--table", "rows", "--as", "fewer", "--replicas", "1"];
-    let _ =
-        cli.run(&fewer).expect(exit::OK).saying(&["--min-in-sync 1 instead of 2", "--ack leader instead of"]);
+    let _ = cli
+        .run(&fewer)
+        .expect(exit::OK)
+        .saying(&["--min-in-sync 1 instead of 2", "--ack copies=1 instead of"]);
     Ok(())
 }

@@ -1,9 +1,11 @@
 """Indexes, materialized views and migrations, while their tables change."""
 
 import itertools
+import json
 import random
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from cluster import directory, meanwhile, shared
@@ -94,6 +96,84 @@ def message(fields):
     return "--proto", file, "--message", "User"
 
 
+class Definitions(unittest.TestCase):
+    def setUp(self):
+        self.ebla = shared()
+        self.db = self.enterContext(self.ebla.connect())
+
+    def create(self, table, columns):
+        self.db.execute(f"CREATE TABLE {table} ({columns})")
+        self.addCleanup(self.ebla.run, "table", "drop", table, "--yes")
+
+    def test_later_columns_do_not_change_a_view(self):
+        self.create("grown", "a int, b int")
+        self.db.execute("CREATE MATERIALIZED VIEW by_alias AS SELECT a % 2 AS odd, count(*) FROM grown GROUP BY odd")
+        self.db.execute("CREATE MATERIALIZED VIEW by_star AS SELECT *, count(*) FROM grown GROUP BY 1, 2")
+        self.db.execute("INSERT INTO grown VALUES (1, 2)")
+        self.ebla.ebla("schema", "set", "grown", "--columns", "odd text, b int, a int")
+        self.db.execute("INSERT INTO grown (a, b, odd) VALUES (1, 2, 'x')")
+        self.assertEqual(self.ebla.rows("SELECT * FROM by_alias", "--fresh"), [[1, 2]])
+        self.assertEqual(self.ebla.rows("SELECT * FROM by_star", "--fresh"), [[1, 2, 2]])
+        for source in "search('grown', 'x')", "grown WHERE odd = current_setting('application_name')":
+            with self.assertRaises(errors.FeatureNotSupported):
+                self.db.execute(f"CREATE MATERIALIZED VIEW refused AS SELECT count(*) FROM {source}")
+
+    def test_a_change_of_the_plans_of_views_raises_their_revision(self):
+        """If the hash changes, raise REVISION in layers/sql/src/derived. Views of 0.3.0 have no hash to compare."""
+        self.create("stamped", "n int, t text, d decimal(6,2), day date, at timestamp")
+        query = TOTALS.format("stamped").replace("WHERE", "WHERE at IN ('2026-01-01 12:00+02') AND t LIKE 'a%' AND")
+        self.db.execute(f"CREATE MATERIALIZED VIEW stamps AS {query} HAVING sum(n + 1) / 4 > avg(d / 3)")
+        stamp = self.ebla.ebla("feed", "describe", "stamps")["settings"]["stamp"]
+        self.assertEqual(stamp, {"revision": 1, "plan": "d9de837da5fa9381"})
+
+    def test_a_used_field_keeps_its_presence_and_its_oneof(self):
+        fields = "int64 a = 1; optional int64 b = 2; oneof o { int64 c = 3; int64 d = 4; } int64 e = 5;"
+        self.ebla.ebla("table", "create", "present")
+        self.addCleanup(self.ebla.run, "table", "drop", "present", "--yes")
+        self.ebla.ebla("schema", "set", "present", *message(fields))
+        self.db.execute("CREATE INDEX ON present (a, b, c)")
+        for change in ("int64 a", "optional int64 a"), ("optional", ""), ("int64 d = 4;", ""):
+            refusal = self.ebla.refusal("schema", "set", "present", *message(fields.replace(*change)))
+            self.assertEqual(refusal["reason"], "SCHEMA_CONFLICT")
+        self.ebla.ebla("schema", "set", "present", *message(fields.replace("int64 e", "optional int64 e")))
+
+    def test_no_row_stops_a_view(self):
+        self.create("mails", "id text PRIMARY KEY, body text, n decimal(38,0)")
+        self.db.execute("CREATE MATERIALIZED VIEW ends AS SELECT n, min(body), max(body) FROM mails GROUP BY 1")
+        # The key of its group would end as reserved keys do.
+        reserved = str(int.from_bytes(b"\xffebla.large\xff", "big"))
+        self.ebla.load("mails", {"a": {"body": "x" * 4_500_000}, "b": {"body": "y", "n": reserved}})
+        self.ebla.ebla("feed", "wait", "ends", "--timeout", "60s")
+        self.assertEqual([row["key"] for row in self.ebla.ebla("feed", "describe", "ends")["skipped_rows"]], ["a"])
+        self.ebla.ebla("delete", "mails", "a")
+        self.assertEqual(self.ebla.rows("SELECT * FROM ends", "--fresh"), [[reserved, "y", "y"]])
+        feed = self.ebla.ebla("feed", "describe", "ends")
+        self.assertEqual((feed["generation"], feed["skipped"]), (1, 0))
+
+    def test_a_name_means_one_thing(self):
+        ebla, target = self.ebla, f"file://{directory()}"
+        for table in "north", "south":
+            self.create(table, "n int")
+        self.db.execute("CREATE VIEW one_view AS SELECT n FROM north")
+        self.db.execute("CREATE INDEX one_index ON north (n)")
+        ebla.ebla("backup", "create", "--to", target, "--table", "north", "--wait")
+        restore = "backup", "restore", "--from", target, "--table", "north"
+        for name in "one_view", "one_index":
+            migrate = "schema", "migrate", "south", name, "--columns", "n bigint"
+            for command in ("table", "create", name), (*restore, "--as", name), migrate:
+                self.assertEqual(ebla.refusal(*command)["reason"], "TABLE_EXISTS")
+        self.db.execute("CREATE OR REPLACE VIEW one_view AS SELECT n FROM south")
+        self.db.execute("DROP TABLE north")
+        self.assertIn("one_view", ebla.refusal(*restore)["message"])
+        ebla.ebla(*restore, "--as", "east")
+        self.addCleanup(ebla.run, "table", "drop", "east", "--yes")
+        self.assertEqual(ebla.refusal("table", "create", "east.one_index")["reason"], "TABLE_EXISTS")
+        forms = "CREATE VIEW raced AS SELECT n FROM {}", "CREATE INDEX raced ON {} (n)"
+        racers = [form.format(table) for form in forms for table in ("south", "east")]
+        with ThreadPoolExecutor() as pool:
+            self.assertEqual(sum(pool.map(lambda sql: "reason" not in ebla.http("sql", {"sql": sql}), racers)), 1)
+
+
 class Migrations(unittest.TestCase):
     def setUp(self):
         self.ebla = shared()
@@ -157,3 +237,57 @@ class Migrations(unittest.TestCase):
         self.assertIn("round it", ebla.refusal("schema", "migrate", "v2", "--finish")["message"])
         self.assertEqual(ebla.rows("SELECT encode(_value, 'hex') FROM v3"), [["2a021001" + "32030a0179" + "3802"]])
         ebla.ebla("schema", "migrate", "v2", "--cancel")
+
+    def migrate(self, table, old, new, rows):
+        """Gives the fields that are left out, the keys of skipped rows, and the new rows."""
+        ebla = self.ebla
+        ebla.ebla("table", "create", table)
+        if old:
+            ebla.ebla("schema", "set", table, *old)
+        for key, row in rows.items():
+            ebla.ebla("set", table, key, json.dumps(row), *["--json"] * ("--proto" in old))
+        left_out = ebla.ebla("schema", "migrate", table, f"{table}2", *new)["dropped_columns"]
+        self.addCleanup(ebla.run, "schema", "migrate", table, "--cancel")
+        self.assertEqual(ebla.ebla("feed", "verify", f"{table}.migration")["differences"], 0)
+        skipped = {row["key"] for row in ebla.ebla("feed", "describe", f"{table}.migration")["skipped_rows"]}
+        return left_out, skipped, {key: ebla.http(f"tables/{table}2/rows/{key}") for key in rows.keys() - skipped}
+
+    def test_plain_json_is_converted_as_a_direct_write(self):
+        new = message("string key = 1; string value = 2; int32 counter = 3; string home_town = 4;")
+        row = {"key": "theme", "value": "dark", "counter": 7}
+        found = self.migrate("flags", (), new, {"a": {**row, "homeTown": "Graz", "early": 1}})
+        self.assertEqual(found, (["early"], set(), {"a": {**row, "home_town": "Graz"}}))
+        self.ebla.ebla("set", "flags", "b", '{"late": 1}')
+        self.assertEqual(self.ebla.ebla("schema", "migrate", "flags", "--finish")["dropped_columns"], ["early", "late"])
+        found = self.migrate("scalars", (), ("--columns", "key text"), {"a": 5, "b": {}})
+        self.assertEqual(found, ([], {"a"}, {"b": {}}))
+
+    def test_a_new_type_cuts_nothing(self):
+        old = "at text, day timestamp, price text, n bigint, j json, _ts int, s struct(a int, b int)[]"
+        new = "at timestamp, day date, price decimal(4,1), n double, j text, _ts int, s struct(a text, c int)[]"
+        good = {"at": "2026-01-01T12:00:00.000000001+02:00", "day": "2026-01-01T00:00:00Z", "j": "x", "_ts": 1}
+        bad = {"day": "2026-01-01T12:00:00Z", "price": "1.25", "n": 2**53 + 1}
+        rows = {"a": {**good, "s": [{"a": 1, "b": 2, "c": 3, "d": 4}]}} | {name: {name: bad[name]} for name in bad}
+        found = self.migrate("retyped", ("--columns", old, "--open"), ("--columns", new), rows)
+        self.assertEqual(found[:2], (["s.b", "s.d"], {*bad}))
+        stored = json.loads(self.ebla.ebla("get", "retyped2", "a")["value"])
+        self.assertEqual(stored, {**good, "day": "2026-01-01", "s": [{"a": "1", "c": 3}]})
+
+        old = message("google.protobuf.Timestamp at = 1; double d = 2; string b = 3;")
+        rows = {"a": {"d": 0.1, "b": "hi"}, "at": {"at": good["at"]}, "d": {"d": 0.123456789012}}
+        found = self.migrate("floats", old, message("optional string at = 1; float d = 2; bytes b = 3;"), rows)
+        self.assertEqual(found, ([], {"at", "d"}, {"a": {"d": 0.1, "b": "aGk="}}))
+
+    def test_a_primary_key_is_widened_and_extended(self):
+        ebla, columns = self.ebla, ("--columns", "id bigint, zone text")
+        ebla.ebla("sql", "CREATE TABLE narrow (id int PRIMARY KEY, zone text)")
+        ebla.ebla("sql", "INSERT INTO narrow VALUES (-1, 'eu'), (2, 'eu')")
+        ebla.ebla("schema", "migrate", "narrow", "widened", *columns)
+        ebla.ebla("schema", "migrate", "narrow", "--finish")
+        ebla.ebla("sql", f"INSERT INTO widened VALUES ({2**40}, 'us')")
+        ebla.ebla("schema", "migrate", "widened", "zoned", *columns, "--key", "{zone}/{id}")
+        ebla.ebla("feed", "wait", "widened.migration")
+        ebla.ebla("sql", "UPDATE widened SET zone = 'us' WHERE id = 2")
+        self.assertEqual(ebla.ebla("feed", "verify", "widened.migration")["differences"], 0)
+        ebla.ebla("schema", "migrate", "widened", "--finish")
+        self.assertEqual(ebla.rows("SELECT _key FROM zoned"), [["eu/-1"], [f"us/{2**40}"], ["us/2"]])

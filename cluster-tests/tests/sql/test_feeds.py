@@ -2,6 +2,7 @@
 
 import json
 import random
+import shutil
 import signal
 import time
 import unittest
@@ -32,6 +33,87 @@ class LostSink(unittest.TestCase):
         wait(lambda: ebla.ebla("server", "declare-dead", victim, "--yes"))
         wait(lambda: ebla.ebla("feed", "describe", "by_n")["generation"] == 2)
         self.assertEqual(ebla.ebla("feed", "verify", "by_n")["differences"], 0)
+
+
+class Outages(unittest.TestCase):
+    def setUp(self):
+        self.ebla = Cluster()
+        self.addCleanup(lambda: [*map(self.ebla.kill, self.ebla.processes)])
+        self.servers = [one["address"] for one in self.ebla.ebla("server", "list")]
+
+    def test_tables_that_are_created_during_a_restart_have_all_copies(self):
+        ebla, (first, second, _) = self.ebla, self.servers
+        ebla.kill(first)
+        ebla.ebla("sql", "CREATE TABLE t (id int PRIMARY KEY)")
+        table = ebla.ebla("table", "describe", "t")
+        self.assertEqual((table["replicas"], table["ack"]), (3, "copies=2"))
+        ebla.ebla("sql", "INSERT INTO t VALUES (1)")
+        ebla.ebla("sql", "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
+        others = {"memory": "--kind", "crdt": "--shape"}
+        for name, flag in others.items():
+            ebla.ebla("table", "create", name, flag, name)
+            ebla.ebla("set", name, "a", "b")
+        ebla.start_server(first)
+        wait(lambda: ebla.ebla("server", "restart-check", second))
+        ebla.kill(second)
+        wait(lambda: ebla.rows("SELECT * FROM total", "--fresh") == [[1]])
+        wait(lambda: all(ebla.ebla("get", name, "a")["value"] == "b" for name in others))
+
+    def test_feeds_have_the_settings_of_a_degraded_table_and_answer_with_it(self):
+        ebla = self.ebla
+        ebla.ebla("table", "create", "t", "--policy", "degraded")
+        ebla.ebla("set", "t", "a", "apple", "--ack", "in-sync")
+        ebla.ebla("search", "set", "t")
+        ebla.ebla("sql", "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
+        sink = next(one["name"] for one in ebla.ebla("table", "list", "--system") if "ebla.feeds." in one["name"])
+
+        def settings(name):
+            table = ebla.ebla("table", "describe", name)
+            return [table[field] for field in ("policy", "min_in_sync", "retention_ms", "split_bytes", "leader_zone")]
+
+        ebla.ebla("table", "set", "t", "--split-size", "64MiB", "--leader-zone", "default")
+        ebla.ebla("table", "set", "t", "--min-in-sync", 3, "--retention", "2h")
+        wait(lambda: settings(sink) == settings("t"))
+        for address in self.servers[:2]:
+            ebla.kill(address)
+        wait(lambda: ebla.rows("SELECT count(*) FROM t"))
+        wait(lambda: "behind" in str(ebla.ebla("sql", "SELECT * FROM total")["notes"]))
+        self.assertEqual(ebla.rows("SELECT * FROM total"), [[1]])
+        self.assertEqual(ebla.found("t", "apple"), ["a"])
+        for address in self.servers[:2]:
+            ebla.start_server(address)
+        wait(lambda: ebla.ebla("set", "t", "b", "apple", "--ack", "in-sync"))
+        wait(lambda: ebla.rows("SELECT * FROM total", "--fresh") == [[2]])
+        wait(lambda: ebla.found("t", "apple", "--fresh") == ["a", "b"])
+
+    def test_a_worker_deletes_the_index_of_a_lost_cluster_and_no_foreign_file(self):
+        ebla, target, worker = self.ebla, f"file://{directory()}", self.ebla.workers[0]
+        ebla.kill(ebla.workers[1])
+        ebla.ebla("table", "create", "t")
+        ebla.ebla("set", "t", "a", "clay")
+        ebla.ebla("search", "set", "t")
+        ebla.ebla("backup", "create", "--to", target, "--wait")
+        ebla.ebla("set", "t", "a", "wax")
+        ebla.ebla("feed", "wait", "t.search")
+        for address in ebla.processes:
+            ebla.kill(address)
+        new = Cluster()
+        self.addCleanup(lambda: [*map(new.kill, new.processes)])
+        for address in new.workers:
+            new.kill(address)
+        new.ebla("backup", "restore", "--from", target)
+        place = Path(shutil.move(f"{ebla.place}/{worker}", f"{new.place}/kept"))
+        foreign = place / "search/notes", place / "spill/notes"
+        for folder in *foreign, place / "spill/datafusion-a1B2c3":
+            folder.mkdir()
+        shutil.rmtree(own := Path(new.place, new.workers[0]))
+        own.symlink_to(place)
+        new.start_worker(new.workers[0])
+        wait(lambda: new.found("t", "clay", "--fresh") == ["a"])
+        self.assertEqual(new.ebla("feed", "describe", "t.search")["generation"], 1)
+        self.assertCountEqual([*place.glob("search/n*"), *place.glob("spill/*")], foreign)
+        second = new.run("worker", "--masters", new.master, "--listen", "127.0.0.1:0", "--data-dir", place, timeout=60)
+        self.assertIn("its own --data-dir", second.stderr)
 
 
 class Feeds(unittest.TestCase):
