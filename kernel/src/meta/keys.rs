@@ -169,6 +169,9 @@ pub(super) fn change(
             keys
         }
         KeyChange::Wrap(_) => return Err(Rejection::BadKeys),
+        KeyChange::Destroy if table.definitions.is_protected() && state.is_of_version_4() => {
+            return Err(Rejection::TableProtected(table.name));
+        }
         KeyChange::Destroy => Vec::new(),
     };
     state.keys.set(id, keys, state.applied);

@@ -81,6 +81,10 @@ pub(super) async fn change(
         // A repeated call removes the keys at targets that could not be reached before.
         (KeyAction::Destroy, last) => {
             if last.is_some() {
+                // Before cluster version 4, the command has no such guard.
+                if shared.raft.view().state().table(table).is_some_and(|it| it.definitions.is_protected()) {
+                    return Err(Rejection::TableProtected(request.name).into());
+                }
                 propose(shared, table, KeyChange::Destroy).await?;
             }
             targets_left = remove_from_targets(shared, table).await;
