@@ -71,9 +71,16 @@ pub fn route_messages(
     let beside = bytes.saturating_sub(tablets_bytes).min(MESSAGE_BYTES) + FRAMING_BYTES;
     let mut filling = Filling::new(MESSAGE_BYTES.saturating_sub(beside));
     let first = map.tablets.iter().take_while(|tablet| filling.takes(tablet.encoded_len())).count();
-    let (version, safe_ts) = (map.version, map.safe_ts);
-    let rest = packed(map.tablets.split_off(first), FRAMING_BYTES).into_iter().map(|tablets| {
-        let routes = v1::RouteMap { version, safe_ts, tablets, ..v1::RouteMap::default() };
+    let (version, safe_ts, holds) = (map.version, map.safe_ts, map.backup_holds.clone());
+    let holds_bytes = prost::encoding::message::encoded_len_repeated(1, &holds);
+    let rest = packed(map.tablets.split_off(first), FRAMING_BYTES + holds_bytes).into_iter().map(|tablets| {
+        let routes = v1::RouteMap {
+            version,
+            safe_ts,
+            backup_holds: holds.clone(),
+            tablets,
+            ..v1::RouteMap::default()
+        };
         v1::WatchRoutesResponse { routes: Some(routes), ..v1::WatchRoutesResponse::default() }
     });
     std::iter::once(change).chain(rest).collect()

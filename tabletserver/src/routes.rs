@@ -11,7 +11,7 @@ use ebla_kernel::definition::Definitions;
 use ebla_kernel::edit::TableDialect;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
-use ebla_kernel::meta::Eviction;
+use ebla_kernel::meta::{Eviction, is_system_name};
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::shape::Shape;
 use ebla_proto::clock::whole_ms;
@@ -96,6 +96,8 @@ pub struct Routes {
     masters: Vec<v1::Master>,
     /// No garbage floor may pass this: a backup needs what is above it. The least for none.
     pub safe_ts: Hlc,
+    /// If there are any, they replace `safe_ts`. Masters before release 0.4.0 send none.
+    backup_holds: Vec<v1::BackupHold>,
 }
 
 impl Routes {
@@ -111,10 +113,16 @@ impl Routes {
         self.tables.get(&id.0)
     }
 
-    /// The timestamp that no garbage floor may pass; the greatest timestamp when nothing is held.
+    /// The timestamp at which backups hold the garbage floor of a table; the greatest timestamp if none does.
     #[must_use]
-    pub fn held_at(&self) -> Hlc {
-        if self.safe_ts == Hlc::MIN { Hlc::MAX } else { self.safe_ts }
+    pub fn held_at(&self, table: &TableInfo) -> Hlc {
+        if self.backup_holds.is_empty() && self.safe_ts != Hlc::MIN {
+            return self.safe_ts;
+        }
+        let covers = |hold: &&v1::BackupHold| {
+            hold.all_tables && !is_system_name(&table.table.name) || hold.table_ids.contains(&table.id.0)
+        };
+        self.backup_holds.iter().filter(covers).map(|hold| Hlc(hold.ts)).min().unwrap_or(Hlc::MAX)
     }
 
     /// Every table.
@@ -166,6 +174,7 @@ impl Routes {
             servers: self.servers.values().cloned().collect(),
             masters: self.masters.clone(),
             safe_ts: self.safe_ts.0,
+            backup_holds: self.backup_holds.clone(),
             old_ms: 0,
         }
     }
@@ -191,6 +200,7 @@ impl Routes {
         let Some(routes) = &change.routes else { return };
         self.version = routes.version;
         self.safe_ts = Hlc(routes.safe_ts);
+        self.backup_holds.clone_from(&routes.backup_holds);
         if !routes.cluster_id.is_empty() {
             self.cluster_id.clone_from(&routes.cluster_id);
         }

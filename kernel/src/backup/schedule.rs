@@ -59,11 +59,12 @@ pub fn due(now_ms: u64, rhythm: Rhythm, past: Past) -> Due {
 }
 
 /// The timestamp above which nothing may be collected, because the next incremental backup needs
-/// it; none when there is nothing to add to, or that is too long ago.
+/// it; none when there is nothing to add to, that is too long ago, or every backup is a full one.
 #[must_use]
 pub fn safe_point(now_ms: u64, rhythm: Rhythm, past: Past) -> Option<Hlc> {
     let held_ms = rhythm.every_ms.saturating_mul(SCHEDULE_HELD_TIMES);
-    past.last.filter(|last| now_ms <= last.ms().saturating_add(held_ms))
+    past.last
+        .filter(|last| rhythm.every_ms < rhythm.full_every_ms && now_ms <= last.ms().saturating_add(held_ms))
 }
 
 fn is_full_due(now_ms: u64, rhythm: Rhythm, past: Past) -> bool {
@@ -152,6 +153,7 @@ mod tests {
         assert_eq!(at(NOON_MS + 601 + 2 * QUARTER_MS), None);
         assert_eq!(due(NOON_MS + 3 * QUARTER_MS, RHYTHM, past), Due::Full);
         assert_eq!(safe_point(NOON_MS, RHYTHM, Past::default()), None);
+        assert_eq!(safe_point(NOON_MS, Rhythm { full_every_ms: QUARTER_MS, ..RHYTHM }, past), None);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //!   restore   StartJob ── Create ── Restored* ── Activate ──▶ done
 //! ```
 //!
-//! - The record of a backup holds the garbage floors from the moment it is there: no table
+//! - The record of a backup holds the garbage floors from the moment it is there: none of its tables
 //!   forgets what is above its safe point. Only then is T chosen.
 //! - Copies that take writes locally deliver them before T is chosen. The choice names the servers
 //!   that did not: their writes are not in the backup, and any master that continues it must say so.
@@ -28,7 +28,6 @@ use super::state::State;
 use super::tables::{Opens, drop_tables, insert_new, new_tables_fit};
 use super::tablet_changes::NewTablet;
 use crate::backup::import::is_whole;
-use crate::backup::schedule::safe_point;
 use crate::backup::site::map_of;
 use crate::hlc::Hlc;
 use crate::ids::{Attempt, JobId, ReplicaId, ServerId, TableId, TabletId};
@@ -54,7 +53,7 @@ pub struct BackupWish {
     pub parent: Option<(String, Hlc)>,
     /// The timestamp that it is of; none: of when it begins.
     pub at: Option<Hlc>,
-    /// No garbage floor passes this while the job runs.
+    /// No garbage floor of its tables passes this while the job runs.
     pub safe: Hlc,
     /// Bytes per second that each server may read for it; 0: as servers see fit.
     pub rate_bytes: u64,
@@ -307,27 +306,6 @@ impl State {
     #[must_use]
     pub fn ledger(&self, job: JobId) -> Option<&Ledger> {
         self.ledgers.get(&job)
-    }
-
-    /// No garbage floor may pass this: a backup needs what is above it. `now_ms` is the wall
-    /// time, milliseconds since 1970: what schedules hold for their next backup they hold for a
-    /// while only.
-    #[must_use]
-    pub fn safe_ts(&self, now_ms: u64) -> Option<Hlc> {
-        let running = self.backup_running().and_then(|job| match &job.kind {
-            JobKind::Backup(backup) => Some(backup.wish.safe),
-            JobKind::Split(_)
-            | JobKind::Merge(_)
-            | JobKind::Move(_)
-            | JobKind::Restore(_)
-            | JobKind::Transfer(_)
-            | JobKind::Reconfigure(_) => None,
-        });
-        let held = self
-            .schedules
-            .values()
-            .filter_map(|schedule| safe_point(now_ms, schedule.rhythm(), schedule.so_far()));
-        running.into_iter().chain(held).min()
     }
 
     /// Keeps the result of a backup or a restore for audits. The oldest results are deleted.

@@ -37,6 +37,7 @@
 //! | `guarantees.rs`, `reconfigure.rs` | R, D, level and retention of a table; the job that changes them |
 //! | `succession.rs` | the commit of a split or a merge |
 //! | `backup.rs`, `schedule.rs` | records of backups, restores and schedules |
+//! | `backup_holds.rs` | the old versions that backups need |
 //! | `masters.rs`, `master_steps.rs` | the members of the metadata group; the steps in which they change |
 //! | `journal.rs`, `refound.rs` | metadata as tablet servers keep it; a new group on that |
 //! | `access_token.rs`, `access.rs` | access tokens; how masters create, change and revoke them |
@@ -56,6 +57,7 @@ mod access;
 mod access_token;
 mod apply;
 mod backup;
+mod backup_holds;
 mod cluster_version;
 mod command;
 mod command_12;
@@ -101,6 +103,7 @@ pub use backup::{
     BackupJob, BackupStep, BackupWish, Ledger, MissingServers, NewTable, RefusedWish, RestoreJob,
     RestoreStep, RestoreWish, RestoredReplica, Totals,
 };
+pub use backup_holds::BackupHold;
 pub use cluster_version::ClusterVersion;
 pub use command::{Command, CommandError, RegisterServer};
 pub use control::{

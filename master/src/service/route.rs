@@ -259,11 +259,18 @@ impl Watcher {
 }
 
 fn empty_map(shared: &Shared, state: &State) -> RouteMap {
+    let holds = state.backup_holds(shared.now_ms());
+    let to_wire = |hold: &ebla_kernel::meta::BackupHold| v1::BackupHold {
+        ts: hold.ts.0,
+        table_ids: hold.tables.iter().flatten().map(|table| table.0).collect(),
+        all_tables: hold.tables.is_none(),
+    };
     RouteMap {
         version: state.version(),
         cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
         masters: shared.masters(),
-        safe_ts: state.safe_ts(shared.now_ms()).map_or(0, |ts| ts.0),
+        safe_ts: holds.iter().map(|hold| hold.ts.0).min().unwrap_or(0),
+        backup_holds: holds.iter().map(to_wire).collect(),
         old_ms: shared.role().leaderless_since.map_or(0, |since| whole_ms(since.elapsed()).max(1)),
         ..RouteMap::default()
     }

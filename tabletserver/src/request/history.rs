@@ -22,7 +22,7 @@ impl Node {
     /// The timestamp up to which this server may have collected garbage of a table, by any retention.
     #[must_use]
     pub fn collected_until(&self, table: &TableInfo) -> Hlc {
-        let kept = self.oldest_held(table).min(self.routes.now().held_at());
+        let kept = self.oldest_held(table).min(self.routes.now().held_at(table));
         kept.max(self.floors.floor(table.id)).max(self.complete_from(table))
     }
 

@@ -233,9 +233,9 @@ fn floors(
     oldest_read: Hlc,
     unsafe_above: &BTreeMap<TableId, Hlc>,
 ) -> BTreeMap<TableId, TableGarbage> {
-    let held = oldest_read.min(routes.held_at());
     let floor = |table: &Arc<TableInfo>| {
         let kept = table.kept_from(now);
+        let held = oldest_read.min(routes.held_at(table));
         let undecided = unsafe_above.get(&table.id).copied().unwrap_or(Hlc::MAX);
         (table.id, TableGarbage::Below(kept.min(held).min(undecided)))
     };
@@ -398,6 +398,24 @@ mod tests {
         });
         let undecided = BTreeMap::from([(TableId(1), undecided)]);
         floors(&cache.now(), Hlc::new(5_000, 0), oldest_read, &undecided)[&TableId(1)]
+    }
+
+    #[test]
+    fn a_backup_holds_only_its_tables() {
+        let at = |ms| Hlc::new(ms, 0);
+        let tables = (1..).zip(["a", "b", "ebla.feeds"]);
+        let tables =
+            tables.map(|(id, name)| v1::Table { id, name: name.into(), ..Default::default() }).collect();
+        let backup_holds = vec![
+            v1::BackupHold { ts: at(1).0, table_ids: vec![1], all_tables: false },
+            v1::BackupHold { ts: at(2).0, table_ids: Vec::new(), all_tables: true },
+        ];
+        let routes =
+            Some(v1::RouteMap { version: 1, tables, safe_ts: at(1).0, backup_holds, ..Default::default() });
+        let cache = RouteCache::default();
+        let _ = cache.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() });
+        let floors: Vec<_> = floors(&cache.now(), at(3), Hlc::MAX, &BTreeMap::new()).into_values().collect();
+        assert_eq!(floors, [1, 2, 3].map(at).map(TableGarbage::Below));
     }
 
     #[test]

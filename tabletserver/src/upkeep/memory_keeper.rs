@@ -142,7 +142,7 @@ impl MemoryKeeper {
         let directory = self.node.directory.load();
         let tablets = directory.table(info.id).into_iter().flat_map(|tablets| tablets.iter());
         let undecided = tablets.map(|tablet| tablet.kept_ts()).min().unwrap_or(Hlc::MAX);
-        let held = self.held_for_backups();
+        let held = self.held_for_backups(info);
         // Pins are looked at last: a read that pins later is checked against the floor.
         let oldest_read = self.node.pins.oldest().unwrap_or(Hlc::MAX);
         kept.min(undecided).min(held).min(oldest_read)
@@ -150,9 +150,9 @@ impl MemoryKeeper {
 
     /// What backups still need. Incremental ones want nothing of tables in memory, so what is held
     /// for the next of them is not kept here.
-    fn held_for_backups(&self) -> Hlc {
+    fn held_for_backups(&self, info: &TableInfo) -> Hlc {
         let oldest_ms = self.node.clock.now().ms().saturating_sub(limits::MEMORY_SAFE_POINT_MS);
-        self.node.routes.now().held_at().max(Hlc::new(oldest_ms, 0))
+        self.node.routes.now().held_at(info).max(Hlc::new(oldest_ms, 0))
     }
 
     /// Removes the coldest rows of what is led here while the table takes too much.

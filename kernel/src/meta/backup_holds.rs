@@ -1,0 +1,42 @@
+//! The old versions that backups need. A backup or a schedule holds only those of its own tables.
+
+use super::job::JobKind;
+use super::schedule::Schedule;
+use super::state::State;
+use crate::backup::schedule::safe_point;
+use crate::hlc::Hlc;
+use crate::ids::TableId;
+
+/// A timestamp that the garbage floors of some tables must not pass.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct BackupHold {
+    /// The timestamp.
+    pub ts: Hlc,
+    /// `None` stands for all tables except system tables.
+    pub tables: Option<Vec<TableId>>,
+}
+
+impl State {
+    /// The holds of the running backup and of the schedules. A schedule's hold expires, so they depend on the time.
+    #[must_use]
+    pub fn backup_holds(&self, now_ms: u64) -> Vec<BackupHold> {
+        let running = self.backup_running().and_then(|job| {
+            let JobKind::Backup(backup) = &job.kind else { return None };
+            let tables = backup.wish.tables.iter().map(|(table, _)| *table).collect();
+            Some(BackupHold { ts: backup.wish.safe, tables: Some(tables) })
+        });
+        let hold = |schedule: &Schedule| {
+            let ts = safe_point(now_ms, schedule.rhythm(), schedule.so_far())?;
+            let named = schedule.tables.iter().filter_map(|name| Some(self.table_named(name)?.id));
+            Some(BackupHold { ts, tables: (!schedule.tables.is_empty()).then(|| named.collect()) })
+        };
+        running.into_iter().chain(self.schedules.values().filter_map(hold)).collect()
+    }
+
+    /// The oldest timestamp that any backup holds.
+    #[must_use]
+    pub fn safe_ts(&self, now_ms: u64) -> Option<Hlc> {
+        self.backup_holds(now_ms).iter().map(|hold| hold.ts).min()
+    }
+}
