@@ -23,6 +23,12 @@ pub const DEFINITION_BYTES_MAX: usize = 1024 * 1024;
 /// Most bytes of all definitions of a cluster: every master and tablet server keeps them in memory.
 pub const DEFINITIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// Most bytes of replaced settings and definitions that the metadata keeps for backups of an earlier time.
+pub const REVISIONS_BYTES_MAX: usize = DEFINITIONS_BYTES_MAX / 4;
+
+/// Most changes of tables that it keeps: each change reads all of them.
+pub const REVISIONS_MAX: usize = 10_000;
+
 /// Longest kind or name of a definition in bytes, as long as the name of a table.
 pub const DEFINITION_NAME_BYTES_MAX: usize = TABLE_NAME_BYTES_MAX;
 

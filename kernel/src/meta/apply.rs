@@ -5,6 +5,7 @@
 //! so that a proposer whose answer was lost reads its own outcome.
 
 use super::access;
+use super::alter::alter_table;
 use super::backup;
 use super::cluster_version::ClusterVersion;
 use super::command::Command;
@@ -160,6 +161,9 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         }
         Command::Define { table, definition, removes } => {
             define::define(state, table, (definition, removes), &mut changes)
+        }
+        Command::AlterTable { table, alteration, time_ms } => {
+            alter_table(state, table, (alteration, time_ms), &mut changes)
         }
         Command::ChangeKeep { table, change } => change_keep(state, table, change, &mut changes),
         Command::SetLeaderZone { table, zone } => set_leader_zone(state, table, zone, &mut changes),

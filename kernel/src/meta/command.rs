@@ -15,6 +15,7 @@ use super::merge::MergeStep;
 use super::past::Reign;
 use super::registration::Runs;
 use super::rejection::Rejection;
+use super::revisions::Alteration;
 use super::schedule::Schedule;
 use super::spec::{TableChange, TableSpec};
 use super::state::{ClusterId, Duty, State};
@@ -403,6 +404,15 @@ pub enum Command {
         /// The new keys.
         keys: Vec<IssuerKey>,
     },
+    /// Changes the settings or a definition of a table, and keeps what it had for backups. Since format 15.
+    AlterTable {
+        /// Which.
+        table: TableId,
+        /// What.
+        alteration: Alteration,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
 }
 
 /// How a server process presents itself.
@@ -494,6 +504,7 @@ impl Command {
             // A master that does not know the next version must stop at this command.
             Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
             Self::StartReconfiguration { .. } | Self::AdvanceReconfiguration { .. } => ClusterVersion::THIRD,
+            Self::AlterTable { .. } => ClusterVersion::FOURTH,
             Self::DeclareDead { .. } | Self::ReportJournals(_) => ClusterVersion::THIRD,
             Self::CreateDefinedTable { .. }
             | Self::Define { .. }

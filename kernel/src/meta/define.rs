@@ -161,6 +161,29 @@ mod tests {
     }
 
     #[test]
+    fn earlier_definitions_stay_for_the_retention() {
+        let mut state = cluster();
+        run(&mut state, Command::Finalize { version: ClusterVersion::FOURTH });
+        let alter = |state: &mut State, time_ms, bytes: &'static str| {
+            let version = state.table(ID).unwrap().definitions.get("f", "a").map_or(0, |it| it.version);
+            let definition = Definition { version, ..Definition::new("f", "a", bytes) };
+            let alteration = crate::meta::Alteration::Define { definition, removes: bytes.is_empty() };
+            run(state, Command::AlterTable { table: ID, alteration, time_ms });
+        };
+        let at = |state: &State, ms| {
+            let table = state.revisions().undo(state.table(ID)?.clone(), crate::hlc::Hlc::new(ms, 0))?;
+            Some(table.definitions.get("f", "a").map(|it| it.bytes[0]))
+        };
+        for (time_ms, bytes) in [(10, "x"), (20, "y"), (30, "")] {
+            alter(&mut state, time_ms, bytes);
+        }
+        assert_eq!([10, 11, 21, 31].map(|ms| at(&state, ms).unwrap()), [None, Some(b'x'), Some(b'y'), None]);
+        alter(&mut state, 25 + crate::limits::RETENTION_MS_DEFAULT, "z");
+        assert_eq!([20, 21].map(|ms| at(&state, ms)), [None, Some(Some(b'y'))]);
+        assert_eq!(decode_snapshot(&encode_snapshot(&state)).unwrap(), state);
+    }
+
+    #[test]
     fn a_protected_table_is_not_dropped() {
         let mut state = cluster();
         run(&mut state, set(TABLE, PROTECTED, 0));

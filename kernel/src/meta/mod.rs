@@ -30,6 +30,7 @@
 //! | `apply.rs`, `rejection.rs`, `reply.rs` | guards and their application; why a command is refused; what it gave |
 //! | `tables.rs`, `spec.rs` | tables that come and go; what a table may promise |
 //! | `define.rs` | the definitions of tables |
+//! | `alter.rs`, `revisions.rs` | changes of a table at a known time; what it had before them |
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
 //! | `dead_servers.rs`, `left_journals.rs` | servers that are declared dead; servers that may hold undelivered `crdt` writes |
 //! | `in_sync.rs`, `replicas.rs` | who joins and leaves an in-sync set; copies that come and go |
@@ -55,6 +56,7 @@
 
 mod access;
 mod access_token;
+mod alter;
 mod apply;
 mod backup;
 mod backup_holds;
@@ -85,6 +87,7 @@ mod registration;
 mod rejection;
 mod replicas;
 mod reply;
+mod revisions;
 mod schedule;
 mod snapshot;
 mod spec;
@@ -129,6 +132,7 @@ pub use refound::{NewMaster, best_kept};
 pub use registration::Runs;
 pub use rejection::Rejection;
 pub use reply::{Changes, Comparison, Registered, Reply};
+pub use revisions::{Alteration, Revision, Revisions};
 pub use schedule::{Schedule, SchedulePast};
 pub use snapshot::{
     SnapshotError, decode_snapshot, encode_snapshot, encode_snapshot_without_keys, state_hash,

@@ -19,6 +19,7 @@ use super::guarantees::{GuaranteeChange, Preparation, ReconfigureJob};
 use super::job::{self, Job, JobEnd, JobKind, JobState, Origin};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
+use super::revisions::Revision;
 use super::spec::Policy;
 use super::state::{State, Tablet};
 use crate::ids::{JobId, TableId, TabletId};
@@ -201,7 +202,9 @@ fn commit(
     if work.to.retention_ms != work.from.retention_ms {
         table.first_retention_ms.get_or_insert(work.from.retention_ms);
     }
+    let revision = Revision::of_settings(table, time_ms);
     table.spec = table.spec.with(work.to);
+    state.add_revision(revision);
     if let Some(job) = state.jobs.get_mut(&id) {
         job.kind = JobKind::Reconfigure(work);
         changes.jobs.insert(id);

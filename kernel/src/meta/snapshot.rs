@@ -132,6 +132,9 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         state.set_first_retentions(&BTreeMap::deserialize(&mut body)?);
         state.dead = BorshDeserialize::deserialize(&mut body)?;
         state.left_journals = BTreeMap::deserialize(&mut body)?;
+        if format > FORMAT_0_3 {
+            state.revisions = BorshDeserialize::deserialize(&mut body)?;
+        }
         while !body.is_empty() && !body.starts_with(&ISSUERS_MARK) {
             let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
             let table =
@@ -179,6 +182,9 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         put(&state.first_retentions(), &mut body);
         put(&state.dead, &mut body);
         put(&state.left_journals, &mut body);
+        if state.is_of_version_4() {
+            put(&state.revisions, &mut body);
+        }
         for table in state.tables().filter(|table| !table.definitions.is_empty()) {
             put(&(table.id, &table.definitions), &mut body);
         }

@@ -14,6 +14,7 @@ use super::job::{Job, Origin};
 use super::keys::Keyring;
 use super::masters::MasterGroup;
 use super::past::{History, Owed, Unclean};
+use super::revisions::Revisions;
 use super::schedule::Schedule;
 use super::spec::{TableKind, TableSpec};
 use crate::ancestry::Ancestry;
@@ -396,6 +397,8 @@ pub struct State {
     /// Servers that may hold the journal of a copy that has left, with the index at which the last one left.
     #[borsh(skip)]
     pub(super) left_journals: BTreeMap<(ServerId, TableId), u64>,
+    #[borsh(skip)]
+    pub(super) revisions: Revisions,
     #[borsh(skip)]
     pub(super) index: Indexes,
 }

@@ -136,6 +136,7 @@ pub fn command_text(command: &Command) -> String {
         | Command::SetLeaderZone { .. }
         | Command::CreateDefinedTable { .. }
         | Command::Define { .. }
+        | Command::AlterTable { .. }
         | Command::StartReconfiguration { .. }
         | Command::CreateTable { .. }
         | Command::ChangeTable { .. }

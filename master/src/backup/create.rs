@@ -2,6 +2,7 @@
 
 use super::journals::deliver;
 use super::orders::{Heard, Orders};
+use super::revisions::table_at;
 use super::servers::{Sight, cluster_id, connected, export, probe};
 use super::{Stop, keys, open, step};
 use crate::limits::{BACKUP_MANIFEST_TRIES, BACKUP_PLAN_EVERY, BACKUP_SIGN_TIMEOUT};
@@ -136,10 +137,14 @@ async fn choose(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<(Hlc, 
     };
     let ts = chosen.ts.ok_or(Stop::Elsewhere)?;
     // Another master may have chosen it, who knew a later time.
-    while let ahead_ms @ 1.. = ts.ms().saturating_sub(shared.now_ms()) {
+    wait_past(shared, ts).await;
+    Ok((ts, chosen.missing))
+}
+
+async fn wait_past(shared: &Shared, ts: Hlc) {
+    while let ahead_ms @ 1.. = (ts.ms() + 1).saturating_sub(shared.now_ms()) {
         tokio::time::sleep(Duration::from_millis(ahead_ms.min(CLOCK_OFFSET_MS_MAX))).await;
     }
-    Ok((ts, chosen.missing))
 }
 
 /// Chooses the timestamp. What is folded later is not in the backup, so copies first deliver their journals.
@@ -151,6 +156,8 @@ async fn choose_now(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<Ba
         return Err(Stop::Failed(clock_warnings::differ(shared, &ahead)));
     }
     let ts = Hlc::new(shared.now_ms() + CLOCK_OFFSET_MS_MAX, 0);
+    // `ebla backup create` returns when it sees the timestamp. What its user does next must not be in the backup.
+    wait_past(shared, ts).await;
     match change(shared, job, BackupStep::choose(ts, missing)).await?.kind {
         JobKind::Backup(chosen) => Ok(chosen),
         JobKind::Split(_)
@@ -274,7 +281,7 @@ fn manifest(
             name: table.name.clone(),
             since_ts: since.0,
             encrypted: table.encrypted,
-            settings: TableSettings::of_table(table),
+            settings: TableSettings::of_table(&table_at(shared, &state, table, ts).map_err(Stop::Failed)?),
             missing_servers: missing.get(id).into_iter().flatten().map(|server| server.0).collect(),
             parts: by_table.remove(&id.0).unwrap_or_default(),
         });

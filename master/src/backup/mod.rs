@@ -11,6 +11,7 @@
 //! | `create.rs`, `restore.rs` | a backup and a restore, from the record of the job to its end |
 //! | `choice.rs` | which backup a restore takes |
 //! | `settings.rs` | the settings of restored tables, and what differs from the backup |
+//! | `revisions.rs` | the settings and definitions of a table at an earlier time |
 //! | `journals.rs` | asks copies to deliver the writes that they have taken locally |
 //! | `keys.rs` | keys of encrypted tables at targets |
 //! | `orders.rs` | the orders to servers that are under way for a job |
@@ -24,12 +25,14 @@ mod keys;
 mod orders;
 mod request;
 mod restore;
+mod revisions;
 mod schedule;
 mod servers;
 mod settings;
 
 pub(crate) use keys::remove_from_targets;
 pub(crate) use request::{Restoring, create_backup, key_of, one_url, restore_backup};
+pub(crate) use revisions::alter_table;
 pub(crate) use schedule::{schedule_to_wire, wire_schedule};
 
 use crate::clock;
@@ -37,7 +40,7 @@ use crate::limits::{BACKUP_LOOK_EVERY, BACKUP_SCHEDULE_EVERY};
 use crate::service::Shared;
 use ebla_backup::{BackupError, Location, Repository};
 use ebla_kernel::ids::{JobId, Tick};
-use ebla_kernel::meta::{Command, Job, JobEnd, JobKind, JobState, Reply};
+use ebla_kernel::meta::{Command, Job, JobEnd, JobKind, JobState, Reply, Revisions};
 use ebla_proto::split::Copied;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -49,6 +52,9 @@ use tracing::{info, warn};
 /// What the leading master knows of the backups and restores under way.
 pub(crate) struct Backups {
     progress: Mutex<BTreeMap<JobId, Copied>>,
+    revisions: Mutex<Revisions>,
+    /// The last term that this master led, and since when.
+    led_since: Mutex<(u64, Instant)>,
     /// For files that are checked. The code that uses it clears it.
     scratch: PathBuf,
     start: Instant,
@@ -76,7 +82,13 @@ impl From<BackupError> for Stop {
 
 impl Backups {
     pub fn new(scratch: PathBuf) -> Self {
-        Self { progress: Mutex::default(), scratch, start: Instant::now() }
+        Self {
+            progress: Mutex::default(),
+            revisions: Mutex::default(),
+            led_since: Mutex::new((0, Instant::now())),
+            scratch,
+            start: Instant::now(),
+        }
     }
 
     /// How far a job is, if this master drives it.
@@ -105,6 +117,7 @@ pub(crate) async fn run(shared: Shared) {
     let mut driven: BTreeMap<JobId, AbortHandle> = BTreeMap::new();
     let mut looked = Instant::now();
     loop {
+        revisions::led_for_ms(&shared);
         let wanted = if shared.role().leading { running(&shared) } else { BTreeSet::new() };
         for (id, task) in driven.extract_if(.., |id, _| !wanted.contains(id)) {
             task.abort();

@@ -7,7 +7,7 @@ use super::tables::{create_limit, create_table, propose_change, refuse_system_ta
 use crate::limits::ADMIN_TIMEOUT;
 use crate::names::{Kind, Name, replaces_view, reserve};
 use ebla_kernel::access::{Action, Keys, Object};
-use ebla_kernel::meta::{Command, Rejection, Table};
+use ebla_kernel::meta::{Alteration, Rejection, Table};
 use ebla_proto::access::Caller;
 use ebla_proto::definition::from_wire;
 use ebla_proto::meta::table_to_wire;
@@ -74,8 +74,8 @@ impl DefinitionService for Definitions {
                     Some(new) => Some(reserve(shared, &[new], is_replaced).await?),
                     None => None,
                 };
-            let command = Command::Define { table: known.id, definition, removes: remove };
-            let table = table_to_wire(&propose_change(shared, &name, command).await?);
+            let alteration = Alteration::Define { definition, removes: remove };
+            let table = table_to_wire(&propose_change(shared, &known, alteration).await?);
             Ok(DefineResponse { table: Some(table), version: shared.raft.view().state().version() })
         };
         within(ADMIN_TIMEOUT, define).await

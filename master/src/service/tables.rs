@@ -2,6 +2,7 @@
 
 use super::answers::{no_table, unexpected};
 use super::{Shared, keys};
+use crate::backup::alter_table;
 use crate::limits::{ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX};
 use crate::names::{Name, reserve};
 use crate::placement::{Candidate, fill_up, place, too_few_zones};
@@ -9,8 +10,8 @@ use ebla_kernel::definition::Definitions;
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::REPLICAS_DEFAULT;
 use ebla_kernel::meta::{
-    Command, Duty, NewTablet, Rejection, Reply, Server, Table, TableChange, TableSpec, WrappedKey,
-    check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
+    Alteration, Command, Duty, NewTablet, Rejection, Reply, Server, Table, TableChange, TableSpec,
+    WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
 };
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::range::KeyRange;
@@ -93,8 +94,7 @@ pub(super) async fn create_table(
     let (mut table, tablets) = propose(shared, request.name, spec, tablets, key, definitions).await?;
     if !zone.is_empty() {
         // The first election takes longer than this.
-        let home = Command::SetLeaderZone { table: table.id, zone: zone.to_owned() };
-        table = propose_change(shared, &table.name, home).await?;
+        table = propose_change(shared, &table, Alteration::LeaderZone(zone.to_owned())).await?;
     }
     wait_until_served(shared, &table, &tablets).await?;
     Ok(table_to_wire(&table))
@@ -224,19 +224,17 @@ pub(super) async fn change(
     let known = known.ok_or_else(|| no_table(&request.name))?;
     // Several commands: none is proposed if another one would be refused.
     known.spec.changed(&change)?.keeping(keep)?;
-    let (table, name) = (known.id, &request.name);
     let mut changed = known;
     if let Some(zone) = &request.leader_zone {
         check_zone(shared, zone)?;
-        let home = Command::SetLeaderZone { table, zone: zone.clone() };
-        changed = propose_change(shared, name, home).await?;
+        changed = propose_change(shared, &changed, Alteration::LeaderZone(zone.clone())).await?;
     }
     if keep != KeepChange::default() {
-        changed = propose_change(shared, name, Command::ChangeKeep { table, change: keep }).await?;
+        changed = propose_change(shared, &changed, Alteration::Keep(keep)).await?;
     }
     let has_changed = keep != KeepChange::default() || request.leader_zone.is_some();
     if change != TableChange::default() || !has_changed {
-        changed = propose_change(shared, name, Command::ChangeTable { table, change }).await?;
+        changed = propose_change(shared, &changed, Alteration::Settings(change)).await?;
     }
     Ok(ChangeTableResponse { table: Some(table_to_wire(&changed)) })
 }
@@ -256,8 +254,13 @@ fn check_zone(shared: &Shared, zone: &str) -> Result<(), ApiError> {
     if zone.is_empty() || is_known { Ok(()) } else { Err(no_server_in(zone)) }
 }
 
-pub(super) async fn propose_change(shared: &Shared, name: &str, command: Command) -> Result<Table, ApiError> {
-    match shared.raft.propose(command).await.map_err(|why| shared.no_answer(why))? {
+pub(super) async fn propose_change(
+    shared: &Shared,
+    table: &Table,
+    alteration: Alteration,
+) -> Result<Table, ApiError> {
+    let name = &table.name;
+    match alter_table(shared, table.id, alteration).await.map_err(|why| shared.no_answer(why))? {
         Reply::Changed(table) => Ok(table),
         Reply::Rejected(Rejection::NoTable(_)) => Err(no_table(name)),
         Reply::Rejected(why) => Err(why.into()),
