@@ -75,7 +75,9 @@ impl RestoreRun {
                 self.effort.succeeded(replica, now);
             }
             Ended::Refused(reason) => self.effort.refused(replica, order.server, reason, now),
-            Ended::Impossible(reason) => self.effort.impossible(reason),
+            Ended::Unable(reason) | Ended::Collected(reason) | Ended::Impossible(reason) => {
+                self.effort.impossible(reason)
+            }
         }
     }
 

@@ -37,6 +37,10 @@ pub enum Ended {
     Done,
     /// Not now or not here: why, for people. The master asks again.
     Refused(String),
+    /// This server cannot, for example because its disk is full. Another copy may.
+    Unable(String),
+    /// This server has collected versions that the order needs. A full export of the table needs fewer.
+    Collected(String),
     /// No server can: why, and what to do about it.
     Impossible(String),
 }

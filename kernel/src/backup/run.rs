@@ -3,6 +3,8 @@
 //! - Orders of one run never overlap each other or finished parts. Orders of two masters may overlap: then
 //!   the backup uses only some of the parts ([`cover`]).
 //! - A range is asked of a copy that is in sync, a follower if there is one: the leader has work.
+//! - A range fails the backup only if no in-sync copy can export it.
+//! - If a copy lacks the changes since the parent, the export of its table starts again in full.
 //! - Nothing is assumed to be done. If a tablet was split or merged, or its server is gone, the rest of its
 //!   range is planned again by the present map.
 
@@ -72,6 +74,8 @@ pub struct BackupRun {
     running: BTreeMap<PartId, Running>,
     next: PartId,
     effort: Effort<TabletId>,
+    /// Copies that cannot export, with their reasons.
+    unable: BTreeMap<(TabletId, ServerId), String>,
     progress: Progress,
 }
 
@@ -112,6 +116,7 @@ impl BackupRun {
             running: BTreeMap::new(),
             next: first,
             effort: Effort::new(now),
+            unable: BTreeMap::new(),
             progress: Progress::default(),
         }
     }
@@ -180,6 +185,15 @@ impl BackupRun {
                     table.take(&order.range);
                 }
             }
+            Ended::Collected(_) if order.since != Hlc::MIN => {
+                let full = TableRun { since: Hlc::MIN, left: vec![KeyRange::all()], parts: Vec::new() };
+                self.tables.insert(order.table, full);
+                self.running.retain(|_, running| running.order.table != order.table);
+            }
+            Ended::Unable(reason) | Ended::Collected(reason) => {
+                self.unable.insert((order.tablet, order.server), reason.clone());
+                self.effort.refused(order.tablet, order.server, reason, now);
+            }
             Ended::Impossible(reason) => self.effort.impossible(reason),
         }
     }
@@ -201,6 +215,13 @@ impl BackupRun {
             for (site, range) in pieces(&free, sites) {
                 if slots.are_full() {
                     break;
+                }
+                let in_sync = site.replicas.iter().filter(|replica| replica.in_sync);
+                let reasons: Option<Vec<_>> =
+                    in_sync.map(|replica| self.unable.get(&(site.tablet, replica.server))).collect();
+                if let Some(reason) = reasons.and_then(|mut reasons| reasons.pop()) {
+                    self.effort.impossible(reason.clone());
+                    return Vec::new();
                 }
                 let Some(server) = choose(&mut self.effort, &slots, site, now) else { continue };
                 slots.take(server);
@@ -382,6 +403,35 @@ mod tests {
         let order = run.plan(Tick(BACKUP_PAUSE_MS_MAX), &map, &all).remove(0);
         run.ended(Tick(20), order.part, Ended::Impossible("the target is full".into()));
         assert_eq!(run.standing(Tick(20)), Standing::GivenUp("the target is full".into()));
+    }
+
+    #[test]
+    fn it_fails_only_when_every_copy_is_unable() {
+        let (mut run, map, all) = (run(), map(&[]), servers(&[1, 2, 3]));
+        for (round, server) in [(0, 2), (1, 3), (2, 1)] {
+            let now = Tick(round * BACKUP_PAUSE_MS_MAX);
+            let order = run.plan(now, &map, &all).remove(0);
+            assert_eq!((order.server, run.standing(now)), (ServerId(server), Standing::Running));
+            run.ended(now, order.part, Ended::Unable("no space".into()));
+        }
+        let now = Tick(3 * BACKUP_PAUSE_MS_MAX);
+        assert!(run.plan(now, &map, &all).is_empty());
+        assert_eq!(run.standing(now), Standing::GivenUp("no space".into()));
+    }
+
+    #[test]
+    fn a_table_whose_changes_were_collected_starts_again_in_full() {
+        let (map, all) = (map(&[3, 5]), servers(&[1, 2, 3]));
+        let mut run = BackupRun::new(Tick(0), [(TABLE, Hlc(5))], &[], PartId(1));
+        let orders = run.plan(Tick(0), &map, &all);
+        for (order, ended) in
+            orders.iter().zip([Ended::Done, Ended::Collected("too old".into()), Ended::Done])
+        {
+            run.ended(Tick(1), order.part, ended);
+        }
+        assert_eq!(run.parts().count(), 0);
+        let again: Vec<Hlc> = run.plan(Tick(1), &map, &all).iter().map(|order| order.since).collect();
+        assert_eq!(again, [Hlc::MIN; 3]);
     }
 
     #[test]

@@ -69,6 +69,7 @@ async fn make(shared: &Shared, job: &Job, backup: &BackupJob, repository: &Repos
     let mut parts = repository.parts(&backup.wish.backup).await?;
     // What was given up may be there, and may be about to be removed.
     parts.retain(|part| exported.as_ref().is_none_or(|exported| exported.contains(&part.name)));
+    let backup = &apply_restarts(backup, &mut parts);
     let parts = chosen(backup, parts)?;
     let manifest = manifest(shared, job, backup, (ts, &missing), parts)?;
     let totals = totals(&manifest);
@@ -178,8 +179,9 @@ async fn export_all(
     life: &mut Life,
     ts: Hlc,
 ) -> Result<BTreeSet<String>, Stop> {
-    let id = &backup.wish.backup;
-    let done: Vec<DonePart> = repository.parts(id).await?.iter().filter_map(done_part).collect();
+    let mut parts = repository.parts(&backup.wish.backup).await?;
+    let backup = &apply_restarts(backup, &mut parts);
+    let done: Vec<DonePart> = parts.iter().filter_map(done_part).collect();
     // Unused names: another master may have ordered parts, and may have lost them.
     let first = PartId(u64::from(rand::random::<u32>()) << 32);
     let now = || shared.backups.now();
@@ -208,6 +210,18 @@ async fn export_all(
         orders.keep(&run.running().map(|order| order.part).collect());
         life.go_on(repository).await;
     }
+}
+
+/// A full part shows that the export of its table has started again in full. Removes the incremental parts of such
+/// tables, and returns the job as it continues.
+fn apply_restarts(backup: &BackupJob, parts: &mut Vec<Part>) -> BackupJob {
+    let full: BTreeSet<u32> = parts.iter().filter(|part| part.since_ts == 0).map(|part| part.table).collect();
+    parts.retain(|part| part.since_ts == 0 || !full.contains(&part.table));
+    let mut backup = backup.clone();
+    for (_, since) in backup.wish.tables.iter_mut().filter(|(table, _)| full.contains(&table.0)) {
+        *since = Hlc::MIN;
+    }
+    backup
 }
 
 fn plan(shared: &Shared, run: &mut BackupRun) -> Vec<Order> {

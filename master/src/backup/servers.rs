@@ -10,6 +10,7 @@ use bytes::Bytes;
 use ebla_backup::{PROBES, Repository};
 use ebla_kernel::backup::Ended;
 use ebla_kernel::ids::{ServerId, TableId};
+use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
@@ -182,7 +183,13 @@ pub(super) async fn export(
     wrote: impl Fn(u64),
 ) -> Result<ExportResponse, Ended> {
     let mut client = client(shared, server).await.map_err(Ended::Refused)?;
-    follow(server, client.export(request), false, wrote).await
+    follow(server, client.export(request), false, wrote).await.map_err(|ended| match ended {
+        // An older master that continues the backup would mix full and incremental parts.
+        Ended::Collected(why) if shared.raft.view().state().cluster_version() < ClusterVersion::FOURTH => {
+            Ended::Unable(why)
+        }
+        other => other,
+    })
 }
 
 /// Lets a server import rows; `took` gets the number of their bytes.
@@ -224,16 +231,13 @@ fn silent(server: ServerId) -> Ended {
     Ended::Refused(format!("server {} did not answer for {BACKUP_SILENCE:?}", server.0))
 }
 
-/// Whether another try, or another server, may help. Rows that are older than retention come back nowhere. A
-/// foreign key, a full target and a damaged file are the same for all servers. But what is damaged on one
-/// server may be whole on another.
+/// Whether another try, or another server, may help. A foreign key and a damaged backup file are the same for all
+/// servers. Free space, old versions and damage in the store differ between them.
 fn ended(status: &Status, reads_files: bool) -> Ended {
     match ApiError::from_status(status).reason {
-        Reason::TimestampOutOfRange
-        | Reason::BackupTarget
-        | Reason::BackupNotFound
-        | Reason::BadRequest
-        | Reason::DiskFull => Ended::Impossible(said(status)),
+        Reason::TimestampOutOfRange => Ended::Collected(said(status)),
+        Reason::DiskFull => Ended::Unable(said(status)),
+        Reason::BackupTarget | Reason::BackupNotFound | Reason::BadRequest => Ended::Impossible(said(status)),
         Reason::Corrupt if reads_files => Ended::Impossible(said(status)),
         _ => Ended::Refused(said(status)),
     }

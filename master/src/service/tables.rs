@@ -278,7 +278,9 @@ pub(super) async fn drop_table(
     shared.confirm_leading().await?;
     let table = shared.raft.view().state().table_named(name).map(|table| table.id);
     let table = table.ok_or_else(|| no_table(name))?;
-    let command = Command::DropTable { table, time_ms: shared.now_ms() };
+    // The time limits how far `backup create --at` reaches back, and no backup has a system table.
+    let time_ms = if is_system_name(name) { 0 } else { shared.now_ms() };
+    let command = Command::DropTable { table, time_ms };
     match shared.raft.propose(command).await.map_err(|why| shared.no_answer(why))? {
         Reply::Dropped(_) => Ok(DropTableResponse {}),
         Reply::Rejected(Rejection::NoTable(_)) => Err(no_table(name)),
