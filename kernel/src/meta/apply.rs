@@ -209,6 +209,9 @@ fn finalize(state: &mut State, version: ClusterVersion) -> Reply {
     if !state.is_of_version_3() && version >= ClusterVersion::THIRD {
         left_journals::record_all(state);
     }
+    if !state.is_of_version_4() && version >= ClusterVersion::FOURTH {
+        state.record_past_elections();
+    }
     state.cluster_version = state.cluster_version.max(version);
     Reply::Done
 }
@@ -250,6 +253,9 @@ fn appoint(state: &mut State, new: &Appointment, changes: &mut Changes) -> Resul
     let leader = Leader { replica: replica.id, server: replica.server, incarnation: new.incarnation };
     if !state.is_current(&leader) {
         return Err(Rejection::StaleIncarnation(Box::new(tablet.clone())));
+    }
+    if new.degraded {
+        state.record_degraded_election(tablet.table, new.ts);
     }
     note_appointment(state, new);
     let tablet = state.tablets.get_mut(&new.tablet).ok_or(Rejection::NoTablet(new.tablet))?;

@@ -38,7 +38,7 @@
 //! | `guarantees.rs`, `reconfigure.rs` | R, D, level and retention of a table; the job that changes them |
 //! | `succession.rs` | the commit of a split or a merge |
 //! | `backup.rs`, `schedule.rs` | records of backups, restores and schedules |
-//! | `backup_holds.rs` | the old versions that backups need |
+//! | `backup_holds.rs`, `losses.rs` | the old versions that backups need; when a table last lost writes |
 //! | `masters.rs`, `master_steps.rs` | the members of the metadata group; the steps in which they change |
 //! | `journal.rs`, `refound.rs` | metadata as tablet servers keep it; a new group on that |
 //! | `access_token.rs`, `access.rs` | access tokens; how masters create, change and revoke them |
@@ -75,6 +75,7 @@ mod job;
 mod journal;
 mod keys;
 mod left_journals;
+mod losses;
 mod master_steps;
 mod masters;
 mod memory_reset;

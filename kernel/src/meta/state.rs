@@ -399,6 +399,9 @@ pub struct State {
     pub(super) left_journals: BTreeMap<(ServerId, TableId), u64>,
     #[borsh(skip)]
     pub(super) revisions: Revisions,
+    /// The time of each table's last degraded election.
+    #[borsh(skip)]
+    pub(super) degraded_ms: BTreeMap<TableId, u64>,
     #[borsh(skip)]
     pub(super) index: Indexes,
 }
@@ -725,6 +728,7 @@ impl State {
         }
         self.retired.retain(|_, retired| retired.table != id);
         self.keys.forget(id, self.applied);
+        self.degraded_ms.remove(&id);
         // Writes to a dropped table are owed no longer.
         self.owed.retain(|_, owed| owed.table != id);
         self.left_journals.retain(|(_, table), _| *table != id);

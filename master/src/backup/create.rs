@@ -1,5 +1,6 @@
 //! A backup, from its record to its manifest.
 
+use super::history::check_no_loss;
 use super::journals::deliver;
 use super::orders::{Heard, Orders};
 use super::revisions::table_at;
@@ -182,6 +183,12 @@ async fn export_all(
     let mut parts = repository.parts(&backup.wish.backup).await?;
     let backup = &apply_restarts(backup, &mut parts);
     let done: Vec<DonePart> = parts.iter().filter_map(done_part).collect();
+    // A part that was done before a loss is good. A master that takes over cannot tell which ones were.
+    let check = |table, range: &KeyRange, since| {
+        let oldest = if since == Hlc::MIN { ts } else { since };
+        check_no_loss(&shared.raft.view().state(), table, range, oldest).map_err(Stop::Failed)
+    };
+    backup.wish.tables.iter().try_for_each(|(table, since)| check(*table, &KeyRange::all(), *since))?;
     // Unused names: another master may have ordered parts, and may have lost them.
     let first = PartId(u64::from(rand::random::<u32>()) << 32);
     let now = || shared.backups.now();
@@ -202,6 +209,9 @@ async fn export_all(
         shared.backups.note(job.id, (progress.done, progress.total), run.waits_for(now()));
         match orders.hear(BACKUP_PLAN_EVERY).await {
             Heard::Ended(part, ended) => {
+                if let Some(order) = run.running().find(|order| order.part == part) {
+                    check(order.table, &order.range, order.since)?;
+                }
                 run.ended(now(), part, ended.map_or_else(|ended| ended, |_| Ended::Done));
             }
             Heard::Bytes(part, bytes) => run.wrote(now(), part, bytes),

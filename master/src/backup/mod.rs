@@ -12,6 +12,7 @@
 //! | `choice.rs` | which backup a restore takes |
 //! | `settings.rs` | the settings of restored tables, and what differs from the backup |
 //! | `revisions.rs` | the settings and definitions of a table at an earlier time |
+//! | `history.rs` | which tables are exported in full; whether a table has lost writes |
 //! | `journals.rs` | asks copies to deliver the writes that they have taken locally |
 //! | `keys.rs` | keys of encrypted tables at targets |
 //! | `orders.rs` | the orders to servers that are under way for a job |
@@ -20,6 +21,7 @@
 
 mod choice;
 mod create;
+mod history;
 mod journals;
 mod keys;
 mod orders;

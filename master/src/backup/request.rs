@@ -1,6 +1,8 @@
 //! Requests of operators and schedules: resolves them, checks them as far as possible at once, and begins the
 //! job.
 
+use super::history::{check_no_loss, incremental_tables};
+use super::revisions::table_at;
 use super::servers::cluster_id;
 use super::{choice, open, settings};
 use crate::service::Shared;
@@ -10,9 +12,10 @@ use ebla_backup::{BackupError, Location, Manifest, Repository};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{
-    BackupWish, Command, Job, Origin, Rejection, Reply, RestoreWish, State, Table, TableKind, Wish,
-    check_table_name, is_system_name,
+    BackupWish, Command, Job, Origin, Rejection, Reply, RestoreWish, State, Table, Wish, check_table_name,
+    is_system_name,
 };
+use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::time_text;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateBackupRequest, RestoreBackupRequest};
@@ -30,20 +33,21 @@ pub(crate) async fn create_backup(
     shared.settle().await;
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
     let key_id = key_id(&repository, request.encrypted)?;
-    let parent = parent(shared, &repository, &request.parent_id, &key_id).await?;
+    let chain = parent_chain(shared, &repository, &request.parent_id, &key_id).await?;
+    let parent = chain.last();
     let at = match request.ago_ms {
         0 => (request.at_ts != 0).then_some(Hlc(request.at_ts)),
         ago_ms => Some(Hlc::new(shared.now_ms().saturating_sub(ago_ms), u16::MAX)),
     };
-    check_at(shared, at, parent.as_ref())?;
-    let tables = tables(shared, &request.tables, parent.as_ref(), at)?;
+    check_at(shared, at, parent)?;
+    let tables = tables(shared, &request.tables, &chain, at)?;
     let is_added = tables.iter().any(|(_, since)| *since != Hlc::MIN);
-    let base = parent.as_ref().filter(|_| is_added).map(|parent| Hlc(parent.ts));
+    let base = parent.filter(|_| is_added).map(|parent| Hlc(parent.ts));
     let wish = BackupWish {
         backup: ebla_backup::new_id(UNIX_EPOCH + Duration::from_millis(shared.now_ms())),
         url: one_url(&request.url)?,
         tables,
-        parent: parent.map(|parent| (parent.id, Hlc(parent.ts))),
+        parent: parent.map(|parent| (parent.id.clone(), Hlc(parent.ts))),
         at,
         safe: base.or(at).unwrap_or_else(|| shared.liveness.now()),
         rate_bytes: request.rate_bytes,
@@ -80,18 +84,18 @@ fn key_id(repository: &Repository, encrypted: bool) -> Result<String, ApiError> 
     })
 }
 
-/// The manifest of the backup to which one with the key `key_id` is added.
-async fn parent(
+/// The chain to which a backup with the key `key_id` is added, oldest first.
+async fn parent_chain(
     shared: &Shared,
     repository: &Repository,
     id: &str,
     key_id: &str,
-) -> Result<Option<Manifest>, ApiError> {
+) -> Result<Vec<Manifest>, ApiError> {
     if id.is_empty() {
-        return Ok(None);
+        return Ok(Vec::new());
     }
     // All of it must be there, or what is added is worth nothing.
-    let mut chain = repository.chain(id).await.map_err(|error| ApiError::from(&error))?;
+    let chain = repository.chain(id).await.map_err(|error| ApiError::from(&error))?;
     for manifest in &chain {
         repository.check_presence(manifest).await.map_err(|error| ApiError::from(&error))?;
     }
@@ -107,7 +111,7 @@ async fn parent(
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
     check_encryption(&chain, key_id)?;
-    Ok(chain.pop())
+    Ok(chain)
 }
 
 fn no_backup(id: &str) -> ApiError {
@@ -152,13 +156,12 @@ fn check_at(shared: &Shared, at: Option<Hlc>, parent: Option<&Manifest>) -> Resu
     Ok(())
 }
 
-/// The tables, each with the timestamp above which its versions are wanted. What the parent does not have,
-/// and what lives in memory and may have lost everything since, is wanted whole. `at` an earlier time, those
-/// that were there then.
+/// The tables, each with the timestamp above which its versions are wanted. `at` an earlier time, those that were
+/// there then.
 fn tables(
     shared: &Shared,
     names: &[String],
-    parent: Option<&Manifest>,
+    chain: &[Manifest],
     at: Option<Hlc>,
 ) -> Result<Vec<(TableId, Hlc)>, ApiError> {
     let state = &*shared.raft.view().state();
@@ -193,19 +196,16 @@ fn tables(
         );
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
-    let since = |table: &Table| {
-        let known = parent.filter(|parent| parent.tables.iter().any(|entry| entry.id == table.id.0));
-        // A tablet that restarted empty has no deletes for the rows that the parent has.
-        let emptied_ms = state.tablets_of(table.id).filter_map(|tablet| Some(tablet.emptied?.time_ms)).max();
-        let known = known.filter(|parent| emptied_ms.is_none_or(|time_ms| time_ms < Hlc(parent.ts).ms()));
-        match table.spec.kind {
-            TableKind::Durable => known.map_or(Hlc::MIN, |parent| Hlc(parent.ts)),
-            TableKind::Memory => Hlc::MIN,
-        }
-    };
+    let incremental = incremental_tables(state, chain, shared.now_ms());
+    let since = |table: &Table| incremental.get(&table.id).copied().unwrap_or(Hlc::MIN);
     if let Some(at) = at {
         let whole = wanted.iter().filter(|table| since(table) == Hlc::MIN);
         whole.copied().try_for_each(|table| check_retention(table, at, shared.now_ms()))?;
+        for table in &wanted {
+            let known =
+                check_no_loss(state, table.id, &KeyRange::all(), at).and(table_at(shared, state, table, at));
+            known.map_err(|hint| ApiError::new(Reason::TimestampOutOfRange, hint))?;
+        }
     }
     let mut tables: Vec<(TableId, Hlc)> = wanted.iter().map(|table| (table.id, since(table))).collect();
     tables.sort_unstable();

@@ -1,0 +1,58 @@
+//! When a table last lost writes that a backup may contain.
+//!
+//! An unclean recovery, a degraded election and a restart without rows each remove versions and leave no tombstones.
+//! Exports from before and after such an event belong to different histories, and must not be combined.
+
+use super::spec::Policy;
+use super::state::{State, Table, Tablet};
+use crate::hlc::Hlc;
+use crate::ids::TableId;
+use crate::range::KeyRange;
+
+impl State {
+    /// The time of the last such event in a range, in milliseconds since 1970. A degraded election counts for its
+    /// whole table.
+    #[must_use]
+    pub fn last_loss_ms(&self, table: TableId, range: &KeyRange) -> Option<u64> {
+        let of_tablet = |tablet: &Tablet| {
+            let degraded = tablet.degraded && !self.is_of_version_4() && self.may_degrade(table);
+            let unclean_ms = self.unclean.get(&tablet.id).map(|mark| mark.time_ms);
+            unclean_ms
+                .max(tablet.emptied.map(|mark| mark.time_ms))
+                .max(degraded.then(|| tablet.appointed_ts.ms()))
+        };
+        let tablets = self.tablets_of(table).filter(|tablet| tablet.range.overlaps(range));
+        tablets.filter_map(of_tablet).max().max(self.degraded_ms.get(&table).copied())
+    }
+
+    /// Whether the table certainly continues the history that it had at `ts`.
+    #[must_use]
+    pub fn continues_history(&self, table: &Table, ts: Hlc) -> bool {
+        self.last_loss_ms(table.id, &KeyRange::all()).max(self.unrecorded_ms(table.id)) < Some(ts.ms())
+    }
+
+    /// Before version 4, each election erases the mark of a degraded one. So the last election counts.
+    fn unrecorded_ms(&self, table: TableId) -> Option<u64> {
+        if self.is_of_version_4() || !self.may_degrade(table) {
+            return None;
+        }
+        self.tablets_of(table).map(|tablet| tablet.appointed_ts.ms()).max()
+    }
+
+    fn may_degrade(&self, table: TableId) -> bool {
+        self.table(table).is_some_and(|table| table.spec.policy == Policy::Degraded)
+    }
+
+    /// Begins the record of degraded elections, just before the cluster gets version 4.
+    pub(super) fn record_past_elections(&mut self) {
+        self.degraded_ms =
+            self.tables.keys().filter_map(|id| Some((*id, self.unrecorded_ms(*id)?))).collect();
+    }
+
+    pub(super) fn record_degraded_election(&mut self, table: TableId, ts: Hlc) {
+        if self.is_of_version_4() && self.may_degrade(table) {
+            let last_ms = self.degraded_ms.entry(table).or_default();
+            *last_ms = ts.ms().max(*last_ms);
+        }
+    }
+}
