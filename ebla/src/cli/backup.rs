@@ -1,6 +1,6 @@
 //! Commands and flags of `ebla backup`.
 
-use super::Wait;
+use super::{MasterKeys, Wait};
 use crate::operations::backup::{CreateBackup, RestoreBackup};
 use crate::operations::backup_list::BackupsAt;
 use crate::operations::schedule::{RemoveSchedule, SetSchedule};
@@ -53,6 +53,8 @@ pub struct VerifyBackups {
     /// this cluster, and the tables must still be readable at its timestamp
     #[arg(long, value_parser = parse::share, value_name = "PERCENT")]
     pub sample: Option<parse::Share>,
+    #[command(flatten)]
+    pub master_keys: MasterKeys,
     #[command(flatten)]
     pub wait: Wait,
 }

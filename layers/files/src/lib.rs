@@ -31,12 +31,14 @@
 //! | `file.rs` | what programs see of files and uploads |
 //! | `key.rs`, `record.rs` | stored keys and values |
 //! | `request.rs` | edits and their answers |
+//! | `chunk_check.rs` | whether the files in a backup have their chunks |
 //! | `leader/` | the dialect |
 //! | `client/` | the client |
 //! | `service.rs`, `wire.rs` | `FileService`; its messages |
 //! | `limits.rs`, `bug.rs` | every bound with its reason; the bugs that `tests/` seeds |
 
 mod bug;
+mod chunk_check;
 mod client;
 mod file;
 mod key;
@@ -49,6 +51,8 @@ mod service;
 mod tests;
 mod wire;
 
+#[doc(hidden)]
+pub use chunk_check::ChunkCheck;
 pub use client::{
     Bucket, Download, FileChange, FileClient, FileEvent, GetOptions, ListOptions, PutOptions, Stored, Writer,
     is_bucket, keep_uploads,

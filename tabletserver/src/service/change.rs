@@ -28,6 +28,11 @@ impl ChangeService for Changes {
         let (caller, request) = (Caller::of(&request)?, request.into_inner());
         let range = convert::range(request.from.clone(), request.to.clone())?;
         caller.check(Action::Read, Object::Table(&request.table, Keys::Range(&range)))?;
+        // The stored keys of other shapes are not those that rights name. They need the rights of a backup.
+        if !self.node.table(&request.table)?.shape.has_keys() {
+            caller.check(Action::Read, Object::Table(&request.table, Keys::All))?;
+            caller.check(Action::Operate, Object::Cluster)?;
+        }
         Ok(Response::new(read_changes(&self.watches, range, request).await?))
     }
 

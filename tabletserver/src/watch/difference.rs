@@ -40,7 +40,8 @@ pub async fn read_changes(
     request: ReadChangesRequest,
 ) -> Result<ReadChangesResponse, ApiError> {
     let (node, since, upto) = (&watches.node, Hlc(request.since_ts), Hlc(request.upto_ts));
-    let table = node.table_of_rows(&request.table)?;
+    let reads_all = since == Hlc::MIN && upto > Hlc::MIN;
+    let table = if reads_all { node.table(&request.table) } else { node.table_of_rows(&request.table) }?;
     if table.id.0 != request.table_id {
         let hint = format!("table {:?} was dropped and created again: look it up", request.table);
         return Err(ApiError::new(Reason::TableNotFound, hint));

@@ -2,8 +2,10 @@
 //!
 //! One file per command: `create.rs`, `restore.rs`, `list.rs`, `describe.rs`, `verify.rs`, `prune.rs`,
 //! `schedule.rs`, and `attempts.rs` for `ebla backup log`. `sample.rs` compares rows for `verify --sample`.
+//! `buckets.rs` checks that files have their chunks.
 
 mod attempts;
+mod buckets;
 mod create;
 mod describe;
 mod list;

@@ -1,16 +1,17 @@
 //! Some rows of a backup beside those of the cluster that it was made of.
 
 use crate::cli::{Global, Wait};
-use crate::cmd::{connect, note};
+use crate::cmd::connect;
 use crate::exit::Failure;
 use crate::parse::Share;
 use ebla_backup::{Manifest, Repository, TableEntry};
-use ebla_client::{Client, Error, Hlc, Reason, Row, Scan, Value};
+use ebla_client::{Client, Error, Hlc, Reason, Row, Scan, Value, v1};
 use ebla_kernel::op::{Body, Version};
 use ebla_kernel::text::escape;
 use ebla_proto::definition::definitions;
 use ebla_tabletserver::{BackupRow, BackupTable};
-use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 
@@ -22,7 +23,7 @@ const LOTS: u64 = 1_000_000;
 pub struct Sampled {
     /// Rows that were the same.
     pub rows: u64,
-    /// Why nothing was.
+    /// The tables that were not compared, and why.
     pub skipped: Option<String>,
 }
 
@@ -58,14 +59,10 @@ pub async fn compare(
             Compared::Skipped(why) => reasons.push(format!("table {:?}: {why}", table.name)),
         }
     }
-    if reasons.len() == backup.tables.len() {
-        sampled.skipped = Some(match reasons.is_empty() {
-            true => "the backup has no tables".to_owned(),
-            false => reasons.join("; "),
-        });
-    } else {
-        reasons.iter().for_each(|why| note(&format!("not compared with the cluster: {why}")));
+    if backup.tables.is_empty() {
+        reasons.push("the backup has no tables".to_owned());
     }
+    sampled.skipped = (!reasons.is_empty()).then(|| reasons.join("; "));
     Ok(sampled)
 }
 
@@ -105,7 +102,10 @@ async fn compare_table(client: &Client, at: Hlc, wanted: &Wanted<'_>) -> anyhow:
     };
     let definitions = definitions(&*client.current_table(&wanted.table.name).await?);
     let mut kept = backup.rows(move |key| is_drawn(key, share) && !definitions.hides(key));
-    let mut live = client.scan(&wanted.table.name, Scan { at: Some(at), ..Scan::default() })?;
+    let mut live = match wanted.table.settings.spec()?.shape.has_keys() {
+        true => client.scan(&wanted.table.name, Scan { at: Some(at), ..Scan::default() })?.boxed(),
+        false => stored_rows(client, wanted.table, at),
+    };
     let mut same = 0;
     loop {
         let live_row = loop {
@@ -122,6 +122,33 @@ async fn compare_table(client: &Client, at: Hlc, wanted: &Wanted<'_>) -> anyhow:
             (live, kept) => return Err(differs(&wanted.table.name, live.as_ref(), kept.as_ref()).into()),
         }
     }
+}
+
+/// The rows in which a table stores its messages, points, cells or files.
+fn stored_rows<'a>(client: &'a Client, table: &TableEntry, at: Hlc) -> BoxStream<'a, Result<Row, Error>> {
+    let (table, table_id) = (table.name.clone(), table.id);
+    let first = v1::ReadChangesRequest { table, table_id, upto_ts: at.0, ..Default::default() };
+    let pages = stream::try_unfold(Some(first), move |request| async move {
+        let Some(request) = request else { return Ok::<_, Error>(None) };
+        let v1::ReadChangesResponse { changes, next: from, .. } = client.read_changes(&request).await?;
+        let next = (!from.is_empty()).then_some(v1::ReadChangesRequest { from, ..request });
+        Ok(Some((stream::iter(changes.into_iter().filter_map(stored_row).map(Ok::<_, Error>)), next)))
+    });
+    pages.try_flatten().boxed()
+}
+
+fn stored_row(change: v1::ChangedRow) -> Option<Row> {
+    let row = change.new?;
+    let value = match <[u8; 8]>::try_from(&row.value[..]) {
+        Ok(bytes) if row.counter => Value::Counter(i64::from_be_bytes(bytes)),
+        Ok(_) | Err(_) => Value::Bytes(row.value),
+    };
+    Some(Row {
+        key: change.key,
+        value,
+        ts: Hlc(row.ts),
+        expires_ms: (row.expires_ms > 0).then_some(row.expires_ms),
+    })
 }
 
 /// Why the rows of a table cannot be compared, if they cannot.
@@ -141,16 +168,15 @@ async fn why_not(client: &Client, table: &TableEntry) -> anyhow::Result<Option<S
 
 /// A table that cannot be read at that time any more is not compared.
 fn skipped_or(error: Error) -> anyhow::Result<Compared> {
-    if error.reason() == Reason::TimestampOutOfRange {
-        return Ok(Compared::Skipped("its timestamp is no longer within the table's retention".to_owned()));
-    }
-    if error.reason() == Reason::WrongShape {
-        return Ok(Compared::Skipped(
-            "it is a bucket, or a log, series or wide table: restore it under another name to compare it"
-                .to_owned(),
-        ));
-    }
-    Err(error.into())
+    let why = match error.reason() {
+        Reason::TimestampOutOfRange | Reason::WatchTooOld => {
+            "its timestamp is no longer within the table's retention"
+        }
+        Reason::WrongShape => "servers before release 0.4.0 cannot compare its shape",
+        Reason::KeyDestroyed => "its keys were destroyed",
+        _ => return Err(error.into()),
+    };
+    Ok(Compared::Skipped(why.to_owned()))
 }
 
 /// Whether a key belongs to the sample; the same for both sides.

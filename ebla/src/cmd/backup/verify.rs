@@ -1,7 +1,7 @@
 //! `ebla backup verify`: whether backups are what was written.
 
 use super::list::none_there;
-use super::sample;
+use super::{buckets, sample};
 use crate::cli::{Global, VerifyBackups};
 use crate::cmd::{note, output};
 use crate::operations::backup_list::repository;
@@ -40,6 +40,7 @@ pub async fn run(global: &Global, args: VerifyBackups) -> anyhow::Result<()> {
         }
     }
     check(&repository, &backups, &mut report).await?;
+    check_buckets(&repository, &backups, &args, &mut report).await?;
     if !report.is_whole() {
         output(global).one_of_programs(&report_json(&backups, &report))?;
         return Err(report.into_error(ids.len()));
@@ -61,9 +62,11 @@ pub async fn run(global: &Global, args: VerifyBackups) -> anyhow::Result<()> {
     if let Some(sampled) = sampled {
         object["sampled"] = json!(sampled.rows);
         object["sample_skipped"] = json!(sampled.skipped);
-        match sampled.skipped {
-            Some(why) => note(&format!("no rows were compared with the cluster: {why}")),
-            None => line.push_str(&format!("; {} rows match the cluster at that time", sampled.rows)),
+        if let Some(why) = &sampled.skipped {
+            note(&format!("not compared with the cluster: {why}"));
+        }
+        if sampled.rows > 0 || sampled.skipped.is_none() {
+            line.push_str(&format!("; {} rows match the cluster at that time", sampled.rows));
         }
     }
     output(global).one(&object, || line)
@@ -91,6 +94,37 @@ async fn check(repository: &Repository, backups: &[&Manifest], report: &mut Repo
     Ok(())
 }
 
+/// Checks that files have their chunks, if the backups can be read.
+async fn check_buckets(
+    repository: &Repository,
+    backups: &[&Manifest],
+    args: &VerifyBackups,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let master_keys = match args.master_keys.source() {
+        Some(source) => Some(source.read().await?),
+        None => None,
+    };
+    let is_readable = report.is_whole();
+    for (backup, bucket) in buckets::newest(backups) {
+        let name = &bucket.name;
+        if !is_readable {
+            report.buckets_skipped.insert(name.clone());
+            continue;
+        }
+        let damages = buckets::damages(repository, (backup, bucket), master_keys.as_ref()).await;
+        if let Some(damages) =
+            damages.with_context(|| format!("cannot read bucket {name} in backup {}", backup.id))?
+        {
+            damages.into_iter().for_each(|damage| report.add(&backup.id, damage));
+        } else if report.buckets_skipped.insert(name.clone()) {
+            let why = if master_keys.is_some() { "its keys were destroyed" } else { "give --key-file" };
+            note(&format!("the chunks of the encrypted bucket {name} were not checked: {why}"));
+        }
+    }
+    Ok(())
+}
+
 /// What is wrong, and what could not be checked, in the order in which it was found.
 #[derive(Default)]
 struct Report {
@@ -98,6 +132,8 @@ struct Report {
     shown: bool,
     damaged: Vec<(String, BackupError)>,
     unchecked: Vec<(String, BackupError)>,
+    /// Buckets whose files were not matched with their chunks.
+    buckets_skipped: BTreeSet<String>,
 }
 
 impl Report {
@@ -156,6 +192,7 @@ fn report_json(backups: &[&Manifest], report: &Report) -> Json {
         "stored_bytes": totals.stored_bytes,
         "damaged": listed(&report.damaged),
         "unchecked": listed(&report.unchecked),
+        "buckets_skipped": report.buckets_skipped,
         "state": state,
     })
 }
