@@ -15,6 +15,7 @@ mod backpressure;
 mod backup_buckets;
 mod backup_chain;
 mod backup_damage;
+mod backup_history;
 mod backup_keys;
 mod backup_proxies;
 mod backup_settings;
