@@ -11,6 +11,7 @@ use crate::silence::Unanswered;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::clock::whole_ms;
+use ebla_proto::definition::definitions;
 use ebla_proto::error::Reason;
 use ebla_proto::v1::pipe_answer::Answer;
 use ebla_proto::v1::{EditRequest, EditResponse, EditResult};
@@ -82,6 +83,22 @@ impl Client {
             };
             Box::pin(self.before_next_try(table, &mut tries, failure)).await.map_err(Error::definite)?;
         }
+    }
+
+    /// The time of the leader of `key`. An empty edit reads nothing and needs no right, but its call gets a timestamp.
+    pub(crate) async fn edit_time(&self, table: &str, key: Bytes) -> Result<Hlc, Error> {
+        let dialect = definitions(&*self.cached_table(table).await?).dialect().unwrap_or_default().to_owned();
+        let (table, edits) = (table.to_owned(), vec![Bytes::new()]);
+        let request = EditRequest {
+            table,
+            dialect,
+            key,
+            edits,
+            reads_only: true,
+            snapshot: true,
+            ..EditRequest::default()
+        };
+        Ok(Hlc(self.edit(request).await?.ts))
     }
 
     /// The tablet that holds the keys just below `key`, as far as is known. With an empty key it is the last one.

@@ -161,6 +161,19 @@ impl Client {
         }
     }
 
+    /// The timestamp for a read of `range`, if several servers lead it: the first one may be behind what another has
+    /// acknowledged. With none, the first leader chooses the timestamp.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    pub async fn common_time(&self, table: &str, range: &KeyRange) -> Result<Option<Hlc>, Error> {
+        self.route(table, range.start()).await?;
+        match self.shared.routes.key_per_leader(table, range) {
+            keys if keys.len() > 1 => Ok(self.latest(table, keys).await),
+            _ => Ok(None),
+        }
+    }
+
     /// The latest time of the servers that lead the tablets of `keys`: each has acknowledged nothing
     /// above its own. A server that does not answer soon is left out, so that it holds up no scan that
     /// may never come to its tablets. So is one that is too far ahead: the others would refuse its time.
@@ -175,7 +188,8 @@ impl Client {
         let told = match self.known_shape(table) {
             Shape::Series { .. } => self.series_time(table, &key).await,
             // Scans of what copies have taken locally have no common time.
-            Shape::Log { .. } | Shape::Crdt { .. } | Shape::Dialect => self.log_time(table, &key).await,
+            Shape::Log { .. } | Shape::Crdt { .. } => self.log_time(table, &key).await,
+            Shape::Dialect => self.edit_time(table, key).await,
             Shape::Rows => {
                 let end = successor(&key);
                 self.count(table, Scan::range(key, end)).await.map(|counted| counted.ts)
@@ -421,17 +435,13 @@ impl Job {
         }
     }
 
-    /// The timestamp at which a range is read that several servers lead: the one that is read first may
-    /// be behind what another has acknowledged. None where one server leads it all, and says the time.
+    /// As [`Client::common_time`]. A `crdt` table has none.
     async fn common_time(&self, range: &KeyRange) -> Result<Option<Hlc>, Error> {
         self.route(range, Deadline::after(self.client.timeout)).await?;
         if self.client.known_shape(&self.table).is_crdt() {
             return Ok(Some(Hlc::MIN));
         }
-        match self.key_per_leader(range) {
-            keys if keys.len() > 1 => Ok(self.client.latest(&self.table, keys).await),
-            _ => Ok(None),
-        }
+        self.client.common_time(&self.table, range).await
     }
 
     /// A key of `range` for each server that leads a part of it, as far as is known.

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use ebla_client::v1::edit_service_client::EditServiceClient;
-use ebla_client::{Client, Reason, Watch, v1};
+use ebla_client::{Client, Hlc, Reason, Watch, v1};
 use ebla_cluster_tests::backups::url;
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Dev, eventually};
@@ -24,6 +24,29 @@ pub fn run(cli: &Cli, command: &str) -> String {
 pub fn create(cli: &Cli, flags: &str) {
     run(cli, format!("table create t --shape wide {flags}").trim_end());
     run(cli, "family create t f");
+}
+
+#[tokio::test]
+async fn a_scan_sees_the_writes_of_a_leader_whose_clock_is_ahead() -> Result<()> {
+    let dev = Dev::with_servers(3)?;
+    create(&dev.cli(), "--split-at b --split-at c --replicas 1");
+    let (client, all) = (dev.connect(PATIENCE).await?, ReadRows::all);
+    let table = client.wide("t");
+    for read in [all(), all().reversed(), all().limit(2), ReadRows::default().key("a").key("b")] {
+        // A scan ignores a leader that is slow to tell its time, so a busy machine may need several tries.
+        for tries in 1.. {
+            // A read moves the clock of its leader.
+            let ahead = Hlc::new(ebla_proto::clock::wall_ms() + 400, 0);
+            table.scan(ReadRows::default().key("b").at(ahead))?.next_row().await?;
+            let (_, written) = table.increment("b", "f", "n", 1).await?;
+            let mut scan = table.scan(read.clone())?;
+            if scan.next_row().await?.is_some() && scan.timestamp() >= Some(written) {
+                break;
+            }
+            assert!(tries < 5, "{read:?}");
+        }
+    }
+    Ok(())
 }
 
 #[test]

@@ -42,6 +42,9 @@ pub const COPIES_OF_CELL_MAX: usize = 256;
 /// Bytes of those copies. With the rest of a page they fit one message.
 pub const COPIES_BYTES_MAX: usize = 16 << 20;
 
+/// A scan with a limit of up to so many rows reads its first page before it asks other leaders for their time.
+pub(crate) const SHORT_SCAN_ROWS: u64 = 256;
+
 /// How long a row remembers an idempotency token, as in Bigtable.
 pub const TOKEN_KEPT_MS: u64 = 15 * 60 * 1_000;
 

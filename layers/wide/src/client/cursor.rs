@@ -5,7 +5,7 @@ use crate::cell::Row;
 use crate::cells::Cells;
 use crate::filter::Filter;
 use crate::key::{HeadKey, stored_range};
-use crate::limits::SPANS_MAX;
+use crate::limits::{SHORT_SCAN_ROWS, SPANS_MAX};
 use crate::page::{Page, ReadStats};
 use crate::request::{Progress, Read};
 use bytes::Bytes;
@@ -119,6 +119,23 @@ impl Cursor {
     /// Whether it reads one row. Such a read needs no timestamp, unless it takes several pages.
     pub(crate) fn is_one_row(&self) -> bool {
         self.spans.len() == 1 && !self.spans.iter().any(is_range)
+    }
+
+    /// The least range that has all remaining spans.
+    pub(super) fn bounds(&self) -> Option<KeyRange> {
+        let (first, last) = self.spans.front().zip(self.spans.back())?;
+        let (lowest, highest) = if self.is_reversed { (last, first) } else { (first, last) };
+        KeyRange::new(lowest.start().clone(), highest.end().cloned()).ok()
+    }
+
+    /// Whether its limit will probably end it in its first tablet.
+    pub(super) fn is_short(&self) -> bool {
+        self.spans.len() == 1 && self.rows_left <= SHORT_SCAN_ROWS
+    }
+
+    /// Whether a page reaches its limit.
+    pub(super) fn ends_with(&self, page: &Page) -> bool {
+        page.stats.rows_returned >= self.rows_left
     }
 
     /// Whether the next read begins at the end of its span.

@@ -1,4 +1,5 @@
-//! Scans. All pages are read at one timestamp, whichever servers lead the tablets meanwhile (w2, w6).
+//! Scans. All pages are read at one timestamp, whichever servers lead the tablets meanwhile (w2, w6). It is the latest time
+//! of their leaders, so the scan sees every write that was acknowledged before it began.
 
 use super::cursor::{Cursor, Piece, ReadRows};
 use super::{WideTable, answer, check_filter, malformed};
@@ -18,6 +19,8 @@ pub struct RowScan {
     /// The caller has named the timestamp.
     is_fixed: bool,
     needs_timestamp: bool,
+    /// It may need several leaders, and has not asked them for their time.
+    needs_common_time: bool,
     pieces: VecDeque<Piece>,
     /// What [`Self::next_row`] has collected of a long row.
     collected: Option<Row>,
@@ -38,6 +41,7 @@ impl WideTable {
             at_ts: at.map_or(0, |at| at.0),
             is_fixed: at.is_some(),
             needs_timestamp: at.is_some() || !cursor.is_one_row(),
+            needs_common_time: at.is_none() && !cursor.is_one_row(),
             cursor,
             pieces: VecDeque::new(),
             collected: None,
@@ -102,6 +106,9 @@ impl RowScan {
     }
 
     async fn fetch(&mut self) -> Result<(), Error> {
+        if self.needs_common_time && !self.cursor.is_short() {
+            self.take_common_time().await?;
+        }
         let key = self.key().await?;
         let read = Request::Read(Box::new(self.cursor.read(key.clone()))).encode();
         let (snapshot, at_ts) = (self.needs_timestamp, self.at_ts);
@@ -117,6 +124,9 @@ impl RowScan {
         };
         let page =
             Page::decode(&answer(response.results.pop().unwrap_or_default())?).ok_or_else(malformed)?;
+        if self.needs_common_time && !self.cursor.ends_with(&page) && self.take_common_time().await? {
+            return Ok(());
+        }
         if !snapshot && page.next.rest.is_some() {
             self.needs_timestamp = true;
         } else {
@@ -124,6 +134,14 @@ impl RowScan {
             self.cursor.take(page, &mut self.pieces);
         }
         Ok(())
+    }
+
+    /// Tells whether several leaders have given the scan its timestamp.
+    async fn take_common_time(&mut self) -> Result<bool, Error> {
+        let bounds = self.cursor.bounds().ok_or_else(malformed)?;
+        let at = Box::pin(self.table.client.common_time(&self.table.name, &bounds)).await?;
+        (self.at_ts, self.needs_common_time) = (at.unwrap_or_default().0, false);
+        Ok(at.is_some())
     }
 
     /// A stored key of the tablet at which the scan continues.
