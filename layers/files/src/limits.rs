@@ -20,7 +20,7 @@ pub const META_BYTES_MAX: usize = 8 << 10;
 /// Bytes of the labels of a part. One answer has those of all parts.
 pub(crate) const PART_LABELS_BYTES: usize = 320;
 
-/// Open uploads of one path. A new one reads them all.
+/// A put looks for an upload to resume among the newest so many of its path. Their number has no limit.
 pub const UPLOADS_MAX: usize = 100;
 
 /// A file up to this size lies in its row.

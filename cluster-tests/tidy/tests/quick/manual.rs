@@ -202,7 +202,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 117] = [
     ("TOKEN_BYTES_MAX", "a JWT"),
     ("TRANSFERS_MAX", "transfers by HTTP, S3 and `FileService`"),
     ("UNSETTLED_WRITES_MAX", "pushed writes that are not settled"),
-    ("UPLOADS_MAX", "open uploads of one path"),
+    ("UPLOADS_MAX", "resumable uploads of one path"),
     ("VALUE_BYTES_MAX", "value"),
     ("WHOLE_ROW_BYTES_MAX", "a row that a Go client reads at the Bigtable port"),
     ("WORKERS_MAX", "workers"),

@@ -8,7 +8,6 @@ use crate::object::{STORAGE_CLASS, etag};
 use crate::reply::Reply;
 use crate::xml::Xml;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use ebla_files::limits::UPLOADS_MAX;
 use ebla_files::{Entry, File, ListOptions, Upload};
 use futures::future::ready;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -147,7 +146,7 @@ pub(crate) async fn uploads(call: Call) -> Result<Reply> {
     let [marker, id] =
         ["key-marker", "upload-id-marker"].map(|name| call.parameter(name).unwrap_or_default());
     let mut page = Page::new(&call, "max-uploads", marker)?;
-    page.entries = uploads_at_marker(&call, &page.options, id).await?;
+    page.entries = uploads_at_marker(&call, &page, id).await?;
     let is_shown = |entry: &_| ready(!matches!(entry, Entry::Item(Upload { is_multipart: false, .. })));
     let later = call.bucket().list_uploads(&page.options).try_filter(is_shown).take(page.size + 1).boxed();
     page.entries.append(&mut later.try_collect().await?);
@@ -167,7 +166,8 @@ pub(crate) async fn uploads(call: Call) -> Result<Reply> {
 }
 
 /// The remaining uploads of the path at which the last page has ended.
-async fn uploads_at_marker(call: &Call, list: &ListOptions, id: &str) -> Result<Vec<Entry<Upload>>> {
+async fn uploads_at_marker(call: &Call, page: &Page<Upload>, id: &str) -> Result<Vec<Entry<Upload>>> {
+    let list = &page.options;
     if id.is_empty() || list.after.is_empty() || !list.after.starts_with(&list.prefix) {
         return Ok(Vec::new());
     }
@@ -175,8 +175,12 @@ async fn uploads_at_marker(call: &Call, list: &ListOptions, id: &str) -> Result<
         refusal!(InvalidArgument, "cannot read upload-id-marker: give that of the last page")
     })?;
     let mut options = ListOptions::default();
-    (options.prefix, options.limit) = (list.after.clone(), Some(UPLOADS_MAX as u64));
-    let mut entries: Vec<_> = call.bucket().list_uploads(&options).try_collect().await?;
-    entries.retain(|entry| matches!(entry, Entry::Item(upload) if upload.is_multipart && upload.path == list.after && upload.id > last.id));
-    Ok(entries)
+    options.prefix.clone_from(&list.after);
+    let is_of_path =
+        |entry: &Entry<Upload>| ready(Ok(matches!(entry, Entry::Item(upload) if upload.path == list.after)));
+    let is_next = |entry: &Entry<Upload>| {
+        ready(matches!(entry, Entry::Item(upload) if upload.is_multipart && upload.id > last.id))
+    };
+    let next = call.bucket().list_uploads(&options).try_take_while(is_of_path).try_filter(is_next).boxed();
+    Ok(next.take(page.size + 1).try_collect().await?)
 }

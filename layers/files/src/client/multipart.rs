@@ -11,7 +11,7 @@ impl Bucket {
     /// Opens a multipart upload.
     ///
     /// # Errors
-    /// `LIMIT_REACHED`, and those of a write.
+    /// Those of a write.
     pub async fn begin_upload(&self, path: &str, attributes: Attributes) -> Result<UploadId> {
         let upload = Upload { id: UploadId::new(), is_multipart: true, attributes, ..Upload::default() };
         Ok(self.call(path, Request::Begin(upload, Condition::Always), &[]).await?.0)

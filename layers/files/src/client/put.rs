@@ -63,7 +63,7 @@ impl Bucket {
     /// Begins or resumes a put. The caller may seek to [`Writer::offset`], and may show progress.
     ///
     /// # Errors
-    /// `BAD_REQUEST` past a limit, `CONDITION_FAILED`, `LIMIT_REACHED`, and those of a write.
+    /// `BAD_REQUEST` past a limit, `CONDITION_FAILED`, and those of a write.
     pub async fn writer(&self, path: &str, options: PutOptions) -> Result<Writer> {
         check_path(path)?;
         check_size(options.size.unwrap_or(0))?;

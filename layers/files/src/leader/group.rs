@@ -34,9 +34,18 @@ impl Group<'_, '_> {
 
     /// The rows of a range: all, or at least `enough`.
     pub(super) fn scan<T: BorshDeserialize>(&mut self, range: KeyRange, enough: usize) -> Result<Vec<T>> {
+        self.scan_in(Order::Forward, range, enough)
+    }
+
+    pub(super) fn scan_in<T: BorshDeserialize>(
+        &mut self,
+        order: Order,
+        range: KeyRange,
+        enough: usize,
+    ) -> Result<Vec<T>> {
         let (mut rest, mut all) = (Some(range), Vec::new());
         while let Some(range) = rest.filter(|_| all.len() < enough) {
-            let found = self.rows.scan(&range, Order::Forward, SCAN_ROWS)?;
+            let found = self.rows.scan(&range, order, SCAN_ROWS)?;
             for (_, value) in &found.rows {
                 all.push(head(value)?);
             }

@@ -10,6 +10,7 @@ use crate::limits::{FILE_PARTS_MAX, PART_LABELS_BYTES, REPLACED_FACTOR, UPLOADS_
 use crate::record::{CHUNK, Parts, UploadRow};
 use bytes::Bytes;
 use ebla_client::{Error, Reason};
+use ebla_kernel::edit::Order;
 use std::collections::BTreeMap;
 
 impl Group<'_, '_> {
@@ -54,31 +55,17 @@ impl Group<'_, '_> {
 
     pub(super) fn begin(&mut self, wanted: &Upload, condition: Condition) -> Result<(UploadId, Parts)> {
         wanted.attributes.check()?;
-        let (present, known) =
-            (self.present()?, self.scan::<UploadRow>(key::uploads(self.path), usize::MAX)?);
+        let (present, known) = (self.present()?, self.get::<UploadRow>(&key::upload(self.path, wanted.id))?);
         self.check(condition, present.as_ref())?;
         // A late repetition must not open an upload whose chunks exist (b2).
         if present.is_some_and(|present| present.row.upload == wanted.id)
-            || known.iter().any(|upload| upload.shown.id == wanted.id && !upload.is_open)
+            || known.as_ref().is_some_and(|upload| !upload.is_open)
         {
             return Err(self.ended(wanted.id).into());
         }
-        let open: Vec<_> = known.into_iter().filter(|upload| upload.is_open).collect();
-        let resumes = |known: &&UploadRow| {
-            wanted.sha256.is_some() && known.shown.sha256 == wanted.sha256 && known.last_part < FILE_PARTS_MAX
-        };
-        let mut upload = match open
-            .iter()
-            .find(|known| known.shown.id == wanted.id)
-            .or_else(|| open.iter().find(resumes))
-        {
-            Some(known) => known.clone(),
-            None if open.len() >= UPLOADS_MAX => {
-                let hint = format!(
-                    "a path has at most {UPLOADS_MAX} open uploads: end some with `ebla file uploads` and `ebla file abort`"
-                );
-                return Err(Error::new(Reason::LimitReached, hint).into());
-            }
+        let known = if known.is_some() { known } else { self.resumable(wanted)? };
+        let mut upload = match known {
+            Some(known) => known,
             None => {
                 let shown = Upload {
                     path: self.path.to_owned(),
@@ -97,6 +84,17 @@ impl Group<'_, '_> {
         upload.last_part = upload.last_part.saturating_sub(is_seeded(Bug::PartReused).into());
         self.add_part(upload)?;
         Ok((id, self.parts(id)?))
+    }
+
+    /// The newest open upload with the same hash.
+    fn resumable(&mut self, wanted: &Upload) -> Result<Option<UploadRow>> {
+        if wanted.sha256.is_none() {
+            return Ok(None);
+        }
+        let newest = self.scan_in::<UploadRow>(Order::Reverse, key::uploads(self.path), UPLOADS_MAX)?;
+        Ok(newest.into_iter().find(|known| {
+            known.is_open && known.shown.sha256 == wanted.sha256 && known.last_part < FILE_PARTS_MAX
+        }))
     }
 
     pub(super) fn open_part(&mut self, id: UploadId) -> Result<u32> {

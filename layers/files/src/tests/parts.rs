@@ -89,16 +89,15 @@ fn a_refused_put_keeps_the_old_file_and_a_cut_one_resumes() {
             Err(Reason::ConditionFailed)
         );
     }
+    // Dead uploads neither block the path nor hide the newest one.
+    for _ in 0..UPLOADS_MAX + 20 {
+        block_on(world.bucket().begin_upload("a", Attributes::default())).unwrap();
+    }
     let options = expecting(Some(41), Some(hash(&whole)));
     assert_eq!(put(&world, "a", &whole[..30], options.clone()), Err(Reason::BadRequest));
     assert_eq!(block_on(world.bucket().describe_file("a", None)).unwrap().unwrap().sha256, hash(b"old"));
     assert!((11..41).contains(&put(&world, "a", &whole, options.clone()).unwrap()));
     assert_eq!(put(&world, "a", &whole, options), Ok(0));
-    let begun = (0..=UPLOADS_MAX).map(|_| block_on(world.bucket().begin_upload("b", Attributes::default())));
-    assert_eq!(
-        begun.filter_map(|begun| Some(begun.err()?.reason())).collect::<Vec<_>>(),
-        [Reason::LimitReached]
-    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::{Bucket, DIALECT, Result, key};
 use bytes::Bytes;
 use ebla_client::{Error, Hlc, Reason, v1};
 use ebla_kernel::edit::{Chunk, Editor, Order, RowEdit, Rows, Scope, Stop, Stored, TableDialect};
-use ebla_kernel::key::is_large;
+use ebla_kernel::key::{is_large, successor};
 use ebla_kernel::op::Action;
 use ebla_kernel::range::KeyRange;
 use futures::FutureExt as _;
@@ -40,11 +40,16 @@ impl Stored for Snapshot {
         Ok(self.0.get(key).cloned())
     }
 
-    fn scan(&mut self, range: &KeyRange, _: Order, rows_max: usize) -> Result<Chunk, Stop> {
+    fn scan(&mut self, range: &KeyRange, order: Order, rows_max: usize) -> Result<Chunk, Stop> {
         let mut all = self.0.iter().filter(|(key, _)| range.contains(key) && !is_large(key));
+        let mut all =
+            std::iter::from_fn(|| if order == Order::Forward { all.next() } else { all.next_back() });
         let (rows, timestamps) =
             all.by_ref().take(rows_max).map(|(key, (value, ts))| ((key.clone(), value.clone()), *ts)).unzip();
-        let rest = all.next().map(|(key, _)| KeyRange::new(key.clone(), range.end().cloned()).unwrap());
+        let rest = all.next().map(|(key, _)| match order {
+            Order::Forward => KeyRange::new(key.clone(), range.end().cloned()).unwrap(),
+            Order::Reverse => KeyRange::new(range.start().clone(), Some(successor(key))).unwrap(),
+        });
         Ok(Chunk { rows, timestamps, rest })
     }
 }
