@@ -163,6 +163,18 @@ class Http(unittest.TestCase):
         disposition = self.ask(f"GET files/{path}").headers["content-disposition"]
         self.assertEqual(disposition, "attachment; filename=\"_____b\"; filename*=UTF-8''%C3%A9___%3Bb")
 
+    def test_a_retry_with_an_idempotency_key_gets_the_first_answer(self):
+        absent = {"if_none_match": "*"}
+        for method, body, headers in ("PUT", b"small", absent), ("PUT", DATA, absent), ("DELETE", None, {}):
+            first = self.json(f"{method} files/a", body, idempotency_key="k", **headers)
+            self.ask("PUT files/a", b"other")
+            self.assertEqual(self.json(f"{method} files/a", body, idempotency_key="k", **headers), first)
+            self.assertEqual(self.ask("GET files/a").body, b"other")
+            self.ask("DELETE files/a")
+        self.ask("PUT files/a", b"another write", idempotency_key="k")
+        self.assertEqual(self.ask("GET files/a").body, b"another write")
+        wait(lambda: not self.listed("uploads"))
+
     def test_an_upload_resumes_or_is_aborted(self):
         path = f"files/a?sha256={sha256(DATA)}"
         self.ask("PUT files/a", b"old")

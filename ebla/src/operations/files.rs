@@ -1,7 +1,7 @@
 //! Files and uploads, as commands and HTTP show them. HTTP streams the bytes, so the handlers are in `http/files/`.
 
 use super::route::{Body, Content};
-use super::rows::{BYTES, ack, at, header};
+use super::rows::{BYTES, ack, at, header, idempotency_key};
 use super::{Handler, Parameter, Route};
 use ebla_files::limits::FILE_BYTES_MAX;
 use ebla_files::{File, Labels, Stored, Upload};
@@ -58,12 +58,13 @@ fn writes() -> [Route; 2] {
                     .range(0, FILE_BYTES_MAX),
                 header("Ebla-Meta", "Metadata in the form of a query string: `author=ann&year=2026`."),
                 ack(),
+                idempotency_key(),
             ])
             .body(Body::bytes(BYTES, "The bytes, up to 32 GiB. Any `Content-Type` is accepted and stored."))
             .header("ETag", ETAG),
         conditional(Route::json("DELETE /v1/tables/{table}/files/{path}", "deleteFile", Handler::DeleteFile))
             .about("files", "Delete a file, if it exists")
-            .takes([ack()]),
+            .takes([ack(), idempotency_key()]),
     ]
 }
 

@@ -21,6 +21,8 @@ pub(crate) enum Bug {
     MixedDownload,
     /// A repeated commit runs again (b8).
     CommitTwice,
+    /// A write with a receipt runs again (b9).
+    ReceiptIgnored,
 }
 
 #[cfg(test)]

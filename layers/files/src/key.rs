@@ -1,10 +1,11 @@
 //! Stored keys. A path has no zero byte, so they sort as paths do.
 //!
 //! ```text
-//!   file   := path · 00 · 01
-//!   upload := path · 00 · 02 · upload (16)
-//!   part   := path · 00 · 03 · upload · part (4 BE)
-//!   chunk  := path · 00 · 04 · upload · part · number (4 BE) · the mark of large rows
+//!   file    := path · 00 · 01
+//!   upload  := path · 00 · 02 · upload (16)
+//!   part    := path · 00 · 03 · upload · part (4 BE)
+//!   chunk   := path · 00 · 04 · upload · part · number (4 BE) · the mark of large rows
+//!   receipt := path · 00 · 05 · write token (16)
 //! ```
 
 use crate::file::UploadId;
@@ -19,6 +20,7 @@ pub(crate) const FILE: u8 = 1;
 pub(crate) const UPLOAD: u8 = 2;
 const PART: u8 = 3;
 const CHUNK: u8 = 4;
+pub(crate) const RECEIPT: u8 = 5;
 
 pub(crate) fn file(path: &str) -> Bytes {
     [path.as_bytes(), &[0, FILE]].concat().into()
@@ -44,6 +46,14 @@ pub(crate) fn chunk(path: &str, id: UploadId, part: u32, number: u32) -> Bytes {
     [path.as_bytes(), &[0, CHUNK], &id.0, &part.to_be_bytes(), &number.to_be_bytes(), LARGE_MARK]
         .concat()
         .into()
+}
+
+pub(crate) fn receipt(path: &str, token: u128) -> Bytes {
+    [path.as_bytes(), &[0, RECEIPT], &token.to_be_bytes()].concat().into()
+}
+
+pub(crate) fn after_receipts(path: &str) -> Bytes {
+    [path.as_bytes(), &[0, RECEIPT + 1]].concat().into()
 }
 
 /// The bytes of a stored key before its first zero.

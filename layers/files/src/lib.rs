@@ -25,6 +25,7 @@
 //! - (b6) The leader sweeps only ended uploads. It deletes the upload row last.
 //! - (b7) A download has the bytes of one commit.
 //! - (b8) A repeated commit gets the first answer while the file row names its upload.
+//! - (b9) A write that is not idempotent is repeated only under its write token, and then takes effect once.
 //!
 //! | File | What it holds |
 //! |---|---|

@@ -65,6 +65,12 @@ pub(crate) const TRIES: u32 = 3;
 /// Tries also continue for so long, with pauses, because a dying server fails them at once.
 pub(crate) const TRIES_FOR: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 3 });
 
+/// How long a write with a receipt may be repeated, as for the tokens of rows.
+pub(crate) const REPEATED_WITHIN: Duration = Duration::from_secs(300);
+
+/// How long a receipt stays. The margin is for late messages, and for the clock of the client.
+pub(crate) const RECEIPT_KEPT: Duration = Duration::from_secs(600);
+
 /// How long a stream of `FileService` waits for a tablet that splits or is overloaded.
 pub(crate) const LOCAL_PATIENCE: Duration = Duration::from_secs(3);
 

@@ -1,5 +1,5 @@
-//! Edits. Each can be repeated after an unknown outcome. An answer is a `Result` of what its request names, or of the
-//! reason and the message of a refusal.
+//! Edits. Each is idempotent, or needs a receipt before it can be repeated. An answer is a `Result` of what its request
+//! names, or of the reason and the message of a refusal.
 
 use crate::Result;
 use crate::file::{Attributes, ByteRange, Condition, Entry, Hash, Labels, Upload, UploadId};
@@ -46,6 +46,16 @@ pub(crate) enum Request {
     Delete(Condition),
     /// Ends an upload if it is idle for too long, and deletes some rows of an ended one.
     Sweep(UploadId),
+    /// Runs the request that follows, unless the path has its receipt (b9). Gives the timestamp of that receipt, or the
+    /// least one. The first answer follows. Release 0.3.0 refuses it.
+    Once(Once),
+}
+
+#[derive(Clone, Copy, Debug, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Once {
+    pub token: u128,
+    /// If an earlier try may have run: when the first one began, in milliseconds since 1970.
+    pub repeats_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, BorshSerialize, BorshDeserialize)]
@@ -74,6 +84,15 @@ pub(crate) type Page<T> = (Vec<Entry<T>>, Option<KeyRange>);
 impl Request {
     pub(crate) fn key(&self, path: &str) -> Bytes {
         if let Self::List(list) = self { list.keys.start().clone() } else { crate::key::file(path) }
+    }
+
+    /// Whether a second run could undo the write of another client.
+    pub(crate) fn needs_receipt(&self) -> bool {
+        matches!(self, Self::Put(..) | Self::SetAttributes(..) | Self::Delete(_))
+    }
+
+    pub(crate) fn is_chunk(&self) -> bool {
+        matches!(self, Self::Append { .. } | Self::Chunk { .. })
     }
 
     pub(crate) fn is_read(&self) -> bool {

@@ -40,11 +40,9 @@ impl Service {
                 loop {
                     match edits(caller.clone(), request.clone()).await.map_err(Error::from) {
                         Ok(response) if response.unknown => {
-                            return Err(Error::new(
-                                Reason::Unavailable,
-                                "the leader has changed: repeat the call at the new one",
-                            )
-                            .indefinite());
+                            return Err(
+                                Error::new(Reason::Unavailable, "the leader has changed").indefinite()
+                            );
                         }
                         Err(error)
                             if error.is_retryable()
@@ -240,7 +238,8 @@ where
     let (responses, mut sent) = mpsc::channel(1);
     let error = tokio::spawn(transfer(responses)).into_stream().filter_map(|ended| async move {
         let stopped = |_| {
-            Err(Error::new(Reason::Unavailable, "the server is stopping: repeat the call at the next leader"))
+            Err(Error::new(Reason::Unavailable, "the server is stopping: repeat the call at the next leader")
+                .indefinite())
         };
         ended.unwrap_or_else(stopped).err().map(|error| Err(error.into()))
     });

@@ -30,8 +30,14 @@ impl Node {
             if write.table.shape != Shape::Dialect {
                 self.disk.backpressure.bulk.note_write();
             }
+            // The only rows of a dialect that expire are write tokens, which deletes have too.
+            let is_token = |op: &Op| {
+                write.table.shape == Shape::Dialect
+                    && matches!(op.action, Action::Set { ttl_ms: Some(_), .. })
+            };
             let adds_row = |op: &Op| {
                 matches!(op.action, Action::Set { .. } | Action::Add { .. } | Action::Append { .. })
+                    && !is_token(op)
             };
             // A write that deletes large rows may keep its progress in small ones.
             let frees_space = || {

@@ -49,7 +49,7 @@ async fn store(mut call: Call, sender: &mut Sender) -> Result<Stored, Trouble> {
         return Err(Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::BadRequest, hint));
     }
     options.attributes = Attributes::new(content_type(&call.headers, &path)?, meta(&call.headers)?);
-    let bucket = call.client().await?.bucket(&table).with_ack(ack).admit()?;
+    let bucket = idempotent(&call, &table).await?.with_ack(ack).admit()?;
     options.condition = condition(&call.headers, &bucket, &path).await?;
     let mut writer = bucket.writer(&path, options).await?;
     writer.copy(sender.bytes(), offset, |_| ()).await.map_err(interrupted)?;
@@ -61,7 +61,7 @@ pub async fn delete(returns: Returns<DeletedFile>, mut call: Call) -> Answer {
     let (table, path) = (call.parameters.next_text()?, call.parameters.next_text()?);
     let ack = call.query.take("ack", parse::ack)?;
     call.query.end()?;
-    let bucket = call.client().await?.bucket(&table).with_ack(ack);
+    let bucket = idempotent(&call, &table).await?.with_ack(ack);
     let ts = bucket.delete_file(&path, condition(&call.headers, &bucket, &path).await?).await?;
     Ok(json(returns, &DeletedFile { path, deleted: ts.is_some(), ts: ts.map(|ts| ts.0.to_string()) }))
 }
@@ -76,6 +76,12 @@ pub async fn abort(mut call: Call) -> Answer {
     call.query.end()?;
     call.client().await?.bucket(&table).abort_upload(&path, upload).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// The bucket, with the token of an `Idempotency-Key`.
+async fn idempotent(call: &Call, table: &str) -> Result<Bucket, Trouble> {
+    let bucket = call.client().await?.bucket(table);
+    Ok(call.idempotency_token(&[]).into_iter().fold(bucket, |bucket, token| bucket.with_token(&token)))
 }
 
 /// What the leader must check at the commit.

@@ -92,7 +92,7 @@ impl Bucket {
     }
 
     async fn read(&self, path: &str, range: ByteRange, at: Option<Hlc>) -> Result<Read> {
-        let (answer, at) = self.send(path, (&Request::Read(range), &[]), at).await?;
+        let (answer, at) = self.send(path, (Request::Read(range), Bytes::new()), at).await?;
         read_answer(&answer).map(|((row, ts), bytes)| Read { row, ts, bytes, at })
     }
 }
@@ -116,7 +116,7 @@ impl Source {
         };
         loop {
             let request = Request::Chunk { upload, part: piece.part, number: piece.number };
-            let error = match self.bucket.send(path, (&request, &[]), Some(at)).await {
+            let error = match self.bucket.send(path, (request, Bytes::new()), Some(at)).await {
                 Ok((chunk, _)) => match piece.of(&chunk) {
                     Some(bytes) => return Ok(bytes),
                     None => Error::new(

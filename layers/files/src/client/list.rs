@@ -81,7 +81,7 @@ impl Bucket {
     ) -> BoxStream<'static, Result<Page<T>>> {
         let pages = stream::try_unfold((self.clone(), first), move |(bucket, list)| async move {
             let Some(list) = list.filter(|list| list.limit > 0) else { return Ok(None) };
-            let (answer, _) = bucket.send("", (&Request::List(list.clone()), &[]), at).await?;
+            let (answer, _) = bucket.send("", (Request::List(list.clone()), Bytes::new()), at).await?;
             let ((entries, rest), _): (Page<T>, _) = read_answer(&answer)?;
             let limit = if list.limit == u32::MAX {
                 u32::MAX

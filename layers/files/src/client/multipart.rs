@@ -58,7 +58,10 @@ impl Bucket {
         condition: Condition,
     ) -> Result<File> {
         let parts = parts.iter().map(|part| (part.id, part.size)).collect();
-        self.commit(path, Commit { upload, parts, sha256, gateway, condition }).await
+        // The upload names this write, which may take several steps.
+        Self { token: None, ..self.clone() }
+            .commit(path, Commit { upload, parts, sha256, gateway, condition })
+            .await
     }
 
     pub(super) async fn commit(&self, path: &str, commit: Commit) -> Result<File> {

@@ -85,7 +85,8 @@ impl Bucket {
 
     /// The present file with the new attributes, if it has the expected hash.
     async fn same_file(&self, path: &str, options: &PutOptions) -> Result<Option<File>> {
-        let Some(sha256) = options.sha256 else { return Ok(None) };
+        // A put with a token must leave its receipt.
+        let Some(sha256) = options.sha256.filter(|_| self.token.is_none()) else { return Ok(None) };
         let is_same =
             |file: &File| file.sha256 == sha256 && options.size.is_none_or(|size| size == file.size);
         let Some(file) = self.describe_file(path, None).await?.filter(is_same) else { return Ok(None) };

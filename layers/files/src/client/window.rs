@@ -49,7 +49,7 @@ impl Window {
     /// The chunk leaves when [`Self::advance`] is polled.
     pub(super) fn push(&mut self, chunk: Bytes) {
         let request = Request::Append { upload: self.upload, part: self.part, offset: self.end() };
-        self.calls.push_back(self.bucket.send(&self.path, (&request, &chunk), None));
+        self.calls.push_back(self.bucket.send(&self.path, (request, chunk.clone()), None));
         self.chunks.push_back(chunk);
     }
 
@@ -75,7 +75,7 @@ impl Drop for Window {
         if self.aborts
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            runtime.spawn(self.bucket.send(&self.path, (&Request::Abort(self.upload), &[]), None));
+            runtime.spawn(self.bucket.send(&self.path, (Request::Abort(self.upload), Bytes::new()), None));
         }
     }
 }

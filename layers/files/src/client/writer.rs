@@ -1,9 +1,10 @@
 //! Cuts a stream into chunks. A file of up to one chunk is a single write, and needs no upload.
 
+use super::call::derived_token;
 use super::window::Window;
 use super::{Bucket, PutOptions, Stored, dated};
 use crate::bug::{Bug, is_seeded};
-use crate::file::{File, Hash, Labels, Part, Upload, UploadId};
+use crate::file::{Condition, File, Hash, Labels, Part, Upload, UploadId};
 use crate::limits::{CHUNK_BYTES, SILENCE_MAX};
 use crate::record::{CHUNK, Parts};
 use crate::request::{Commit, Request};
@@ -11,6 +12,7 @@ use crate::{Result, bad_request};
 use bytes::{Buf as _, Bytes, BytesMut};
 use ebla_client::{Error, Reason};
 use futures::{Stream, TryStreamExt as _};
+use sha2::{Digest as _, Sha256};
 use std::marker::PhantomData;
 use std::pin::pin;
 
@@ -31,6 +33,8 @@ pub struct Writer<T = File> {
     window: Option<Window>,
     /// A stream has failed or was cancelled (b5).
     is_cut: bool,
+    /// The hash of the bytes so far, if the put has a token.
+    sent: Sha256,
     /// That of a part.
     number: u32,
     writes: PhantomData<fn() -> T>,
@@ -70,12 +74,19 @@ impl Writer {
         }
         let (&PutOptions { sha256, condition, .. }, sent_bytes) =
             (&self.options, self.offset - self.resumed_at);
+        if let Some(token) = &mut self.bucket.token {
+            let content = sha256.unwrap_or_else(|| Hash(self.sent.clone().finalize().into()));
+            *token = derived_token(*token, &content.0);
+        }
         let file = match self.flush().await? {
             Some(mut window) => {
                 self.earlier.push((window.part, sent_bytes));
                 let commit =
                     Commit { upload: window.upload, parts: self.earlier, sha256, gateway, condition };
-                self.bucket.commit(&self.path, commit).await.inspect(|_| window.aborts = false)?
+                let file = self.bucket.commit(&self.path, commit).await?;
+                // A receipt names the upload of an earlier put.
+                window.aborts = file.upload != window.upload;
+                file
             }
             None => {
                 self.options.attributes.gateway.extend(gateway);
@@ -133,6 +144,7 @@ impl<T> Writer<T> {
             tail,
             window,
             is_cut,
+            sent: Sha256::new(),
             number,
             writes,
         }
@@ -195,6 +207,9 @@ impl<T> Writer<T> {
             ));
         }
         self.offset += taken as u64;
+        if self.bucket.token.is_some() {
+            self.sent.update(&bytes[..taken]);
+        }
         if let Some(window) = self.window.as_mut().filter(|_| taken == CHUNK_BYTES) {
             window.push(bytes.split_to(taken));
             return Ok(());
@@ -223,8 +238,9 @@ impl<T> Writer<T> {
     async fn begin(&mut self) -> Result<Window> {
         let upload = Upload { sha256: self.options.sha256.filter(|_| self.offset == 0), ..self.new_upload() };
         let aborts = upload.sha256.is_none();
-        let ((id, parts), _) =
-            self.bucket.call(&self.path, Request::Begin(upload, self.options.condition), &[]).await?;
+        // Only the commit knows whether a put with a token is a repetition, which passes any condition.
+        let condition = if self.bucket.token.is_some() { Condition::Always } else { self.options.condition };
+        let ((id, parts), _) = self.bucket.call(&self.path, Request::Begin(upload, condition), &[]).await?;
         self.earlier = parts;
         let (part, _) = self.earlier.pop().unwrap_or_default();
         self.resumed_at = self.earlier.iter().map(|(_, size)| size).sum();

@@ -38,6 +38,10 @@ fn page<T: BorshSerialize>(
         let found = rows.scan(range, Order::Forward, scan_rows)?;
         (rest, scan_rows) =
             (from(found.rest.as_ref().map(KeyRange::start).or(tablet.end())), SCAN_ROWS.min(4 * scan_rows));
+        // A path that is often written has many receipts.
+        if let Some((path, key::RECEIPT)) = rest.as_ref().and_then(|rest| key::parse(rest.start())) {
+            rest = from(Some(&key::after_receipts(path)));
+        }
         for (place, (stored, value)) in found.rows.iter().enumerate() {
             let Some((path, _)) = key::parse(stored).filter(|(_, own)| *own == kind) else { continue };
             if entries.len() == limit || bytes >= PAGE_BYTES {

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `group.rs` | the rows of one path: reads, and the file row |
 //! | `upload.rs`, `commit.rs` | uploads and their parts; the hash and the commit |
+//! | `receipt.rs` | lets a repeated write run once |
 //! | `sweep.rs` | deletes the chunks that no file names |
 //! | `list.rs` | lists of files and uploads |
 
 mod commit;
 mod group;
 mod list;
+mod receipt;
 mod sweep;
 mod upload;
 
@@ -30,6 +32,7 @@ use ebla_kernel::edit::{
 use ebla_kernel::range::KeyRange;
 use ebla_proto::clock::whole_ms;
 use group::Group;
+use receipt::WithReceipt;
 use std::sync::Arc;
 
 /// Lets a tablet server serve buckets.
@@ -61,6 +64,10 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self::Refused(error)
     }
+}
+
+fn malformed() -> Stop {
+    Stop::bad_request("the edit is malformed: use a client of the server's version")
 }
 
 fn damaged() -> Stop {
@@ -101,15 +108,22 @@ impl Files {
 
 impl TableDialect for Files {
     fn decode(self: Arc<Self>, edit: &Bytes) -> Result<Box<dyn RowEdit>, Stop> {
-        let malformed = || Stop::bad_request("the edit is malformed: use a client of the server's version");
-        let ((path, request), bytes): ((String, _), _) =
-            decode(edit).filter(|(_, bytes)| bytes.len() <= CHUNK_BYTES).ok_or_else(malformed)?;
+        let ((path, request), bytes): ((String, _), _) = decode(edit).ok_or_else(malformed)?;
+        let (once, (request, bytes)) = if let Request::Once(once) = request {
+            (Some(once), decode::<Request>(&bytes).ok_or_else(malformed)?)
+        } else {
+            (None, (request, bytes))
+        };
+        if bytes.len() > CHUNK_BYTES || once.is_some() && request.is_read() {
+            return Err(malformed());
+        }
         let listed = if let Request::List(List { keys, .. }) = &request {
             Some(key::paths_of(keys).filter(|_| keys.is_sound()).ok_or_else(malformed)?)
         } else {
             check_path(&path).map(|()| None).map_err(|error| Stop::bad_request(error.message()))?
         };
-        Ok(self.edit(path, request, bytes, listed))
+        let Some(once) = once else { return Ok(self.edit(path, request, bytes, listed)) };
+        Ok(Box::new(WithReceipt { edit: self.edit(path.clone(), request, bytes, listed), path, once }))
     }
 
     fn tidy(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop> {
@@ -192,6 +206,7 @@ impl RowEdit for Edit {
             | Request::Begin(..)
             | Request::Commit(_)
             | Request::Delete(_)
+            | Request::Once(_)
             | Request::SetAttributes(..) => &[Action::Write, Action::Read],
         };
         let keys = self.listed.as_ref().map_or(Keys::One(self.path.as_bytes()), Keys::Range);
@@ -243,6 +258,7 @@ impl Edit {
             }
             Request::Delete(condition) => ok(group.delete(*condition)?),
             Request::Sweep(upload) => group.sweep_if_due(*upload, self.keep_ms).map(ok)?,
+            Request::Once(_) => return Err(malformed().into()),
         })
     }
 }

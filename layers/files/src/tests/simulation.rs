@@ -171,6 +171,7 @@ fn every_seeded_bug_is_found() {
         RecordFirst,
         MixedDownload,
         CommitTwice,
+        ReceiptIgnored,
     ] {
         SEEDED.set(Some(bug));
         assert!((0..500).any(|seed| std::panic::catch_unwind(|| run(seed)).is_err()), "{bug:?}");

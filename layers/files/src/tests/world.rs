@@ -158,6 +158,11 @@ impl State {
             let again = self.run(edit(), self.rows.clone()).unwrap();
             assert_eq!(committed(&again), Some(upload), "b8");
         }
+        if let Some(((_, Request::Once(_)), _)) = decode::<(String, _)>(&request.edits[0]) {
+            let before = self.rows.clone();
+            self.run(edit(), before.clone());
+            assert!(self.rows.0 == before.0, "b9");
+        }
         self.check();
         Ok(v1::EditResponse { results: vec![v1::EditResult { answer, error: None }], ts, unknown: false })
     }
@@ -215,6 +220,8 @@ impl State {
                     "b5"
                 );
                 named.extend(chunks.into_iter().chain([stored.clone()]));
+            } else if kind == key::RECEIPT {
+                named.insert(stored.clone());
             } else if kind == key::UPLOAD {
                 let (UploadRow { shown, is_open, .. }, mut bytes) = (decode(value).unwrap().0, 0);
                 for (part_key, (value, _)) in
