@@ -23,14 +23,27 @@ impl Client {
     ///
     /// # Errors
     /// A definite error means that no edit has run. After any other, each of them may have.
-    pub async fn edit(&self, mut request: EditRequest) -> Result<EditResponse, Error> {
+    pub async fn edit(&self, request: EditRequest) -> Result<EditResponse, Error> {
+        self.edit_until(request, |_| false).await
+    }
+
+    /// The same, but it ends at a refusal for which `gives_up` holds. So a transfer can pace itself by
+    /// [`Error::throttled_for`].
+    ///
+    /// # Errors
+    /// As [`Self::edit`].
+    pub async fn edit_until(
+        &self,
+        mut request: EditRequest,
+        gives_up: fn(&Error) -> bool,
+    ) -> Result<EditResponse, Error> {
         let (table, key) = (request.table.clone(), request.key.clone());
         let (count, reads_only) = (request.edits.len(), request.reads_only);
         let call = |timeout_ms| {
             request.timeout_ms = timeout_ms;
             Call::Edit(request.encode_to_vec().into())
         };
-        self.send_edits((&table, &key), reads_only, call, |answer| response(answer, count)).await
+        self.send_edits((&table, &key), (reads_only, gives_up), call, |answer| response(answer, count)).await
     }
 
     /// The same for one edit of the newest rows. Gives its answer, and the timestamp of its commit. It allocates less.
@@ -46,14 +59,14 @@ impl Client {
         let call = move |timeout_ms| {
             Call::edit([table.as_bytes(), dialect.as_bytes(), key, edit], reads_only, timeout_ms)
         };
-        self.send_edits((table, key), reads_only, call, only_result)
+        self.send_edits((table, key), (reads_only, |_| false), call, only_result)
     }
 
     /// Sends edits. `call` encodes them with a timeout, and `take` reads their answer.
     async fn send_edits<T>(
         &self,
         (table, key): (&str, &Bytes),
-        reads_only: bool,
+        (reads_only, gives_up): (bool, fn(&Error) -> bool),
         mut call: impl FnMut(u64) -> Call,
         take: impl FnOnce(Answer) -> Result<T, Error>,
     ) -> Result<T, Error> {
@@ -81,6 +94,11 @@ impl Client {
                 Some(Err(error)) => Ok(error),
                 None => Err(Unanswered::TimedOut),
             };
+            if let Ok(error) = &failure
+                && gives_up(error)
+            {
+                return Err(error.clone().definite());
+            }
             Box::pin(self.before_next_try(table, &mut tries, failure)).await.map_err(Error::definite)?;
         }
     }

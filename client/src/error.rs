@@ -171,6 +171,14 @@ impl Error {
         matches!(self.reason, Reason::NotLeader | Reason::StaleRoute | Reason::Draining | Reason::Unavailable)
     }
 
+    /// How long to wait, if the access token is above its limit of requests or bytes per second.
+    #[must_use]
+    pub fn throttled_for(&self) -> Option<Duration> {
+        // Only the text tells these limits from that of connections, which no wait lifts.
+        self.retry_after
+            .filter(|_| self.reason == Reason::RateLimited && self.message.contains(" per second "))
+    }
+
     /// How long the server asks to wait.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         self.retry_after

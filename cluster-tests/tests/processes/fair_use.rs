@@ -5,10 +5,12 @@ use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Client, Reason};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
+use ebla_files::{FileClient as _, GetOptions, PutOptions};
 use ebla_proto::access::{Credential, Line};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1;
 use ebla_proto::v1::kv_service_client::KvServiceClient;
+use futures::TryStreamExt as _;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -125,5 +127,33 @@ fn stalled_connections_keep_no_client_out() -> Result<()> {
     // What the server has said, and then the end; it may be a reset.
     let end = stalled[0].read_to_end(&mut Vec::new());
     ensure!(!end.is_err_and(|error| error.kind() == ErrorKind::WouldBlock), "the oldest is open");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_limit_slows_transfers_down_for_longer_than_their_timeout() -> Result<()> {
+    let (dev, bytes) = (Dev::start_asking()?, vec![7; 8 << 20]);
+    let _ = dev.cli().run(&["table", "create", "b", "--shape", "files"]).expect(exit::OK);
+    let unlimited = connect(&dev, &create(&dev.cli(), "unlimited", &[])?).await?.bucket("b");
+    let stored = unlimited.put_file("a", &bytes[..], PutOptions::default()).await?.file;
+    let limited = async |name, rate| {
+        let client = connect(&dev, &create(&dev.cli(), name, &["--bytes-per-second", rate])?).await?;
+        client.bucket("b").describe_file("a", None).await?;
+        anyhow::Ok(client.with_timeout(Duration::from_secs(2)).bucket("b"))
+    };
+    let (reader, writer, slow) = (
+        limited("reader", "700KiB").await?,
+        limited("writer", "700KiB").await?,
+        limited("slow", "50KiB").await?,
+    );
+    let began = Instant::now();
+    let (read, written, _) = tokio::try_join!(
+        async { reader.get_file("a", GetOptions::default()).await?.map_ok(Vec::from).try_concat().await },
+        writer.put_file("b", &bytes[..], PutOptions::default()),
+        slow.put_file("c", &bytes[..500_000], PutOptions::default()),
+    )?;
+    ensure!(
+        read == bytes && written.file.sha256 == stored.sha256 && began.elapsed() > Duration::from_secs(9)
+    );
     Ok(())
 }

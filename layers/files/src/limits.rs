@@ -33,6 +33,16 @@ pub const CHUNK_BYTES: usize = if cfg!(test) { 4 } else { 256 << 10 };
 /// copy, and has about twice as many.
 pub(crate) const WINDOW_CHUNKS: usize = if cfg!(test) { 4 } else { 12 };
 
+/// Chunks that a download asks for at first. Each answer adds one. A rate limit counts answers only when they leave, so a full
+/// window would pass at once, and then stall the download for longer than its reader waits.
+pub(crate) const FIRST_WINDOW_CHUNKS: usize = 4;
+
+/// How long a transfer has only one chunk in flight after it has waited for a rate limit. Its quota is full again by then.
+pub(crate) const THROTTLED_AFTER_WAIT: Duration = Duration::from_secs(1);
+
+/// How long one call waits for a rate limit. A refusal asks for up to a minute, and other transfers may come first.
+pub(crate) const THROTTLE_PATIENCE: Duration = Duration::from_secs(600);
+
 /// Transfers that one process serves. Only the first ones get a window of more than one chunk.
 pub const TRANSFERS_MAX: usize = 1_000;
 pub(crate) const WIDE_TRANSFERS: usize = 16;

@@ -46,6 +46,7 @@ impl Service {
                         }
                         Err(error)
                             if error.is_retryable()
+                                && error.throttled_for().is_none()
                                 && has_begun.load(Ordering::Relaxed)
                                 && began.elapsed() < LOCAL_PATIENCE =>
                         {

@@ -1,6 +1,6 @@
 //! The tries of one edit. It takes effect once, or its error says that the outcome is unknown.
 
-use super::{Bucket, Link};
+use super::{Bucket, Link, Throttle};
 use crate::Result;
 use crate::file::check_path;
 use crate::limits::{REPEATED_WITHIN, RETRY_PAUSE, TRIES, TRIES_FOR};
@@ -16,6 +16,7 @@ use std::time::Instant;
 
 struct Call {
     link: Link,
+    throttle: Arc<Throttle>,
     /// All but the edit.
     wire: v1::EditRequest,
     path: String,
@@ -54,7 +55,8 @@ impl Bucket {
             _ => request.needs_receipt().then(rand::random),
         };
         let (link, path) = (Arc::clone(&self.link), path.to_owned());
-        Box::pin(Call { link, wire, path, request, bytes, token, in_doubt_ms: None }.run())
+        let throttle = self.throttle.clone().unwrap_or_default();
+        Box::pin(Call { link, throttle, wire, path, request, bytes, token, in_doubt_ms: None }.run())
     }
 }
 
@@ -89,7 +91,7 @@ impl Call {
     async fn persist(&mut self) -> Result<v1::EditResponse> {
         let (began, began_ms, mut tries) = (Instant::now(), wall_ms(), 0);
         loop {
-            let error = match (self.link)(self.next_try()).await {
+            let error = match self.throttle.pass(|| (self.link)(self.next_try())).await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };

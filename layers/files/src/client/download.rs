@@ -4,6 +4,7 @@ use super::{Bucket, if_found};
 use crate::Result;
 use crate::bug::{Bug, is_seeded};
 use crate::file::{ByteRange, File};
+use crate::limits::FIRST_WINDOW_CHUNKS;
 use crate::record::{FileRow, Piece, pieces};
 use crate::request::{Request, read_answer};
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
+use tokio::sync::Semaphore;
 
 const NO_BYTES: ByteRange = ByteRange::Last(0);
 
@@ -82,7 +84,12 @@ impl Bucket {
         let bytes = if parts.is_empty() {
             stream::iter((!read.bytes.is_empty()).then_some(Ok(read.bytes))).boxed()
         } else {
-            let source = Arc::new(Source { bucket: self.clone(), file: file.clone(), at: read.at.0.into() });
+            let source = Arc::new(Source {
+                bucket: self.clone().for_transfer(),
+                window: Semaphore::new(FIRST_WINDOW_CHUNKS),
+                file: file.clone(),
+                at: read.at.0.into(),
+            });
             stream::iter(pieces(parts, range.clone()))
                 .map(move |piece| Arc::clone(&source).fetch(piece))
                 .buffered(2 * self.window - 1)
@@ -99,6 +106,8 @@ impl Bucket {
 
 struct Source {
     bucket: Bucket,
+    /// Slow start: each chunk that arrives adds a permit.
+    window: Semaphore,
     file: File,
     /// A timestamp at which the file row names its upload.
     at: AtomicU64,
@@ -106,6 +115,7 @@ struct Source {
 
 impl Source {
     async fn fetch(self: Arc<Self>, piece: Piece) -> Result<Bytes> {
+        let _permit = self.window.acquire().await;
         let (path, mut upload, mut at) =
             (&self.file.path, self.file.upload, Hlc(self.at.load(Ordering::Relaxed)));
         let changed = || {
@@ -118,7 +128,10 @@ impl Source {
             let request = Request::Chunk { upload, part: piece.part, number: piece.number };
             let error = match self.bucket.send(path, (request, Bytes::new()), Some(at)).await {
                 Ok((chunk, _)) => match piece.of(&chunk) {
-                    Some(bytes) => return Ok(bytes),
+                    Some(bytes) => {
+                        self.window.add_permits(1);
+                        return Ok(bytes);
+                    }
                     None => Error::new(
                         Reason::Corrupt,
                         format!("a chunk of {path:?} is missing: put the file again, or restore it"),

@@ -3,7 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `table.rs` | creates and watches a bucket |
-//! | `call.rs` | the tries of one edit |
+//! | `call.rs`, `throttle.rs` | the tries of one edit; its wait for a rate limit |
 //! | `put.rs`, `multipart.rs` | the calls that change files; uploads whose parts arrive independently |
 //! | `writer.rs`, `window.rs` | cuts a stream into chunks; the chunks in flight |
 //! | `download.rs`, `list.rs` | reads a file; lists files and uploads |
@@ -14,6 +14,7 @@ mod list;
 mod multipart;
 mod put;
 mod table;
+mod throttle;
 mod window;
 mod writer;
 
@@ -34,6 +35,7 @@ use ebla_kernel::op::AckLevel;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use throttle::Throttle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The way to leaders: a client, the server of `FileService`, or the simulation.
@@ -51,6 +53,8 @@ pub struct Bucket {
     token: Option<u128>,
     /// Chunks in flight.
     window: usize,
+    /// Set if it sends the chunks of one transfer.
+    throttle: Option<Arc<Throttle>>,
     /// Set if it serves one caller of a server.
     admitted: Option<Arc<SemaphorePermit<'static>>>,
 }
@@ -63,13 +67,21 @@ impl std::fmt::Debug for Bucket {
 
 impl Bucket {
     pub(crate) fn new(name: &str, link: Link) -> Self {
-        Self { name: name.into(), link, ack: None, token: None, window: WINDOW_CHUNKS, admitted: None }
+        Self {
+            name: name.into(),
+            link,
+            ack: None,
+            token: None,
+            window: WINDOW_CHUNKS,
+            throttle: None,
+            admitted: None,
+        }
     }
 
     fn through(client: Client, name: &str) -> Self {
         let link = move |request| {
             let client = client.clone();
-            async move { client.edit(request).await }.boxed()
+            async move { client.edit_until(request, |error| error.throttled_for().is_some()).await }.boxed()
         };
         Self::new(name, Arc::new(link))
     }
@@ -110,6 +122,10 @@ impl Bucket {
         let window =
             if TRANSFERS_MAX - TRANSFERS.available_permits() <= WIDE_TRANSFERS { self.window } else { 1 };
         Ok(Self { window, admitted, ..self })
+    }
+
+    fn for_transfer(self) -> Self {
+        Self { throttle: Some(Arc::default()), ..self }
     }
 
     async fn call<T: BorshDeserialize>(

@@ -31,7 +31,17 @@ pub(super) struct Window {
 impl Window {
     pub(super) fn new(bucket: Bucket, (path, upload): (&str, UploadId), part: u32, aborts: bool) -> Self {
         let (safe, chunks, calls, repeated_from) = Default::default();
-        Self { bucket, path: path.to_owned(), upload, part, safe, chunks, calls, repeated_from, aborts }
+        Self {
+            bucket: bucket.for_transfer(),
+            path: path.to_owned(),
+            upload,
+            part,
+            safe,
+            chunks,
+            calls,
+            repeated_from,
+            aborts,
+        }
     }
 
     pub(super) fn in_flight(&self) -> usize {

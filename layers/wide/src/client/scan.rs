@@ -114,7 +114,14 @@ impl RowScan {
         let (snapshot, at_ts) = (self.needs_timestamp, self.at_ts);
         let request =
             v1::EditRequest { reads_only: true, snapshot, at_ts, ..self.table.request(key, vec![read]) };
-        let mut response = match self.table.client.edit(request).await {
+        // A rate limit slows a scan down once it has begun.
+        let is_throttled: fn(&Error) -> bool =
+            if at_ts == 0 { |_| false } else { |error| error.throttled_for().is_some() };
+        let mut response = match self.table.client.edit_until(request, is_throttled).await {
+            Err(error) if is_throttled(&error) => {
+                tokio::time::sleep(error.throttled_for().unwrap_or_default()).await;
+                return Ok(());
+            }
             Err(error) if error.reason() == Reason::TimestampOutOfRange && !self.is_fixed && at_ts != 0 => {
                 self.at_ts = 0;
                 self.cursor.restart_row(&mut self.pieces);
