@@ -53,3 +53,6 @@ pub mod v1 {
 
 /// The compiled descriptors, for server reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/ebla_descriptor.bin"));
+
+/// With this gRPC header, `DropTable` drops only the table with this id, and no later one of the same name.
+pub const TABLE_ID_HEADER: &str = "ebla-table-id";

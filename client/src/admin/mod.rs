@@ -179,10 +179,25 @@ impl Admin {
     /// # Errors
     /// `TABLE_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
     pub async fn drop_table(&self, name: &str) -> Result<(), Error> {
+        self.drop_named(name, None).await
+    }
+
+    /// Drops this table, and never a later one of the same name.
+    ///
+    /// # Errors
+    /// As [`Self::drop_table`].
+    pub async fn drop_this_table(&self, table: &v1::Table) -> Result<(), Error> {
+        self.drop_named(&table.name, Some(table)).await
+    }
+
+    async fn drop_named(&self, name: &str, only: Option<&v1::Table>) -> Result<(), Error> {
         let mut lost = false;
         let dropped = self
             .call(Kind::Change(self.client.timeout), &mut lost, |mut admin| {
-                let request = v1::DropTableRequest { name: name.to_owned() };
+                let mut request = tonic::Request::new(v1::DropTableRequest { name: name.to_owned() });
+                if let Some(table) = only {
+                    request.metadata_mut().insert(ebla_proto::TABLE_ID_HEADER, table.id.into());
+                }
                 async move { admin.drop_table(request).await }
             })
             .await;

@@ -6,7 +6,7 @@ use ebla_client::v1::file_service_client::FileServiceClient;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_cluster_tests::cluster::Dev;
 use ebla_files::limits::CHUNK_BYTES;
-use ebla_files::{FileClient as _, GetOptions, PutOptions};
+use ebla_files::{FileClient as _, GetOptions, PutOptions, drop_if_empty};
 use ebla_proto::access::Line;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::time::Duration;
@@ -111,5 +111,19 @@ async fn parts_arrive_in_any_order_and_a_commit_can_be_repeated() -> Result<()> 
         files.commit_upload(commit).await?.into_inner()
     );
     assert!(read(&client, "x/y").await? == bytes);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_removal_spares_a_protected_bucket_and_a_later_one() -> Result<()> {
+    let (_dev, client, _) = start().await?;
+    let (admin, bucket) = (client.admin(), client.bucket("b"));
+    let first = admin.protect_table("b", true).await?;
+    assert_eq!(drop_if_empty(&client, "b").await.unwrap_err().reason(), Reason::TableProtected);
+    bucket.begin_upload("no file", Default::default()).await?;
+    admin.protect_table("b", false).await?;
+    assert!(drop_if_empty(&client, "b").await?);
+    client.create_bucket(v1::CreateTableRequest { name: "b".into(), ..Default::default() }, "", None).await?;
+    assert_eq!(admin.drop_this_table(&first).await.unwrap_err().reason(), Reason::TableNotFound);
     Ok(())
 }

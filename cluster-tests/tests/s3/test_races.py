@@ -1,6 +1,9 @@
 """Calls that meet other calls, or what those have left behind."""
 
-from cluster import MIB, Case
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from cluster import MIB, Case, code
 
 
 class Races(Case):
@@ -9,3 +12,17 @@ class Races(Case):
         self.s3.put_object(Key="a", Body=bytes(MIB))
         pages = self.s3.pages("list_multipart_uploads", 50)
         self.assertEqual([upload["UploadId"] for page in pages for upload in page["Uploads"]], sorted(begun))
+
+    def test_a_put_and_the_deletion_of_its_bucket_never_both_succeed(self):
+        for delay_ms in range(12):
+            self.s3.create_bucket()
+            self.s3.delete_object(Key="a")
+            with ThreadPoolExecutor() as pool:
+                deletions = [pool.submit(code, self.s3.delete_bucket) for _ in range(2)]
+                time.sleep(delay_ms / 1000)
+                put = code(self.s3.put_object, Key="a", Body=b"x")
+            if put is None:
+                self.assertEqual([deletion.result() for deletion in deletions], ["BucketNotEmpty"] * 2)
+                self.assertEqual(self.s3.read("a"), b"x")
+            else:
+                self.assertIn(None, [deletion.result() for deletion in deletions])

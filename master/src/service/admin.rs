@@ -225,7 +225,8 @@ impl AdminService for Admin {
         &self,
         request: Request<DropTableRequest>,
     ) -> Result<Response<DropTableResponse>, Status> {
-        self.admitted(ADMIN_TIMEOUT, request, |request| tables::drop_table(&self.shared, request)).await
+        let id = request.metadata().get(ebla_proto::TABLE_ID_HEADER).map(|id| id.as_bytes().to_vec());
+        self.admitted(ADMIN_TIMEOUT, request, |request| tables::drop_table(&self.shared, request, id)).await
     }
 
     async fn list_tablets(

@@ -272,12 +272,14 @@ pub(super) async fn propose_change(
 pub(super) async fn drop_table(
     shared: &Shared,
     request: DropTableRequest,
+    only_id: Option<Vec<u8>>,
 ) -> Result<DropTableResponse, ApiError> {
     let name = &request.name;
     refuse_system_table(name)?;
     shared.confirm_leading().await?;
     let table = shared.raft.view().state().table_named(name).map(|table| table.id);
-    let table = table.ok_or_else(|| no_table(name))?;
+    let is_meant = |table: &TableId| only_id.is_none_or(|id| id == table.0.to_string().as_bytes());
+    let table = table.filter(is_meant).ok_or_else(|| no_table(name))?;
     // The time limits how far `backup create --at` reaches back, and no backup has a system table.
     let time_ms = if is_system_name(name) { 0 } else { shared.now_ms() };
     let command = Command::DropTable { table, time_ms };

@@ -1,7 +1,6 @@
 //! Writes one batch of an editor as an ordinary write, without a token.
 
-use crate::checked::Checked;
-use crate::pipeline::Ask;
+use crate::pipeline::{Ask, Reply, Request};
 use crate::request::{CheckedWrite, Node};
 use crate::tablets::TabletHandle;
 use ebla_kernel::edit::Submission;
@@ -13,6 +12,7 @@ use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
 
 /// How a batch has ended.
 pub(super) enum Outcome {
@@ -45,6 +45,7 @@ async fn write(
     level: Option<AckLevel>,
 ) -> Result<Outcome, ApiError> {
     let Submission { ops, follows } = submission;
+    let checked = node.routes.checked.enter();
     let table = node.routes.now().table_of(tablet.table).cloned();
     let table = table.ok_or_else(|| node.refusal(tablet, Refusal::NotLeader))?;
     if ops.is_empty() {
@@ -56,16 +57,12 @@ async fn write(
             Outcome::Overtaken
         });
     }
+    if let Some(hint) = table.definitions.read_only() {
+        return Err(ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint)));
+    }
     let (level, sealer, deadline) = (level.unwrap_or(table.ack), node.keys.sealer(&table)?, node.deadline(0));
-    let write = CheckedWrite {
-        checked: Checked::default(),
-        table,
-        ops,
-        level,
-        token: node.tokens.make(&node.clock),
-        deadline,
-        calls: 1,
-    };
+    let write =
+        CheckedWrite { checked, table, ops, level, token: node.tokens.make(&node.clock), deadline, calls: 1 };
     let _memory = node.admit(tablet, &write)?;
     if let Some(delay) = node.delay_of(tablet, &write)? {
         delay.pass().await;
@@ -73,7 +70,15 @@ async fn write(
     node.note_writes(tablet, &write.ops);
     let evidence = Evidence { follows: Some(follows), ..node.evidence_anywhere(tablet, &write.ops).await? };
     let ask = Ask::Write { ops: write.ops, level, token: None, evidence, sealer };
-    match node.ask(tablet.id, ask, deadline).await? {
+    let (reply, answer) = oneshot::channel();
+    node.submit(vec![Request {
+        tablet: tablet.id,
+        ask,
+        deadline,
+        reply: Reply::Once(reply),
+        checked: write.checked,
+    }])?;
+    match answer.await.unwrap_or(Answer::Unknown) {
         Answer::Committed(committed) => Ok(Outcome::Committed(committed.pos, committed.ts)),
         Answer::Unknown | Answer::Reached => Ok(Outcome::Unknown),
         Answer::Refused(Refusal::Rejected(Reject::Overtaken | Reject::ReadAgain)) => Ok(Outcome::Overtaken),

@@ -8,10 +8,9 @@ use crate::payload::Digests;
 use crate::reply::Reply;
 use crate::xml::Xml;
 use ebla_client::{Reason, v1};
-use ebla_files::{FileClient as _, ListOptions, is_bucket};
+use ebla_files::{FileClient as _, drop_if_empty, is_bucket};
 use ebla_kernel::definition::Definition;
 use ebla_proto::definition::{definitions, to_wire};
-use futures::TryStreamExt as _;
 use s3s::dto::CreateBucketConfiguration;
 
 /// The definition of a bucket that this port has created: the time in milliseconds, a space, and the region.
@@ -78,12 +77,14 @@ async fn create_table(call: &Call, region: &str) -> Result<()> {
 
 pub(crate) async fn delete(call: Call) -> Result<Reply> {
     existing(&call).await?;
-    let mut first = ListOptions::default();
-    first.limit = Some(1);
-    if call.bucket().list_files(&first).try_next().await?.is_some() {
+    // A caller that hangs up must not leave the bucket read-only.
+    let removal = tokio::spawn(async move { drop_if_empty(&call.client, &call.bucket_name).await });
+    if !removal
+        .await
+        .map_err(|_| refusal!(ServiceUnavailable, "the server is stopping: repeat the call"))??
+    {
         return Err(refusal!(BucketNotEmpty, "the bucket has files: delete them first"));
     }
-    call.client.admin().drop_table(&call.bucket_name).await?;
     Ok(Reply::no_content())
 }
 

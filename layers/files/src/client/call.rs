@@ -1,5 +1,6 @@
 //! The tries of one edit. It takes effect once, or its error says that the outcome is unknown.
 
+use super::removal::CLOSED;
 use super::{Bucket, Link, Throttle};
 use crate::Result;
 use crate::file::check_path;
@@ -98,7 +99,7 @@ impl Call {
             tries += 1;
             let may_pass = if error.is_definite() {
                 // The timeout of a chunk also runs while the other end of its transfer is slow.
-                self.request.is_chunk() && error.is_retryable()
+                self.request.is_chunk() && error.is_retryable() || error.message() == CLOSED
             } else {
                 self.in_doubt_ms = (!self.request.is_read()).then_some(began_ms);
                 !self.request.needs_receipt() || self.token.is_some() && began.elapsed() < REPEATED_WITHIN

@@ -2,7 +2,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `table.rs` | creates and watches a bucket |
+//! | `table.rs`, `removal.rs` | creates and watches a bucket; drops an empty one |
 //! | `call.rs`, `throttle.rs` | the tries of one edit; its wait for a rate limit |
 //! | `put.rs`, `multipart.rs` | the calls that change files; uploads whose parts arrive independently |
 //! | `writer.rs`, `window.rs` | cuts a stream into chunks; the chunks in flight |
@@ -13,6 +13,7 @@ mod download;
 mod list;
 mod multipart;
 mod put;
+mod removal;
 mod table;
 mod throttle;
 mod window;
@@ -21,6 +22,7 @@ mod writer;
 pub use download::{Download, GetOptions};
 pub use list::ListOptions;
 pub use put::{PutOptions, Stored};
+pub use removal::drop_if_empty;
 pub use table::{FileChange, FileClient, FileEvent, is_bucket, keep_uploads};
 pub use writer::Writer;
 
