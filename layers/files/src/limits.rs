@@ -26,6 +26,9 @@ pub const UPLOADS_MAX: usize = 100;
 /// A file up to this size lies in its row.
 pub(crate) const INLINE_BYTES: usize = if cfg!(test) { 2 } else { 16 << 10 };
 
+/// Replacing a smaller file makes no garbage pass due: its row is hardly larger than its receipt, and can go with that.
+pub(crate) const PASS_WORTHY_BYTES: u64 = if cfg!(test) { 1 } else { 1 << 10 };
+
 /// Bytes of a chunk. It is part of the format: offsets are computed from it.
 pub const CHUNK_BYTES: usize = if cfg!(test) { 4 } else { 256 << 10 };
 

@@ -6,6 +6,7 @@
 //! Every change on disk that a read can see goes by here. So this is where the range cache hears of it: after the change, also
 //! after one that failed.
 
+use super::gc::PassBytes;
 use super::memory::MemoryStore;
 use super::memory_tables::MemoryTables;
 use super::range_cache::RangeCache;
@@ -155,6 +156,10 @@ impl Store for BothStores {
     ) -> Result<Box<dyn Incoming + '_>, StoreError> {
         let versions = self.of(table).take_in(table, range, dir)?;
         Ok(Box::new(Replacing { versions, ranges: &self.ranges, table, range: range.clone() }))
+    }
+
+    fn note_pass(&self, table: TableId, range: &KeyRange, bytes: PassBytes) {
+        self.of(table).note_pass(table, range, bytes);
     }
 
     fn compact_removed(&self) -> Result<bool, StoreError> {

@@ -266,6 +266,15 @@ pub enum GcProgress {
     Done(Vec<(Bytes, Hlc)>),
 }
 
+/// The bytes of the versions that a pass has met, without large rows.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PassBytes {
+    /// Those that a read may still see.
+    pub kept: u64,
+    /// Those that it has removed, or that a compaction would drop.
+    pub garbage: u64,
+}
+
 /// A pass over the rows of one tablet that removes tombstones and expired rows which hide
 /// nothing, or together with what they hide. Local and physical: no log entry.
 pub struct GcPass {
@@ -277,6 +286,7 @@ pub struct GcPass {
     expires_ms: Option<u64>,
     deleted_ts: Option<Hlc>,
     removed: Vec<Bytes>,
+    bytes: PassBytes,
 }
 
 impl GcPass {
@@ -287,7 +297,17 @@ impl GcPass {
         // Those at or below the floor go at the end, or are for passes over wider ranges.
         let deleted_ts = tombstones.iter().map(|tombstone| tombstone.ts).filter(|ts| *ts > floor).min();
         let (tombstones, expires_ms, removed) = (tombstones.clone(), None, Vec::new());
-        Self { table, range, floor, tombstones, next, expires_ms, deleted_ts, removed }
+        Self {
+            table,
+            range,
+            floor,
+            tombstones,
+            next,
+            expires_ms,
+            deleted_ts,
+            removed,
+            bytes: PassBytes::default(),
+        }
     }
 
     /// The timestamp of the first deletion above the floor: another pass may remove what it hides. Known when
@@ -342,7 +362,13 @@ impl GcPass {
             if ts > self.floor && head.is_tombstone() {
                 self.deleted_ts = self.deleted_ts.into_iter().chain([ts]).min();
             }
-            if row.is_garbage(ts, head) {
+            let (is_replaced, is_garbage) = (row.newest.is_some(), row.is_garbage(ts, head));
+            if !key::is_large(&row.key) {
+                let sum =
+                    if is_replaced || is_garbage { &mut self.bytes.garbage } else { &mut self.bytes.kept };
+                *sum += (stored.len() + cursor.stored_head().1) as u64;
+            }
+            if is_garbage {
                 if self.removed.last() != Some(&row.key) {
                     self.removed.push(row.key.clone());
                 }
@@ -375,6 +401,7 @@ impl GcPass {
             ts: *ts,
         };
         store.remove(&gone.iter().map(name).collect::<Vec<_>>())?;
+        store.without_large().unwrap_or(store).note_pass(self.table, &self.range, self.bytes);
         Ok(GcProgress::Done(gone))
     }
 }

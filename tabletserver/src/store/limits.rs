@@ -184,6 +184,15 @@ pub const SEGMENTS_SPARED_MAX: usize = 64;
 /// What it costs a page to open a cursor, in versions that it could look at meanwhile.
 pub const CURSOR_WORK: usize = 16;
 
+/// Less garbage in a tablet is not worth a compaction, which also rewrites the rows of neighbours in the same files.
+pub const SPACE_GARBAGE_BYTES_MIN: u64 = 4 << 20;
+
+/// Such a compaction may rewrite about so many files of other tablets.
+pub const SPACE_NEIGHBOUR_FILES: u64 = 4;
+
+/// The pause after it is so many times as long as it was.
+pub const SPACE_REST_FACTOR: u32 = 4;
+
 /// Size and number of the memtables of large rows. Each becomes a blob file.
 pub const LARGE_MEMTABLE_BYTES: usize = 16 << 20;
 pub const LARGE_MEMTABLES: i32 = 3;

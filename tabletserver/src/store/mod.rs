@@ -435,6 +435,9 @@ pub trait Store: Send + Sync {
         dir: &Path,
     ) -> Result<Box<dyn Incoming + '_>, StoreError>;
 
+    /// Takes what a garbage pass has measured. [`Self::compact_removed`] returns the space of a range with much garbage.
+    fn note_pass(&self, _table: TableId, _range: &KeyRange, _bytes: gc::PassBytes) {}
+
     /// Works a range through of which files may still hold what was removed: its space comes back,
     /// and garbage of it goes again. Whether there may be more of them. Slow.
     ///

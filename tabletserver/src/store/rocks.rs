@@ -15,6 +15,7 @@
 //! | `rocks/lookup.rs` | gets, and the iterators that they reuse |
 //! | `rocks/multi_get.rs` | reads of many rows that lie close together |
 //! | `rocks/merged.rs` | a cursor over the engine and the buffer |
+//! | `rocks/space.rs` | compacts tablets with much garbage |
 //! | `rocks/options.rs` | how the engine is set up |
 
 mod drainer;
@@ -24,11 +25,12 @@ mod merged;
 mod multi_get;
 mod options;
 mod run;
+mod space;
 
 pub use options::RocksConfig;
 
 use super::damage::Damage;
-use super::gc::{FloorFilterFactory, Floors};
+use super::gc::{FloorFilterFactory, Floors, PassBytes};
 use super::leftovers::{Leftovers, Span};
 use super::limits::{BATCH_ROW_BYTES, COLD_READ_BYTES, INSERT_RUN_BYTES, INSERT_SEARCHED_AT_ONCE_BYTES_MAX};
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
@@ -51,8 +53,8 @@ use rocksdb::{
 };
 use run::Run;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use tracing::warn;
 
 /// The rows of a server on disk.
@@ -64,6 +66,7 @@ pub struct RocksStore {
     /// Their size.
     file_bytes: u64,
     debt_scale: DebtScale,
+    wasteful: Mutex<space::Wasteful>,
     lookups: Lookups,
     floors: Arc<Floors>,
     leftovers: Arc<Leftovers>,
@@ -107,6 +110,7 @@ impl RocksStore {
             file_options: file_options(&cache),
             file_bytes: config.file_bytes(),
             debt_scale: DebtScale::of(config),
+            wasteful: Mutex::default(),
             floors,
             leftovers,
             damage,
@@ -380,11 +384,18 @@ impl Store for RocksStore {
         }))
     }
 
+    fn note_pass(&self, table: TableId, range: &KeyRange, bytes: PassBytes) {
+        self.note_if_wasteful(table, range, bytes);
+    }
+
     fn compact_removed(&self) -> Result<bool, StoreError> {
         if self.damage.known().is_some() {
             return Ok(false);
         }
-        let Some((number, span)) = self.leftovers.next() else { return Ok(false) };
+        let Some((number, span)) = self.leftovers.next() else {
+            self.return_space();
+            return Ok(false);
+        };
         // After an error, a flush shows whether the engine has got over it.
         let errors = self.property(properties::BACKGROUND_ERRORS);
         let is_well = errors == 0 || self.flush().is_ok();

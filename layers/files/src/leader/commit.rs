@@ -6,7 +6,7 @@ use crate::bad_request;
 use crate::bug::{Bug, is_seeded};
 use crate::file::{Condition, File, Hash, Upload, UploadId, check_size};
 use crate::key;
-use crate::limits::{FILE_PARTS_MAX, HASHED_CHUNKS, INLINE_BYTES};
+use crate::limits::{FILE_PARTS_MAX, HASHED_CHUNKS, INLINE_BYTES, PASS_WORTHY_BYTES};
 use crate::record::{FileRow, Hashed, UploadRow, encode, pieces};
 use crate::request::Commit;
 use bytes::Bytes;
@@ -99,6 +99,10 @@ impl Group<'_, '_> {
     fn replace(&mut self, present: Option<Present>, row: FileRow, inline: &[u8]) -> Result<File> {
         let file = self.set_file(row, inline)?;
         if let Some(replaced) = present.filter(|_| !is_seeded(Bug::ReplacedLeaks)) {
+            if replaced.row.parts.is_empty() && replaced.row.size >= PASS_WORTHY_BYTES {
+                // Only a delete makes a garbage pass due, which returns the space of the old row. No write has this token.
+                self.rows.delete(key::receipt(self.path, 0))?;
+            }
             self.give_up(replaced.row)?;
         }
         Ok(file)

@@ -132,6 +132,32 @@ fn value(len: usize) -> Body {
 }
 
 #[test]
+fn a_pass_returns_the_space_of_deleted_and_replaced_rows() {
+    for later in [Body::Tombstone(Cause::Deleted), value(1)] {
+        let (disk, all) = (Disk::new(), KeyRange::all());
+        let store = disk.store();
+        for (time, body) in [(1, value(16_000)), (2, later)] {
+            let row = |number: u32| Change::Put {
+                key: number.to_string().into(),
+                body: body.clone(),
+                expires_ms: None,
+            };
+            apply_all(store, at(time), &Vec::from_iter((0..400).map(row)));
+            store.flush().unwrap();
+        }
+        let bytes_at = |floor| {
+            disk.set_floor(at(floor));
+            gc_pass(store, GcPass::new(TABLE, all.clone(), at(floor), &RangeTombstones::new()), 100).unwrap();
+            store.compact_removed().unwrap();
+            store.approximate_bytes(TABLE, &all)
+        };
+        let before = store.approximate_bytes(TABLE, &all);
+        assert_eq!(bytes_at(1), before);
+        assert!(bytes_at(2) < before / 4);
+    }
+}
+
+#[test]
 fn a_tombstone_that_may_hide_another_level_is_kept() {
     let disk = Disk::new();
     let store = disk.store();
