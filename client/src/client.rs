@@ -1,6 +1,7 @@
 //! The client itself: what it shares, how it connects, and calls to the leader of a key.
 
 use crate::channel::{Channels, Lane};
+use crate::endpoints::Endpoints;
 use crate::error::Error;
 use crate::joined;
 use crate::limits::{COPY_SILENCE_MAX, MESSAGE_BYTES_MAX, TABLES_CACHED_MAX, TIMEOUT_DEFAULT};
@@ -41,7 +42,7 @@ use tonic::Status;
 /// Where and how to connect.
 #[derive(Clone, Debug)]
 pub struct Builder {
-    endpoints: Vec<String>,
+    pub(crate) endpoints: Endpoints,
     timeout: Duration,
     tls: Option<TlsSettings>,
     credential: Result<Credential, ApiError>,
@@ -55,7 +56,7 @@ impl Builder {
     /// is enough; the others are learned.
     #[must_use]
     pub fn endpoints<E: Into<String>>(mut self, endpoints: impl IntoIterator<Item = E>) -> Self {
-        self.endpoints = endpoints.into_iter().map(Into::into).collect();
+        self.endpoints.given = endpoints.into_iter().map(Into::into).collect();
         self
     }
 
@@ -116,8 +117,8 @@ impl Builder {
     /// # Errors
     /// `BAD_REQUEST` for an endpoint that is not HOST:PORT, for a token that cannot be one and for
     /// certificates that cannot be used; `UNAVAILABLE` naming every endpoint when none answers.
-    pub async fn connect(self) -> Result<Client, Error> {
-        if self.endpoints.is_empty() {
+    pub async fn connect(mut self) -> Result<Client, Error> {
+        if self.endpoints.given.is_empty() {
             return Err(Error::new(Reason::BadRequest, "no endpoint is given: give at least one HOST:PORT"));
         }
         let credential = self.credential.map_err(Error::from_api)?;
@@ -126,14 +127,14 @@ impl Builder {
         let mut shared =
             Shared::new(self.endpoints.clone(), Channels::new(transport.clone()), self.zone.clone());
         let mut failed = Vec::new();
-        if let Err(error) = shared.reach_one(&self.endpoints, &mut failed, self.timeout).await {
+        if let Err(error) = shared.reach_one(&self.endpoints.all(), &mut failed, self.timeout).await {
             let mut known = self.remember.as_deref().map(remembered::read).unwrap_or_default();
-            known.retain(|address| !self.endpoints.contains(address));
+            known.retain(|address| !self.endpoints.given.contains(address));
             if known.is_empty() || error.reason() == Reason::BadRequest {
                 return Err(error);
             }
-            let all = distinct(self.endpoints.into_iter().chain(known.iter().cloned()));
-            shared = Shared::new(all, Channels::new(transport), self.zone);
+            self.endpoints.given.extend_from_slice(&known);
+            shared = Shared::new(self.endpoints, Channels::new(transport), self.zone);
             shared.reach_one(&known, &mut failed, self.timeout).await?;
         }
         if let Some(path) = self.remember {
@@ -153,7 +154,7 @@ pub struct Client {
 /// What the clones of a client share.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    endpoints: Vec<String>,
+    pub(crate) endpoints: Endpoints,
     pub(crate) channels: Channels,
     pub(crate) pipes: Pipes,
     pub(crate) edit_pipes: Pipes,
@@ -178,7 +179,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    fn new(endpoints: Vec<String>, channels: Channels, zone: Option<String>) -> Self {
+    fn new(endpoints: Endpoints, channels: Channels, zone: Option<String>) -> Self {
         Self {
             endpoints,
             channels,
@@ -230,13 +231,13 @@ impl Shared {
 
     /// The addresses that the client was given.
     pub(crate) fn endpoints(&self) -> &[String] {
-        &self.endpoints
+        &self.endpoints.given
     }
 
     /// Addresses to ask for routes, the most promising first.
     pub(crate) fn sources(&self) -> Vec<String> {
         let last = self.last_source.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let all = last.into_iter().chain(self.endpoints.iter().cloned()).chain(self.routes.addresses());
+        let all = last.into_iter().chain(self.endpoints.all()).chain(self.routes.addresses());
         distinct(all)
     }
 
@@ -248,7 +249,7 @@ impl Shared {
 
     /// Addresses that may be masters, the most promising first.
     pub(crate) fn master_candidates(&self) -> Vec<String> {
-        distinct(self.routes.masters().into_iter().chain(self.endpoints.iter().cloned()))
+        distinct(self.routes.masters().into_iter().chain(self.endpoints.all()))
     }
 
     pub(crate) fn remember_source(&self, address: &str) {
@@ -446,7 +447,7 @@ impl Client {
     #[must_use]
     pub fn builder() -> Builder {
         Builder {
-            endpoints: Vec::new(),
+            endpoints: Endpoints::default(),
             timeout: TIMEOUT_DEFAULT,
             tls: None,
             credential: Ok(Credential::default()),

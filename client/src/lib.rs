@@ -38,7 +38,7 @@
 // - `room.rs`, `publisher.rs`: subscribers and publishers of rooms
 // - `relay.rs`: a subscriber that passes messages on to others
 // - `admin/`: what operators ask of a cluster
-// - `remembered.rs`: addresses of the cluster on the disk of a client
+// - `endpoints.rs`, `remembered.rs`: addresses of the cluster that clients share, and that they keep on disk
 mod admin;
 mod changes;
 mod channel;
@@ -46,6 +46,7 @@ mod client;
 mod consumer;
 mod copies;
 mod edit;
+mod endpoints;
 mod error;
 mod first_page;
 mod fragment;
@@ -101,6 +102,8 @@ pub use ebla_kernel::shape::sums::{Column, Histogram, StepSums, Sums};
 pub use ebla_proto::error::Reason;
 pub use ebla_proto::v1;
 pub use ebla_tls::{Mode as TlsMode, TlsSettings};
+#[doc(hidden)]
+pub use endpoints::Endpoints;
 pub use error::Error;
 pub use log::{GroupPosition, GroupSettings, LogGroup, LogMessage, LogStream, ReadLog};
 pub use outcome::{Committed, MalformedTicket, Outcome, Ticket};

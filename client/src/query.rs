@@ -211,7 +211,7 @@ impl Client {
         Err(last)
     }
 
-    /// Announces a worker to all masters.
+    /// Announces a worker to all masters, and tells the clients that share its endpoints where they are.
     ///
     /// # Errors
     /// If none of them accepts it.
@@ -219,11 +219,15 @@ impl Client {
     pub async fn announce_worker(&self, request: &v1::AnnounceWorkerRequest) -> Result<(), Error> {
         let client = &self.with_timeout(ANNOUNCE_TIMEOUT);
         client.authenticate().await?;
+        self.shared.endpoints.set_masters(self.shared.routes.masters());
+        let servers = self.shared.routes.servers();
+        let masters =
+            self.shared.master_candidates().into_iter().filter(|address| !servers.contains(address));
         let announce = |address: String| async move {
             let mut service = WorkerServiceClient::new(client.shared.channels.get(&address, Lane::Calls)?);
             client.within(service.announce_worker(request.clone())).await.map(drop)
         };
-        let answers = join_all(self.shared.master_candidates().into_iter().map(announce)).await;
+        let answers = join_all(masters.map(announce)).await;
         answers.into_iter().rev().reduce(Result::or).unwrap_or(Ok(()))
     }
 }

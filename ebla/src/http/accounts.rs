@@ -2,7 +2,7 @@
 //! WebSockets. [`ebla_gateway::Accounts`] caches them.
 
 use super::rooms::Hub;
-use ebla_client::{Client, Error, TlsSettings};
+use ebla_client::{Client, Endpoints, Error, TlsSettings};
 use ebla_gateway::LazyClient;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// Addresses of masters and tablet servers, that of this process first.
-    pub endpoints: Vec<String>,
+    pub endpoints: Endpoints,
     /// The CAs of the cluster; none: connections are plain.
     pub tls: Option<TlsSettings>,
     /// The zone of this process.

@@ -193,7 +193,7 @@ mod tests {
     async fn early(path: &str, last_event_id: &str) -> StatusCode {
         let site = Site(Arc::new(Shared {
             pages: Pages::default(),
-            accounts: Accounts::new(Cluster { endpoints: Vec::new(), tls: None, zone: None }),
+            accounts: Accounts::new(Cluster { endpoints: Vec::new().into(), tls: None, zone: None }),
             origins: Origins::default(),
             needs_tls: false,
             bodies: Capacity::default(),

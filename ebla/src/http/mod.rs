@@ -91,7 +91,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn;
 use body::Capacity;
-use ebla_client::{Reason, TlsSettings};
+use ebla_client::{Endpoints, Reason, TlsSettings};
 use ebla_proto::access::Mode;
 use ebla_tls::Transport;
 use load::Places;
@@ -106,7 +106,7 @@ use trouble::Trouble;
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Addresses of masters and tablet servers, that of this process first.
-    pub endpoints: Vec<String>,
+    pub endpoints: Endpoints,
     /// The certificates of the process.
     pub tls: Option<TlsSettings>,
     /// Other origins whose web pages may call.
@@ -164,11 +164,11 @@ pub async fn bind(address: &str) -> anyhow::Result<TcpListener> {
 /// When the certificates cannot be used.
 pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow::Result<Server> {
     let Settings { endpoints, tls, origins, zone } = settings;
-    let own = endpoints.first().map(String::as_str).unwrap_or_default();
+    let own = endpoints.given().first().map(String::as_str).unwrap_or_default();
     let transport = Transport::of_server(tls.as_ref(), own)?;
     let site = Site(Arc::new(Shared {
         pages,
-        origins: Origins::new(&origins, endpoints.iter().map(String::as_str)),
+        origins: Origins::new(&origins, endpoints.given().iter().map(String::as_str)),
         needs_tls: tls.as_ref().is_some_and(TlsSettings::proves_servers),
         accounts: Accounts::new(Cluster { endpoints, tls, zone }),
         bodies: Capacity::default(),
@@ -188,7 +188,7 @@ pub type SiteGuard = Arc<dyn Fn(&Parts) -> Result<(), String> + Send + Sync>;
 /// The checks of `Origin` and `Host` for another port, which listens at `bound`. A link or an `<img>` on any site
 /// passes, because it sends no `Origin`. Programs may use any name for a port that is not on loopback.
 pub fn site_guard(settings: &Settings, bound: SocketAddr) -> SiteGuard {
-    let origins = Origins::new(&settings.origins, settings.endpoints.iter().map(String::as_str));
+    let origins = Origins::new(&settings.origins, settings.endpoints.given().iter().map(String::as_str));
     let message = |trouble: Trouble| trouble.object()["message"].as_str().unwrap_or_default().to_owned();
     Arc::new(move |Parts { headers, .. }| {
         origins.judge(headers).map_err(message)?;

@@ -29,7 +29,7 @@ impl Gateway {
             warn_if_open(bound);
         }
         let transport =
-            Transport::of_server(tls.as_ref(), endpoints.first().map_or(address, String::as_str))?;
+            Transport::of_server(tls.as_ref(), endpoints.given().first().map_or(address, String::as_str))?;
         let needs_tls = tls.as_ref().is_some_and(TlsSettings::proves_servers);
         let cluster = Cluster::AsCaller(Accounts::new(endpoints, tls, zone));
         crate::stderr::print(&format!("Bigtable's API at {bound}"));

@@ -69,7 +69,12 @@ async fn run_plan(
         network: None,
     };
     let endpoints = [&settings.advertised.masters[..], &settings.advertised.servers].concat();
-    let reach = http::Settings { endpoints, tls: protection.tls.clone(), origins: Vec::new(), zone: None };
+    let reach = http::Settings {
+        endpoints: endpoints.into(),
+        tls: protection.tls.clone(),
+        origins: Vec::new(),
+        zone: None,
+    };
     let gateway = Gateway::start(args.bigtable.as_deref(), &reach).await?;
     let token = std::fs::read_to_string(args.data_dir.join(DEV_FILE))
         .ok()
@@ -95,6 +100,7 @@ async fn run_plan(
         ),
         listener,
         postgres,
+        addresses: None,
         data_dir: &args.data_dir.join("worker"),
         does: clap::ValueEnum::value_variants(),
         master_keys: args.master_keys.source(),

@@ -46,14 +46,18 @@ impl Door {
     ) -> anyhow::Result<Option<(http::Server, String)>> {
         let Some(listener) = self.listener else { return Ok(None) };
         let address = listener.local_addr()?;
-        let endpoints = plan.masters.iter().chain(&plan.servers).cloned().collect();
+        let endpoints: Vec<_> = plan.masters.iter().chain(&plan.servers).cloned().collect();
         let (tls, origins) = (protection.tls.clone(), args.web.origins(Some(&address.to_string())));
         // On this machine a browser needs no certificate.
         let is_encrypted = tls.is_some() && !address.ip().is_loopback();
         if tls.is_none() {
             warn_if_open(address);
         }
-        let server = http::start(listener, pages.clone(), Settings { endpoints, tls, origins, zone: None })?;
+        let server = http::start(
+            listener,
+            pages.clone(),
+            Settings { endpoints: endpoints.into(), tls, origins, zone: None },
+        )?;
         let bound = address.to_string();
         let address = match (&args.web.http_advertise, &args.advertise) {
             (Some(advertised), _) => advertised.of(&bound),

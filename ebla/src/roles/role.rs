@@ -170,7 +170,7 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
         ..master
     };
     let (origins, zone) = (args.web.origins(args.http.as_deref()), std::env::var("EBLA_ZONE").ok());
-    let http = http::Settings { endpoints, tls: config.tls.clone(), origins, zone };
+    let http = http::Settings { endpoints: endpoints.into(), tls: config.tls.clone(), origins, zone };
     let s3 = S3Port::start(&args.web, &http, own_token).await?;
     run(async { Ok(Master::start(config).await?) }, (args.http.as_deref(), None), s3, http).await
 }
@@ -187,7 +187,7 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
     let endpoints =
         [std::slice::from_ref(advertise.as_ref().unwrap_or(&args.listen)), &args.masters].concat();
     let (origins, zone) = (args.web.origins(args.http.as_deref()), Some(args.zone.clone()));
-    let http = http::Settings { endpoints, tls: tls.clone(), origins, zone };
+    let http = http::Settings { endpoints: endpoints.into(), tls: tls.clone(), origins, zone };
     let config = ebla_tabletserver::Config {
         auth: args.auth.auth.map(Mode::from).unwrap_or_default(),
         is_auth_given: args.auth.auth.is_some(),
@@ -257,7 +257,7 @@ async fn run<R: Role>(
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
     let (pages, is_encrypted) = (Pages::default(), http.tls.is_some());
-    if let Some(own) = http.endpoints.first() {
+    if let Some(own) = http.endpoints.given().first() {
         warn_if_wildcard(own);
     }
     let gateway = Gateway::start(bigtable, &http).await?;

@@ -35,14 +35,14 @@ impl S3Port {
         if tls.is_none() {
             warn_if_open(bound);
         }
-        let builder = tls.clone().into_iter().fold(Client::builder().endpoints(&endpoints), Builder::tls);
+        let builder = tls.clone().into_iter().fold(endpoints.builder(), Builder::tls);
         let secrets = Arc::new(Secrets {
             builder: token.into_iter().fold(builder, Builder::token),
             client: OnceCell::new(),
             cached: Mutex::default(),
         });
         let settings = ebla_s3::Settings {
-            transport: Transport::of_server(tls.as_ref(), endpoints.first().unwrap_or(address))?,
+            transport: Transport::of_server(tls.as_ref(), endpoints.given().first().unwrap_or(address))?,
             needs_tls: tls.as_ref().is_some_and(TlsSettings::proves_servers),
             accounts: Accounts::new(endpoints, tls, zone),
             credentials: Arc::new(move |access_key| Box::pin(Arc::clone(&secrets).look_up(access_key))),

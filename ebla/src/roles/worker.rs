@@ -8,7 +8,7 @@ use crate::exit::Failure;
 use crate::http::{self, Pages, Settings, connection_limit};
 use crate::signals::Signals;
 use anyhow::Context as _;
-use ebla_client::{Client, Error, Reason, TlsSettings, v1};
+use ebla_client::{Error, Reason, TlsSettings, v1};
 use ebla_feed::{Feeds, Opener};
 use ebla_gateway::{Accounts, GrpcPort, Port};
 use ebla_keys::KeySource;
@@ -18,9 +18,10 @@ use ebla_search::SearchService;
 use ebla_sql::{Engine, Sinks};
 use ebla_tabletserver::machine;
 use ebla_tls::Transport;
+use ring::digest::{SHA256, digest};
 use std::fs::{File, TryLockError};
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +80,8 @@ pub struct Plan<'a> {
     pub advertised: String,
     pub postgres: Option<TcpListener>,
     pub data_dir: &'a Path,
+    /// The file in which it keeps the addresses of the cluster.
+    pub addresses: Option<PathBuf>,
     pub memory: Option<u64>,
     pub queries: &'a Queries,
     pub cluster: &'a Settings,
@@ -116,8 +119,8 @@ impl Worker {
         let spill = plan.data_dir.join("spill");
         let lock = open_spill(&spill)?;
         let memory = plan.memory.unwrap_or_else(|| machine::memory_budget(MEMORY_SHARE));
-        let builder =
-            tls.clone().into_iter().fold(Client::builder().endpoints(&endpoints), ebla_client::Builder::tls);
+        let builder = tls.clone().into_iter().fold(endpoints.builder(), ebla_client::Builder::tls);
+        let builder = plan.addresses.into_iter().fold(builder, ebla_client::Builder::remember);
         let feeds = Feeds::new(
             plan.advertised.clone(),
             plan.token.into_iter().fold(builder, ebla_client::Builder::token),
@@ -233,12 +236,18 @@ impl Worker {
     }
 }
 
+/// Other masters may be those of another cluster, so each list has its own file.
+fn addresses_name(masters: &[String]) -> String {
+    let hash = digest(&SHA256, masters.join(",").as_bytes());
+    format!("addresses-{}", ebla_proto::hex::to_hex(&hash.as_ref()[..8]))
+}
+
 /// `ebla worker`.
 pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode> {
     let (mut signals, listen, pages) =
         (Signals::listen()?, args.listen.unwrap_or_default(), Pages::without_gate());
     let cluster = Settings {
-        endpoints: args.masters,
+        endpoints: args.masters.into(),
         tls: global.tls.settings()?,
         origins: args.web.origins(args.http.as_deref()),
         zone: Some(args.zone),
@@ -257,6 +266,7 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         listener,
         advertised: args.advertise.map_or_else(|| listen.clone(), |advertised| advertised.of(&listen)),
         postgres: args.queries.postgres.as_deref().map(bind).transpose()?,
+        addresses: args.data_dir.as_ref().map(|dir| dir.join(addresses_name(cluster.endpoints.given()))),
         data_dir: &args.data_dir.unwrap_or_default(),
         memory: args.memory,
         queries: &args.queries,

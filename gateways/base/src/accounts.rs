@@ -2,7 +2,7 @@
 //! what that token allows. None presents a token or a certificate of this process.
 
 use crate::limits::{ACCOUNT_IDLE, ACCOUNTS_MAX, CALL_TIMEOUT};
-use ebla_client::{Client, Error, TlsSettings};
+use ebla_client::{Client, Endpoints, Error, TlsSettings};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -25,7 +25,7 @@ pub struct LazyClient {
 }
 
 struct Cluster {
-    endpoints: Vec<String>,
+    endpoints: Endpoints,
     tls: Option<TlsSettings>,
     zone: Option<String>,
     /// The client from which those of the callers derive.
@@ -61,10 +61,10 @@ impl<A: From<LazyClient>> Accounts<A> {
     /// An empty cache for the cluster at `endpoints`. Clients use only the CAs of `tls`. `zone` is that of
     /// this process.
     #[must_use]
-    pub fn new(endpoints: Vec<String>, tls: Option<TlsSettings>, zone: Option<String>) -> Self {
+    pub fn new(endpoints: impl Into<Endpoints>, tls: Option<TlsSettings>, zone: Option<String>) -> Self {
         // The certificate of this process would allow everything.
         let tls = tls.map(|tls| TlsSettings { own: None, ..tls });
-        let cluster = Arc::new(Cluster { endpoints, tls, zone, client: OnceCell::new() });
+        let cluster = Arc::new(Cluster { endpoints: endpoints.into(), tls, zone, client: OnceCell::new() });
         Self { cluster, cached: Mutex::new(Cache { accounts: HashMap::new(), swept: Instant::now() }) }
     }
 
@@ -109,7 +109,7 @@ impl LazyClient {
 
 impl Cluster {
     async fn connect(&self) -> Result<Client, Error> {
-        let mut builder = Client::builder().endpoints(&self.endpoints).timeout(CALL_TIMEOUT);
+        let mut builder = self.endpoints.builder().timeout(CALL_TIMEOUT);
         if let Some(tls) = &self.tls {
             builder = builder.tls(tls.clone());
         }

@@ -93,13 +93,15 @@ impl RouteService for Route {
         }
         let has_news =
             request.newer_than == 0 || self.shared.raft.view().state().version() > request.newer_than;
-        let map = if has_news {
-            let mut map = whole_map(&self.shared, &names);
-            narrow(&self.shared, &caller, &mut map);
-            map
+        let mut map = if has_news {
+            whole_map(&self.shared, &names)
         } else {
-            empty_map(&self.shared, &self.shared.raft.view().state())
+            // A worker asks the servers for the masters when all that it knows are replaced.
+            let state = self.shared.raft.view().state();
+            let servers = state.servers().map(|server| one_server(&self.shared, server)).collect();
+            RouteMap { servers, ..empty_map(&self.shared, &state) }
         };
+        narrow(&self.shared, &caller, &mut map);
         Ok(Response::new(routes_answer(&request, map)))
     }
 

@@ -279,7 +279,7 @@ mod tests {
     /// What a client hears that sends these frames.
     async fn answers(sent: &[Vec<u8>]) -> Vec<u8> {
         let (mut client, server) = duplex(100);
-        let account = Accounts::new(Cluster { endpoints: Vec::new(), tls: None, zone: None }).of(None);
+        let account = Accounts::new(Cluster { endpoints: Vec::new().into(), tls: None, zone: None }).of(None);
         let talk = Talk::new(server, Arc::default(), account, Capacity::default());
         tokio::spawn(talk.run());
         let mut heard = Vec::new();
