@@ -413,7 +413,10 @@ impl Gate {
         let (mut unverified, mut refused) = (BadJwt::Audience, None);
         for users in ids.iter().filter_map(|id| known.users(*id)).filter(|it| jwt.is_for(&it.issuer.audience))
         {
-            match jwt.verify(&users.issuer).map(|user| accept(users.log_in(user))) {
+            match jwt
+                .verify(&users.issuer)
+                .map(|user| users.log_in(user).map_err(Stranger::Jwt).and_then(accept))
+            {
                 Ok(Ok(login)) => {
                     known.verified.insert(hash, login.clone());
                     return Ok(login);

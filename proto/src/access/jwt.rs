@@ -45,6 +45,8 @@ pub(super) enum BadJwt {
     /// This claim or header parameter is missing, or has the wrong type.
     Field(&'static str),
     Subject,
+    /// The subject would become part of a key, where `%` begins an escape in some tables and not in others.
+    Percent,
     Issuer,
     Audience,
     NoKey,
@@ -214,6 +216,7 @@ impl fmt::Display for BadJwt {
                 "the JWT's `sub` must have 1 to {SUBJECT_BYTES_MAX} bytes, and no `/` or control character: \
                  {CONFIGURE}"
             ),
+            Self::Percent => write!(f, "the JWT's `sub` has a `%`, which is ambiguous in a key: {CONFIGURE}"),
             Self::Issuer => f.write_str(
                 "no access token has the JWT's issuer, or it was revoked: compare `iss` with `ebla token list`",
             ),

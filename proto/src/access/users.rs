@@ -1,7 +1,7 @@
 //! What a gate keeps for the users of identity providers: their usage, and the JWTs that it has verified.
 
 use super::caller::Pass;
-use super::jwt::User;
+use super::jwt::{BadJwt, User};
 use super::limits::VERIFIED_JWTS_MAX;
 use super::usage::{Usage, sweep};
 use ebla_kernel::access::{Grant, Holder, Identity, Rights};
@@ -35,14 +35,17 @@ impl Users {
         Some(Self { token: token.clone(), issuer, usages })
     }
 
-    pub fn log_in(&self, user: User) -> Login {
+    pub fn log_in(&self, user: User) -> Result<Login, BadJwt> {
         let (id, subject) = (self.token.id, &user.subject);
         let grants: Vec<Grant> = self.token.grants.iter().map(|grant| grant.of_user(subject)).collect();
+        if subject.contains('%') && grants != self.token.grants {
+            return Err(BadJwt::Percent);
+        }
         let holder =
             Holder { id, name: format!("{} ({subject})", self.token.name), rights: Rights::new(&grants) };
         let usage = self.usages.lock().unwrap_or_else(PoisonError::into_inner).of(subject);
         let pass = Pass { id, secret: self.token.secret, user: Some(Arc::new(user)), usage };
-        (Arc::new(Identity::Token(holder)), pass)
+        Ok((Arc::new(Identity::Token(holder)), pass))
     }
 }
 
