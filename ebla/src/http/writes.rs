@@ -4,6 +4,7 @@ use super::answers::{Answer, json};
 use super::api::Call;
 use super::conditions::{Conditions, Judge, tag};
 use super::limits::CONDITION_LOOKS_MAX;
+use super::session::token_of;
 use super::trouble::Trouble;
 use crate::operations::Returns;
 use crate::operations::rows::Written;
@@ -12,6 +13,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use ebla_client::{AckLevel, Action, Batch, Committed, Condition, Hlc, Outcome, Reason, Token, WriteOptions};
+use ebla_proto::access::claimed_holder;
 use ring::digest::{Context, SHA256};
 use uuid::Uuid;
 
@@ -21,8 +23,8 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// No row has a version with this timestamp.
 const NO_VERSION: Hlc = Hlc(1);
 
-/// How a caller has named a write. Different requests with the same header have different names: only a retry
-/// may be left out.
+/// How a caller has named a write. Different requests or callers with the same header have different names: only a
+/// retry may be left out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Name {
     /// With the time of the first try: servers remember it for some minutes after that.
@@ -41,19 +43,27 @@ impl Name {
         if let Some(id) = id.filter(|id| id.get_version_num() == 7) {
             let client = id.as_u128();
             let issued_ms = u64::try_from(client >> 80).unwrap_or(u64::MAX);
-            return Some(Self::Dated(Token { issued_ms, client, seq: u64::from_be_bytes(hash_of(request)) }));
+            return Some(Self::Dated(Token {
+                issued_ms,
+                client,
+                seq: u64::from_be_bytes(hash_of(headers, request)),
+            }));
         }
-        Some(Self::Undated(u128::from_be_bytes(hash_of(request.chain([key.as_bytes()])))))
+        Some(Self::Undated(u128::from_be_bytes(hash_of(headers, request.chain([key.as_bytes()])))))
     }
 }
 
-/// The first bytes of a hash of some parts. Each counts with its length, so none runs into the next one.
-fn hash_of<'a, const N: usize>(parts: impl Iterator<Item = &'a [u8]>) -> [u8; N] {
+/// The first bytes of a hash of the caller and some parts. Each counts with its length, so none runs into the next one.
+fn hash_of<'a, const N: usize>(headers: &HeaderMap, parts: impl Iterator<Item = &'a [u8]>) -> [u8; N] {
     let mut hash = Context::new(&SHA256);
-    for part in parts {
+    let mut add = |part: &[u8]| {
         hash.update(&(part.len() as u64).to_be_bytes());
         hash.update(part);
+    };
+    if let Some(token) = token_of(headers) {
+        add(claimed_holder(token).as_bytes());
     }
+    parts.for_each(add);
     let hash = hash.finish();
     let hash: &[u8] = hash.as_ref();
     *hash.first_chunk::<N>().expect("a hash has 32 bytes")
@@ -63,7 +73,10 @@ impl Call {
     /// The token of a write to a wide table: the hash of its `Idempotency-Key`, its address and what it `said`.
     pub fn idempotency_token(&self, said: &[&[u8]]) -> Option<Bytes> {
         let named = [self.headers.get(IDEMPOTENCY_KEY)?.as_bytes(), self.target.as_bytes()];
-        Some(Bytes::copy_from_slice(&hash_of::<16>(named.into_iter().chain(said.iter().copied()))))
+        Some(Bytes::copy_from_slice(&hash_of::<16>(
+            &self.headers,
+            named.into_iter().chain(said.iter().copied()),
+        )))
     }
 
     /// Writes a batch in the name of the caller. `said` is what the request says of the batch behind its

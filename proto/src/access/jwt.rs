@@ -22,9 +22,9 @@ pub(super) struct Jwt<'a> {
     key_id: Option<String>,
     pub issuer: String,
     audiences: Vec<String>,
-    subject: String,
+    pub subject: String,
     not_before_ms: u64,
-    expires_ms: u64,
+    pub expires_ms: u64,
 }
 
 /// What a verified JWT proves.

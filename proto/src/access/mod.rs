@@ -15,6 +15,7 @@
 //! | `layer.rs` | the gate before all services of a server |
 //! | `gate.rs`, `stranger.rs` | the known tokens; why a token is not accepted |
 //! | `jwt.rs`, `users.rs` | JSON Web Tokens; what the gate keeps for their users |
+//! | `claimed.rs` | what a gateway reads from a token |
 //! | `recorded.rs` | the mode that a data directory remembers |
 //! | `caller.rs`, `messages.rs` | the caller as services see it; which rows a request is about |
 //! | `usage.rs`, `fair_use.rs` | what a token uses of this server, and what happens at its limits |
@@ -33,6 +34,7 @@ mod admin;
 mod audit;
 mod caller;
 mod calls;
+mod claimed;
 mod credential;
 mod fair_use;
 mod gate;
@@ -58,6 +60,7 @@ pub use admin::AdminSecrets;
 pub use audit::{Audit, AuditLog};
 pub use caller::Caller;
 pub use calls::{CALLS, Call, Needs};
+pub use claimed::{claimed_expiry_ms, claimed_holder};
 pub use credential::{Credential, Line};
 pub use ebla_kernel::access::{Action, Keys, Object};
 pub use gate::{Gate, GateSettings, Mode, Peer, Proof};
