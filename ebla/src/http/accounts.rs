@@ -20,7 +20,7 @@ pub struct Cluster {
 
 /// The holder of one token, or everybody who shows none.
 pub struct Account {
-    client: LazyClient,
+    pub(super) client: LazyClient,
     hub: OnceCell<Arc<Hub>>,
 }
 

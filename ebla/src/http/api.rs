@@ -20,7 +20,9 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
-use ebla_client::Client;
+use ebla_client::{Client, Error};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use hyper::upgrade::OnUpgrade;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
@@ -52,6 +54,19 @@ impl Call {
     /// When no server answers.
     pub async fn client(&self) -> Result<Client, Trouble> {
         Ok(self.account.client().await?)
+    }
+
+    /// Resolves when the caller's token has expired or was revoked. Then its socket must close.
+    ///
+    /// # Errors
+    /// When that has happened already, or no server answers.
+    pub async fn token_end(&self) -> Result<BoxFuture<'static, Error>, Trouble> {
+        Ok(match self.site.0.pages.gate() {
+            Some(gate) => {
+                gate.caller(&self.headers, self.address).await?.line_ended().map(Error::from).boxed()
+            }
+            None => self.account.client.token_end().await?.boxed(),
+        })
     }
 }
 

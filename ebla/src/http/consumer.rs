@@ -88,12 +88,13 @@ pub async fn open(mut call: Call) -> Answer {
     let group = group.ok_or_else(|| Trouble::bad_request("name the consumer group: ?group=NAME"))?;
     let handshake = Handshake::of(&mut call)?;
     let (place, memory) = (call.site.place_for_stream()?, call.site.bodies().clone());
+    let token_end = call.token_end().await?;
     let options = ConsumeOptions { redeliver_after, messages_max };
     let consumer = call.client().await?.consume(&table, topic.clone(), group, options)?;
     // A client that is at work on a message takes no others.
     call.stalls.allow();
     Ok(handshake.accept(|socket| async move {
-        Work::new(consumer, topic, memory).run(socket).await;
+        Work::new(consumer, topic, memory, token_end).run(socket).await;
         drop(place);
     }))
 }
@@ -169,10 +170,11 @@ struct Work {
     asked: FuturesUnordered<BoxFuture<'static, (Bytes, Option<Named>)>>,
     /// Why the socket ends, once it does.
     closing: Option<Closing>,
+    token_end: BoxFuture<'static, Error>,
 }
 
 impl Work {
-    fn new(consumer: Consumer, topic: Bytes, memory: Capacity) -> Self {
+    fn new(consumer: Consumer, topic: Bytes, memory: Capacity, token_end: BoxFuture<'static, Error>) -> Self {
         Self {
             consumer,
             topic,
@@ -183,6 +185,7 @@ impl Work {
             deliveries: Deliveries::default(),
             asked: FuturesUnordered::new(),
             closing: None,
+            token_end,
         }
     }
 
@@ -254,6 +257,7 @@ impl Work {
                     self.take(&space);
                     space.clear();
                 }
+                refusal = &mut self.token_end, if goes_on => self.give(Some(Err(refusal))),
                 consumed = self.consumer.next(), if gives => self.give(consumed),
                 Some((answer, refused)) = self.asked.next() => {
                     if let Some(named) = refused {

@@ -1,6 +1,7 @@
 //! Clients of the cluster on behalf of callers. Each presents the token of its caller, so each server decides
 //! what that token allows. None presents a token or a certificate of this process.
 
+use crate::expiry::{TokenCheck, TokenEnd};
 use crate::limits::{ACCOUNT_IDLE, ACCOUNTS_MAX, CALL_TIMEOUT};
 use ebla_client::{Client, Endpoints, Error, TlsSettings};
 use std::collections::HashMap;
@@ -22,6 +23,7 @@ pub struct LazyClient {
     cluster: Arc<Cluster>,
     token: Option<String>,
     client: OnceCell<Client>,
+    check: TokenCheck,
 }
 
 struct Cluster {
@@ -83,7 +85,12 @@ impl<A: From<LazyClient>> Accounts<A> {
             cached.sweep(now);
         }
         let (cluster, client) = (Arc::clone(&self.cluster), OnceCell::new());
-        let account = Arc::new(A::from(LazyClient { cluster, token: token.clone(), client }));
+        let account = Arc::new(A::from(LazyClient {
+            cluster,
+            token: token.clone(),
+            client,
+            check: TokenCheck::default(),
+        }));
         cached.accounts.insert(token, Cached { account: Arc::clone(&account), used: now });
         account
     }
@@ -96,6 +103,14 @@ impl LazyClient {
     /// `UNAVAILABLE` when no server answers. The next call tries again.
     pub async fn get(&self) -> Result<Client, Error> {
         self.client.get_or_try_init(|| self.connect()).await.cloned()
+    }
+
+    /// What ends the connections and streams of this token.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    pub async fn token_end(&self) -> Result<TokenEnd, Error> {
+        Ok(self.check.join(self.get().await?, self.token.as_deref()))
     }
 
     async fn connect(&self) -> Result<Client, Error> {

@@ -15,7 +15,7 @@
 //! | `slot.rs` | the connection limit, and the metrics of connections |
 //! | `connection.rs` | one connection: TLS, and the write timeout |
 //! | `budget.rs` | the memory that requests share |
-//! | `accounts.rs` | a client for each access token |
+//! | `accounts.rs`, `expiry.rs` | a client for each access token; the end of a token |
 //! | `limits.rs` | every bound with its reason |
 //! | `grpc.rs` | a port for gRPC services |
 //!
@@ -65,6 +65,7 @@
 mod accounts;
 mod budget;
 mod connection;
+mod expiry;
 mod grpc;
 mod limits;
 mod port;
@@ -75,6 +76,7 @@ mod tests;
 pub use accounts::{Accounts, LazyClient};
 pub use budget::{Budget, BudgetError, Reservation};
 pub use connection::{Connection, Incoming, Stalls, StopSignal};
+pub use expiry::TokenEnd;
 pub use grpc::{GrpcPort, bearer_token};
 pub use port::Port;
 pub use slot::ConnectionLimit;

@@ -21,6 +21,9 @@ pub const ACCOUNTS_MAX: usize = 1_000;
 /// How long an unused client stays in the cache.
 pub const ACCOUNT_IDLE: Duration = Duration::from_secs(5 * 60);
 
+/// How often the token of open connections is checked. Each check counts for its rate limit.
+pub const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Timeout of a call to the cluster.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 

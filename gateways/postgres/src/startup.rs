@@ -5,7 +5,7 @@ use crate::limits::{BUDGET_BYTES, PASSWORD_BYTES_MAX, STARTUP_BYTES_MAX, STARTUP
 use crate::wire::{Body, Wire, lost, malformed, put_text, refusal};
 use bytes::BufMut as _;
 use ebla_client::{Client, Error, Reason};
-use ebla_gateway::{Accounts, Budget, ConnectionLimit, Incoming, Port};
+use ebla_gateway::{Accounts, Budget, ConnectionLimit, Incoming, Port, TokenEnd};
 use ebla_sql::{Engine, Session};
 use ebla_tls::Transport;
 use std::collections::HashMap;
@@ -64,17 +64,24 @@ impl Server {
         let (deadline, late) = (Instant::now() + STARTUP_TIMEOUT, |_| lost(io::ErrorKind::TimedOut.into()));
         let mut wire = timeout_at(deadline, self.negotiate(incoming)).await.map_err(late)?.map_err(lost)?;
         let ended = match timeout_at(deadline, self.log_in(&mut wire, is_local)).await.map_err(late)? {
-            Ok(Some(session)) => {
+            Ok(Some((session, token_end))) => {
                 // The first half stands for a process id, which is positive.
                 let key = (rand::random::<u64>() >> 1).to_be_bytes();
                 self.cancellers().insert(key, session.canceller());
                 wire.send(b'K', |out| out.extend(key));
-                let ended = serve(&mut wire, session, stop).await;
+                let ended = tokio::select! {
+                    biased;
+                    refusal = token_end => Err(refusal),
+                    ended = serve(&mut wire, session, stop) => ended,
+                };
                 self.cancellers().remove(&key);
                 ended
             }
             other => other.map(drop),
         };
+        if wire.is_torn {
+            return ended;
+        }
         if let Err(error) = &ended {
             wire.report("FATAL", error);
         }
@@ -109,7 +116,7 @@ impl Server {
     }
 
     /// None after a request to cancel.
-    async fn log_in(&self, wire: &mut Wire, is_local: bool) -> Result<Option<Session>, Error> {
+    async fn log_in(&self, wire: &mut Wire, is_local: bool) -> Result<Option<(Session, TokenEnd)>, Error> {
         let message = wire.receive_untagged(STARTUP_BYTES_MAX).await?;
         let (mut body, mut settings) = (Body(&message), Vec::new());
         let version = body.u32()?;
@@ -130,7 +137,8 @@ impl Server {
                 extensions.iter().for_each(|(name, _)| put_text(out, name));
             });
         }
-        let mut session = Session::new(Arc::clone(&self.engine), self.authenticate(wire, is_local).await?);
+        let (client, token_end) = self.authenticate(wire, is_local).await?;
+        let mut session = Session::new(Arc::clone(&self.engine), client);
         for (name, value) in settings {
             match name.to_ascii_lowercase().as_str() {
                 // JDBC always sends the zone of its machine. It is told UTC below.
@@ -153,11 +161,11 @@ impl Server {
                     .for_each(|text| put_text(out, text))
             });
         }
-        Ok(Some(session))
+        Ok(Some((session, token_end)))
     }
 
     /// Asks for a password only if the cluster refuses callers without a token.
-    async fn authenticate(&self, wire: &mut Wire, is_local: bool) -> Result<Client, Error> {
+    async fn authenticate(&self, wire: &mut Wire, is_local: bool) -> Result<(Client, TokenEnd), Error> {
         let anonymous = self.client(None).await;
         let needs_token = anonymous.as_ref().is_err_and(|error| error.reason() == Reason::Unauthenticated);
         if (needs_token || self.tls.is_some()) && wire.socket.is_plain() && !is_local {
@@ -176,8 +184,10 @@ impl Server {
             .map_err(|error| error.context("the password must be an access token"))
     }
 
-    async fn client(&self, token: Option<String>) -> Result<Client, Error> {
-        let client = self.accounts.of(token).get().await?;
-        client.authenticate().await.map(|()| client)
+    async fn client(&self, token: Option<String>) -> Result<(Client, TokenEnd), Error> {
+        let account = self.accounts.of(token);
+        let client = account.get().await?;
+        client.authenticate().await?;
+        Ok((client, account.token_end().await?))
     }
 }

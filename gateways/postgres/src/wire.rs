@@ -77,6 +77,8 @@ pub(crate) fn put_sized(out: &mut Vec<u8>, extra: usize, content: impl FnOnce(&m
 
 /// One connection, with its buffers.
 pub(crate) struct Wire {
+    /// A write was interrupted, so no further message can follow.
+    pub(crate) is_torn: bool,
     pub(crate) socket: Connection,
     pub(crate) budget: Budget,
     input: BytesMut,
@@ -86,7 +88,7 @@ pub(crate) struct Wire {
 
 impl Wire {
     pub(crate) fn new(socket: Connection, budget: Budget) -> Self {
-        Self { socket, budget, input: BytesMut::new(), output: Vec::new(), reservation: None }
+        Self { is_torn: false, socket, budget, input: BytesMut::new(), output: Vec::new(), reservation: None }
     }
 
     pub(crate) fn reserve(&self, bytes: usize) -> Result<Reservation, Error> {
@@ -174,7 +176,9 @@ impl Wire {
     }
 
     pub(crate) async fn flush(&mut self) -> Result<(), Error> {
+        self.is_torn = true;
         self.socket.write_all(&std::mem::take(&mut self.output)).await.map_err(lost)?;
+        self.is_torn = false;
         self.socket.flush().await.map_err(lost)
     }
 }

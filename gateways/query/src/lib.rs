@@ -68,13 +68,27 @@ impl QueryService for Services {
             (self.engine.clone().ok_or_else(idle)?, self.caller(request.metadata()).await?);
         // A statement that reads no table would meet no other check.
         client.authenticate().await.map_err(status)?;
+        let token_end =
+            self.accounts.of(bearer_token(request.metadata())).token_end().await.map_err(status)?;
         let answer = Session::new(engine, client).query(request.into_inner()).await.map_err(status)?;
         let columns = answer
             .columns
             .iter()
             .map(|column| v1::QueryColumn { name: column.name.clone(), r#type: column.kind.name() })
             .collect();
-        Ok(Response::new(stream::try_unfold(Some((answer, columns)), next_response).map_err(status).boxed()))
+        // A change has committed by now, and its caller must learn that.
+        let only_reads = answer.changed.is_none() && !answer.columns.is_empty();
+        let responses = stream::try_unfold(Some((answer, columns)), move |unsent: Unsent| {
+            let (token_end, may_end) = (token_end.clone(), only_reads && unsent.is_some());
+            async move {
+                tokio::select! {
+                    biased;
+                    refusal = token_end, if may_end => Err(refusal),
+                    response = next_response(unsent) => response,
+                }
+            }
+        });
+        Ok(Response::new(responses.map_err(status).boxed()))
     }
 }
 

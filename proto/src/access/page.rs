@@ -40,6 +40,14 @@ impl Gate {
         self.admit_as(ANY_TOKEN, headers, address).await.map(|_| ())
     }
 
+    /// As [`Self::greet`], for a connection that stays open until [`Caller::line_ended`].
+    ///
+    /// # Errors
+    /// As [`Self::greet`].
+    pub async fn caller(&self, headers: &HeaderMap, address: SocketAddr) -> Result<Caller, ApiError> {
+        self.admit_as(ANY_TOKEN, headers, address).await.map(|(_, caller)| caller)
+    }
+
     async fn admit_as(
         &self,
         path: &str,

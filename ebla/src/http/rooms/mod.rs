@@ -29,6 +29,7 @@ use talk::Talk;
 pub async fn open(mut call: Call) -> Answer {
     call.query.end()?;
     let handshake = Handshake::of(&mut call)?;
+    let token_end = call.token_end().await?;
     let (hub, account, memory) = (call.account.hub().await?, call.account, call.site.bodies().clone());
-    Ok(handshake.accept(|socket| Talk::new(socket, hub, account, memory).run()))
+    Ok(handshake.accept(|socket| Talk::new(socket, hub, account, memory).run(token_end)))
 }

@@ -82,8 +82,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
     }
 
     /// Serves the socket to its end.
-    pub async fn run(mut self) {
-        let ended = poll_fn(|context| self.poll_turns(context)).await;
+    pub async fn run(mut self, token_end: BoxFuture<'static, Error>) {
+        let mut token_end = token_end.fuse();
+        let turns = poll_fn(|context| {
+            if let Poll::Ready(refusal) = token_end.poll_unpin(context) {
+                self.is_closing = true;
+                self.mailbox.end(told::error(&refusal.into(), None), Closing::Policy);
+            }
+            self.poll_turns(context)
+        });
+        let ended = turns.await;
         for room in std::mem::take(&mut self.rooms) {
             self.hub.rooms.leave(&room, &self.mailbox);
         }
@@ -281,7 +289,7 @@ mod tests {
         let (mut client, server) = duplex(100);
         let account = Accounts::new(Cluster { endpoints: Vec::new().into(), tls: None, zone: None }).of(None);
         let talk = Talk::new(server, Arc::default(), account, Capacity::default());
-        tokio::spawn(talk.run());
+        tokio::spawn(talk.run(std::future::pending().boxed()));
         let mut heard = Vec::new();
         let (mut reading, mut writing) = tokio::io::split(&mut client);
         let sending = async {
