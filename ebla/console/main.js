@@ -43,6 +43,26 @@ function tell() {
   show(document.getElementById('line'), page === overview ? '' : text)
 }
 
+const signOut = document.getElementById('sign-out')
+const tabs = new BroadcastChannel('sign-out')
+
+/** No script can see the cookie with the token. This one has the same scope and lifetime. */
+const SIGNED_IN = 'ebla_console=1'
+
+/** @param {boolean} isSignedIn */
+function noteSession(isSignedIn) {
+  document.cookie = `${SIGNED_IN}; Path=/; SameSite=Strict${isSignedIn ? '' : '; Max-Age=0'}`
+  signOut.hidden = !isSignedIn
+}
+
+/** The reload closes the streams of every tab, and removes what they show. */
+async function endSession() {
+  await ask('session', { method: 'DELETE' })
+  noteSession(false)
+  tabs.postMessage(null)
+  location.reload()
+}
+
 /** Asks for the token once. The browser keeps it where no script can read it. */
 function askForToken() {
   if (document.getElementById('token')) return
@@ -53,6 +73,7 @@ function askForToken() {
       event.preventDefault()
       try {
         await ask('session', { method: 'POST', headers: { authorization: `Bearer ${token.value.trim()}` } })
+        noteSession(true)
         dialog.close()
         look()
         go()
@@ -67,6 +88,9 @@ function askForToken() {
   dialog.showModal()
 }
 
+signOut.hidden = !document.cookie.includes(SIGNED_IN)
+signOut.addEventListener('click', endSession)
+tabs.addEventListener('message', () => location.reload())
 document.addEventListener('stranger', askForToken)
 addEventListener('hashchange', () => (go(), place.focus({ preventScroll: true })))
 // Its address is a place on the page, and no other page.

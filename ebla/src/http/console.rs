@@ -86,7 +86,8 @@ fn file(name: &str, headers: &HeaderMap) -> Response {
     let guards: [(HeaderName, HeaderValue); 5] = [
         (CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY)),
         (X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
-        (REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
+        // Behind a proxy that changes `Host`, only `Referer` finds the cookie of a GET.
+        (REFERRER_POLICY, HeaderValue::from_static("same-origin")),
         // After an upgrade the browser must not mix old files with new ones.
         (CACHE_CONTROL, HeaderValue::from_static("no-cache")),
         (ETAG, tag.clone()),

@@ -10,7 +10,9 @@
 
 use super::trouble::Trouble;
 use axum::extract::Request;
-use axum::http::header::{ACCEPT_LANGUAGE, ACCEPT_RANGES, CONTENT_RANGE, ETAG, HOST, ORIGIN, RETRY_AFTER};
+use axum::http::header::{
+    ACCEPT_LANGUAGE, ACCEPT_RANGES, CONTENT_RANGE, ETAG, HOST, ORIGIN, REFERER, RETRY_AFTER,
+};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use ebla_client::Reason;
@@ -79,12 +81,7 @@ impl Origins {
     pub fn judge(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, Trouble> {
         let Some(origin) = headers.get(ORIGIN) else { return Ok(None) };
         let text = origin.to_str().unwrap_or_default();
-        let host = headers.get(HOST).and_then(|host| host.to_str().ok());
-        let is_own = text.split_once("://").zip(host).is_some_and(|((_, page), host)| {
-            // A proxy in front of the server may have changed the scheme.
-            page.eq_ignore_ascii_case(host)
-        });
-        if is_own {
+        if is_own(text, headers) {
             return Ok(None);
         }
         if self.allowed.iter().any(|allowed| allowed == text) {
@@ -125,6 +122,23 @@ impl Origins {
             Ok(())
         }
     }
+}
+
+/// A proxy in front of the server may have changed the scheme.
+fn is_own(origin: &str, headers: &HeaderMap) -> bool {
+    let host = headers.get(HOST).and_then(|host| host.to_str().ok());
+    origin.split_once("://").zip(host).is_some_and(|((_, page), host)| page.eq_ignore_ascii_case(host))
+}
+
+/// The origin of the page that made a request, unless it is a page of this server. An image or a link names it only in
+/// `Referer`. A page that hides it has the origin `null`.
+pub fn foreign_page(headers: &HeaderMap) -> Option<&str> {
+    let page = headers.get(ORIGIN).or(headers.get(REFERER)).map(|page| page.to_str().unwrap_or_default());
+    let origin = page.map(|page| page.match_indices('/').nth(2).map_or(page, |(end, _)| &page[..end]));
+    if headers.get("sec-fetch-site").is_some_and(|site| site == "same-site" || site == "cross-site") {
+        return origin.or(Some("null"));
+    }
+    origin.filter(|origin| !is_own(origin, headers))
 }
 
 /// Browsers always send this header, no page can leave it out, and Prometheus has no use for it.

@@ -1,18 +1,23 @@
 //! The token of a browser. A page cannot send headers with its events and sockets, so the browser keeps the
 //! token in a cookie, which no script can read and no page of another site can send.
+//! Browsers send a cookie for every page of the same site. So each origin has a cookie of its own, and a request
+//! can use only that of its page.
 //! A long token continues in further cookies. The last part is the first one that is not full.
 
 use super::answers::Answer;
 use super::api::Call;
 use super::limits::COOKIE_BYTES_MAX;
+use super::origin::foreign_page;
 use super::trouble::Trouble;
 use axum::http::header::{AUTHORIZATION, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse as _};
 use ebla_client::Reason;
+use ebla_proto::hex::to_hex;
 use headers::{Authorization, Cookie, HeaderMapExt as _};
+use ring::digest::{SHA256, digest};
 
-/// Name of the cookie.
+/// Name of the cookie of this server's own pages.
 const NAME: &str = "ebla_token";
 
 /// The token that a request shows.
@@ -34,25 +39,28 @@ pub fn show_cookie(headers: &mut HeaderMap) {
     if headers.contains_key(AUTHORIZATION) {
         return;
     }
-    let bearer =
-        headers.typed_get::<Cookie>().and_then(|cookies| Authorization::bearer(&joined(&cookies)?).ok());
-    if let Some(bearer) = bearer {
+    if let Some(bearer) = joined(headers).and_then(|token| Authorization::bearer(&token).ok()) {
         headers.typed_insert(bearer);
     }
 }
 
-fn joined(cookies: &Cookie) -> Option<String> {
-    let mut token = cookies.get(NAME)?.to_owned();
+fn joined(headers: &HeaderMap) -> Option<String> {
+    let cookies: Cookie = headers.typed_get()?;
+    let mut token = cookies.get(&name_of(headers, 0))?.to_owned();
     let mut parts = 1;
     while token.len() == parts * COOKIE_BYTES_MAX {
-        token.push_str(cookies.get(&name_of(parts)).unwrap_or_default());
+        token.push_str(cookies.get(&name_of(headers, parts)).unwrap_or_default());
         parts += 1;
     }
     Some(token)
 }
 
-fn name_of(part: usize) -> String {
-    if part == 0 { NAME.to_owned() } else { format!("{NAME}_{part}") }
+fn name_of(headers: &HeaderMap, part: usize) -> String {
+    let name = match foreign_page(headers) {
+        Some(origin) => format!("{NAME}_{}", to_hex(&digest(&SHA256, origin.as_bytes()).as_ref()[..12])),
+        None => NAME.to_owned(),
+    };
+    if part == 0 { name } else { format!("{name}_{part}") }
 }
 
 /// Lets the browser keep the token that it has shown with this request.
@@ -70,8 +78,8 @@ pub fn open(call: Call) -> Answer {
 /// For fields behind the `?`.
 pub fn close(call: Call) -> Answer {
     call.query.end()?;
-    let token = call.headers.typed_get().as_ref().and_then(joined).unwrap_or_default();
-    keep(parts_of(&token).map(|_| ""), "; Max-Age=0")
+    let token = joined(&call.headers).unwrap_or_default();
+    keep(&call.headers, parts_of(&token).map(|_| ""), "; Max-Age=0")
 }
 
 fn remember(headers: &HeaderMap, is_plain: bool) -> Answer {
@@ -82,7 +90,7 @@ fn remember(headers: &HeaderMap, is_plain: bool) -> Answer {
         let hint = "the token has invalid characters: give the whole line that `ebla token create` printed";
         return Err(Trouble::new(StatusCode::UNAUTHORIZED, Reason::Unauthenticated, hint));
     }
-    keep(parts_of(token), if is_plain { "" } else { "; Secure" })
+    keep(headers, parts_of(token), if is_plain { "" } else { "; Secure" })
 }
 
 fn parts_of(token: &str) -> impl Iterator<Item = &str> {
@@ -90,9 +98,9 @@ fn parts_of(token: &str) -> impl Iterator<Item = &str> {
     (0..=token.len()).step_by(COOKIE_BYTES_MAX).filter_map(part)
 }
 
-fn keep<'a>(parts: impl Iterator<Item = &'a str>, more: &str) -> Answer {
+fn keep<'a>(headers: &HeaderMap, parts: impl Iterator<Item = &'a str>, more: &str) -> Answer {
     let cookies = parts.enumerate().map(|(part, text)| {
-        (SET_COOKIE, format!("{}={text}; Path=/; HttpOnly; SameSite=Strict{more}", name_of(part)))
+        (SET_COOKIE, format!("{}={text}; Path=/; HttpOnly; SameSite=Strict{more}", name_of(headers, part)))
     });
     Ok((StatusCode::NO_CONTENT, AppendHeaders(cookies)).into_response())
 }
@@ -122,7 +130,7 @@ mod tests {
     fn a_long_token_takes_several_cookies() {
         for length in [3_999, 4_000, 4_001, 9_000] {
             let token = "t".repeat(length);
-            let answer = keep(parts_of(&token), "").unwrap();
+            let answer = keep(&HeaderMap::new(), parts_of(&token), "").unwrap();
             let mut headers = HeaderMap::new();
             for cookie in answer.headers().get_all(SET_COOKIE) {
                 assert!(cookie.len() <= 4_096);
