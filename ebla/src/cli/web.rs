@@ -16,6 +16,17 @@ pub struct Web {
     /// Serve the S3 API for buckets at this address, such as 127.0.0.1:7490
     #[arg(long, value_name = "HOST:PORT")]
     pub s3: Option<String>,
+    /// Host names of the S3 port besides localhost; BUCKET.NAME then addresses a bucket
+    #[arg(long, value_delimiter = ',', value_parser = domain, value_name = "NAME,...", requires = "s3")]
+    pub s3_domains: Vec<String>,
+}
+
+fn domain(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let is_name = text.split('.').all(|label| !label.is_empty() && label.bytes().all(is_allowed));
+    is_name
+        .then(|| text.to_owned())
+        .ok_or("give a host name without a scheme or port, such as s3.example.net")
 }
 
 impl Web {

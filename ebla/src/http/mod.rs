@@ -87,7 +87,6 @@ pub use pages::Pages;
 
 use accounts::{Account, Accounts, Cluster};
 use axum::extract::FromRef;
-use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn;
 use body::Capacity;
@@ -183,20 +182,21 @@ pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow:
 }
 
 /// Checks the head of a request. An error is the message of a 403.
-pub type SiteGuard = Arc<dyn Fn(&Parts) -> Result<(), String> + Send + Sync>;
+pub type SiteGuard = Arc<dyn Fn(&HeaderMap) -> Result<(), String> + Send + Sync>;
 
 /// The checks of `Origin` and `Host` for another port, which listens at `bound`. A link or an `<img>` on any site
 /// passes, because it sends no `Origin`. Programs may use any name for a port that is not on loopback.
-pub fn site_guard(settings: &Settings, bound: SocketAddr) -> SiteGuard {
+pub fn site_guards(settings: &Settings, bound: SocketAddr) -> (SiteGuard, SiteGuard) {
     let origins = Origins::new(&settings.origins, settings.endpoints.given().iter().map(String::as_str));
     let message = |trouble: Trouble| trouble.object()["message"].as_str().unwrap_or_default().to_owned();
-    Arc::new(move |Parts { headers, .. }| {
-        origins.judge(headers).map_err(message)?;
+    let names = origins.clone();
+    let of_host = move |headers: &HeaderMap| {
         if origin::is_browser(headers) || bound.ip().to_canonical().is_loopback() {
-            origins.check_name(headers).map_err(message)?;
+            return names.check_name(headers).map_err(message);
         }
         Ok(())
-    })
+    };
+    (Arc::new(move |headers| origins.judge(headers).map(drop).map_err(message)), Arc::new(of_host))
 }
 
 impl Site {

@@ -2,7 +2,7 @@
 
 use super::role::warn_if_open;
 use crate::cli::Web;
-use crate::http::{Settings, connection_limit, site_guard};
+use crate::http::{Settings, connection_limit, site_guards};
 use crate::s3_keys::{self, ANONYMOUS};
 use anyhow::Context as _;
 use ebla_client::{Builder, Client, Error, TlsSettings};
@@ -41,12 +41,16 @@ impl S3Port {
             client: OnceCell::new(),
             cached: Mutex::default(),
         });
+        let (guard, host_guard) =
+            site_guards(&Settings { origins: web.origins(Some(address)), ..settings.clone() }, bound);
         let settings = ebla_s3::Settings {
             transport: Transport::of_server(tls.as_ref(), endpoints.given().first().unwrap_or(address))?,
             needs_tls: tls.as_ref().is_some_and(TlsSettings::proves_servers),
             accounts: Accounts::new(endpoints, tls, zone),
             credentials: Arc::new(move |access_key| Box::pin(Arc::clone(&secrets).look_up(access_key))),
-            guard: site_guard(&Settings { origins: web.origins(Some(address)), ..settings.clone() }, bound),
+            domains: web.s3_domains.clone(),
+            guard,
+            host_guard,
         };
         crate::stderr::print(&format!("S3 at {bound}"));
         Ok(Self(Some(ebla_s3::start(listener, connection_limit(), settings))))

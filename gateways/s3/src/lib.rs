@@ -12,6 +12,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `port.rs` | connections, CORS, and the headers of every response |
+//! | `host.rs` | the bucket in a host name |
 //! | `signature.rs`, `link.rs` | what a signature must cover; signed links |
 //! | `service.rs`, `frames.rs` | the hooks of `s3s`; bounds what it buffers of a body |
 //! | `route.rs`, `calls/` | the served calls with their parameters; their code |
@@ -27,6 +28,7 @@ mod checksum;
 mod condition;
 mod error;
 mod frames;
+mod host;
 mod layout;
 mod limits;
 mod link;
@@ -57,8 +59,12 @@ pub struct Settings {
     pub needs_tls: bool,
     /// Called twice for each request, so it should cache.
     pub credentials: LookUp,
-    /// Called before anything else of a request is read.
+    /// Names of the port besides `localhost`. `BUCKET.DOMAIN` is the name of a bucket.
+    pub domains: Vec<String>,
+    /// Checks `Origin` before anything else is read. An origin that passes may read responses.
     pub guard: Guard,
+    /// Checks an unknown `Host` of a request whose key has no token. Any web page can sign with such a key.
+    pub host_guard: Guard,
 }
 
 /// Finds the credentials of an access key.
@@ -74,5 +80,5 @@ pub struct Credentials {
     pub token: Option<String>,
 }
 
-/// Checks `Host` and `Origin`. An error is the message of a 403. An origin that passes may read responses.
-pub type Guard = Arc<dyn Fn(&hyper::http::request::Parts) -> Result<(), String> + Send + Sync>;
+/// Checks the headers of a request. An error is the message of a 403.
+pub type Guard = Arc<dyn Fn(&hyper::HeaderMap) -> Result<(), String> + Send + Sync>;

@@ -46,3 +46,12 @@ pub const LINK_LIFETIME_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// Bytes that a request hashes before other tasks get its thread: about 0.1 ms of MD5.
 pub const HASHED_AT_ONCE_BYTES: usize = 64 << 10;
+
+/// How long an unknown host name counts as that of no bucket. Each check lists the tables.
+pub const HOST_CHECKS_KEPT: Duration = Duration::from_secs(5);
+
+/// Results of such checks in memory.
+pub const HOST_CHECKS_MAX: usize = 1_000;
+
+/// How long such a check waits for a master. Files are served without one.
+pub const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,5 +1,6 @@
 //! Signed links: signature version 4 in the query.
 
+use crate::host::{Host, Hosts, PATH_STYLE};
 use crate::limits::LINK_LIFETIME_MAX;
 use crate::object::REGION;
 use crate::xml::date;
@@ -32,10 +33,23 @@ pub fn signed_link(
     }
     let (scheme, host) = origin(endpoint)
         .ok_or_else(|| bad("give the S3 port as http://HOST:PORT or https://HOST:PORT, without a path"))?;
-    let path = format!("/{bucket}/{}", utf8_percent_encode(path, IN_PATH));
-    let query =
-        signed_query((method, &host, &path), (access_key, secret), ebla_proto::clock::wall_ms(), expires);
-    Ok(format!("{scheme}://{host}{path}?{query}"))
+    // A browser would resolve `.` and `..`. It leaves encoded slashes alone, and the signature is the same.
+    let has_dots = path.split('/').any(|segment| matches!(segment, "." | ".."));
+    let path = format!("{bucket}/{path}");
+    let sent = utf8_percent_encode(&path, if has_dots { IN_QUERY } else { IN_PATH });
+    let path = format!("/{}", utf8_percent_encode(&path, IN_PATH));
+    let style = if Hosts::new(&[]).classify(&host) == Host::Port {
+        String::new()
+    } else {
+        format!("&x-id={PATH_STYLE}")
+    };
+    let query = signed_query(
+        (method, &host, &path, &style),
+        (access_key, secret),
+        ebla_proto::clock::wall_ms(),
+        expires,
+    );
+    Ok(format!("{scheme}://{host}/{sent}?{query}"))
 }
 
 /// The scheme, and the `Host` that a browser sends.
@@ -49,7 +63,7 @@ fn origin(endpoint: &str) -> Option<(&'static str, String)> {
 }
 
 pub(crate) fn signed_query(
-    (method, host, path): (&str, &str, &str),
+    (method, host, path, more): (&str, &str, &str, &str),
     (access_key, secret): (&str, &str),
     now_ms: u64,
     expires: Duration,
@@ -57,7 +71,7 @@ pub(crate) fn signed_query(
     let time = date(now_ms).format("%Y%m%dT%H%M%SZ");
     let scope = format!("{}/{REGION}/s3/aws4_request", date(now_ms).format("%Y%m%d"));
     let query = format!(
-        "X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={}&X-Amz-Date={time}&X-Amz-Expires={}&X-Amz-SignedHeaders=host",
+        "X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={}&X-Amz-Date={time}&X-Amz-Expires={}&X-Amz-SignedHeaders=host{more}",
         utf8_percent_encode(&format!("{access_key}/{scope}"), IN_QUERY),
         expires.as_secs()
     );

@@ -33,9 +33,9 @@ struct Gateway {
 /// Serves the API until the port is stopped.
 #[must_use]
 pub fn start(listener: TcpListener, limit: ConnectionLimit, settings: Settings) -> Port {
-    let Settings { accounts, transport, needs_tls, credentials, guard } = settings;
-    let gateway =
-        Arc::new(Gateway { service: Service::new(accounts, credentials), transport, needs_tls, guard });
+    let Settings { accounts, transport, needs_tls, credentials, domains, guard, host_guard } = settings;
+    let service = Service::new(accounts, credentials, &domains, host_guard);
+    let gateway = Arc::new(Gateway { service, transport, needs_tls, guard });
     Port::start(listener, "s3", limit, move |incoming| Arc::clone(&gateway).attend(incoming))
 }
 
@@ -92,7 +92,7 @@ impl Gateway {
             return Err(refusal!(AccessDenied, "this port needs TLS: use an endpoint with https://"));
         }
         let (head, body) = request.into_parts();
-        (self.guard)(&head).map_err(|message| refusal!(AccessDenied, "{message}"))?;
+        (self.guard)(&head.headers).map_err(|message| refusal!(AccessDenied, "{message}"))?;
         let origin = head.headers.get(header::ORIGIN).cloned();
         let mut reply = if origin.is_some() && head.method == Method::OPTIONS {
             preflight(&head.headers)

@@ -1,10 +1,11 @@
 //! The hooks of `s3s`. It verifies the signature of a request, and then passes it to one custom route.
 
-use crate::call::{Call, decoded, parse_query};
+use crate::call::{Call, Query, decoded, parse_query, text};
 use crate::error::{Failure, Result, refusal};
+use crate::host::{Host, Hosts, PATH_STYLE};
 use crate::limits::BUFFERED_BYTES_MAX;
 use crate::reply::Reply;
-use crate::{Credentials, LookUp, frames, route, signature};
+use crate::{Credentials, Guard, LookUp, frames, route, signature};
 use async_trait::async_trait;
 use ebla_gateway::{Accounts, Budget};
 use hyper::http::{Extensions, request::Parts};
@@ -17,34 +18,49 @@ use s3s::{Body, S3, S3Request, S3Response, S3Result};
 use std::sync::Arc;
 
 pub(crate) struct Service {
-    s3s: S3Service,
-    budget: Budget,
+    by_path: S3Service,
+    by_host: S3Service,
+    hooks: Hooks,
 }
 
 #[derive(Clone)]
 struct Hooks {
     accounts: Arc<Accounts>,
     credentials: LookUp,
+    hosts: Hosts,
+    host_guard: Guard,
     budget: Budget,
 }
 
 impl Service {
-    pub fn new(accounts: Accounts, credentials: LookUp) -> Self {
+    pub fn new(accounts: Accounts, credentials: LookUp, domains: &[String], host_guard: Guard) -> Self {
         let budget = Budget::new(BUFFERED_BYTES_MAX);
-        let hooks = Hooks { accounts: Arc::new(accounts), credentials, budget: budget.clone() };
-        let mut builder = S3ServiceBuilder::new(hooks.clone());
-        builder.set_auth(hooks.clone());
-        builder.set_validation(hooks.clone());
-        builder.set_route(hooks);
-        Self { s3s: builder.build(), budget }
+        let hooks = Hooks {
+            accounts: Arc::new(accounts),
+            credentials,
+            hosts: Hosts::new(domains),
+            host_guard,
+            budget,
+        };
+        let builder = || {
+            let mut builder = S3ServiceBuilder::new(hooks.clone());
+            builder.set_auth(hooks.clone());
+            builder.set_validation(hooks.clone());
+            builder.set_route(hooks.clone());
+            builder
+        };
+        let mut by_host = builder();
+        by_host.set_host(hooks.hosts.clone());
+        Self { by_path: builder().build(), by_host: by_host.build(), hooks }
     }
 
     pub async fn call(&self, mut head: Parts, body: Body) -> Result<Reply> {
         let mut query = parse_query(head.uri.query().unwrap_or_default())?;
         signature::prepare(&mut head, &mut query)?;
+        let s3s = if is_path_style(&query) { &self.by_path } else { &self.by_host };
         head.extensions.insert(query);
-        let body = frames::bounded(&head.headers, body, &self.budget);
-        let reply = self.s3s.call(Request::from_parts(head, body)).await;
+        let body = frames::bounded(&head.headers, body, &self.hooks.budget);
+        let reply = s3s.call(Request::from_parts(head, body)).await;
         let (head, body) = reply
             .map_err(|error| refusal!(InternalError, "cannot write the response ({error:?}): try again"))?
             .into_parts();
@@ -74,21 +90,37 @@ impl Hooks {
             return Err(unknown_key());
         }
         let path = decoded(request.uri.path().strip_prefix('/').unwrap_or_default())?;
-        let (bucket, key) = path.split_once('/').unwrap_or((&path, ""));
-        route::run(Call {
+        let query = request.extensions.remove().unwrap_or_default();
+        let host = self.hosts.classify(text(&request.headers, "host").unwrap_or_default());
+        if token.is_none() && matches!(host, Host::Unknown(_)) {
+            (self.host_guard)(&request.headers).map_err(|message| refusal!(AccessDenied, "{message}"))?;
+        }
+        let host = if is_path_style(&query) { Host::Port } else { host };
+        let (bucket, key) = match &host {
+            Host::Bucket(bucket) => (bucket.as_str(), path.as_str()),
+            Host::Port | Host::Unknown(_) => path.split_once('/').unwrap_or((&path, "")),
+        };
+        let call = Call {
             client: self.accounts.of(token).get().await?,
             method: request.method,
             bucket_name: bucket.to_owned(),
             key: key.to_owned(),
-            query: request.extensions.remove().unwrap_or_default(),
+            query,
             headers: request.headers,
             body: request.input,
             trailers: request.trailing_headers,
             budget: self.budget.clone(),
             reservation: None,
-        })
-        .await
+        };
+        if let Host::Unknown(name) = &host {
+            self.hosts.check_unknown(name, signer.access_key, &call).await?;
+        }
+        route::run(call).await
     }
+}
+
+fn is_path_style(query: &Query) -> bool {
+    query.get("x-id").is_some_and(|id| id == PATH_STYLE)
 }
 
 fn unknown_key() -> Failure {

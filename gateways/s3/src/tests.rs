@@ -24,7 +24,7 @@ async fn text_of(body: Body) -> Option<String> {
 fn a_link_has_the_signature_of_the_example_in_the_manual_of_s3() {
     let keys = ("AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY");
     let query = link::signed_query(
-        ("GET", "examplebucket.s3.amazonaws.com", "/test.txt"),
+        ("GET", "examplebucket.s3.amazonaws.com", "/test.txt", ""),
         keys,
         1_369_353_600_000,
         DAY,
