@@ -16,7 +16,7 @@
 //! | `signature.rs`, `link.rs` | what a signature must cover; signed links |
 //! | `service.rs`, `frames.rs` | the hooks of `s3s`; bounds what it buffers of a body |
 //! | `route.rs`, `calls/` | the served calls with their parameters; their code |
-//! | `call.rs`, `payload.rs` | an authenticated request; its body and digests |
+//! | `call.rs`, `payload.rs`, `plain_xml.rs` | an authenticated request; its body and digests; its XML |
 //! | `checksum.rs`, `condition.rs` | checksum algorithms; conditional requests |
 //! | `object.rs`, `layout.rs` | a file as an S3 object; the parts that it was uploaded in |
 //! | `reply.rs`, `xml.rs`, `error.rs` | responses; their documents; errors as S3's codes |
@@ -34,6 +34,7 @@ mod limits;
 mod link;
 mod object;
 mod payload;
+mod plain_xml;
 mod port;
 mod reply;
 mod route;

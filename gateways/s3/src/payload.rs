@@ -5,6 +5,7 @@ use crate::checksum::{ALGORITHM, Algorithm, CHECKSUM, Checksum, Hasher};
 use crate::error::{Result, of_body, refusal};
 use crate::limits::{HASHED_AT_ONCE_BYTES, XML_BYTES_MAX};
 use crate::object::ETAG;
+use crate::plain_xml;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use ebla_files::limits::{FILE_BYTES_MAX, SILENCE_MAX};
@@ -167,8 +168,10 @@ impl Call {
         if text.is_empty() {
             return Ok(None);
         }
-        let mut reader = Deserializer::new(&text);
+        let malformed = |error| refusal!(MalformedXML, "cannot read the XML ({error}): correct it");
+        let text = plain_xml::rewrite(&text).map_err(malformed)?;
+        let mut reader = Deserializer::new(text.as_bytes());
         let value = T::deserialize(&mut reader).and_then(|value| reader.expect_eof().map(|()| Some(value)));
-        value.map_err(|error| refusal!(MalformedXML, "cannot read the XML ({error}): correct it"))
+        value.map_err(|error| malformed(error.into()))
     }
 }

@@ -95,7 +95,8 @@ async fn open_source(call: &Call, range: ByteRange) -> Result<(Download, bool)> 
     let (name, "null") = header.split_once("?versionId=").unwrap_or((header, "null")) else {
         return Err(not_implemented("the versionId of a source"));
     };
-    let name = decoded(name)?;
+    // S3 decodes this header as a query, and `url.QueryEscape` of Go writes a space as `+`.
+    let name = decoded(&name.replace('+', " "))?;
     let Some((bucket, key)) = name.strip_prefix('/').unwrap_or(&name).split_once('/') else {
         return Err(refusal!(InvalidArgument, "cannot read the source: give it as BUCKET/KEY"));
     };
