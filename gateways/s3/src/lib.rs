@@ -13,7 +13,7 @@
 //! |---|---|
 //! | `port.rs` | connections, CORS, and the headers of every response |
 //! | `host.rs` | the bucket in a host name |
-//! | `signature.rs`, `link.rs` | what a signature must cover; signed links |
+//! | `signature.rs`, `region.rs`, `link.rs` | what a signature must cover; signatures for unusual regions; signed links |
 //! | `service.rs`, `frames.rs` | the hooks of `s3s`; bounds what it buffers of a body |
 //! | `route.rs`, `calls/` | the served calls with their parameters; their code |
 //! | `call.rs`, `payload.rs`, `plain_xml.rs` | an authenticated request; its body and digests; its XML |
@@ -36,6 +36,7 @@ mod object;
 mod payload;
 mod plain_xml;
 mod port;
+mod region;
 mod reply;
 mod route;
 mod service;

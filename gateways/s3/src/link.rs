@@ -11,7 +11,7 @@ use ring::{digest, hmac};
 use std::time::Duration;
 
 /// The characters that S3 encodes in a parameter and in a path.
-const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(crate) const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 pub(crate) const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 
 /// An address with which anybody can use `method` on one file until it expires. No server is asked.
@@ -68,7 +68,7 @@ pub(crate) fn signed_query(
     now_ms: u64,
     expires: Duration,
 ) -> String {
-    let time = date(now_ms).format("%Y%m%dT%H%M%SZ");
+    let time = date(now_ms).format("%Y%m%dT%H%M%SZ").to_string();
     let scope = format!("{}/{REGION}/s3/aws4_request", date(now_ms).format("%Y%m%d"));
     let query = format!(
         "X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={}&X-Amz-Date={time}&X-Amz-Expires={}&X-Amz-SignedHeaders=host{more}",
@@ -76,11 +76,18 @@ pub(crate) fn signed_query(
         expires.as_secs()
     );
     let request = format!("{method}\n{path}\n{query}\nhost:{host}\n\nhost\nUNSIGNED-PAYLOAD");
-    let hash = hex::encode(digest::digest(&digest::SHA256, request.as_bytes()));
-    let sign = |key: Vec<u8>, text: &str| {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
-    };
-    let key = scope.split('/').fold(format!("AWS4{secret}").into_bytes(), sign);
-    let signature = sign(key, &format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}"));
+    let signature =
+        hmac::sign(&signing_key(secret, &scope), text_to_sign(&time, &scope, &request).as_bytes());
     format!("{query}&X-Amz-Signature={}", hex::encode(signature))
+}
+
+pub(crate) fn signing_key(secret: &str, scope: &str) -> hmac::Key {
+    let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
+    let first = key(format!("AWS4{secret}").as_bytes());
+    scope.split('/').fold(first, |last, part| key(hmac::sign(&last, part.as_bytes()).as_ref()))
+}
+
+pub(crate) fn text_to_sign(time: &str, scope: &str, canonical_request: &str) -> String {
+    let hash = hex::encode(digest::digest(&digest::SHA256, canonical_request.as_bytes()));
+    format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}")
 }

@@ -1,7 +1,7 @@
 //! The served calls, each with the parameters and headers that it obeys. All others are `NotImplemented`.
 
 use crate::call::Call;
-use crate::calls::{buckets, complete, copy, delete, get, list, put, uploads};
+use crate::calls::{buckets, complete, copy, delete, get, list, put, settings, uploads};
 use crate::error::{Result, not_implemented};
 use crate::reply::{Reply, keep_alive};
 use futures::FutureExt as _;
@@ -13,16 +13,30 @@ type Handler = fn(Call) -> BoxFuture<'static, Result<Reply>>;
 
 /// Names that any call may have. They describe the request and ask for nothing.
 const GENERAL: Names =
-    &["x-amz-date", "x-amz-content-sha256", "x-amz-user-agent", "x-amz-api-version", "x-amz-te", "x-id"];
+    &["x-amz-date", "x-amz-content-sha256", "x-amz-user-agent", "x-amz-api-version", "x-amz-te"];
 
 /// Values that ask for what is true of every file.
 const DEFAULTS: &[(&str, &str)] = &[
+    ("x-amz-acl", ""),
+    ("x-amz-acl", "bucket-owner-full-control"),
+    ("x-amz-acl", "bucket-owner-read"),
     ("x-amz-acl", "private"),
     ("x-amz-bucket-object-lock-enabled", "false"),
     ("x-amz-bypass-governance-retention", "false"),
     ("x-amz-bypass-governance-retention", "true"),
+    ("x-amz-expected-bucket-owner", "ebla"),
     ("x-amz-object-annotation-directive", "COPY"),
     ("x-amz-object-annotation-directive", "EXCLUDE"),
+    ("x-amz-object-lock-legal-hold", "OFF"),
+    ("x-amz-object-ownership", "BucketOwnerEnforced"),
+    ("x-amz-object-ownership", "BucketOwnerPreferred"),
+    ("x-amz-object-ownership", "ObjectWriter"),
+    ("x-amz-optional-object-attributes", "RestoreStatus"),
+    ("x-amz-request-payer", "requester"),
+    ("x-amz-security-token", ""),
+    ("x-amz-server-side-encryption-bucket-key-enabled", "false"),
+    ("x-amz-source-expected-bucket-owner", "ebla"),
+    ("x-amz-storage-class", ""),
     ("x-amz-storage-class", "STANDARD"),
     ("x-amz-tagging", ""),
     ("x-amz-tagging-directive", "COPY"),
@@ -32,7 +46,8 @@ const DEFAULTS: &[(&str, &str)] = &[
 
 const BODY: Names =
     &["x-amz-checksum-", "x-amz-sdk-checksum-algorithm", "x-amz-trailer", "x-amz-decoded-content-length"];
-const NEW_FILE: Names = &["x-amz-meta-", "x-amz-checksum-algorithm"];
+/// Clients also send the directive when they begin a copy in parts. As in S3, it has no effect there.
+const NEW_FILE: Names = &["x-amz-meta-", "x-amz-checksum-algorithm", "x-amz-metadata-directive"];
 const MATCH: Names = &["if-match", "if-none-match"];
 const READ: Names = &[
     "if-modified-since",
@@ -50,7 +65,8 @@ const SOURCE: Names = &[
     "x-amz-copy-source-if-unmodified-since",
 ];
 const PART: Names = &["uploadId", "partNumber"];
-const LIST: Names = &["prefix", "delimiter", "encoding-type"];
+/// The last two are hints for other servers, which S3 ignores too.
+const LIST: Names = &["prefix", "delimiter", "encoding-type", "fetch-owner", "allow-unordered", "metadata"];
 
 /// A handler and its names.
 macro_rules! to {
@@ -74,9 +90,12 @@ fn of_bucket(call: &Call) -> Option<Route> {
     let has = |name| call.query.contains_key(name);
     Some(match call.method.as_str() {
         "GET" if call.bucket_name.is_empty() => {
-            to!(buckets::list, &["prefix", "max-buckets", "continuation-token"])
+            to!(buckets::list, &["prefix", "delimiter", "max-buckets", "continuation-token"])
         }
         _ if call.bucket_name.is_empty() => return None,
+        "GET" if has("acl") => to!(settings::acl, &["acl"]),
+        "GET" if has("requestPayment") => to!(settings::payer, &["requestPayment"]),
+        "GET" if settings::UNSET.iter().copied().any(has) => to!(settings::unset, settings::UNSET),
         "GET" if has("location") => to!(buckets::location, &["location"]),
         "GET" if has("versioning") => to!(buckets::versioning, &["versioning"]),
         "GET" if has("uploads") => {
@@ -85,11 +104,9 @@ fn of_bucket(call: &Call) -> Option<Route> {
         "GET" if has("versions") => {
             to!(list::versions, LIST, &["versions", "max-keys", "key-marker", "version-id-marker"])
         }
-        "GET" if call.parameter("list-type") == Some("2") => to!(
-            list::files_v2,
-            LIST,
-            &["list-type", "max-keys", "continuation-token", "start-after", "fetch-owner"]
-        ),
+        "GET" if call.parameter("list-type") == Some("2") => {
+            to!(list::files_v2, LIST, &["list-type", "max-keys", "continuation-token", "start-after"])
+        }
         "GET" => to!(list::files_v1, LIST, &["max-keys", "marker"]),
         "HEAD" => to!(buckets::head),
         "PUT" => to!(buckets::create, BODY),
@@ -104,6 +121,7 @@ fn of_file(call: &Call) -> Option<Route> {
     let is_copy = call.headers.contains_key("x-amz-copy-source");
     Some(match call.method.as_str() {
         "GET" if has("uploadId") => to!(uploads::parts, &["uploadId", "max-parts", "part-number-marker"]),
+        "GET" if has("acl") => to!(settings::acl, &["acl"]),
         "GET" if has("tagging") => to!(get::tags, &["tagging"]),
         "GET" if has("attributes") => to!(
             get::attributes,
@@ -113,7 +131,7 @@ fn of_file(call: &Call) -> Option<Route> {
         "PUT" if is_copy && has("uploadId") => {
             to!(long copy::part, SOURCE, PART, &["x-amz-copy-source-range"])
         }
-        "PUT" if is_copy => to!(long copy::file, SOURCE, NEW_FILE, MATCH, &["x-amz-metadata-directive"]),
+        "PUT" if is_copy => to!(long copy::file, SOURCE, NEW_FILE, MATCH),
         "PUT" if has("uploadId") => to!(put::part, BODY, PART),
         "PUT" => to!(put::file, BODY, NEW_FILE, MATCH),
         "POST" if has("uploads") => to!(uploads::create, NEW_FILE, &["uploads", "x-amz-checksum-type"]),
@@ -132,7 +150,8 @@ impl Route {
         let is_header =
             |name: &str| name.starts_with("x-amz-") || name.starts_with("if-") || name == "content-range";
         for (name, value) in &call.query {
-            if is_header(name) || !self.obeys(name, value.as_bytes()) {
+            // S3 leaves the other `x-` parameters to applications.
+            if is_header(name) || !(name.starts_with("x-") || self.obeys(name, value.as_bytes())) {
                 return Err(not_implemented(format_args!("the parameter {name:?} of this call")));
             }
         }

@@ -5,7 +5,7 @@ use crate::error::{Failure, Result, refusal};
 use crate::host::{Host, Hosts, PATH_STYLE};
 use crate::limits::BUFFERED_BYTES_MAX;
 use crate::reply::Reply;
-use crate::{Credentials, Guard, LookUp, frames, route, signature};
+use crate::{Credentials, Guard, LookUp, frames, region, route, signature};
 use async_trait::async_trait;
 use ebla_gateway::{Accounts, Budget};
 use hyper::http::{Extensions, request::Parts};
@@ -57,6 +57,7 @@ impl Service {
     pub async fn call(&self, mut head: Parts, body: Body) -> Result<Reply> {
         let mut query = parse_query(head.uri.query().unwrap_or_default())?;
         signature::prepare(&mut head, &mut query)?;
+        region::normalize(&mut head, &self.hooks.credentials).await?;
         let s3s = if is_path_style(&query) { &self.by_path } else { &self.by_host };
         head.extensions.insert(query);
         let body = frames::bounded(&head.headers, body, &self.hooks.budget);

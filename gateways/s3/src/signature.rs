@@ -81,7 +81,7 @@ fn check_unambiguous(headers: &HeaderMap) -> Result<()> {
     Ok(())
 }
 
-fn signed_names(authorization: &str) -> Result<&str> {
+pub(crate) fn signed_names(authorization: &str) -> Result<&str> {
     let Some(fields) = authorization.strip_prefix("AWS4-HMAC-SHA256 ") else {
         return Err(refusal!(
             NotImplemented,

@@ -24,9 +24,10 @@ impl Xml {
         Self { text: format!("{DECLARATION}<Error>"), open: vec!["Error"] }
     }
 
+    /// Attributes may follow the name.
     pub fn open(&mut self, name: &'static str) -> &mut Self {
         self.text.extend(["<", name, ">"]);
-        self.open.push(name);
+        self.open.extend(name.split(' ').next());
         self
     }
 

@@ -28,7 +28,7 @@ fn region(table: &v1::Table) -> Option<String> {
     creation(table).map(|(_, region)| region).filter(|region| !region.is_empty() && region != REGION)
 }
 
-async fn existing(call: &Call) -> Result<v1::Table> {
+pub(super) async fn existing(call: &Call) -> Result<v1::Table> {
     let table = Some(call.client.admin().table(&call.bucket_name).await?).filter(is_bucket);
     table.ok_or_else(|| {
         refusal!(NoSuchBucket, "the table {:?} is not a bucket: use another name", call.bucket_name)

@@ -3,6 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `buckets.rs` | creates, describes, lists and deletes buckets |
+//! | `settings.rs` | settings that Ebla lacks |
 //! | `get.rs`, `list.rs` | reads a file; lists files and uploads |
 //! | `put.rs`, `copy.rs` | writes a file or a part from a body; from another file |
 //! | `delete.rs` | deletes files |
@@ -15,4 +16,5 @@ pub(crate) mod delete;
 pub(crate) mod get;
 pub(crate) mod list;
 pub(crate) mod put;
+pub(crate) mod settings;
 pub(crate) mod uploads;
