@@ -26,16 +26,21 @@ use tower::{Layer as _, ServiceExt as _, service_fn};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
 /// Headers that pages of other origins may send.
-const SENT: [&str; 15] = [
+const SENT: [&str; 20] = [
     "authorization",
+    "cache-control",
     "content-digest",
+    "content-disposition",
     "content-encoding",
+    "content-language",
     "content-md5",
     "content-type",
     "digest",
     "ebla-meta",
+    "expires",
     "idempotency-key",
     "if-match",
+    "if-modified-since",
     "if-none-match",
     "if-range",
     "if-unmodified-since",

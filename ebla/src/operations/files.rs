@@ -111,6 +111,9 @@ pub struct FileObject {
     /// The user's metadata. Only a description has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub meta: Option<Labels>,
+    /// Stored HTTP headers, such as `cache-control`. Only the description of a file with such headers has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headers: Option<Labels>,
 }
 
 impl FileObject {
@@ -123,12 +126,14 @@ impl FileObject {
             content_type: file.attributes.content_type.clone(),
             ts: file.ts.0.to_string(),
             meta: None,
+            headers: None,
         }
     }
 
     /// With its metadata.
     pub fn described(file: &File) -> Self {
-        Self { meta: Some(file.attributes.meta.clone()), ..Self::listed(file) }
+        let headers = Some(ebla_files::web::stored_headers(file)).filter(|headers| !headers.is_empty());
+        Self { meta: Some(file.attributes.meta.clone()), headers, ..Self::listed(file) }
     }
 }
 

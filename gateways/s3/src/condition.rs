@@ -2,7 +2,8 @@
 
 use crate::call::Call;
 use crate::error::{Failure, Result, no_such_key, refusal};
-use crate::object::{etag, modified};
+use crate::object::etag;
+use ebla_files::web::modified;
 use ebla_files::{Condition, File};
 use httpdate::parse_http_date;
 

@@ -5,19 +5,15 @@ use crate::error::{Result, not_implemented, refusal};
 use crate::limits::HEADERS_BYTES_MAX;
 use crate::reply::Reply;
 use ebla_files::limits::META_BYTES_MAX;
+use ebla_files::web::{HEADERS, modified};
 use ebla_files::{Attributes, File, Labels, Part};
 use std::borrow::Cow;
-use std::time::{Duration, SystemTime};
 
 /// The default of S3. Signatures may name any region.
 pub(crate) const REGION: &str = "us-east-1";
 pub(crate) const STORAGE_CLASS: &str = "STANDARD";
 pub(crate) const META: &str = "x-amz-meta-";
 pub(crate) const ETAG: &str = "etag";
-
-/// Headers that are stored as labels with their names.
-const HEADERS: [&str; 5] =
-    ["cache-control", "content-disposition", "content-encoding", "content-language", "expires"];
 
 /// Without quotes. A file that came another way gets the form of a multipart upload, which nobody takes for an MD5.
 pub(crate) fn etag(file: &File) -> Cow<'_, str> {
@@ -28,11 +24,6 @@ pub(crate) fn etag(file: &File) -> Cow<'_, str> {
 /// Empty if the part came another way.
 pub(crate) fn part_etag(part: &Part) -> &str {
     part.gateway.get(ETAG).map_or("", String::as_str)
-}
-
-/// In whole seconds, as HTTP compares it.
-pub(crate) fn modified(file: &File) -> SystemTime {
-    SystemTime::UNIX_EPOCH + Duration::from_secs(file.ts.ms() / 1_000)
 }
 
 /// The labels that are headers, and those that describe the bytes.

@@ -1,5 +1,6 @@
 //! Connections, CORS, and the headers of every response.
 
+use crate::call::text;
 use crate::error::{Result, refusal};
 use crate::limits::{HEAD_TIMEOUT, LINGER};
 use crate::reply::Reply;
@@ -20,8 +21,6 @@ use std::sync::Arc;
 use tokio::io::{copy, sink};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
-
-const SANDBOX: &str = "default-src 'none'; style-src 'unsafe-inline'; sandbox";
 
 struct Gateway {
     service: Service,
@@ -79,7 +78,8 @@ impl Gateway {
             reply.set("connection", "close");
         }
         let Reply { status, mut headers, body } = reply;
-        headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX));
+        let policy = ebla_files::web::policy(text(&headers, "content-type").unwrap_or_default());
+        headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(header::VARY, HeaderValue::from_static("origin"));
         let mut response = Response::new(body);

@@ -54,8 +54,9 @@ impl Xml {
         }
     }
 
+    /// In whole seconds, because mirrors compare it with `Last-Modified`.
     pub fn add_time(&mut self, name: &'static str, ms: u64) -> &mut Self {
-        self.add(name, date(ms).to_rfc3339_opts(SecondsFormat::Millis, true))
+        self.add(name, date(ms - ms % 1_000).to_rfc3339_opts(SecondsFormat::Millis, true))
     }
 
     pub fn add_etag(&mut self, etag: &str) -> &mut Self {

@@ -36,6 +36,7 @@
 //! | `leader/` | the dialect |
 //! | `client/` | the client |
 //! | `service.rs`, `wire.rs` | `FileService`; its messages |
+//! | `web.rs` | the headers of a file at the ports |
 //! | `limits.rs`, `bug.rs` | every bound with its reason; the bugs that `tests/` seeds |
 
 mod bug;
@@ -50,6 +51,8 @@ mod request;
 mod service;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub mod web;
 mod wire;
 
 #[doc(hidden)]

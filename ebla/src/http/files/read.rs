@@ -18,15 +18,22 @@ use axum::http::header::{
 };
 use axum::response::{IntoResponse as _, IntoResponseParts};
 use ebla_client::{Error, Reason};
+use ebla_files::web::modified;
 use ebla_files::{ByteRange, Download, File, FileClient as _, GetOptions, Hash};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use headers::{HeaderMapExt as _, IfModifiedSince};
 
 /// `ebla file get` and `ebla file describe`.
 pub async fn get(mut call: Call) -> Answer {
     let (table, path) = (call.parameters.next_text()?, call.parameters.next_text()?);
     let (at, describes) = (call.query.take("at", parse::at)?, call.query.take_switch("describe")?);
-    let wanted =
-        Wanted { sha256: call.query.take("sha256", from_text)?, conditions: Conditions::of(&call.headers) };
+    // A hash is more exact than a date.
+    let since = call.headers.typed_get().filter(|_| !call.headers.contains_key(IF_NONE_MATCH));
+    let wanted = Wanted {
+        sha256: call.query.take("sha256", from_text)?,
+        conditions: Conditions::of(&call.headers),
+        since,
+    };
     call.query.end()?;
     let client = call.client().await?;
     let (bucket, mut options) = (client.bucket(&table), GetOptions::default());
@@ -69,6 +76,7 @@ pub async fn get(mut call: Call) -> Answer {
 struct Wanted {
     sha256: Option<Hash>,
     conditions: Conditions,
+    since: Option<IfModifiedSince>,
 }
 
 impl Wanted {
@@ -84,7 +92,8 @@ impl Wanted {
     /// Whether the caller has this version. An error if it wants another one.
     fn is_cached(&self, file: &File) -> Result<bool, Trouble> {
         self.check_hash(file)?;
-        self.conditions.is_cached(Some(&file.sha256.to_string()), Some(file.ts))
+        let is_known = self.conditions.is_cached(Some(&file.sha256.to_string()), Some(file.ts))?;
+        Ok(is_known || self.since.is_some_and(|since| !since.is_modified(modified(file))))
     }
 
     fn not_modified(&self, file: &File) -> Answer {
@@ -97,8 +106,8 @@ impl Wanted {
         (
             [(ETAG, file_tag(file)), (CONTENT_LENGTH, length.into())],
             [(ACCEPT_RANGES, "bytes")],
-            lifetime,
             presentation(file),
+            lifetime,
         )
     }
 }

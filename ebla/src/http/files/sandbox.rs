@@ -10,25 +10,53 @@ use crate::operations::rows::BYTES;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ORIGIN, VARY,
 };
-use axum::http::{HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
 use ebla_files::File;
-
-const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; sandbox";
+use ebla_files::web::{modified, policy, stored_headers};
+use headers::{HeaderMapExt as _, LastModified};
 
 /// Adds the headers that every answer of a route for files has.
 pub fn guard(answer: Answer) -> Response {
     let mut response = answer.into_response();
     let headers = response.headers_mut();
-    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    let policy = policy(headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default());
+    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("private, no-cache"));
     // What a browser has cached for an `<img>` lacks the CORS headers that a script needs.
     headers.insert(VARY, ORIGIN.into());
     response
 }
 
+/// The headers of a file. Those that it was stored with replace the defaults, as far as that is safe.
+pub fn presentation(file: &File) -> HeaderMap {
+    let mut stored = stored_headers(file);
+    // A shared cache must not keep what needs a token.
+    stored.entry(CACHE_CONTROL.to_string()).and_modify(|value| {
+        let is_shared =
+            |part: &str| ["public", "private", "s-maxage"].iter().any(|name| part.starts_with(name));
+        let lower = value.to_ascii_lowercase();
+        let kept = lower.split(',').map(str::trim).filter(|part| !is_shared(part));
+        *value = Vec::from_iter(["private"].into_iter().chain(kept)).join(", ");
+    });
+    if safe_type(&file.attributes.content_type).is_none() {
+        stored.entry(CONTENT_DISPOSITION.to_string()).and_modify(|value| {
+            value.replace_range(..value.find(';').unwrap_or(value.len()), "attachment");
+        });
+    }
+    let stored = stored.into_iter().filter_map(|(name, value)| Some((name.parse().ok()?, value)));
+    let mut headers = HeaderMap::new();
+    for (name, value) in defaults(file).into_iter().chain(stored) {
+        if let Ok(value) = HeaderValue::try_from(value) {
+            headers.insert(name, value);
+        }
+    }
+    headers.typed_insert(LastModified::from(modified(file)));
+    headers
+}
+
 /// The type and the name under which a browser gets a file.
-pub fn presentation(file: &File) -> [(HeaderName, String); 2] {
+fn defaults(file: &File) -> [(HeaderName, String); 2] {
     let safe = safe_type(&file.attributes.content_type);
     let disposition = if safe.is_some() { "inline" } else { "attachment" };
     let name = safe_name(&file.path);

@@ -16,6 +16,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::IntoResponse as _;
 use ebla_client::{Error, Reason};
 use ebla_files::limits::FILE_BYTES_MAX;
+use ebla_files::web::HEADERS;
 use ebla_files::{Attributes, Bucket, Condition, FileClient as _, Labels, PutOptions, Stored};
 
 /// `ebla file put`.
@@ -49,6 +50,7 @@ async fn store(mut call: Call, sender: &mut Sender) -> Result<Stored, Trouble> {
         return Err(Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::BadRequest, hint));
     }
     options.attributes = Attributes::new(content_type(&call.headers, &path)?, meta(&call.headers)?);
+    options.attributes.gateway = stored_headers(&call.headers);
     let bucket = idempotent(&call, &table).await?.with_ack(ack).admit()?;
     options.condition = condition(&call.headers, &bucket, &path).await?;
     let mut writer = bucket.writer(&path, options).await?;
@@ -106,6 +108,19 @@ fn content_type<'a>(headers: &'a HeaderMap, path: &str) -> Result<&'a str, Troub
         }
         None => Ok(mime_guess::from_path(path).first_raw().unwrap_or_default()),
     }
+}
+
+/// This port decodes a body, so the file has no `Content-Encoding`.
+fn stored_headers(headers: &HeaderMap) -> Labels {
+    let joined = |name: &str| {
+        let values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+        (name.to_owned(), Vec::from_iter(values).join(","))
+    };
+    HEADERS
+        .into_iter()
+        .map(joined)
+        .filter(|(name, value)| name != "content-encoding" && !value.is_empty())
+        .collect()
 }
 
 fn meta(headers: &HeaderMap) -> Result<Labels, Trouble> {

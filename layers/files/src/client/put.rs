@@ -91,8 +91,9 @@ impl Bucket {
             |file: &File| file.sha256 == sha256 && options.size.is_none_or(|size| size == file.size);
         let Some(file) = self.describe_file(path, None).await?.filter(is_same) else { return Ok(None) };
         options.condition.check(path, Some(sha256))?;
-        let attributes =
-            Attributes { gateway: file.attributes.gateway.clone(), ..options.attributes.clone() };
+        let mut gateway = file.attributes.gateway.clone();
+        gateway.extend(options.attributes.gateway.clone());
+        let attributes = Attributes { gateway, ..options.attributes.clone() };
         if attributes == file.attributes && self.ack.is_none() {
             return Ok(Some(file));
         }
