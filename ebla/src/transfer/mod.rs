@@ -57,16 +57,18 @@ fn hash_of(hasher: digest::Context) -> Hash {
 /// Sizes and hashes of files, by their paths without the prefix.
 type Remote = BTreeMap<String, (u64, Hash)>;
 
-async fn list(bucket: &Bucket, prefix: &str) -> anyhow::Result<Remote> {
+/// The files, and the *folder markers*: S3 clients store a folder as an empty file whose path ends with a slash.
+async fn list(bucket: &Bucket, prefix: &str) -> anyhow::Result<(Remote, Remote)> {
     let mut options = ListOptions::default();
     options.prefix = prefix.to_owned();
-    let (mut entries, mut files) = (bucket.list_files(&options), Remote::new());
+    let (mut entries, mut files, mut markers) = (bucket.list_files(&options), Remote::new(), Remote::new());
     while let Some(entry) = entries.try_next().await? {
         if let Entry::Item(file) = entry
             && let Some(path) = file.path.strip_prefix(prefix)
         {
-            files.insert(path.to_owned(), (file.size, file.sha256));
+            let kind = if file.size == 0 && file.path.ends_with('/') { &mut markers } else { &mut files };
+            kind.insert(path.to_owned(), (file.size, file.sha256));
         }
     }
-    Ok(files)
+    Ok((files, markers))
 }

@@ -16,9 +16,9 @@ use std::path::Path;
 /// `ebla file pull`.
 pub async fn pull(bucket: &Bucket, args: &Mirror) -> anyhow::Result<Tally> {
     let prefix = args.prefix.as_deref().unwrap_or_default();
-    let remote = list(bucket, prefix).await?;
+    let (remote, markers) = list(bucket, prefix).await?;
     let (folder, local) = open(args).with_context(|| format!("cannot use the folder {:?}", args.dir))?;
-    if remote.is_empty() && !prefix.is_empty() && !local.files.is_empty() {
+    if remote.is_empty() && markers.is_empty() && !prefix.is_empty() && !local.files.is_empty() {
         let hint =
             format!("no path begins with {prefix:?}, so --delete would empty the folder: check --prefix");
         return Err(Error::new(Reason::FileNotFound, hint).into());
@@ -64,8 +64,20 @@ pub async fn pull(bucket: &Bucket, args: &Mirror) -> anyhow::Result<Tally> {
     if tally.failed == 0 {
         tally.each(extra.into_iter(), &delete).await?;
     }
+    if let Some(folder) = writable {
+        create_folders(folder, &markers, &tally);
+    }
     bar.finish_and_clear();
     Ok(tally)
+}
+
+/// A marker has no data, so one that cannot become a folder fails nothing.
+fn create_folders(folder: &Folder, markers: &Remote, tally: &Tally) {
+    for path in markers.keys() {
+        if let Err(error) = folder.parent(&format!("{path}file"), true) {
+            tally.tell(&format!("note: the folder {path:?} is not created: {error}"));
+        }
+    }
 }
 
 /// The destination, with its listing for `--delete`. A dry run does not create it.

@@ -13,7 +13,11 @@ pub async fn push(bucket: &Bucket, args: &Mirror) -> anyhow::Result<Tally> {
     let unreadable = || format!("cannot read the folder {:?}", args.dir);
     let (folder, prefix) =
         (Folder::open(&args.dir).with_context(unreadable)?, args.prefix.as_deref().unwrap_or_default());
-    let (remote, local) = (list(bucket, prefix).await?, folder.walk().with_context(unreadable)?);
+    let ((mut remote, markers), local) =
+        (list(bucket, prefix).await?, folder.walk().with_context(unreadable)?);
+    // The marker of a local folder is not extra.
+    let is_extra = |path: &str| path.strip_suffix('/').is_some_and(|path| folder.folder(path).is_err());
+    remote.extend(markers.into_iter().filter(|(path, _)| is_extra(path)));
     let mut tally = Tally::new(args, local.files.values().sum());
     for path in &local.special {
         tally.tell(&format!("note: {path:?} is a symbolic link or special file, and is not copied"));
