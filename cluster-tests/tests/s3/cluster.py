@@ -115,7 +115,9 @@ class Cluster(Processes):
         self.start("master", self.master, "--id", "1", "--peers", f"1={self.master}")
         self.servers = {address: self.start_server(address) for address in self.others[1:]}
         wait(lambda: len(self.ebla("server", "list")) == 3)
-        self.start("worker", self.others[0], "--masters", self.master, "--s3", self.port, "--http-origins", ORIGIN)
+        [self.web] = free_addresses(1)
+        ports = "--s3", self.port, "--s3-domains", "s3.example,s3.localhost", "--http", self.web
+        self.start("worker", self.others[0], "--masters", self.master, *ports, "--http-origins", ORIGIN)
         wait(lambda: send("GET", f"{self.url}/"))
 
     def start_server(self, address):
