@@ -52,9 +52,9 @@ async function servePage(text) {
 }
 
 /** Starts a cluster, and gives the address of its console. */
-async function startCluster(origin) {
-  const flags = ['--servers', '2', '--data-dir', join(place, 'data'), '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0', '--http-origins', origin]
-  const server = spawn(ebla, ['dev', ...flags], { stdio: ['ignore', 'pipe', 'pipe'] })
+async function startCluster(origin, directory = 'data', ...more) {
+  const flags = ['--servers', '2', '--data-dir', join(place, directory), '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0', '--http-origins', origin]
+  const server = spawn(ebla, ['dev', ...flags, ...more], { stdio: ['ignore', 'pipe', 'pipe'] })
   let [told, log] = ['', '']
   server.stdout.on('data', text => (told += text))
   server.stderr.on('data', text => (log = (log + text).slice(-20_000)))
@@ -683,12 +683,39 @@ async function theManual(browser, origin) {
   })
 }
 
+/** A session plays media, is out of an application's reach, and ends in all tabs. */
+async function sessions(browser, origin) {
+  const closed = await startCluster(origin, 'closed', '--auth', 'required')
+  const token = readFileSync(join(place, 'closed/admin.token'), 'utf8').trim()
+  const [headers, song] = [{ authorization: `Bearer ${token}` }, `${closed}/v1/tables/media/files/song.wav`]
+  const wave = Buffer.from(`52494646641f000057415645666d74201000000001000100401f0000401f00000100080064617461401f0000${'80'.repeat(8_000)}`, 'hex')
+  await fetch(`${closed}/v1/tables`, { method: 'POST', headers, body: '{"name":"media","shape":"files"}' })
+  await fetch(song, { method: 'PUT', headers, body: wave })
+  const context = await browser.newContext()
+  const [page, other] = [await context.newPage(), await context.newPage()]
+  await page.goto(closed)
+  await page.getByLabel('Access token').fill(token)
+  await press(page, 'Sign in')
+  await page.getByRole('button', { name: 'Sign out' }).waitFor()
+  await other.goto(song)
+  await until('the song loads', () => other.evaluate(() => document.querySelector('video').duration === 1))
+  await other.goto(origin)
+  deepStrictEqual(await other.evaluate(async url => (await fetch(url, { credentials: 'include' })).status, song), 401)
+  await other.goto(closed)
+  await press(other, 'Sign out')
+  for (const tab of [page, other]) await tab.getByLabel('Access token').waitFor()
+  deepStrictEqual(await context.cookies(), [])
+  await context.close()
+}
+
 async function run() {
   const manual = readFileSync('docs/http.md', 'utf8').match(/```html\n(.*?)```/s)[1]
   const origin = await servePage(() => manual.replace('http://127.0.0.1:7480', web))
   web = await startCluster(origin)
   const browser = await chromium.launch({ executablePath, args: QUIET })
   ends.push(() => browser.close())
+
+  await sessions(browser, origin)
 
   // Its jobs would compete with those of the test.
   await call('POST', 'balancer:pause')
