@@ -50,6 +50,7 @@
 //! | `shared_by_tests.rs` | what tests share: a server without threads |
 //! | `limits.rs`, `error.rs` | every bound with its reason; why a server must end |
 //! | `way_back.rs` | the advice in errors about damaged files |
+//! | `hidden.rs` | what clients can store in hidden rows |
 //! | `hooks.rs`, `checked.rs` | the check of writes against a schema; writes between their check and the sequencer |
 
 mod access;
@@ -76,6 +77,7 @@ mod front_door;
 mod full_disk;
 mod garbage_notes;
 mod heat;
+mod hidden;
 mod hooks;
 mod id_map;
 pub mod identity;

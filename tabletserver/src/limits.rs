@@ -446,6 +446,15 @@ pub const LEDGER_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Bytes of one entry of the loss ledger: the largest batch and its framing.
 pub const LEDGER_ENTRY_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
+/// Longest text in the receipt of an offline replica: the message of a refusal.
+pub const RECEIPT_TEXT_BYTES_MAX: usize = 400;
+
+/// Longest receipt: 1,000 refusals, whose messages JSON escapes to six times their length.
+pub const RECEIPT_BYTES_MAX: usize = 1_000 * (6 * RECEIPT_TEXT_BYTES_MAX + 100);
+
+/// Its longest TTL: two years.
+pub const RECEIPT_TTL_MS_MAX: u64 = 732 * 24 * 60 * 60 * 1_000;
+
 /// Bytes of entries that one tablet keeps in memory after they are durable, so that a copy
 /// that lags a little is not served from the disk.
 pub const TAIL_BYTES_PER_TABLET: usize = 256 * 1024;

@@ -54,6 +54,12 @@ async fn until(events: &mut WatchStream, wanted: Hlc) -> Result<(Vec<Bytes>, Hlc
     }
 }
 
+fn with_receipt(batch: Batch) -> Batch {
+    let value = concat!("\x01", r#"{"number":0,"name":"","refused":[],"pruned":0}"#).into();
+    batch
+        .op(Some(ebla_client::Condition::Absent), Action::Set { key: HIDDEN, value, ttl_ms: Some(3_600_000) })
+}
+
 async fn failure(events: &mut WatchStream) -> Result<ebla_client::Error> {
     until(events, Hlc::MAX).await.err().context("no end")?.downcast()
 }
@@ -66,7 +72,7 @@ async fn only_its_key_and_commit_watches_show_a_hidden_row() -> Result<()> {
     let identity = client.table_identity(&*client.current_table("t").await?);
     let mut commits = watch(&client, "a/", None)?;
     let (_, began, token) = until(&mut commits, Hlc::MIN).await?;
-    let ts = write(&client, Batch::new().set("a/1", "v").set(HIDDEN, "v")).await?;
+    let ts = write(&client, with_receipt(Batch::new().set("a/1", "v"))).await?;
     assert_eq!(until(&mut commits, Hlc::MIN).await?.0, ["a/1".into(), HIDDEN]);
     for since in [Since::Snapshot, Since::Ts(began)] {
         assert_eq!(until(&mut client.watch("t", Watch::all().since(since))?, ts).await?.0, ["a/1"]);
@@ -86,7 +92,7 @@ async fn only_its_key_and_commit_watches_show_a_hidden_row() -> Result<()> {
     assert!(client.get("u", HIDDEN).await?.is_some());
 
     let _ = cli.run(&["schema", "set", "t", "--columns", "n bigint"]).expect(exit::OK);
-    let misfit = write(&client, Batch::new().set(HIDDEN, "v").set("a/1", "v")).await;
+    let misfit = write(&client, with_receipt(Batch::new()).set("a/1", "v")).await;
     let misfit: ebla_client::Error = misfit.err().context("it fits")?.downcast()?;
     assert_eq!((misfit.reason(), misfit.fact("op")), (Reason::SchemaMismatch, Some("1")));
 

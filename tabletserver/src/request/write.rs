@@ -141,6 +141,7 @@ impl Node {
             let error = ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint));
             return Err(self.refuse(write, error));
         }
+        crate::hidden::check(&write.table.definitions, &write.ops)?;
         Ok(write)
     }
 
