@@ -53,6 +53,18 @@ impl Caller {
         has_waited
     }
 
+    /// Counts a WebSocket for the token of the caller, until the result is dropped.
+    ///
+    /// # Errors
+    /// `RATE_LIMITED` when the token has as many as it may have connections.
+    pub fn count_socket(self) -> Result<impl Send, ApiError> {
+        let counted = self.usage().map(|usage| usage.connect(Kind::Socket)).transpose();
+        let counted =
+            counted.or_else(|reached| self.refuse(refusal(self.name(), &reached)).map(|()| None))?;
+        // The gate forgets the count of a user who has no caller.
+        Ok((counted, self))
+    }
+
     /// Counts the connection of a call for the token of the caller.
     pub(super) fn count_connection(&self, visitor: &Visitor, kind: Kind) -> Result<(), ApiError> {
         let Some(usage) = self.usage().filter(|usage| usage.limits_connections()) else { return Ok(()) };

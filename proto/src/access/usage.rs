@@ -24,6 +24,8 @@ pub(super) struct Usage {
     connections: AtomicU64,
     /// Open lines that do.
     lines: AtomicU64,
+    /// Open WebSockets that do.
+    sockets: AtomicU64,
 }
 
 /// What a connection is. A token may have as many of each kind: a client opens a line beside a connection that it
@@ -32,6 +34,7 @@ pub(super) struct Usage {
 pub(super) enum Kind {
     Grpc,
     Line,
+    Socket,
 }
 
 /// What passes in a second.
@@ -136,6 +139,7 @@ impl Usage {
         match kind {
             Kind::Grpc => &self.connections,
             Kind::Line => &self.lines,
+            Kind::Socket => &self.sockets,
         }
     }
 }
