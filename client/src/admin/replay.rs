@@ -3,6 +3,9 @@
 //! A replay makes only the last dropped change of each row, and only if the row has no newer version. So a
 //! replay that ended half way can run again. Messages of logs: `lost_messages.rs`; points of series:
 //! `lost_points.rs`.
+//!
+//! An offline replica pushes a dropped write again, because the table lacks its receipt. So a replay never writes a
+//! receipt, nor a count that includes a pushed add.
 
 use crate::client::Client;
 use crate::error::Error;
@@ -12,23 +15,25 @@ use crate::points::SeriesPoints;
 use crate::scan::Scan;
 use crate::write::{Batch, WriteOptions};
 use bytes::Bytes;
+use ebla_kernel::definition::Definitions;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{Action, BadRequest, Cause, Condition};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_proto::convert::non_empty;
+use ebla_proto::definition::definitions;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::lost_row::Change;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How a record of lost writes was replayed.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct Replayed {
     /// Rows that were written or deleted again; messages of a log, or points of series.
     pub rows: u64,
-    /// Keys of the rows that the replay left alone, because they have newer versions.
+    /// Keys of the rows that the replay left alone, because they have newer versions or an offline replica pushed them.
     pub newer: Vec<Bytes>,
     /// Messages that the replay left alone, because an equal one was appended since. With their topics.
     pub repeated: Vec<(Bytes, LogMessage)>,
@@ -51,6 +56,9 @@ struct Plan {
     rows: BTreeMap<Bytes, Dropped>,
     deleted: Vec<(KeyRange, Hlc)>,
     changes: u64,
+    definitions: Definitions,
+    /// The last change of a row, if an offline replica pushed it or it is a count that includes a push.
+    pushed: BTreeMap<Bytes, Dropped>,
 }
 
 impl Client {
@@ -78,7 +86,8 @@ impl Client {
     }
 
     /// Writes the rows of a record again, except those with newer versions; with `force` also these. In a
-    /// range that the record deleted, it deletes only rows that are older than that.
+    /// range that the record deleted, it deletes only rows that are older than that. The sets and deletes of offline
+    /// replicas need `force`, and even then replace no newer version.
     ///
     /// Of a log it appends the messages again, except those of which an equal one was appended since. Of a
     /// series table it writes the points again, except at times at which the series has others.
@@ -88,7 +97,7 @@ impl Client {
     /// rows may be written then: replay the record again.
     pub async fn replay_lost(&self, server: &v1::Server, id: u64, force: bool) -> Result<Replayed, Error> {
         let (record, table) = self.describe_lost(server, id).await?;
-        let mut plan = Plan::default();
+        let mut plan = Plan { definitions: definitions(&table), ..Plan::default() };
         let mut entries = self.show_lost(server, id).await?;
         while let Some(entry) = entries.try_next().await? {
             plan.add(entry)?;
@@ -123,12 +132,21 @@ impl Client {
     async fn write_lost_rows(
         &self,
         table: &str,
-        (plan, now_ms): (Plan, u64),
+        (mut plan, now_ms): (Plan, u64),
         force: bool,
         replayed: &mut Replayed,
     ) -> Result<(), Error> {
+        let mut unforced = BTreeSet::new();
+        for (key, dropped) in plan.pushed {
+            if force && !matches!(dropped.change, Change::Counter(_)) {
+                plan.rows.insert(key.clone(), dropped);
+            } else {
+                replayed.newer.push(key.clone());
+            }
+            unforced.insert(key);
+        }
         let writes = plan.rows.into_iter().map(|(key, dropped)| {
-            let batch = dropped.batch(&key, now_ms, force);
+            let batch = dropped.batch(&key, now_ms, force && !unforced.contains(&key));
             self.again(table, key, batch)
         });
         let mut writes = stream::iter(writes).buffer_unordered(REPLAYS_IN_FLIGHT);
@@ -138,6 +156,8 @@ impl Client {
                 Some(key) => replayed.newer.push(key),
             }
         }
+        replayed.newer.sort();
+        replayed.newer.dedup();
         // Last, because the rows that were just written are newer.
         for (range, ts) in &plan.deleted {
             replayed.rows += self.delete_older(table, range, *ts).await?;
@@ -176,6 +196,10 @@ impl Plan {
     /// Takes the next entry of a record.
     fn add(&mut self, entry: v1::LostEntry) -> Result<(), Error> {
         let ts = Hlc(entry.ts);
+        let is_receipt = |row: &v1::LostRow| {
+            matches!(row.change, Some(Change::Value(_))) && self.definitions.hides(&row.key)
+        };
+        let is_push = entry.rows.iter().any(is_receipt);
         for row in entry.rows {
             self.changes += 1;
             match row.change {
@@ -183,10 +207,15 @@ impl Plan {
                     let range =
                         KeyRange::new(row.key, non_empty(to)).map_err(|_| BadRequest::InvertedRange)?;
                     self.rows.retain(|key, _| !range.contains(key));
+                    self.pushed.retain(|key, _| !range.contains(key));
                     self.deleted.push((range, ts));
                 }
+                Some(_) if self.definitions.hides(&row.key) => {}
                 Some(change) => {
-                    self.rows.insert(row.key, Dropped { ts, change, expires_ms: row.expires_ms });
+                    let counts_push =
+                        self.pushed.remove(&row.key).is_some() && matches!(change, Change::Counter(_));
+                    let rows = if is_push || counts_push { &mut self.pushed } else { &mut self.rows };
+                    rows.insert(row.key, Dropped { ts, change, expires_ms: row.expires_ms });
                 }
                 None => {
                     let hint = "the record has a change that this version does not know: use a newer ebla";
@@ -254,6 +283,24 @@ mod tests {
         assert_eq!(left, [(&b"b"[..], 3), (&b"x"[..], 4)]);
         assert_eq!((plan.deleted.len(), plan.changes), (1, 6));
         assert!(plan.add(v1::LostEntry { rows: vec![v1::LostRow::default()], ..entry(5, &[]) }).is_err());
+    }
+
+    #[test]
+    fn a_push_and_the_counts_that_include_it_are_left_to_the_device() {
+        use ebla_kernel::definition::{Definition, GROUPS, TABLE};
+        let definitions = [Definition::new(TABLE, GROUPS, &b"\x01/"[..])].into_iter().collect();
+        let mut plan = Plan { definitions, ..Plan::default() };
+        let mut push = entry(
+            2,
+            &[("", value("")), ("a/n", Change::Counter(11)), ("a/x", value("2")), ("a/y", value("2"))],
+        );
+        push.rows[0].key = Bytes::from_static(b"a/\xffreplica0123456789abcdef");
+        plan.add(entry(1, &[("a/n", Change::Counter(1))])).unwrap();
+        plan.add(push).unwrap();
+        plan.add(entry(3, &[("a/n", Change::Counter(111)), ("a/x", value("3"))])).unwrap();
+        let left: Vec<(&[u8], u64)> = plan.rows.iter().map(|(key, row)| (&key[..], row.ts.0)).collect();
+        assert_eq!(left, [(&b"a/n"[..], 1), (&b"a/x"[..], 3)]);
+        assert_eq!(Vec::from_iter(plan.pushed.into_keys()), ["a/n", "a/y"]);
     }
 
     #[test]
