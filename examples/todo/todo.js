@@ -33,7 +33,8 @@ function item({ key, value }) {
 }
 
 /** @param {Conflict} conflict */
-function choice({ conflict, rows: [{ mine, theirs }] }) {
+function choice(conflict) {
+  const [{ mine, theirs }] = conflict.rows
   /** @param {'mine' | 'theirs'} keep */
   const button = keep => element('button', { onclick: () => replica.resolve(conflict, keep) }, `Keep ${keep}`)
   const text = element('span', {}, `Mine: ${mine ?? '(deleted)'}`, element('br', {}), `Theirs: ${theirs ?? '(deleted)'}`)

@@ -1,6 +1,6 @@
 // Runs in the browser, without a server: what the golden scripts cannot express.
 
-import { open } from '../../../layers/replica/js/replica.js'
+import { open, remove } from '../../../layers/replica/js/replica.js'
 import { equal, eventually, has, reaches, reasonOf } from './expect.mjs'
 import { FakeSocket } from './fake.mjs'
 
@@ -173,11 +173,77 @@ const cases = {
     equal([await write, await sync, await reasonOf(replica.get('a'))], [1, 'BAD_REQUEST', 'BAD_REQUEST'])
   },
 
-  async 'an open replica does not block the deletion of its database'() {
-    const replica = await create({ name: 'deleted' })
-    await replica.set('a', '')
-    await new Promise(resolve => indexedDB.deleteDatabase('deleted').addEventListener('success', resolve))
-    await reaches(replica, { state: 'new', pending: 0 })
+  async 'a removal closes the replica everywhere, and leaves no database'() {
+    const options = { table: 'removed', prefix: 'zoë/' }
+    const byName = () => new Promise(resolve => indexedDB.deleteDatabase('ebla:removed:zoë/').addEventListener('success', resolve))
+    for (const signOut of [() => remove(options), byName]) {
+      const [replica, states] = [await create(options), new Set()]
+      const socket = await serve(replica, { rows: [['zoë/diary', 'private', 1]] })
+      await socket.take(replica, 1)
+      replica.changes(({ status }) => states.add(status.state))
+      await signOut()
+      equal([socket.state, await reasonOf(replica.scan()), [...states]], ['closed', 'BAD_REQUEST', ['failed']])
+      equal((await indexedDB.databases()).filter(({ name }) => name?.includes('removed')), [])
+    }
+  },
+
+  async 'a database with the name of release 0.3.0 is opened and removed'() {
+    const options = { table: 'named', prefix: 'zoë/', live: false }
+    await (await create({ ...options, name: 'ebla:named:zo\xc3\xab/' })).set('zoë/a', 'mine')
+    equal(await (await create(options)).get('zoë/a'), 'mine')
+    await remove(options)
+    equal(await (await create(options)).scan(), [])
+  },
+
+  async 'a replica moves to a migrated table'() {
+    const old = await create({ table: 'before' })
+    await old.write(['converted', 'missing'].map(key => ({ type: 'set', key, value: '1' })))
+    const socket = await serve(old)
+    const [{ name }] = (await socket.take(old, 2))[1].writes
+    socket.receive(update({ rows: [['converted', '1', 1], ['missing', '1', 2]], receipt: { number: 1, name, refused: [] } }))
+    await old.set('pending', '2')
+    socket.receive({ type: 'error', reason: 'READ_ONLY', message: 'migrated' })
+    await reaches(old, { state: 'failed', pending: 1 })
+    const moved = await create({ table: 'after', formerTables: ['before'] })
+    await serve(moved, { since: '', rows: [['converted', '1.0', 3]], deleted: ['missing'], receipt: null, resynced: true })
+    await reaches(moved, { conflicts: 2 })
+    equal((await moved.conflicts()).map(({ reason, rows }) => [reason, ...rows.map(row => row.key)]), [['lost', 'missing'], ['unknown', 'pending']])
+    equal(await reasonOf(old.set('late', '')), 'BAD_REQUEST')
+  },
+
+  async 'a conflict object replaces only the value that it shows'() {
+    const replica = await create()
+    await replica.set('a', 'mine')
+    const socket = await serve(replica)
+    const receipt = { number: 1, name: (await socket.take(replica, 2))[1].writes[0].name, refused: [{ number: 1, reason: 'changed' }] }
+    async function listWith(value) {
+      socket.receive(update({ rows: [['a', value, 1]], receipt }))
+      await socket.take(replica, 1)
+      return replica.conflicts()
+    }
+    const [shown] = await listWith('shown')
+    await listWith('later')
+    await replica.resolve(shown, 'mine')
+    has((await socket.take(replica, 1))[0].writes[0].ops[0], { base: 'shown' })
+  },
+
+  async 'a sync outlives its token, and waits for an announced message'() {
+    let count = 0
+    const replica = await create({ live: false, token: () => `token ${++count}` })
+    const report = replica.sync()
+    const socket = await serve(replica, { rows: [['a', '', 1]], more: true, resume: 'r' })
+    await socket.take(replica, 1)
+    const { setTimeout } = globalThis
+    Object.assign(globalThis, { setTimeout: (call, ms) => setTimeout(call, ms === 75_000 ? 20 : ms) })
+    socket.receive({ type: 'transfer', bytes: 4 * MIB })
+    await new Promise(resolve => setTimeout(resolve, 100))
+    Object.assign(globalThis, { setTimeout })
+    equal(socket.state, 'open')
+    socket.receive({ type: 'renew' })
+    equal(await socket.take(replica, 1), [{ type: 'token', token: 'token 2' }])
+    socket.receive({ type: 'error', reason: 'UNAUTHENTICATED', message: 'expired' })
+    await serve(replica, { rows: [['b', '', 1]] })
+    has(await report, { pulled: 2 })
   },
 }
 

@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import threading
+import time
 import unittest
 import uuid
 from pathlib import Path
@@ -79,6 +80,10 @@ class Device(Client):
     def conflicts(self, names):
         return [pick(conflict, names) for conflict in self.ebla("conflicts")]
 
+    def keep_mine(self):
+        for (number,) in dict.fromkeys(self.conflicts("conflict")):
+            self.do(f"resolve {number} --keep mine")
+
     def copy(self):
         other = Device(*self.flags)
         shutil.copytree(self.dir, other.dir)
@@ -86,9 +91,13 @@ class Device(Client):
 
 
 class Proxy:
-    """Forwards TCP and counts its bytes. `drops` can end a connection at a chunk from the server."""
+    """Forwards TCP and counts its bytes. `drops` can end a connection at a chunk from the server.
 
-    def __init__(self, target, drops=lambda chunk: False):
+    `rate` limits the bytes per second.
+    """
+
+    def __init__(self, target, drops=lambda chunk: False, rate=1e12):
+        self.rate = rate
         self.listener, self.target, self.drops, self.sizes = socket.create_server(("127.0.0.1", 0)), target, drops, []
         self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
         threading.Thread(target=self.accept, daemon=True).start()
@@ -104,6 +113,7 @@ class Proxy:
             while (chunk := source.recv(1 << 16)) and not drops(chunk):
                 self.sizes.append(len(chunk))
                 sink.sendall(chunk)
+                time.sleep(len(chunk) / self.rate)
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)
 

@@ -1,13 +1,15 @@
 """TLS, encryption, access tokens and users' JSON Web Tokens."""
 
 import json
+import ssl
 import time
 from pathlib import Path
 
 import jwt
-from cluster import Client, directory
+from cluster import Client, directory, meanwhile, wait
 from cryptography.hazmat.primitives.asymmetric import ec
-from devices import Dev, WithTable, end
+from devices import Dev, Proxy, WithTable, end
+from websockets.sync.client import connect
 
 ISSUER = "https://id.example.com"
 KEY, OTHER_KEY = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
@@ -41,10 +43,10 @@ class Access(WithTable):
     def token(self, name, rights="read,write"):
         return self.db.ebla("token", "create", name, "--allow", f"{rights} {self.table}/ann/")["secret"]
 
-    def trust_issuer(self):
+    def trust_issuer(self, *limits):
         keys = private_file(json.dumps({"keys": [jwt.algorithms.ECAlgorithm.to_jwk(KEY.public_key(), as_dict=True)]}))
         flags = "--jwt-keys", keys, "--issuer", ISSUER, "--audience", self.table
-        self.remote("token create", *flags, "--allow", f"read,write {self.table}/{{sub}}/")
+        self.remote("token create", *flags, *limits, "--allow", f"read,write {self.table}/{{sub}}/")
 
     def signed(self, key=KEY, algorithm="ES256", life=3600, **claims):
         claims = {"iss": ISSUER, "aud": self.table, "sub": "ann", "exp": int(time.time()) + life, **claims}
@@ -127,3 +129,42 @@ class Access(WithTable):
         self.shows(self.ann, {"ann/n": 1})
         self.remote("token revoke")
         self.assertEqual((renewed.wait(60), self.ann.status()), (1, ("denied", 0)))
+
+    def test_a_slow_sync_outlives_its_jwts_in_both_directions(self):
+        self.trust_issuer()
+        self.fill(rows := {"ann/a": "a" * 2_000_000, "ann/b": "b" * 100_000})
+        self.ann.ebla("set", "ann/c", "--file", "-", input="c" * 2_000_000)
+        self.ann.do("delete ann/c --overwrite")
+        # Each large value takes longer than a JWT lives.
+        url = Proxy(self.db.web, rate=350_000).url.replace("http", "https")
+        self.use(self.signed(life=5))
+        with meanwhile(lambda: (self.use(self.signed(life=5)), time.sleep(0.2))):
+            self.assertEqual(self.ann.sync("--url", url)["pushed"], 2)
+        self.assertEqual(self.ann.rows(), rows)
+
+    def frozen(self, token):
+        """Begins a first sync that acknowledges nothing. Returns its messages."""
+        context = ssl.create_default_context(cafile=self.ca[1])
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        socket = self.enterContext(connect(f"wss://{self.db.web}/v1/tables/{self.table}/replica", proxy=None, ssl=context))
+        hello = {"type": "hello", "version": 1, "prefix": "ann/", "id": None, "cursor": None, "read_only": True}
+        socket.send(json.dumps({**hello, "token": token}))
+        messages = iter(lambda: json.loads(socket.recv(25)), None)
+        return (message.get("reason", message["type"]) for message in messages if message["type"] != "welcome")
+
+    def test_a_stalled_socket_counts_as_a_connection_and_ends_with_its_jwt(self):
+        self.trust_issuer("--connections", 4)
+        self.fill({f"ann/{number}": "v" * 10_000 for number in range(200)})
+        sockets = [self.frozen(self.signed(life=8)) for _ in range(5)]
+        self.assertEqual(sorted(map(next, sockets)), ["RATE_LIMITED"] + ["update"] * 4)
+        self.assertIn("UNAUTHENTICATED", sockets[0])
+        wait(lambda: next(self.frozen(self.signed())) == "update")
+
+    def test_stalled_syncs_of_one_user_block_nobody(self):
+        self.trust_issuer()
+        self.fill({f"{user}/{number}": "v" * 10_000 for user in ("ann", "bob") for number in range(200)})
+        sockets = [self.frozen(self.signed(jti=str(number))) for number in range(10)]
+        self.assertEqual(sorted(map(next, sockets)), ["OVERLOADED"] * 2 + ["update"] * 8)
+        for user in "bob", "ann":
+            self.use(self.signed(sub=user))
+            self.assertEqual(self.device(prefix=f"{user}/", flags=self.ann.flags).sync()["pulled"], 200)

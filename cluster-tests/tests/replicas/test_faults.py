@@ -29,6 +29,31 @@ class Network(WithTable):
         self.assertEqual(ann.rows(), {})
         self.agree(rows, ann)
 
+    def test_a_first_sync_resumes_and_has_the_changes_since(self):
+        self.create()
+        self.fill(rows := {f"ann/{number:03}": "v" * 10_000 for number in range(400)})
+        ann, first, second = self.device(), Proxy(self.db.web, lambda chunk: b"ann/35" in chunk), Proxy(self.db.web)
+        ann.refusal("sync", "--url", first.url, "--timeout", "3s")
+        self.fill(changed := dict.fromkeys(["ann/001", "ann/001a", "ann/399"], "new"))
+        for key in "ann/002", "ann/398":
+            self.remote("delete", key)
+            del rows[key]
+        self.assertEqual(ann.status(), ("offline", 0))
+        ann.sync("--url", second.url)
+        self.assertEqual(ann.rows(), {**rows, **changed})
+        self.assertLess(sum(second.sizes), 2_000_000)
+
+    def test_changes_and_resyncs_end_although_every_connection_breaks(self):
+        self.create()
+        self.fill({f"ann/x{number}": "v" for number in range(1100)})
+        ann, chunks = self.synced(), itertools.count(1)
+        proxy = Proxy(self.db.web, lambda chunk: len(chunk) > 30_000 and next(chunks) % 20 == 0, rate=1e7)
+        for letter in "ab":
+            self.fill({f"ann/{number:03}": letter * 10_000 for number in range(300)})
+            ann.sync("--url", proxy.url)
+            self.assertEqual(ann.rows(), self.stored())
+            self.remote("delete-range", "ann/x", "ann/y", "--yes")
+
     def test_a_read_only_replica_shows_one_moment_of_many_tablets(self):
         self.create("--split-at", "b", groups=())
         live, away = (self.device("--read-only", prefix="") for _ in range(2))

@@ -85,8 +85,11 @@ class Restores(WithTable):
 
     def check(self, ann):
         # The id stays, because the backup has the receipt.
-        self.assertEqual(pick(ann.sync(), "went_back resynced pushed new_id"), (True, True, 1, None))
-        self.agree({"ann/a": "old", "ann/b": "old", "ann/n": 101}, ann)
+        self.assertEqual(pick(ann.sync(conflicts=4), "went_back resynced pushed new_id"), (True, True, 1, None))
+        self.shows(ann, {"ann/a": "old", "ann/b": "old", "ann/n": 101})
+        self.assertEqual(ann.conflicts("reason"), [("lost",)] * 4)
+        ann.keep_mine()
+        self.agree({"ann/a": "new", "ann/c": "new", "ann/n": 111}, ann)
         self.assertIn("went_back", ann.ebla("status"))
 
     def test_in_the_same_cluster(self):
@@ -130,6 +133,61 @@ class Restores(WithTable):
             self.assertEqual((device.sync()["went_back"], device.rows()), (True, {"ann/a": "kept"}))
             for _ in range(15):
                 self.remote("set", "bob/a", "other")
+
+    def test_from_a_disk_snapshot_that_the_log_does_not_show(self):
+        self.db = Dev()
+        self.addCleanup(lambda: end(self.db.process))
+        self.create()
+        ann, reader, snapshot = self.synced("set ann/a kept"), self.device("--read-only"), directory()
+        unharmed = self.synced()
+        end(self.db.process)
+        shutil.copytree(self.db.place, snapshot, dirs_exist_ok=True)
+        self.db.start()
+        self.remote("delete", "ann/a")
+        ann.do("set ann/b mine")
+        late = self.synced("set ann/c mine")
+        self.agree({"ann/b": "mine", "ann/c": "mine"}, ann, late, reader)
+        end(self.db.process)
+        self.db.place = snapshot
+        self.db.start()
+        for _ in range(40):
+            self.remote("set", "bob/a", "other")
+        self.db.ebla("tablet", "split", self.remote("tablet list")[0]["id"], "--at", "ann/")
+        for device, lost in (reader, []), (ann, [("ann/b",)]), (late, [("ann/c",)]):
+            self.assertTrue(device.sync(conflicts=len(lost)).get("went_back"))
+            self.assertEqual((device.rows(), device.conflicts("key")), ({"ann/a": "kept"}, lost))
+        self.assertEqual(pick(unharmed.sync(), "resynced went_back"), (False, None))
+
+    def test_a_table_that_is_created_anew(self):
+        self.create()
+        self.remote("set", "ann/other", "theirs")
+        ann = self.synced("set ann/a draft", "set ann/a final", "add ann/n 2", "set ann/b 1", "delete ann/b")
+        self.remote("table drop", "--yes")
+        self.assertEqual((ann.refused("sync")[0], ann.status()), ("TABLE_NOT_FOUND", ("failed", 0)))
+        self.remote("table create", "--together", 1)
+        ann.sync(conflicts=2)
+        ann.keep_mine()
+        self.agree({"ann/a": "final", "ann/n": 2}, ann)
+
+
+class Migration(WithTable):
+    def test_a_replica_moves_with_its_pending_writes(self):
+        self.create()
+        self.remote("schema set", "--columns", "n integer, gone text")
+        ann, target = self.synced('set ann/a {"n":1,"gone":"x"}', 'set ann/b {"n":2}'), f"{self.table}2"
+        ann.do('set ann/c {"n":3}', "delete ann/b")
+        move = "create", target, "--prefix", "ann/", "--url", f"http://{self.db.web}"
+        self.assertEqual(ann.refused(*move)[0], "BAD_REQUEST")
+        self.remote("schema migrate", target, "--columns", "n bigint")
+        self.addCleanup(self.db.run, "table", "drop", target, "--yes")
+        self.db.ebla("feed", "wait", f"{self.table}.migration")
+        self.remote("schema migrate", "--finish")
+        self.assertEqual((ann.refused("sync")[0], ann.status()), ("READ_ONLY", ("failed", 2)))
+        ann.ebla(*move)
+        self.assertNotIn("went_back", ann.sync(conflicts=2))
+        ann.keep_mine()
+        self.table = target
+        self.agree({"ann/a": '{"n":1}', "ann/c": '{"n":3}'}, ann)
 
 
 class Copies(WithTable):

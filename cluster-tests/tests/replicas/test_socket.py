@@ -91,6 +91,23 @@ class Socket(WithTable):
         receipt = (receive(socket, "update") if update["more"] else update)["receipt"]
         self.assertEqual([pick(refusal, "number reason") for refusal in receipt["refused"]], [(2, "changed")])
 
+    def test_a_long_message_is_announced(self):
+        self.fill({"ann/photo": "v" * 1_000_000})
+        send(socket := self.open(), HELLO)
+        receive(socket, "welcome")
+        self.assertGreater(json.loads(socket.recv(60))["bytes"], 1_000_000)
+
+    def test_a_hidden_row_takes_only_a_receipt(self):
+        key = (b"ann/\xffreplica" + bytes(16)).hex()
+        receipt = b'\x01{"number":0,"name":"","refused":[],"pruned":0}'
+        flags = "--hex", "--if-absent", "--ttl", "1h"
+        others = b"film", receipt + b" ", receipt[:-1] + b',"film":1}', receipt.replace(b'""', b'"%b"' % (b"x" * 500))
+        writes = [("set", value.hex(), *flags) for value in others]
+        for command, *rest in *writes, ("set", receipt.hex(), *flags[:2]), ("add", 1, "--hex"):
+            self.assertIn("reserved", self.db.refusal(command, self.table, key, *rest)["message"])
+        self.remote("set", key, receipt.hex(), *flags)
+        self.remote("delete", key, "--hex")
+
     def test_a_broken_cursor_leads_to_a_resync(self):
         cursor = self.greet()[2]["cursor"]
         for broken in "", "undefined", cursor[:-3], self.greet(prefix="bob/")[2]["cursor"]:

@@ -50,7 +50,7 @@ pub enum Replica {
     Sync(SyncReplica),
     /// Show the state, and count the pending writes and conflicts
     Status(ReplicaDir),
-    /// List the writes that the table refused
+    /// List the writes that the table refused or lost
     Conflicts(ReplicaDir),
     /// Resolve a conflict
     Resolve {
@@ -126,7 +126,7 @@ pub struct SyncReplica {
 /// A side of a conflict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Side {
-    /// Write it again, over what the table has now.
+    /// Write it again, over the value that `conflicts` showed last.
     Mine,
     /// Discard the write.
     Theirs,

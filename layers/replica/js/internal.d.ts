@@ -1,4 +1,4 @@
-// The private types of replica.js, and its format in IndexedDB. They are here because the module must stay below 20,000 bytes.
+// The private types of replica.js, and its format in IndexedDB. They are here because the module must stay small.
 //
 // | Object store | Key                              | Value     |
 // |--------------|----------------------------------|-----------|
@@ -9,8 +9,16 @@
 //
 // IndexedDB has a high cost for each request, so rows are packed into pages. The key of the outbox lets one request read a push of
 // a limited size.
+//
+// `meta` also has three sections. With object stores of their own, the module of release 0.3.0 could not open the database.
+//
+// | Key                       | Value                                                    |
+// |---------------------------|----------------------------------------------------------|
+// | `['saved', count]`        | the JSON of `Row[][]`: messages of an unfinished update  |
+// | `['history', historyOps]` | `Applied[]`                                              |
+// | `['seen', key]`           | `Wire`: what the program last saw of a row in a conflict |
 
-import type { Bytes, Failure, Operation, Range, Replica, Status, SyncReport, Value } from './replica.js'
+import type { Bytes, Conflict, Failure, Operation, Options, Range, Replica, Status, SyncReport, Value } from './replica.js'
 
 export type * from './replica.js'
 
@@ -66,7 +74,7 @@ export interface Refused extends Refusal {
 }
 
 export interface State {
-  /** The default name. It tells table, prefix and whether the replica is read-only. */
+  /** Tells table, prefix and whether the replica is read-only. */
   scope: string
   id: string | null
   cursor: string | null
@@ -80,10 +88,20 @@ export interface State {
   tail: number
   error?: Failure
   wentBack?: string
+  /** Where an unfinished update continues, if `since` is still the cursor. Each save has a random `stamp`. */
+  resume?: { since: string | null; cursor: string; count: number; stamp: number }
+  /** The history has every applied write above `historyFrom`, if `historyTo` is still `settled`. */
+  historyFrom: number
+  historyTo?: number
+  /** Counts the operations that have entered the history. */
+  historyOps: number
 }
 
+/** An operation that the table applied, with the number of its write. */
+export type Applied = [key: Key, number: number, delta?: string]
+
 /** A transaction. If it writes, it stores its `State` at the end and announces `keys`. The rest is inherited, and so not stored. */
-export interface Tx extends State, Record<'pages' | 'outbox' | 'refused', IDBObjectStore> {
+export interface Tx extends State, Record<'meta' | 'pages' | 'outbox' | 'refused', IDBObjectStore> {
   keys: Set<Key>
 }
 
@@ -104,6 +122,7 @@ export interface Update {
   since: string | null
   rows: [WireBytes, Wire, number][]
   deleted: WireBytes[]
+  resume?: string
   more: boolean
   cursor: string
   ts: string
@@ -118,7 +137,13 @@ export interface Digests {
   ranges: [end: WireBytes | null, sum: number][]
 }
 
-export type Message = Update | Digests | { type: 'welcome'; id: string | null } | ({ type: 'error' } & Failure) | { type: 'ack' | 'ping' }
+export type Message =
+  | Update
+  | Digests
+  | { type: 'welcome'; id: string | null }
+  | ({ type: 'error' } & Failure)
+  | { type: 'transfer'; bytes: number }
+  | { type: 'ack' | 'ping' | 'renew' }
 
 /** A call of `sync` that waits. A second Web Lock admits one at a time, so that two tabs do not keep stealing the first. */
 export interface Sync {
@@ -142,6 +167,7 @@ export type unpack = (key: Key) => Bytes
 export type toWire = (key: Key) => WireBytes
 export type toKey = (wire: WireBytes) => Key
 export type decode = (wire: Wire) => Value | null
+export type encode = (value: Value | null) => Wire
 /** Formats a number that must fit a counter. */
 export type int64 = (number: bigint) => string
 /** Validates and encodes a caller's operation. */
@@ -149,6 +175,9 @@ export type draft = (input: Operation, prefix: Key) => Draft
 /** Turns a stored write into drafts that need new bases. */
 export type redraft = (write: { ops: Op[] }) => Draft[]
 export type result = <R>(request: IDBRequest<R>) => Promise<R>
+/** The keys of a section of `meta`, up to `last`. */
+export type section = (name: 'saved' | 'history' | 'seen', last?: IDBValidKey) => IDBKeyRange
+export type same = (a: unknown, b: unknown) => boolean
 export type byKey = (a: Keyed, b: Keyed) => number
 /** Reads the page to which `key` belongs. */
 export type pageOf = (tx: Tx, key: Key) => Promise<[rows: Row[], end: Key]>
@@ -165,16 +194,37 @@ export type append = (tx: Tx, drafts: Draft[]) => Promise<number>
 export type writesOf = (tx: Tx, count: number, from?: number, size?: number) => Promise<Write[]>
 /** Removes the oldest writes from the outbox. The refused ones, and those up to `pruned`, become conflicts. */
 export type settle = (tx: Tx, writes: Write[], receipt: Pick<Receipt, 'pruned' | 'refused'>) => Promise<void>
+/** The pending writes that a receipt covers; `null` if it does not follow the settled ones. */
+export type handledBy = (tx: Tx, receipt: Receipt | null) => Promise<Write[] | null>
+/** Whether the receipt shows that the table has lost settled writes. */
+export type isBehind = (tx: Tx, receipt: Receipt | null) => boolean
+/** Appends to the history, and drops its oldest part. */
+export type remember = (tx: Tx, applied: Applied[]) => Promise<void>
+/** Makes conflicts of the writes above `kept`, as loss.rs does. `before` has the old values of the rows that the update changed. */
+export type rescue = (tx: Tx, before: Map<Key, Wire>, loss: 'above' | 'unknown' | 'moved', kept: number) => Promise<void>
+/** Saves messages for a later connection, and returns the new stamp. */
+export type resumeAt = (tx: Tx, cursor: string, staged: Row[][]) => number
+/** Stores an update at its last message. */
+export type finish = (tx: Tx, rows: Row[], last: Update) => ReturnType<applyReceipt>
 /** The four cases of docs/replica-protocol.md. `rewound` means that the table went back. */
 export type applyReceipt = (tx: Tx, receipt: Receipt | null) => Promise<{ pushed?: number; rewound?: true; lost?: true }>
 /** Returns the ranges of a `have`. `staged` has the sorted rows of each message, and may gain deletions. */
-export type compare = (tx: Tx, digests: Digests, staged: Row[][]) => Promise<unknown[]>
-export type resolve = (tx: Tx, number: number, keep: string) => Promise<void>
+export type compare = (tx: Tx, digests: Digests, saved: Row[][], staged: Row[][]) => Promise<unknown[]>
+export type seenOf = (tx: Tx, key: Key) => Promise<Wire | undefined>
+export type see = (tx: Tx, key: Key, value: Wire) => unknown
+/** Until the program lists the conflict, it counts as having seen the rows as they are now. */
+export type addConflict = (tx: Tx, conflict: Refused) => Promise<void>
+/** `unseen` gains the values that the program gets for the first time. */
+export type conflictsOf = (tx: Tx, unseen: Map<Key, Wire>) => Promise<Conflict[]>
+export type resolve = (tx: Tx, shown: Pick<Conflict, 'conflict' | 'rows'>, keep: string) => Promise<void>
+export type scopeOf = (table: string, prefix: string, readOnly?: boolean) => string
+/** The names that the database may have, that of a new one first. Release 0.3.0 spelled the prefix as a `Key`. */
+export type namesOf = (options: Options) => string[]
 export type statusOf = (state: State) => Status
 /** Holds a Web Lock during `work`. An insecure context has no locks, and each tab connects. */
 export type lock = <R>(name: string, options: LockOptions, work: () => Promise<R>) => Promise<R>
-/** Runs `work` in one transaction, which aborts if it throws. */
-export type transact = (mode: IDBTransactionMode) => <R>(work: (tx: Tx) => R | Promise<R>) => Promise<R>
+/** Runs `work` in one transaction, which aborts if it throws. A `relaxed` one announces only a new status. */
+export type transact = (mode: IDBTransactionMode, durability?: IDBTransactionDurability) => <R>(work: (tx: Tx) => R | Promise<R>) => Promise<R>
 /** Runs the protocol on one socket until `stop` aborts, with `RECONNECT` or a failure. */
 export type converse = (stop: AbortController) => Promise<void>
 /** Modulo 2^52, as digests require. */

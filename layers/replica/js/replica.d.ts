@@ -12,11 +12,16 @@ export type Value = Bytes | bigint
 
 export interface Options {
   table: string
+  /**
+   * The tables from which `table` was migrated. A replica of one of them moves to `table`, and its pending writes become `unknown`
+   * conflicts. Its database keeps its name, so keep this option.
+   */
+  formerTables?: string[]
   /** Every key begins with it. Unless the replica is read-only, it must lie within one row group. */
   prefix: Bytes
   /** The HTTP address of a server, or several that are tried in turn. The default is the origin of this module. */
   url?: string | string[]
-  /** An access token or a JSON Web Token. A function is called before each connection. The token is never stored. */
+  /** An access token or a JSON Web Token. A function is called before each connection, and when a token expires. The token is never stored. */
   token?: string | (() => string | Promise<string>)
   readOnly?: boolean
   /** The name of the IndexedDB database. The default is `ebla:TABLE:PREFIX`, or `ebla-read-only:TABLE:PREFIX`. */
@@ -63,10 +68,10 @@ export interface Status {
    *
    * - `new`: there was none yet.
    * - `synced`: it succeeded, and the outbox is empty.
-   * - `pending`: it succeeded, and the outbox is not empty.
+   * - `pending`: it succeeded, and the outbox is not empty or an update is unfinished.
    * - `offline`: it failed. A live replica retries with backoff.
    * - `denied`: the token was refused. A live replica retries if `token` is a function.
-   * - `failed`: the request was refused, and retrying does not help.
+   * - `failed`: the table is missing or does not allow this replica. A live replica retries only for a missing table.
    */
   state: 'new' | 'synced' | 'pending' | 'offline' | 'denied' | 'failed'
   /** The number of writes in the outbox. */
@@ -76,7 +81,7 @@ export interface Status {
   ts: string | null
   /** Why the last contact failed. */
   error?: Failure
-  /** The `ts` at which the replica last noticed that the table went back, as after a restore. Synced writes may be lost. */
+  /** The `ts` at which the replica last noticed that the table went back, as after a restore. Writes that it lost are conflicts. */
   wentBack?: string
 }
 
@@ -96,9 +101,9 @@ export interface SyncReport extends Pick<Status, 'pending' | 'conflicts' | 'ts'>
 }
 
 export interface Conflict {
-  /** The number of the write. */
+  /** The number of the write. It is above 10^12 for a `lost` row whose write is not known. */
   conflict: number
-  /** Why it was refused, such as `changed`. With `unknown`, the write may have taken effect. */
+  /** Why it was refused, such as `changed`. With `unknown`, the write may have taken effect. With `lost`, the table had it. */
   reason: string
   message: string
   /** One entry for each operation. */
@@ -153,10 +158,11 @@ export interface Replica {
   conflicts(): Promise<Conflict[]>
 
   /**
-   * Removes a conflict. With `mine`, the same transaction writes its operations again, based on what the replica shows now.
+   * Removes a conflict. With `mine`, the same transaction writes its operations again. They replace only the `theirs` of the given
+   * conflict, and a later change makes a new conflict. A number stands for the conflict as `conflicts` returned it last.
    * Rejects with `RECORD_NOT_FOUND` if there is no such conflict.
    */
-  resolve(conflict: number, keep: 'mine' | 'theirs'): Promise<void>
+  resolve(conflict: Conflict | number, keep: 'mine' | 'theirs'): Promise<void>
 
   /** Disconnects and stops the listeners. Writes that have begun complete. Later calls reject with `BAD_REQUEST`. */
   close(): Promise<void>
@@ -164,3 +170,9 @@ export interface Replica {
 
 /** Opens a replica, and creates it if necessary. It needs no network. Tabs and workers that use the same `name` share it. */
 export function open(options: Options): Promise<Replica>
+
+/**
+ * Deletes the replica that `open` gives for these options, with its pending writes and conflicts. Call it when its user signs out.
+ * The replica closes in every tab and worker, whose listeners get the state `failed`.
+ */
+export function remove(options: Options): Promise<void>

@@ -5,10 +5,15 @@ const MIB = 2 ** 20
 const PAGE_SIZE = 24_000
 const END = '\u0100' // above every key
 const STORES = ['meta', 'pages', 'outbox', 'refused']
-const EMPTY = { id: null, cursor: null, ts: null, settled: 0, after: '', pending: 0, conflicts: 0, head: 0, tail: 0 }
+const EMPTY = { id: null, cursor: null, ts: null, settled: 0, after: '', pending: 0, conflicts: 0, head: 0, tail: 0, historyFrom: 0, historyOps: 0 }
 /** @type {T.States} */
-const LASTING = { UNAUTHENTICATED: 'denied', PERMISSION_DENIED: 'denied', BAD_REQUEST: 'failed', WRONG_SHAPE: 'failed' }
+const LASTING = { UNAUTHENTICATED: 'denied', PERMISSION_DENIED: 'denied', BAD_REQUEST: 'failed', WRONG_SHAPE: 'failed', READ_ONLY: 'failed', TABLE_NOT_FOUND: 'failed' }
 const UNKNOWN = { reason: 'unknown', message: '' }
+const LOST = { reason: 'lost', message: 'the table has lost this synced write' }
+const HISTORY_OPS = 100_000
+const UNLISTED = 1e12
+const SILENCE_MS = 75_000
+const SLOWEST_BYTES_PER_MS = 4
 const RECONNECT = Symbol()
 
 const failure = (message = '', reason = 'UNAVAILABLE') => Object.assign(new Error(message), { reason })
@@ -58,6 +63,9 @@ const toKey = wire => (typeof wire === 'string' ? pack(wire) : atob(wire.base64)
 /** @type {T.decode} */
 const decode = wire => (!wire || typeof wire === 'string' ? wire : 'counter' in wire ? BigInt(wire.counter) : unpack(toKey(wire)))
 
+/** @type {T.encode} */
+const encode = value => (typeof value === 'bigint' ? { counter: int64(value) } : value === null ? null : toWire(pack(value)))
+
 /** @type {T.int64} */
 function int64(number) {
 	check(number === BigInt.asIntN(64, number), 'a counter has 64 bits', 'COUNTER_OVERFLOW')
@@ -80,7 +88,7 @@ function draft(input, prefix) {
 	else check(input.type === 'delete', 'unknown operation')
 	const { base, overwrite } = input
 	if (overwrite || base === undefined) return [key, op, !overwrite]
-	op.base = typeof base === 'bigint' ? { counter: int64(base) } : base === null ? null : toWire(pack(base))
+	op.base = encode(base)
 	return [key, op, false]
 }
 
@@ -92,6 +100,12 @@ const result = request =>
 		request.onsuccess = () => resolve(request.result)
 		request.onerror = () => reject(request.error)
 	})
+
+/** @type {T.section} */
+const section = (name, last = []) => IDBKeyRange.bound([name], [name, last])
+
+/** @type {T.same} */
+const same = (a, b) => JSON.stringify(a) === JSON.stringify(b)
 
 /** @type {T.byKey} */
 const byKey = (a, b) => (a[0] < b[0] ? -1 : +(a[0] > b[0]))
@@ -181,13 +195,15 @@ const writesOf = async (tx, count, from = tx.head, size = Infinity) =>
 
 /** @type {T.settle} */
 async function settle(tx, writes, { pruned, refused }) {
+	/** @type {T.Applied[]} */
+	const applied = []
 	for (const { number, name, ops, end } of writes) {
 		Object.assign(tx, { settled: number, after: name, head: end, pending: tx.pending - 1 })
 		const refusal = number <= pruned ? UNKNOWN : refused.find(each => each.number === number)
-		if (!refusal) continue
-		tx.refused.put({ ...refusal, number, ops }, number)
-		tx.conflicts++
+		if (refusal) await addConflict(tx, { ...refusal, number, ops })
+		else for (const op of ops) applied.push([toKey(op.key), number, op.delta])
 	}
+	await remember(tx, applied)
 	tx.outbox.delete(IDBKeyRange.upperBound(tx.head, true))
 	await patch(tx, writes.flatMap(redraft), (row, [, op]) => {
 		const overlay = row[3]
@@ -200,32 +216,115 @@ async function settle(tx, writes, { pruned, refused }) {
 /** @type {T.redraft} */
 const redraft = ({ ops }) => ops.map(op => [toKey(op.key), op, 'base' in op])
 
+/** @type {T.handledBy} */
+async function handledBy(tx, receipt) {
+	if (!receipt || receipt.name === tx.after) return receipt && []
+	const count = receipt.number - tx.settled
+	const writes = await writesOf(tx, count)
+	return writes[count - 1]?.name === receipt.name ? writes : null
+}
+
 /** @type {T.applyReceipt} */
 async function applyReceipt(tx, receipt) {
-	if (receipt) {
-		if (receipt.name === tx.after) return {}
-		const pushed = receipt.number - tx.settled
-		const writes = await writesOf(tx, pushed)
-		if (writes[pushed - 1]?.name === receipt.name) {
-			await settle(tx, writes, receipt)
-			return { pushed }
-		}
+	const writes = await handledBy(tx, receipt)
+	if (receipt && writes) {
+		if (writes.length) await settle(tx, writes, receipt)
+		return { pushed: writes.length }
+	}
+	if (receipt && isBehind(tx, receipt)) {
 		tx.after = receipt.name
-		if (pushed < 0) return { rewound: true }
+		return { rewound: true }
 	}
 	await settle(tx, await writesOf(tx, tx.pending), { pruned: Infinity, refused: [] })
-	tx.id = null
-	tx.after = ''
+	Object.assign(tx, { id: null, after: '', historyFrom: tx.settled })
 	return { lost: true }
 }
 
+// Writes that the table lost
+
+/** @type {T.remember} */
+async function remember(tx, applied) {
+	if (!applied.length) return
+	tx.historyOps += applied.length
+	tx.meta.put(applied, ['history', tx.historyOps])
+	if (tx.historyOps <= HISTORY_OPS) return
+	const oldest = section('history', tx.historyOps - HISTORY_OPS)
+	for (const ops of await result(tx.meta.getAll(oldest))) tx.historyFrom = Math.max(tx.historyFrom, ops.at(-1)[1])
+	tx.meta.delete(oldest)
+}
+
+/** @type {T.rescue} */
+async function rescue(tx, before, loss, kept) {
+	const history = (await result(tx.meta.getAll(section('history')))).flat()
+	const listed = tx.historyFrom <= kept
+	tx.meta.delete(section('history'))
+	await remember(tx, history.filter(op => op[1] <= kept))
+	const lost = new Map()
+	for (const [key, number, delta] of history) {
+		const [, added] = lost.get(key) ?? [0, 0n]
+		if (number > kept) lost.set(key, [number, listed && delta && added !== null ? BigInt.asIntN(64, added + BigInt(delta)) : null])
+	}
+	let last = Math.max(UNLISTED, Number((await result(tx.refused.getAllKeys())).at(-1) ?? 0))
+	if (!listed) for (const [key, mine] of before) if (mine !== null && !lost.has(key)) lost.set(key, [++last, null])
+	const writes = new Map()
+	for (const [key, [number, added]] of [...lost].sort(byKey)) {
+		const [, base] = await rowOf(tx, key)
+		const mine = before.has(key) ? before.get(key) : base
+		const differs = !same(mine, base) && (loss !== 'moved' || base === null)
+		if (added === 0n || !(differs || (added && loss === 'above'))) continue
+		const count = decode(mine ?? null)
+		const delta = added ?? (typeof count === 'bigint' ? count : null)
+		const ops = writes.get(number) ?? []
+		if (!added) ops.push({ key: toWire(key), base, ...(mine === null || delta !== null ? { type: 'delete' } : { type: 'set', value: mine }) })
+		if (delta !== null) ops.push({ type: 'add', key: toWire(key), delta: `${delta}` })
+		writes.set(number, ops)
+	}
+	for (const [number, ops] of writes) await addConflict(tx, { ...LOST, number, ops })
+}
+
+// Updates
+
+/** @type {T.isBehind} */
+const isBehind = (tx, receipt) => !!receipt && receipt.name !== tx.after && receipt.number < tx.settled
+
+/** @type {T.resumeAt} */
+function resumeAt(tx, cursor, staged) {
+	if (!tx.resume) tx.meta.delete(section('saved'))
+	const count = (tx.resume?.count ?? 0) + 1
+	tx.meta.put(JSON.stringify(staged), ['saved', count])
+	tx.resume = { since: tx.cursor, cursor, count, stamp: Math.random() }
+	return tx.resume.stamp
+}
+
+/** @type {T.finish} */
+async function finish(tx, rows, { cursor, ts, receipt, went_back }) {
+	const [behind, moved] = [isBehind(tx, receipt), tx.cursor === '']
+	const before = new Map()
+	const atRisk = tx.settled > 0 && (behind || moved || went_back)
+	await patch(tx, rows, (row, item) => {
+		if (atRisk && !before.has(row[0]) && !same(row[1], item[1])) before.set(row[0], row[1])
+		Object.assign(row, item)
+	})
+	if (tx.historyTo !== tx.settled) tx.historyFrom = tx.settled
+	// Only a receipt that follows a settled write proves that the table has the earlier ones.
+	if (atRisk && !(tx.after && (await handledBy(tx, receipt)))) {
+		await rescue(tx, before, behind ? 'above' : moved ? 'moved' : 'unknown', (behind && receipt?.number) || 0)
+	}
+	const outcome = tx.id ? await applyReceipt(tx, receipt) : {}
+	if (went_back || behind) tx.wentBack = ts
+	if (tx.resume) tx.meta.delete(section('saved'))
+	Object.assign(tx, { cursor, ts, error: undefined, resume: undefined, historyTo: tx.settled })
+	return outcome
+}
+
 /** @type {T.compare} */
-async function compare(tx, digests, staged) {
+async function compare(tx, digests, saved, staged) {
 	const from = toKey(digests.from)
 	const ends = digests.ranges.map(([end]) => (end === null ? END : toKey(end)))
 	const merged = new Map()
 	for await (const row of rowsOf(tx, from, ends.at(-1))) merged.set(row[0], row)
-	for (const row of staged.filter(rows => rows[rows.length - 1]?.[0] >= from).flat()) merged.set(row[0], row)
+	const overlapping = [...saved, ...staged].filter(rows => rows[rows.length - 1]?.[0] >= from && rows[0][0] < ends[ends.length - 1])
+	for (const row of overlapping.flat()) merged.set(row[0], row)
 	const all = [...merged.values()].filter(([key, value]) => key >= from && value !== null).sort(byKey)
 	let [next, room] = [0, MIB]
 	return ends.flatMap((end, index) => {
@@ -252,33 +351,61 @@ async function scan(tx, { prefix = '', from = '', to, limit = Infinity } = {}) {
 	return rows
 }
 
-/** @param {T.Tx} tx */
-async function conflictsOf(tx) {
+// Conflicts
+
+/** @type {T.seenOf} */
+const seenOf = (tx, key) => result(tx.meta.get(['seen', key]))
+
+/** @type {T.see} */
+const see = (tx, key, value) => tx.meta.put(value, ['seen', key])
+
+/** @type {T.addConflict} */
+async function addConflict(tx, conflict) {
+	tx.refused.put(conflict, conflict.number)
+	tx.conflicts++
+	for (const [key] of redraft(conflict)) if ((await seenOf(tx, key)) === undefined) see(tx, key, (await rowOf(tx, key))[1])
+}
+
+/** @type {T.conflictsOf} */
+async function conflictsOf(tx, unseen) {
 	const conflicts = []
 	for (const { number, reason, message, ops } of await result(tx.refused.getAll())) {
 		const rows = []
 		for (const [key, { base, value = null, delta }] of redraft({ ops })) {
-			const theirs = decode((await rowOf(tx, key))[1])
-			rows.push({ key: unpack(key), base: base && decode(base), mine: decode(value), theirs, ...(delta && { delta: BigInt(delta) }) })
+			const [, theirs] = await rowOf(tx, key)
+			if (!same(theirs, await seenOf(tx, key))) unseen.set(key, theirs)
+			rows.push({ key: unpack(key), base: base && decode(base), mine: decode(value), theirs: decode(theirs), ...(delta && { delta: BigInt(delta) }) })
 		}
 		conflicts.push({ conflict: number, reason, message, rows })
 	}
-	return conflicts
+	return conflicts.sort((a, b) => +(b.conflict > UNLISTED) - +(a.conflict > UNLISTED))
 }
 
 /** @type {T.resolve} */
-async function resolve(tx, number, keep) {
+async function resolve(tx, { conflict: number, rows }, keep) {
 	check(keep === 'mine' || keep === 'theirs', 'keep mine or theirs')
 	const conflict = await result(tx.refused.get(number))
 	check(conflict, 'no such conflict', 'RECORD_NOT_FOUND')
 	tx.refused.delete(number)
-	tx.conflicts--
-	if (keep === 'mine') await append(tx, redraft(conflict))
+	if (keep === 'mine') {
+		for (const { key, theirs } of rows) see(tx, pack(key), encode(theirs))
+		const [drafts, keys] = [redraft(conflict), new Set()]
+		for (const each of drafts.filter(([, op]) => !op.delta)) {
+			const [key, op, needsBase] = each
+			const seen = await seenOf(tx, key)
+			// If the row has changed since the program saw it, the table refuses the write again.
+			if (needsBase && !keys.has(key) && seen !== undefined && !same(seen, (await rowOf(tx, key))[1])) [op.base, each[2]] = [seen, false]
+			keys.add(key)
+		}
+		await append(tx, drafts)
+		for (const key of keys) see(tx, key, shown(await rowOf(tx, key)))
+	}
+	if (!--tx.conflicts) tx.meta.delete(section('seen'))
 }
 
 /** @type {T.statusOf} */
-function statusOf({ pending, conflicts, ts, error, wentBack }) {
-	const state = error ? (LASTING[error.reason] ?? 'offline') : !ts ? 'new' : pending ? 'pending' : 'synced'
+function statusOf({ pending, conflicts, ts, error, wentBack, resume }) {
+	const state = error ? (LASTING[error.reason] ?? 'offline') : !ts ? 'new' : pending || resume ? 'pending' : 'synced'
 	return { state, pending, conflicts, ts, error, wentBack }
 }
 
@@ -287,13 +414,32 @@ const lock = async (name, options, work) => navigator.locks?.request(name, optio
 
 // The replica
 
+/** @type {T.scopeOf} */
+const scopeOf = (table, prefix, readOnly) => `ebla${readOnly ? '-read-only' : ''}:${table}:${prefix}`
+
+/** @type {T.namesOf} */
+function namesOf({ table, formerTables = [], prefix, readOnly, name }) {
+	if (name !== undefined) return [name]
+	check(table, 'table or name is required')
+	const spellings = [unpack(pack(prefix)), pack(prefix)].filter(text => typeof text === 'string')
+	return [table, ...formerTables].flatMap(each => [...new Set(spellings)].map(text => scopeOf(each, text, readOnly)))
+}
+
+/** @type {typeof T.remove} */
+export async function remove(options) {
+	await Promise.all(namesOf(options).map(name => result(indexedDB.deleteDatabase(name))))
+}
+
 /** @type {typeof T.open} */
-export async function open({ table, url = new URL(import.meta.url).origin, token, readOnly = false, live = true, ...options }) {
+export async function open(options) {
+	const { table, url = new URL(import.meta.url).origin, token, readOnly = false, live = true, formerTables = [] } = options
 	const prefix = pack(options.prefix)
 	const urls = [url].flat()
 	check(table && urls.length, 'table and url are required')
-	const scope = `ebla${readOnly ? '-read-only' : ''}:${table}:${prefix}`
-	const { name = scope } = options
+	const [scope, ...formerScopes] = [table, ...formerTables].map(each => scopeOf(each, prefix, readOnly))
+	const names = namesOf(options)
+	const existing = names.length > 1 ? await indexedDB.databases() : []
+	const name = names.find(name => existing.some(db => db.name === name)) ?? names[0]
 	const closing = new AbortController()
 	const { signal } = closing
 	const channel = new BroadcastChannel(name)
@@ -302,7 +448,7 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 	const syncs = new Set()
 	/** @type {?Promise<IDBDatabase>} */
 	let database
-	let [failures, delay, urgent, leading] = [0, 0, true, false]
+	let [failures, delay, urgent, leading, renewals, silence] = [0, 0, true, false, 0, SILENCE_MS]
 	let wake = () => {}
 	let flush = () => {}
 	let hangUp = () => {}
@@ -311,10 +457,17 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 		const request = indexedDB.open(name, 1)
 		request.onupgradeneeded = () => STORES.map(store => request.result.createObjectStore(store))
 		const db = await result(request)
-		db.onclose = db.onversionchange = () => {
-			db.close()
+		db.onclose = () => {
 			database = null
 			hangUp()
+		}
+		// An open replica would create the database again, and fetch its rows.
+		db.onversionchange = () => {
+			const error = { reason: 'BAD_REQUEST', message: 'the replica was removed' }
+			db.close()
+			closing.abort(failure(error.message, error.reason))
+			announce({ keys: [], status: statusOf({ ...EMPTY, scope, error }) })
+			close()
 		}
 		return db
 	}
@@ -323,20 +476,24 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 	channel.onmessage = event => announce(event.data)
 
 	/** @type {T.transact} */
-	const transact = mode => async work => {
+	const transact = (mode, durability = 'strict') => async work => {
 		signal.throwIfAborted()
 		database = database?.catch(openDatabase) ?? openDatabase()
-		const tx = (await database).transaction(STORES, mode, { durability: 'strict' })
+		const tx = (await database).transaction(STORES, mode, { durability })
 		const [meta, pages, outbox, refused] = STORES.map(store => tx.objectStore(store))
 		try {
 			const keys = new Set()
-			const state = { __proto__: { keys, pages, outbox, refused }, ...EMPTY, scope, ...(await result(meta.get(0))) }
+			const state = { __proto__: { keys, meta, pages, outbox, refused }, ...EMPTY, scope, ...(await result(meta.get(0))) }
+			if (state.scope !== scope && formerScopes.includes(state.scope)) Object.assign(state, { scope, cursor: '', ts: null, error: undefined, resume: undefined })
 			check(state.scope === scope, `${name} holds another replica`)
+			if (state.resume?.since !== state.cursor) state.resume = undefined
+			const before = statusOf(state)
 			const value = await work(state)
 			if (mode === 'readonly') return value
 			meta.put(state, 0)
 			await new Promise((oncomplete, onabort) => Object.assign(tx, { oncomplete, onabort }))
 			const change = { keys: [...keys].map(unpack), status: statusOf(state) }
+			if (durability === 'relaxed' && same(before, change.status)) return value
 			channel.postMessage(change)
 			announce(change)
 			return value
@@ -348,18 +505,28 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 	}
 	const read = transact('readonly')
 	const modify = transact('readwrite')
+	const note = transact('readwrite', 'relaxed')
+	const fetchToken = async () => (typeof token === 'function' ? token() : token)
 
 	/** @type {T.converse} */
 	async function converse(stop) {
-		const expect = (ms = 0) => setTimeout(() => stop.abort(failure('no answer', 'TIMED_OUT')), ms)
-		let timer = expect(10_000)
-		const secret = typeof token === 'function' ? await token() : token
+		let timer = 0
+		const expect = (ms = 0) => {
+			clearTimeout(timer)
+			timer = +setTimeout(() => stop.abort(failure('no answer', 'TIMED_OUT')), ms)
+		}
+		expect(10_000)
+		const secret = await fetchToken()
 		stop.signal.throwIfAborted()
 		const server = urls[failures % urls.length].replace(/^http(.*?)\/?$/, 'ws$1')
 		const socket = new WebSocket(`${server}/v1/tables/${encodeURIComponent(table)}/replica`)
 		const send = (type = '', fields = {}) => socket.send(JSON.stringify({ type, ...fields }))
 		/** @type {T.Row[][]} */
 		const staged = []
+		/** @type {T.Row[][]=} */
+		let saved
+		/** @type {number=} */
+		let stamp
 		/** @type {?string} */
 		let id
 		/** @type {T.Write=} */
@@ -384,24 +551,49 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 			}
 		}
 
-		/** @param {T.Update} update */
-		async function store({ since, cursor, ts, receipt, resynced, went_back }) {
-			const rows = staged.splice(0).flat()
-			const { pushed = 0, rewound, settled, pending, conflicts, lost } = await modify(async tx => {
-				if (tx.cursor !== since || tx.id !== id) throw RECONNECT
-				await patch(tx, rows, Object.assign)
-				const outcome = readOnly ? {} : await applyReceipt(tx, receipt)
-				if (went_back || outcome.rewound) tx.wentBack = ts
-				Object.assign(tx, { cursor, ts, error: undefined })
-				return { ...outcome, ...tx }
+		/** @param {T.Tx} tx */
+		async function savedOf(tx) {
+			saved ??= stamp === undefined ? [] : (await result(tx.meta.getAll(section('saved')))).flatMap(json => JSON.parse(json))
+			return saved
+		}
+
+		/** @param {T.Tx} tx @param {T.Update} update */
+		function checkOrigin(tx, { since }) {
+			if (tx.id !== id || tx.resume?.stamp !== stamp || !(tx.resume || tx.cursor === since)) throw RECONNECT
+		}
+
+		/** @param {T.Update} update @param {string} cursor */
+		async function save(update, cursor) {
+			const rows = staged.splice(0)
+			stamp = await note(tx => {
+				checkOrigin(tx, update)
+				return resumeAt(tx, cursor, rows)
 			})
+			saved?.push(...rows)
+			delay = 0
+		}
+
+		/** @param {T.Update} update */
+		async function store(update) {
+			const { ts, resynced, went_back } = update
+			const outcome = await modify(async tx => {
+				checkOrigin(tx, update)
+				// The server has not noticed that the table went back, so its changes belong to other rows.
+				if (isBehind(tx, update.receipt) && !resynced) return void resumeAt(tx, 'lost.0', [])
+				const rows = [...(await savedOf(tx)), ...staged.splice(0)].flat()
+				return { ...(await finish(tx, rows, update)), ...tx, pulled: rows.length }
+			})
+			if (!outcome) throw RECONNECT
+			const { pushed = 0, pulled, rewound, settled, pending, conflicts, lost } = outcome
+			saved = stamp = undefined
+			silence = SILENCE_MS
 			if (rewound) sent = undefined
 			if (pushed || !pending) delay = 0
 			ready = true
 			for (const sync of syncs) {
 				const { tally } = sync
 				tally.pushed += pushed
-				tally.pulled += rows.length
+				tally.pulled += pulled
 				tally.resynced ||= resynced
 				tally.wentBack ||= rewound ?? went_back
 				if (stop.signal.aborted || (pending && settled < sync.goal)) continue
@@ -415,7 +607,10 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 		async function receive(message) {
 			if (message.type === 'error') throw failure(message.message, message.reason)
 			if (message.type === 'ping') flush()
-			if (message.type === 'digests') send('have', { ranges: await read(tx => compare(tx, message, staged)) })
+			if (message.type === 'digests') send('have', { ranges: await read(async tx => compare(tx, message, await savedOf(tx), staged)) })
+			if (message.type === 'transfer') expect(silence + message.bytes / SLOWEST_BYTES_PER_MS)
+			if (message.type === 'renew') send('token', { token: await fetchToken() })
+			if (message.type === 'welcome' && typeof token === 'function') renewals = 2
 			if (message.type === 'welcome' && !id) {
 				id = message.id
 				await modify(tx => (tx.id ??= id))
@@ -426,21 +621,22 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 			for (const key of message.deleted) rows.push([toKey(key), null, 0])
 			staged.push(rows.sort(byKey))
 			if (!message.more) await store(message)
+			else if (message.resume) await save(message, message.resume)
 			send('ack')
 		}
 
 		/** @param {T.Tx} tx */
 		function hello(tx) {
 			id = tx.id
-			send('hello', { version: 1, prefix: toWire(prefix), id, cursor: tx.cursor, read_only: readOnly, token: secret })
+			stamp = tx.resume?.stamp
+			send('hello', { version: 1, prefix: toWire(prefix), id, cursor: (tx.resume ?? tx).cursor, read_only: readOnly, token: secret })
 		}
 
 		flush = () => enqueue(() => read(push))
 		socket.onopen = () => enqueue(() => read(hello))
 		socket.onclose = () => enqueue(() => stop.abort(failure(`no connection to ${server}`)))
 		socket.onmessage = event => {
-			clearTimeout(timer)
-			timer = expect(75_000)
+			expect(silence)
 			enqueue(() => receive(JSON.parse(event.data)))
 		}
 		stop.signal.addEventListener('abort', () => socket.close())
@@ -458,11 +654,15 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 		leading = false
 		if (stop.signal.reason === RECONNECT) return
 		const { reason = 'UNAVAILABLE', message } = stop.signal.reason
+		if (reason === 'UNAUTHENTICATED' && renewals-- > 0) return
+		// A script sees nothing of a message before its end, so the network may only be slow.
+		if (reason === 'TIMED_OUT') silence = Math.min(2 * silence, 8 * SILENCE_MS)
 		const failed = [...syncs].filter(sync => !--sync.tries)
 		failures++
 		await modify(tx => (tx.error = { reason, message })).catch(() => {})
 		for (const sync of failed) if (syncs.delete(sync)) sync.reject(failure(message, reason))
-		return LASTING[reason]
+		// A table is missing for a while during its restore.
+		return reason === 'TABLE_NOT_FOUND' ? undefined : LASTING[reason]
 	}
 
 	async function run() {
@@ -505,6 +705,22 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 		return modify(tx => append(tx, drafts))
 	}
 
+	async function conflicts() {
+		const unseen = new Map()
+		const all = await read(tx => conflictsOf(tx, unseen))
+		if (unseen.size) await note(tx => [...unseen].map(([key, theirs]) => see(tx, key, theirs))).catch(() => {})
+		return all
+	}
+
+	async function close() {
+		closing.abort(failure('the replica is closed', 'BAD_REQUEST'))
+		hangUp()
+		listeners.clear()
+		channel.onmessage = null
+		for (const sync of syncs) sync.reject(signal.reason)
+		await database?.then(db => db.close())
+	}
+
 	await read(() => {})
 	navigator.storage?.persist?.()
 	for (const type of ['online', 'offline']) addEventListener(type, takeOver, { signal })
@@ -524,16 +740,9 @@ export async function open({ table, url = new URL(import.meta.url).origin, token
 		get: key => read(async tx => decode(shown(await rowOf(tx, pack(key))))),
 		status: () => read(statusOf),
 		scan: range => read(tx => scan(tx, range)),
-		conflicts: () => read(conflictsOf),
-		resolve: (number, keep) => modify(tx => resolve(tx, number, keep)),
+		conflicts,
+		resolve: (conflict, keep) => modify(tx => resolve(tx, typeof conflict === 'object' ? conflict : { conflict, rows: [] }, keep)),
 		sync: () => lock(`${name}:sync`, {}, sync),
-		async close() {
-			closing.abort(failure('the replica is closed', 'BAD_REQUEST'))
-			hangUp()
-			listeners.clear()
-			channel.onmessage = null
-			for (const sync of syncs) sync.reject(signal.reason)
-			await database?.then(db => db.close())
-		},
+		close,
 	}
 }

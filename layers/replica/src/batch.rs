@@ -58,14 +58,6 @@ impl Batch {
         self.with_base(Base::Seen(value))
     }
 
-    /// Repeats an operation of a conflict. An overwrite stays one.
-    pub(crate) fn repeat(self, op: Op) -> Self {
-        match op {
-            Op::Set { base: Base::Any, .. } | Op::Delete { base: Base::Any, .. } => self.op(op).overwrite(),
-            Op::Set { .. } | Op::Delete { .. } | Op::Add { .. } => self.op(op),
-        }
-    }
-
     pub(crate) fn op(mut self, op: Op) -> Self {
         self.drafts.push(Draft { op, base: None });
         self

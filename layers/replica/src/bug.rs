@@ -40,6 +40,22 @@ pub(crate) enum Bug {
     ResyncByTime,
     /// A resync compares only keys (o10).
     ResyncByKeys,
+    /// Settled writes that the table lost leave the replica (o11).
+    LostForgotten,
+    /// Only the writes in the history count as lost (o11).
+    HistoryTrusted,
+    /// Keeping a conflict replaces whatever the replica shows (o12).
+    KeepOverUnseen,
+    /// A receipt that went back is stored without a resync (o13).
+    WentBackWithoutResync,
+    /// A cursor from before a restart of the servers is not verified (o13).
+    RestartTrusted,
+    /// A resumed update leaves out the changes of the rows that are saved (o14).
+    ResumeSkipsChanges,
+    /// An update resumes although its watch has a gap (o14).
+    ResumeOverGap,
+    /// An update continues after another connection has saved messages (o14).
+    StaleResume,
 }
 
 #[cfg(test)]

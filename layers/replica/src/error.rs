@@ -43,9 +43,14 @@ impl Error {
     pub fn state(&self) -> State {
         match self.reason() {
             "UNAUTHENTICATED" | "PERMISSION_DENIED" => State::Denied,
-            "BAD_REQUEST" | "WRONG_SHAPE" => State::Failed,
+            "BAD_REQUEST" | "WRONG_SHAPE" | "READ_ONLY" | "TABLE_NOT_FOUND" => State::Failed,
             _ => State::Offline,
         }
+    }
+
+    /// Whether a live replica reconnects. A table is missing for a while during its restore.
+    pub(crate) fn is_retried(&self) -> bool {
+        self.state() == State::Offline || self.reason == "TABLE_NOT_FOUND"
     }
 
     /// Whether it may pass within seconds, as a failover does.

@@ -9,21 +9,21 @@
 //!
 //! replica.sync(&SyncOptions::new()).await?;
 //! for conflict in replica.conflicts()? {
-//!     replica.resolve(conflict.number, Keep::Mine)?;
+//!     replica.resolve_as_shown(&conflict, Keep::Mine)?;
 //! }
 //! # Ok(())
 //! # }
 //! ```
 //!
 //! A replica shows the table's rows at one timestamp, with its *outbox* of pending writes applied to them.
-//! `docs/replica-protocol.md` has the messages and the rules o1 to o10.
+//! `docs/replica-protocol.md` has the messages and the rules o1 to o14.
 //!
 //! | File | What it holds |
 //! |---|---|
 //! | `replica.rs`, `batch.rs`, `view.rs`, `error.rs` | the calls of a program; what it writes; what it reads |
 //! | `changes.rs` | notifications of local commits |
 //! | `protocol/` | the messages, and the pure core of the server |
-//! | `position.rs`, `overlay.rs` | the pure core of a replica: what a receipt means; pending writes over a row |
+//! | `position.rs`, `overlay.rs`, `loss.rs` | the pure core of a replica: what a receipt means; pending writes over a row; settled writes that the table lost |
 //! | `store/` | SQLite |
 //! | `session.rs` | one connection, without its socket |
 //! | `sync.rs`, `options.rs`, `socket.rs` | connects, and reconnects |
@@ -34,6 +34,7 @@ mod bug;
 mod changes;
 mod error;
 pub mod limits;
+mod loss;
 mod options;
 mod overlay;
 mod position;

@@ -56,6 +56,15 @@ pub(crate) const HAVE_BYTES_MAX: usize = 1 << 20;
 /// What a row takes in a message beside key and value.
 pub const ROW_OVERHEAD_BYTES: usize = 32;
 
+/// Settled operations whose keys a replica remembers, in a few MiB. A longer loss makes a conflict of each row that differs.
+pub(crate) const HISTORY_OPS_MAX: u64 = 100_000;
+
+/// Rows that move at once when an update is stored. The next ones reuse their space, so the file does not double.
+pub(crate) const MOVE_ROWS: u64 = 256;
+
+/// Tokens that a replica tries after one has expired. A program's cache may return one that is about to expire.
+pub(crate) const RENEWALS_MAX: u8 = 2;
+
 /// Keys in one notification. With more, a program had better read everything again.
 pub(crate) const CHANGE_KEYS_MAX: usize = 10_000;
 

@@ -66,7 +66,11 @@ impl Settings {
     }
 
     pub(crate) fn has_rows_of(&self, other: &Self) -> bool {
-        (&self.table, &self.prefix, self.read_only) == (&other.table, &other.prefix, other.read_only)
+        self.table == other.table && self.has_keys_of(other)
+    }
+
+    pub(crate) fn has_keys_of(&self, other: &Self) -> bool {
+        (&self.prefix, self.read_only) == (&other.prefix, other.read_only)
     }
 
     pub(crate) fn check(&self) -> Result<()> {

@@ -17,6 +17,7 @@ pub struct Replica {
 impl Replica {
     /// Creates a replica without contacting a server. If the directory already has one of the same rows, this opens
     /// it and replaces its URLs. While its first sync keeps failing, this can also correct the table and the prefix.
+    /// After its table has refused a sync, as a migrated one does, this moves the replica to another table.
     ///
     /// # Errors
     /// `BAD_REQUEST` for invalid settings, and for a directory with another replica.
@@ -86,15 +87,28 @@ impl Replica {
     /// # Errors
     /// When the file cannot be read.
     pub fn conflicts(&self) -> Result<Vec<Conflict>> {
-        self.store().conflicts()
+        let mut store = self.store();
+        let conflicts = store.conflicts()?;
+        // A full device still lists them. Keeping one may then lead to another conflict.
+        let _ = store.show(&conflicts);
+        Ok(conflicts)
     }
 
-    /// Removes a conflict. To merge both sides, write the merged value and then keep [`Keep::Theirs`].
+    /// Removes a conflict. [`Keep::Mine`] replaces only the values that [`Self::conflicts`] returned last.
+    /// To merge both sides, write the merged value and then keep [`Keep::Theirs`].
     ///
     /// # Errors
     /// `RECORD_NOT_FOUND`, and those of [`Self::write`]. The conflict stays then.
     pub fn resolve(&self, conflict: u64, keep: Keep) -> Result<()> {
-        self.store().transact(|transaction| transaction.resolve(conflict, keep))
+        self.store().transact(|transaction| transaction.resolve(conflict, keep, &[]))
+    }
+
+    /// The same, but [`Keep::Mine`] replaces only the values in `conflict`, even if the conflicts were listed since.
+    ///
+    /// # Errors
+    /// As [`Self::resolve`].
+    pub fn resolve_as_shown(&self, conflict: &Conflict, keep: Keep) -> Result<()> {
+        self.store().transact(|transaction| transaction.resolve(conflict.number, keep, &conflict.rows))
     }
 
     /// Where the replica stands.

@@ -2,8 +2,8 @@
 
 use crate::limits::UNSETTLED_BYTES_MAX;
 use crate::position::Verdict;
-use crate::protocol::{Blob, Hello, Id, Request, Response, Update, VERSION};
-use crate::store::{Store, Stored};
+use crate::protocol::{Blob, Hello, Request, Response, Update, VERSION};
+use crate::store::{Origin, Store, Stored};
 use crate::{Error, Report, Result};
 use std::collections::VecDeque;
 
@@ -28,12 +28,12 @@ pub(crate) struct Session {
     report: Report,
     /// The timestamp of the first update that any of them received.
     first_ts: Option<u64>,
+    pub(crate) origin: Origin,
     connection: Connection,
 }
 
 #[derive(Default)]
 struct Connection {
-    id: Option<Id>,
     /// Whether an update is stored. Only then the replica knows what to push.
     is_current: bool,
     /// The last number and the bytes of each unsettled push.
@@ -42,19 +42,25 @@ struct Connection {
 
 impl Session {
     pub(crate) fn new(store: Store) -> Self {
-        Self { store, report: Report::default(), first_ts: None, connection: Connection::default() }
+        Self {
+            store,
+            report: Report::default(),
+            first_ts: None,
+            origin: Origin::default(),
+            connection: Connection::default(),
+        }
     }
 
     pub(crate) fn hello(&mut self, token: Option<String>) -> Result<Request> {
-        self.store.begin_update()?;
-        let (position, settings) = (self.store.head()?.position, &self.store.settings);
-        self.connection = Connection { id: position.id, ..Connection::default() };
+        let (head, settings) = (self.store.prepare_sync()?, &self.store.settings);
+        self.origin = Origin { id: head.position.id, resume: head.resume.clone() };
+        self.connection = Connection::default();
         let (prefix, read_only) = (Blob(settings.prefix().to_vec()), settings.is_read_only());
         Ok(Request::Hello(Hello {
             version: VERSION,
             prefix,
-            id: position.id,
-            cursor: position.cursor,
+            id: head.position.id,
+            cursor: head.resume.map(|resume| resume.cursor).or(head.position.cursor),
             read_only,
             token,
         }))
@@ -63,31 +69,34 @@ impl Session {
     /// Handles a message, and returns the answer.
     pub(crate) fn receive(&mut self, response: Response) -> Result<Option<Request>, End> {
         match response {
-            Response::Welcome { id: Some(id) } if self.connection.id.is_none() => {
-                self.connection.id = Some(id);
+            Response::Welcome { id: Some(id) } if self.origin.id.is_none() => {
+                self.origin.id = Some(id);
                 if self.store.adopt(id)? == id { Ok(None) } else { Err(End::Outdated) }
             }
             Response::Update(update) => self.update(&update).map(|()| Some(Request::Ack)),
             Response::Digests(digests) => Ok(Some(Request::Have(self.store.have(&digests)?))),
             Response::Error(error) => Err(error.into()),
-            Response::Welcome { .. } | Response::Ack { .. } | Response::Ping => Ok(None),
+            Response::Welcome { .. }
+            | Response::Ack { .. }
+            | Response::Transfer { .. }
+            | Response::Renew
+            | Response::Ping => Ok(None),
         }
     }
 
     fn update(&mut self, update: &Update) -> Result<(), End> {
         self.store.stage(update)?;
         if update.more {
-            return if self.store.head()?.position.cursor == update.since {
-                Ok(())
-            } else {
-                Err(End::Outdated)
-            };
+            if let Some(cursor) = &update.resume {
+                self.origin.resume =
+                    Some(self.store.save(&self.origin, update, cursor)?.ok_or(End::Outdated)?);
+            }
+            return if self.origin.holds(&self.store.head()?, update) { Ok(()) } else { Err(End::Outdated) };
         }
         self.first_ts.get_or_insert(update.ts.0);
-        let stored =
-            self.store.transact(|transaction| transaction.finish_update(self.connection.id, update))?;
+        let stored = self.store.transact(|transaction| transaction.finish_update(&self.origin, update))?;
         let Stored { rows, writes, verdict, went_back } = stored.ok_or(End::Outdated)?;
-        self.connection.is_current = true;
+        (self.connection.is_current, self.origin.resume) = (true, None);
         self.report.pulled += rows;
         self.report.resynced |= update.resynced;
         self.report.went_back |= went_back;
@@ -99,12 +108,13 @@ impl Session {
                 return Err(End::Outdated);
             }
         }
-        Ok(self.store.begin_update()?)
+        Ok(())
     }
 
     /// The pushes that the window allows now.
     pub(crate) fn pushes(&mut self) -> Result<Vec<Request>, End> {
-        let Connection { id: Some(id), is_current: true, in_flight } = &mut self.connection else {
+        let (Some(id), Connection { is_current: true, in_flight }) = (&self.origin.id, &mut self.connection)
+        else {
             return Ok(Vec::new());
         };
         let position = self.store.head()?.position;

@@ -1,11 +1,12 @@
 //! Runs a session over a socket, and reconnects.
 
 use crate::changes::Commit;
-use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, POLL_INTERVAL, SILENCE_MAX, TIMEOUT_MARGIN};
-use crate::protocol::Response;
+use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, POLL_INTERVAL, RENEWALS_MAX, SILENCE_MAX, TIMEOUT_MARGIN};
+use crate::protocol::{Renewal, Request, Response};
 use crate::session::{End, Session};
 use crate::socket::{Address, Socket};
-use crate::{Error, Replica, Report, Result, State, SyncOptions};
+use crate::store::Head;
+use crate::{Error, Replica, Report, Result, SyncOptions};
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,7 +33,7 @@ impl Replica {
     /// retries. Drop the future to stop.
     ///
     /// # Errors
-    /// An error whose [`Error::state`] is `Denied` or `Failed`.
+    /// An error whose [`Error::state`] is `Denied` or `Failed`. A missing table is retried, because a restore may follow.
     pub async fn follow(
         &self,
         options: &SyncOptions,
@@ -44,7 +45,7 @@ impl Replica {
             match end {
                 End::Failed(error) if !link.has_expired(&error) => {
                     link.record(&error).await;
-                    if error.state() != State::Offline {
+                    if !error.is_retried() {
                         return Err(error);
                     }
                     notify(Err(error));
@@ -66,6 +67,8 @@ struct Link<'a> {
     silence: Duration,
     /// When the current connection was welcomed.
     welcomed: Option<Instant>,
+    /// How many more connections may fail for their token.
+    renewals: u8,
     backoff: Duration,
 }
 
@@ -87,21 +90,31 @@ impl<'a> Link<'a> {
             urls.iter().map(|url| Address::new(url, store.settings.table())).collect::<Result<_>>()?;
         let commits = store.commits.subscribe();
         let session = Arc::new(Mutex::new(Session::new(store)));
-        Ok(Self { session, commits, options, addresses, silence, welcomed: None, backoff: BACKOFF_MIN })
+        Ok(Self {
+            session,
+            commits,
+            options,
+            addresses,
+            silence,
+            welcomed: None,
+            renewals: 0,
+            backoff: BACKOFF_MIN,
+        })
     }
 
     async fn catch_up(&mut self) -> Result<()> {
-        let position = self.with(|session| session.store.head()).await?.position;
-        let (mut settled, mut failing_since) = (position.settled, None);
+        let Head { position, resume, .. } = self.with(|session| session.store.head()).await?;
+        let (mut reached, mut failing_since) = ((position.settled, resume), None);
         // Without a network, this fails at once. Later connections wait for a server that restarts.
         let mut socket = Ok(self.connect().await?);
         loop {
             let Err(end) = async { self.run_until(socket?, position.last).await }.await else {
                 return Ok(());
             };
-            // Each connection brings an update, so only settled writes count as progress.
-            let now = self.with(|session| session.store.head()).await?.position.settled;
-            if std::mem::replace(&mut settled, now) < now {
+            // Each connection brings an update, so only settled writes and saved messages count as progress.
+            let head = self.with(|session| session.store.head()).await?;
+            let now = (head.position.settled, head.resume);
+            if std::mem::replace(&mut reached, now) != reached {
                 (failing_since, self.backoff) = (None, BACKOFF_MIN);
             }
             match end {
@@ -146,11 +159,8 @@ impl<'a> Link<'a> {
 
     /// Says `hello` to the first server that answers.
     async fn connect(&mut self) -> Result<Socket> {
-        self.welcomed = None;
-        let token = match &self.options.token {
-            Some(source) => Some(source().await?.trim().to_owned()),
-            None => None,
-        };
+        (self.welcomed, self.renewals) = (None, self.renewals.saturating_sub(1));
+        let token = self.token().await?;
         let mut opened = Err(Error::corrupt("it has no URL"));
         for _ in 0..self.addresses.len() {
             let address = &self.addresses[0];
@@ -168,6 +178,11 @@ impl<'a> Link<'a> {
         Ok(socket)
     }
 
+    async fn token(&self) -> Result<Option<String>> {
+        let Some(source) = &self.options.token else { return Ok(None) };
+        Ok(Some(source().await?.trim().to_owned()))
+    }
+
     /// Waits for a message or a local write, and sends what follows from it.
     async fn turn(&mut self, socket: &mut Socket) -> Result<Turn, End> {
         let response = tokio::select! {
@@ -176,11 +191,17 @@ impl<'a> Link<'a> {
         };
         let turn = match &response {
             Some(Response::Welcome { .. }) => {
-                self.welcomed = Some(Instant::now());
+                (self.welcomed, self.renewals) = (Some(Instant::now()), RENEWALS_MAX);
+                Turn::Part
+            }
+            Some(Response::Renew) => {
+                socket.send([Request::Token(Renewal { token: self.token().await? })]).await?;
                 Turn::Part
             }
             Some(Response::Update(update)) if !update.more => Turn::Update,
-            Some(Response::Update(_) | Response::Digests(_) | Response::Ack { .. }) => Turn::Part,
+            Some(
+                Response::Update(_) | Response::Digests(_) | Response::Ack { .. } | Response::Transfer { .. },
+            ) => Turn::Part,
             Some(Response::Ping) => Turn::Ping,
             Some(Response::Error(_)) | None => Turn::Nothing,
         };
@@ -194,9 +215,9 @@ impl<'a> Link<'a> {
         Ok(turn)
     }
 
-    /// Whether the token was valid at `hello`. The program may have a newer one.
+    /// Whether a token was valid a moment ago. The program may have a newer one.
     fn has_expired(&self, error: &Error) -> bool {
-        self.welcomed.is_some() && error.reason() == "UNAUTHENTICATED"
+        self.renewals > 0 && error.reason() == "UNAUTHENTICATED"
     }
 
     async fn record(&self, error: &Error) {

@@ -51,7 +51,7 @@ pub enum State {
     New,
     /// It succeeded, and no write is pending.
     Synced,
-    /// It succeeded, and writes are pending.
+    /// It succeeded, and writes are pending or an update is unfinished.
     Pending,
     /// It failed for a reason that may pass.
     Offline,
@@ -108,7 +108,7 @@ pub struct Report {
     pub conflicts: u64,
     /// Whether the rows were compared by digests.
     pub resynced: bool,
-    /// Whether the table went back, as after a restore. It may lack writes that were synced before.
+    /// Whether the table went back, as after a restore. Synced writes that it lacks are `lost` conflicts.
     pub went_back: bool,
     /// Whether the replica took a new id, because its receipt was gone or a copy of it has written.
     pub new_id: bool,
@@ -116,13 +116,13 @@ pub struct Report {
     pub ts: u64,
 }
 
-/// A write that left the outbox without a confirmed effect. It stays until the program resolves it.
+/// A write that left the outbox without a confirmed effect, or that the table lost. It stays until the program resolves it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Conflict {
-    /// The number of the write.
+    /// The number of the write. It is above 10^12 for a `lost` row whose write is not known.
     pub number: u64,
-    /// `changed`, `unknown`, or the table's reason in lower case, such as `schema_mismatch`.
+    /// `changed`, `unknown`, `lost`, or the table's reason in lower case, such as `schema_mismatch`.
     pub reason: String,
     /// Details for people; may be empty.
     pub message: String,
@@ -150,7 +150,7 @@ pub struct ConflictRow {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Keep {
-    /// Write its operations again, based on what the replica shows now.
+    /// Write its operations again, over the values that the conflict showed. A later change makes a new conflict.
     Mine,
     /// Discard it.
     Theirs,

@@ -64,7 +64,12 @@ async fn connect(http: &str, number: usize) -> Result<WebSocketStream<TcpStream>
         match serde_json::from_slice(&message.into_data())? {
             Response::Update(_) => return Ok(socket),
             Response::Error(error) => return Err(error.into()),
-            Response::Welcome { .. } | Response::Digests(_) | Response::Ack { .. } | Response::Ping => {}
+            Response::Welcome { .. }
+            | Response::Digests(_)
+            | Response::Ack { .. }
+            | Response::Transfer { .. }
+            | Response::Renew
+            | Response::Ping => {}
         }
     }
     bail!("the server closed a socket")

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 117] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 118] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -203,6 +203,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 117] = [
     ("TRANSFERS_MAX", "transfers by HTTP, S3 and `FileService`"),
     ("UNSETTLED_WRITES_MAX", "pushed writes that are not settled"),
     ("UPLOADS_MAX", "resumable uploads of one path"),
+    ("USER_SOCKETS_MAX", "connected replicas"),
     ("VALUE_BYTES_MAX", "value"),
     ("WHOLE_ROW_BYTES_MAX", "a row that a Go client reads at the Bigtable port"),
     ("WORKERS_MAX", "workers"),

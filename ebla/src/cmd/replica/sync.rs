@@ -81,7 +81,7 @@ fn print(global: &Global, report: &Report, args: &SyncReplica) -> anyhow::Result
     if went_back {
         object["went_back"] = true.into();
         text.push_str(
-            "\nthe table went back, as after a restore: it may lack writes that were synced before",
+            "\nthe table went back, as after a restore: synced writes that it lacks are `lost` conflicts",
         );
     }
     if new_id {

@@ -2,11 +2,10 @@
 
 use super::cursor::Cursor;
 use super::limits::{CHANGES_BYTES_MAX, WATCH_SILENCE_MAX};
+use super::places::{Memory, Reserved};
 use super::table::Table;
-use crate::http::body::Capacity;
 use bytes::Bytes;
 use ebla_client::{Error, Hlc, Reason, Value, WatchChange, WatchEvent, WatchStream, WatchToken};
-use ebla_gateway::Reservation;
 use futures::{FutureExt as _, StreamExt as _};
 use std::collections::BTreeMap;
 use tokio::time::timeout;
@@ -14,16 +13,13 @@ use tokio::time::timeout;
 /// The step from one cursor to the next.
 pub struct Cut {
     pub cursor: Cursor,
-    pub rows: Rows,
-    pub went_back: bool,
-    pub memory: Reservation,
-}
-
-pub enum Rows {
-    /// The last value of each changed row.
-    Changed(BTreeMap<Bytes, Option<Value>>),
+    /// The last value of each changed row. It is empty after a gap.
+    pub changed: BTreeMap<Bytes, Option<Value>>,
     /// The watch has a gap since this timestamp.
-    UnknownSince(Hlc),
+    pub gap: Option<Hlc>,
+    /// Whether the scan only verifies the changes. A row that differs then proves that the table went back.
+    pub verifies: bool,
+    pub memory: Reserved,
 }
 
 struct Change {
@@ -40,14 +36,14 @@ impl Change {
 
 pub struct Changes<'a> {
     table: &'a Table,
-    capacity: &'a Capacity,
+    capacity: Memory,
     /// The timestamp of the last cut, and the token of the last event.
     cursor: Cursor,
     watch: Option<WatchStream>,
     /// The changes behind the last cut.
     held: Vec<Change>,
     bytes: usize,
-    memory: Reservation,
+    memory: Reserved,
     /// Where the next cut can be, and how many changes came before it.
     resolved: Option<(Hlc, WatchToken, usize)>,
     has_gap: bool,
@@ -55,15 +51,8 @@ pub struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
-    pub async fn since(
-        table: &'a Table,
-        capacity: &'a Capacity,
-        cursor: Option<&str>,
-    ) -> Result<Self, Error> {
+    pub async fn since(table: &'a Table, capacity: Memory, given: Cursor) -> Result<Self, Error> {
         let history = table.history.clone();
-        let given = cursor
-            .and_then(Cursor::parse)
-            .unwrap_or(Cursor { history: history.clone(), ..Cursor::default() });
         let went_back = given.history != history;
         let token = if !went_back && given.token.is_some() && is_retained(table, given.ts).await? {
             given.token
@@ -74,13 +63,13 @@ impl<'a> Changes<'a> {
             table,
             capacity,
             has_gap: token.is_none(),
-            cursor: Cursor { history, ts: given.ts, token },
+            cursor: Cursor { history, ts: given.ts, token, ..Cursor::default() },
             watch: None,
             held: Vec::new(),
             bytes: 0,
-            memory: None,
+            memory: Reserved::default(),
             resolved: None,
-            went_back,
+            went_back: went_back || given.went_back,
         })
     }
 
@@ -155,7 +144,7 @@ impl<'a> Changes<'a> {
     /// Watches from now on. A resync then fills the gap.
     fn restart(&mut self) {
         (self.watch, self.cursor.token, self.resolved, self.has_gap) = (None, None, None, true);
-        (self.held, self.bytes, self.memory) = (Vec::new(), 0, None);
+        (self.held, self.bytes, self.memory) = (Vec::new(), 0, Reserved::default());
     }
 
     fn cut(&mut self, (ts, token, before): (Hlc, WatchToken, usize)) -> Cut {
@@ -169,18 +158,15 @@ impl<'a> Changes<'a> {
             std::mem::take(&mut self.held).into_iter().partition(|change| change.ts <= ts);
         (self.bytes, self.held, self.resolved) = (later.iter().map(Change::bytes).sum(), later, None);
         let since = std::mem::replace(&mut self.cursor.ts, ts);
-        let rows = if std::mem::take(&mut self.has_gap) {
-            Rows::UnknownSince(since)
-        } else {
-            // A watch may repeat changes.
-            due.retain(|change| change.ts > since);
-            due.sort_by_key(|change| change.ts);
-            let mut last = BTreeMap::new();
-            last.extend(due.into_iter().map(|change| (change.key, change.value)));
-            Rows::Changed(last)
-        };
-        let cursor = Cursor { history: self.cursor.history.clone(), ts, token };
-        Cut { cursor, rows, went_back: std::mem::take(&mut self.went_back), memory: self.memory.take() }
+        let gap = std::mem::take(&mut self.has_gap).then_some(since);
+        // A watch may repeat changes.
+        due.retain(|change| change.ts > since && gap.is_none());
+        due.sort_by_key(|change| change.ts);
+        let mut changed = BTreeMap::new();
+        changed.extend(due.into_iter().map(|change| (change.key, change.value)));
+        let (history, went_back) = (self.cursor.history.clone(), std::mem::take(&mut self.went_back));
+        let cursor = Cursor { history, ts, token, rest: None, went_back };
+        Cut { cursor, changed, gap, verifies: false, memory: std::mem::take(&mut self.memory) }
     }
 }
 

@@ -8,6 +8,24 @@ pub const REPLICA_SOCKETS_MAX: usize = 10_000;
 /// Scans of more than one page at once. Each reads some MiB ahead.
 pub const LONG_SCANS_MAX: usize = 64;
 
+/// Those of one access token. A whole fleet may share it.
+pub const TOKEN_LONG_SCANS_MAX: usize = LONG_SCANS_MAX / 2;
+
+/// Those of one user of a JWT issuer: a few tables on a few devices.
+pub const USER_LONG_SCANS_MAX: usize = 8;
+
+/// Connected replicas of such a user.
+pub const USER_SOCKETS_MAX: usize = 256;
+
+/// Their messages and pages. The longest request fits beside the largest changes.
+pub const USER_BYTES_MAX: usize = 64 << 20;
+
+/// How long a scan may wait for its replica before another one can take its place.
+pub const SCAN_STALL_MAX: Duration = Duration::from_secs(10);
+
+/// How long the other one waits for that place.
+pub const SCAN_PLACE_TIMEOUT: Duration = Duration::from_millis(200);
+
 /// How long a socket may stay open without a token.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,8 +47,23 @@ pub const CHANGES_BYTES_MAX: usize = 20 << 20;
 /// How long a watch stays open while its replica takes nothing. An unread watch holds buffers.
 pub const WATCH_UNREAD_MAX: Duration = Duration::from_secs(1);
 
-/// How long a replica may take to send, read or answer a message. The largest value crosses a slow network in it.
+/// How long a replica may take to send, read or answer a message. The time of its transfer is added.
 pub const MESSAGE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The slowest network, in bytes per second: 32 kbit/s.
+pub const LINK_RATE_MIN: u64 = 4_000;
+
+/// A longer message is announced, because a browser sees none of it before its end.
+pub const UNANNOUNCED_BYTES_MAX: usize = 2 * UPDATE_BYTES;
+
+/// How often a replica hears that its long message is still arriving.
+pub const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Silence that ends a socket whose token expired during a push. A program fetches another token in it.
+pub const RENEWAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Messages that may be queued before that token: a window of pushes, and acknowledgements.
+pub const RENEWAL_MESSAGES_MAX: usize = 1_024;
 
 /// Silence of a watch after which its replica had better try another server: more than two beats.
 pub const WATCH_SILENCE_MAX: Duration = Duration::from_secs(70);

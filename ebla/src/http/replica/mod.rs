@@ -13,46 +13,41 @@
 //! | `push.rs` | writes the batches of `ebla_replica::protocol::Pushing` |
 //! | `changes.rs`, `cursor.rs` | cuts a watch at timestamps; where it continues |
 //! | `pull.rs` | sends updates, and resyncs |
+//! | `places.rs` | what all sockets share, and each caller's part of it |
+//! | `renewal.rs` | a push that outlasts its token |
 //! | `limits.rs` | every bound with its reason |
 
 mod changes;
 mod cursor;
 mod limits;
+mod places;
 mod pull;
 mod push;
+mod renewal;
 mod socket;
 mod table;
 
+pub use places::Places;
+
 use super::answers::Answer;
 use super::api::Call;
+use super::session::token_of;
 use super::trouble::Trouble;
 use super::websocket::{Handshake, Socket};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use ebla_client::{Error, Reason};
-use ebla_gateway::Reservation;
 use ebla_replica::limits::{REQUEST_BYTES_MAX, UNSETTLED_WRITES_MAX};
 use ebla_replica::protocol::{DECLARATIONS, Have, MODULE, Push, Request};
 use headers::{Authorization, HeaderMapExt as _};
-use limits::{HELLO_BYTES_MAX, HELLO_TIMEOUT, LONG_SCANS_MAX, REPLICA_SOCKETS_MAX, UPDATES_UNACKED_MAX};
+use limits::{HELLO_BYTES_MAX, HELLO_TIMEOUT, UPDATES_UNACKED_MAX};
+use places::{Place, Reserved};
 use pull::Puller;
 use socket::{End, Input, Output};
 use std::convert::Infallible;
 use table::Table;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
-
-/// What the replicas of one server share.
-pub struct Places {
-    sockets: Semaphore,
-    long_scans: Semaphore,
-}
-
-impl Default for Places {
-    fn default() -> Self {
-        Self { sockets: Semaphore::new(REPLICA_SOCKETS_MAX), long_scans: Semaphore::new(LONG_SCANS_MAX) }
-    }
-}
 
 /// `/v1/replica.js`.
 pub fn module() -> Answer {
@@ -72,14 +67,16 @@ pub fn open(mut call: Call) -> Answer {
 }
 
 async fn serve(socket: Socket, call: Call, table: String) {
-    let (mut input, output) = socket::split(socket, call.site.bodies().clone());
-    let Err(end) = converse(&mut input, &output, call, table).await;
+    let (mut input, output) = socket::split(socket, call.site.bodies().clone().into());
+    // The socket keeps its place until it is closed.
+    let mut place = None;
+    let Err(end) = converse((&mut input, &output), &mut place, call, table).await;
     socket::close(input, output, end).await;
 }
 
 async fn converse(
-    input: &mut Input,
-    output: &Output,
+    (input, output): (&mut Input, &Output),
+    place: &mut Option<Place>,
     mut call: Call,
     table: String,
 ) -> Result<Infallible, End> {
@@ -89,44 +86,70 @@ async fn converse(
         return Err(Trouble::bad_request("the first message is not `hello`: send that first").into());
     };
     hello.check()?;
-    if let Some(token) = &hello.token {
-        let malformed =
-            |_| Error::new(Reason::Unauthenticated, "the token has invalid characters: give another one");
-        call.headers.typed_insert(Authorization::bearer(token).map_err(malformed)?);
-    }
-    let account = Box::pin(call.site.let_in(&call.headers, call.address)).await?;
-    let _place = call.site.0.replicas.sockets.try_acquire().map_err(|_| {
-        Error::new(
-            Reason::LimitReached,
-            format!("this server has {REPLICA_SOCKETS_MAX} replicas: use another one"),
-        )
-    })?;
-    let table = Box::pin(Table::open(&account, table, &hello)).await?;
+    Box::pin(let_in(&mut call, hello.token.as_deref())).await?;
+    let _counted = Box::pin(count_socket(&call)).await?;
+    let place = place.insert(call.site.0.replicas.take(token_of(&call.headers))?);
+    input.memory = place.memory(call.site.bodies());
+    let token_end = Box::pin(call.token_end()).await?;
+    let table = Box::pin(Table::open(&call.account, table, &hello)).await?;
 
     let (pushes, pushed) = mpsc::channel(UNSETTLED_WRITES_MAX as usize);
     let (haves, had) = mpsc::channel(1);
     let (shown, seen) = watch::channel(0);
     let window = Semaphore::new(UPDATES_UNACKED_MAX);
-    let puller =
-        Puller { site: &call.site, table: &table, output, window: &window, had, shown, since: hello.cursor };
+    let puller = Puller {
+        site: &call.site,
+        table: &table,
+        place,
+        output,
+        window: &window,
+        had,
+        shown,
+        since: hello.cursor,
+        long_scan: None,
+    };
     let connected = metrics::gauge!("ebla_offline_replicas");
     connected.increment(1);
-    let end = tokio::select! {
+    let Err(end) = tokio::select! {
+        refusal = token_end => Err(End::from(refusal)),
         end = dispatch(input, output, pushes, haves, &window) => end,
         end = push::run(&table, output, pushed, seen) => end,
         end = puller.run() => end,
         end = output.keep_alive() => end,
     };
     connected.decrement(1);
-    end
+    if end.is_unauthenticated() && input.is_within_message() {
+        tokio::select! {
+            _ = Box::pin(renewal::finish_push(input, output, &mut call, table)) => {}
+            _ = output.keep_alive() => {}
+        }
+    }
+    Err(end)
+}
+
+/// Gives the call the account of this token, or of the one in its headers.
+async fn let_in(call: &mut Call, token: Option<&str>) -> Result<(), Trouble> {
+    if let Some(token) = token {
+        let malformed =
+            |_| Error::new(Reason::Unauthenticated, "the token has invalid characters: give another one");
+        call.headers.typed_insert(Authorization::bearer(token).map_err(malformed)?);
+    }
+    call.account = call.site.let_in(&call.headers, call.address).await?;
+    Ok(())
+}
+
+/// Counts the socket for its token's limit of connections. A worker does not know that limit.
+async fn count_socket(call: &Call) -> Result<impl Send + use<>, Trouble> {
+    let Some(gate) = call.site.0.pages.gate() else { return Ok(None) };
+    Ok(Some(gate.caller(&call.headers, call.address).await?.count_socket()?))
 }
 
 /// Hands each message to its half. It never waits for one, so pushes do not delay updates.
 async fn dispatch(
     input: &mut Input,
     output: &Output,
-    pushes: mpsc::Sender<(Push, Reservation)>,
-    haves: mpsc::Sender<(Have, Reservation)>,
+    pushes: mpsc::Sender<(Push, Reserved)>,
+    haves: mpsc::Sender<(Have, Reserved)>,
     window: &Semaphore,
 ) -> Result<Infallible, End> {
     loop {
@@ -137,7 +160,7 @@ async fn dispatch(
                 window.add_permits(1);
                 window.available_permits() <= UPDATES_UNACKED_MAX
             }
-            (Request::Hello(_), _) => false,
+            (Request::Hello(_) | Request::Token(_), _) => false,
         };
         if !is_expected {
             return Err(

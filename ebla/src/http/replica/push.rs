@@ -1,10 +1,10 @@
 //! Writes the pushes of a replica, one after the other.
 
 use super::limits::PUSH_CHECK_INTERVAL;
+use super::places::Reserved;
 use super::socket::{End, Output};
 use super::table::Table;
 use ebla_client::{Action, Batch, Cause, Condition, Error, Reason};
-use ebla_gateway::Reservation;
 use ebla_replica::protocol::{Attempt, Base, Op, Push, Pushing, Receipt, Response};
 use std::convert::Infallible;
 use tokio::sync::{mpsc, watch};
@@ -14,7 +14,7 @@ use tokio::time::sleep;
 pub async fn run(
     table: &Table,
     output: &Output,
-    mut pushes: mpsc::Receiver<(Push, Reservation)>,
+    mut pushes: mpsc::Receiver<(Push, Reserved)>,
     shown: watch::Receiver<u64>,
 ) -> Result<Infallible, End> {
     let mut written: Option<Receipt> = None;
@@ -24,7 +24,6 @@ pub async fn run(
         tokio::select! {
             next = pushes.recv() => {
                 let (push, _memory) = next.ok_or(End::Lost)?;
-                push.check(&table.prefix)?;
                 let number = written.insert(Box::pin(write(table, &push, written.clone())).await?).number;
                 output.send(Response::Ack { number }).await?;
             }
@@ -39,13 +38,14 @@ pub async fn run(
 }
 
 /// Handles every write of a push. `known` saves a read, unless another connection has written since.
-async fn write(table: &Table, push: &Push, known: Option<Receipt>) -> Result<Receipt, Error> {
+pub async fn write(table: &Table, push: &Push, known: Option<Receipt>) -> Result<Receipt, End> {
+    push.check(&table.prefix)?;
     if let Some(receipt) = write_after(table, push, known).await? {
         return Ok(receipt);
     }
     let receipt = write_after(table, push, table.receipt().await?).await?;
     receipt.ok_or_else(|| {
-        Error::new(Reason::Unavailable, "the push does not follow the replica's receipt: reconnect")
+        Error::new(Reason::Unavailable, "the push does not follow the replica's receipt: reconnect").into()
     })
 }
 
@@ -66,10 +66,18 @@ async fn write_after(table: &Table, push: &Push, receipt: Option<Receipt>) -> Re
             op => op.map(|op| op - 1),
         };
         if !refusal(&error).is_some_and(|(reason, message)| pushing.refuse(op, &reason, message)) {
-            return Err(error);
+            return Err(with_next_step(error));
         }
     }
     Ok(Some(pushing.into_receipt()))
+}
+
+fn with_next_step(error: Error) -> Error {
+    if error.reason() != Reason::ReadOnly {
+        return error;
+    }
+    let step = "the pending writes stay: move the replica with `ebla replica create`, or `formerTables` in a browser";
+    Error::new(Reason::ReadOnly, format!("{}; {step}", error.message()))
 }
 
 /// Reason and message of a conflict. After any other error the writes stay pending (o4).

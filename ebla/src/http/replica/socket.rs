@@ -1,25 +1,36 @@
 //! The two halves of a replica's socket.
 
-use super::limits::{MESSAGE_TIMEOUT, PING_INTERVAL};
-use crate::http::body::Capacity;
+use super::limits::{
+    LINK_RATE_MIN, MESSAGE_TIMEOUT, PING_INTERVAL, RENEWAL_TIMEOUT, TRANSFER_INTERVAL, UNANNOUNCED_BYTES_MAX,
+};
+use super::places::{Memory, Reserved};
 use crate::http::limits::{SOCKET_FAREWELL, SOCKET_READ_BYTES};
 use crate::http::trouble::Trouble;
 use crate::http::websocket::frame::{self, Closing, Heard, Reader};
 use crate::http::websocket::{self, Socket};
 use bytes::Bytes;
-use ebla_gateway::Reservation;
+use ebla_client::Reason;
+use ebla_replica::limits::REQUEST_BYTES_MAX;
 use ebla_replica::protocol::{Request, Response};
 use std::convert::Infallible;
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
-use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::sync::{Mutex, Notify};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// Why a socket ends.
 pub enum End {
     Lost,
     Closed(Closing),
     Failed(Trouble, Closing),
+}
+
+impl End {
+    pub fn is_unauthenticated(&self) -> bool {
+        matches!(self, Self::Failed(trouble, _) if trouble.object()["reason"] == Reason::Unauthenticated.as_str())
+    }
 }
 
 impl From<io::Error> for End {
@@ -50,10 +61,18 @@ impl From<ebla_replica::Error> for End {
 pub struct Input {
     stream: ReadHalf<Socket>,
     reader: Reader,
-    memory: Capacity,
+    pub memory: Memory,
+    /// When the token expired, and the bytes that have come since.
+    expired: Option<(Instant, usize)>,
 }
 
-pub struct Output(Mutex<Writer>);
+pub struct Output {
+    writer: Mutex<Writer>,
+    /// Bytes of the longest message so far.
+    longest: AtomicUsize,
+    /// Bytes of a slow message have come.
+    receiving: Notify,
+}
 
 struct Writer {
     stream: WriteHalf<Socket>,
@@ -62,33 +81,39 @@ struct Writer {
     written: Instant,
 }
 
-pub fn split(socket: Socket, memory: Capacity) -> (Input, Output) {
+pub fn split(socket: Socket, memory: Memory) -> (Input, Output) {
     let (read, write) = tokio::io::split(socket);
     let writer = Writer { stream: write, rest: Bytes::new(), written: Instant::now() };
-    (Input { stream: read, reader: Reader::default(), memory }, Output(Mutex::new(writer)))
+    let output =
+        Output { writer: Mutex::new(writer), longest: AtomicUsize::new(0), receiving: Notify::new() };
+    (Input { stream: read, reader: Reader::default(), memory, expired: None }, output)
 }
 
 /// Tells the replica why the socket ends.
-pub async fn close(mut input: Input, output: Output, end: End) {
+pub async fn close(mut input: Input, mut output: Output, end: End) {
     let frames = match end {
         End::Lost => return,
         End::Closed(closing) => closing.frame(),
         End::Failed(trouble, closing) => [websocket::error(&trouble, None), closing.frame()].concat().into(),
     };
     drop(input.reader);
+    // A message that has begun arrives whole, so that each connection makes progress.
+    let mut memory = Reserved::default();
+    let fits = input.memory.reserve(&mut memory, output.writer.get_mut().rest.len()).is_ok();
+    let patience = SOCKET_FAREWELL + if fits { output.transfer_time() } else { Duration::ZERO };
     let farewell = async {
         output.write(frames).await?;
-        output.0.into_inner().stream.shutdown().await?;
+        output.writer.into_inner().stream.shutdown().await?;
         // A close with unread bytes would discard the last frames.
         tokio::io::copy(&mut input.stream, &mut tokio::io::sink()).await
     };
-    let _ = timeout(SOCKET_FAREWELL, farewell).await;
+    let _ = timeout(patience, farewell).await;
 }
 
 impl Input {
     /// The next message, with its share of the memory for requests.
-    pub async fn next(&mut self, output: &Output, bytes_max: usize) -> Result<(Request, Reservation), End> {
-        let (mut memory, mut deadline) = (None, None);
+    pub async fn next(&mut self, output: &Output, bytes_max: usize) -> Result<(Request, Reserved), End> {
+        let (mut memory, mut began) = (Reserved::default(), None);
         loop {
             match self.reader.next(bytes_max) {
                 Ok(Some(Heard::Text(text))) => return Ok((Request::decode(&text)?, memory)),
@@ -101,7 +126,11 @@ impl Input {
                 Ok(Some(Heard::Pong)) => {}
                 Ok(Some(Heard::Close(code))) => return Err(End::Closed(Closing::Echo(code))),
                 Ok(None) => {
-                    self.read(&mut deadline).await?;
+                    began = self.is_within_message().then(|| began.unwrap_or_else(Instant::now));
+                    self.read(began).await?;
+                    if began.is_some_and(|began| began.elapsed() > TRANSFER_INTERVAL) {
+                        output.receiving.notify_one();
+                    }
                     self.memory.reserve(&mut memory, self.reader.held())?;
                 }
                 Err(Closing::TooLong) => {
@@ -114,16 +143,28 @@ impl Input {
         }
     }
 
-    /// Half of a message must not hold its memory for ever, so its first bytes set a deadline.
-    async fn read(&mut self, deadline: &mut Option<Instant>) -> io::Result<()> {
+    pub fn is_within_message(&self) -> bool {
+        self.reader.held() > 0
+    }
+
+    /// From now on, a read fails unless bytes keep arriving.
+    pub fn expire(&mut self) {
+        self.expired = Some((Instant::now(), 0));
+    }
+
+    /// Half of a message must not hold its memory for ever, so the time when it `began` sets a deadline.
+    async fn read(&mut self, began: Option<Instant>) -> io::Result<()> {
         let mut space = [0; SOCKET_READ_BYTES];
         let reading = self.stream.read(&mut space);
-        *deadline =
-            (self.reader.held() > 0).then(|| deadline.unwrap_or_else(|| Instant::now() + MESSAGE_TIMEOUT));
+        let deadline = match self.expired {
+            Some((since, bytes)) => Some(Instant::now().min(since + transfer_time(bytes)) + RENEWAL_TIMEOUT),
+            None => began.map(|began| began + MESSAGE_TIMEOUT + transfer_time(self.reader.held())),
+        };
         let read = match deadline {
-            Some(deadline) => timeout_at(*deadline, reading).await??,
+            Some(deadline) => timeout_at(deadline, reading).await??,
             None => reading.await?,
         };
+        self.expired = self.expired.map(|(since, bytes)| (since, REQUEST_BYTES_MAX.min(bytes + read)));
         self.reader.put(&space[..read]);
         if read == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
@@ -131,29 +172,50 @@ impl Input {
 
 impl Output {
     pub async fn send(&self, response: Response) -> io::Result<()> {
-        let frame = frame::text(&serde_json::to_string(&response)?);
-        drop(response);
-        self.write(frame).await
+        let encode = |response| serde_json::to_string(&response).map(|text| frame::text(&text));
+        let mut frames = encode(response)?;
+        let bytes = frames.len();
+        self.longest.fetch_max(bytes, Ordering::Relaxed);
+        if bytes > UNANNOUNCED_BYTES_MAX {
+            frames = [encode(Response::Transfer { bytes })?, frames].concat().into();
+        }
+        self.write(frames).await
+    }
+
+    /// How long a message of this socket may be in transit.
+    pub fn transfer_time(&self) -> Duration {
+        transfer_time(self.longest.load(Ordering::Relaxed))
     }
 
     /// Pings a silent replica. Scripts in a browser cannot see the pings of WebSocket itself.
     pub async fn keep_alive(&self) -> Result<Infallible, End> {
         loop {
-            let due = self.0.lock().await.written + PING_INTERVAL;
+            let due = self.writer.lock().await.written + PING_INTERVAL;
             if due <= Instant::now() {
                 self.send(Response::Ping).await?;
             }
-            sleep_until(due).await;
+            if timeout_at(due, self.receiving.notified()).await.is_ok() {
+                self.send(Response::Transfer { bytes: 0 }).await?;
+                sleep(TRANSFER_INTERVAL).await;
+            }
         }
     }
 
     async fn write(&self, frame: Bytes) -> io::Result<()> {
-        let Writer { stream, rest, written } = &mut *self.0.lock().await;
-        stream.write_all_buf(rest).await?;
-        *rest = frame;
-        timeout(MESSAGE_TIMEOUT, stream.write_all_buf(rest)).await??;
-        // An empty rest would keep the memory of the whole.
-        (*rest, *written) = (Bytes::new(), Instant::now());
-        stream.flush().await
+        let Writer { stream, rest, written } = &mut *self.writer.lock().await;
+        let writing = async {
+            stream.write_all_buf(rest).await?;
+            *rest = frame;
+            stream.write_all_buf(rest).await?;
+            // An empty rest would keep the memory of the whole.
+            (*rest, *written) = (Bytes::new(), Instant::now());
+            stream.flush().await
+        };
+        timeout(MESSAGE_TIMEOUT + self.transfer_time(), writing).await?
     }
+}
+
+/// The time that the slowest network needs.
+fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64 / LINK_RATE_MIN)
 }

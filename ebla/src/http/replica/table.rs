@@ -105,6 +105,16 @@ impl Table {
         Ok(receipt)
     }
 
+    /// Whether a receipt that is missing at `now` may have been lost with history, and not deleted or expired.
+    pub async fn has_lost_receipt(&self, since: Hlc, now: Hlc) -> Result<bool, Error> {
+        let has_expired = now.ms().saturating_sub(since.ms()) > RECEIPT_TTL_MS - RECEIPT_RENEWAL_MS;
+        let Some(key) = self.receipt_key().ok().filter(|_| !has_expired) else { return Ok(false) };
+        match self.client.get_at(&self.name, key, since).await {
+            Err(error) if error.reason() == Reason::TimestampOutOfRange => Ok(true),
+            read => read.map(|cell| cell.is_none()),
+        }
+    }
+
     /// A batch whose first operation replaces the receipt, if that is unchanged (o1).
     pub fn replace_receipt(&self, before: Option<&Receipt>, after: &Receipt) -> Result<Batch, Error> {
         let condition = before.map_or(Condition::Absent, |before| Condition::ValueIs(before.encode().into()));

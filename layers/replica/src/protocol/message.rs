@@ -22,6 +22,7 @@ pub enum Request {
     Hello(Hello),
     Push(Push),
     Have(Have),
+    Token(Renewal),
     Ack,
 }
 
@@ -37,6 +38,12 @@ pub enum Response {
     Ack {
         number: u64,
     },
+    /// A long message is in transit. If `bytes` is not 0, it is the server's next one.
+    Transfer {
+        bytes: usize,
+    },
+    /// Asks for a token, because the last one expired while a push was arriving.
+    Renew,
     Error(Error),
     /// Also a message of a later version.
     #[serde(other)]
@@ -78,6 +85,12 @@ pub struct Have {
     pub ranges: Vec<(usize, Vec<(Blob, u64)>)>,
 }
 
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Renewal {
+    pub token: Option<String>,
+}
+
 /// The fields behind `more` count only if it is false.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -85,6 +98,9 @@ pub struct Update {
     pub since: Option<String>,
     pub rows: Vec<Row>,
     pub deleted: Vec<Blob>,
+    /// The cursor with which a replica that keeps the messages so far can resume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resume: Option<String>,
     pub more: bool,
     pub cursor: Option<String>,
     pub ts: Decimal<u64>,
@@ -120,8 +136,11 @@ impl Request {
             "hello" => Hello::deserialize(rest).map(Self::Hello),
             "push" => Push::deserialize(rest).map(Self::Push),
             "have" => Have::deserialize(rest).map(Self::Have),
+            "token" => Renewal::deserialize(rest).map(Self::Token),
             "ack" => first.map_or(Ok(Self::Ack), |field| Err(serde_json::Error::unknown_field(field, &[]))),
-            other => Err(serde_json::Error::unknown_variant(other, &["hello", "push", "have", "ack"])),
+            other => {
+                Err(serde_json::Error::unknown_variant(other, &["hello", "push", "have", "token", "ack"]))
+            }
         }
     }
 }

@@ -6,6 +6,7 @@
 //! | `receipt.rs` | the row that records a replica's last write |
 //! | `pushing.rs` | turns a push into batches of a tablet |
 //! | `page.rs` | digests and corrections of a resync |
+//! | `rest.rs` | what an update scans, and where it resumes |
 
 mod data;
 mod message;
@@ -13,16 +14,19 @@ mod op;
 mod page;
 mod pushing;
 mod receipt;
+mod rest;
 
 pub use data::{Blob, Decimal, Row, Value};
-pub use message::{Digests, Have, Hello, Push, Request, Response, Update, VERSION, Write};
+pub use message::{Digests, Have, Hello, Push, Renewal, Request, Response, Update, VERSION, Write};
 pub use op::{Base, Op};
 pub use page::Page;
 pub use pushing::{Attempt, Pushing};
 pub use receipt::{Id, Receipt, Refusal};
+pub use rest::{Continuity, Mode, Rest};
 
 pub(crate) use data::add_hashes;
 pub(crate) use op::{check_key, check_ops, check_prefix};
+pub(crate) use rest::{CURSOR_MOVED, CURSOR_WENT_BACK};
 
 /// The module for browsers.
 pub const MODULE: &str = include_str!("../../js/replica.js");

@@ -1,23 +1,41 @@
 //! Lists and resolves conflicts.
 
-use super::rows::synced;
+use super::history::UNLISTED;
+use super::rows::{overlay, synced};
 use super::{Store, Transaction, from_json};
-use crate::protocol::{Base, Op, Value};
+use crate::bug::Bug;
+use crate::protocol::{Base, Blob, Op, Value};
 use crate::{Batch, Conflict, ConflictRow, Error, Keep, Result};
-use rusqlite::OptionalExtension as _;
+use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior};
+use std::collections::HashSet;
 
 impl Store {
     pub(crate) fn conflicts(&self) -> Result<Vec<Conflict>> {
-        let mut statement = self
-            .sqlite
-            .prepare_cached("SELECT number, reason, message, ops FROM conflicts ORDER BY number")?;
-        let conflicts = statement.query_and_then([], |row| {
+        let mut statement = self.sqlite.prepare_cached(
+            "SELECT number, reason, message, ops FROM conflicts ORDER BY number <= ?, number",
+        )?;
+        let conflicts = statement.query_and_then([UNLISTED], |row| {
             let (number, reason, message, ops): (_, _, _, String) = row.try_into()?;
             let rows =
                 from_json::<Vec<Op>>(&ops)?.into_iter().map(|op| self.compare(op)).collect::<Result<_>>()?;
             Ok(Conflict { number, reason, message, rows })
         });
         conflicts?.collect()
+    }
+
+    /// Records the table's values that the program is given (o12). This is no change to notify of.
+    pub(crate) fn show(&mut self, conflicts: &[Conflict]) -> Result<()> {
+        let is_new =
+            |row: &&ConflictRow| seen(&self.sqlite, &row.key).ok().flatten().as_ref() != Some(&row.theirs);
+        let rows: Vec<_> = conflicts.iter().flat_map(|conflict| &conflict.rows).filter(is_new).collect();
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let transaction = self.sqlite.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        for row in rows {
+            see(&transaction, &row.key, row.theirs.as_ref())?;
+        }
+        Ok(transaction.commit()?)
     }
 
     fn compare(&self, op: Op) -> Result<ConflictRow> {
@@ -36,7 +54,22 @@ impl Store {
 }
 
 impl Transaction<'_> {
-    pub(crate) fn resolve(&mut self, number: u64, keep: Keep) -> Result<()> {
+    /// Until the program lists the conflict, it counts as having seen the rows as this update leaves them.
+    pub(super) fn add_conflict(
+        &mut self,
+        number: u64,
+        (reason, message): (&str, &str),
+        ops: &str,
+    ) -> Result<()> {
+        self.execute("INSERT INTO conflicts VALUES (?, ?, ?, ?)", (number, reason, message, ops))?;
+        self.head.conflicts = self.head.conflicts.saturating_add(1);
+        let see = "INSERT OR IGNORE INTO seen VALUES (?1,
+            (SELECT value FROM saved WHERE key = ?1 UNION ALL SELECT value FROM synced WHERE key = ?1))";
+        from_json::<Vec<Op>>(ops)?.iter().try_for_each(|op| self.execute(see, [op.key()]).map(drop))
+    }
+
+    /// `shown` has the rows that the user decided on, if the program knows them.
+    pub(crate) fn resolve(&mut self, number: u64, keep: Keep, shown: &[ConflictRow]) -> Result<()> {
         let remove = "DELETE FROM conflicts WHERE number = ? RETURNING ops";
         let ops: Option<String> =
             self.sqlite.query_row(remove, [number.cast_signed()], |row| row.get(0)).optional()?;
@@ -45,10 +78,51 @@ impl Transaction<'_> {
         })?;
         self.head.conflicts = self.head.conflicts.saturating_sub(1);
         match keep {
-            Keep::Mine => self
-                .write(from_json::<Vec<Op>>(&ops)?.into_iter().fold(Batch::new(), Batch::repeat))
-                .map(drop),
-            Keep::Theirs => Ok(()),
+            Keep::Mine => {
+                shown.iter().try_for_each(|row| see(self.sqlite, &row.key, row.theirs.as_ref()))?;
+                self.repeat(from_json(&ops)?)?;
+            }
+            Keep::Theirs => {}
         }
+        if self.head.conflicts == 0 {
+            self.execute("DELETE FROM seen", [])?;
+        }
+        Ok(())
     }
+
+    /// If a row has changed since the program saw it, the table refuses the write again (o12).
+    fn repeat(&mut self, ops: Vec<Op>) -> Result<()> {
+        let (mut batch, mut keys) = (Batch::new(), HashSet::new());
+        for op in ops {
+            let (seen, theirs) = (seen(self.sqlite, op.key())?, synced(self.sqlite, op.key())?);
+            let outdated = seen.filter(|seen| *seen != theirs && !Bug::KeepOverUnseen.is_seeded());
+            batch = match &op {
+                Op::Add { .. } => batch.op(op),
+                Op::Set { key, base, .. } | Op::Delete { key, base } => {
+                    match (keys.insert(key.clone()), *base == Base::Any, outdated) {
+                        (_, true, _) => batch.op(op).overwrite(),
+                        (true, false, Some(seen)) => batch.op(op).based_on(seen),
+                        _ => batch.op(op),
+                    }
+                }
+            };
+        }
+        self.write(batch)?;
+        // A later conflict of the same row builds on this choice.
+        for Blob(key) in keys {
+            see(self.sqlite, &key, overlay(self.sqlite, &key)?.over(None).as_ref())?;
+        }
+        Ok(())
+    }
+}
+
+/// None if the program has not seen this row in a conflict.
+fn seen(sqlite: &Connection, key: &[u8]) -> Result<Option<Option<Value>>> {
+    let mut statement = sqlite.prepare_cached("SELECT value FROM seen WHERE key = ?")?;
+    Ok(statement.query_row([key], |row| row.get(0)).optional()?)
+}
+
+fn see(sqlite: &Connection, key: &[u8], value: Option<&Value>) -> Result<()> {
+    sqlite.prepare_cached("REPLACE INTO seen VALUES (?, ?)")?.execute((key, value))?;
+    Ok(())
 }

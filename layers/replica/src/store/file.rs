@@ -2,7 +2,8 @@
 
 use super::{Head, Store, from_json, to_json};
 use crate::limits::{CHANGES_QUEUED_MAX, LOCK_WAIT_MS_MAX};
-use crate::{Error, Result, Settings};
+use crate::protocol::CURSOR_MOVED;
+use crate::{Error, Result, Settings, State};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 use std::fs::{DirBuilder, File};
@@ -15,6 +16,8 @@ const FILE: &str = "replica.sqlite";
 
 /// The `user_version` of the file. It is 0 until the tables exist.
 const FORMAT: u32 = 1;
+
+const ADDITIONS: &str = include_str!("additions.sql");
 
 impl Store {
     pub(crate) fn create(directory: &Path, settings: &Settings) -> Result<Self> {
@@ -55,7 +58,7 @@ impl Store {
         Ok(Self::new(sqlite, settings))
     }
 
-    /// Creates the tables, or gives an existing replica of the same rows new URLs.
+    /// Creates the tables, or gives an existing replica new settings.
     pub(crate) fn initialize(mut sqlite: Connection, settings: &Settings) -> Result<Self> {
         let transaction = sqlite.transaction_with_behavior(TransactionBehavior::Immediate)?;
         match read_settings(&transaction)? {
@@ -71,6 +74,13 @@ impl Store {
             Some(known) if known.has_rows_of(settings) || can_correct(&transaction, settings)? => {
                 transaction.execute("UPDATE replica SET settings = ?", [to_json(settings)])?;
             }
+            Some(known) if known.has_keys_of(settings) => {
+                let head = moved(Head::read(&transaction)?, &known)?;
+                transaction.execute(
+                    "UPDATE replica SET settings = ?, head = ?",
+                    [to_json(settings), to_json(&head)],
+                )?;
+            }
             Some(known) => {
                 return Err(Error::bad_request(format!(
                     "the directory already holds {known}: choose another one"
@@ -81,8 +91,23 @@ impl Store {
         Ok(Self::new(sqlite, settings.clone()))
     }
 
+    /// The head with which a connection begins. Fails if another process has moved the replica.
+    pub(crate) fn prepare_sync(&self) -> Result<Head> {
+        self.sqlite.execute_batch(ADDITIONS)?;
+        let head = self.head()?;
+        if let Some(stored) =
+            read_settings(&self.sqlite)?.filter(|stored| !stored.has_rows_of(&self.settings))
+        {
+            return Err(Error::bad_request(format!("the directory now holds {stored}: sync again")));
+        }
+        self.begin_update()?;
+        Ok(head)
+    }
+
     fn new(sqlite: Connection, settings: Settings) -> Self {
-        sqlite.set_prepared_statement_cache_capacity(32);
+        sqlite.set_prepared_statement_cache_capacity(48);
+        // A replica on a full device still opens. Its next sync tries again.
+        let _ = sqlite.execute_batch(ADDITIONS);
         Self { sqlite, settings, commits: broadcast::Sender::new(CHANGES_QUEUED_MAX) }
     }
 }
@@ -126,11 +151,28 @@ fn wait_for_lock(tries: i32) -> bool {
 
 /// A mistyped table or prefix shows only at the first sync, when writes may be pending.
 fn can_correct(sqlite: &Connection, settings: &Settings) -> Result<bool> {
-    let Head { position, error, .. } = Head::read(sqlite)?;
+    let Head { position, error, resume, .. } = Head::read(sqlite)?;
     let misfits = "SELECT count(*) FROM overlays WHERE substr(key, 1, length(?1)) != ?1 OR ?2";
     let misfits: u64 =
         sqlite.query_row(misfits, (settings.prefix(), settings.is_read_only()), |row| row.get(0))?;
-    Ok(error.is_some() && position.id.is_none() && position.cursor.is_none() && misfits == 0)
+    Ok(error.is_some()
+        && position.id.is_none()
+        && position.cursor.is_none()
+        && resume.is_none()
+        && misfits == 0)
+}
+
+/// The head for another table. The id stays: a table without its receipt turns the outbox into conflicts (o9).
+fn moved(mut head: Head, known: &Settings) -> Result<Head> {
+    let is_refused = head.error.as_ref().is_some_and(|error| error.state() != State::Offline);
+    if !is_refused && head.position.cursor.as_deref() != Some(CURSOR_MOVED) {
+        return Err(Error::bad_request(format!(
+            "the directory already holds {known}: choose another one, or move it after that table has refused a sync"
+        )));
+    }
+    (head.position.cursor, head.resume) = (Some(CURSOR_MOVED.to_owned()), None);
+    head.version = head.version.wrapping_add(1);
+    Ok(head)
 }
 
 fn read_settings(sqlite: &Connection) -> Result<Option<Settings>> {

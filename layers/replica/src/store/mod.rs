@@ -2,18 +2,19 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `file.rs`, `schema.sql` | opens the file; its tables |
+//! | `file.rs`, `schema.sql`, `additions.sql` | opens the file; its tables |
 //! | `rows.rs` | reads |
-//! | `outbox.rs`, `conflicts.rs` | pending writes; refused ones |
+//! | `outbox.rs`, `conflicts.rs`, `history.rs` | pending writes; refused ones; applied ones |
 //! | `update.rs` | staged messages, their digests, and the transaction that stores them |
 
 mod conflicts;
 mod file;
+mod history;
 mod outbox;
 mod rows;
 mod update;
 
-pub(crate) use update::Stored;
+pub(crate) use update::{Origin, Resume, Stored};
 
 use crate::changes::{Change, Commit};
 use crate::limits::CHANGE_KEYS_MAX;
@@ -46,6 +47,10 @@ pub(crate) struct Head {
     ts: Option<u64>,
     went_back: Option<u64>,
     error: Option<Error>,
+    /// Release 0.3.0 drops this field and the next one when it writes.
+    pub(crate) resume: Option<Resume>,
+    /// The history has every applied write above this number. None stands for `settled`.
+    pub(crate) history_from: Option<u64>,
 }
 
 impl Head {
@@ -56,12 +61,12 @@ impl Head {
     }
 
     pub(crate) fn status(self) -> Status {
-        let Self { position, conflicts, ts, went_back, error, .. } = self;
+        let Self { position, conflicts, ts, went_back, error, resume, .. } = self;
         let pending = position.last.saturating_sub(position.settled);
         let state = match (&error, ts) {
             (Some(error), _) => error.state(),
             (None, None) => State::New,
-            (None, Some(_)) if pending > 0 => State::Pending,
+            (None, Some(_)) if pending > 0 || resume.is_some() => State::Pending,
             (None, Some(_)) => State::Synced,
         };
         Status { state, error, pending, conflicts, ts, went_back }

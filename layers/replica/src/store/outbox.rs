@@ -82,14 +82,13 @@ impl Transaction<'_> {
             let mut overlay = overlay(self.sqlite, op.key())?;
             overlay.pop(&op);
             self.put_overlay(op.key(), overlay)?;
+            if refusal.is_none() {
+                self.remember(number, &op)?;
+            }
         }
         self.execute("DELETE FROM outbox WHERE number = ?", [number])?;
         self.head.outbox_bytes = self.head.outbox_bytes.saturating_sub(ops.len() as u64);
-        if let Some((reason, message)) = refusal {
-            self.execute("INSERT INTO conflicts VALUES (?, ?, ?, ?)", (number, reason, message, ops))?;
-            self.head.conflicts = self.head.conflicts.saturating_add(1);
-        }
-        Ok(())
+        refusal.map_or(Ok(()), |refusal| self.add_conflict(number, refusal, &ops))
     }
 
     fn put_overlay(&mut self, key: &[u8], overlay: Overlay) -> Result<()> {

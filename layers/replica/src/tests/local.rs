@@ -49,6 +49,19 @@ fn a_full_outbox_refuses_writes() {
 }
 
 #[test]
+fn a_file_of_release_0_3_0_opens() {
+    let (replica, directory) = replica();
+    replica.write(Batch::new().add("ann/n", 1)).unwrap();
+    let older = r#"DROP TABLE saved; DROP TABLE history; DROP TABLE seen;
+        INSERT INTO conflicts VALUES (0, 'changed', '', '[{"type":"set","key":"ann/a","value":"1","base":"0"}]');
+        UPDATE replica SET head = json_remove(head, '$.history_from', '$.resume')"#;
+    replica.store().sqlite.execute_batch(older).unwrap();
+    let replica = Replica::open(&directory).unwrap();
+    replica.resolve(0, crate::Keep::Mine).unwrap();
+    assert_eq!((replica.status().unwrap().pending, replica.scan(&Scan::all()).unwrap().len()), (2, 2));
+}
+
+#[test]
 fn concurrent_programs_create_and_share_one_replica() {
     let directory = tempdir().unwrap();
     std::thread::scope(|scope| {

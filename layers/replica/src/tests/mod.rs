@@ -2,13 +2,14 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `table.rs`, `world.rs`, `simulation.rs` | a simulated tablet; replicas and a network around it; random walks |
+//! | `table.rs`, `pull.rs`, `world.rs`, `simulation.rs` | a simulated tablet; replicas and a network around it; random walks |
 //! | `golden.rs` | the scripts that the JavaScript module passes too |
 //! | `protocol.rs`, `local.rs` | the decoder and the server's core; a replica in a directory |
 
 mod golden;
 mod local;
 mod protocol;
+mod pull;
 mod simulation;
 mod table;
 mod world;

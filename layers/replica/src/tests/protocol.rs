@@ -83,7 +83,7 @@ fn mutated_requests_are_refused_or_read_back() {
                 _ = Pushing::begin(Receipt::default(), &push).map(|one| one.attempt())
             }
             Request::Have(have) => assert!(page(0..3).corrections(have).0.len() <= 3),
-            Request::Push(_) | Request::Hello(_) | Request::Ack => {}
+            Request::Push(_) | Request::Hello(_) | Request::Token(_) | Request::Ack => {}
         }
     }
     assert!(accepted > 1_000);

@@ -29,6 +29,8 @@ enum Step {
     Purge,
     LoseReceipts,
     CopyDirectory,
+    ForgetHistory,
+    Decide,
 }
 
 fn walk(seed: u64) -> Checked {
@@ -37,9 +39,22 @@ fn walk(seed: u64) -> Checked {
     let mut steps = [Write, Hello, Push, ReadReceipt, RunPush, MakeUpdate, TakeUpdate].repeat(3);
     steps.extend([Replicate, Sync]);
     // Most faults excuse an invariant, so each walk has only some of them.
-    let faults =
-        [WriteOfOthers, WriteOfOthers, WriteOfOthers, Failover, Restore, Purge, LoseReceipts, CopyDirectory];
+    let faults = [
+        WriteOfOthers,
+        WriteOfOthers,
+        WriteOfOthers,
+        Failover,
+        Restore,
+        Purge,
+        LoseReceipts,
+        CopyDirectory,
+        ForgetHistory,
+    ];
     steps.extend(faults.into_iter().filter(|_| dice.random_bool(0.5)));
+    // With these faults, a write that is kept can also take effect in its first form.
+    if !steps.contains(&Restore) && !steps.contains(&CopyDirectory) {
+        steps.extend([Decide, Decide, Sync, Sync]);
+    }
     for _ in 0..STEPS {
         let step = *steps.choose(&mut dice).unwrap();
         writes += usize::from(step == Write);
@@ -68,7 +83,11 @@ fn take(world: &mut World, step: Step, dice: &mut SmallRng) -> Checked {
         Step::MakeUpdate => world.make_update(replica),
         Step::TakeUpdate => {
             if let Some(update) = pick(world.updates.len()) {
-                world.take_update(replica, update, is_rare);
+                world.take_update(
+                    replica,
+                    update,
+                    if is_rare { dice.random_range(1..3) } else { usize::MAX },
+                );
             }
         }
         Step::Replicate => table.safe = dice.random_range(table.safe..=table.log.len()),
@@ -85,8 +104,11 @@ fn take(world: &mut World, step: Step, dice: &mut SmallRng) -> Checked {
         Step::Failover => table.truncate(table.safe),
         Step::Restore => {
             table.truncate(dice.random_range(1..=table.safe));
-            world.went_back = true;
+            table.is_snapshot = !std::mem::replace(&mut world.went_back, true) && is_late;
+            table.started = table.draft().ts;
         }
+        Step::ForgetHistory => world.forget_history(replica),
+        Step::Decide => world.decide(),
         Step::Purge => table.floor = table.newest_safe().ts,
         Step::LoseReceipts => {
             let mut version = table.draft();
@@ -116,9 +138,44 @@ fn copied_and_restored() -> Checked {
     world.heal()
 }
 
+/// The table goes back to a disk snapshot, and only the receipt shows it.
+fn unnoticed_snapshot() -> Checked {
+    let mut world = World::new();
+    world.write(0, Some("a"), false);
+    world.sync(0)?;
+    world.table.truncate(2);
+    (world.went_back, world.table.is_snapshot) = (true, true);
+    world.heal()
+}
+
+/// A saved row is deleted while a first sync is interrupted. The watch has a gap up to `floor`.
+fn changed_while_loading(floor: u64) -> Checked {
+    let (mut world, key) = (World::new(), Blob("a".into()));
+    world.hello(0);
+    for op in [
+        Op::Set { key: key.clone(), value: key.clone(), base: Base::Any },
+        Op::Delete { key, base: Base::Any },
+    ] {
+        let mut version = world.table.draft();
+        version.apply(&op);
+        world.table.commit(version);
+        world.table.replicate();
+        world.make_update(0);
+    }
+    world.take_update(0, 0, 1);
+    world.table.floor = floor;
+    world.heal()
+}
+
+fn traces() -> Checked {
+    copied_and_restored()?;
+    unnoticed_snapshot()?;
+    [0, 3].into_iter().try_for_each(changed_while_loading)
+}
+
 #[test]
 fn the_invariants_hold() {
-    assert_eq!(copied_and_restored(), Ok(()));
+    assert_eq!(traces(), Ok(()));
     for seed in 0..std::env::var("REPLICA_SEEDS").map_or(300, |seeds| seeds.parse().unwrap()) {
         assert_eq!(walk(seed), Ok(()), "seed {seed}");
     }
@@ -146,12 +203,18 @@ fn each_seeded_bug_breaks_an_invariant() {
         MissingReceiptIsZero,
         ResyncByTime,
         ResyncByKeys,
+        LostForgotten,
+        HistoryTrusted,
+        KeepOverUnseen,
+        WentBackWithoutResync,
+        RestartTrusted,
+        ResumeSkipsChanges,
+        ResumeOverGap,
+        StaleResume,
     ] {
         SEEDED.set(Some(bug));
-        let broken = std::iter::once(copied_and_restored())
-            .chain((0..2_000).map(walk))
-            .enumerate()
-            .find(|(_, end)| end.is_err());
+        let broken =
+            std::iter::once(traces()).chain((0..2_000).map(walk)).enumerate().find(|(_, end)| end.is_err());
         println!("{bug:?}: {broken:?}");
         assert!(broken.is_some(), "{bug:?} was not found");
     }

@@ -51,13 +51,24 @@ pub(super) struct Table {
     pub(super) safe: usize,
     /// A watch cannot continue below this timestamp.
     pub(super) floor: u64,
+    /// The servers have restarted before this timestamp.
+    pub(super) started: u64,
+    /// Whether it went back to a disk snapshot, which a watch does not notice.
+    pub(super) is_snapshot: bool,
     /// The rows at each timestamp, also those of versions that were lost.
     pub(super) history: Vec<Rows>,
 }
 
 impl Table {
     pub(super) fn new() -> Self {
-        Self { log: vec![Version::default()], safe: 1, floor: 0, history: vec![Rows::new()] }
+        Self {
+            log: vec![Version::default()],
+            safe: 1,
+            floor: 0,
+            started: 0,
+            is_snapshot: false,
+            history: vec![Rows::new()],
+        }
     }
 
     pub(super) fn newest(&self) -> &Version {
@@ -87,7 +98,12 @@ impl Table {
         self.safe = versions;
     }
 
-    pub(super) fn continues_at(&self, ts: u64) -> bool {
-        ts >= self.floor && self.log.iter().any(|version| version.ts == ts)
+    pub(super) fn at(&self, ts: u64) -> &Version {
+        self.log.iter().rfind(|version| version.ts <= ts).unwrap()
+    }
+
+    /// Whether a watch notices that this timestamp belongs to another history.
+    pub(super) fn breaks_at(&self, ts: u64) -> bool {
+        self.at(ts).ts != ts && !self.is_snapshot
     }
 }

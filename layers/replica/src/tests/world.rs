@@ -6,14 +6,12 @@
 //! Write number `i` also adds 16^i to one counter. So each of its hexadecimal digits says how often a write took effect.
 
 use super::table::{Rows, Table, Version};
-use crate::Batch;
 use crate::bug::Bug;
 use crate::position::Position;
-use crate::protocol::{
-    Blob, Decimal, Id, Op, Page, Push, Pushing, Receipt, Request, Response, Update, Value,
-};
+use crate::protocol::{Id, Op, Push, Pushing, Receipt, Response, Update, Value};
 use crate::session::{End, Session};
-use crate::store::Store;
+use crate::store::{Origin, Store};
+use crate::{Batch, Conflict, Keep};
 use rusqlite::Connection;
 use rusqlite::backup::Backup;
 
@@ -28,7 +26,11 @@ pub(super) struct World {
     pub(super) pushes: Vec<(Id, Push)>,
     /// Pushes whose server has read this receipt.
     pub(super) working: Vec<(Id, Push, Receipt)>,
-    pub(super) updates: Vec<(Id, Vec<Update>)>,
+    pub(super) updates: Vec<(Origin, Vec<Update>)>,
+    /// The conflicts that the user of the first replica is looking at.
+    listed: Vec<Conflict>,
+    /// The digits of the writes that the table has refused. After a restore, a late server may repeat a settled one.
+    refused: i64,
     /// What the author of each write saw.
     seen: Vec<Option<Value>>,
     /// For each replica, the digits of the writes that its program was promised.
@@ -45,6 +47,8 @@ impl World {
             pushes: Vec::new(),
             working: Vec::new(),
             updates: Vec::new(),
+            listed: Vec::new(),
+            refused: 0,
             seen: Vec::new(),
             promised: vec![0],
             went_back: false,
@@ -76,6 +80,27 @@ impl World {
         self.write(replica, None, false);
         self.push(replica, 0);
         (self.replicas[replica], self.promised) = (on_disk, promised);
+    }
+
+    /// Lists the conflicts, or keeps one that was listed earlier.
+    pub(super) fn decide(&mut self) {
+        let store = &mut self.replicas[0].store;
+        let Some(Conflict { number, rows, .. }) = self.listed.pop() else {
+            self.listed = store.conflicts().unwrap();
+            return self.listed.retain(|conflict| conflict.reason == "changed");
+        };
+        let (key, theirs) = (&rows[1].key, rows[1].theirs.clone());
+        let is_current = synced(store).get(key) == theirs.as_ref();
+        self.seen[rows[0].delta.unwrap().trailing_zeros() as usize / 4] =
+            if is_current { store.get(key).unwrap() } else { theirs };
+        store.transact(|transaction| transaction.resolve(number, Keep::Mine, &rows)).unwrap();
+    }
+
+    /// Forgets the settled writes, which release 0.3.0 does not record.
+    pub(super) fn forget_history(&mut self, replica: usize) {
+        let forget =
+            "DELETE FROM history; UPDATE replica SET head = json_remove(head, '$.history_from', '$.resume')";
+        self.replicas[replica].store.sqlite.execute_batch(forget).unwrap();
     }
 
     pub(super) fn copy_directory(&mut self) {
@@ -149,12 +174,15 @@ impl World {
     }
 
     /// Returns the first operation whose condition fails.
-    fn apply(&self, version: &mut Version, ops: &[&Op]) -> Result<Option<usize>, &'static str> {
+    fn apply(&mut self, version: &mut Version, ops: &[&Op]) -> Result<Option<usize>, &'static str> {
         let mut write = 0;
         for (at, op) in ops.iter().enumerate() {
             let old = version.rows.get(op.key()).cloned();
             match op {
-                _ if !version.apply(op) => return Ok(Some(at)),
+                _ if !version.apply(op) => {
+                    self.refused |= 1 << (4 * write);
+                    return Ok(Some(at));
+                }
                 Op::Add { delta, .. } => write = delta.0.trailing_zeros() as usize / 4,
                 Op::Set { .. } | Op::Delete { .. } => {
                     require(old == self.seen[write], "a write replaced an unseen value")?
@@ -173,45 +201,29 @@ impl World {
 
     /// Sends the changes since the cursor, or a resync.
     pub(super) fn make_update(&mut self, replica: usize) {
-        let Position { id: Some(id), cursor: since, .. } = self.position(replica) else { return };
-        let version =
-            if Bug::FeedShowsUnsafe.is_seeded() { self.table.newest() } else { self.table.newest_safe() };
-        let ts = since.as_ref().map_or(0, |cursor| cursor.parse().unwrap());
-        let first = Update { since, rows: version.rows_after(ts), more: true, ..Update::default() };
-        let (rows, deleted) = if self.table.continues_at(ts) {
-            (Vec::new(), version.deleted_after(ts))
-        } else {
-            let (session, page) = (
-                &mut self.replicas[replica],
-                Page { from: Blob::default(), rows: version.rows_after(0), end: None },
-            );
-            session.hello(None).unwrap();
-            session.receive(Response::Update(first.clone())).unwrap();
-            let Ok(Some(Request::Have(have))) = session.receive(Response::Digests(page.digests())) else {
-                panic!("no have")
-            };
-            page.corrections(have)
-        };
-        let (cursor, receipt) = (Some(version.ts.to_string()), version.receipts.get(&id).cloned());
-        let last =
-            Update { rows, deleted, more: false, cursor, ts: Decimal(version.ts), receipt, ..first.clone() };
-        self.updates.push((id, vec![first, last]));
+        if self.position(replica).id.is_some() {
+            let session = &mut self.replicas[replica];
+            let messages = super::pull::update(&self.table, session);
+            self.updates.push((session.origin.clone(), messages));
+        }
     }
 
-    /// Delivers an update, or only its first message to a replica that `dies`.
-    pub(super) fn take_update(&mut self, replica: usize, update: usize, dies: bool) {
-        let ((id, messages), position) = (self.updates[update].clone(), self.position(replica));
-        if position.id != Some(id) {
-            return;
-        }
+    /// Delivers an update to a replica that dies after `count` messages.
+    pub(super) fn take_update(&mut self, replica: usize, update: usize, count: usize) {
+        let ((origin, messages), position) = (self.updates[update].clone(), self.position(replica));
         let session = &mut self.replicas[replica];
         session.hello(None).unwrap();
-        // The cursor may change behind the first message, so the last one has to decide.
-        for message in &messages[..if dies { 1 } else { 2 }] {
+        session.origin = origin;
+        // The cursor may change behind the first message, so each one has to decide.
+        for message in messages.iter().take(count) {
             assert!(!matches!(session.receive(Response::Update(message.clone())), Err(End::Failed(_))));
         }
-        if Bug::Renumbered.is_seeded() && session.take_report().unwrap().went_back {
-            renumber(&mut session.store, position.settled - messages[1].receipt.as_ref().unwrap().number);
+        if Bug::Renumbered.is_seeded()
+            && let Some(receipt) =
+                messages[0].receipt.as_ref().filter(|receipt| receipt.number < position.settled)
+            && session.take_report().unwrap().went_back
+        {
+            renumber(&mut session.store, position.settled - receipt.number);
         }
     }
 
@@ -223,14 +235,14 @@ impl World {
         }
         self.table.replicate();
         self.make_update(replica);
-        self.take_update(replica, self.updates.len() - 1, false);
+        self.take_update(replica, self.updates.len() - 1, usize::MAX);
         self.check()
     }
 
     /// Without faults, every outbox must empty and every replica equal the table.
     pub(super) fn heal(&mut self) -> Checked {
         let replicas = 0..self.replicas.len();
-        (0..4).flat_map(|_| replicas.clone()).try_for_each(|replica| self.sync(replica))?;
+        (0..5).flat_map(|_| replicas.clone()).try_for_each(|replica| self.sync(replica))?;
         let is_equal = |Session { store, .. }: &Session| {
             store.head().unwrap().status().pending == 0 && synced(store) == self.table.newest().rows
         };
@@ -247,9 +259,9 @@ impl World {
             let (shown, mut conflicts) = (count(store.get(COUNTER).unwrap().as_ref()), 0);
             require(is_once(shown), "a replica shows a write twice")?;
             for conflict in store.conflicts().unwrap() {
-                let digit = conflict.rows[0].delta.unwrap();
+                let digit = conflict.rows.iter().find_map(|row| row.delta).unwrap_or(0);
                 conflicts |= digit;
-                if conflict.reason == "unknown" {
+                if conflict.reason != "changed" {
                     require(
                         self.went_back || self.lost_receipts || !is_alone,
                         "an outcome is unknown without cause",
@@ -257,6 +269,13 @@ impl World {
                 } else {
                     require(self.went_back || effects & digit == 0, "a refused write took effect")?;
                 }
+            }
+            // Receipts that are deleted after a snapshot leave no sign of it.
+            if is_alone && !(self.table.is_snapshot && self.lost_receipts) {
+                require(
+                    promised & !(shown | conflicts | self.refused) == 0,
+                    "a replica has lost its user's work",
+                )?;
             }
             let owed = if self.went_back { 0 } else { promised & !conflicts };
             require(owed & !shown == 0, "a replica does not show its own write")?;
