@@ -8,6 +8,7 @@ import re
 import subprocess
 import urllib.error
 import urllib.request
+from typing import Any
 
 JSON_TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number"}
 
@@ -15,7 +16,7 @@ JSON_TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int
 PAGES = ("/health", "/ready", "/metrics", "/ping", "/v1/rooms", "/v1/tables/{}/consume")
 
 
-def commands(ebla, path=()):
+def commands(ebla: str, path: tuple[str, ...] = ()) -> set[str]:
     """Commands with their flags, the values of the flags, and their environment variables."""
     name = " ".join(("cli ebla", *path))
     text = subprocess.run([ebla, *path, "--help"], capture_output=True, text=True, check=True).stdout
@@ -38,7 +39,7 @@ def commands(ebla, path=()):
     return found
 
 
-def fields(label, value, path=""):
+def fields(label: str, value: Any, path: str = "") -> set[str]:
     """The fields of a JSON value, with their types. Null has no type."""
     if value is None:
         return {f"json {label}: {path}"} if path else set()
@@ -52,7 +53,7 @@ def fields(label, value, path=""):
     return found
 
 
-def output(label, done):
+def output(label: str, done: subprocess.CompletedProcess[str]) -> set[str]:
     """The exit code and the fields of a command that has ended."""
     found = {f"exit {label}: {done.returncode}"}
     printed = done.stdout if done.stdout.strip() else done.stderr
@@ -64,7 +65,7 @@ def output(label, done):
     return found
 
 
-def get(address, token, path):
+def get(address: str, token: str, path: str) -> tuple[int, str]:
     """The status and the body of an answer."""
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     request = urllib.request.Request(f"http://{address}{path}", headers={"authorization": f"Bearer {token}"})
@@ -75,11 +76,11 @@ def get(address, token, path):
         return error.code, ""
 
 
-def routes(address, token):
+def routes(address: str, token: str) -> set[str]:
     """Routes with their parameters and the fields of their bodies."""
     document = json.loads(get(address, token, "/v1/openapi.json")[1])
 
-    def follow(value):
+    def follow(value: Any) -> Any:
         while "$ref" in value:
             parts, value = value["$ref"].split("/")[1:], document
             for part in parts:
