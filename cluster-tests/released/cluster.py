@@ -26,7 +26,7 @@ def until(what: str, is_done: Callable[[], object], seconds: int = 60) -> None:
 class Cluster:
     def __init__(self, ebla: str, place: str, first_port: int) -> None:
         self.ebla, self.place = ebla, place
-        self.address, *self.servers, self.http = (f"127.0.0.1:{first_port + step}" for step in range(5))
+        self.address, *self.servers, self.http, self.s3 = (f"127.0.0.1:{first_port + step}" for step in range(6))
         self.commands: list[str] = []
         self.processes: list[Process] = []
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("EBLA_")}
@@ -58,7 +58,8 @@ class Cluster:
         return process
 
     def start(self) -> Process:
-        process = self.spawn("dev", "--data-dir", "DIR/data", "--listen", self.address, "--http", self.http)
+        ports = ("--listen", self.address, "--http", self.http, "--s3", self.s3, "--postgres", "127.0.0.1:0")
+        process = self.spawn("dev", "--data-dir", "DIR/data", *ports)
         if not (process.stdout and process.stdout.readline().startswith("ready")):
             with open(f"{self.place}/log") as log:
                 raise RuntimeError(log.read()[-2_000:])
@@ -108,7 +109,10 @@ class Cluster:
     def wait_until_healthy(self) -> None:
         def is_healthy() -> bool:
             done = self.call("status", output="json")
-            return done.returncode == 0 and all("dropped" in str(it) for it in json.loads(done.stdout)["warnings"])
+            if done.returncode != 0:
+                return False
+            # The loss ledger has a record on purpose, and feeds lag while no worker runs.
+            return all("dropped" in it or "feed" in it for it in json.loads(done.stdout)["warnings"])
 
         until("the cluster is healthy", is_healthy)
 
@@ -117,6 +121,7 @@ class Cluster:
         def wanted(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
             name = os.path.basename(entry.name)
             entry.uname = entry.gname = "ebla"
+            entry.uid = entry.gid = 0
             return None if name in ("LOG", "LOCK") or name.startswith("LOG.old") else entry
 
         with tarfile.open(archive, "w:gz") as tar:

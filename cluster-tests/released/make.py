@@ -4,7 +4,7 @@
 usage: make.py EBLA_BINARY DIRECTORY [FIRST_PORT]     (or `make released VERSION=0.3.0`)
 
 DIRECTORY gets
-  stopped.tar.gz  the data directory of `ebla dev`, one master and three tablet servers, after a clean stop
+  stopped.tar.gz  the data directory of `ebla dev`, with an offline replica in `device`, after a clean stop
   killed.tar.gz   the same after a start, more writes and `kill -9`
   backup.tar.gz   two chains of a full and an incremental backup; one is encrypted
   expected.json   what must be found, and the flags and keys that `ebla dev` needs
@@ -12,8 +12,8 @@ DIRECTORY gets
   proto.tar.gz    the protos of this checkout: it must be that of the binary
   commands.txt    all commands, in their order
 
-The keys and tokens are made up, and protect nothing. The cluster uses five loopback ports from FIRST_PORT on,
-and the tests use them again.
+The keys and tokens are made up, and protect nothing. The cluster uses six loopback ports from FIRST_PORT on.
+The script needs `openssl`, and release 0.3.0 or later.
 """
 import json
 import os
@@ -26,15 +26,17 @@ import tempfile
 from collections.abc import Sequence
 
 sys.dont_write_bytecode = True
+import buckets
 import interface
+import models
 import tables
 from cluster import FLAGS, KEYS, Cluster, Json, until
 from faults import drop_a_write, write_alone
-from outputs import OUTPUTS, PASSING, read_interface
+from outputs import PASSING, cases, read_interface
 from tables import CONSUME, ROW_TABLES, answers
 
 # Below the ports of other tests and of outgoing connections.
-FIRST_PORTS = range(7_800, 7_990, 5)
+FIRST_PORTS = range(7_800, 7_990, 6)
 
 
 def back_up(cluster: Cluster) -> None:
@@ -49,6 +51,12 @@ def back_up(cluster: Cluster) -> None:
     run(*CONSUME, "1")
     run("series", "write", "metrics", "after", "1")
     run("add", "carts", "visits", "1", "--ack", "copies=3")
+    run("set", "people", "spilled", "after the full backup", "--column", "again:c70")
+    run("set", "todos", "bob/after", "the full backup")
+    buckets.put(cluster, "media", "after", 270_000)
+    run("file", "delete", "media", "gone")
+    run("sql", "DELETE FROM sales WHERE region = 'asia'")
+    run("sql", "INSERT INTO sales VALUES ('eu', 6, 'Keyboard after the full backup', 1, NULL)")
     for chain, base in zip(chains, full):
         run("backup", "create", *chain, "--incremental-from", base, "--wait")
     target = ("--to", "file://DIR/scheduled")
@@ -63,8 +71,16 @@ def make_backups(cluster: Cluster) -> Json:
     before = tables.write_rows(cluster)
     tables.write_logs(cluster)
     tables.write_crdt(cluster)
-    tokens = tables.make_tokens(cluster)
+    tokens = tables.make_tokens(cluster) + models.make_issuer(cluster)
     tables.write_series(cluster)
+    models.write_wide(cluster)
+    models.write_replica(cluster)
+    buckets.write_files(cluster)
+    buckets.interrupt_upload(cluster)
+    multipart = buckets.begin_multipart(cluster)
+    models.write_schemas(cluster)
+    # Feeds come last, because they keep appending to the logs.
+    models.write_sql(cluster)
     back_up(cluster)
     unread = cluster.ask("log", "read", "queue", "--topic", "paid")[4:]
     expected = {
@@ -78,6 +94,9 @@ def make_backups(cluster: Cluster) -> Json:
         "unread": {"backup": unread, "stopped": unread},
         "crdt": {"backup": {"carts": {"cart:7/apple": "", "cart:7/pear": "2", "note": "first", "visits": 11}}},
         "tokens": {"stopped": tokens},
+        "layers": {"stopped": models.answers(cluster)},
+        "unfinished_bytes": buckets.UNFINISHED_BYTES,
+        "multipart": multipart,
     }
     cluster.end(signal.SIGTERM, process)
     return expected
@@ -102,20 +121,32 @@ def make_killed(cluster: Cluster, expected: Json, lost: Sequence[str]) -> None:
     run(*CONSUME, "1")
     run("series", "write", "metrics", "unflushed", "2")
     run("add", "carts", "visits", "2")
+    run("set", "people", "spilled", "only in the log", "--column", "again:c71")
+    buckets.put(cluster, "media", "only in the log", 270_000)
+    run("sql", "INSERT INTO sales VALUES ('eu', 7, 'Keyboard only in the log', 900, NULL)")
+    expected["layers"]["killed"] = models.answers(cluster)
     late = run("token", "create", "late", "--allow", "read secrets")[0]["secret"]
     last = ["the last token", late, ["get", "secrets", "unflushed"], ""]
     expected["tokens"]["killed"] = [*expected["tokens"]["stopped"], last]
     expected["answers"]["killed"] = answers(cluster, lost)
     expected["unread"]["killed"] = cluster.ask("log", "read", "queue", "--topic", "paid")[5:]
     tablet = cluster.ask("tablet", "list", "rows")[-1]["id"]
-    text = OUTPUTS.format(tablet=tablet, backup="file://DIR/backup/plain", lost=" ".join(lost))
-    outputs = [command.strip() for command in text.strip().replace("\n", "|").split("|")]
-    cases = ((it.lstrip("+"), "jsonl" if it[0] == "+" else "json") for it in outputs)
-    expected["outputs"] = [[label, output, label.split()] for label, output in cases]
+    upload = expected["multipart"]["upload"]
+    expected["outputs"] = cases(tablet=tablet, backup="file://DIR/backup/plain", lost=" ".join(lost), upload=upload)
     cluster.end(signal.SIGKILL, process)
     write_alone(cluster, 3, signal.SIGKILL, ("add", "visits", "-5"), ("set", "note", "only in the journal"))
     carts = expected["crdt"]["stopped"]["carts"]
     expected["crdt"]["killed"] = {"carts": carts | {"visits": 1108, "note": "only in the journal"}}
+
+
+def compact(value: Json) -> str:
+    """JSON with about one record on each line."""
+    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    if len(text) > 200 and isinstance(value, list):
+        return "[" + ",\n".join(map(compact, value)) + "]"
+    if len(text) > 2_000 and isinstance(value, dict):
+        return "{" + ",\n".join(f"{compact(name)}:{compact(inner)}" for name, inner in value.items()) + "}"
+    return text
 
 
 def make(cluster: Cluster, out: str) -> None:
@@ -129,7 +160,7 @@ def make(cluster: Cluster, out: str) -> None:
     shutil.copytree(f"{here}/../../proto/proto", f"{cluster.place}/proto")
     cluster.pack("proto", f"{out}/proto.tar.gz")
     with open(f"{out}/expected.json", "w") as file:
-        json.dump(expected, file, ensure_ascii=False, indent=1)
+        file.write(compact(expected) + "\n")
     with open(f"{out}/commands.txt", "w") as file:
         file.write("\n".join(cluster.commands) + "\n")
     # Only what three runs agree on counts.
@@ -141,7 +172,8 @@ def make(cluster: Cluster, out: str) -> None:
 
 def main(ebla: str, out: str, first_port: str = "") -> None:
     os.makedirs(out, exist_ok=True)
-    with tempfile.TemporaryDirectory(prefix="ebla-released-") as place:
+    # The metadata keeps the paths of backups, and TMPDIR may name a user.
+    with tempfile.TemporaryDirectory(prefix="ebla-released-", dir="/tmp") as place:
         cluster = Cluster(os.path.abspath(ebla), place, int(first_port or random.choice(FIRST_PORTS)))
         try:
             make(cluster, out)

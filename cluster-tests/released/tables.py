@@ -11,7 +11,7 @@ CONSUME = ("log", "consume", "queue", "--topic", "paid", "--group", "billing", "
 SETTINGS = {
     "name", "shape", "kind", "replicas", "min_in_sync", "policy", "ack", "retention_ms", "keep_ms", "keep_lane_bytes",
     "lanes", "encrypted", "publish_changes", "split_bytes", "max_memory", "eviction", "leader_zone", "rejoin_ms",
-    "split_load", "auto_merge", "spread",
+    "split_load", "auto_merge", "spread", "together", "micros", "protected", "keep_uploads_ms",
 }
 
 
@@ -54,6 +54,7 @@ def write_rows(cluster: Cluster) -> int:
     run("add", "secrets", "n", "6")
     run("set", "secrets", "second", "under the second key", "--ttl", "30000d")
     run("delete", "secrets", "k002")
+    run("table", "set", "loud", "--retention", "90m")
     return changed - 1
 
 
@@ -66,6 +67,7 @@ def write_logs(cluster: Cluster) -> None:
         run("log", "append", "queue", f"order {number} äöü", "--topic", "paid", "--key", f"customer-{number % 3}")
         run("log", "append", "events", f"event {number}", "--key", f"key-{number}")
     run(*CONSUME, "3")
+    run("log", "set-group", "events", "--group", "patient", "--tries", "9", "--yes")
     run("log", "append", "queue", "bad", "--topic", "mail")
     run("log", "append", "queue", "good", "--topic", "mail")
     run("log", "consume", "queue", "--topic", "mail", "--group", "sender", "--limit", "1", "--exec", "grep -q good")
@@ -138,6 +140,7 @@ def answers(cluster: Cluster, lost: Sequence[str] = ()) -> list[Json]:
         ask("export", "events"),
         ask("export", "metrics"),
         ask("log", "groups", "queue", only={"topic", "group", "behind", "dead_letters"}),
+        ask("log", "groups", "events", only={"group", "behind", "tries"}),
         ask("log", "dead-letters", "queue", "--topic", "mail", "--group", "sender"),
         ask("series", "query", "metrics", "--prefix", "cpu/", "--show", "count,sum,min,max"),
         ask("export", "secrets", "--prefix", "second"),

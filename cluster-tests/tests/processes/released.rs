@@ -4,18 +4,21 @@
 //! | File | Holds |
 //! |---|---|
 //! | `set.rs` | the folder of a release, and clusters on it |
-//! | `contents.rs` | comparisons of rows, logs, series, tokens and all else that is stored |
+//! | `contents.rs` | comparisons of rows, logs, series and tokens |
+//! | `layers.rs` | wide rows, schemas, SQL, search and an offline replica |
+//! | `files.rs` | files and unfinished uploads |
 //! | `interface.rs` | commands, flags, exit codes, JSON fields and HTTP routes |
 
 mod contents;
+mod files;
 mod interface;
+mod layers;
 mod set;
 
 use anyhow::{Context as _, Result, ensure};
-use contents::{compare, compare_answers, compare_crdt, compare_rows, compare_tokens};
+use contents::{compare_answers, compare_crdt, compare_rows, compare_tokens, consume};
 use ebla_cluster_tests::cli::{Cli, exit};
-use serde_json::Value;
-use set::{Release, releases};
+use set::{Opened, Release, releases, text};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -50,72 +53,141 @@ fn finalize(cli: &Cli) -> Result<()> {
     }
     let done = cli.json(&["upgrade", "finalize"]);
     ensure!(done["cluster_version"] == status["all_know"], "{done} after {status}");
-    for (_, command) in FEATURES {
-        let _ = cli.run(command).expect(exit::OK);
+    Ok(())
+}
+
+/// Compares everything that the release left, and changes nothing.
+fn compare(release: &Release, cluster: &Opened, state: &str) -> Result<()> {
+    let (cli, expected) = (&cluster.cli, &release.expected);
+    compare_rows(cli, expected, state)?;
+    if release.is_full() {
+        compare_answers(cli, &expected["answers"][state])?;
+        compare_crdt(cli, expected, state)?;
+    }
+    if release.has_layers() {
+        layers::compare(cli, expected, state)?;
+        files::compare(cli)?;
+    }
+    // A backup has neither older versions nor tokens.
+    if state != "backup" {
+        let past = &expected["past"];
+        let found =
+            cli.json(&["get", text(&past["table"])?, text(&past["key"])?, "--at", text(&past["at"])?]);
+        ensure!(found["value"] == past["value"], "an older version is {found}");
+        if release.is_full() {
+            compare_tokens(cli, expected, state)?;
+        }
     }
     Ok(())
 }
 
-/// Starts this version on what a release left, and looks at all of it.
-fn open(release: &Release, state: &str) -> Result<()> {
-    let mut cluster = release.open(state)?;
+/// Writes to every kind of table, and finishes what the release has begun.
+fn write(release: &Release, cluster: &Opened, state: &str) -> Result<()> {
     let (cli, expected) = (&cluster.cli, &release.expected);
-    compare_rows(cli, expected, state)?;
-    let past = &expected["past"];
-    let word = |name: &str| past[name].as_str().unwrap_or_default();
-    let found = cli.json(&["get", word("table"), word("key"), "--at", word("at")]);
-    ensure!(found["value"] == past["value"], "an older version is {found}");
+    let _ = cli.run(&["set", "rows", "new", "row"]).expect(exit::OK);
+    if state != "backup" {
+        let _ = cli.run(&["set", "cache", "new", "row"]).expect(exit::OK);
+    }
     if release.is_full() {
-        compare_answers(cli, expected, state)?;
-        compare_crdt(cli, expected, state)?;
-        compare_tokens(cli, expected, state)?;
+        consume(cli, expected, state)?;
         for write in WRITES {
             let _ = cli.run(write).expect(exit::OK);
         }
     }
+    if release.has_layers() {
+        layers::write(cli)?;
+        files::resume_upload(cluster, expected)?;
+        // A backup has neither the S3 token nor the device.
+        if state != "backup" {
+            files::complete_multipart(cluster, &expected["multipart"])?;
+            layers::sync_device(cluster)?;
+        }
+    }
+    compare_written(release, cli)
+}
 
-    let _ = cli.run(&["set", "rows", "new", "row"]).expect(exit::OK);
-    let _ = cli.run(&["set", "cache", "new", "row"]).expect(exit::OK);
-    let target = cluster.backups("plain");
-    let _ = cli.run(&["backup", "verify", "--from", &target]).expect(exit::OK);
-    let _ = cli.run(&["table", "drop", "solo", "--yes"]).expect(exit::OK);
-    let _ = cli.run(&["backup", "restore", "--from", &target, "--table", "solo"]).expect(exit::OK);
-    compare(cli, "solo", expected, &Value::Null)?;
-    finalize(cli)?;
-    cluster.node.process().stop()
+fn compare_written(release: &Release, cli: &Cli) -> Result<()> {
+    ensure!(cli.json(&["get", "rows", "new"])["value"] == "row", "a new row is lost");
+    if release.has_layers() {
+        layers::compare_written(cli)?;
+        files::compare(cli)?;
+    }
+    Ok(())
+}
+
+fn restore(cluster: &Opened, chain: &str) {
+    for command in ["verify", "restore"] {
+        let _ = cluster.cli.run(&["backup", command, "--from", &cluster.backups(chain)]).expect(exit::OK);
+    }
+}
+
+fn for_each_release(test: impl Fn(&Release) -> Result<()>) -> Result<()> {
+    releases()?.iter().try_for_each(|it| {
+        // A failed command panics, so an error's context would not name the release.
+        println!("{}", it.folder.display());
+        test(it)
+    })
+}
+
+fn upgrade(release: &Release, state: &str) -> Result<()> {
+    let mut cluster = release.open(state)?;
+    compare(release, &cluster, state).context("before finalize")?;
+    finalize(&cluster.cli)?;
+    cluster.restart()?;
+    compare(release, &cluster, state).context("after finalize")?;
+    write(release, &cluster, state)?;
+    for (_, command) in FEATURES {
+        let _ = cluster.cli.run(command).expect(exit::OK);
+    }
+    Ok(())
 }
 
 #[test]
-fn directories_and_backups_of_every_release_open() -> Result<()> {
-    for release in releases()? {
-        for state in ["stopped", "killed"] {
-            open(&release, state).with_context(|| format!("{state} of {}", release.folder.display()))?;
-        }
-    }
-    Ok(())
+fn a_stopped_cluster_of_every_release_upgrades() -> Result<()> {
+    for_each_release(|release| upgrade(release, "stopped"))
 }
 
-fn restore(release: &Release, chain: &str) -> Result<()> {
-    let cluster = release.new_cluster()?;
-    let (cli, expected, target) = (&cluster.cli, &release.expected, cluster.backups(chain));
-    let _ = cli.run(&["backup", "verify", "--from", &target]).expect(exit::OK);
-    let _ = cli.run(&["backup", "restore", "--from", &target]).expect(exit::OK);
-    compare_rows(cli, expected, "backup")?;
-    if release.is_full() {
-        compare_answers(cli, expected, "backup")?;
-        compare_crdt(cli, expected, "backup")?;
-    }
-    Ok(())
+#[test]
+fn a_killed_cluster_of_every_release_upgrades() -> Result<()> {
+    for_each_release(|release| upgrade(release, "killed"))
+}
+
+#[test]
+fn a_cluster_of_every_release_takes_writes_before_finalize() -> Result<()> {
+    for_each_release(|release| {
+        let cluster = release.open("killed")?;
+        write(release, &cluster, "killed").context("before finalize")?;
+        finalize(&cluster.cli)?;
+        compare_written(release, &cluster.cli).context("after finalize")
+    })
+}
+
+#[test]
+fn a_cluster_of_every_release_restores_its_backup_before_finalize() -> Result<()> {
+    for_each_release(|release| {
+        let cluster = release.open("stopped")?;
+        let cli = &cluster.cli;
+        if release.has_layers() {
+            let _ = cli.run(&["table", "unprotect", "people"]).expect(exit::OK);
+        }
+        for table in contents::lines(cli, &["table", "list"]) {
+            let _ = cli.run(&["table", "drop", text(&table["name"])?, "--yes"]).expect(exit::OK);
+        }
+        restore(&cluster, "plain");
+        compare(release, &cluster, "backup").context("before finalize")?;
+        finalize(cli)?;
+        compare(release, &cluster, "backup").context("after finalize")
+    })
 }
 
 #[test]
 fn backups_of_every_release_restore_all_tables_in_another_cluster() -> Result<()> {
-    for release in releases()? {
-        for chain in if release.is_full() { &["plain", "encrypted"][..] } else { &["plain"] } {
-            restore(&release, chain).with_context(|| format!("{chain} of {}", release.folder.display()))?;
-        }
-    }
-    Ok(())
+    for_each_release(|release| {
+        let cluster = release.new_cluster()?;
+        restore(&cluster, if release.is_full() { "encrypted" } else { "plain" });
+        compare(release, &cluster, "backup")?;
+        write(release, &cluster, "backup")
+    })
 }
 
 /// Every message, field, value and call of protos, each behind the names of what it stands in.

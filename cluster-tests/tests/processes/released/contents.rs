@@ -15,7 +15,7 @@ fn list(value: &Value) -> Result<&[Value]> {
     value.as_array().map(Vec::as_slice).filter(|list| !list.is_empty()).context("expected.json lacks a list")
 }
 
-fn lines(cli: &Cli, args: &[&str]) -> Vec<Value> {
+pub fn lines(cli: &Cli, args: &[&str]) -> Vec<Value> {
     cli.run(&[args, &["-o", "jsonl"]].concat()).expect(exit::OK).json_lines()
 }
 
@@ -28,7 +28,7 @@ fn rows(list: &[Value]) -> Rows {
 }
 
 /// Compares a table with what the release knew of it, and with the values that it wrote `later`.
-pub fn compare(cli: &Cli, table: &str, expected: &Value, later: &Value) -> Result<()> {
+fn compare(cli: &Cli, table: &str, expected: &Value, later: &Value) -> Result<()> {
     let mut wanted = rows(expected["tables"][table].as_array().context("a table has a list of rows")?);
     let mut found = rows(&cli.run(&["range", table, "-o", "jsonl"]).expect(exit::OK).json_lines());
     for (key, value) in later[table].as_object().into_iter().flatten() {
@@ -51,13 +51,19 @@ pub fn compare_rows(cli: &Cli, expected: &Value, state: &str) -> Result<()> {
 
 /// Whether an answer has everything that the release printed. It may have more fields.
 fn holds(found: &Value, wanted: &Value) -> bool {
-    match wanted.as_object() {
-        Some(fields) => fields.iter().all(|(name, value)| found.get(name).is_some_and(|it| holds(it, value))),
-        None => found == wanted,
+    match (found, wanted) {
+        (_, Value::Object(fields)) => {
+            fields.iter().all(|(name, value)| found.get(name).is_some_and(|it| holds(it, value)))
+        }
+        (Value::Array(found), Value::Array(wanted)) => {
+            found.len() == wanted.len()
+                && found.iter().zip(wanted).all(|(found, wanted)| holds(found, wanted))
+        }
+        _ => found == wanted,
     }
 }
 
-fn compare_lines(cli: &Cli, args: &[&str], wanted: &[Value]) -> Result<()> {
+pub fn compare_lines(cli: &Cli, args: &[&str], wanted: &[Value]) -> Result<()> {
     let found = lines(cli, args);
     ensure!(found.len() == wanted.len(), "{args:?} prints {} lines, not {}", found.len(), wanted.len());
     for (found, wanted) in found.iter().zip(wanted) {
@@ -66,13 +72,16 @@ fn compare_lines(cli: &Cli, args: &[&str], wanted: &[Value]) -> Result<()> {
     Ok(())
 }
 
-/// Repeats the recorded commands: settings of tables, logs, groups, dead letters and series. Outside of backups
-/// there are also tokens, the schedule and the loss ledger.
-pub fn compare_answers(cli: &Cli, expected: &Value, state: &str) -> Result<()> {
-    for answer in list(&expected["answers"][state])? {
+/// Repeats recorded commands, and compares what they print.
+pub fn compare_answers(cli: &Cli, answers: &Value) -> Result<()> {
+    for answer in list(answers)? {
         compare_lines(cli, &borrowed(&words(&answer[0], Path::new(""))), list(&answer[1])?)?;
     }
-    // The group continues at its position.
+    Ok(())
+}
+
+/// The consumer group continues at its position.
+pub fn consume(cli: &Cli, expected: &Value, state: &str) -> Result<()> {
     let unread = list(&expected["unread"][state])?;
     let limit = unread.len().to_string();
     let consume = ["log", "consume", "queue", "--topic", "paid", "--group", "billing", "--limit", &limit];

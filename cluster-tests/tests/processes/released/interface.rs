@@ -71,9 +71,13 @@ fn outputs(release: &Release, cluster: &Opened, facts: &mut Facts) -> Result<()>
     let place = cluster.place.path();
     fs::write(place.join("in.tsv"), "a\t1\n")?;
     fs::write(place.join("in.jsonl"), "{\"value\":\"m\"}\n")?;
+    fs::create_dir(place.join("module"))?;
+    fs::write(place.join("module/module.json"), r#"{"tables": [{"name": "of-module"}]}"#)?;
     for case in release.expected["outputs"].as_array().context("there are no outputs")? {
         let (label, format) = case[0].as_str().zip(case[1].as_str()).context("a label and a format")?;
-        let output = cluster.cli.run(&[&["-o", format], &borrowed(&words(&case[2], place))[..]].concat());
+        let mut args = words(&case[2], place);
+        args.iter_mut().filter(|word| *word == "URL").for_each(|word| *word = cluster.url());
+        let output = cluster.cli.run(&[&["-o", format], &borrowed(&args)[..]].concat());
         facts.insert(format!("exit {label}: {}", output.code));
         let printed = Some(output.text()).filter(|text| !text.trim().is_empty()).unwrap_or(output.stderr);
         let texts = printed.lines().chain([printed.as_str()]);

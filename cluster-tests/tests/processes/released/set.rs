@@ -1,23 +1,28 @@
 //! The folder of a release, and clusters that run on a copy of it.
+//!
+//! Preloaded libraries make a cluster and its commands independent of the machine. Their clock starts an hour after
+//! the set was written, so nothing in it has expired. The ports that the directories store lead to free ones, so
+//! several copies of one cluster can run at once and never meet.
 
 use anyhow::{Context as _, Result, ensure};
 use ebla_cluster_tests::cli::Cli;
-use ebla_cluster_tests::cluster::{Dev, Node, eventually, free_addresses};
+use ebla_cluster_tests::cluster::{Node, free_addresses};
+use ebla_cluster_tests::preload;
+use ebla_kernel::hlc::Hlc;
 use serde_json::Value;
-use std::fs::{self, File, Permissions};
-use std::net::TcpListener;
+use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::UNIX_EPOCH;
 use tempfile::TempDir;
 
-/// How long another program may keep a port of a release.
-const PORTS_WAIT_MAX: Duration = Duration::from_secs(120);
+/// The time from the first writes of a set to the start of a test, on the shifted clock.
+const AGE_MS: u64 = 3_600_000;
 
 pub struct Release {
     pub folder: PathBuf,
-    /// `expected.json`. That of 0.1.0 lacks the parts about later features.
+    /// `expected.json`. That of an older release lacks the parts about later features.
     pub expected: Value,
 }
 
@@ -28,9 +33,10 @@ pub struct Opened {
     pub cli: Cli,
     /// Its access token; empty if the release has none.
     pub token: String,
+    /// The address of the S3 port.
+    pub s3: String,
+    /// It must be dropped after the node.
     pub place: TempDir,
-    /// The lock on the ports, or the directory of a new cluster. It must be dropped after the node.
-    _held: (Option<File>, Option<TempDir>),
 }
 
 pub fn releases() -> Result<Vec<Release>> {
@@ -42,7 +48,7 @@ pub fn releases() -> Result<Vec<Release>> {
             releases.push(Release { folder, expected });
         }
     }
-    ensure!(releases.len() >= 2, "a release has lost its folder");
+    ensure!(releases.len() >= 3, "a release has lost its folder");
     Ok(releases)
 }
 
@@ -50,6 +56,10 @@ pub fn releases() -> Result<Vec<Release>> {
 pub fn words(list: &Value, place: &Path) -> Vec<String> {
     let words = list.as_array().into_iter().flatten().filter_map(Value::as_str);
     words.map(|word| word.replace("DIR", &place.to_string_lossy())).collect()
+}
+
+pub fn text(value: &Value) -> Result<&str> {
+    value.as_str().with_context(|| format!("{value} is no string"))
 }
 
 pub fn borrowed(words: &[String]) -> Vec<&str> {
@@ -62,6 +72,11 @@ impl Release {
         !self.folder.ends_with("0.1.0")
     }
 
+    /// Whether it has wide rows, files, SQL objects and an offline replica. Every set after 0.2.0 has.
+    pub fn has_layers(&self) -> bool {
+        self.is_full() && !self.folder.ends_with("0.2.0")
+    }
+
     pub fn unpack(&self, name: &str, place: &Path) -> Result<()> {
         let archive = self.folder.join(format!("{name}.tar.gz"));
         let mut tar = Command::new("tar");
@@ -71,36 +86,19 @@ impl Release {
     }
 
     /// Starts this version on the data directory in an archive.
-    ///
-    /// It runs at the ports of the release, one copy at a time. The directories store these addresses, and a
-    /// copy at other ports could join another copy of the same cluster.
     pub fn open(&self, archive: &str) -> Result<Opened> {
         let place = self.keys_and_backups()?;
         self.unpack(archive, place.path())?;
         let data = place.path().join("data");
         let plan: Value = serde_json::from_slice(&fs::read(data.join("dev.json"))?)?;
         let addresses = [words(&plan["masters"], &data), words(&plan["servers"], &data)].concat();
-        let lock = File::open(self.folder.join("expected.json"))?;
-        lock.lock()?;
-        let are_free = || addresses.iter().all(|address| TcpListener::bind(address).is_ok());
-        eventually(&format!("{addresses:?} are free"), PORTS_WAIT_MAX, are_free)?;
-
-        let flags = words(&self.expected["flags"], place.path());
         let master = addresses.first().context("the plan names no master")?;
-        let node = Node::dev(place.path(), master, &borrowed(&flags)).on_directory(&data);
-        let mut node = node.with_pages(&free_addresses(1)[0]);
-        node.environment = environment(place.path());
-        node.start()?;
-        node.wait_for_ready_line()?;
-        self.opened(node, place, (Some(lock), None))
+        self.start(place, master, &addresses)
     }
 
     /// Starts an empty cluster.
     pub fn new_cluster(&self) -> Result<Opened> {
-        let place = self.keys_and_backups()?;
-        let flags = words(&self.expected["flags"], place.path());
-        let dev = Dev::start_in(&environment(place.path()), &borrowed(&flags))?;
-        self.opened(dev.node, place, (None, Some(dev.place)))
+        self.start(self.keys_and_backups()?, &free_addresses(1)[0], &[])
     }
 
     fn keys_and_backups(&self) -> Result<TempDir> {
@@ -114,24 +112,66 @@ impl Release {
         Ok(place)
     }
 
-    fn opened(&self, node: Node, place: TempDir, held: (Option<File>, Option<TempDir>)) -> Result<Opened> {
+    /// The environment of a cluster and its commands. Each of the `stored` addresses gets a free port.
+    fn environment(&self, place: &Path, stored: &[String]) -> Result<Vec<(&'static str, String)>> {
+        let written = Hlc(text(&self.expected["past"]["at"])?.parse()?);
+        let now_ms = i64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
+        let (shift, key) = (place.join("clock-shift"), place.join("backup.key"));
+        fs::write(&shift, (i64::try_from(written.ms() + AGE_MS)? - now_ms).to_ne_bytes())?;
+        let moves = stored.iter().map(|address| format!("{address}={} ", free_address(stored)));
+        let ((variable, clock), (_, ports)) =
+            (preload::build("shift_clock", place)?, preload::build("move_ports", place)?);
+        let mut environment = vec![
+            (variable, format!("{clock} {ports}")),
+            ("CLOCK_SHIFT_FILE", shift.display().to_string()),
+            ("MOVED_PORTS", moves.collect()),
+        ];
+        environment.extend(key.exists().then(|| ("EBLA_BACKUP_KEY_FILE", key.display().to_string())));
+        Ok(environment)
+    }
+
+    fn start(&self, place: TempDir, master: &str, stored: &[String]) -> Result<Opened> {
+        let (flags, s3) = (words(&self.expected["flags"], place.path()), free_address(stored));
+        let node = Node::dev(place.path(), master, &borrowed(&flags));
+        let mut node = node.on_directory(&place.path().join("data")).with_pages(&free_address(stored));
+        node.add_flags(&["--s3", &s3, "--postgres", "127.0.0.1:0"]);
+        node.environment = self.environment(place.path(), stored)?;
+        node.start()?;
+        node.wait_for_ready_line()?;
         let (mut cli, mut token) = (node.cli(), String::new());
         if self.is_full() {
             token = fs::read_to_string(node.data_dir.join("admin.token"))?.trim().to_owned();
             cli = cli.with_environment(&[("EBLA_TOKEN", token.clone())]);
         }
-        Ok(Opened { node, cli, token, place, _held: held })
+        Ok(Opened { node, cli, token, s3, place })
     }
 }
 
 impl Opened {
+    pub fn restart(&mut self) -> Result<()> {
+        self.node.process().stop()?;
+        self.node.start()?;
+        self.node.wait_for_ready_line()
+    }
+
+    /// The URL of the HTTP port.
+    pub fn url(&self) -> String {
+        format!("http://{}", self.node.pages.as_deref().unwrap_or_default())
+    }
+
+    /// A path in the temporary directory, as an argument of a command.
+    pub fn path(&self, name: &str) -> String {
+        self.place.path().join(name).display().to_string()
+    }
+
     /// The URL of a chain of backups: `plain` or `encrypted`.
     pub fn backups(&self, chain: &str) -> String {
         format!("file://{}/backup/{chain}", self.place.path().display())
     }
 }
 
-fn environment(place: &Path) -> Vec<(&'static str, String)> {
-    let key = Some(place.join("backup.key")).filter(|key| key.exists());
-    key.map(|key| ("EBLA_BACKUP_KEY_FILE", key.to_string_lossy().into_owned())).into_iter().collect()
+/// A free address that is none of the `stored` ones.
+fn free_address(stored: &[String]) -> String {
+    let address = free_addresses(1).remove(0);
+    if stored.contains(&address) { free_address(stored) } else { address }
 }
