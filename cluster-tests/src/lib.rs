@@ -8,7 +8,7 @@
 //! | [`cluster`] | puts masters and tablet servers together |
 //! | [`cli`], [`observe`] | calls commands and reads their JSON; asks a cluster how it is |
 //! | [`small_disk`] | a file system that a test can fill |
-//! | [`preload`] | libraries that shift a server's clock or hold its compactions |
+//! | [`preload`] | libraries that shift a server's clock, move its ports or hold its compactions |
 //! | [`backups`] | steps that tests of backups share |
 //! | [`load`], [`writers`], [`history`] | clients that know which rows must be there |
 //! | [`chaos`] | the crash matrix and the storm: `make matrix`, `make storm` |
@@ -27,7 +27,7 @@
 //! | `tests/python` | a second client, in another language |
 //! | `models/` | small models of replication in which every order of events is tried |
 //! | `regressions.txt` | seeds that failed once |
-//! | `released/` | what each release left on disk, and the script that writes it |
+//! | `released/` | what each release left on disk, and the scripts that write it |
 //! | `failpoints/` | named places where a chaos build dies, fails or waits |
 //! | `bucket/` | an S3 server that fails when told to |
 //! | `partitions/` | a cluster on hosts that are cut off from each other, and its judge |
