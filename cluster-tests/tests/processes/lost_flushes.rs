@@ -3,8 +3,10 @@
 use anyhow::{Result, ensure};
 use ebla_cluster_tests::cli::exit;
 use ebla_cluster_tests::cluster::{Cluster, READY_MAX, eventually};
+use ebla_cluster_tests::observe::{id_in, servers_in};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// The path and content of an engine's manifest.
 fn manifest(engine: &Path) -> Result<(PathBuf, Vec<u8>)> {
@@ -58,6 +60,47 @@ fn a_sole_copy_refuses_until_the_loss_is_accepted_and_then_replays_its_log() -> 
     cluster.servers[0].add_flags(&["--accept-loss"]);
     cluster.servers[0].start()?;
     cluster.wait_until_serving()?;
+    assert_eq!(cli.run(&["add", "t", "n", "1"]).text().trim(), "101");
+    Ok(())
+}
+
+#[test]
+fn a_loss_that_is_accepted_for_a_sole_copy_spreads_to_no_other_table() -> Result<()> {
+    let mut cluster = Cluster::start(1, 3)?;
+    let (cli, id) = (cluster.cli(), cluster.id_of(0)?);
+    let tablet = |table: &str| cli.json(&["tablet", "list", table])[0].clone();
+    for table in ["sole", "t"] {
+        let _ = cli.run(&["table", "create", table, "--replicas", "1"]).expect(exit::OK);
+    }
+    let _ = cli.run(&["add", "t", "n", "100"]).expect(exit::OK);
+    for (table, to) in [("sole", id), ("t", cluster.id_of(1)?)] {
+        let [number, from, to] =
+            [id_in(&tablet(table))?, servers_in(&tablet(table), "in_sync")[0], to].map(|it| it.to_string());
+        if from != to {
+            let _ = cli.run(&["tablet", "move", &number, "--from", &from, "--to", &to]).expect(exit::OK);
+        }
+    }
+    // The rows of a new copy arrive as files, so its log cannot restore them.
+    let (data, older) = (cluster.servers[0].data_dir.join("data"), cluster.place.path().join("older"));
+    cluster.servers[0].process().stop()?;
+    ensure!(Command::new("cp").arg("-a").args([&data, &older]).status()?.success());
+    cluster.servers[0].start()?;
+    cluster.wait_until_serving()?;
+    let _ = cli.run(&["table", "set", "t", "--replicas", "3"]).expect(exit::OK);
+    let is_whole = || servers_in(&tablet("t"), "in_sync").len() == 3;
+    eventually("all copies are built", READY_MAX, is_whole)?;
+    cluster.servers[0].process().stop()?;
+    fs::remove_dir_all(&data)?;
+    fs::rename(older, data)?;
+
+    cluster.servers[0].add_flags(&["--accept-loss"]);
+    cluster.servers[0].start()?;
+    eventually("the server continues", READY_MAX, || {
+        cluster.servers[0].process().log_text().contains("the log restores")
+    })?;
+    cluster.wait_until_serving()?;
+    eventually("all copies are in sync", READY_MAX, is_whole)?;
+    cluster.let_lead(id);
     assert_eq!(cli.run(&["add", "t", "n", "1"]).text().trim(), "101");
     Ok(())
 }

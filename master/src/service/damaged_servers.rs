@@ -51,7 +51,13 @@ fn look_at_tablets(shared: &Shared, state: &State, request: &MayBeginAnewRequest
     for tablet in state.tablets_on(id) {
         let Some(copy) = tablet.replica_on(id).filter(|copy| is_on_disk(state, copy)) else { continue };
         let mut others = tablet.in_sync_replicas().filter(|other| other.server != id);
-        if !others.any(|other| state.holds_data(other)) {
+        let is_sole = !others.any(|other| state.holds_data(other));
+        // The journal of a `crdt` copy may have writes that no other copy has.
+        let is_crdt = state.table(tablet.table).is_some_and(|table| table.spec.shape.is_crdt());
+        if request.keeps_files && (is_sole || is_crdt) {
+            continue;
+        }
+        if is_sole {
             let reason = format!("no other copy of tablet {} is in sync", tablet.id.0);
             return answer(BeginAnewAnswer::No, &reason);
         }
@@ -62,6 +68,8 @@ fn look_at_tablets(shared: &Shared, state: &State, request: &MayBeginAnewRequest
         if !does_without {
             let reason = format!("tablet {} needs this copy at present", tablet.id.0);
             found = answer(BeginAnewAnswer::NotYet, &reason);
+        } else if request.keeps_files {
+            found.known_replica_ids.push(copy.id.0);
         }
     }
     if request.is_running && found.answer() == BeginAnewAnswer::Yes && !shared.liveness.lets_end(id) {

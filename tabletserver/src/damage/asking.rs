@@ -22,13 +22,13 @@ pub(super) async fn ask_masters(
     masters: &Masters,
     request: &MayBeginAnewRequest,
     patience: Option<Duration>,
-) -> Result<(), String> {
+) -> Result<MayBeginAnewResponse, String> {
     let (mut known, begun) = (masters.known(), Instant::now());
     let mut told = begun;
     loop {
         let why = match ask_leader(transport, &mut known, request).await {
             Ok(response) => match response.answer() {
-                BeginAnewAnswer::Yes => return Ok(()),
+                BeginAnewAnswer::Yes => return Ok(response),
                 BeginAnewAnswer::No | BeginAnewAnswer::Unspecified => return Err(response.reason),
                 BeginAnewAnswer::NotYet => response.reason,
             },

@@ -21,10 +21,12 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `mod.rs` | a start with damaged files; a running server that finds some |
+//! | `accepting.rs` | a start with `--accept-loss` |
 //! | `asking.rs` | asks the masters whether a tablet needs these files |
 //! | `discarding.rs` | copies that an operator discards |
 //! | `limits.rs` | every bound with its reason |
 
+mod accepting;
 mod asking;
 mod discarding;
 mod limits;
@@ -93,15 +95,16 @@ pub async fn open_or_replace(config: &Config, transport: &Transport) -> Result<O
             let masters = Masters::new(config.masters.clone(), &config.data_dir);
             // Without the answer it can serve if log and registry are whole, or if writes may be lost.
             let can_serve = opened.is_some() || config.accepts_loss;
-            ask_masters(transport, &masters, &request, can_serve.then_some(limits::ALLOWED_WITHIN)).await
+            ask_masters(transport, &masters, &request, can_serve.then_some(limits::ALLOWED_WITHIN))
+                .await
+                .map(drop)
         }
         (Some(Verdict::Incomplete) | None, None) => Err("the server has not registered yet".to_owned()),
     };
     if let Err(reason) = allowed {
         if config.accepts_loss && opened.is_none() {
-            warn!(%reason, "trying to serve what is left, without the writes that the log or registry lost");
-            let accepting = config.clone();
-            return blocking(move || recovery::open(&accepting)).await;
+            warn!(%reason, "trying to serve what is left, without the writes that the disk lost");
+            return accepting::open(config, transport, &identity).await;
         }
         warn!(%reason, "the damaged data directory stays as it is");
         return opened.ok_or(damage);

@@ -16,7 +16,7 @@ pub(super) fn check_store(config: &Config, dir: &mut DataDir, data: &Path) -> Re
     if !config.accepts_loss {
         return Err(Error::Damaged { what });
     }
-    warn!(%what, "the log restores the rows that it still has: run `ebla tablet verify` for tablets with other copies");
+    warn!(%what, "the log restores the rows that it still has");
     // An engine that opens writes a new manifest. After a crash, the next start would find nothing wrong.
     dir.judge(Verdict::Incomplete)?;
     Ok(true)
