@@ -159,6 +159,12 @@ impl Node {
         Self::new(place, name, address, &[&args, more].concat())
     }
 
+    /// A worker of the cluster of `masters`.
+    #[must_use]
+    pub fn worker(place: &Path, address: &str, masters: &str) -> Self {
+        Self::new(place, "worker", address, &["worker", "--masters", masters, "--listen", address])
+    }
+
     fn new(place: &Path, name: &str, address: &str, args: &[&str]) -> Self {
         let data_dir = place.join(name);
         let mut args: Vec<String> = args.iter().map(|&arg| arg.to_owned()).collect();

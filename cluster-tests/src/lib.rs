@@ -24,6 +24,7 @@
 //! | Beside `src/` | |
 //! |---|---|
 //! | `tests/processes/` | tests of real clusters by subject |
+//! | `tests/crossing/` | every kind of data, crossed with every event |
 //! | `tests/python` | a second client, in another language |
 //! | `models/` | small models of replication in which every order of events is tried |
 //! | `regressions.txt` | seeds that failed once |
