@@ -17,7 +17,7 @@ TARGET_DIR = $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 
 # Seeds of the simulator, rounds of the tests with real processes, rows in those of restarts and at each
 # level in those of copies, processes that die around splits and merges, cases of the crash matrix (`all`
-# for every one), minutes of the storm: in `make sim` and `make chaos`.
+# for every one), minutes of the storm, pairs of events: in `make sim` and `make chaos`.
 SEEDS ?= 20000
 SEEDS_IN_CHECK ?= 500
 ROUNDS ?= 20
@@ -25,8 +25,9 @@ ROWS ?= 100000
 KILLS ?= 6
 CASES ?= 60
 MINUTES ?= 10
+PAIRS ?= 12
 
-.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-files bench-logs bench-memory bench-meta bench-ops bench-peers bench-replicas bench-rooms bench-search bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix storm partitions released deb doc
+.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-files bench-logs bench-memory bench-meta bench-ops bench-peers bench-replicas bench-rooms bench-search bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix pairs storm partitions released deb doc
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -221,15 +222,18 @@ sim-mutants: deps ## inject one known bug per rule; the simulator must find each
 	cargo test --locked -p ebla-master --features mutations --lib seeded_bug
 	cargo test --locked -p ebla-kernel --features mutations --tests seeded_bug
 
-chaos: build ## kill real processes repeatedly, ROUNDS=20, then run the matrix and the storm
+chaos: build ## kill real processes repeatedly, ROUNDS=20, then run the pairs, the matrix and the storm
 	@for round in $$(seq $(ROUNDS)); do \
 		echo "== round $$round of $(ROUNDS)"; \
 		ROWS=$(ROWS) KILLS=$(KILLS) SEED=$$round cargo test --locked --workspace --test processes -- \
 			--test-threads=1 copies:: restarts:: faults:: splits:: merges:: moves:: || exit 1; \
 	done
 
-	$(MAKE) matrix storm partitions
+	$(MAKE) pairs matrix storm partitions
 	$(MAKE) backups ROWS=1000000
+
+pairs: build ## put every kind of data through random pairs of events; PAIRS=12 SEED=1
+	PAIRS=$(PAIRS) SEED=$(or $(SEED),1) cargo test --locked --workspace --test crossing -- --ignored --nocapture
 
 backups: build ## back up ROWS=1000000 rows to a directory and a bucket in chains, restore and compare them
 	ROWS=$(if $(filter file,$(origin ROWS)),1000000,$(ROWS)) cargo test --locked --workspace --test processes \

@@ -1,0 +1,84 @@
+//! What each kind of data must do in each event.
+//!
+//! A kind does not compile without its row, and a row does not compile without a cell for each event.
+
+use crate::kinds::{self, Kind};
+use crate::world::World;
+use crate::{events, setting};
+use Cell::{Empties, Holds as OK, Lags, NoPrefix, NoWorker, Repeats};
+use anyhow::Result;
+
+/// What a kind does in an event. Each exception is tested too, and `docs/data-model.md` must name it.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Cell {
+    /// It keeps the guarantee that the event describes.
+    Holds,
+    /// A put or a delete may take effect again, because the client retries it at another copy.
+    Repeats,
+    /// The table restarts empty, because every server with a copy has restarted.
+    Empties,
+    /// It has only old results, because its feed cannot store any progress.
+    Lags,
+    /// It cannot be queried, because commands find a worker through the masters.
+    NoWorker,
+    /// A right to a prefix allows nothing, because rights cover it only as a whole.
+    NoPrefix,
+}
+
+/// A column of the matrix.
+#[derive(Clone, Copy)]
+pub struct Event {
+    pub name: &'static str,
+    pub happen: fn(&mut World) -> Result<()>,
+}
+
+/// A row of the matrix.
+pub trait Row {
+    /// Names the kind and its table.
+    fn name(&self) -> String;
+
+    fn cells(&self) -> [Cell; EVENTS.len()];
+
+    fn cell(&self, event: Event) -> Cell {
+        self.cells()[EVENTS.iter().position(|column| column.name == event.name).expect("it is a column")]
+    }
+}
+
+/// Declares a test for each column, and implements [`Row`] for each kind.
+macro_rules! matrix {
+    ([$($event:ident)+] $($kind:ident [$($cell:ident)+])+) => {
+        pub const EVENTS: &[Event] = &[$(Event { name: stringify!($event), happen: events::$event }),+];
+        pub const KINDS: &[&dyn Kind] = &[$(&kinds::$kind),+];
+
+        $(#[test]
+        fn $event() -> Result<()> {
+            World::test(Event { name: stringify!($event), happen: events::$event }, None, setting("SEED")?)
+        })+
+
+        $(impl Row for kinds::$kind {
+            fn name(&self) -> String {
+                stringify!($kind).to_lowercase()
+            }
+
+            fn cells(&self) -> [Cell; EVENTS.len()] {
+                [$($cell),+]
+            }
+        })+
+    };
+}
+
+matrix! {
+            [retry   failover clocks reshard restore unclean full_disk damage rollback no_masters export token]
+    Rows    [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Memory  [OK      OK       OK     OK      OK      Empties OK        OK     OK       Empties    OK     OK]
+    Crdt    [Repeats OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Log     [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Series  [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     NoPrefix]
+    Wide    [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Files   [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Typed   [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Index   [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK]
+    View    [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     NoPrefix]
+    Search  [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     OK]
+    Replica [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+}

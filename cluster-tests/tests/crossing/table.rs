@@ -1,0 +1,71 @@
+//! A table as its clients and operators address it.
+
+use crate::shell::{Shell, ebla, eventually, items, patiently};
+use anyhow::Result;
+use ebla_cluster_tests::observe::servers_in;
+use serde_json::Value as Json;
+use std::fmt;
+
+/// What a client knows of a table. It prints as its name.
+#[derive(Clone)]
+pub struct Table {
+    pub name: String,
+    /// The version of its definition.
+    pub version: u64,
+    /// How many of its copies are available.
+    pub copies: usize,
+    /// The flag with which queries wait for a feed, or nothing.
+    pub freshness: &'static str,
+    pub shell: Shell,
+    /// An HTTP port of the cluster.
+    pub url: String,
+    /// A directory on the client's machine.
+    pub dir: String,
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+/// A busy cluster may abort a job, so each change is repeated until it is done.
+impl Table {
+    pub fn tablets(&self) -> Result<Vec<Json>> {
+        Ok(items(&patiently(|| ebla!(self, "tablet list {self}"))?).cloned().collect())
+    }
+
+    /// Gives each owner a tablet.
+    pub fn split(&self) -> Result<()> {
+        eventually(|| match &self.tablets()?[..] {
+            [whole] => ebla!(self, "tablet split {} --at b", whole["id"]).map(drop),
+            _ => Ok(()),
+        })
+    }
+
+    pub fn merge(&self) -> Result<()> {
+        eventually(|| match &self.tablets()?[..] {
+            [left, right] => ebla!(self, "tablet merge {} {}", left["id"], right["id"]).map(drop),
+            _ => Ok(()),
+        })
+    }
+
+    pub fn move_first_tablet(&self, from: u64, to: u64) -> Result<()> {
+        eventually(|| match &self.tablets()?[0] {
+            tablet if servers_in(tablet, "replicas").contains(&to) => Ok(()),
+            tablet => ebla!(self, "tablet move {} --from {from} --to {to}", tablet["id"]).map(drop),
+        })
+    }
+
+    /// Lets these servers lead the tablets, in key order.
+    pub fn set_leaders(&self, servers: &[u64]) -> Result<()> {
+        eventually(|| {
+            for (tablet, &server) in self.tablets()?.iter().zip(servers) {
+                if tablet["leader"] != server {
+                    ebla!(self, "tablet transfer-leader {} --to {server}", tablet["id"])?;
+                }
+            }
+            Ok(())
+        })
+    }
+}
