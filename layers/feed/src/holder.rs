@@ -90,9 +90,7 @@ impl Walk<'_> {
             Some(keys) => self.pages(keys.clone()).map_ok(|page| page.changes).try_concat().await?,
             None => Vec::new(),
         };
-        self.sink
-            .apply(self.claim, Batch { changes, base, expired_by: keys.is_none().then_some(upto) })
-            .await?;
+        self.apply(Batch { changes, base, expired_by: keys.is_none().then_some(upto) }).await?;
         Ok(keys.and_then(|keys| KeyRange::new(keys.end()?.clone(), self.range.end().cloned()).ok()))
     }
 
@@ -136,7 +134,26 @@ impl Walk<'_> {
             .update(|part| (part.progress, part.error) = (self.progress.clone(), String::new()))
             .await?;
         metrics::counter!("ebla_feed_changes_total").increment(changes.len() as u64);
-        self.sink.apply(self.claim, Batch { changes, base, expired_by }).await
+        self.apply(Batch { changes, base, expired_by }).await
+    }
+
+    /// A degraded election can drop writes of a batch. So the batch is repeated until it has met no new leader. From
+    /// then on, the positions of the sink reveal a loss (f8).
+    async fn apply(&mut self, batch: Batch) -> Result<()> {
+        let (claim, sink) = (self.claim, self.sink);
+        let is_degraded = claim.feed.table_spec().policy() == v1::Policy::Degraded;
+        let Some((table, keys)) = sink.table(&self.range).filter(|_| is_degraded) else {
+            return sink.apply(claim, batch).await;
+        };
+        loop {
+            let (before, seen) = (self.progress.sink_epochs(), self.progress.sink_seen.clone());
+            sink.apply(claim, batch.clone()).await?;
+            self.progress.sink_seen =
+                claim.cluster.positions(table, keys.clone(), claim.written(), seen).await?;
+            if self.progress.sink_epochs() == before {
+                return Ok(());
+            }
+        }
     }
 
     fn pages(&self, keys: KeyRange) -> BoxStream<'static, Result<Page>> {

@@ -11,7 +11,7 @@ use ebla_keys::Key;
 use std::sync::Arc;
 
 /// The changes of some adjacent keys in one step.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Batch {
     /// In key order, each key once.

@@ -21,6 +21,8 @@ pub(crate) enum Chore<'a> {
     Create(&'a Feed),
     /// Asks for a new generation.
     Rebuild(&'a Feed),
+    /// The same for another policy. It waits until no worker of release 0.3.0 is left.
+    Upgrade(&'a Feed),
     /// Removes the rows of a generation.
     Remove(&'a [Part]),
     DropTable(&'a str),
@@ -127,7 +129,9 @@ fn next_generation<'a>(
     let has_grown = feed.spec.sink != Kind::Migration
         && newest.is_live()
         && parts_by_size(feed, bytes) >= 2 * newest.parts().count();
-    (newest.is_broken() || is_lost || has_other_policy || has_grown).then_some(Chore::Rebuild(feed))
+    (newest.is_broken() || is_lost || has_grown)
+        .then_some(Chore::Rebuild(feed))
+        .or(has_other_policy.then_some(Chore::Upgrade(feed)))
 }
 
 /// The parts of a new generation, for a table of so many bytes.

@@ -6,10 +6,18 @@ use super::chores::Chore;
 use crate::limits::RETENTION_MS;
 use ebla_client::v1;
 use ebla_kernel::meta::TableSpec;
+use ebla_kernel::op::AckLevel;
+use ebla_proto::convert::ack_to_wire;
 
 /// The settings of a sink. It seals the values of an encrypted source itself, and publishes nothing.
-pub(crate) fn sink_spec(source: &v1::Table) -> v1::TableSpec {
-    let spec = source.spec.unwrap_or_default();
+pub(crate) fn sink_spec(source: &v1::Table, policy: v1::Policy) -> v1::TableSpec {
+    let mut spec = source.spec.unwrap_or_default();
+    if policy != spec.policy() {
+        // A strict table allows fewer values of D.
+        let least = TableSpec::default_min_in_sync(spec.replicas.try_into().unwrap_or(u8::MAX));
+        (spec.policy, spec.min_in_sync) = (policy.into(), spec.min_in_sync.max(least.into()));
+        spec.ack = Some(ack_to_wire(AckLevel::Leader));
+    }
     v1::TableSpec {
         retention_ms: spec.retention_ms.max(RETENTION_MS),
         encrypted: false,
@@ -23,7 +31,8 @@ pub(super) fn follow_source<'a>(
     sink: &v1::Table,
     source: &v1::Table,
 ) -> impl Iterator<Item = Chore<'a>> + use<'a> {
-    let (present, wanted) = (sink.spec.unwrap_or_default(), sink_spec(source));
+    let present = sink.spec.unwrap_or_default();
+    let wanted = sink_spec(source, present.policy());
     let guarantees = |spec: v1::TableSpec| v1::ReconfigureTableRequest {
         name: sink.name.clone(),
         replicas: Some(spec.replicas),
@@ -41,8 +50,7 @@ pub(super) fn follow_source<'a>(
     };
     let zone = v1::ChangeTableRequest { leader_zone: Some(source.leader_zone.clone()), ..unchanged.clone() };
     let chores = [
-        (present.policy == wanted.policy && guarantees(present) != guarantees(wanted))
-            .then(|| Chore::Reconfigure(guarantees(wanted))),
+        (guarantees(present) != guarantees(wanted)).then(|| Chore::Reconfigure(guarantees(wanted))),
         (splits(present) != splits(wanted)).then(|| Chore::Change(splits(wanted))),
         (sink.leader_zone != source.leader_zone).then_some(Chore::Change(zone)),
     ];

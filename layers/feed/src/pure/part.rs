@@ -194,6 +194,15 @@ impl Progress {
         self.checkpoint.ms() / SINK_CHECK_MS != upto.ms() / SINK_CHECK_MS
     }
 
+    /// Changes whenever a tablet of the sink's table has had an election.
+    pub(crate) fn sink_epochs(&self) -> Vec<impl PartialEq + use<>> {
+        let epoch = |piece: &Piece| match piece.place {
+            Place::Entry { lineage, pos, .. } => Some((lineage, pos.epoch)),
+            Place::Time(_) | Place::Rows(_) => None,
+        };
+        self.sink_seen.iter().flat_map(|seen| seen.pieces()).map(epoch).collect()
+    }
+
     pub(crate) fn end_step(&mut self, upto: Hlc, now: Hlc) {
         self.is_live |= self.checkpoint > Hlc::MIN || now < later(upto, STEP_MS);
         (self.checkpoint, self.step) = (upto, None);

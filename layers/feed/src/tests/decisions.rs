@@ -57,7 +57,7 @@ fn the_hold_of_a_forgotten_feed_ends_and_a_grown_table_gets_more_parts() {
     let sink = v1::Table {
         id: 2,
         name: parts[0].id.sink_table(),
-        spec: Some(sink_spec(&source)),
+        spec: Some(sink_spec(&source, v1::Policy::Unspecified)),
         ..Default::default()
     };
     let mut tables =

@@ -59,7 +59,11 @@ impl Simulation {
         let world = Arc::new(Mutex::new(World::new(SmallRng::from_rng(&mut random))));
         let (sink, key) =
             ([Kind::Index, Kind::View, Kind::Migration][seed as usize % 3], Key::parse(&"7".repeat(64)));
-        Self { world, random, feed: feed(sink), key: key.filter(|_| seed % 5 == 4), holders: Vec::new() }
+        let mut feed = feed(sink);
+        if seed % 7 == 6 {
+            Arc::make_mut(&mut feed.table).spec.as_mut().unwrap().set_policy(v1::Policy::Degraded);
+        }
+        Self { world, random, feed, key: key.filter(|_| seed % 5 == 4), holders: Vec::new() }
     }
 
     fn now(&self) -> Hlc {
@@ -143,7 +147,11 @@ impl Simulation {
 
     /// Does the chores, and then collects garbage.
     fn keep_up(&mut self) -> Verdict {
-        let sink = v1::Table { name: PartId::first_of(&self.feed).sink_table(), ..Default::default() };
+        let sink = v1::Table {
+            name: PartId::first_of(&self.feed).sink_table(),
+            spec: self.feed.table.spec,
+            ..Default::default()
+        };
         let tables = [(*self.feed.table).clone(), sink]
             .map(|table| v1::TableSummary { table: Some(table), ..Default::default() });
         let (feeds, parts, now) = ([self.feed.clone()], self.parts(), self.now());
@@ -164,7 +172,7 @@ impl Simulation {
                         Part::all_new(feed, KeyRange::cut_at(&cuts).unwrap(), now).iter().map(cluster::store),
                     );
                 }
-                Chore::Rebuild(_) => self.feed.spec.rebuild(),
+                Chore::Rebuild(_) | Chore::Upgrade(_) => self.feed.spec.rebuild(),
                 Chore::Remove(parts) => ops.extend(parts.iter().map(cluster::remove)),
                 Chore::DropTable(_) | Chore::Reconfigure(_) | Chore::Change(_) => {}
             }

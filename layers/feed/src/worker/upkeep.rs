@@ -3,6 +3,7 @@
 
 use super::feeds::{Catalog, Feeds};
 use crate::cluster::{self, Cluster as _};
+use crate::control::is_outdated;
 use crate::definition::{Feed, Kind};
 use crate::limits::{LOOK_EVERY, RETENTION_MS};
 use crate::pure::{Chore, Part, PartId, chores, parts_wanted, sink_spec};
@@ -58,14 +59,21 @@ impl Feeds {
         Ok(catalog)
     }
 
+    fn is_mixed(&self) -> bool {
+        self.catalog().workers.iter().any(is_outdated)
+    }
+
     async fn do_chores(&self) -> Result<()> {
         let (catalog, now) = (self.refresh(false).await?, self.remote().await?.now());
-        if chores(&catalog.tables, &catalog.feeds, &self.recent_parts().0, now).is_empty() {
+        let is_due = |chore: &Chore<'_>| !matches!(chore, Chore::Upgrade(_)) || !self.is_mixed();
+        if !chores(&catalog.tables, &catalog.feeds, &self.recent_parts().0, now).iter().any(is_due) {
             return Ok(());
         }
         let ((parts, now), catalog, mut done) =
             (self.current_parts().await?, self.refresh(true).await?, Ok(()));
-        for chore in chores(&catalog.tables, &catalog.feeds, &parts, now) {
+        let mut due = chores(&catalog.tables, &catalog.feeds, &parts, now);
+        due.retain(is_due);
+        for chore in due {
             match self.do_chore(chore).await {
                 // Another worker was first.
                 Err(error) if matches!(error.reason(), Reason::ConditionFailed | Reason::TableNotFound) => {}
@@ -93,7 +101,10 @@ impl Feeds {
                 admin.define(request).await.map(drop)
             }
             Chore::Create(feed) => {
-                create_tables(&remote.client, feed).await?;
+                // No step checks the skipped rows of a migration for losses.
+                let is_strict = feed.spec.sink == Kind::Migration || self.is_mixed();
+                let policy = if is_strict { v1::Policy::Strict } else { feed.table_spec().policy() };
+                create_tables(&remote.client, feed, policy).await?;
                 let parts = Part::all_new(
                     feed,
                     cut(&remote.client, feed).await?,
@@ -104,7 +115,7 @@ impl Feeds {
                     .await?;
                 self.refresh(false).await.map(|_| self.news.notify_waiters())
             }
-            Chore::Rebuild(feed) => {
+            Chore::Rebuild(feed) | Chore::Upgrade(feed) => {
                 let mut feed = feed.clone();
                 feed.spec.rebuild();
                 tracing::info!(
@@ -127,13 +138,13 @@ impl Feeds {
 
 /// Creates `ebla.feeds`, which stays one tablet, and the hidden table of the newest generation. The leader zone
 /// follows as a chore, because its servers may be offline.
-async fn create_tables(client: &Client, feed: &Feed) -> Result<()> {
+async fn create_tables(client: &Client, feed: &Feed, policy: v1::Policy) -> Result<()> {
     let strict =
         v1::TableSpec { policy: v1::Policy::Strict.into(), retention_ms: RETENTION_MS, ..Default::default() };
     let progress = (FEEDS_TABLE.to_owned(), strict, RowGroups::by_slashes(0).definition());
     let sink = (
         PartId::first_of(feed).sink_table(),
-        sink_spec(&feed.table),
+        sink_spec(&feed.table, policy),
         Definition::new("sink", "feed", feed.name()),
     );
     for (name, spec, definition) in

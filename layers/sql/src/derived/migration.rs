@@ -46,7 +46,7 @@ pub(super) struct Migration {
     /// Whether rows get new keys. Then the feed has one part.
     #[serde(default)]
     pub(super) rekeys: bool,
-    /// The [`REVISION`] with which all rows are converted; 0 if workers of another release may take part.
+    /// The [`REVISION`] with which all rows are converted; 0 if workers of release 0.3 may take part.
     #[serde(default)]
     revision: u32,
 }
@@ -132,8 +132,7 @@ async fn check_version(client: &Client) -> Result<(), Error> {
 }
 
 async fn revision_of_workers(client: &Client) -> Result<u32, Error> {
-    let are_current =
-        client.workers().await?.iter().all(|worker| worker.version == env!("CARGO_PKG_VERSION"));
+    let are_current = !client.workers().await?.iter().any(control::is_outdated);
     Ok(if are_current { REVISION } else { 0 })
 }
 
@@ -141,6 +140,10 @@ async fn revision_of_workers(client: &Client) -> Result<u32, Error> {
 async fn renew(client: &Client, name: &str) -> Result<(), Error> {
     let (feed, revision) = (control::find(client, name).await?, revision_of_workers(client).await?);
     let migration: Migration = super::settings(&feed.spec.settings)?;
+    if revision == 0 {
+        let hint = "a worker of release 0.3 can lose values: upgrade those of `ebla worker list`, and repeat --finish";
+        return Err(Error::new(Reason::NotFinalized, hint));
+    }
     if migration.revision < revision {
         control::rebuild_with(client, feed, &Migration { revision, ..migration }).await?;
     }
