@@ -191,6 +191,7 @@ impl Client {
     /// `UNAUTHENTICATED`, or `UNAVAILABLE` if no server answers.
     pub async fn authenticate(&self) -> Result<(), Error> {
         let mut last = Error::new(Reason::Unavailable, "no server is known: give an endpoint");
+        let mut is_accepted = false;
         for address in self.shared.sources() {
             let line = self.shared.channels.get(&address, Lane::Calls)?;
             let request =
@@ -205,10 +206,14 @@ impl Client {
                     return Ok(());
                 }
                 Err(error) if error.reason() == Reason::Unauthenticated => return Err(error),
-                Err(error) => last = error,
+                Err(error) => {
+                    // A server that started without masters has checked the token, but has no map to send.
+                    is_accepted |= error.fact("no_map").is_some();
+                    last = error;
+                }
             }
         }
-        Err(last)
+        if is_accepted { Ok(()) } else { Err(last) }
     }
 
     /// Announces a worker to all masters, and tells the clients that share its endpoints where they are.

@@ -79,7 +79,7 @@ impl RouteService for Route {
         // A table that serves before a master was reached is known by name.
         if routes.version == 0 && name.is_empty() && request.tablet_id == 0 {
             let hint = "this server has not heard from a master yet: try again, or another server";
-            return Err(ApiError::new(Reason::Unavailable, hint).into());
+            return Err(ApiError::new(Reason::Unavailable, hint).with("no_map", true).into());
         }
         let has_news = request.newer_than == 0 || routes.version > request.newer_than;
         let is_wanted = |info: &TableInfo| has_news && (name.is_empty() || info.table.name == *name);
