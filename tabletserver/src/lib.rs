@@ -34,6 +34,7 @@
 //! | `series/` | queries of series where the points lie, and packing |
 //! | `tablets.rs`, `routes.rs` | the tablets here as readers see them; the cached map of the cluster |
 //! | `extensions.rs` | state that a feature keeps for a tablet or for the server |
+//! | `accepted_loss.rs` | the time of the last start with `--accept-loss` |
 //! | `watch/`, `rooms/`, `logs/`, `backup/` | watches; pub/sub; topics and consumer groups; exports and imports |
 //! | `heat/` | busy tablets and keys |
 //! | `id_map.rs` | maps by ids that cost little |
@@ -53,6 +54,7 @@
 //! | `hidden.rs` | what clients can store in hidden rows |
 //! | `hooks.rs`, `checked.rs` | the check of writes against a schema; writes between their check and the sequencer |
 
+mod accepted_loss;
 mod access;
 mod assignments;
 mod backpressure;

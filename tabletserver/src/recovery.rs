@@ -165,6 +165,9 @@ pub fn open_in(config: &Config, mut dir: DataDir) -> Result<Opened, Error> {
     let oplog_config = OplogConfig { wanted, ..OplogConfig::default() };
     let log_dir = config.data_dir.join(LOG);
     if config.accepts_loss {
+        let path = config.data_dir.join(crate::accepted_loss::FILE);
+        crate::accepted_loss::record(&path, content.hlc_bound)
+            .map_err(|source| Error::CreateDirectory { path, source })?;
         let cut = ebla_logfiles::cut_damage(&log_dir, &config.data_dir.join("damaged"));
         let failed = |source| OplogError::Open { dir: log_dir.display().to_string(), source };
         for part in cut.map_err(|source| failed(source.into()))? {

@@ -154,6 +154,24 @@ fn a_degraded_election_counts_after_later_elections() -> Result<()> {
 }
 
 #[test]
+fn an_accepted_loss_ends_the_chain() -> Result<()> {
+    let (dir, mut dev) = (tempfile::tempdir()?, Dev::start(&["--servers", "1"])?);
+    let (cli, to) = (dev.cli(), url(dir.path()));
+    run(&cli, "table create t");
+    run(&cli, "set t ghost v");
+    let mut last = run(&cli, &format!("backup create --to {to} --wait"));
+    dev.node.process().kill()?;
+    fs::remove_dir_all(dev.node.data_dir.join("server-1/oplog"))?;
+    dev.node.add_flags(&["--accept-loss"]);
+    dev.node.start()?;
+    succeeds(&cli, "set t k v")?;
+    assert_eq!(add_to(&cli, &to, &mut last), ["t"]);
+    assert!(add_to(&cli, &to, &mut last).is_empty());
+    assert_restores(&cli, &to, "t");
+    Ok(())
+}
+
+#[test]
 fn a_table_without_its_old_versions_is_taken_in_full() -> Result<()> {
     let (dir, dev) = (tempfile::tempdir()?, Dev::start(&["--servers", "1"])?);
     let (cli, to) = (dev.cli(), url(dir.path()));

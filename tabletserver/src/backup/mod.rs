@@ -50,12 +50,14 @@ mod walk;
 pub use imports::Imports;
 pub use rows::{BackupRow, BackupTable};
 
+use crate::accepted_loss;
 use crate::limits;
 use crate::replica_records::ReplicaRecords;
 use crate::request::{Node, store_error};
 use crate::store::StoreError;
 use ebla_backup::limits::{BACKUP_CORE_PARTS, RESTORE_CORE_PARTS};
 use ebla_backup::{BackupError, Location, Repository, Scratch};
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
 use ebla_proto::clock::said_to_wire;
 use ebla_proto::error::{ApiError, Reason};
@@ -163,6 +165,11 @@ impl BackupService for Backups {
     ) -> Result<Response<Self::ExportStream>, Status> {
         let request = request.into_inner();
         self.check_caller(&request.cluster_id).await?;
+        let loss = self.dir.with_file_name(accepted_loss::FILE);
+        if request.since_ts != 0 && accepted_loss::follows(&loss, Hlc(request.since_ts)) {
+            let hint = "a server was started with --accept-loss after the parent backup: take a full backup";
+            return Err(ApiError::new(Reason::TimestampOutOfRange, hint).into());
+        }
         let permits = take_permit(&self.exports)?;
         let pace = self.budget.transfers(request.rate_bytes, BACKUP_CORE_PARTS);
         let export = Export::check(Arc::clone(&self.node), request, pace)?;

@@ -1,0 +1,26 @@
+//! The time of the last start with `--accept-loss`. Writes before it may be gone without tombstones, and the masters
+//! do not know that.
+
+use crate::durable_file::{content, frame, replace};
+use ebla_kernel::hlc::Hlc;
+use std::path::Path;
+use std::{fs, io};
+
+/// Its name in the data directory.
+pub(crate) const FILE: &str = "LOSS";
+
+const VERSION: u8 = 1;
+
+/// Records a loss now. The registry may have gone back, so its `hlc_bound` alone does not suffice.
+pub(crate) fn record(file: &Path, hlc_bound: Hlc) -> io::Result<()> {
+    let ts = hlc_bound.max(Hlc::new(ebla_proto::clock::wall_ms(), 0));
+    replace(file, &frame(VERSION, &ts.0.to_be_bytes()))
+}
+
+/// Whether the server may have lost writes that it had at `ts`. An unreadable file counts as a loss.
+pub(crate) fn follows(file: &Path, ts: Hlc) -> bool {
+    match fs::read(file) {
+        Ok(bytes) => content(VERSION, &bytes).is_none_or(|lost| lost >= &ts.0.to_be_bytes()[..]),
+        Err(error) => error.kind() != io::ErrorKind::NotFound,
+    }
+}
