@@ -6,8 +6,9 @@ use ebla_cluster_tests::backups::url;
 use ebla_cluster_tests::cli::{Cli, Output, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::small_disk::SmallDisk;
+use ebla_kernel::definition::{Definition, READ_ONLY, TABLE};
 use ebla_proto::v1::route_service_client::RouteServiceClient;
-use ebla_proto::v1::{GetRoutesRequest, ReadChangesRequest};
+use ebla_proto::v1::{DefineRequest, GetRoutesRequest, ReadChangesRequest};
 use serde_json::{Value as Json, json};
 use std::cell::RefCell;
 use std::fs;
@@ -313,6 +314,20 @@ async fn stored_rows_need_the_rights_of_a_backup() -> Result<()> {
         let read = client.token(text(&token["secret"])).connect().await?.read_changes(&request).await;
         assert_eq!(read.err().map(|error| error.reason()), refusal, "{name}");
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bucket_that_was_being_deleted_is_writable_after_a_restore() -> Result<()> {
+    let (dir, dev) = (tempfile::tempdir()?, Dev::start(&["--servers", "1"])?);
+    let (cli, to) = (dev.cli(), url(dir.path()));
+    run(&cli, "table create b --shape files");
+    let client = Client::builder().endpoints([&dev.node.address]).timeout(PATIENCE).connect().await?;
+    let definition = Some(ebla_proto::definition::to_wire(&Definition::new(TABLE, READ_ONLY, "closed")));
+    client.admin().define(DefineRequest { table: "b".into(), definition, remove: false }).await?;
+    run(&cli, &format!("backup create --to {to} --wait"));
+    run(&cli, &format!("backup restore --from {to} --table b --as c"));
+    let _ = cli.run_with_input(&["file", "put", "c", "a", "-"], b"x").expect(exit::OK);
     Ok(())
 }
 
