@@ -66,7 +66,8 @@ class UnknownHosts(unittest.TestCase):
             ("PUT", "files.shop.test/media/a", None),
             ("DELETE", "other.shop.test/media/a", "InvalidRequest"),
             ("DELETE", "media.shop.test/media/a", "InvalidRequest"),
-            ("GET", "media.shop.test/media/a", None),
+            ("GET", "media.shop.test/media/a", "InvalidRequest"),
+            ("PUT", "files.shop.test/files", "InvalidRequest"),
         ]:
             self.assertEqual(signed(cluster, method, f"http://{target}", keys=keys).error, error, target)
 

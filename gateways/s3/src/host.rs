@@ -9,8 +9,9 @@
 use crate::call::Call;
 use crate::error::{Result, refusal};
 use crate::limits::{HOST_CHECK_TIMEOUT, HOST_CHECKS_KEPT, HOST_CHECKS_MAX};
-use ebla_client::Client;
+use ebla_client::{Client, Reason};
 use ebla_files::is_bucket;
+use hyper::Method;
 use s3s::S3Result;
 use s3s::host::{S3Host, VirtualHost};
 use std::collections::HashMap;
@@ -55,16 +56,23 @@ impl Hosts {
         buckets.min().map(str::to_owned).map_or(Host::Unknown(name), Host::Bucket)
     }
 
-    /// Refuses an unknown name that begins with a bucket, except for a read whose path names that bucket too.
+    /// Refuses an unknown name that begins with a bucket, and the creation of such a bucket.
     pub async fn check_unknown(&self, name: &str, access_key: String, call: &Call) -> Result<()> {
         let checked = || self.checked.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (name.to_owned(), access_key);
-        let reads_own = call.method.is_safe() && domain_after(name, &call.bucket_name).is_some();
-        if reads_own || checked().get(&key).is_some_and(|at| at.elapsed() < HOST_CHECKS_KEPT) {
+        let passed = checked().get(&key).copied();
+        let creates = call.method == Method::PUT && call.key.is_empty();
+        if !creates && passed.is_some_and(|at| at.elapsed() < HOST_CHECKS_KEPT) {
             return Ok(());
         }
-        let buckets = buckets(&call.client.with_timeout(HOST_CHECK_TIMEOUT), name).await;
+        // Without an answer, only a name that has passed before passes.
+        let mut buckets = match buckets(&call.client.with_timeout(HOST_CHECK_TIMEOUT), name).await {
+            Err(_) if passed.is_some() => Vec::new(),
+            buckets => buckets?,
+        };
+        buckets.extend(creates.then(|| call.bucket_name.clone()));
         if let Some(domain) = buckets.iter().find_map(|bucket| domain_after(name, bucket)) {
+            checked().remove(&key);
             return Err(refusal!(
                 InvalidRequest,
                 "the host name {name} begins with the name of a bucket: start the server with --s3-domains \
@@ -84,13 +92,23 @@ fn domain_after<'n>(name: &'n str, bucket: &str) -> Option<&'n str> {
     name.strip_prefix(&bucket.to_ascii_lowercase())?.strip_prefix('.')
 }
 
-/// The buckets of a caller. Without a master, a tablet server is asked for the first label of `name`.
-async fn buckets(client: &Client, name: &str) -> Vec<String> {
-    let tables: Vec<_> = match client.admin().list_tables().await {
-        Ok(all) => all.into_iter().filter_map(|summary| summary.table).map(Arc::new).collect(),
-        Err(_) => client.cached_table(name.split('.').next().unwrap_or(name)).await.into_iter().collect(),
-    };
-    tables.iter().filter(|table| is_bucket(table)).map(|table| table.name.clone()).collect()
+/// The buckets of a caller. Without a master, tablet servers are asked for each beginning of `name`.
+async fn buckets(client: &Client, name: &str) -> Result<Vec<String>> {
+    if let Ok(all) = client.admin().list_tables().await {
+        let tables = all.into_iter().filter_map(|summary| summary.table);
+        return Ok(tables.filter(is_bucket).map(|table| table.name).collect());
+    }
+    let mut buckets = Vec::new();
+    for (end, _) in name.match_indices('.') {
+        match client.cached_table(&name[..end]).await {
+            Ok(table) => buckets.extend(is_bucket(&table).then(|| table.name.clone())),
+            Err(error) if matches!(error.reason(), Reason::TableNotFound | Reason::PermissionDenied) => {}
+            Err(error) => {
+                return Err(error.context("cannot check a host name that --s3-domains lacks").into());
+            }
+        }
+    }
+    Ok(buckets)
 }
 
 impl S3Host for Hosts {
