@@ -80,6 +80,7 @@ class Users(unittest.TestCase):
             ({"origin": APP}, 403),
             ({"referer": f"{APP}/page"}, 403),
             ({"origin": OTHER_APP}, 401),
+            ({"accept-language": "en", "accept": "image/*"}, 401),
             ({"sec-fetch-site": "same-site"}, 401),
         ]:
             self.assertEqual(self.ask("GET", "tokens", {**page, "cookie": "; ".join(cookies)}).status, status, page)

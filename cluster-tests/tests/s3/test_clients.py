@@ -141,6 +141,7 @@ class Interfaces(Case):
         self.raw("PUT", "a", gzip.compress(b"new"), stored)
         described, got = self.cluster.ebla("file", "describe", self.bucket, "a"), self.http("GET")
         self.assertEqual(described["headers"], stored)
+        self.assertEqual(got.headers["vary"], "origin, authorization, cookie")
         sent = [got.headers[name] for name in stored]
         self.assertEqual(sent, ["private, max-age=5", "attachment; filename=b", "gzip"])
         for query, language in (f"?sha256={described['sha256']}", "de"), ("", "fr"):

@@ -11,7 +11,7 @@
 use super::trouble::Trouble;
 use axum::extract::Request;
 use axum::http::header::{
-    ACCEPT_LANGUAGE, ACCEPT_RANGES, CONTENT_RANGE, ETAG, HOST, ORIGIN, REFERER, RETRY_AFTER,
+    ACCEPT, ACCEPT_LANGUAGE, ACCEPT_RANGES, CONTENT_RANGE, ETAG, HOST, ORIGIN, REFERER, RETRY_AFTER,
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::Response;
@@ -142,6 +142,12 @@ pub fn foreign_page(headers: &HeaderMap) -> Option<&str> {
     let origin = page.map(|page| page.match_indices('/').nth(2).map_or(page, |(end, _)| &page[..end]));
     if headers.get("sec-fetch-site").is_some_and(|site| site == "same-site" || site == "cross-site") {
         return origin.or(Some("null"));
+    }
+    // Without TLS, browsers send no `Sec-Fetch-*`. Then only a navigation may come from no page.
+    let navigates = headers.get(ACCEPT).is_some_and(|types| types.as_bytes().starts_with(b"text/html"));
+    let tells = headers.contains_key("sec-fetch-site") || headers.contains_key("sec-fetch-mode");
+    if origin.is_none() && is_browser(headers) && !tells && !navigates {
+        return Some("null");
     }
     origin.filter(|origin| !is_own(origin, headers))
 }

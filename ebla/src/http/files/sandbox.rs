@@ -7,9 +7,7 @@
 use crate::http::answers::Answer;
 use crate::http::percent::encode;
 use crate::operations::rows::BYTES;
-use axum::http::header::{
-    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ORIGIN, VARY,
-};
+use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
 use ebla_files::File;
@@ -24,7 +22,8 @@ pub fn guard(answer: Answer) -> Response {
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("private, no-cache"));
     // What a browser has cached for an `<img>` lacks the CORS headers that a script needs.
-    headers.insert(VARY, ORIGIN.into());
+    // And the next user of a browser must not get the files of the last one.
+    headers.insert(VARY, HeaderValue::from_static("origin, authorization, cookie"));
     response
 }
 
