@@ -34,6 +34,11 @@ const REPORTED: [&str; 8] = [
     "TimeZone",
 ];
 
+/// The end of a token can interrupt a commit, so its code is `transaction_resolution_unknown`.
+fn interrupted(why: &Error) -> Error {
+    refusal("08007", format!("the connection ends, and a statement in flight may have committed: {why}"))
+}
+
 /// The Postgres port of a worker.
 pub struct Server {
     engine: Arc<Engine>,
@@ -71,7 +76,7 @@ impl Server {
                 wire.send(b'K', |out| out.extend(key));
                 let ended = tokio::select! {
                     biased;
-                    refusal = token_end => Err(refusal),
+                    why = token_end => Err(interrupted(&why)),
                     ended = serve(&mut wire, session, stop) => ended,
                 };
                 self.cancellers().remove(&key);
