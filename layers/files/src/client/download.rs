@@ -124,6 +124,7 @@ impl Source {
                 format!("the file {path:?} has changed, and its old version is gone: get it again"),
             )
         };
+        let mut is_renewed = false;
         loop {
             let request = Request::Chunk { upload, part: piece.part, number: piece.number };
             let error = match self.bucket.send(path, (request, Bytes::new()), Some(at)).await {
@@ -147,8 +148,9 @@ impl Source {
             if error.reason() == Reason::Corrupt {
                 return Err(error);
             }
-            (upload, at) = (now.row.upload, now.at);
-            self.at.fetch_max(at.0, Ordering::Relaxed);
+            self.at.fetch_max(now.at.0, Ordering::Relaxed);
+            // The wait for a rate limit may outlast the retention each time. A chunk never changes, so the newest will do.
+            (upload, at, is_renewed) = (now.row.upload, if is_renewed { Hlc::MIN } else { now.at }, true);
         }
     }
 }

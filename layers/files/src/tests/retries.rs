@@ -1,12 +1,12 @@
-//! A write loses its answer, and another client changes the path before the retry.
+//! Calls that need several tries. Mostly a write loses its answer, and another client changes the path before the retry.
 
 use super::world::{World, dialect};
 use crate::record::{decode, encode};
 use crate::request::{Once, Request};
-use crate::{Attributes, Bucket, Condition, File, PutOptions, Result, bad_request};
+use crate::{Attributes, Bucket, Condition, File, GetOptions, PutOptions, Result, bad_request};
 use ebla_client::{Error, Hlc, Reason, v1};
-use futures::FutureExt as _;
 use futures::executor::block_on;
+use futures::{FutureExt as _, TryStreamExt as _};
 use std::sync::{Arc, OnceLock};
 
 async fn put(bucket: &Bucket, bytes: &[u8]) -> Result<File> {
@@ -73,4 +73,18 @@ fn a_retry_does_not_run_if_its_receipt_may_have_expired() {
         world.state().run(dialect().decode(&edit).unwrap(), Default::default()).is_some()
     };
     assert_eq!([1, 999_000].map(runs), [false, true]);
+}
+
+#[test]
+fn a_download_ends_although_each_call_outlasts_the_retention() {
+    let world = World::new(1, 0.0);
+    block_on(put(&world.bucket(), &[1; 9])).unwrap();
+    let link = move |wire: v1::EditRequest| {
+        let mut state = world.state();
+        state.kept.clear();
+        assert!(state.now < Hlc::new(1, 1_000), "the download makes no progress");
+        std::future::ready(state.serve(&wire)).boxed()
+    };
+    let download = block_on(Bucket::new("b", Arc::new(link)).get_file("a", GetOptions::default())).unwrap();
+    assert_eq!(block_on(download.map_ok(Vec::from).try_concat()).unwrap(), [1; 9]);
 }
