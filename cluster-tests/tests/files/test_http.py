@@ -173,6 +173,9 @@ class Http(unittest.TestCase):
             self.ask("DELETE files/a")
         self.ask("PUT files/a", b"another write", idempotency_key="k")
         self.assertEqual(self.ask("GET files/a").body, b"another write")
+        unless = {"if_none_match": json.dumps(sha256(b"x"))}
+        for key, status in ("k", 200), ("k", 200), ("new", 412):
+            self.ask("PUT files/a", b"x", status, idempotency_key=key, **unless)
         wait(lambda: not self.listed("uploads"))
 
     def test_an_upload_resumes_or_is_aborted(self):

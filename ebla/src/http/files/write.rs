@@ -17,7 +17,7 @@ use axum::response::IntoResponse as _;
 use ebla_client::{Error, Reason};
 use ebla_files::limits::FILE_BYTES_MAX;
 use ebla_files::web::HEADERS;
-use ebla_files::{Attributes, Bucket, Condition, FileClient as _, Labels, PutOptions, Stored};
+use ebla_files::{Attributes, Bucket, Condition, FileClient as _, Hash, Labels, PutOptions, Stored};
 
 /// `ebla file put`.
 pub async fn put(returns: Returns<StoredObject>, call: Call, body: Body) -> Answer {
@@ -52,7 +52,7 @@ async fn store(mut call: Call, sender: &mut Sender) -> Result<Stored, Trouble> {
     options.attributes = Attributes::new(content_type(&call.headers, &path)?, meta(&call.headers)?);
     options.attributes.gateway = stored_headers(&call.headers);
     let bucket = idempotent(&call, &table).await?.with_ack(ack).admit()?;
-    options.condition = condition(&call.headers, &bucket, &path).await?;
+    options.condition = condition(&call, &bucket, &path).await?;
     let mut writer = bucket.writer(&path, options).await?;
     writer.copy(sender.bytes(), offset, |_| ()).await.map_err(interrupted)?;
     Ok(writer.commit(Labels::new()).await?)
@@ -64,7 +64,7 @@ pub async fn delete(returns: Returns<DeletedFile>, mut call: Call) -> Answer {
     let ack = call.query.take("ack", parse::ack)?;
     call.query.end()?;
     let bucket = idempotent(&call, &table).await?.with_ack(ack);
-    let ts = bucket.delete_file(&path, condition(&call.headers, &bucket, &path).await?).await?;
+    let ts = bucket.delete_file(&path, condition(&call, &bucket, &path).await?).await?;
     Ok(json(returns, &DeletedFile { path, deleted: ts.is_some(), ts: ts.map(|ts| ts.0.to_string()) }))
 }
 
@@ -87,12 +87,14 @@ async fn idempotent(call: &Call, table: &str) -> Result<Bucket, Trouble> {
 }
 
 /// What the leader must check at the commit.
-async fn condition(headers: &HeaderMap, bucket: &Bucket, path: &str) -> Result<Condition, Error> {
-    let conditions = Conditions::of(headers);
+async fn condition(call: &Call, bucket: &Bucket, path: &str) -> Result<Condition, Error> {
+    let conditions = Conditions::of(&call.headers);
     if let Some(condition) = conditions.for_any_file() {
         return Ok(condition);
     }
-    conditions.for_file(bucket.describe_file(path, None).await?.as_ref()).ok_or_else(|| {
+    // A retry must reach the leader, whose receipt answers before any condition. No file has this hash.
+    let never = call.idempotency_token(&[]).map(|_| Condition::Sha256(Hash::default()));
+    conditions.for_file(bucket.describe_file(path, None).await?.as_ref()).or(never).ok_or_else(|| {
         let hint = format!(
             "the file {path:?} does not satisfy the conditional headers; nothing was changed: check its ETag"
         );

@@ -6,7 +6,7 @@ use super::{Bucket, PutOptions, Stored, dated};
 use crate::bug::{Bug, is_seeded};
 use crate::file::{Condition, File, Hash, Labels, Part, Upload, UploadId};
 use crate::limits::{CHUNK_BYTES, SILENCE_MAX};
-use crate::record::{CHUNK, Parts};
+use crate::record::{CHUNK, Parts, encode};
 use crate::request::{Commit, Request};
 use crate::{Result, bad_request};
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -76,7 +76,7 @@ impl Writer {
             (&self.options, self.offset - self.resumed_at);
         if let Some(token) = &mut self.bucket.token {
             let content = sha256.unwrap_or_else(|| Hash(self.sent.clone().finalize().into()));
-            *token = derived_token(*token, &content.0);
+            *token = derived_token(*token, &encode(&(content, &self.options.attributes), &[]));
         }
         let file = match self.flush().await? {
             Some(mut window) => {
