@@ -19,7 +19,8 @@ pub struct Rig {
     pub shell: Shell,
     /// Where devices sync.
     url: String,
-    pub relay: Relay,
+    /// Stands before every server and the HTTP port, in the event `retry`.
+    pub relay: Option<Relay>,
     pub worker: Node,
     /// The disk of the first server, in the event `full_disk`.
     pub small_disk: Option<SmallDisk>,
@@ -59,15 +60,13 @@ impl Rig {
             (1..=Self::SERVERS).map(|id| new_server(&cluster, &format!("server-{id}"))).collect();
         let shell = Shell { cli: cluster.cli(), timeout: PATIENCE / 2 };
         let url = format!("http://{http}");
-        Ok(Self { shell, url, relay: Relay::default(), worker, small_disk: None, cluster })
+        Ok(Self { shell, url, relay: None, worker, small_disk: None, cluster })
     }
 
     fn install_relay(&mut self) -> Result<()> {
-        for server in &mut self.cluster.servers {
-            server.address = self.relay.forward(&server.address)?;
-            server.add_flags(&["--advertise", &server.address.clone()]);
-        }
-        self.url = format!("http://{}", self.relay.forward(self.url.trim_start_matches("http://"))?);
+        let relay = self.relay.insert(Relay::default());
+        self.cluster.servers.iter_mut().try_for_each(|server| put_behind(relay, server))?;
+        self.url = format!("http://{}", relay.forward(self.url.trim_start_matches("http://"))?);
         Ok(())
     }
 
@@ -100,6 +99,9 @@ impl Rig {
     /// Starts a further server, and returns its id.
     pub fn add_server(&mut self, name: &str) -> Result<u64> {
         let mut server = new_server(&self.cluster, name);
+        if let Some(relay) = &self.relay {
+            put_behind(relay, &mut server)?;
+        }
         server.start()?;
         self.cluster.servers.push(server);
         self.server_id(self.cluster.servers.len() - 1)
@@ -188,6 +190,13 @@ fn clock_file(node: &Node) -> PathBuf {
 fn new_server(cluster: &Cluster, name: &str) -> Node {
     let server = Node::server(cluster.place.path(), name, &free_address(), &cluster.master_endpoints());
     secured(server).with_pages(&free_address())
+}
+
+fn put_behind(relay: &Relay, server: &mut Node) -> Result<()> {
+    let address = relay.forward(&server.address)?;
+    server.add_flags(&["--advertise", &address]);
+    server.address = address;
+    Ok(())
 }
 
 fn secured(mut node: Node) -> Node {

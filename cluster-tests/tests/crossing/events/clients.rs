@@ -11,7 +11,7 @@ use std::thread;
 
 /// A write commits, and its answer is lost. The client's retry neither repeats the write nor undoes a later one.
 pub fn retry(world: &mut World) -> Result<()> {
-    let relay = world.rig.relay.clone();
+    let relay = world.rig.relay.clone().context("the rig has no relay")?;
     world.each("lose the answers of a put, an add and a delete", |subject| {
         let key = format!("bob/{:016x}", subject.rng.draw());
         let put = Write::put(&key, &mut subject.rng);

@@ -51,7 +51,6 @@ pub fn clocks(world: &mut World) -> Result<()> {
     shift_clock(world.rig.server(0), HOUR_MS)?;
     shift_clock(world.rig.server(1), -HOUR_MS)?;
     shift_clock(&world.rig.worker, 2 * HOUR_MS)?;
-    world.second_event()?;
     let (ahead, behind) = (world.rig.server_id(0)?, world.rig.server_id(1)?);
     for leaders in [[ahead, behind], [behind, ahead]] {
         world.each("write under leaders with wrong clocks", |subject| {
@@ -61,6 +60,7 @@ pub fn clocks(world: &mut World) -> Result<()> {
         })?;
     }
     scan_with_a_leader_ahead(world, ahead)?;
+    world.second_event()?;
     shift_clock(world.rig.server(0), 0)?;
     shift_clock(world.rig.server(1), 0)?;
     shift_clock(&world.rig.worker, 0)
