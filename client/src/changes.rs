@@ -70,7 +70,10 @@ impl Client {
                 }
             }
         };
-        self.at_leader(table, convert::route_key(ops), call).await
+        // If this machine's clock is wrong, the caller's next try gets a token with the cluster's time.
+        self.at_leader(table, convert::route_key(ops), call).await.inspect_err(|error| {
+            self.shared.learns_time(error);
+        })
     }
 
     /// The first key of a table, wrapped by a master key; none if the table is not encrypted.
