@@ -59,6 +59,8 @@ struct Plan {
     definitions: Definitions,
     /// The last change of a row, if an offline replica pushed it or it is a count that includes a push.
     pushed: BTreeMap<Bytes, Dropped>,
+    /// What others added to such a count, and when they did so last.
+    added: BTreeMap<Bytes, (i64, Hlc)>,
 }
 
 impl Client {
@@ -139,16 +141,23 @@ impl Client {
         let mut unforced = BTreeSet::new();
         for (key, dropped) in plan.pushed {
             if force && !matches!(dropped.change, Change::Counter(_)) {
+                plan.added.remove(&key);
                 plan.rows.insert(key.clone(), dropped);
             } else {
                 replayed.newer.push(key.clone());
             }
             unforced.insert(key);
         }
-        let writes = plan.rows.into_iter().map(|(key, dropped)| {
-            let batch = dropped.batch(&key, now_ms, force && !unforced.contains(&key));
-            self.again(table, key, batch)
-        });
+        let mut batches = BTreeMap::new();
+        for (key, dropped) in plan.rows {
+            batches.insert(key.clone(), dropped.batch(&key, now_ms, force && !unforced.contains(&key)));
+        }
+        for (key, (delta, ts)) in plan.added {
+            let condition = (!batches.contains_key(&key)).then_some(Condition::NotAfter(ts));
+            let batch = batches.remove(&key).unwrap_or_default();
+            batches.insert(key.clone(), batch.op(condition, Action::Add { key, delta }));
+        }
+        let writes = batches.into_iter().map(|(key, batch)| self.again(table, key, batch));
         let mut writes = stream::iter(writes).buffer_unordered(REPLAYS_IN_FLIGHT);
         while let Some(newer) = writes.try_next().await? {
             match newer {
@@ -165,11 +174,13 @@ impl Client {
         Ok(())
     }
 
-    /// Returns the key if the row has a newer version.
+    /// Returns the key if the row has a newer version, or is no counter for an add.
     async fn again(&self, table: &str, key: Bytes, batch: Batch) -> Result<Option<Bytes>, Error> {
         match self.write(table, batch, WriteOptions::default()).await {
             Ok(outcome) => outcome.committed().map(|_| None),
-            Err(error) if error.reason() == Reason::ConditionFailed => Ok(Some(key)),
+            Err(error) if matches!(error.reason(), Reason::ConditionFailed | Reason::NotACounter) => {
+                Ok(Some(key))
+            }
             Err(error) => Err(error),
         }
     }
@@ -208,13 +219,24 @@ impl Plan {
                         KeyRange::new(row.key, non_empty(to)).map_err(|_| BadRequest::InvertedRange)?;
                     self.rows.retain(|key, _| !range.contains(key));
                     self.pushed.retain(|key, _| !range.contains(key));
+                    self.added.retain(|key, _| !range.contains(key));
                     self.deleted.push((range, ts));
                 }
                 Some(_) if self.definitions.hides(&row.key) => {}
                 Some(change) => {
-                    let counts_push =
-                        self.pushed.remove(&row.key).is_some() && matches!(change, Change::Counter(_));
-                    let rows = if is_push || counts_push { &mut self.pushed } else { &mut self.rows };
+                    let rows = match (self.pushed.remove(&row.key).map(|pushed| pushed.change), &change) {
+                        _ if is_push => &mut self.pushed,
+                        (Some(before), Change::Counter(count)) => {
+                            let before = if let Change::Counter(before) = before { before } else { 0 };
+                            let added = self.added.entry(row.key.clone()).or_default();
+                            *added = (added.0.wrapping_add(count.wrapping_sub(before)), ts);
+                            &mut self.pushed
+                        }
+                        _ => {
+                            self.added.remove(&row.key);
+                            &mut self.rows
+                        }
+                    };
                     rows.insert(row.key, Dropped { ts, change, expires_ms: row.expires_ms });
                 }
                 None => {
@@ -301,6 +323,7 @@ mod tests {
         let left: Vec<(&[u8], u64)> = plan.rows.iter().map(|(key, row)| (&key[..], row.ts.0)).collect();
         assert_eq!(left, [(&b"a/n"[..], 1), (&b"a/x"[..], 3)]);
         assert_eq!(Vec::from_iter(plan.pushed.into_keys()), ["a/n", "a/y"]);
+        assert_eq!(Vec::from_iter(plan.added.into_values()), [(100, Hlc(3))]);
     }
 
     #[test]

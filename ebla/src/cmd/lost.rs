@@ -235,7 +235,7 @@ async fn replay(global: &Global, args: ReplayLost) -> anyhow::Result<()> {
     if !replayed.newer.is_empty() {
         let newer = counted(replayed.newer.len() as u64, "row", "rows");
         note(&format!("left out {newer}, because newer versions exist: --force replaces those"));
-        note("rows that offline replicas pushed are left out too: each device still has its writes");
+        note("the list also has the rows that offline replicas pushed: see docs/runbook.md");
     }
     if others > 0 {
         note(&format!("left out {others}, because newer or equal ones exist: --force writes them, too"));
