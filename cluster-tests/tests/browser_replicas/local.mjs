@@ -204,11 +204,16 @@ const cases = {
     await old.set('pending', '2')
     socket.receive({ type: 'error', reason: 'READ_ONLY', message: 'migrated' })
     await reaches(old, { state: 'failed', pending: 1 })
+    const early = await create({ table: 'after' })
+    await (await serve(early)).take(early, 1)
     const moved = await create({ table: 'after', formerTables: ['before'] })
     await serve(moved, { since: '', rows: [['converted', '1.0', 3]], deleted: ['missing'], receipt: null, resynced: true })
     await reaches(moved, { conflicts: 2 })
     equal((await moved.conflicts()).map(({ reason, rows }) => [reason, ...rows.map(row => row.key)]), [['lost', 'missing'], ['unknown', 'pending']])
     equal(await reasonOf(old.set('late', '')), 'BAD_REQUEST')
+    has(await (await create({ table: 'after' })).status(), { conflicts: 2 })
+    await remove({ table: 'after', prefix: '' })
+    equal((await indexedDB.databases()).filter(({ name }) => /before|after/.test(`${name}`)), [])
   },
 
   async 'a conflict object replaces only the value that it shows'() {

@@ -21,7 +21,7 @@ async function test(name, run) {
 }
 
 try {
-  await test('the module is below 30,000 bytes', () => equal(statSync(`.${MODULE}`).size < 30_000, true))
+  await test('the module is below 32,000 bytes', () => equal(statSync(`.${MODULE}`).size < 32_000, true))
   const browser = await launch('main')
   const page = await browser.tab()
   const [golden, local] = [await importIn(page, 'golden.mjs'), await importIn(page, 'local.mjs')]

@@ -218,8 +218,13 @@ export type addConflict = (tx: Tx, conflict: Refused) => Promise<void>
 export type conflictsOf = (tx: Tx, unseen: Map<Key, Wire>) => Promise<Conflict[]>
 export type resolve = (tx: Tx, shown: Pick<Conflict, 'conflict' | 'rows'>, keep: string) => Promise<void>
 export type scopeOf = (table: string, prefix: string, readOnly?: boolean) => string
-/** The names that the database may have, that of a new one first. Release 0.3.0 spelled the prefix as a `Key`. */
-export type namesOf = (options: Options) => string[]
+/** Reads the state of a database without creating it. */
+export type peek = (name: string) => Promise<State | undefined>
+/**
+ * The databases that hold this replica, those with unsynced work first, and then the name of a new one. A moved replica keeps its
+ * name, and release 0.3.0 spelled the prefix as a `Key`.
+ */
+export type namesOf = (options: Options) => Promise<string[]>
 export type statusOf = (state: State) => Status
 /** Holds a Web Lock during `work`. An insecure context has no locks, and each tab connects. */
 export type lock = <R>(name: string, options: LockOptions, work: () => Promise<R>) => Promise<R>

@@ -14,7 +14,7 @@ export interface Options {
   table: string
   /**
    * The tables from which `table` was migrated. A replica of one of them moves to `table`, and its pending writes become `unknown`
-   * conflicts. Its database keeps its name, so keep this option.
+   * conflicts. Its database keeps its name. If `table` has a replica too, `open` prefers one with pending writes or conflicts.
    */
   formerTables?: string[]
   /** Every key begins with it. Unless the replica is read-only, it must lie within one row group. */

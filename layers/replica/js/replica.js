@@ -273,9 +273,11 @@ async function rescue(tx, before, loss, kept) {
 		const differs = !same(mine, base) && (loss !== 'moved' || base === null)
 		if (added === 0n || !(differs || (added && loss === 'above'))) continue
 		const count = decode(mine ?? null)
-		const delta = added ?? (typeof count === 'bigint' ? count : null)
+		// Without a receipt, a counter that exists may include some of the adds.
+		const adds = added && (loss === 'above' || base === null)
+		const delta = adds ? added : typeof count === 'bigint' ? count : null
 		const ops = writes.get(number) ?? []
-		if (!added) ops.push({ key: toWire(key), base, ...(mine === null || delta !== null ? { type: 'delete' } : { type: 'set', value: mine }) })
+		if (!adds) ops.push({ key: toWire(key), base, ...(mine === null || delta !== null ? { type: 'delete' } : { type: 'set', value: mine }) })
 		if (delta !== null) ops.push({ type: 'add', key: toWire(key), delta: `${delta}` })
 		writes.set(number, ops)
 	}
@@ -417,17 +419,35 @@ const lock = async (name, options, work) => navigator.locks?.request(name, optio
 /** @type {T.scopeOf} */
 const scopeOf = (table, prefix, readOnly) => `ebla${readOnly ? '-read-only' : ''}:${table}:${prefix}`
 
+/** @type {T.peek} */
+async function peek(name) {
+	const request = indexedDB.open(name)
+	request.onupgradeneeded = () => request.transaction?.abort()
+	const db = await result(request)
+	try {
+		return await result(db.transaction('meta').objectStore('meta').get(0))
+	} finally {
+		db.close()
+	}
+}
+
 /** @type {T.namesOf} */
-function namesOf({ table, formerTables = [], prefix, readOnly, name }) {
+async function namesOf({ table, formerTables = [], prefix, readOnly, name }) {
 	if (name !== undefined) return [name]
 	check(table, 'table or name is required')
 	const spellings = [unpack(pack(prefix)), pack(prefix)].filter(text => typeof text === 'string')
-	return [table, ...formerTables].flatMap(each => [...new Set(spellings)].map(text => scopeOf(each, text, readOnly)))
+	const scopes = [table, ...formerTables].map(each => scopeOf(each, pack(prefix), readOnly))
+	const found = []
+	for (const { name = '' } of (await indexedDB.databases?.()) ?? [{ name: scopes[0] }]) {
+		const state = spellings.some(text => name === scopeOf(name.split(':')[1], text, readOnly)) && (await peek(name).catch(() => {}))
+		if (state && scopes.includes(state.scope)) found.push({ name, rank: (state.pending || state.conflicts ? 0 : 2) + +(state.scope !== scopes[0]) })
+	}
+	return [...found.sort((a, b) => a.rank - b.rank).map(each => each.name), scopeOf(table, spellings[0], readOnly)]
 }
 
 /** @type {typeof T.remove} */
 export async function remove(options) {
-	await Promise.all(namesOf(options).map(name => result(indexedDB.deleteDatabase(name))))
+	for (const name of await namesOf(options)) await result(indexedDB.deleteDatabase(name))
 }
 
 /** @type {typeof T.open} */
@@ -437,9 +457,7 @@ export async function open(options) {
 	const urls = [url].flat()
 	check(table && urls.length, 'table and url are required')
 	const [scope, ...formerScopes] = [table, ...formerTables].map(each => scopeOf(each, prefix, readOnly))
-	const names = namesOf(options)
-	const existing = names.length > 1 ? await indexedDB.databases() : []
-	const name = names.find(name => existing.some(db => db.name === name)) ?? names[0]
+	const [name] = await namesOf(options)
 	const closing = new AbortController()
 	const { signal } = closing
 	const channel = new BroadcastChannel(name)

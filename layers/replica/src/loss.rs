@@ -43,6 +43,8 @@ impl Loss {
             Self::Unknown => mine != theirs,
             Self::Moved => mine.is_some() && theirs.is_none(),
         };
+        // Without a receipt, a counter that exists may include some of the adds.
+        let added = added.filter(|sum| matches!(self, Self::Above(_)) || theirs.is_none() || *sum == 0);
         let base = Base::Seen(theirs);
         match (added, mine) {
             _ if !is_lost || added == Some(0) => Vec::new(),

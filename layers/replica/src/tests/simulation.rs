@@ -1,4 +1,4 @@
-//! Random walks through the world. `REPLICA_SEEDS` says how many.
+//! Random walks through the world. `REPLICA_SEEDS` says how many, and `REPLICA_SEED` traces one.
 
 use super::world::{Checked, World};
 use crate::bug::{Bug, SEEDED};
@@ -33,6 +33,10 @@ enum Step {
     Decide,
 }
 
+fn only_seed() -> Option<u64> {
+    std::env::var("REPLICA_SEED").ok()?.parse().ok()
+}
+
 fn walk(seed: u64) -> Checked {
     use Step::*;
     let (mut world, mut dice, mut writes) = (World::new(), SmallRng::seed_from_u64(seed), 0);
@@ -60,6 +64,9 @@ fn walk(seed: u64) -> Checked {
         writes += usize::from(step == Write);
         if step != Write || writes <= WRITES_MAX {
             take(&mut world, step, &mut dice)?;
+            if only_seed().is_some() {
+                println!("{step:?}: {}", world.describe());
+            }
             world.check()?;
         }
     }
@@ -176,8 +183,9 @@ fn traces() -> Checked {
 #[test]
 fn the_invariants_hold() {
     assert_eq!(traces(), Ok(()));
-    for seed in 0..std::env::var("REPLICA_SEEDS").map_or(300, |seeds| seeds.parse().unwrap()) {
-        assert_eq!(walk(seed), Ok(()), "seed {seed}");
+    let count = std::env::var("REPLICA_SEEDS").map_or(300, |seeds| seeds.parse().unwrap());
+    for seed in only_seed().map_or(0..count, |seed| seed..seed + 1) {
+        assert_eq!(walk(seed), Ok(()), "REPLICA_SEED={seed}");
     }
 }
 

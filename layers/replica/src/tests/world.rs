@@ -37,6 +37,8 @@ pub(super) struct World {
     promised: Vec<i64>,
     pub(super) went_back: bool,
     pub(super) lost_receipts: bool,
+    /// A replica whose receipt was deleted may miss the restore of a disk snapshot.
+    may_miss_loss: bool,
 }
 
 impl World {
@@ -53,11 +55,22 @@ impl World {
             promised: vec![0],
             went_back: false,
             lost_receipts: false,
+            may_miss_loss: false,
         }
     }
 
     pub(super) fn position(&self, replica: usize) -> Position {
         self.replicas[replica].store.head().unwrap().position
+    }
+
+    /// The table and the first replica, for a trace.
+    pub(super) fn describe(&self) -> String {
+        let (store, Version { ts, rows, receipts, .. }) = (&self.replicas[0].store, self.table.newest());
+        let (receipts, is_snapshot) =
+            (Vec::from_iter(receipts.values().map(|receipt| receipt.number)), self.table.is_snapshot);
+        let [theirs, mine] = [rows, &synced(store)].map(|rows| count(rows.get(COUNTER)));
+        let head = serde_json::to_string(&store.head().unwrap()).unwrap();
+        format!("table at {ts}: {theirs:x} {receipts:?} {is_snapshot}; replica: {mine:x} {head}")
     }
 
     /// With a key, the write also sets or deletes that row.
@@ -270,8 +283,8 @@ impl World {
                     require(self.went_back || effects & digit == 0, "a refused write took effect")?;
                 }
             }
-            // Receipts that are deleted after a snapshot leave no sign of it.
-            if is_alone && !(self.table.is_snapshot && self.lost_receipts) {
+            self.may_miss_loss |= self.table.is_snapshot && self.lost_receipts;
+            if is_alone && !self.may_miss_loss {
                 require(
                     promised & !(shown | conflicts | self.refused) == 0,
                     "a replica has lost its user's work",
