@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 /// A copy that has left this server with nothing open.
+#[derive(Clone)]
 pub(crate) struct Finished {
     pub(crate) table: TableId,
     pub(crate) copy: ReplicaId,

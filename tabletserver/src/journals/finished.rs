@@ -41,11 +41,15 @@ impl Finished {
 
 /// Tells leaders of the copies that are finished. Those of which their logs do not say it yet are told again.
 pub(super) async fn tell_leaders(node: &Arc<Node>) {
-    let finished = std::mem::take(&mut *node.journals.finished());
+    let finished = node.journals.finished().clone();
+    if !finished.is_empty() {
+        // The removal of their journals must be durable first.
+        node.journals.sync().await;
+    }
     for copy in finished {
         let is_over = copy.since.elapsed() >= limits::FINISHED_TOLD_FOR || copy.is_known(node).await;
-        if !is_over {
-            node.journals.finished().push(copy);
+        if is_over {
+            node.journals.finished().retain(|other| (other.copy, other.since) != (copy.copy, copy.since));
         }
     }
 }

@@ -85,10 +85,15 @@ impl Journals {
         }
     }
 
-    /// The tables of which this server has a journal: of a copy that is here, or of one that has left.
+    /// The tables of which this server has a journal: of a copy that is here, or of one that has left. A finished
+    /// copy counts until its leaders know of it, so that a decommission waits for that.
     #[must_use]
     pub fn held_tables(&self, node: &Node) -> BTreeSet<TableId> {
         let mut tables: BTreeSet<TableId> = self.left().values().copied().collect();
+        let routes = node.routes.look();
+        tables.extend(
+            self.finished().iter().map(|copy| copy.table).filter(|id| routes.table_of(*id).is_some()),
+        );
         let directory = node.directory.load();
         tables.extend(directory.tablets().filter(|copy| copy.journal().is_some()).map(|copy| copy.table));
         tables

@@ -112,7 +112,7 @@ impl Journals {
     }
 
     /// Waits until everything is durable that was written before.
-    async fn sync(&self) {
+    pub(super) async fn sync(&self) {
         let (done, durable) = oneshot::channel();
         let tell = move || {
             let _ = done.send(());
@@ -272,12 +272,11 @@ impl LeftJournals {
         }
     }
 
-    /// Forgets a journal. When that is durable, its copy is finished.
+    /// Forgets a journal. Its copy is finished.
     fn forget(&self, tablet: TabletId, found: &Found) {
         let Some(Left { table, copy, range, .. }) = found.left.clone() else { return };
-        let node = Arc::clone(&self.node);
-        let tell = move || node.journals.finished().push(Finished::new(table, copy, range));
-        self.node.journals.disk().write(tablet, vec![JournalChange::Remove], Some(Box::new(tell)));
+        self.node.journals.forget(tablet);
+        self.node.journals.finished().push(Finished::new(table, copy, range));
     }
 
     /// Whether nothing was written to a journal since it was read. Its last record may be on its way to the
