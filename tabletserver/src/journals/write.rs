@@ -265,12 +265,19 @@ impl Node {
     /// Gives the write to other copies until enough of them have it on disk, or time is up. Tells the level
     /// that was reached.
     async fn spread(&self, journal: &CopyJournal, id: OpId, copies: u8, write: &CheckedWrite) -> AckLevel {
-        let (others, mut asked) = (journal.others(self), None);
+        let (mut asked, mut held) = (None, 1);
         // The client is to hear of the level that was reached before it gives up.
         let now = self.clock.tick();
         let left_ms = write.deadline.ms_since(now);
         let until = now.plus_ms((left_ms / 4 * 3).max(left_ms.saturating_sub(1_000)));
         loop {
+            // After a split or merge, the operation continues in the journal of the successor.
+            let is_closed = journal.is_closed();
+            let successor = is_closed.then(|| self.replica_of(&write.table, route_key(&write.ops)).ok());
+            let successor = successor.flatten().filter(|tablet| fits(&write.ops, &tablet.range));
+            let has_left = is_closed && successor.is_none();
+            let journal = successor.as_ref().and_then(|it| it.journal()).map_or(journal, |it| &**it);
+            let others = journal.others(self);
             let heard = journal.heard.notified();
             tokio::pin!(heard);
             heard.as_mut().enable();
@@ -284,9 +291,9 @@ impl Node {
                 asked = Some(Instant::now());
                 others.iter().for_each(|other| journal.ask_kept(self, *other));
             }
-            let held = 1 + journal.with(|open| open.ways.keepers(id)).unwrap_or(0);
-            let held = u8::try_from(held).unwrap_or(u8::MAX);
-            if held >= copies || self.clock.tick() >= until {
+            let keepers = 1 + journal.with(|open| open.ways.keepers(id)).unwrap_or(0);
+            held = u8::try_from(keepers).unwrap_or(u8::MAX).max(held);
+            if held >= copies || has_left || self.clock.tick() >= until {
                 return if held > 1 { AckLevel::Copies(held.min(copies)) } else { AckLevel::Local };
             }
             let _ = tokio::time::timeout(limits::RETRY_PAUSE, heard).await;
