@@ -4,7 +4,6 @@ use crate::error::{Failure, Result, SQLSTATE, failure};
 use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Outcome, Reason, WriteOptions, v1};
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
-use ebla_proto::clock::wall_ms;
 use ebla_schema::is_seeded;
 use std::collections::BTreeMap;
 
@@ -57,10 +56,13 @@ pub(super) fn duplicate(key: &[u8]) -> Failure {
     failure(Reason::ConditionFailed, "23505", hint)
 }
 
-pub(super) fn batch<'a>(changes: impl IntoIterator<Item = &'a Change>) -> Batch {
-    changes.into_iter().fold(Batch::new(), |batch, Change { expected, row, deletes }| {
+/// Servers count a time to live from the cluster's time, which may differ from the clock of this machine.
+pub(super) async fn batch(client: &Client, table: &str, changes: Vec<&Change>) -> Result<Batch> {
+    let expires = changes.iter().any(|change| !change.deletes && change.row.expires_ms > 0);
+    let now_ms = if expires { client.now(table).await?.ms() } else { 0 };
+    Ok(changes.into_iter().fold(Batch::new(), |batch, Change { expected, row, deletes }| {
         let (key, ttl_ms) =
-            (row.key.clone(), (row.expires_ms > 0).then(|| row.expires_ms.saturating_sub(wall_ms()).max(1)));
+            (row.key.clone(), (row.expires_ms > 0).then(|| row.expires_ms.saturating_sub(now_ms).max(1)));
         let action = if *deletes {
             Action::Delete { key, cause: Cause::Deleted }
         } else {
@@ -72,7 +74,7 @@ pub(super) fn batch<'a>(changes: impl IntoIterator<Item = &'a Change>) -> Batch 
             Expected::Unique | Expected::Absent => Some(Condition::Absent),
         };
         batch.op(condition, action)
-    })
+    }))
 }
 
 /// The operation whose condition has failed.
@@ -148,11 +150,10 @@ impl Changes {
         if self.is_empty() {
             return Ok(());
         }
+        let batch = batch(client, &self.table, self.rows.values().collect()).await?;
         progress.unknown = self.rows.len();
-        let written = client
-            .write(&self.table, batch(self.rows.values()), WriteOptions::default())
-            .await
-            .and_then(Outcome::committed);
+        let written =
+            client.write(&self.table, batch, WriteOptions::default()).await.and_then(Outcome::committed);
         progress.settle(self.rows.len(), written.as_ref().err());
         written.map(drop).map_err(|error| match failed_operation(&error).and_then(|place| self.rows.values().nth(place)) {
             Some(change) => change.conflict(),

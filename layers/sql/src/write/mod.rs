@@ -180,9 +180,9 @@ impl Write {
                 bytes <= BATCH_BYTES_MAX
             };
             let sent: Vec<_> = changes.drain(..changes.iter().take_while(fits).count().max(1)).collect();
+            let batch = batch(&reading.client, &self.target.0.name, sent.iter().collect()).await?;
             progress.unknown += sent.len();
-            let parts =
-                reading.client.write_split(&self.target.0.name, batch(&sent), WriteOptions::default()).await;
+            let parts = reading.client.write_split(&self.target.0.name, batch, WriteOptions::default()).await;
             let mut failure = None;
             for mut part in parts.inspect_err(|error| progress.settle(sent.len(), Some(error)))? {
                 let error = part.result.and_then(Outcome::committed).err();
