@@ -15,12 +15,13 @@ use ebla_kernel::op::Op;
 use ebla_kernel::range::KeyRange;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// The right to advance one part.
 pub struct Claim {
     pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) feed: Feed,
+    pub(crate) watermark_checked: OnceLock<()>,
     state: Mutex<State>,
     /// Renewals and steps write the same row.
     turn: futures::lock::Mutex<()>,
@@ -46,6 +47,7 @@ impl Claim {
         let claim = Self {
             cluster,
             feed,
+            watermark_checked: OnceLock::new(),
             state: Mutex::new(State { part, written, is_in_doubt: false }),
             turn: Default::default(),
         };

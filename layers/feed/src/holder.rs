@@ -7,6 +7,7 @@ use crate::cluster::Page;
 use crate::limits::{BATCH_BYTES, BATCH_ROWS};
 use crate::pure::{Progress, Step};
 use crate::sink::{Batch, Sink};
+use crate::watermark;
 use ebla_client::{Error, Hlc, Reason, v1};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::hooks::SCHEMA;
@@ -46,6 +47,9 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     async fn step(&mut self) -> Result<bool> {
+        if self.sink.table(&self.range).is_some() {
+            watermark::check(self.claim).await?;
+        }
         let rest = match self.progress.step.clone().filter(|_| !is_seeded(Bug::StepUnrecorded)) {
             Some(step) => self.resume(step).await?,
             None => self.begin().await?,
@@ -141,6 +145,9 @@ impl Walk<'_> {
     /// then on, the positions of the sink reveal a loss (f8).
     async fn apply(&mut self, batch: Batch) -> Result<()> {
         let (claim, sink) = (self.claim, self.sink);
+        if sink.table(&self.range).is_some() {
+            watermark::raise(claim).await?;
+        }
         let is_degraded = claim.feed.table_spec().policy() == v1::Policy::Degraded;
         let Some((table, keys)) = sink.table(&self.range).filter(|_| is_degraded) else {
             return sink.apply(claim, batch).await;

@@ -16,7 +16,7 @@
 //! | f5 | The table keeps its versions from the lowest checkpoint on, until the hold ends. |
 //! | f6 | A row counts exactly until it expires. Sinks keep its expiry, because no event tells of it. |
 //! | f7 | A reader sees a sink only between steps. |
-//! | f8 | A feed that has seen a lost write, or whose versions are gone, is built again. |
+//! | f8 | A feed that has seen a lost write, or whose versions or progress are gone, is built again. |
 //! | f9 | A confirmed wait covers every part of the newest generation. |
 //!
 //! | File | What it holds |
@@ -24,6 +24,7 @@
 //! | `definition.rs`, `control.rs` | what users say of a feed; their commands |
 //! | `pure/` | parts, their placement and their upkeep, without I/O |
 //! | `holder.rs`, `claim.rs` | the steps of one part; its bounded writes |
+//! | `watermark.rs` | the check for lost progress |
 //! | `cluster.rs`, `remote.rs` | the I/O of a holder, as a trait; the same with a client |
 //! | `sink.rs`, `sinks/` | the trait; the sinks that write tables |
 //! | `worker/` | the feeds of one process |
@@ -42,6 +43,7 @@ mod sink;
 mod sinks;
 #[cfg(test)]
 mod tests;
+mod watermark;
 mod worker;
 
 pub use claim::Claim;

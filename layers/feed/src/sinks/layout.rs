@@ -6,6 +6,7 @@
 //!   value    := 01 · hash(group, extreme) · value · digest(value)    → Group, which counts one value of a minimum
 //!   expiry   := 02 · milliseconds (8 BE) · digest(row key)           → Contribution
 //!   skipped  := 03 · part (2 BE) · digest(row key)                   → row key · reason
+//!   mark     := 04 · part (2 BE)                                     → the high watermark of the part
 //! ```
 //!
 //! Values have an encoding that keeps their order, and in which none is a prefix of another. Keys have their first KiB.
@@ -26,6 +27,7 @@ const ROWS: u8 = 0;
 const VALUES: u8 = 1;
 const EXPIRIES: u8 = 2;
 const SKIPPED: u8 = 3;
+const WATERMARKS: u8 = 4;
 
 const HASH_BYTES: usize = 24;
 
@@ -117,6 +119,10 @@ impl Layout {
             Some(row) => self.with_digest(prefix, row),
             None => prefix.into(),
         }
+    }
+
+    pub(crate) fn watermark(id: PartId) -> Bytes {
+        [&[WATERMARKS][..], &id.part.to_be_bytes()].concat().into()
     }
 
     pub(super) fn seal(&self, key: &[u8], value: &impl BorshSerialize) -> Bytes {

@@ -363,6 +363,41 @@ fn every_sink_counts_skipped_rows_and_finds_its_own_damage() {
 }
 
 #[test]
+fn a_feed_whose_progress_goes_back_is_rebuilt() {
+    for seed in 0..12 {
+        let mut simulation = Simulation::new(seed);
+        lock(&simulation.world).faults = 0.0;
+        let write_and_follow = |simulation: &mut Simulation, number: u8| {
+            let rows = (0..8).map(|key| set(vec![key].into(), vec![key % 2, number].into(), 0)).collect();
+            let written = lock(&simulation.world).write((SOURCE.to_owned(), rows, UNBOUNDED)).unwrap();
+            let mut history = Vec::new();
+            while !Generation::newest(&simulation.feed, &simulation.parts())
+                .is_some_and(|newest| newest.has_reached(written))
+            {
+                assert!(history.len() < 10_000, "seed {seed}");
+                simulation.keep_up().unwrap();
+                simulation.claim(0);
+                simulation.pass(20);
+                history.push(simulation.parts().into_iter().next());
+            }
+            history
+        };
+        write_and_follow(&mut simulation, 1);
+        let is_within_step = seed % 2 == 0;
+        let history = write_and_follow(&mut simulation, 2);
+        let old =
+            history.iter().flatten().find(|part| part.progress.step.is_some() == is_within_step).unwrap();
+        write_and_follow(&mut simulation, 3);
+        assert_eq!(simulation.feed.spec.generation, 1, "seed {seed}");
+
+        let back = vec![set(old.id.to_string().into(), old.encode(), 0)];
+        lock(&simulation.world).write((FEEDS_TABLE.to_owned(), back, UNBOUNDED)).unwrap();
+        write_and_follow(&mut simulation, 4);
+        assert_eq!((simulation.check(), simulation.feed.spec.generation), (Ok(()), 2), "seed {seed}");
+    }
+}
+
+#[test]
 fn every_seeded_bug_is_found() {
     use Bug::*;
     let bugs = [
