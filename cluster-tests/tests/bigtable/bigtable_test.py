@@ -310,6 +310,16 @@ class Secure(unittest.TestCase):
         responses = data_client(plain).read_rows(table_name=table.name)
         self.assertEqual([chunk.row_key for one in responses for chunk in one.chunks], [b"ada/1"])
 
+        # An idempotency token belongs to its caller, in both calls that take one.
+        admin = Path(f"{place}/admin.token").read_text().strip()
+        for column, token in ("a", secret), ("b", admin), ("c", secret), ("d", admin):
+            entry = {"mutations": [data.SetCell("f", column, column)._to_dict()], "idempotency": {"token": b"the same"}}
+            headers = [("authorization", f"Bearer {token}")]
+            client.mutate_row({"table_name": table.name, "row_key": b"ada/2", **entry}, metadata=headers)
+            list(client.mutate_rows(table_name=table.name, entries=[{"row_key": b"ada/3", **entry}], metadata=headers))
+        responses = data_client(plain).read_rows(table_name=table.name)
+        self.assertEqual(b"".join(chunk.value for one in responses for chunk in one.chunks), b"vabab")
+
 
 class Admin(unittest.TestCase):
     def test_families_ranges_and_protection(self):

@@ -3,6 +3,7 @@
 use crate::limits::{TABLE_ID_BYTES_MAX, TIMEOUT_MAX};
 use ebla_client::{Client, Error, Reason};
 use ebla_gateway::{Accounts, bearer_token};
+use ebla_proto::access::claimed_holder;
 use ebla_wide::{WideClient as _, WideTable};
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
@@ -28,6 +29,14 @@ impl Cluster {
         // The caller should get the reason, and not only its own timeout.
         Ok(timeout(headers)
             .map_or(client.clone(), |timeout| client.with_timeout((timeout * 9 / 10).min(TIMEOUT_MAX))))
+    }
+
+    /// Names the caller, if the call runs with a token of its own.
+    pub(crate) fn caller(&self, headers: &MetadataMap) -> Option<String> {
+        match self {
+            Self::AsCaller(_) => bearer_token(headers).as_deref().map(claimed_holder),
+            Self::AsClient(_) => None,
+        }
     }
 
     /// The table of a call. `views` are the fields that name a view in its place.

@@ -100,7 +100,9 @@ impl Bigtable for Data {
         let (headers, _, request) = request.into_parts();
         let MutateRowRequest { table_name, row_key, mutations, authorized_view_name, idempotency } = request;
         let table = self.cluster.table(&headers, &table_name, &[&authorized_view_name]).await?;
-        table.write(row_write(Entry { row_key, mutations, idempotency })?).await.map_err(status)?;
+        let caller = idempotency.as_ref().and_then(|_| self.cluster.caller(&headers));
+        let write = row_write(Entry { row_key, mutations, idempotency }, caller.as_deref())?;
+        table.write(write).await.map_err(status)?;
         Ok(Response::new(Empty {}))
     }
 
@@ -111,7 +113,7 @@ impl Bigtable for Data {
         if entries.is_empty() {
             return Err(Status::invalid_argument("No mutations provided"));
         }
-        let entries = row_writes(&entries)?;
+        let entries = row_writes(&entries, self.cluster.caller(&headers).as_deref())?;
         // A missing table fails the call, and a missing family only its entry.
         self.cluster.client(&headers).await?.route(table.name(), &Bytes::new()).await.map_err(status)?;
         let mut writes = Vec::with_capacity(entries.len());

@@ -19,7 +19,10 @@ const MUTATION_FIELDS: u32 = 7;
 const CLIENT_AUTO_GENERATED: i32 = 2;
 
 /// The entries of `MutateRows`. A bad one fails alone, unless it is no valid protobuf.
-pub(crate) fn row_writes(entries: &[Bytes]) -> Result<Vec<Result<RowWrite, Status>>, Status> {
+pub(crate) fn row_writes(
+    entries: &[Bytes],
+    caller: Option<&str>,
+) -> Result<Vec<Result<RowWrite, Status>>, Status> {
     let mut left = MUTATIONS_MAX;
     let mut count = |mutations: usize| {
         let too_many = || format!("a call has at most {MUTATIONS_MAX} mutations: split it");
@@ -32,13 +35,14 @@ pub(crate) fn row_writes(entries: &[Bytes]) -> Result<Vec<Result<RowWrite, Statu
         }
         let entry = Entry::decode(encoded.clone())
             .map_err(|error| Status::invalid_argument(format!("an entry is malformed: {error}")))?;
-        count(entry.mutations.len()).map(|()| row_write(entry))
+        count(entry.mutations.len()).map(|()| row_write(entry, caller))
     };
     entries.iter().map(write).collect()
 }
 
 pub(crate) fn row_write(
     Entry { row_key, mutations: encoded, idempotency }: Entry,
+    caller: Option<&str>,
 ) -> Result<RowWrite, Status> {
     let write = RowWrite::new(row_key, mutations(&encoded)?);
     let Some(idempotency) = idempotency.filter(|idempotency| !idempotency.token.is_empty()) else {
@@ -51,7 +55,11 @@ pub(crate) fn row_write(
             "the first try of this write is older than its token is remembered: read the row, and write anew";
         return Err(Status::failed_precondition(hint));
     }
-    Ok(write.token(idempotency.token))
+    // Two callers may choose the same token. No name contains the byte FF, and the row stores only a hash.
+    Ok(match caller {
+        Some(caller) => write.token([caller.as_bytes(), &[0xff], &idempotency.token[..]].concat()),
+        None => write.token(idempotency.token),
+    })
 }
 
 pub(crate) fn mutations(encoded: &[Bytes]) -> Result<Vec<Mutation>, Status> {

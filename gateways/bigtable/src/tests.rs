@@ -103,8 +103,11 @@ fn the_mutations_of_all_entries_count_together() {
     let set = set_cell(SetCell { family_name: "f".into(), ..SetCell::default() }, 0);
     let (plain, bad) = (entry(vec![set; MUTATIONS_MAX - 2]), entry(vec![Bytes::new(); 2]));
     let entries = [plain, bad, entry(Vec::new())].map(Bytes::from);
-    assert_eq!(Vec::from_iter(row_writes(&entries[..2]).unwrap().iter().map(Result::is_ok)), [true, false]);
-    assert_eq!(row_writes(&entries).unwrap_err().code(), Code::InvalidArgument);
+    assert_eq!(
+        Vec::from_iter(row_writes(&entries[..2], None).unwrap().iter().map(Result::is_ok)),
+        [true, false]
+    );
+    assert_eq!(row_writes(&entries, None).unwrap_err().code(), Code::InvalidArgument);
 }
 
 fn any_set_cell() -> impl Strategy<Value = Bytes> {
@@ -138,7 +141,7 @@ proptest! {
             return Ok(());
         };
         let entry = Entry::decode(bytes).unwrap();
-        prop_assert_eq!((count, write), (entry.mutations.len(), row_write(entry).unwrap()));
+        prop_assert_eq!((count, write), (entry.mutations.len(), row_write(entry, None).unwrap()));
     }
 
     #[test]
