@@ -143,7 +143,13 @@ impl Feeds {
     /// # Errors
     /// Those of a scan.
     pub async fn parts_at(&self, feed: &Feed, at: Option<Hlc>) -> Result<(Vec<Part>, Hlc)> {
-        read_parts(self.client().await?, PartId::first_of(feed).feed_prefix(), at).await
+        let remote = self.remote().await?;
+        let (parts, read_at) = read_parts(&remote.client, PartId::first_of(feed).feed_prefix(), at).await?;
+        // Until its first read of all parts, a worker has only its own clock.
+        if at.is_none() && self.recent_parts().0.is_empty() {
+            remote.hear(read_at);
+        }
+        Ok((parts, read_at))
     }
 
     /// Whether `ebla.feeds` has not answered for as long as a claim lasts. It is strict, so a degraded table can outlast it.
