@@ -26,6 +26,14 @@ fn copy_files(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Removes the lines by which a start would notice older rows, so that only a comparison of the copies can.
+fn forget_manifests(identity: &Path) -> Result<()> {
+    let text = fs::read_to_string(identity)?;
+    let stays = |line: &&str| !line.contains("_manifest") && !line.starts_with("check");
+    let text: String = text.split_inclusive('\n').filter(stays).collect();
+    Ok(fs::write(identity, format!("{text}check = {:08x}\n", crc32fast::hash(text.as_bytes())))?)
+}
+
 /// What `ebla tablet verify` says of the copy on a server.
 fn verified(cluster: &Cluster, tablet: &str, code: i32, server: u64) -> Result<Json> {
     let output = cluster.cli().run(&["tablet", "verify", tablet, "-o", "json"]).expect(code);
@@ -53,6 +61,7 @@ fn with_a_wrong_copy(flags: &[&str]) -> Result<(Cluster, u64, String)> {
     cluster.servers[0].process().stop()?;
     // The log says that these rows were flushed.
     copy_files(&before, &data)?;
+    forget_manifests(&cluster.servers[0].data_dir.join("IDENTITY"))?;
     cluster.servers[0].start()?;
     cluster.wait_until_whole(3, &[])?;
     let tablet = cluster.first_tablet()?["id"].to_string();
