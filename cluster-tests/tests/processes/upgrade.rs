@@ -63,7 +63,7 @@ fn finalize(cluster: &mut Cluster, old: Option<&Path>) -> Result<()> {
     let status = cli.json(&["upgrade", "status"]);
     let newest = status["all_know"].clone();
     ensure!((status["cluster_version"] == newest) == old.is_none(), "{status}");
-    if old.is_some() {
+    if status["cluster_version"] == 1 {
         create_token(&cli, "early", exit::FAILED);
         let _ = cli.run(&["masters", "remove", "3"]).expect(exit::FAILED).saying(&["ebla upgrade finalize"]);
     }
