@@ -35,8 +35,9 @@ async fn a_scan_sees_the_writes_of_a_leader_whose_clock_is_ahead() -> Result<()>
     for read in [all(), all().reversed(), all().limit(2), ReadRows::default().key("a").key("b")] {
         // A scan ignores a leader that is slow to tell its time, so a busy machine may need several tries.
         for tries in 1.. {
-            // A read moves the clock of its leader.
-            let ahead = Hlc::new(ebla_proto::clock::wall_ms() + 400, 0);
+            // A read moves the clock of its leader. Servers that started on a busy machine are behind the wall clock, and
+            // the sum must stay below the maximum clock offset.
+            let ahead = Hlc::new(ebla_proto::clock::wall_ms() + 100, 0);
             table.scan(ReadRows::default().key("b").at(ahead))?.next_row().await?;
             let (_, written) = table.increment("b", "f", "n", 1).await?;
             let mut scan = table.scan(read.clone())?;
