@@ -10,8 +10,6 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/ebla/target
 export CARGO_INCREMENTAL ?= 0
 # With few codegen units, the compiler repeats fewer inline functions.
 export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= 4
-# A panic still names its line, and a backtrace its functions.
-export CARGO_PROFILE_DEV_DEBUG ?= 0
 endif
 TARGET_DIR = $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 
@@ -27,7 +25,12 @@ CASES ?= 60
 MINUTES ?= 10
 PAIRS ?= 12
 
-.PHONY: help deps run test build quick check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients fix bench bench-backup bench-files bench-logs bench-memory bench-meta bench-ops bench-peers bench-replicas bench-rooms bench-search bench-series bench-sql bench-watch bench-web bench-wide bench-zones instructions sim sim-mutants sql-mutants backups chaos chaos-bin matrix pairs storm partitions released deb doc
+BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search series sql watch web wide)
+
+.PHONY: help deps run build test quick fix doc deb released instructions
+.PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients
+.PHONY: bench bench-meta bench-replicas bench-zones $(BENCHES)
+.PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm partitions backups
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -35,13 +38,13 @@ help: ## list the targets
 deps: ## install the Debian packages that the build needs
 	@sh scripts/deps.sh
 
-# The development build, of which `make test` then uses every crate. A release takes more than twice as long.
+# The development build, whose dependencies `make test` reuses. Incremental state would only slow a first build down.
 run: deps ## start a cluster on ./ebla-data, load real data, run a demo; DEMO=once stops after it
-	cargo build --locked --bin ebla
+	CARGO_INCREMENTAL=0 cargo build --locked --bin ebla
 	@EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/demo.sh $(if $(filter once,$(DEMO)),--once)
 
-build: deps ## build all programs for development
-	cargo build --locked --workspace --bins
+build: deps ## build all programs for tests
+	cargo build --locked --profile test --workspace --bins --examples
 
 # Two tests more at a time than there are cores, as many tests wait most of the time.
 test: build ## run all tests, including those with real processes
@@ -68,20 +71,15 @@ check-deps:
 
 check-files: check-deps ## part of check: protos and shell scripts
 	sh scripts/lint-protos.sh
-	shellcheck scripts/bigtable-check.sh scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh scripts/lint-rust.sh \
-		scripts/rustc-wrapper.sh scripts/rustdoc-wrapper.sh scripts/sql-check.sh scripts/files-check.sh scripts/s3-check.sh scripts/unittest.sh \
+	shellcheck scripts/bigtable-check.sh scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh \
+		scripts/sql-check.sh scripts/files-check.sh scripts/s3-check.sh scripts/unittest.sh \
 		scripts/browser-tools.sh scripts/replica-js-check.sh
 
-LINT = sh scripts/lint-rust.sh "$(TARGET_DIR)"
+check-lint: deps ## part of check: clippy on all targets, with ebla-chaos and the seeded bugs
+	cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
 
-# The tests come first, so that they compile while the last programs are linked.
-check-lint: deps ## part of check: compiles everything, also the seeded bugs, and fails on a warning of clippy
-	$(LINT) test --no-run --workspace
-	$(LINT) build --workspace --bins
-	TESTS_UNLINKED=1 $(LINT) test --no-run -p ebla-kernel --features mutations --config profile.dev.package.ebla-kernel.opt-level=0
-
-check-doc: build ## part of check: the API documentation
-	RUSTDOC="$(CURDIR)/scripts/rustdoc-wrapper.sh" cargo test --locked --workspace --doc
+check-doc: deps ## part of check: the API documentation
+	RUSTDOCFLAGS="--deny warnings" cargo doc --locked --workspace --lib --no-deps --document-private-items
 
 check-sim: build ## part of check: 500 seeds of the simulator
 	"$(TARGET_DIR)/debug/sim" --seeds $(SEEDS_IN_CHECK)
@@ -119,37 +117,26 @@ bench: deps ## measure the cluster beside raw RocksDB, as a markdown table; ARGS
 	cargo build --locked --release --bin ebla --bin ebla-bench
 	"$(TARGET_DIR)/release/ebla-bench" rows --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
-bench-backup: deps ## measure a backup and a restore beside cp; ARGS="--rows 1000000"
+bench-backup: ## measure a backup and a restore beside cp; ARGS="--rows 1000000"
+bench-files: ## measure files and the S3 port beside MinIO, if installed; ARGS="--minio PATH"
+bench-logs: ## measure logs beside nats-server and redis-server, if installed; ARGS="--topics 0"
+bench-memory: ## measure a table in memory beside one on disk; ARGS="--rows 100000"
+bench-ops: ## measure how splits, drains, drops and deletions slow other requests; ARGS="--split-mb 10"
+bench-peers: ## measure gets and sets beside redis-server, kvrocks and etcd, if installed; ARGS="--quick"
+bench-rooms: ## measure rooms beside nats-server and redis-server, if installed; ARGS="--rooms 100000"
+bench-search: ## measure search beside tantivy, SQLite FTS5 and Meilisearch, if installed; ARGS="--cranfield DIR"
+bench-series: ## measure series beside Prometheus, if installed; ARGS="--days 1"
+bench-sql: ## measure SQL beside Debian's postgresql, which must be installed; ARGS="--scale 0.1"
+bench-watch: ## measure how long changes take to reach watches; ARGS="--rate 10000 --watches 1"
+bench-web: ## measure 50,000 idle WebSockets, which need 110,000 open files; ARGS="--sockets 5000"
+bench-wide: ## measure wide rows and the Bigtable port beside ordinary rows; ARGS="--rows 1000000"
+$(BENCHES): bench-%: deps
 	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" backup --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-logs: deps ## measure logs beside nats-server and redis-server, if installed; ARGS="--topics 0"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" logs --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-memory: deps ## measure a table in memory beside one on disk; ARGS="--rows 100000"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" memory --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" $* --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-meta: deps ## measure the metadata core with 1,000 servers and 1,000,000 tablets
 	cargo build --locked --release --bin ebla-bench
 	"$(TARGET_DIR)/release/ebla-bench" meta $(ARGS)
-
-bench-peers: deps ## measure gets and sets beside redis-server, kvrocks and etcd, if installed; ARGS="--quick"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" peers --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-rooms: deps ## measure rooms beside nats-server and redis-server, if installed; ARGS="--rooms 100000"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" rooms --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-wide: deps ## measure wide rows and the Bigtable port beside ordinary rows; ARGS="--rows 1000000"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" wide --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-files: deps ## measure files and the S3 port beside MinIO, if installed; ARGS="--minio PATH"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" files --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-replicas: deps ## measure offline replicas beside PouchDB, if npm is installed; ARGS="--rows 10000"
 	cargo build --locked --release --bin ebla --bin ebla-bench
@@ -157,30 +144,6 @@ bench-replicas: deps ## measure offline replicas beside PouchDB, if npm is insta
 	-npm install --silent --no-audit --no-fund --prefix "$(TARGET_DIR)/pouchdb"
 	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" replicas --ebla "$(TARGET_DIR)/release/ebla" \
 		--pouchdb "$(TARGET_DIR)/pouchdb" $(ARGS)
-
-bench-series: deps ## measure series beside Prometheus, if installed; ARGS="--days 1"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" series --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-sql: deps ## measure SQL beside Debian's postgresql, which must be installed; ARGS="--scale 0.1"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" sql --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-search: deps ## measure search beside tantivy, SQLite FTS5 and Meilisearch, if installed; ARGS="--cranfield DIR"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" search --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-ops: deps ## measure how splits, drains, drops and deletions slow other requests; ARGS="--split-mb 10"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" ops --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-watch: deps ## measure how long changes take to reach watches; ARGS="--rate 10000 --watches 1"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	"$(TARGET_DIR)/release/ebla-bench" watch --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
-
-bench-web: deps ## measure 50,000 idle WebSockets, which need 110,000 open files; ARGS="--sockets 5000"
-	cargo build --locked --release --bin ebla --bin ebla-bench
-	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" web --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-zones: deps ## measure a table whose every copy takes writes in three zones, as root; CUT=10m cuts one off
 	cargo build --locked --release --bin ebla
@@ -202,7 +165,7 @@ sim: deps ## check the models, then run many simulator seeds; SEEDS=20000, or ex
 	$(if $(SEED),,REPLICA_SEEDS=$(SEEDS) cargo test --locked --release -p ebla-replica simulation)
 
 sql-mutants: check-deps ## inject one known bug per invariant of schemas, SQL and search; its test must fail, and pass without it
-	cargo build --locked --workspace --bin ebla --features ebla-schema/mutations
+	cargo build --locked --profile test --workspace --bin ebla --features ebla-schema/mutations
 	@export EBLA_BIN="$(TARGET_DIR)/debug/ebla"; \
 	for pair in CheckedByOldSchema:races PartialCountedTwice:in_parts TiesDropped:each_row_once UpdateUnconditional:increments \
 		StaleHitShown:stale_rows ExpiredCounted:stale_rows PartLeftOut:without_a_part StatisticsOfAllKeys:other_keys \
@@ -214,7 +177,7 @@ sql-mutants: check-deps ## inject one known bug per invariant of schemas, SQL an
 	done
 
 sim-mutants: deps ## inject one known bug per rule; the simulator must find each, and none without them
-	cargo build --locked -p ebla-cluster-tests --features mutations --bin sim
+	cargo build --locked --profile test -p ebla-cluster-tests --features mutations --bin sim
 	"$(TARGET_DIR)/debug/sim" --mutants
 	"$(TARGET_DIR)/debug/sim" --mutants --control
 	"$(TARGET_DIR)/debug/sim" --journals --mutants
@@ -240,7 +203,7 @@ backups: build ## back up ROWS=1000000 rows to a directory and a bucket in chain
 		-- --test-threads=1 --nocapture backup_chain::
 
 chaos-bin: deps ## build ebla-chaos, whose servers fail where EBLA_FAILPOINTS says; not for real data
-	cargo build --locked --workspace --bin ebla-chaos --features ebla/failpoints
+	cargo build --locked --profile test --workspace --bin ebla-chaos --features ebla/failpoints
 
 matrix: build chaos-bin ## crash at each durable step; CASES=60 or all, SEED=1, or one with CASE=...
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla-chaos" "$(TARGET_DIR)/debug/chaos" matrix --seed $(or $(SEED),1) \

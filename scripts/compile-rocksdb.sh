@@ -1,17 +1,20 @@
 #!/bin/sh
-# Cargo's C++ compiler in this workspace (.cargo/config.toml): compile-rocksdb.sh -O3 ... -o c.o -c rocksdb/db/c.cc
+# Cargo's C++ compiler in this workspace (.cargo/config.toml): compile-rocksdb.sh -O1 ... -o c.o -c rocksdb/db/c.cc
 #
-# RocksDB is the largest part of a first build. This script shortens it in five ways:
+# RocksDB is the largest part of a first build. This script shortens development builds in five ways:
 #
 # - It uses clang, which the bindings need anyway, and which is faster than g++.
 # - It compiles the sources in groups (a unity build, which RocksDB supports), so that headers and templates are
 #   compiled once for each group. The first source of a group gets the whole object, and the others an empty one.
 # - It leaves out the parts that Ebla never calls. The linker names a function that is missing.
-# - For development, it does not optimize the parts that Ebla links but rarely calls.
+# - It does not optimize the parts that Ebla links but rarely calls.
 # - It keeps each object in ~/.cache/ebla/rocksdb for all checkouts. That directory may be deleted.
 #
-# Set CXX to build with another compiler, and without this script.
+# A release uses the system's compiler on all sources, with no cache. Set CXX to do the same for development.
 set -eu
+
+# Cargo sets this for build scripts.
+[ "${PROFILE:-}" = debug ] || exec c++ "$@"
 
 # Larger groups take less CPU in all, but more memory, and they keep fewer cores busy.
 GROUP_SOURCES=48

@@ -24,12 +24,9 @@ ebla-embedded = { path = "$checkout/embedded" }
 tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 END
 if [ "${2:-}" != --alone ]; then
-    # The program and our own crates are compiled in any case, which is quickest without optimization.
     {
         printf 'ebla-features = { path = "%s/libs/features" }\n\n' "$checkout"
-        sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/p' Cargo.toml |
-            sed -e '$d' -e 's/^\(ebla[a-z0-9-]*\) = .*/\1 = { opt-level = 0 }/'
-        echo 'visits-outside = { opt-level = 0 }'
+        sed -n '/^\[profile\.dev/,/^$/p' Cargo.toml
     } >>"$place/Cargo.toml"
     export CXX="${CXX:-$checkout/scripts/compile-rocksdb.sh}"
 fi

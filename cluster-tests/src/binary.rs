@@ -73,9 +73,7 @@ pub fn example(name: &str) -> PathBuf {
 fn build(profile: &Path, what: &[&str]) {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--workspace"]).args(what).current_dir(env!("CARGO_MANIFEST_DIR"));
-    if profile.ends_with("release") {
-        cargo.arg("--release");
-    }
+    cargo.args(["--profile", if profile.ends_with("release") { "release" } else { "test" }]);
     let status = cargo.status().expect("cargo can be started");
     assert!(status.success(), "building what is under test failed");
 }

@@ -1,6 +1,6 @@
 //! Rules for crates and their dependencies. They keep the core small, and features on top of the client.
 
-use ebla_tidy::{Crate, Source, check, circles, crates, read, sources};
+use ebla_tidy::{Crate, Source, check, circles, crates, sources};
 
 /// What masters and tablet servers share.
 const SERVER: &[&str] =
@@ -245,14 +245,11 @@ fn no_crate_of_the_product_hides_in_another() {
     check(complaints);
 }
 
-/// Otherwise a new crate would be fully optimized in every build, and its tests would compile foreign crates again.
+/// Otherwise the tests of a new crate would compile foreign crates again.
 #[test]
 fn every_crate_builds_as_the_others_do() {
-    let (workspace, mut complaints) = (read("Cargo.toml"), Vec::new());
+    let mut complaints = Vec::new();
     for krate in crates() {
-        if !workspace.contains(&format!("\n{} = {{ opt-level = ", krate.name)) {
-            complaints.push(format!("Cargo.toml: [profile.dev.package] lacks {}", krate.name));
-        }
         let is_exempt = ["ebla-features", "ebla-tidy"].contains(&krate.name.as_str());
         if !is_exempt && !krate.dev_dependencies.contains("ebla-features") {
             complaints.push(format!("{}: lacks the development dependency ebla-features", krate.dir));
