@@ -177,7 +177,7 @@ sql-mutants: check-deps ## inject one known bug per invariant of schemas, SQL an
 	done
 
 sim-mutants: deps ## inject one known bug per rule; the simulator must find each, and none without them
-	cargo build --locked --profile test -p ebla-cluster-tests --features mutations --bin sim
+	cargo build --locked --profile test -p ebla-sim --features mutations --bin sim
 	"$(TARGET_DIR)/debug/sim" --mutants
 	"$(TARGET_DIR)/debug/sim" --mutants --control
 	"$(TARGET_DIR)/debug/sim" --journals --mutants

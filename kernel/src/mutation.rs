@@ -292,7 +292,7 @@ pub enum Mutation {
     RejectBlamesFirst,
     /// A consumer that dies with several messages makes a dead letter of the first one.
     DeathBlamesFirst,
-    /// A rule of journals; a world of its own finds these (`cluster-tests/src/sim/journals`).
+    /// A rule of journals; a world of its own finds these (`cluster-tests/sim/src/journals`).
     Journal(JournalBug),
 }
 

@@ -28,7 +28,7 @@ mod table;
 mod world;
 
 use anyhow::{Context as _, Result};
-use ebla_cluster_tests::sim::rng::Rng;
+use ebla_sim::rng::Rng;
 use matrix::{EVENTS, KINDS};
 use world::World;
 

@@ -3,7 +3,7 @@
 //! Every kind stores the same thing in its own way: numbers under keys such as `ann/k1`. The numbers are
 //! random, so a write that is lost, repeated or out of order leaves a wrong one.
 
-use ebla_cluster_tests::sim::rng::Rng;
+use ebla_sim::rng::Rng;
 use std::collections::BTreeMap;
 
 /// Each key begins with its owner and a slash.

@@ -6,7 +6,7 @@ use crate::model::{Entry, Model, Write};
 use crate::shell::{Refusal, ebla, eventually, patiently};
 use crate::table::Table;
 use anyhow::{Result, ensure};
-use ebla_cluster_tests::sim::rng::Rng;
+use ebla_sim::rng::Rng;
 
 #[derive(Clone)]
 pub struct Subject {

@@ -6,7 +6,7 @@ use crate::model::Model;
 use crate::rig::Rig;
 use crate::subject::Subject;
 use anyhow::{Result, bail, ensure};
-use ebla_cluster_tests::sim::rng::Rng;
+use ebla_sim::rng::Rng;
 use std::collections::BTreeMap;
 use std::time::Instant;
 use std::{env, mem, thread};

@@ -1,7 +1,7 @@
 //! The tests of this crate: one program, because each further one takes seconds to link.
 //!
 //! Most of them start real processes and see them only from outside. A test uses `Dev`, the embedded cluster,
-//! unless it kills a process or needs a flag of one role. `scenarios` and `sim` run the simulator instead.
+//! unless it kills a process or needs a flag of one role.
 //!
 //! Each test begins with the name of its file: `cargo test --test processes -- splits::`.
 //! `.config/nextest.toml` names the tests that need a small machine for themselves.
@@ -64,13 +64,11 @@ mod retries;
 mod rooms;
 mod round_trips;
 mod row_groups;
-mod scenarios;
 mod scrub;
 mod sequencers;
 mod series;
 mod series_formats;
 mod shapes;
-mod sim;
 mod splits;
 mod sql;
 mod stays_closed;

@@ -247,6 +247,7 @@ const UNTESTED: &[&str] = &[
     "bench/",
     "cluster-tests/bucket/",
     "cluster-tests/models/",
+    "cluster-tests/sim/src/main.rs",
     "cluster-tests/src/bin/",
     "cluster-tests/tidy/src/",
     "ebla/src/main.rs",

@@ -12,6 +12,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("client", &["durable", "kernel", "proto", "tls"]),
     ("cluster-tests/bucket", &[]),
     ("cluster-tests/partitions", &["client", "kernel", "proto"]),
+    ("cluster-tests/sim", &["kernel"]),
     ("cluster-tests/tidy", &[]),
     ("embedded", &["client", "durable", "kernel", "keys", "master", "proto", "tabletserver", "tls"]),
     ("kernel", &[]),

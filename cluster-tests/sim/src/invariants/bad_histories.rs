@@ -3,7 +3,7 @@
 
 use super::{Observation, Violation, Watch};
 use crate::oracle::{Archived, ArchivedPart, Asked, Fate, History, Outcome, Session, Trust};
-use crate::sim::store::Rows;
+use crate::store::Rows;
 use bytes::Bytes;
 use ebla_kernel::entry::{Entry, LogEnd, Payload, RevertTarget, RevertedRow, WriteRecord};
 use ebla_kernel::hlc::Hlc;

@@ -4,7 +4,7 @@
 
 use super::{End, Invariant};
 use crate::oracle::{Archived, Outcome, Trust, Truth, collected};
-use crate::sim::store::Rows;
+use crate::store::Rows;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::Version;

@@ -5,7 +5,7 @@ use super::judge::Taken;
 use super::mail::Letter;
 use super::tablets::{COPIES, Tablet};
 use super::{Narration, Report};
-use crate::sim::rng::Rng;
+use crate::rng::Rng;
 use bytes::Bytes;
 use ebla_kernel::ids::Seq;
 #[cfg(feature = "mutations")]

@@ -1,7 +1,7 @@
 //! `sim`: many seeds of the simulated cluster, or one of them in words.
 
 use anyhow::{Context, Result, bail};
-use ebla_cluster_tests::sim::{Narration, Report, run, run_bereft, run_with_deaths};
+use ebla_sim::{Narration, Report, run, run_bereft, run_with_deaths};
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -120,7 +120,7 @@ fn judge(report: &Report) -> Result<()> {
     match &report.violation {
         None => Ok(()),
         Some(violation) => bail!(
-            "seed {} after {} events: {violation}\nrun it again: make sim SEED={}\nthen add it to cluster-tests/regressions.txt",
+            "seed {} after {} events: {violation}\nrun it again: make sim SEED={}\nthen add it to cluster-tests/sim/regressions.txt",
             report.seed,
             report.events,
             report.seed
@@ -131,7 +131,7 @@ fn judge(report: &Report) -> Result<()> {
 /// Tables whose every copy takes writes.
 mod journals {
     use super::{Args, Instant, Narration, Result, bail};
-    use ebla_cluster_tests::sim::journals::{Report, run};
+    use ebla_sim::journals::{Report, run};
 
     pub fn begin(args: &Args) -> Result<()> {
         if args.mutants || args.mutant.is_some() {
@@ -177,9 +177,9 @@ mod journals {
     #[cfg(feature = "mutations")]
     fn hunt(args: &Args) -> Result<()> {
         use anyhow::Context;
-        use ebla_cluster_tests::sim::journals::run_suited;
         use ebla_kernel::journal::bug::JournalBug;
         use ebla_kernel::mutation::{Mutation, seed_bug};
+        use ebla_sim::journals::run_suited;
         std::panic::set_hook(Box::new(|_| {}));
         let name = args.mutant.as_deref();
         let chosen = |bug: &JournalBug| name.is_none_or(|name| format!("{bug:?}") == name);
@@ -215,8 +215,8 @@ mod mutants {
 mod mutants {
     use super::{Args, Narration, Report, Result, bail};
     use anyhow::Context;
-    use ebla_cluster_tests::sim::run_suited;
     use ebla_kernel::mutation::{Mutation, seed_bug};
+    use ebla_sim::run_suited;
 
     /// Seeds within which every bug must be found.
     const SEEDS_MAX: u64 = 2_000;

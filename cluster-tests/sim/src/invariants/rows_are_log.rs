@@ -2,7 +2,7 @@
 
 use super::{End, Invariant};
 use crate::oracle::{Trust, Truth};
-use crate::sim::store::Rows;
+use crate::store::Rows;
 use ebla_kernel::range::KeyRange;
 
 /// Nothing to remember.

@@ -23,7 +23,7 @@ mod story;
 
 pub use story::Story;
 
-use crate::sim::store::{Rows, fold};
+use crate::store::{Rows, fold};
 use bytes::Bytes;
 use ebla_kernel::ancestry::Ancestry;
 use ebla_kernel::entry::{Entry, LogEnd, Payload};

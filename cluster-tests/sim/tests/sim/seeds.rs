@@ -3,7 +3,7 @@
 //! `EBLA_SIM_SEEDS` says how many fresh ones; `EBLA_SIM_SEED` runs one alone. `make check` and `make sim` run
 //! many more of them.
 
-use ebla_cluster_tests::sim::{Narration, Report, journals, run, run_with_deaths};
+use ebla_sim::{Narration, Report, journals, run, run_with_deaths};
 
 /// Enough to meet every kind of fault, in a few seconds.
 const SEEDS_DEFAULT: u64 = 30;
@@ -16,7 +16,7 @@ fn holds(seed: u64) -> Report {
     let report = run(seed, Narration::Silent);
     if let Some(violation) = &report.violation {
         panic!(
-            "seed {seed}: {violation}\nrun it again: make sim SEED={seed}, and keep it in cluster-tests/regressions.txt"
+            "seed {seed}: {violation}\nrun it again: make sim SEED={seed}, and keep it in cluster-tests/sim/regressions.txt"
         );
     }
     report

@@ -51,7 +51,7 @@ mod bad_steps;
 mod ended_runs;
 
 use crate::oracle::{Fate, History, Members, Operation, Oracle, Past, Shown, Trust, Truth};
-use crate::sim::store::Rows;
+use crate::store::Rows;
 use bytes::Bytes;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::ids::{Epoch, Generation, Incarnation, Pos, ReplicaId, Seq, ServerId, TabletId};

@@ -36,6 +36,9 @@
 //! | `deaths.rs` | servers that are lost for good, and an operator with the runbook |
 //! | `rebuilding.rs`, `scrubbing.rs` | new metadata after the loss of all masters; a copy that has lost a row |
 //!
+//! [`oracle`] records what happened, and [`invariants`] checks it, one property per file. `regressions.txt` lists the seeds
+//! that have failed.
+//!
 //! Tables whose every copy takes writes have a world of their own, [`journals`].
 //!
 //! Not simulated here: threads (a shell's stages are events), the masters' Raft group (one
@@ -52,12 +55,14 @@ mod effects;
 pub mod env;
 pub mod exporting;
 pub mod fault;
+pub mod invariants;
 pub mod journals;
 mod liveness;
 pub mod meta;
 #[cfg(feature = "mutations")]
 mod mutation_profiles;
 pub mod network;
+pub mod oracle;
 mod owed;
 pub mod pipeline;
 pub mod promises;
