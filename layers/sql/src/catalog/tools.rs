@@ -1,11 +1,11 @@
 //! Tools such as `psql`, JDBC and Grafana query the catalog with constructs that the engine lacks. These rules replace
 //! such parts by their known results. They touch no query on a user's table.
 
+use crate::syntax::walk::visit_expressions;
 use crate::syntax::{own, string, string_of, unqualified};
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{
     Expr, FunctionArguments, JoinOperator, Query, Select, SelectItem, SetExpr, TableFactor, Value,
-    visit_expressions,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use std::ops::ControlFlow;

@@ -6,11 +6,10 @@ use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
 use crate::planner::columns;
 use crate::run::{Relation, Run};
+use crate::syntax::walk::visit_expressions;
 use crate::syntax::{folded, table_name, unqualified};
 use crate::table::Table;
-use datafusion::sql::sqlparser::ast::{
-    CreateIndex, CreateTableOptions, CreateView, Expr, IndexType, visit_expressions,
-};
+use datafusion::sql::sqlparser::ast::{CreateIndex, CreateTableOptions, CreateView, Expr, IndexType};
 use ebla_client::Reason;
 use ebla_feed::{Feed, Kind, Spec, control};
 use ebla_kernel::meta::check_table_name;

@@ -2,6 +2,7 @@
 
 use super::parameters::{index, literal};
 use super::spellings::with_units;
+use super::walk::{visit_expressions, visit_expressions_mut};
 use super::{ended, flow, folded, own, rows, string, string_of, type_of, unqualified};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::limits::COPIES_MAX;
@@ -9,8 +10,7 @@ use crate::settings::Settings;
 use crate::text::{elements, without_offset};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CastKind, CharacterLength, DataType, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArguments, Ident, UnaryOperator, Value, visit_expressions,
-    visit_expressions_mut,
+    FunctionArgExpr, FunctionArguments, Ident, UnaryOperator, Value,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_schema::{Decimal, Type};

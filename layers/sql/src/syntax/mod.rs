@@ -9,6 +9,7 @@
 //! | `wildcards.rs`, `rows.rs` | `*` and `USING`; comparisons of rows |
 //! | `spellings.rs` | other spellings of operators, UUIDs and intervals |
 //! | `growth.rs` | bounds what planning expands |
+//! | `walk.rs` | walks over expressions |
 
 mod expressions;
 mod growth;
@@ -17,6 +18,7 @@ pub(crate) mod parameters;
 mod rewrite;
 mod rows;
 mod spellings;
+pub(crate) mod walk;
 mod wildcards;
 
 pub(crate) use expressions::binary;

@@ -1,13 +1,11 @@
 //! Parameters. Each becomes a typed literal node of the syntax tree, so its text is never parsed as SQL.
 
+use super::walk::{visit_expressions, visit_expressions_mut};
 use super::{ended, flow, own, string, type_of};
 use crate::error::{Result, bad_query};
 use crate::limits::PARAMETERS_MAX;
 use crate::text::{elements, input, output};
-use datafusion::sql::sqlparser::ast::{
-    Array, BinaryOperator, CastKind, Expr, Statement, Value, VisitMut, visit_expressions,
-    visit_expressions_mut,
-};
+use datafusion::sql::sqlparser::ast::{Array, BinaryOperator, CastKind, Expr, Statement, Value, VisitMut};
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_schema::{Datum, Decimal, Type};
 use std::collections::HashSet;

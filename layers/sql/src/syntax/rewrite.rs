@@ -2,6 +2,7 @@
 
 use super::expressions::{Expressions, expand};
 use super::names::{name_columns, order_by_position};
+use super::walk::visit_expressions;
 use super::wildcards::expand_wildcards;
 use super::{ended, flow, folded, select, unqualified};
 use crate::catalog::tools;
@@ -13,7 +14,7 @@ use crate::settings::Settings;
 use datafusion::sql::sqlparser::ast::{
     CteAsMaterialized, Expr, FunctionArg, FunctionArgExpr, Ident, LimitClause, Query, Select, SelectItem,
     SetExpr, SetOperator, SetQuantifier, TableAlias, TableAliasColumnDef, TableFactor, Value, Visit,
-    VisitMut, Visitor, VisitorMut, visit_expressions,
+    VisitMut, Visitor, VisitorMut,
 };
 use std::ops::ControlFlow;
 

@@ -1,8 +1,9 @@
 //! Spellings that PostgreSQL accepts, and that the parser or the engine would refuse or misread.
 
+use super::walk::visit_expressions_mut;
 use super::{string, string_of};
 use crate::text::canonical_uuids;
-use datafusion::sql::sqlparser::ast::{Expr, Statement, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{Expr, Statement};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::ops::ControlFlow;
 

@@ -2,12 +2,12 @@
 //! would take those from either side, which is wrong in an outer join.
 
 use super::expressions::{binary, expand};
+use super::walk::visit_expressions_mut;
 use super::{ended, flow, folded, unqualified};
 use crate::error::{Result, refuse_if, unsupported};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, ExcludeSelectItem, Expr, Ident, JoinConstraint, JoinOperator, Select, SelectItem,
     SelectItemQualifiedWildcardKind, TableFactor, TableWithJoins, VisitMut, WildcardAdditionalOptions,
-    visit_expressions_mut,
 };
 
 /// The columns of `USING`, and their values.
