@@ -29,6 +29,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -94,7 +95,15 @@ impl Master {
     ///
     /// # Errors
     /// As [`Master::start`].
-    pub async fn start_within(config: Config, network: Option<Network>) -> Result<Self, Error> {
+    pub fn start_within(
+        config: Config,
+        network: Option<Network>,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, Error>> + Send>> {
+        // Without the box, every calling crate would compile this future and all tasks that it spawns.
+        Box::pin(Self::launch(config, network))
+    }
+
+    async fn launch(config: Config, network: Option<Network>) -> Result<Self, Error> {
         config.check()?;
         let transport = Transport::of_server(config.tls.as_ref(), config.address())?;
         let transport = transport.showing(config.credential.clone()).within(network);

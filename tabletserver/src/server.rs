@@ -62,6 +62,7 @@ use ebla_tls::{Listener, Network, Transport};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -118,7 +119,15 @@ impl TabletServer {
     ///
     /// # Errors
     /// As [`TabletServer::start`].
-    pub async fn start_within(config: Config, network: Option<Network>) -> Result<Self, Error> {
+    pub fn start_within(
+        config: Config,
+        network: Option<Network>,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, Error>> + Send>> {
+        // Without the box, every calling crate would compile this future and all tasks that it spawns.
+        Box::pin(Self::launch(config, network))
+    }
+
+    async fn launch(config: Config, network: Option<Network>) -> Result<Self, Error> {
         let advertised = config.advertise.as_ref().unwrap_or(&config.listen);
         let transport = Transport::of_server(config.tls.as_ref(), advertised)?;
         let transport = transport.showing(config.credential.clone()).within(network);

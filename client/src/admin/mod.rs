@@ -369,9 +369,9 @@ impl Admin {
         let find = Deadline::after(self.client.timeout);
         let mut backoff = Backoff::new();
         loop {
-            let mut round = Round::default();
-            let mut candidates: VecDeque<_> = self.client.shared.master_candidates().into();
-            while let Some(address) = candidates.pop_front() {
+            let candidates = self.client.shared.master_candidates().into();
+            let mut round = Round { candidates, ..Round::default() };
+            while let Some(address) = round.candidates.pop_front() {
                 if !round.begin(&address) {
                     continue;
                 }
@@ -391,38 +391,7 @@ impl Admin {
                         return Err(Error::timed_out("the request to the master", limit, None).indefinite());
                     }
                 };
-                let error = Error::from_status(&status);
-                if status.code() == tonic::Code::Unimplemented {
-                    let (masters, older) =
-                        tokio::join!(self.masters_known_to(&address), self.ask_older_master(&address));
-                    candidates.extend(masters);
-                    match older {
-                        Some(Ok(())) => return Err(too_old(&address)),
-                        Some(Err(error)) => {
-                            candidates.extend(error.fact("leader").map(str::to_owned));
-                            round.note(&address, error);
-                        }
-                        None => {
-                            round.miss(&address, "not a master");
-                            round.has_server = true;
-                        }
-                    }
-                    continue;
-                }
-                if error.reason() == Reason::Unauthenticated {
-                    // It may have lost the others, who know more tokens.
-                    round.stranger = Some(error);
-                    continue;
-                }
-                let is_answer = matches!(kind, Kind::Order(_)) && error.reason() == Reason::TimedOut;
-                if is_answer || !error.is_worth_a_retry() {
-                    return Err(error);
-                }
-                *lost |= !error.is_definite();
-                if let Some(leader) = error.fact("leader") {
-                    candidates.push_front(leader.to_owned());
-                }
-                round.note(&address, error);
+                self.note_failure(&mut round, &address, kind, status, lost).await?;
             }
             if let Some(error) = round.stranger.take_if(|_| !round.is_known) {
                 return Err(error);
@@ -432,6 +401,50 @@ impl Admin {
                 return Err(if *lost { error.indefinite() } else { error });
             }
         }
+    }
+
+    /// Notes a failed try, and fails if no other master should be tried. Unlike its caller, it is compiled only once.
+    async fn note_failure(
+        &self,
+        round: &mut Round,
+        address: &str,
+        kind: Kind,
+        status: Status,
+        lost: &mut bool,
+    ) -> Result<(), Error> {
+        let error = Error::from_status(&status);
+        if status.code() == tonic::Code::Unimplemented {
+            let (masters, older) =
+                tokio::join!(self.masters_known_to(address), self.ask_older_master(address));
+            round.candidates.extend(masters);
+            match older {
+                Some(Ok(())) => return Err(too_old(address)),
+                Some(Err(error)) => {
+                    round.candidates.extend(error.fact("leader").map(str::to_owned));
+                    round.note(address, error);
+                }
+                None => {
+                    round.miss(address, "not a master");
+                    round.has_server = true;
+                }
+            }
+            return Ok(());
+        }
+        if error.reason() == Reason::Unauthenticated {
+            // It may have lost the others, who know more tokens.
+            round.stranger = Some(error);
+            return Ok(());
+        }
+        let is_answer = matches!(kind, Kind::Order(_)) && error.reason() == Reason::TimedOut;
+        if is_answer || !error.is_worth_a_retry() {
+            return Err(error);
+        }
+        *lost |= !error.is_definite();
+        if let Some(leader) = error.fact("leader") {
+            round.candidates.push_front(leader.to_owned());
+        }
+        round.note(address, error);
+        Ok(())
     }
 
     /// Asks a server that does not know a call for something that masters of every release know. None if it
@@ -467,6 +480,7 @@ impl Admin {
 /// One pass over the candidates.
 #[derive(Default)]
 struct Round {
+    candidates: VecDeque<String>,
     begun: Vec<String>,
     failed: Vec<String>,
     /// Whether a tablet server answered.

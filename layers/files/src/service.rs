@@ -23,7 +23,11 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Lets a tablet server serve `FileService`.
-pub const SERVICE: OpenServices = |edits| Routes::new(FileServiceServer::new(Service(edits)));
+pub const SERVICE: OpenServices = routes;
+
+fn routes(edits: LocalEdits) -> Routes {
+    Routes::new(FileServiceServer::new(Service(edits)))
+}
 
 type Answer<T> = Result<Response<T>, Status>;
 type Responses<T> = BoxStream<'static, Result<T, Status>>;
