@@ -3,12 +3,16 @@
 use crate::host::{Host, Hosts, PATH_STYLE};
 use crate::limits::LINK_LIFETIME_MAX;
 use crate::object::REGION;
-use crate::xml::date;
+use aws_credential_types::Credentials;
+use aws_sigv4::http_request::{
+    PercentEncodingMode, SignableBody, SignableRequest, SignatureLocation, SigningError, SigningSettings,
+    UriPathNormalizationMode, sign,
+};
+use aws_sigv4::sign::v4::SigningParams;
 use ebla_client::{Error, Reason};
 use hyper::Uri;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ring::{digest, hmac};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The characters that S3 encodes in a parameter and in a path.
 pub(crate) const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -38,17 +42,10 @@ pub fn signed_link(
     let path = format!("{bucket}/{path}");
     let sent = utf8_percent_encode(&path, if has_dots { IN_QUERY } else { IN_PATH });
     let path = format!("/{}", utf8_percent_encode(&path, IN_PATH));
-    let style = if Hosts::new(&[]).classify(&host) == Host::Port {
-        String::new()
-    } else {
-        format!("&x-id={PATH_STYLE}")
-    };
-    let query = signed_query(
-        (method, &host, &path, &style),
-        (access_key, secret),
-        ebla_proto::clock::wall_ms(),
-        expires,
-    );
+    let style = (Hosts::new(&[]).classify(&host) != Host::Port).then(|| format!("x-id={PATH_STYLE}"));
+    let now_ms = ebla_proto::clock::wall_ms();
+    let query = signed_query((method, &host, &path, style), (access_key, secret), now_ms, expires)
+        .map_err(|error| bad(&format!("cannot sign the link ({error}): check the endpoint and the path")))?;
     Ok(format!("{scheme}://{host}/{sent}?{query}"))
 }
 
@@ -62,32 +59,40 @@ fn origin(endpoint: &str) -> Option<(&'static str, String)> {
     Some((scheme, host.strip_suffix(port).unwrap_or(host).to_ascii_lowercase()))
 }
 
+/// The query of a link. `path` and the extra `parameter` are already percent-encoded.
 pub(crate) fn signed_query(
-    (method, host, path, more): (&str, &str, &str, &str),
+    (method, host, path, parameter): (&str, &str, &str, Option<String>),
     (access_key, secret): (&str, &str),
     now_ms: u64,
     expires: Duration,
-) -> String {
-    let time = date(now_ms).format("%Y%m%dT%H%M%SZ").to_string();
-    let scope = format!("{}/{REGION}/s3/aws4_request", date(now_ms).format("%Y%m%d"));
-    let query = format!(
-        "X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={}&X-Amz-Date={time}&X-Amz-Expires={}&X-Amz-SignedHeaders=host{more}",
-        utf8_percent_encode(&format!("{access_key}/{scope}"), IN_QUERY),
-        expires.as_secs()
-    );
-    let request = format!("{method}\n{path}\n{query}\nhost:{host}\n\nhost\nUNSIGNED-PAYLOAD");
-    let signature =
-        hmac::sign(&signing_key(secret, &scope), text_to_sign(&time, &scope, &request).as_bytes());
-    format!("{query}&X-Amz-Signature={}", hex::encode(signature))
-}
-
-pub(crate) fn signing_key(secret: &str, scope: &str) -> hmac::Key {
-    let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
-    let first = key(format!("AWS4{secret}").as_bytes());
-    scope.split('/').fold(first, |last, part| key(hmac::sign(&last, part.as_bytes()).as_ref()))
-}
-
-pub(crate) fn text_to_sign(time: &str, scope: &str, canonical_request: &str) -> String {
-    let hash = hex::encode(digest::digest(&digest::SHA256, canonical_request.as_bytes()));
-    format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}")
+) -> Result<String, SigningError> {
+    let mut settings = SigningSettings::default();
+    settings.signature_location = SignatureLocation::QueryParams;
+    settings.expires_in = Some(expires);
+    // Unlike other services, S3 signs the path as it is.
+    settings.percent_encoding_mode = PercentEncodingMode::Single;
+    settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+    let identity = Credentials::new(access_key, secret, None, None, "ebla").into();
+    let signer = SigningParams::builder()
+        .identity(&identity)
+        .region(REGION)
+        .name("s3")
+        .time(UNIX_EPOCH + Duration::from_millis(now_ms))
+        .settings(settings)
+        .build()
+        .expect("all fields are set");
+    let target = format!("{path}?{}", parameter.as_deref().unwrap_or_default());
+    let request =
+        SignableRequest::new(method, target, [("host", host)].into_iter(), SignableBody::UnsignedPayload)?;
+    let (signed, _) = sign(request, &signer.into())?.into_parts();
+    let mut query: Vec<_> = signed
+        .params()
+        .iter()
+        .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, IN_QUERY)))
+        .collect();
+    if let Some(parameter) = parameter {
+        // The signature stays last.
+        query.insert(query.len() - 1, parameter);
+    }
+    Ok(query.join("&"))
 }

@@ -4,12 +4,12 @@
 use crate::LookUp;
 use crate::call::{Query, decoded, parse_query, text};
 use crate::error::{Result, refusal};
-use crate::link::{IN_PATH, IN_QUERY, signing_key, text_to_sign};
+use crate::link::{IN_PATH, IN_QUERY};
 use crate::object::REGION;
 use crate::signature::{PAYLOAD_HASH, signed_names};
 use hyper::http::request::Parts;
 use percent_encoding::utf8_percent_encode;
-use ring::hmac;
+use ring::{digest, hmac};
 use s3s::region::Region;
 
 const CREDENTIAL: &str = "X-Amz-Credential";
@@ -114,4 +114,15 @@ impl Signed {
         let encoded: Query = self.query.iter().map(|(name, value)| (encode(name), encode(value))).collect();
         Vec::from_iter(encoded.iter().map(|(name, value)| format!("{name}={value}"))).join("&")
     }
+}
+
+fn signing_key(secret: &str, scope: &str) -> hmac::Key {
+    let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
+    let first = key(format!("AWS4{secret}").as_bytes());
+    scope.split('/').fold(first, |last, part| key(hmac::sign(&last, part.as_bytes()).as_ref()))
+}
+
+fn text_to_sign(time: &str, scope: &str, canonical_request: &str) -> String {
+    let hash = hex::encode(digest::digest(&digest::SHA256, canonical_request.as_bytes()));
+    format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}")
 }

@@ -24,12 +24,25 @@ async fn text_of(body: Body) -> Option<String> {
 fn a_link_has_the_signature_of_the_example_in_the_manual_of_s3() {
     let keys = ("AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY");
     let query = link::signed_query(
-        ("GET", "examplebucket.s3.amazonaws.com", "/test.txt", ""),
+        ("GET", "examplebucket.s3.amazonaws.com", "/test.txt", None),
         keys,
         1_369_353_600_000,
         DAY,
-    );
+    )
+    .unwrap();
     assert!(query.ends_with("=aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404"), "{query}");
+}
+
+#[test]
+fn a_link_signs_its_extra_parameter_and_its_path_without_normalization() {
+    let request =
+        ("GET", "files.example.com", "/media/a/../b%20c%2B%C3%A4", Some("x-id=PathStyle".to_owned()));
+    assert_eq!(
+        link::signed_query(request, ("ebla", "ebla"), 1_798_625_081_000, DAY).unwrap(),
+        "X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential=ebla%2F20261230%2Fus-east-1%2Fs3%2Faws4_request\
+         &X-Amz-Date=20261230T100441Z&X-Amz-Expires=86400&X-Amz-SignedHeaders=host&x-id=PathStyle\
+         &X-Amz-Signature=60a84d65610631d445862a4d915b535b0dd3cc4f3ee3e09e283e226c7e6bc64d"
+    );
 }
 
 #[test]

@@ -16,7 +16,7 @@ const PLACES: &[(&str, &[&str])] = &[
         &["tabletserver/src/store/", "tabletserver/src/registry", "libs/backup/src/sst.rs", "bench/src/"],
     ),
     ("aws_config", &["libs/backup/src/target/s3/"]),
-    ("aws_credential_types", &["libs/backup/src/target/s3/"]),
+    ("aws_credential_types", &["libs/backup/src/target/s3/", "gateways/s3/src/link.rs"]),
     ("aws_sdk_s3", &["libs/backup/src/target/s3/"]),
     ("aws_smithy_runtime_api", &["libs/backup/src/target/s3/"]),
     ("datafusion", &["layers/sql/"]),
