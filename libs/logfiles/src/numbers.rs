@@ -85,15 +85,7 @@ fn byte(bytes: &mut &[u8]) -> Option<u8> {
 }
 
 fn number(bytes: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..u64::BITS).step_by(7) {
-        let byte = byte(bytes)?;
-        number |= u64::from(byte & 0x7F) << shift;
-        if byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
+    prost::encoding::decode_varint(bytes).ok()
 }
 
 fn skip_bytes(bytes: &mut &[u8]) -> Option<()> {
