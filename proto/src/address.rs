@@ -2,8 +2,9 @@
 
 use rand::Rng as _;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::Range;
+use tokio::net::TcpSocket;
 
 /// The ports of [`FreePort`]: above most services, and below the ephemeral ports of Linux and macOS.
 const STABLE_PORTS: Range<u16> = 10_240..32_000;
@@ -27,11 +28,21 @@ impl FreePort {
     /// # Errors
     /// When no port can be bound.
     pub fn find() -> io::Result<Self> {
-        let attempt = || {
-            let port = Self::reserve((Ipv4Addr::LOCALHOST, rand::rng().random_range(STABLE_PORTS)).into())?;
-            TcpListener::bind(port.address).map(|_| port)
-        };
+        let attempt = || Self::at(rand::rng().random_range(STABLE_PORTS));
         (1..PORT_ATTEMPTS).find_map(|_| attempt().ok()).map_or_else(attempt, Ok)
+    }
+
+    /// Reserves this port.
+    ///
+    /// # Errors
+    /// When it is reserved or has a listener.
+    pub fn at(port: u16) -> io::Result<Self> {
+        let port = Self::reserve((Ipv4Addr::LOCALHOST, port).into())?;
+        // The probe does not listen: a child that another thread starts meanwhile would block the port until its exec.
+        let probe = TcpSocket::new_v4()?;
+        probe.set_reuseaddr(true)?;
+        probe.bind(port.address)?;
+        Ok(port)
     }
 
     /// Reserves a port that was chosen before, even if its owner listens on it.
@@ -46,6 +57,12 @@ impl FreePort {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Keeps the reservation until the process ends, and returns the address.
+    #[must_use]
+    pub fn keep(self) -> SocketAddr {
+        std::mem::ManuallyDrop::new(self).address
     }
 }
 
@@ -106,7 +123,18 @@ mod tests {
         let port = FreePort::find().unwrap();
         assert!(STABLE_PORTS.contains(&port.address().port()));
         assert_eq!(FreePort::reserve(port.address()).unwrap_err().kind(), ErrorKind::AddrInUse);
-        TcpListener::bind(port.address()).unwrap();
+        let (address, _listener) = (port.address(), std::net::TcpListener::bind(port.address()).unwrap());
+        assert_eq!(port.keep(), address);
+        assert!(FreePort::reserve(address).is_err());
+    }
+
+    #[test]
+    fn a_port_with_a_listener_is_not_free() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        assert_eq!(
+            FreePort::at(listener.local_addr().unwrap().port()).unwrap_err().kind(),
+            ErrorKind::AddrInUse
+        );
     }
 
     #[test]

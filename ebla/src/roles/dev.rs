@@ -25,6 +25,7 @@ use crate::http::{self, Pages};
 use crate::signals::Signals;
 use crate::stderr;
 use ebla_embedded::roles::{Cluster, READY_TIMEOUT, Settings};
+use ebla_proto::address::FreePort;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -39,8 +40,8 @@ const POSTGRES_DEFAULT: &str = "127.0.0.1:7432";
 pub async fn run(global: &Global, args: Dev) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
     let is_first = !args.data_dir.join(dev_plan::FILE).exists();
-    let plan = Plan::load_or_make(&args)?;
-    run_plan(global, &args, &plan, &mut signals).await.inspect_err(|_| {
+    let (plan, reserved) = Plan::load_or_make(&args)?;
+    run_plan(global, &args, &plan, reserved, &mut signals).await.inspect_err(|_| {
         if is_first {
             Plan::forget_unused(&args.data_dir);
         }
@@ -51,6 +52,7 @@ async fn run_plan(
     global: &Global,
     args: &Dev,
     plan: &Plan,
+    reserved: Vec<FreePort>,
     signals: &mut Signals,
 ) -> anyhow::Result<ExitCode> {
     let (door, pages) = (Door::open(args).await?, Pages::default());
@@ -86,6 +88,7 @@ async fn run_plan(
         started = Cluster::start(settings) => started?,
         () = signals.next() => return Ok(ExitCode::SUCCESS),
     };
+    drop(reserved);
     let endpoint = cluster.endpoint().to_owned();
     warn_if_wildcard(&endpoint);
     if protection.tls.is_none() {

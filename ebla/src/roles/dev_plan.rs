@@ -35,7 +35,8 @@ pub struct Plan {
 
 impl Plan {
     /// The plan of the data directory, brought in line with the flags, and every port free.
-    pub fn load_or_make(args: &Dev) -> anyhow::Result<Self> {
+    /// Also returns the reservations of new ports. Hold them until the roles listen.
+    pub fn load_or_make(args: &Dev) -> anyhow::Result<(Self, Vec<FreePort>)> {
         fs::create_dir_all(&args.data_dir)
             .with_context(|| format!("cannot create the data directory {}", args.data_dir.display()))?;
         let path = args.data_dir.join(FILE);
@@ -48,13 +49,13 @@ impl Plan {
         // First, so that a second start is told that the first one runs.
         plan.check_ports(&path, Some(&plan))?;
         plan.check(args, kept.is_some())?;
-        plan.fill(args)?;
+        let reserved = plan.fill(args)?;
         plan.check_ports(&path, kept.as_ref())?;
         plan.advertised(args)?;
         if kept.as_ref() != Some(&plan) {
             plan.write(&path)?;
         }
-        Ok(plan)
+        Ok((plan, reserved))
     }
 
     /// The addresses on which the roles listen in this start.
@@ -136,13 +137,12 @@ impl Plan {
     }
 
     /// Puts a new first master where it is wanted, and finds free ports for all other new roles.
-    fn fill(&mut self, args: &Dev) -> anyhow::Result<()> {
+    fn fill(&mut self, args: &Dev) -> anyhow::Result<Vec<FreePort>> {
         let masters = args.masters.unwrap_or((self.masters.len() as u64).max(MASTERS_DEFAULT));
         // Servers that have run hold rows, whatever happened to the file.
         let ran = Directory(&args.data_dir).servers() as u64;
         let known = ran.max(self.servers.len() as u64);
         let servers = args.servers.unwrap_or(if known == 0 { SERVERS_DEFAULT } else { known }).max(ran);
-        // Held until all are found, so that no port is found twice.
         let mut held = Vec::new();
         if self.masters.is_empty() {
             let listen = args.listen.as_deref().unwrap_or(LISTEN_DEFAULT);
@@ -154,7 +154,7 @@ impl Plan {
         while (self.servers.len() as u64) < servers {
             self.servers.push(self.next_address(args, &mut held)?);
         }
-        Ok(())
+        Ok(held)
     }
 
     /// The address of a new role. With `--advertise` the ports follow that of the first master, so that a
@@ -267,10 +267,10 @@ mod tests {
     #[test]
     fn a_plan_is_kept_and_may_only_grow() {
         let dir = tempfile::tempdir().unwrap();
-        let made = Plan::load_or_make(&Dev { masters: Some(3), ..args(dir.path()) }).unwrap();
+        let (made, _reserved) = Plan::load_or_make(&Dev { masters: Some(3), ..args(dir.path()) }).unwrap();
         assert_eq!((made.masters.len(), made.servers.len()), (3, 3));
-        assert_eq!(Plan::load_or_make(&args(dir.path())).unwrap(), made);
-        let grown = Plan::load_or_make(&Dev { servers: Some(4), ..args(dir.path()) }).unwrap();
+        assert_eq!(Plan::load_or_make(&args(dir.path())).unwrap().0, made);
+        let (grown, _reserved) = Plan::load_or_make(&Dev { servers: Some(4), ..args(dir.path()) }).unwrap();
         assert_eq!((&grown.masters, &grown.servers[..3]), (&made.masters, &made.servers[..]));
         for bad in
             [Dev { masters: Some(1), ..args(dir.path()) }, Dev { servers: Some(2), ..args(dir.path()) }]
@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn no_kept_port_is_ephemeral() {
         let dir = tempfile::tempdir().unwrap();
-        let made = Plan::load_or_make(&Dev { masters: Some(3), ..args(dir.path()) }).unwrap();
+        let (made, _reserved) = Plan::load_or_make(&Dev { masters: Some(3), ..args(dir.path()) }).unwrap();
         assert!(
             made.masters.iter().chain(&made.servers).all(|address| port_of(address) < 32_768),
             "{made:?}"
@@ -292,27 +292,27 @@ mod tests {
     #[test]
     fn the_address_of_a_cluster_is_kept() {
         let dir = tempfile::tempdir().unwrap();
-        let made = Plan::load_or_make(&args(dir.path())).unwrap();
+        let (made, _reserved) = Plan::load_or_make(&args(dir.path())).unwrap();
         let again = |listen: Option<&str>| {
             Plan::load_or_make(&Dev { listen: listen.map(str::to_owned), ..args(dir.path()) })
         };
-        assert_eq!(again(None).unwrap(), made);
-        assert_eq!(again(Some(made.endpoint())).unwrap(), made);
+        assert_eq!(again(None).unwrap().0, made);
+        assert_eq!(again(Some(made.endpoint())).unwrap().0, made);
         let refused = again(Some("127.0.0.1:1")).unwrap_err();
         assert!(refused.is::<Failure>() && refused.to_string().contains("--listen"), "{refused}");
-        assert_eq!(again(None).unwrap(), made);
+        assert_eq!(again(None).unwrap().0, made);
     }
 
     #[test]
     fn a_master_that_was_rebuilt_has_its_new_id() {
         let dir = tempfile::tempdir().unwrap();
-        let made = Plan::load_or_make(&args(dir.path())).unwrap();
+        let (made, _reserved) = Plan::load_or_make(&args(dir.path())).unwrap();
         assert_eq!(Directory(dir.path()).group(), None);
         let master = dir.path().join("master-1");
         fs::create_dir(&master).unwrap();
         let identity = format!("format 1\nid 2\npeers 2={}\ndirectory 0a\ngroup 2=0a\n", made.endpoint());
         fs::write(master.join("IDENTITY"), identity).unwrap();
-        let again = Plan::load_or_make(&args(dir.path())).unwrap();
+        let (again, _reserved) = Plan::load_or_make(&args(dir.path())).unwrap();
         assert_eq!(again, made);
         assert_eq!(Directory(dir.path()).group(), Some([(2, made.endpoint().to_owned())].into()));
     }
@@ -324,7 +324,7 @@ mod tests {
             fs::create_dir(dir.path().join(format!("server-{number}"))).unwrap();
         }
         for servers in [None, Some(2)] {
-            let plan = Plan::load_or_make(&Dev { servers, ..args(dir.path()) }).unwrap();
+            let (plan, _reserved) = Plan::load_or_make(&Dev { servers, ..args(dir.path()) }).unwrap();
             assert_eq!(plan.servers.len(), 4);
             fs::remove_file(dir.path().join("dev.json")).unwrap();
         }
@@ -350,7 +350,7 @@ mod tests {
     #[test]
     fn a_taken_port_is_named() {
         let dir = tempfile::tempdir().unwrap();
-        let made = Plan::load_or_make(&args(dir.path())).unwrap();
+        let (made, _reserved) = Plan::load_or_make(&args(dir.path())).unwrap();
         let _taken = TcpListener::bind(&made.servers[1]).unwrap();
         let error = Plan::load_or_make(&args(dir.path())).unwrap_err().to_string();
         assert!(error.contains(&made.servers[1]), "{error}");
