@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 place=$(mktemp -d)
 trap 'rm -rf "$place"' EXIT
 export EBLA_DATA="$place/data"
-export EBLA_LISTEN="127.0.0.1:$((20000 + $$ % 12000))"
+export EBLA_LISTEN=127.0.0.1:0
 export EBLA_RECORDS=data/packages-sample.jsonl
 
 expect() {

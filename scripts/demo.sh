@@ -3,7 +3,7 @@
 #
 # Usage: scripts/demo.sh [--once]      --once: end after the show
 #   EBLA_BIN     the binary            (target/debug/ebla)
-#   EBLA_LISTEN  where to listen       (127.0.0.1:7400)
+#   EBLA_LISTEN  where to listen       (127.0.0.1:7400); with port 0, all ports are chosen from the free ones
 #   EBLA_DATA    data directory        (./ebla-data); run again on it as often as you like
 #   EBLA_RECORDS a JSON-lines file with a Package field, instead of this machine's index
 #
@@ -18,7 +18,6 @@ log="$data.log"
 once=no
 [ "${1:-}" = "--once" ] && once=yes
 
-export EBLA_ENDPOINTS="$listen"
 scratch=$(mktemp -d)
 server=""
 
@@ -63,7 +62,10 @@ start_cluster() {
         fail "port ${listen##*:} is taken, perhaps by another cluster: stop that one, or choose another port with EBLA_LISTEN=127.0.0.1:7500 make run"
     fi
     heading "A cluster on $data: one master, three tablet servers, one process"
-    "$bin" dev --data-dir "$data" --listen "$listen" >"$scratch/ready" 2>"$log" &
+    set -- --data-dir "$data" --listen "$listen"
+    [ "${listen##*:}" != 0 ] || set -- "$@" --http 127.0.0.1:0 --postgres 127.0.0.1:0
+    : >"$scratch/ready"
+    "$bin" dev "$@" >"$scratch/ready" 2>"$log" &
     server=$!
     waited=0
     until grep -q '^ready ' "$scratch/ready"; do
@@ -77,6 +79,8 @@ start_cluster() {
         sleep 0.1
     done
     cat "$scratch/ready"
+    listen=$(sed -n 's/^ready endpoints=//p' "$scratch/ready")
+    export EBLA_ENDPOINTS="$listen"
     show status
 }
 

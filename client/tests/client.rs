@@ -7,6 +7,7 @@ use ebla_client::{
     AckLevel, Action, Batch, Client, Committed, Consistency, Hlc, LostPlace, Outcome, Reason, Scan,
     SessionToken, Ticket, Token, Value, WriteOptions,
 };
+use ebla_proto::address::FreePort;
 use ebla_proto::v1::TableShape;
 use fake::{Fake, Faults};
 use futures::TryStreamExt as _;
@@ -494,10 +495,7 @@ async fn definite_errors_come_at_once() {
 #[tokio::test]
 async fn dead_endpoints_are_passed_over_and_named() {
     let fake = Fake::start(1, &[]);
-    let dead = {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.local_addr().unwrap().to_string()
-    };
+    let dead = FreePort::find().unwrap().keep().to_string();
     let mixed = [dead.clone(), fake.addresses[0].clone()];
     let client = Client::builder().endpoints(mixed).timeout(TIMEOUT).connect().await.unwrap();
     client.set("t", "k", "v").await.unwrap().committed().unwrap();
@@ -519,10 +517,7 @@ async fn a_client_that_remembers_addresses_needs_no_endpoint_that_lives() {
     while !file.exists() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let dead = {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.local_addr().unwrap().to_string()
-    };
+    let dead = FreePort::find().unwrap().keep().to_string();
     let moved = builder(vec![dead]).await.unwrap();
     assert!(moved.get("t", "k").await.unwrap().is_some());
     drop(fake);

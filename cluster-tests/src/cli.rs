@@ -2,7 +2,7 @@
 //! stderr out.
 
 use crate::binary;
-use crate::cluster::eventually;
+use crate::cluster::{eventually, free_addresses};
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 use std::fmt;
@@ -51,6 +51,12 @@ impl Cli {
     pub fn new(endpoints: &str) -> Self {
         let (patience, environment, program) = (COMMAND_MAX, Vec::new(), None);
         Self { endpoints: endpoints.to_owned(), patience, environment, program }
+    }
+
+    /// Has no cluster: its endpoint is a reserved port without a listener.
+    #[must_use]
+    pub fn offline() -> Self {
+        Self::new(&free_addresses(1)[0])
     }
 
     /// The same with further variables in the environment of its commands.

@@ -9,6 +9,7 @@ use crate::cli::Cli;
 use crate::process::{Process, Signal};
 use anyhow::{Context as _, Result, bail, ensure};
 use ebla_proto::address::FreePort;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -18,14 +19,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// How many of its latest ports a test program keeps reserved. Each takes a file descriptor.
-const RESERVED_MAX: usize = 256;
+/// How many of its latest ports a test program keeps reserved. Each takes a file descriptor. Under `cargo test`
+/// all tests share them, so there must be more than the others take during the longest test.
+const RESERVED_MAX: usize = 2_048;
 
 /// How often a latency is measured before it counts as too high.
 const MEASUREMENTS_MAX: usize = 3;
-
-/// How often a cluster is set up again because another process took a port in between.
-const ATTEMPTS: usize = 3;
 
 /// Least pause between two looks at what is waited for. Most of them are commands, which take their time from
 /// tests beside this one.
@@ -95,6 +94,11 @@ pub fn free_addresses(count: usize) -> Vec<String> {
 fn keep_reserved(port: FreePort) -> String {
     static RESERVED: Mutex<VecDeque<FreePort>> = Mutex::new(VecDeque::new());
     let (mut reserved, address) = (RESERVED.lock().expect("no holder panics"), port.address().to_string());
+    if reserved.is_empty() {
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        // If this fails, the usual 1,024 files still suffice for any single test.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    }
     reserved.truncate(RESERVED_MAX - 1);
     reserved.push_front(port);
     address
@@ -252,7 +256,14 @@ impl Node {
             Some(program) => program.as_path(),
             None => binary::ebla(),
         };
-        Ok(self.process.insert(Process::start_program(program, &self.args, &environment, &self.log)?))
+        let mut args = self.args.clone();
+        // `ebla dev` would take its default ports, which belong to the developer's own cluster.
+        for flag in ["--http", "--postgres"] {
+            if args[0] == "dev" && !args.iter().any(|arg| arg == flag) {
+                args.extend([flag, "127.0.0.1:0"].map(str::to_owned));
+            }
+        }
+        Ok(self.process.insert(Process::start_program(program, &args, &environment, &self.log)?))
     }
 
     /// Its process.
@@ -351,16 +362,10 @@ impl Dev {
 
     fn start_as(more: &[&str], prepare: impl Fn(Node) -> Node) -> Result<Self> {
         let place = tempfile::tempdir()?;
-        for _ in 0..ATTEMPTS {
-            let mut node = prepare(Node::dev(place.path(), &free_addresses(1)[0], more));
-            node.start()?;
-            match node.wait_for_ready_line() {
-                Ok(()) => return Ok(Self { servers: planned(&node.data_dir, "servers")?, node, place }),
-                Err(_) if port_was_taken(node.process()) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        bail!("somebody took the port {ATTEMPTS} times in a row")
+        let mut node = prepare(Node::dev(place.path(), &free_addresses(1)[0], more));
+        node.start()?;
+        node.wait_for_ready_line()?;
+        Ok(Self { servers: planned(&node.data_dir, "servers")?, node, place })
     }
 }
 
@@ -368,12 +373,6 @@ impl Dev {
 fn planned(data_dir: &Path, roles: &str) -> Result<Vec<String>> {
     let mut plan: serde_json::Value = serde_json::from_slice(&std::fs::read(data_dir.join("dev.json"))?)?;
     serde_json::from_value(plan[roles].take()).with_context(|| format!("dev.json lists the {roles}"))
-}
-
-/// Whether a process ended because its port was not free any more.
-fn port_was_taken(process: &mut Process) -> bool {
-    let ended = matches!(process.exit_status(), Ok(Some(_)));
-    ended && process.log_text().to_lowercase().contains("in use")
 }
 
 /// Masters and tablet servers that belong together.
@@ -413,13 +412,9 @@ impl Cluster {
         of_masters: &[&str],
         of_servers: &[&str],
     ) -> Result<Self> {
-        for _ in 0..ATTEMPTS {
-            let mut cluster = Self::plan(masters, servers, of_masters, of_servers)?;
-            if cluster.is_up()? {
-                return Ok(cluster);
-            }
-        }
-        bail!("somebody took a port {ATTEMPTS} times in a row")
+        let mut cluster = Self::plan(masters, servers, of_masters, of_servers)?;
+        cluster.start_all()?;
+        Ok(cluster)
     }
 
     /// As [`Self::start`], with further variables in the environment of every process.
@@ -442,14 +437,10 @@ impl Cluster {
         servers: usize,
         prepare: impl Fn(&mut Node) -> Result<()>,
     ) -> Result<Self> {
-        for _ in 0..ATTEMPTS {
-            let mut cluster = Self::plan(masters, servers, &[], &[])?;
-            cluster.nodes().try_for_each(&prepare)?;
-            if cluster.is_up()? {
-                return Ok(cluster);
-            }
-        }
-        bail!("somebody took a port {ATTEMPTS} times in a row")
+        let mut cluster = Self::plan(masters, servers, &[], &[])?;
+        cluster.nodes().try_for_each(prepare)?;
+        cluster.start_all()?;
+        Ok(cluster)
     }
 
     /// One master and one tablet server that ask for tokens, with further flags. They know each other by
@@ -468,18 +459,6 @@ impl Cluster {
             }
             Ok(())
         })
-    }
-
-    /// Starts every process; false when another process has taken a port.
-    fn is_up(&mut self) -> Result<bool> {
-        for node in self.nodes() {
-            node.start()?;
-        }
-        match self.wait_until_serving() {
-            Ok(()) => Ok(true),
-            Err(_) if self.nodes().any(|node| port_was_taken(node.process())) => Ok(false),
-            Err(error) => Err(error),
-        }
     }
 
     fn plan(masters: usize, servers: usize, more: &[&str], flags: &[&str]) -> Result<Self> {

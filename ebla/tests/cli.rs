@@ -1,12 +1,12 @@
 //! The binary from outside, without a cluster: usage, exit codes, messages.
 
+use ebla_proto::address::FreePort;
 use serde_json::Value as Json;
-use std::net::TcpListener;
 use std::process::{Command, Output};
 
 fn ebla(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_ebla"))
-        .env_remove("EBLA_ENDPOINTS")
+        .env("EBLA_ENDPOINTS", dead_endpoint())
         .env_remove("EBLA_LOG")
         .env_remove("EBLA_TOKEN")
         .env_remove("EBLA_TLS_CA")
@@ -26,8 +26,7 @@ fn check(arguments: &[&str], code: i32) -> String {
 
 /// An address without a listener.
 fn dead_endpoint() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().to_string()
+    FreePort::find().unwrap().keep().to_string()
 }
 
 #[test]
@@ -107,7 +106,7 @@ fn an_unreachable_cluster_exits_4_and_names_the_endpoint() {
         &["get", "t", "k", "--session", "1.2.3.4"],
         &["tablet", "transfer-leader", "1", "--to", "s3"],
         &["lost", "list"],
-        &["lost", "show", "127.0.0.1:7401", "1"],
+        &["lost", "show", &endpoint, "1"],
         &["bench"],
         &["bench", "--workload", "F"],
     ];

@@ -5,6 +5,7 @@ mod admin;
 mod lost;
 
 use bytes::Bytes;
+use ebla_proto::address::FreePort;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::admin_service_server::AdminServiceServer;
@@ -95,7 +96,7 @@ impl Fake {
     pub fn start(servers: u64, cuts: &[&'static str]) -> Self {
         let mut listeners = Vec::new();
         for _ in 0..servers {
-            listeners.push(TcpListener::bind("127.0.0.1:0").unwrap());
+            listeners.push(TcpListener::bind(FreePort::find().unwrap().keep()).unwrap());
         }
         let addresses: Vec<_> =
             listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();

@@ -9,9 +9,6 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// An address at which no process listens.
-const NOWHERE: &str = "127.0.0.1:1";
-
 /// How long a refused command may take: it must not wait until a certificate changes.
 const REFUSED_MAX: Duration = Duration::from_secs(20);
 
@@ -67,7 +64,7 @@ fn a_bucket_behind_tls_is_trusted_by_its_authority_alone() -> Result<()> {
     let _ = restored.expect(exit::FAILED).saying(&["certificate", "AWS_CA_BUNDLE"]);
 
     let bundle = [("AWS_CA_BUNDLE", own.display().to_string())];
-    let alone = Cli::new(NOWHERE).with_environment(&bucket.environment()).with_environment(&bundle);
+    let alone = Cli::offline().with_environment(&bucket.environment()).with_environment(&bundle);
     ensure!(alone.json(&["backup", "list", "--to", &plain])[0]["rows"] == 300, "the bundle is trusted");
     Ok(())
 }
@@ -107,10 +104,10 @@ fn credentials_come_from_a_file_by_profile() -> Result<()> {
     check_secrecy(&mut cluster, dir.path())?;
 
     set(&mut environment, "AWS_PROFILE", "default".to_owned());
-    let other = Cli::new(NOWHERE).with_environment(&environment);
+    let other = Cli::offline().with_environment(&environment);
     let refused = other.run(&["backup", "list", "--to", &bucket.url("file")]).expect(exit::FAILED);
     let _ = refused.saying(&["AWS_PROFILE"]);
-    let nobody = Cli::new(NOWHERE).with_environment(&nothing_else(files.path()));
+    let nobody = Cli::offline().with_environment(&nothing_else(files.path()));
     let refused = nobody.run(&["backup", "list", "--to", &bucket.url("file")]).expect(exit::FAILED);
     let _ = refused.saying(&["AWS_ACCESS_KEY_ID", "every Ebla process"]);
     Ok(())

@@ -13,9 +13,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// An address at which no process listens.
-const NOWHERE: &str = "127.0.0.1:1";
-
 /// Longest wait for something that takes a moment.
 const SOON: Duration = Duration::from_secs(60);
 
@@ -134,10 +131,10 @@ fn every_harm_ends_verify_and_restore_in_a_clear_error() -> Result<()> {
             &["backup", "verify", "--from", &from][..],
             &["backup", "verify", "--from", &from, "--id", &chain.more],
         ] {
-            check_said(name, word, &Cli::new(NOWHERE).run(verify))?;
+            check_said(name, word, &Cli::offline().run(verify))?;
         }
         if *word == "which is missing" {
-            let listed = Cli::new(NOWHERE).json(&["backup", "list", "--to", &from]);
+            let listed = Cli::offline().json(&["backup", "list", "--to", &from]);
             ensure!(listed[1]["state"] == "parent missing", "{listed}");
         }
         let table = format!("t{number}");
@@ -151,10 +148,10 @@ fn every_harm_ends_verify_and_restore_in_a_clear_error() -> Result<()> {
     fs::remove_file(hidden.manifest(&chain.more))?;
     fs::create_dir(hidden.manifest(&chain.more))?;
     let from = url(&hidden.dir);
-    let listed = Cli::new(NOWHERE).json(&["backup", "list", "--to", &from]);
+    let listed = Cli::offline().json(&["backup", "list", "--to", &from]);
     let states: Vec<&Json> = listed.as_array().into_iter().flatten().map(|backup| &backup["state"]).collect();
     ensure!(states == ["complete", "complete", "unreadable"], "{listed}");
-    let report = Cli::new(NOWHERE).run(&["backup", "verify", "--from", &from, "-o", "json"]);
+    let report = Cli::offline().run(&["backup", "verify", "--from", &from, "-o", "json"]);
     ensure!(report.code != exit::OK && report.text().contains("\"unchecked\":[{"), "{report}");
     // What was not harmed can still be had: the oldest of all, in another cluster.
     let from = ["backup", "restore", "--from", &to, "--id", &chain.foreign, "--table", "t", "--as", "theirs"];
@@ -297,7 +294,7 @@ fn what_a_killed_backup_has_left_goes_when_it_is_wanted() -> Result<()> {
     let mut cluster = Dev::start_in(&bucket.environment(), &["--servers", "1"])?;
     let (cli, dir) = (cluster.node.cli(), place.path().join("dir"));
     create_big(&cli);
-    let alone = Cli::new(NOWHERE).with_environment(&bucket.environment());
+    let alone = Cli::offline().with_environment(&bucket.environment());
     let unfinished = |dir: &Path| files(dir).iter().filter(|name| name.contains(".unfinished")).count();
     for to in [url(&dir), bucket.url("killed")] {
         let is_bucket = to.starts_with("s3:");

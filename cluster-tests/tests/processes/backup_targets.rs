@@ -9,9 +9,6 @@ use ebla_cluster_tests::cluster::Dev;
 use std::fs;
 use std::path::PathBuf;
 
-/// An address at which no process listens.
-const NOWHERE: &str = "127.0.0.1:1";
-
 const KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
 type Environment = Vec<(&'static str, String)>;
@@ -63,18 +60,18 @@ fn a_bucket_holds_encrypted_backups_that_are_looked_after() -> Result<()> {
     ensure!((300..900).contains(&sampled) && verified["sample_skipped"].is_null(), "{verified}");
 
     // Without a cluster, and without the key.
-    let alone = Cli::new(NOWHERE).with_environment(&environment);
+    let alone = Cli::offline().with_environment(&environment);
     let described = alone.json(&["backup", "describe", "--to", &url]);
     ensure!(described["id"] == more["id"] && described["tables"][0]["name"] == "t", "{described}");
     let verified = alone.json(&["backup", "verify", "--from", &url, "--id", &full_id, "--sample", "10%"]);
     ensure!(verified["sampled"] == 0 && verified["sample_skipped"].is_string(), "{verified}");
     let wrong = with(environment.clone(), "EBLA_BACKUP_KEY", &KEY.replace('0', "1"));
-    let verify = Cli::new(NOWHERE).with_environment(&wrong).run(&["backup", "verify", "--from", &url]);
+    let verify = Cli::offline().with_environment(&wrong).run(&["backup", "verify", "--from", &url]);
     let _ = verify.expect(exit::FAILED).saying(&["EBLA_BACKUP_KEY_FILE"]);
 
     // Other credentials are refused, and named nowhere.
     let wrong = with(environment, "AWS_SECRET_ACCESS_KEY", "hunter2");
-    let list = Cli::new(NOWHERE).with_environment(&wrong).run(&["backup", "list", "--to", &url]);
+    let list = Cli::offline().with_environment(&wrong).run(&["backup", "list", "--to", &url]);
     let refused = list.expect(exit::FAILED);
     ensure!(!refused.stderr.contains("hunter2"), "{}", refused.stderr);
     ensure!(!cluster.node.process().log_text().contains(SECRET_KEY), "the log holds a secret");
@@ -86,7 +83,7 @@ fn damage_is_found_without_a_cluster_and_garbage_goes() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let url = format!("file://{}", dir.path().display());
     let cluster = Dev::start(&["--servers", "1"])?;
-    let (cli, alone) = (cluster.node.cli(), Cli::new(NOWHERE));
+    let (cli, alone) = (cluster.node.cli(), Cli::offline());
     let _ = alone.run(&["backup", "verify", "--from", &url]).expect(exit::NOT_FOUND);
     let _ = alone.run(&["backup", "list", "--to", &format!("{url}/none")]).expect(exit::NOT_FOUND);
     let _ = alone.run(&["backup", "list", "--to", "s3://me:hunter2@b"]).expect(exit::USAGE);

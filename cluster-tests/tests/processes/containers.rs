@@ -98,6 +98,7 @@ fn a_full_stderr_stops_neither_the_work_nor_the_end() -> Result<()> {
     let (place, address) = (tempfile::tempdir()?, free_addresses(1).remove(0));
     let mut command = Command::new(binary::ebla());
     command.args(["dev", "--servers", "1", "--listen", &address, "--data-dir"]).arg(place.path());
+    command.args(["--http", "127.0.0.1:0", "--postgres", "127.0.0.1:0"]);
     command.env("EBLA_LOG", "info").stdin(Stdio::null());
     let mut dev =
         Killed(command.stdout(OwnedFd::from(full.try_clone()?)).stderr(OwnedFd::from(full)).spawn()?);

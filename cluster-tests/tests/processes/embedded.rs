@@ -1,11 +1,12 @@
 //! The embedded library beside the `ebla` binary: each opens the directories of the other, and a directory grows
 //! into a cluster.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Client, TlsSettings, Value, v1};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, Node, READY_MAX, eventually, free_addresses};
-use ebla_embedded::{Auth, Builder, Database, Error};
+use ebla_embedded::{Auth, Database, Error};
+use ebla_proto::address::FreePort;
 use std::fs;
 use std::path::Path;
 
@@ -24,15 +25,14 @@ async fn expect(client: &Client, value: &'static str) -> Result<()> {
     Ok(())
 }
 
-/// Opens a database on two neighbouring ports, of which another test may take one first.
-async fn listening(builder: Builder) -> Result<Database> {
-    for address in free_addresses(5) {
-        match builder.clone().listen(address).open().await {
-            Err(Error::Start { source, .. }) if source.to_string().contains("in use") => {}
-            opened => return Ok(opened?),
+/// Reserves two neighbouring ports, and returns the address of the first.
+fn neighbouring_ports() -> Result<String> {
+    loop {
+        let first = FreePort::find()?;
+        if let Ok(second) = FreePort::at(first.address().port() + 1) {
+            return Ok([first, second].map(FreePort::keep)[0].to_string());
         }
     }
-    bail!("no two neighbouring ports are free")
 }
 
 fn text(path: &Path) -> String {
@@ -116,13 +116,13 @@ async fn other_processes_reach_a_database_that_listens() -> Result<()> {
     let (dir, certificates, key) =
         (place.path().join("data"), place.path().join("tls"), place.path().join("key"));
     let init = ["cert", "init", "--out", &text(&certificates), "--node", "127.0.0.1"];
-    let _ = Cli::new("127.0.0.1:1").run(&init).expect(exit::OK);
+    let _ = Cli::offline().run(&init).expect(exit::OK);
     fs::write(&key, "1f".repeat(32))?;
     let file = |name| certificates.join(name);
     let tls =
         TlsSettings::new(file("ca.crt")).certificate(file("node-127.0.0.1.crt"), file("node-127.0.0.1.key"));
     let builder = Database::builder(&dir).tls(tls).auth(Auth::Required).key_file(&key);
-    let db = listening(builder.clone()).await?;
+    let db = builder.clone().listen(neighbouring_ports()?).open().await?;
 
     let plain = Cli::new(db.endpoint().context("an endpoint")?);
     let stranger = plain.clone().with_environment(&[("EBLA_TLS_CA", text(&file("ca.crt")))]);

@@ -29,7 +29,7 @@ fn make_certificates(more: &[&str]) -> Result<TempDir> {
     let dir = tempfile::tempdir()?;
     let out = dir.path().to_string_lossy().into_owned();
     let init = ["cert", "init", "--out", &out, "--node", "127.0.0.1", "--client", "c"];
-    let _ = Cli::new("127.0.0.1:1").run(&[&init, more].concat()).expect(exit::OK);
+    let _ = Cli::offline().run(&[&init, more].concat()).expect(exit::OK);
     Ok(dir)
 }
 

@@ -192,6 +192,7 @@ mod tests {
     use super::*;
     use axum::body::Body;
     use axum::routing::{get, put};
+    use ebla_proto::address::FreePort;
     use futures::{StreamExt as _, stream};
     use std::net::SocketAddr;
     use std::time::Instant;
@@ -216,7 +217,7 @@ mod tests {
             )
             .route("/flood", get(move || async move { Body::from_stream(chunks()) }))
             .route("/socket", get(upgrade));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(FreePort::find().unwrap().keep()).await.unwrap();
         let address = listener.local_addr().unwrap();
         (serve(listener, Transport::default(), routes), address)
     }

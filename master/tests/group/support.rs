@@ -33,7 +33,7 @@ pub async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>)
 
 /// Free addresses. They stay reserved until the test program ends, as masters stop and start on them.
 pub fn free_addresses(count: usize) -> Vec<String> {
-    (0..count).map(|_| Box::leak(Box::new(FreePort::find().unwrap())).address().to_string()).collect()
+    (0..count).map(|_| FreePort::find().unwrap().keep().to_string()).collect()
 }
 
 /// Some masters and their directories.

@@ -134,7 +134,7 @@ impl Release {
         let (flags, s3) = (words(&self.expected["flags"], place.path()), free_address(stored));
         let node = Node::dev(place.path(), master, &borrowed(&flags));
         let mut node = node.on_directory(&place.path().join("data")).with_pages(&free_address(stored));
-        node.add_flags(&["--s3", &s3, "--postgres", "127.0.0.1:0"]);
+        node.add_flags(&["--s3", &s3]);
         node.environment = self.environment(place.path(), stored)?;
         node.start()?;
         node.wait_for_ready_line()?;
