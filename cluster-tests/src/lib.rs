@@ -6,6 +6,7 @@
 //! | [`cluster`] | puts masters and tablet servers together |
 //! | [`cli`], [`observe`] | calls commands and reads their JSON; asks a cluster how it is |
 //! | [`small_disk`] | a file system that a test can fill |
+//! | [`privilege`] | skips what only root may do, but never in CI |
 //! | [`preload`] | libraries that shift a server's clock, move its ports or hold its compactions |
 //! | [`backups`] | steps that tests of backups share |
 //! | [`load`], [`writers`], [`history`] | clients that know which rows must be there |
@@ -32,6 +33,7 @@ pub mod history;
 pub mod load;
 pub mod observe;
 pub mod preload;
+pub mod privilege;
 pub mod process;
 pub mod small_disk;
 pub mod writers;

@@ -1,5 +1,6 @@
 //! A small file system in memory, which tests can fill. Only root can mount one.
 
+use crate::privilege::skip_outside_ci;
 use anyhow::{Result, ensure};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -16,7 +17,7 @@ impl SmallDisk {
     /// Mounts one of a size such as `2m` at `dir`; none where that is not allowed.
     ///
     /// # Errors
-    /// When the directory cannot be made, or there is no `mount`.
+    /// When the directory cannot be made, there is no `mount`, or CI is not allowed to mount.
     pub fn mount(dir: PathBuf, size: &str) -> Result<Option<Self>> {
         fs::create_dir_all(&dir)?;
         let size = format!("size={size}");
@@ -24,7 +25,10 @@ impl SmallDisk {
         if mounted.status.success() {
             return Ok(Some(Self { dir }));
         }
-        eprintln!("skipped: no small file system can be mounted here");
+        skip_outside_ci(&format!(
+            "cannot mount a tmpfs: {}",
+            String::from_utf8_lossy(&mounted.stderr).trim()
+        ))?;
         Ok(None)
     }
 

@@ -2,12 +2,13 @@
 //! and empty carts while datacentres are cut off at random. At the end each datacentre has the union of what
 //! all clients did, and no client saw an error.
 //!
-//! Needs root, `ip` and a kernel with network namespaces. Elsewhere the test says that it is skipped.
+//! Needs `ip`. Without the right to create network namespaces, the test is skipped outside CI.
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use ebla_client::{Client, Scan};
 use ebla_cluster_tests::binary;
 use ebla_cluster_tests::cluster::{READY_MAX, eventually};
+use ebla_cluster_tests::privilege::skip_outside_ci;
 use ebla_cluster_tests::process::Process;
 use futures::TryStreamExt as _;
 use rand::rngs::StdRng;
@@ -224,12 +225,10 @@ fn shown(network: &Network, zone: usize) -> Result<(BTreeSet<String>, i64)> {
 
 #[test]
 fn carts_are_the_union_of_what_clients_did_in_three_datacentres() -> Result<()> {
+    ip(&["-V"]).context("install iproute2")?;
     let network = match Network::create() {
         Ok(network) => network,
-        Err(why) => {
-            eprintln!("SKIPPED: this machine gives no network namespaces ({why:#})");
-            return Ok(());
-        }
+        Err(why) => return skip_outside_ci(&format!("cannot create network namespaces: {why:#}")),
     };
     let is_far = network.delay();
     let place = tempfile::tempdir()?;

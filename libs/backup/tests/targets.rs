@@ -226,7 +226,8 @@ async fn a_full_directory_says_so_and_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let mounted =
         Command::new("mount").args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"]).arg(dir.path()).status();
-    if !mounted.is_ok_and(|status| status.success()) {
+    if !mounted.expect("`mount` is installed").success() {
+        assert!(std::env::var_os("CI").is_none(), "CI must be allowed to mount a tmpfs: run it as root");
         eprintln!("skipped: no small file system can be mounted here");
         return;
     }
