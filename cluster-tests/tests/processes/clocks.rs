@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 use std::thread::sleep;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -67,8 +67,11 @@ fn time_goes_on_when_all_clocks_are_set() -> Result<()> {
     for shift_ms in [-HOUR_MS, 2 * HOUR_MS, -2_000] {
         clocks.shift("all", shift_ms)?;
         let lock = ["set", "locks", "k", "v", "--if-absent", "--ttl", "1s"];
+        let began = Instant::now();
         ensure!(cli.run(&lock).code == exit::OK, "no lock at {shift_ms}");
-        ensure!(cli.run(&lock).code == exit::FAILED, "two locks at {shift_ms}");
+        // On a busy machine the lock may expire before the second command.
+        let is_refused = cli.run(&lock).code == exit::FAILED;
+        ensure!(is_refused || began.elapsed() >= Duration::from_secs(1), "two locks at {shift_ms}");
         let key = format!("row {shift_ms}");
         let _ = cli.run(&["set", "t", &key, "v"]).expect(exit::OK);
         let _ = cli.run(&["get", "t", &key, "--at", "-1ms"]).expect(exit::OK);

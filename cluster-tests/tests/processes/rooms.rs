@@ -85,8 +85,8 @@ fn the_command_line_subscribes_lists_and_forgets() -> Result<()> {
     let names: Vec<_> = listed.iter().map(|room| room["room"].as_str().unwrap_or("")).collect();
     assert_eq!(names, ["news", "news/art"]);
     assert_eq!(cli.json(&["room", "publish", "nobody", "hello"])["delivered"], 0);
-    runtime.block_on(subscriber.leave(["news", "other"]))?;
     let left = Instant::now();
+    runtime.block_on(subscriber.leave(["news", "other"]))?;
     drop(subscriber);
     eventually("the bits are cleared", Duration::from_secs(15), || {
         cli.list(&["room", "list"]).is_some_and(|rooms| rooms.is_empty())

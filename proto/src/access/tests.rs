@@ -104,7 +104,7 @@ impl Place {
         loop {
             let text = std::fs::read_to_string(self.dir.path().join("audit-000001.jsonl"));
             let text = text.unwrap_or_default();
-            if text.lines().count() >= lines {
+            if text.lines().count() >= lines && (text.is_empty() || text.ends_with('\n')) {
                 return text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
             }
             assert!(begin.elapsed() < Duration::from_secs(10), "the audit log has only: {text}");

@@ -146,6 +146,14 @@ fn a_stretch_of_rows_is_told_by_worth_and_goes_on_where_it_ended() {
 #[test]
 #[cfg(target_os = "linux")]
 fn what_is_counted_is_what_is_taken() {
+    // Other tests in the same process would change its resident size.
+    if !std::env::args().any(|arg| arg == "--exact") {
+        let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
+        alone.args(["--exact", "store::tests::in_memory::what_is_counted_is_what_is_taken"]);
+        let printed = String::from_utf8(alone.output().unwrap().stdout).unwrap();
+        assert!(printed.contains(" 1 passed"), "{printed}");
+        return;
+    }
     let resident = || {
         let status = std::fs::read_to_string("/proc/self/statm").unwrap();
         status.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 4_096
