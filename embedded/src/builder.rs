@@ -9,7 +9,7 @@ use ebla_kernel::edit::Dialect;
 use ebla_keys::KeySource;
 use ebla_proto::access::{AdminSecrets, Credential, Mode};
 use ebla_proto::address::{is_wildcard, memory};
-use ebla_proto::hooks::{Hooks, OpenCheck};
+use ebla_proto::hooks::{Hooks, OpenCheck, OpenServices};
 use ebla_tabletserver::{MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN};
 use ebla_tls::{Network, TlsSettings};
 use std::fs;
@@ -96,6 +96,13 @@ impl Builder {
     /// Checks writes to tables that have a schema: give `ebla_schema::CHECK`. Without it, such writes are refused.
     pub fn checking(mut self, check: OpenCheck) -> Self {
         self.hooks.check = Some(check);
+        self
+    }
+
+    /// Serves the gRPC services of a layer, for its tests. This is no part of the stable interface.
+    #[doc(hidden)]
+    pub fn serving(mut self, services: OpenServices) -> Self {
+        self.hooks.services = Some(services);
         self
     }
 
