@@ -1,5 +1,15 @@
 //! The embedded library beside the `ebla` binary: each opens the directories of the other, and a directory grows
 //! into a cluster.
+//!
+//! The modules test layers on an embedded database. A test of a layer belongs there unless it needs a command,
+//! a worker, several servers or the death of a process.
+
+mod feeds;
+mod files;
+mod fixture;
+mod schemas;
+mod wide;
+mod wide_watch;
 
 use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Client, TlsSettings, Value, v1};
@@ -140,7 +150,7 @@ async fn other_processes_reach_a_database_that_listens() -> Result<()> {
     let watch = cli.spawn(&["watch", "t"])?;
     let _ = cli.run(&["set", "t", "k", "watched"]).expect(exit::OK);
     db.close().await?;
-    let db = builder.open().await?;
+    let db = fixture::reopen(builder).await?;
     expect(&db.client(), "watched").await?;
     drop(watch);
     Ok(db.close().await?)

@@ -1,11 +1,9 @@
-//! Search, bounded writes and stored definitions through the Rust client. `tests/sql/` has the sinks and their faults.
+//! Search and stored definitions through the Rust client. `tests/sql/` has the sinks and their faults.
 
 use anyhow::{Context as _, Result};
-use ebla_client::{Client, Hlc, Reason, v1};
+use ebla_client::{Client, Reason, v1};
 use ebla_cluster_tests::cli::exit;
 use ebla_cluster_tests::cluster::Dev;
-use ebla_kernel::definition::{Definition, READ_ONLY, TABLE};
-use ebla_kernel::op::{Action, Op};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -20,32 +18,6 @@ async fn a_fresh_search_finds_the_last_write() -> Result<()> {
     let _ = dev.cli().run(&["search", "set", "t"]).expect(exit::OK);
     client.set("t", "k", "red shoes").await?;
     assert_eq!(client.search(request).await?.hits[0].key, "k");
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_bounded_write_stays_within_its_claim_and_out_of_ordinary_tables() -> Result<()> {
-    let dev = Dev::with_servers(1)?;
-    let client = Client::builder().endpoints([&dev.node.address]).connect().await?;
-    let _ = dev.cli().run(&["table", "create", "t"]).expect(exit::OK);
-    let write = async |value: &'static str, bounds| {
-        let set = Op {
-            condition: None,
-            action: Action::Set { key: "k".into(), value: value.into(), ttl_ms: None },
-        };
-        client.write_within("t", &[set], bounds).await.map_err(|error| error.reason())
-    };
-    assert_eq!(write("early", (Hlc::MIN, Hlc::MAX)).await, Err(Reason::ClaimEnded));
-
-    let definition =
-        Some(ebla_proto::definition::to_wire(&Definition::new(TABLE, READ_ONLY, "a feed fills it")));
-    let table =
-        client.admin().define(v1::DefineRequest { table: "t".into(), definition, remove: false }).await?;
-    client.confirm_definition("t", table.definitions[0].version).await?;
-    let handover = Hlc::new(client.now("t").await?.ms() + 200, 0);
-    assert!(write("successor", (handover, Hlc::MAX)).await.unwrap() > handover);
-    assert_eq!(write("former holder", (Hlc::MIN, handover)).await, Err(Reason::ClaimEnded));
-    assert_eq!(client.get("t", "k").await?.unwrap().value.into_bytes(), "successor");
     Ok(())
 }
 

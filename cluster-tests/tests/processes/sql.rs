@@ -1,11 +1,9 @@
 //! SQL and schemas through the Rust client. `tests/sql/` has the drivers, the comparison with PostgreSQL, and faults.
 
 use anyhow::{Context as _, Result};
-use ebla_client::{Client, Query, Reason, v1};
+use ebla_client::{Client, Query, Reason};
 use ebla_cluster_tests::cli::exit;
 use ebla_cluster_tests::cluster::Dev;
-use ebla_embedded::Database;
-use ebla_schema::{Schema, SetOptions, set_schema};
 use serde_json::json;
 
 #[tokio::test]
@@ -44,24 +42,4 @@ fn a_backup_has_the_schema_and_the_views() -> Result<()> {
     let _ = cli.run(&["backup", "restore", "--from", &target, "--table", "t"]).expect(exit::OK);
     assert_eq!(cli.json(&["sql", "SELECT * FROM v"])["rows"], json!([[3]]));
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_embedded_database_writes_a_typed_table_only_with_the_check() -> Result<()> {
-    let place = tempfile::tempdir()?;
-    let database = Database::builder(place.path()).checking(ebla_schema::CHECK).open().await?;
-    let (client, schema) = (database.client(), Schema::json("n int".parse().map_err(anyhow::Error::msg)?));
-    client
-        .admin()
-        .create_table(v1::CreateTableRequest { name: "t".to_owned(), ..Default::default() })
-        .await?;
-    set_schema(&client, "t", schema, SetOptions::default()).await?;
-    client.set("t", "k", r#"{"n": 1}"#).await?.committed()?;
-    assert_eq!(client.set("t", "k", "1").await.unwrap_err().reason(), Reason::SchemaMismatch);
-    assert_eq!(client.query("SELECT 1").await.unwrap_err().reason(), Reason::NoWorker);
-    database.close().await?;
-
-    let database = Database::builder(place.path()).open().await?;
-    assert_eq!(database.client().set("t", "k", "1").await.unwrap_err().reason(), Reason::WrongShape);
-    Ok(database.close().await?)
 }

@@ -1,15 +1,12 @@
 //! Wide tables through commands and the Rust client. `tests/bigtable/` has the gateway, and failovers.
 
 use anyhow::{Context as _, Result};
-use ebla_client::v1::edit_service_client::EditServiceClient;
-use ebla_client::{Client, Hlc, Reason, Watch, v1};
+use ebla_client::{Hlc, Reason};
 use ebla_cluster_tests::backups::url;
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Dev, eventually};
-use ebla_embedded::Database;
 use ebla_wide::limits::{QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use ebla_wide::{Cells, Families, Filter, Mutation, ReadRows, RowWrite, Rule, Time, WideClient as _};
-use futures::TryStreamExt as _;
+use ebla_wide::{Cells, Filter, Mutation, ReadRows, RowWrite, Time, WideClient as _};
 use serde_json::json;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -237,103 +234,4 @@ fn a_stricter_rule_removes_cells_from_the_store() -> Result<()> {
         run(&cli, "get t a") == "f:x\t3\tv\n"
     })?;
     Ok(())
-}
-
-#[test]
-fn rights_apply_to_prefixes_of_row_keys() -> Result<()> {
-    let (dev, runtime) = (Dev::start_asking()?, Runtime::new()?);
-    let admin = dev.cli();
-    create(&admin, "--split-at ada/5");
-    for row in ["ada/1", "ada/9", "ada0", "drop/1"] {
-        run(&admin, &format!("set t {row} v --column f:x"));
-    }
-    let token =
-        admin.json(&["token", "create", "ada", "--allow", "read,write t/ada/", "--allow", "write t/drop/"]);
-    let builder =
-        Client::builder().endpoints([&dev.node.address]).token(token["secret"].as_str().context("a secret")?);
-    runtime.block_on(async {
-        let (table, set) = (builder.connect().await?.wide("t"), || vec![Mutation::set("f", "x", "w")]);
-        for read in [ReadRows::default().prefix("ada/"), ReadRows::default().prefix("ada/").reversed()] {
-            let mut scan = table.scan(read)?;
-            while scan.next_row().await?.is_some() {}
-            assert_eq!(scan.stats().rows_returned, 2);
-        }
-        assert_eq!(table.get("ada/1", Filter::Pass).await?.len(), 1);
-        table.mutate("drop/1", set()).await?;
-        table.watch(Watch::prefix("ada/"))?.try_next().await?.context("the watch begins")?;
-        let refused = [
-            table.get("ada0", Filter::Pass).await.err(),
-            table.get("drop/1", Filter::Pass).await.err(),
-            table.mutate("ada0", set()).await.err(),
-            table.check_and_mutate("drop/1", Filter::Pass, set(), set()).await.err(),
-            table.scan(ReadRows::default().prefix("ada"))?.next_row().await.err(),
-            table.watch(Watch::prefix("ada"))?.try_next().await.err(),
-            table.watch(Watch::key("drop/1"))?.try_next().await.err(),
-            table.delete_prefix("ada").await.err(),
-            table.tablets("ada/", None).await.err(),
-            table.change_families(|families| families.remove("f")).await.err(),
-        ];
-        assert_eq!(
-            refused.map(|error| error.map(|error| error.reason())),
-            [Some(Reason::PermissionDenied); 10]
-        );
-        Ok(())
-    })
-}
-
-/// The client library would fail at the route, so the test sends the call itself.
-#[test]
-fn a_get_does_not_tell_a_stranger_that_a_table_exists() -> Result<()> {
-    let (dev, runtime) = (Dev::start_asking()?, Runtime::new()?);
-    let admin = dev.cli();
-    create(&admin, "--replicas 1");
-    run(&admin, "set t r v --column f:x");
-    let token = admin.json(&["token", "create", "ada", "--allow", "read other"]);
-    let bearer = format!("Bearer {}", token["secret"].as_str().context("a secret")?);
-    let leader = admin.json(&["tablet", "list", "t"])[0]["leader"].clone();
-    let servers = admin.list(&["server", "list"]).unwrap_or_default();
-    let address =
-        servers.iter().find(|server| server["id"] == leader).and_then(|server| server["address"].as_str());
-    let refusal = async |table: &str| {
-        let get = v1::EditRequest {
-            table: table.to_owned(),
-            dialect: "wide".to_owned(),
-            key: "r\0\x01".into(),
-            edits: vec!["\x07\x01\0\0\0r".into()],
-            reads_only: true,
-            ..Default::default()
-        };
-        let edits = vec![v1::EditCall { id: 1, request: prost::Message::encode_to_vec(&get).into() }];
-        let mut frames =
-            tonic::Request::new(futures::stream::iter([v1::EditFrame { edits, ..Default::default() }]));
-        frames.metadata_mut().insert("authorization", bearer.parse()?);
-        let mut client =
-            EditServiceClient::connect(format!("http://{}", address.context("a leader")?)).await?;
-        let frame = client.edit(frames).await?.into_inner().message().await?.context("an answer")?;
-        let Some(v1::pipe_answer::Answer::Error(error)) = &frame.answers[0].answer else {
-            anyhow::bail!("{frame:?}")
-        };
-        anyhow::Ok(error.message.replace(&format!("table {table}"), "table"))
-    };
-    let existing = runtime.block_on(refusal("t"))?;
-    assert!(existing.contains("has no right"), "{existing}");
-    assert_eq!(existing, runtime.block_on(refusal("u"))?);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_embedded_database_serves_the_dialects_that_it_was_given() -> Result<()> {
-    let (place, mut families) = (tempfile::tempdir()?, Families::default());
-    families.create("f", Rule::Never, None)?;
-    let database = Database::builder(place.path()).with(ebla_wide::DIALECT).open().await?;
-    let table = database.client().wide("t");
-    table.create(v1::CreateTableRequest::default(), &families, "").await?;
-    assert_eq!(table.increment("r", "f", "n", 2).await?.0, 2);
-    database.close().await?;
-
-    let database = Database::builder(place.path()).open().await?;
-    let refused =
-        database.client().wide("t").get("r", Filter::Pass).await.err().context("it lacks the dialect")?;
-    assert!(refused.message().contains("Builder::with"), "{refused}");
-    Ok(database.close().await?)
 }
