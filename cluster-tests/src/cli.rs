@@ -158,7 +158,7 @@ fn wait(child: &mut Child, args: &[&str], patience: Duration) -> i32 {
             let _ = child.kill();
             panic!("`ebla {}` does not end", args.join(" "));
         }
-        thread::sleep(Duration::from_millis(2));
+        thread::sleep((since.elapsed() / 16).clamp(Duration::from_millis(2), Duration::from_millis(50)));
     }
 }
 

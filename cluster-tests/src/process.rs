@@ -6,6 +6,7 @@
 
 use crate::binary;
 use anyhow::{Context as _, Result, bail, ensure};
+use rustix::process::{Pid, Signal as Number, kill_process};
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -45,14 +46,14 @@ pub enum Signal {
 }
 
 impl Signal {
-    fn name(self) -> &'static str {
+    fn number(self) -> Number {
         match self {
-            Self::Term => "TERM",
-            Self::Interrupt => "INT",
-            Self::Hangup => "HUP",
-            Self::Kill => "KILL",
-            Self::Stop => "STOP",
-            Self::Cont => "CONT",
+            Self::Term => Number::TERM,
+            Self::Interrupt => Number::INT,
+            Self::Hangup => Number::HUP,
+            Self::Kill => Number::KILL,
+            Self::Stop => Number::STOP,
+            Self::Cont => Number::CONT,
         }
     }
 }
@@ -152,10 +153,8 @@ impl Process {
         if self.exit_status()?.is_some() {
             return Ok(());
         }
-        let line = format!("kill -{} {}", signal.name(), self.child.id());
-        let status = Command::new("sh").args(["-c", &line]).status()?;
-        ensure!(status.success(), "`{line}` failed");
-        Ok(())
+        kill_process(Pid::from_child(&self.child), signal.number())
+            .with_context(|| format!("send {signal:?}"))
     }
 
     /// How often its threads of this name have gone to sleep so far, all together.

@@ -2,11 +2,11 @@
 
 use anyhow::{Result, ensure};
 use ebla_cluster_tests::cli::{Cli, Running, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::Cluster;
 use ebla_cluster_tests::{binary, preload};
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Starts a command with a short timeout. Its notes on stderr are among its lines.
 fn spawn(cli: &Cli, args: &[&str]) -> Result<Running> {
@@ -40,11 +40,14 @@ fn loads_outlast_their_timeout_while_compaction_is_behind() -> Result<()> {
     for table in [&["rows"][..], &["log", "--shape", "log"], &["series", "--shape", "series"]] {
         let _ = cli.run(&[&["table", "create"], table].concat()).expect(exit::OK);
     }
-    eventually("the server refuses writes", Duration::from_secs(120), || {
+    // Each round adds at most a file or two, so the growing pauses of `eventually` would slow this down.
+    let since = Instant::now();
+    while !server.metric("ebla_store_backpressure_ratio").is_ok_and(|ratio| ratio >= 1.0) {
+        ensure!(since.elapsed() < Duration::from_secs(120), "the server never refuses writes");
         // With both keys the files overlap, and cannot be moved down without a compaction.
         ["a", "z"].iter().for_each(|key| drop(cli.run(&["set", "rows", key, "1", "--timeout", "1s"])));
-        server.metric("ebla_store_backpressure_ratio").is_ok_and(|ratio| ratio >= 1.0)
-    })?;
+        std::thread::sleep(Duration::from_millis(100));
+    }
 
     let refused = cli.run(&["set", "rows", "refused", "1", "--timeout", "1s"]);
     ensure!(refused.code != exit::OK, "a write has passed");

@@ -35,8 +35,11 @@ const WRITERS: u64 = 8;
 /// Rows in a batch of the beginning.
 const BATCH: u64 = 100;
 
-/// Pause of a writer between two writes: with a million rows the test takes minutes.
-const PAUSE: Duration = Duration::from_millis(2);
+/// A writer's pause between two writes, and its number of rows. A sample has fewer rows with as many versions each.
+fn pace() -> (Duration, u64) {
+    let divisor = if std::env::var_os("ROWS").is_some() { 1 } else { 10 };
+    (Duration::from_millis(2 * divisor), 200 / divisor)
+}
 
 /// How long a backup or a restore may take, on a slow machine, in a build that is not optimized.
 fn patience() -> Duration {
@@ -122,12 +125,13 @@ async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>, progress: Pro
     let mut random = StdRng::seed_from_u64(writer);
     let mut history = History::default();
     let options = WriteOptions { ack: Some(AckLevel::Copies(2)) };
+    let (pause, own_rows) = pace();
     for number in 1_u64.. {
         if stop.load(Ordering::Relaxed) {
             break;
         }
         let turn = Turn::draw(&mut random, number);
-        let row = random.random_range(0..200) * kept().end / 200;
+        let row = random.random_range(0..own_rows) * kept().end / own_rows;
         let key = match turn {
             Turn::Add(_) => Bytes::from(format!("{:07}-counter", number % 7)),
             Turn::SetFor(..) => Bytes::from(format!("{row:07}-ttl{writer}")),
@@ -142,7 +146,7 @@ async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>, progress: Pro
             Outcome::Unknown(ticket) => anyhow::bail!("the outcome of {ticket} is unknown"),
         }
         progress.note();
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(pause).await;
     }
     Ok(history)
 }

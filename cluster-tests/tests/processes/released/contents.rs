@@ -15,6 +15,16 @@ fn list(value: &Value) -> Result<&[Value]> {
     value.as_array().map(Vec::as_slice).filter(|list| !list.is_empty()).context("expected.json lacks a list")
 }
 
+/// Runs independent checks on four threads. A cluster with feeds uses CPU time for as long as it runs.
+pub fn check_each<T: Sync>(items: &[T], check: impl Fn(&T) -> Result<()> + Sync) -> Result<()> {
+    let (check, parts) = (&check, items.chunks(items.len().div_ceil(4).max(1)));
+    std::thread::scope(|scope| {
+        let threads: Vec<_> =
+            parts.map(|part| scope.spawn(move || part.iter().try_for_each(check))).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().expect("a check has panicked"))
+    })
+}
+
 pub fn lines(cli: &Cli, args: &[&str]) -> Vec<Value> {
     cli.run(&[args, &["-o", "jsonl"]].concat()).expect(exit::OK).json_lines()
 }
@@ -74,10 +84,9 @@ pub fn compare_lines(cli: &Cli, args: &[&str], wanted: &[Value]) -> Result<()> {
 
 /// Repeats recorded commands, and compares what they print.
 pub fn compare_answers(cli: &Cli, answers: &Value) -> Result<()> {
-    for answer in list(answers)? {
-        compare_lines(cli, &borrowed(&words(&answer[0], Path::new(""))), list(&answer[1])?)?;
-    }
-    Ok(())
+    check_each(list(answers)?, |answer| {
+        compare_lines(cli, &borrowed(&words(&answer[0], Path::new(""))), list(&answer[1])?)
+    })
 }
 
 /// The consumer group continues at its position.

@@ -1,6 +1,6 @@
 //! The files of a release, and the uploads that it left unfinished. `released/buckets.py` writes them.
 
-use super::contents::{compare_lines, lines};
+use super::contents::{check_each, compare_lines, lines};
 use super::set::{Opened, text};
 use anyhow::{Context as _, Result, ensure};
 use ebla_cluster_tests::cli::{Cli, exit};
@@ -25,11 +25,12 @@ fn content(path: &str, size: &Value) -> Result<Vec<u8>> {
 /// Reads every listed file. The listings are among the recorded answers.
 pub fn compare(cli: &Cli) -> Result<()> {
     for bucket in ["media", "vault"] {
-        for file in lines(cli, &["file", "list", bucket]) {
+        check_each(&lines(cli, &["file", "list", bucket]), |file| {
             let path = text(&file["path"])?;
             let found = cli.run(&["file", "get", bucket, path]).expect(exit::OK).stdout;
             ensure!(found == content(path, &file["size"])?, "{path} in bucket {bucket} has other bytes");
-        }
+            Ok(())
+        })?;
     }
     Ok(())
 }

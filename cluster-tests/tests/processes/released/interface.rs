@@ -141,12 +141,16 @@ fn routes(cluster: &Opened, facts: &mut Facts) -> Result<()> {
 
 #[test]
 fn commands_fields_and_routes_of_every_release_stay() -> Result<()> {
+    // The help does not depend on the release, so each command prints it once.
+    let mut help = Facts::new();
     for release in releases()?.into_iter().filter(Release::is_full) {
         let recorded = fs::read_to_string(release.folder.join("interface.txt"))?;
-        let mut facts = Facts::new();
         for command in recorded.lines().filter(|line| line.starts_with("cli ") && !line.contains(" -")) {
-            flags(command, &mut facts);
+            if !help.contains(command) {
+                flags(command, &mut help);
+            }
         }
+        let mut facts = help.clone();
         let cluster = release.open("stopped")?;
         routes(&cluster, &mut facts)?;
         outputs(&release, &cluster, &mut facts)?;

@@ -2,7 +2,7 @@
 //!
 //! This version may rebuild an index or a view, if the answers stay the same.
 
-use super::contents::{compare_answers, compare_lines, lines};
+use super::contents::{check_each, compare_answers, compare_lines, lines};
 use super::set::{Opened, text};
 use anyhow::{Result, ensure};
 use ebla_cluster_tests::cli::{Cli, exit};
@@ -37,10 +37,10 @@ const IDS: [(&str, &[i64]); 9] = [
 
 /// Runs `ebla feed COMMAND` for every feed.
 fn for_each_feed(cli: &Cli, command: &str) -> Result<()> {
-    for feed in lines(cli, &["feed", "list"]) {
+    check_each(&lines(cli, &["feed", "list"]), |feed| {
         let _ = cli.run(&["feed", command, text(&feed["feed"])?, "--timeout", "100s"]).expect(exit::OK);
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 pub fn compare(cli: &Cli, expected: &Value, state: &str) -> Result<()> {
@@ -74,10 +74,10 @@ pub fn compare_written(cli: &Cli) -> Result<()> {
         ensure!(found["cells"][0]["value"] == value, "{column} is not {value} in {found}");
     }
     for_each_feed(cli, "wait")?;
-    for (source, ids) in IDS {
+    check_each(&IDS, |(source, ids)| {
         let wanted: Vec<Value> = ids.iter().map(|id| json!({"id": id})).collect();
-        compare_lines(cli, &["sql", &format!("SELECT id FROM {source} ORDER BY id")], &wanted)?;
-    }
+        compare_lines(cli, &["sql", &format!("SELECT id FROM {source} ORDER BY id")], &wanted)
+    })?;
     let totals = ["sql", "SELECT * FROM revenue WHERE region = 'us/west'"];
     compare_lines(cli, &totals, &[json!({"n": 2, "total": "17.50", "most": "12.50"})])?;
     for_each_feed(cli, "verify")
