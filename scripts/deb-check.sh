@@ -1,28 +1,44 @@
 #!/bin/sh
-# Packs a binary, and installs and starts it in a throw-away copy of this machine's root:
+# Packs a binary, checks its notices, and installs and starts it in a throw-away copy of this machine's root:
 # deb-check.sh EBLA_BINARY. All files that the copy writes stay in memory and go with its mounts. The copy has
 # its own network. Needs root.
 set -eu
 cd "$(dirname "$0")/.."
 
-skip() {
-    echo "deb-check: SKIPPED, $1: the package was NOT tested" >&2
-    exit 0
+fail() {
+    echo "deb-check: $1" >&2
+    exit 1
 }
 
-for tool in dpkg-deb dpkg-shlibdeps help2man ip unshare; do
-    command -v "$tool" >/dev/null 2>&1 || skip "$tool is not installed"
+for tool in ip nm setpriv unshare; do
+    command -v "$tool" >/dev/null || fail "$tool is missing: run \`sh scripts/deps.sh check\`"
 done
-[ "$(id -u)" = 0 ] || skip "this is not root"
-unshare --mount --net --pid --fork true 2>/dev/null || skip "this machine allows no namespaces"
 
 place=$(mktemp -d)
 trap 'rm -rf "$place"' EXIT
 package=$(sh scripts/deb.sh "$1" "$place" server)
+
+dpkg-deb --extract "$package" "$place/files"
+nm --no-sort "$place/files/usr/bin/ebla" | grep -q ebla_kernel || fail "the program has no symbols: do not strip it"
+doc=$place/files/usr/share/doc/ebla
+grep -q 'Rust Standard Library' "$doc/rust-std-notices.html" || fail "the standard library has no notice"
+gunzip "$doc/third-party-notices.gz"
+cargo tree --locked --package ebla --edges normal,no-proc-macro --prefix none >"$place/crates"
+missing=$(awk 'FILENAME == ARGV[1] { if (/^[^ ]/) crate = $1 " " $2; if (/^    \[[0-9]+\] /) noticed[crate]; next }
+    $1 !~ /^ebla/ && !(($1 " " $2 ":") in noticed) { print $1 }' "$doc/third-party-notices" "$place/crates")
+[ -z "$missing" ] || fail "packaging/notices.py gives no notice for: $missing"
+# Words from the notices of RocksDB, LevelDB, zstd, lz4, xxHash, SQLite and ring, and from a NOTICE file.
+for words in 'Facebook, Inc' 'The LevelDB Authors' 'For Zstandard software' 'LZ4 Library' 'xxHash - ' \
+    'here is a blessing' 'Brian Smith' 'Apache DataFusion$'; do
+    grep -q "$words" "$doc/third-party-notices" || fail "packaging/notices.py gives no notice with: $words"
+done
+
+unshare --mount --net --pid --fork true || fail "the installation needs namespaces: run this as root"
 cp packaging/smoke.sh "$place"
 mkdir "$place/copy"
 
 status=0
+# shellcheck disable=SC2016 # the inner shell expands them
 unshare --mount --net --pid --fork --kill-child sh -eu -c '
     ip link set lo up
     mount --make-rprivate /
@@ -38,6 +54,6 @@ unshare --mount --net --pid --fork --kill-child sh -eu -c '
 ' sh "$place" "$package" || status=$?
 case $status in
     0) echo "deb-check: ok" ;;
-    99) skip "this machine has no overlay mounts" ;;
+    99) fail "the installation needs overlay mounts: run this on a machine that has them" ;;
     *) exit 1 ;;
 esac

@@ -6,6 +6,17 @@ cd "$(dirname "$0")/.."
 binary=$1
 out=$2
 
+fail() {
+    echo "deb: $1" >&2
+    exit 1
+}
+
+for tool in cargo dpkg-deb dpkg-shlibdeps help2man python3 strip; do
+    command -v "$tool" >/dev/null || fail "$tool is missing: run \`sh scripts/deps.sh deb\`"
+done
+std_notices=$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html
+[ -s "$std_notices" ] || fail "$std_notices is missing: use a toolchain from rustup"
+
 place=$(mktemp -d)
 trap 'rm -rf "$place"' EXIT
 root="$place/debian/ebla"
@@ -28,7 +39,10 @@ for service in ebla-master ebla-server ebla-worker; do
     install -D -m 644 "packaging/$service.default" "$root/etc/default/$service"
 done
 install -D -m 644 packaging/completion.bash "$root/usr/share/bash-completion/completions/ebla"
-cat LICENSE-APACHE LICENSE-MIT >"$doc/copyright"
+cat packaging/copyright LICENSE-APACHE LICENSE-MIT >"$doc/copyright"
+python3 packaging/notices.py >"$doc/third-party-notices"
+gzip -9n "$doc/third-party-notices"
+install -m 644 "$std_notices" "$doc/rust-std-notices.html"
 gzip -9n <CHANGELOG.md >"$doc/changelog.gz"
 
 # The manual pages of a command and of all below it, out of their --help: `pages table create`. Each call has
@@ -64,11 +78,11 @@ Priority: optional
 Depends: $libraries, passwd
 Installed-Size: $(du -sk "$root" | cut -f 1)
 Description: tablet cluster database
- Ebla keeps rows in key order on many servers, gives every write a definite
- outcome, and serves reads and writes while its masters are down.
+ Ebla keeps rows in key order on many servers, and serves reads and writes
+ while its masters are down. Workers run SQL, feeds and search.
  .
- The package starts nothing: edit /etc/default/ebla-master and
- /etc/default/ebla-server first.
+ The package starts nothing: first edit ebla-master, ebla-server and
+ ebla-worker in /etc/default.
 CONTROL
 
 package="$out/ebla_${version}_$architecture.deb"
