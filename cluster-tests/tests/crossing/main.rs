@@ -13,10 +13,12 @@
 //! | `table.rs`, `subject.rs` | one table, and the same beside its model |
 //! | `world.rs` | one test: all subjects, and their failures |
 //! | `rig.rs`, `relay.rs`, `shell.rs` | the processes, a proxy that loses answers, and the command line |
+//! | `gateways.rs` | clients for S3, PostgreSQL and Bigtable |
 //!
 //! `SEED=7` chooses another history, and `KINDS=files,view` leaves out the other kinds.
 
 mod events;
+mod gateways;
 mod kinds;
 mod matrix;
 mod model;
@@ -48,6 +50,12 @@ fn random_pairs() -> Result<()> {
             .with_context(|| format!("repeat it with `make pairs SEED={seed} PAIRS=1`"))?;
     }
     Ok(())
+}
+
+#[test]
+#[ignore = "needs the previous release: `make upgrade-test` runs it"]
+fn upgrade() -> Result<()> {
+    World::test(matrix::UPGRADE, None, setting("SEED")?)
 }
 
 #[test]

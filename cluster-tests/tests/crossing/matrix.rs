@@ -32,6 +32,9 @@ pub struct Event {
     pub happen: fn(&mut World) -> Result<()>,
 }
 
+/// This event has no column, because it needs a cluster of the previous release. Every kind must hold in it.
+pub const UPGRADE: Event = Event { name: "upgrade", happen: events::upgrade };
+
 /// A row of the matrix.
 pub trait Row {
     /// Names the kind and its table.
@@ -40,7 +43,8 @@ pub trait Row {
     fn cells(&self) -> [Cell; EVENTS.len()];
 
     fn cell(&self, event: Event) -> Cell {
-        self.cells()[EVENTS.iter().position(|column| column.name == event.name).expect("it is a column")]
+        let column = EVENTS.iter().position(|column| column.name == event.name);
+        column.map_or(Cell::Holds, |column| self.cells()[column])
     }
 }
 

@@ -1,9 +1,13 @@
 //! The processes of a test: a master, three tablet servers and a worker. All of them require tokens.
+//!
+//! An upgrade has three masters and two workers.
 
+use crate::gateways::Ports;
 use crate::relay::Relay;
 use crate::shell::{PATIENCE, Shell, ebla, eventually, items, patiently};
 use crate::table::Table;
 use anyhow::{Context as _, Result, ensure};
+use ebla_cluster_tests::binary;
 use ebla_cluster_tests::cluster::{Cluster, Node, free_addresses};
 use ebla_cluster_tests::preload;
 use ebla_cluster_tests::process::Signal;
@@ -12,7 +16,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::PathBuf;
 
-const ADMIN_SECRET: &str = "a-made-up-secret-for-the-crossing-tests";
+pub const ADMIN_SECRET: &str = "a-made-up-secret-for-the-crossing-tests";
 
 pub struct Rig {
     /// Has all rights.
@@ -22,6 +26,9 @@ pub struct Rig {
     /// Stands before every server and the HTTP port, in the event `retry`.
     pub relay: Option<Relay>,
     pub worker: Node,
+    second_worker: Option<Node>,
+    /// The ports of the gateways, in the event `upgrade`.
+    pub ports: Option<Ports>,
     /// The disk of the first server, in the event `full_disk`.
     pub small_disk: Option<SmallDisk>,
     pub cluster: Cluster,
@@ -32,7 +39,11 @@ impl Rig {
 
     /// Starts a cluster with the equipment that these events need.
     pub fn start(events: &[&str]) -> Result<Self> {
-        let mut rig = Self::plan()?;
+        let is_upgrade = events.contains(&"upgrade");
+        let mut rig = Self::plan(if is_upgrade { 3 } else { 1 })?;
+        if is_upgrade {
+            rig.install_previous_release()?;
+        }
         if events.contains(&"retry") {
             rig.install_relay()?;
         }
@@ -47,20 +58,49 @@ impl Rig {
         Ok(rig)
     }
 
-    fn plan() -> Result<Self> {
-        let (place, address) = (tempfile::tempdir()?, free_address());
+    fn plan(masters: usize) -> Result<Self> {
+        let (place, addresses) = (tempfile::tempdir()?, free_addresses(masters));
         let secret = place.path().join("admin.token");
         fs::write(&secret, ADMIN_SECRET)?;
-        let mut master = secured(Node::master(place.path(), 1, &address, &format!("1={address}")));
-        master.add_flags(&["--admin-token-file", &secret.to_string_lossy(), "--balance-interval", "off"]);
+        let peers: Vec<_> =
+            addresses.iter().zip(1..).map(|(address, id)| format!("{id}={address}")).collect();
+        let new_master = |(address, id): (&String, usize)| {
+            let mut master = secured(Node::master(place.path(), id, address, &peers.join(",")));
+            master.add_flags(&["--admin-token-file", &secret.to_string_lossy(), "--balance-interval", "off"]);
+            master
+        };
+        let masters = addresses.iter().zip(1..).map(new_master).collect();
         let http = free_address();
-        let worker = secured(Node::worker(place.path(), &free_address(), &address)).with_pages(&http);
-        let mut cluster = Cluster { masters: vec![master], servers: Vec::new(), place };
+        let worker =
+            secured(Node::worker(place.path(), &free_address(), &addresses.join(","))).with_pages(&http);
+        let mut cluster = Cluster { masters, servers: Vec::new(), place };
         cluster.servers =
             (1..=Self::SERVERS).map(|id| new_server(&cluster, &format!("server-{id}"))).collect();
         let shell = Shell { cli: cluster.cli(), timeout: PATIENCE / 2 };
         let url = format!("http://{http}");
-        Ok(Self { shell, url, relay: None, worker, small_disk: None, cluster })
+        Ok(Self {
+            shell,
+            url,
+            relay: None,
+            worker,
+            second_worker: None,
+            ports: None,
+            small_disk: None,
+            cluster,
+        })
+    }
+
+    fn install_previous_release(&mut self) -> Result<()> {
+        let (program, ports) = (previous_release()?, Ports::reserve());
+        let (place, masters) = (self.cluster.place.path().join("second"), self.cluster.master_endpoints());
+        fs::create_dir(&place)?;
+        self.second_worker = Some(secured(Node::worker(&place, &free_address(), &masters)));
+        self.server(0).add_flags(&["--s3", &ports.s3]);
+        self.worker.add_flags(&["--postgres", &ports.postgres]);
+        self.ports = Some(ports);
+        self.nodes().for_each(|node| node.program = Some(program.clone()));
+        self.shell.cli = self.cluster.cli().with_program(&program);
+        Ok(())
     }
 
     fn install_relay(&mut self) -> Result<()> {
@@ -81,7 +121,11 @@ impl Rig {
     }
 
     fn nodes(&mut self) -> impl Iterator<Item = &mut Node> {
-        self.cluster.nodes().chain([&mut self.worker])
+        self.cluster.nodes().chain([&mut self.worker]).chain(&mut self.second_worker)
+    }
+
+    pub fn workers(&mut self) -> impl Iterator<Item = &mut Node> {
+        [&mut self.worker].into_iter().chain(&mut self.second_worker)
     }
 
     pub fn master(&mut self) -> &mut Node {
@@ -163,9 +207,15 @@ impl Rig {
 
     pub fn keep_logs(&mut self, title: &str) -> Result<PathBuf> {
         let dir = self.cluster.keep_logs(title)?;
-        fs::write(dir.join("worker.log"), self.worker.process().log_text())?;
+        for (worker, id) in self.workers().zip(1..) {
+            fs::write(dir.join(format!("worker-{id}.log")), worker.process().log_text())?;
+        }
         Ok(dir)
     }
+}
+
+pub fn previous_release() -> Result<PathBuf> {
+    binary::former().context("EBLA_OLD names no program: run `make upgrade-test`")
 }
 
 /// Stops a process cleanly, however long its handovers take.
@@ -205,6 +255,6 @@ fn secured(mut node: Node) -> Node {
     node
 }
 
-fn free_address() -> String {
+pub fn free_address() -> String {
     free_addresses(1).remove(0)
 }

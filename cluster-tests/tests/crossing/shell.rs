@@ -74,7 +74,7 @@ impl Shell {
 
     fn execute(&self, args: Vec<&str>, input: &str) -> Result<String> {
         let timeout = format!("--timeout={}ms", self.timeout.as_millis());
-        let is_local = args[0] == "replica" && args[1] != "sync";
+        let is_local = (args[0] == "replica" && args[1] != "sync") || args.starts_with(&["file", "link"]);
         let args = [args, vec!["--output=json"], if is_local { vec![] } else { vec![&timeout] }].concat();
         let is_safe = |refusal: &Refusal| refusal.is_transient && refusal.is_definite;
         repeat(self.timeout, |result| Refusal::of(result).is_some_and(is_safe), || self.once(&args, input))

@@ -3,7 +3,8 @@
 //!
 //! `EBLA_OLD` names the program of the release before. Then the cluster begins with it and returns to it
 //! once. After `ebla upgrade finalize`, the cluster refuses its servers and serves its clients. Without
-//! `EBLA_OLD`, the program under test takes its place.
+//! `EBLA_OLD`, the program under test takes its place. `make upgrade-test` sets it, and also runs
+//! `crossing/events/upgrade.rs`, which has workers and every kind of data.
 
 use anyhow::{Result, ensure};
 use ebla_cluster_tests::binary;

@@ -119,6 +119,14 @@ impl Files {
     fn content(owner: &str, number: u64) -> String {
         format!("{number}\n").repeat(if owner == "ann" { 22_000 } else { 1 })
     }
+
+    /// Checks every byte of a file, and returns its entry.
+    pub fn entry(key: &str, content: &str) -> Result<Entry> {
+        let (owner, _) = key.split_once('/').expect("a key begins with its owner");
+        let number = content.lines().next().with_context(|| format!("{key} is empty"))?.parse()?;
+        ensure!(content == Self::content(owner, number), "{key} has wrong bytes");
+        Ok((key.to_owned(), number))
+    }
 }
 
 impl Kind for Files {
@@ -146,10 +154,7 @@ impl Kind for Files {
         for owner in OWNERS {
             for file in fs::read_dir(dir.path().join(owner)).into_iter().flatten().flatten() {
                 let key = format!("{owner}/{}", file.file_name().display());
-                let content = fs::read_to_string(file.path())?;
-                let number = content.lines().next().with_context(|| format!("{key} is empty"))?.parse()?;
-                ensure!(content == Self::content(owner, number), "{key} has wrong bytes");
-                entries.push((key, number));
+                entries.push(Self::entry(&key, &fs::read_to_string(file.path())?)?);
             }
         }
         Ok(entries)
