@@ -306,6 +306,9 @@ fn every_decision_is_numbered_and_dated() {
     for entry in fs::read_dir(root().join("docs/decisions")).expect("there are decisions") {
         let path = entry.expect("a directory entry can be read").path();
         let name = path.file_name().expect("a file has a name").to_string_lossy().into_owned();
+        if name == "README.md" {
+            continue;
+        }
         let text = fs::read_to_string(&path).expect("a decision can be read");
         if !numbers.insert(name[..4].to_owned()) {
             complaints.push(format!("{name}: its number is taken"));

@@ -291,10 +291,16 @@ fn every_link_leads_to_a_file_and_a_heading() {
 }
 
 #[test]
-fn the_readme_lists_every_page() {
-    let readme = read("README.md");
-    let is_page = |name: &String| name.strip_prefix("docs/").is_some_and(|name| !name.contains('/'));
-    let missing =
-        files(".md").into_iter().filter(is_page).filter(|name| !readme.contains(&format!("]({name})")));
-    check(missing.map(|name| format!("README.md: lacks a link to {name}")).collect());
+fn the_indexes_list_every_page_and_decision() {
+    let pages = files(".md");
+    let mut complaints = Vec::new();
+    for folder in ["docs/", "docs/decisions/"] {
+        let index = read(&format!("{folder}README.md"));
+        for name in pages.iter().filter_map(|page| page.strip_prefix(folder)) {
+            if !name.contains('/') && name != "README.md" && !index.contains(&format!("]({name})")) {
+                complaints.push(format!("{folder}README.md: lacks a link to {name}"));
+            }
+        }
+    }
+    check(complaints);
 }
