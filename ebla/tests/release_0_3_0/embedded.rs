@@ -38,3 +38,4 @@ cases! {
 }
 
 const _: [Dialect; 2] = [ebla_wide::DIALECT, ebla_files::DIALECT];
+const _: OpenCheck = ebla_schema::CHECK;
