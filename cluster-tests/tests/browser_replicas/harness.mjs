@@ -1,6 +1,8 @@
 // The surroundings of the tests: a web server for the source tree, browsers, a cluster, and links that can be cut.
 
 import { spawn } from 'node:child_process'
+import { randomInt } from 'node:crypto'
+import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -123,11 +125,18 @@ export async function openIn(page, options) {
   return remote(await page.evaluateHandle(async ([path, options]) => (await import(path)).open({ table: 'todos', ...options }), [MODULE, options]))
 }
 
-async function freeAddress() {
-  const server = net.createServer()
-  const { host } = new URL(await listen(server))
-  await once(server.close(), 'close')
-  return host
+/** Reserves a TCP port below the ephemeral ones. A UDP socket holds the number, as in Rust's `FreePort`. */
+function freeAddress() {
+  return eventually(async () => {
+    const port = randomInt(10_240, 32_000)
+    const reservation = createSocket('udp4')
+    cleanups.push(() => reservation.close())
+    await once(reservation.bind(port, '127.0.0.1'), 'listening')
+    const probe = net.createServer()
+    await once(probe.listen(port, '127.0.0.1'), 'listening')
+    await once(probe.close(), 'close')
+    return `127.0.0.1:${port}`
+  })
 }
 
 async function startProcess(role, address, ...flags) {

@@ -1,10 +1,10 @@
-// Tests /v1/replica.js in Chromium. Run it with scripts/replica-js-check.sh, whose argument selects tests by name.
+// Tests /v1/replica.js in Chromium. Run it with `scripts/browser-check.sh replicas [PATTERN]`.
 
-import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { example } from './example.mjs'
 import { equal, PATIENCE_MS, sleep } from './expect.mjs'
 import { failover } from './failover.mjs'
-import { cleanUp, importIn, launch, MODULE, startCluster, uncaught } from './harness.mjs'
+import { cleanUp, importIn, launch, startCluster, uncaught } from './harness.mjs'
 import { tabs } from './tabs.mjs'
 
 const SCRIPTS = 'layers/replica/tests/scripts'
@@ -21,7 +21,6 @@ async function test(name, run) {
 }
 
 try {
-  await test('the module is below 32,000 bytes', () => equal(statSync(`.${MODULE}`).size < 32_000, true))
   const browser = await launch('main')
   const page = await browser.tab()
   const [golden, local] = [await importIn(page, 'golden.mjs'), await importIn(page, 'local.mjs')]

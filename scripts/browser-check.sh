@@ -1,0 +1,63 @@
+#!/bin/sh
+# Lints the JavaScript, and tests it in Chromium against the binary in EBLA_BIN.
+#
+#   browser-check.sh                     everything
+#   browser-check.sh console             the console
+#   browser-check.sh replicas [PATTERN]  /v1/replica.js and examples/todo; the pattern selects tests by name
+#
+# The npm packages are cached. They are installed again when package.json changes.
+set -eu
+cd "$(dirname "$0")/.."
+
+fail() {
+    echo "browser-check: $1" >&2
+    exit 1
+}
+
+browser=""
+for name in "${CHROMIUM:-chromium}" chromium-browser google-chrome; do
+    browser=${browser:-$(command -v "$name" || true)}
+done
+[ -n "$browser" ] || fail "Chromium is missing: run scripts/deps.sh check, or set CHROMIUM"
+command -v npm >/dev/null 2>&1 || fail "npm is missing: run scripts/deps.sh check"
+
+manifest=cluster-tests/tests/console/package.json
+project="${XDG_CACHE_HOME:-$HOME/.cache}/ebla/console-$(cksum <"$manifest" | tr ' ' '-')"
+if [ ! -e "$project/ready" ]; then
+    rm -rf "$project"
+    mkdir -p "$project"
+    cp "$manifest" "$project/"
+    npm install --silent --no-audit --no-fund --prefix "$project" >&2
+    touch "$project/ready"
+fi
+export PATH="$project/node_modules/.bin:$PATH" NODE_PROJECT="$project" CHROMIUM="$browser"
+export EBLA_BIN="${EBLA_BIN:-target/debug/ebla}"
+
+console() {
+    tests=cluster-tests/tests/console
+    # The files that have types.
+    tsc --project "$tests"
+    biome lint --error-on-warnings ebla/console/feeds.js ebla/console/search.js ebla/console/sql.js \
+        ebla/console/files.js ebla/console/upload.js ebla/console/cell.js ebla/console/cells.js
+    node "$tests/console_test.mjs" "$EBLA_BIN" "$browser"
+}
+
+replicas() {
+    tests=cluster-tests/tests/browser_replicas
+    tsc --project "$tests"
+    tsc --checkJs --noEmit --strict --noImplicitAny false --skipLibCheck --target es2024 --module preserve \
+        --baseUrl "$project/node_modules" --typeRoots "$project/node_modules/@types" --types node \
+        "$tests"/*.mjs bench/pouchdb/measure.mjs
+    biome lint --error-on-warnings layers/replica/js examples/todo bench/pouchdb "$tests"
+    node "$tests/main.mjs" "$1"
+}
+
+case "${1:-}" in
+    console) console ;;
+    replicas) replicas "${2:-}" ;;
+    "")
+        replicas ""
+        console
+        ;;
+    *) fail "unknown suite $1: give console or replicas" ;;
+esac
