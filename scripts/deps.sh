@@ -3,7 +3,8 @@
 #
 # clang and libclang: RocksDB and its bindings. g++: the C++ library, and files that clang cannot compile.
 # protobuf-compiler: the masters' Raft library. curl: tests run the commands of docs/http.md.
-# `deps.sh check` adds what only `make check` needs, `deps.sh deb` what packs a Debian package,
+# `deps.sh test` adds what `make test` needs, `deps.sh check` also the rest of `make check`,
+# `deps.sh deb` what packs a Debian package,
 # `deps.sh partitions` hosts on one machine, `deps.sh instructions` valgrind.
 set -eu
 
@@ -11,8 +12,14 @@ needed="clang libclang-dev protobuf-compiler g++ curl"
 if [ "${1:-}" = deb ] || [ "${1:-}" = check ]; then
     needed="$needed dpkg-dev help2man"
 fi
+if [ "${1:-}" = test ] || [ "${1:-}" = check ]; then
+    needed="$needed ca-certificates iproute2 jq mount postgresql"
+    # Python and Node.js often come from elsewhere.
+    python3 -c 'import ensurepip, venv' 2>/dev/null || needed="$needed python3 python3-venv"
+fi
 if [ "${1:-}" = check ]; then
-    needed="$needed iproute2 postgresql shellcheck"
+    needed="$needed shellcheck"
+    command -v npm >/dev/null 2>&1 || needed="$needed npm"
     # Ubuntu has it only as a snap.
     if grep -qs '^ID=debian' /etc/os-release; then
         needed="$needed chromium"
@@ -44,19 +51,19 @@ for package in $needed; do
     esac
 done
 
-if [ "${1:-}" = check ] && command -v python3 >/dev/null 2>&1; then
-    python3 -c 'import ensurepip, venv' 2>/dev/null || missing="$missing python3-venv"
-fi
-
 if [ -n "$missing" ]; then
     echo "deps: installing$missing" >&2
     as_root=""
     if [ "$(id -u)" != 0 ]; then
         as_root="sudo"
+        command -v sudo >/dev/null 2>&1 || {
+            echo "deps: sudo is missing: as root, run apt-get install$missing" >&2
+            exit 1
+        }
     fi
     $as_root apt-get update -qq
     # shellcheck disable=SC2086 # a list of words
-    DEBIAN_FRONTEND=noninteractive $as_root apt-get install -y -qq --no-install-recommends $missing
+    $as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing
 fi
 
 if ! command -v cargo >/dev/null 2>&1; then

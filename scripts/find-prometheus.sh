@@ -1,7 +1,6 @@
 #!/bin/sh
 # Prints the folder that has `prometheus` and `promtool`. They come with Debian's package prometheus, which is
-# unpacked into a cache directory and not installed, because it would start a server. Prints nothing where there is
-# no such package.
+# unpacked into a cache directory and not installed, because it would start a server.
 set -eu
 
 if command -v prometheus >/dev/null 2>&1 && command -v promtool >/dev/null 2>&1; then
@@ -10,7 +9,10 @@ if command -v prometheus >/dev/null 2>&1 && command -v promtool >/dev/null 2>&1;
 fi
 home="${XDG_CACHE_HOME:-$HOME/.cache}/ebla/prometheus/usr/bin"
 if [ ! -x "$home/promtool" ] || [ ! -x "$home/prometheus" ]; then
-    command -v apt-get >/dev/null 2>&1 || exit 0
+    command -v apt-get >/dev/null 2>&1 || {
+        echo "find-prometheus: this is not Debian: put prometheus and promtool on the PATH" >&2
+        exit 1
+    }
     scratch=$(mktemp -d)
     trap 'rm -rf "$scratch"' EXIT
     chmod 755 "$scratch"

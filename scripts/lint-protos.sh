@@ -10,8 +10,8 @@ buf="$home/node_modules/.bin/buf"
 
 if [ ! -x "$buf" ]; then
     if ! command -v npm >/dev/null 2>&1; then
-        echo "lint-protos: SKIPPED, npm is not installed: the protos were NOT linted" >&2
-        exit 0
+        echo "lint-protos: npm is missing: run scripts/deps.sh check" >&2
+        exit 1
     fi
     mkdir -p "$home"
     npm install --silent --no-audit --no-fund --prefix "$home" "@bufbuild/buf@$version" >&2
