@@ -1,6 +1,6 @@
 # Unit tests of `docs/alerts.yml`, for `promtool test rules`.
-rule_files: [../docs/alerts.yml]
-evaluation_interval: 30s
+rule_files: [../../docs/alerts.yml]
+evaluation_interval: 1m
 tests:
   # Only the leading master reports warnings, and the leader changes in the third minute.
   - interval: 1m

@@ -1,19 +1,13 @@
 """Google's client for Bigtable against a master, three tablet servers and `ebla bigtable`.
 
-Run by scripts/bigtable-check.sh. With BIGTABLE_EMULATOR_HOST and anonymous credentials the client
+With BIGTABLE_EMULATOR_HOST and anonymous credentials the client
 looks for no metadata server and exports no metrics.
 """
 
-import json
 import os
 import random
-import socket
-import subprocess
-import tempfile
 import threading
-import time
 import unittest
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -29,71 +23,32 @@ from google.cloud.bigtable.data.read_modify_write_rules import (
     IncrementRule,
 )
 
-EBLA = os.environ["EBLA_BIN"]
+from harness import TIMEOUT_S, Cluster, Dev, free_addresses, spawn, wait
+
 INSTANCE = "projects/p/instances/shop"
 
 
-def free_addresses(count):
-    listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    addresses = [f"127.0.0.1:{listener.getsockname()[1]}" for listener in listeners]
-    for listener in listeners:
-        listener.close()
-    return addresses
-
-
-class Cluster:
-    def __init__(self, place):
-        self.master, self.gateway, self.own_port, *self.servers = free_addresses(6)
-        self.place, self.processes = place, {}
-        unittest.addModuleCleanup(lambda: [self.kill(address) for address in self.processes])
-        self.start(self.master, "master", "--id", "1", "--peers", f"1={self.master}", "--data-dir", f"{place}/m")
-        for address in self.servers:
-            self.start_server(address)
-        self.wait(lambda: len(self.ebla("server", "list")) == 3)
-        self.start(self.gateway, "bigtable", "--listen", self.gateway, "--endpoints", self.master)
-
-    def start(self, address, *arguments):
-        with open(f"{self.place}/{address}.log", "ab") as log:
-            self.processes[address] = subprocess.Popen([EBLA, *arguments], stdout=log, stderr=log)
-
-    def start_server(self, address):
-        port = ["--bigtable", self.own_port] if address == self.servers[0] else []
-        place = ["--data-dir", f"{self.place}/{address}", "--memory", "256MiB"]
-        self.start(address, "tabletserver", "--masters", self.master, "--listen", address, *place, *port)
-
-    def kill(self, address):
-        self.processes[address].kill()
-        self.processes[address].wait()
-
-    def ebla(self, *arguments):
-        command = [EBLA, "--endpoints", self.master, "-o", "json", *arguments]
-        return json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
-
-    def wait(self, is_done):
-        deadline = time.monotonic() + 60
-        while time.monotonic() < deadline:
-            try:
-                if is_done():
-                    return
-            except subprocess.CalledProcessError:
-                pass
-            time.sleep(0.1)
-        raise TimeoutError("the cluster did not get there")
+def start_gateway(cluster):
+    """Returns the address of a new `ebla bigtable`, and a channel to it."""
+    [address] = free_addresses(1)
+    spawn(cluster.line("bigtable", "--listen", address), f"{cluster.place}/gateway.log")
+    channel = grpc.insecure_channel(address)
+    grpc.channel_ready_future(channel).result(timeout=TIMEOUT_S)
+    return address, channel
 
 
 def setUpModule():
-    global CLUSTER, CLIENT, ADMIN, RAW
-    place = tempfile.TemporaryDirectory()
-    unittest.addModuleCleanup(place.cleanup)
-    CLUSTER = Cluster(place.name)
-    os.environ["BIGTABLE_EMULATOR_HOST"] = CLUSTER.gateway
-    channel = grpc.insecure_channel(CLUSTER.gateway)
-    grpc.channel_ready_future(channel).result(timeout=60)
-    warnings.simplefilter("ignore")
+    global CLUSTER, GATEWAY, CLIENT, ADMIN, RAW
+    CLUSTER = Cluster(workers=0)
+    GATEWAY, channel = start_gateway(CLUSTER)
+    os.environ["BIGTABLE_EMULATOR_HOST"] = GATEWAY
     CLIENT = data.BigtableDataClient(project="p", credentials=AnonymousCredentials())
-    unittest.addModuleCleanup(CLIENT.close)
     ADMIN = admin_client(channel)
     RAW = data_client(channel)
+
+
+def tearDownModule():
+    CLIENT.close()
 
 
 def data_client(channel):
@@ -168,7 +123,7 @@ class Data(unittest.TestCase):
             table.mutate_row(key, [data.SetCell("f", f"{number:04}", bytes(2000)) for number in range(count)])
         for qualifier in "xy":
             table.mutate_row("c", data.SetCell("f", qualifier, bytes(9 << 20)))
-        go = data_client(grpc.insecure_channel(CLUSTER.gateway, [("grpc.primary_user_agent", "grpc-go/1.64.0")]))
+        go = data_client(grpc.insecure_channel(GATEWAY, [("grpc.primary_user_agent", "grpc-go/1.64.0")]))
 
         def read(client, end):
             rows = {"row_ranges": [{"end_key_open": end}]}
@@ -281,20 +236,12 @@ class Filters(unittest.TestCase):
 
 class Secure(unittest.TestCase):
     def test_the_port_takes_tls_and_tokens_and_the_command_adds_them(self):
-        place, (master, port, beside) = f"{CLUSTER.place}/secure", free_addresses(3)
-        options = ["--servers", "1", "--data-dir", place, "--memory", "256MiB"]
-        CLUSTER.start(master, "dev", "--secure", "--listen", master, "--bigtable", port, *options)
-        CLUSTER.wait(lambda: "export EBLA_TOKEN" in Path(f"{CLUSTER.place}/{master}.log").read_text())
-        authority = Path(f"{place}/certificates/ca.crt")
-        access = ["--endpoints", master, "--tls-ca", authority, "--token-file", f"{place}/admin.token"]
-        CLUSTER.start(beside, "bigtable", "--listen", beside, *access)
-        plain = grpc.insecure_channel(beside)
-        grpc.channel_ready_future(plain).result(timeout=60)
+        dev = Dev("--secure")
+        _, plain = start_gateway(dev)
         table = admin_client(plain).create_table(parent=INSTANCE, table_id="t", table={"column_families": {"f": {}}})
 
-        command = [EBLA, *access, "token", "create", "ada", "--allow", "read,write shop.t/ada/"]
-        secret = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
-        channel = grpc.secure_channel(port, grpc.ssl_channel_credentials(authority.read_bytes()))
+        secret = dev.output("token", "create", "ada", "--allow", "read,write shop.t/ada/").decode().strip()
+        channel = grpc.secure_channel(dev.bigtable, grpc.ssl_channel_credentials(Path(dev.ca).read_bytes()))
         client, mutations = data_client(channel), [data.SetCell("f", "q", "v")._to_dict()]
 
         def write(key, token):
@@ -311,7 +258,7 @@ class Secure(unittest.TestCase):
         self.assertEqual([chunk.row_key for one in responses for chunk in one.chunks], [b"ada/1"])
 
         # An idempotency token belongs to its caller, in both calls that take one.
-        admin = Path(f"{place}/admin.token").read_text().strip()
+        admin = dev.token_file.read_text().strip()
         for column, token in ("a", secret), ("b", admin), ("c", secret), ("d", admin):
             entry = {"mutations": [data.SetCell("f", column, column)._to_dict()], "idempotency": {"token": b"the same"}}
             headers = [("authorization", f"Bearer {token}")]
@@ -328,7 +275,7 @@ class Admin(unittest.TestCase):
         name = table.table_name
         self.assertEqual(ADMIN.get_table(name=name).column_families["f"].gc_rule, admin_v2.GcRule(rule))
         self.assertEqual(CLUSTER.ebla("family", "list", "shop.admin")[0]["keep"], "versions=2 or age=1h")
-        at_server = admin_client(grpc.insecure_channel(CLUSTER.own_port))
+        at_server = admin_client(grpc.insecure_channel(CLUSTER.bigtable))
         self.assertIn(name, [one.name for one in at_server.list_tables({"parent": INSTANCE, "page_size": 1})])
         self.assertEqual(list(ADMIN.list_tables(parent="projects/p/instances/other")), [])
 
@@ -403,14 +350,14 @@ class Faults(unittest.TestCase):
 
     def disturb(self):
         for key in ["row030", "row060"]:
-            CLUSTER.wait(lambda key=key: CLUSTER.ebla("tablet", "split", str(self.tablets()[-1]["id"]), "--at", key))
+            wait(lambda key=key: CLUSTER.ebla("tablet", "split", str(self.tablets()[-1]["id"]), "--at", key))
             leader = self.tablets()[-1]["leader"]
             address = next(server["address"] for server in CLUSTER.ebla("server", "list") if server["id"] == leader)
             CLUSTER.kill(address)
-            CLUSTER.wait(lambda leader=leader: all(tablet["leader"] not in (leader, None) for tablet in self.tablets()))
+            wait(lambda leader=leader: all(tablet["leader"] not in (leader, None) for tablet in self.tablets()))
             CLUSTER.start_server(address)
-            CLUSTER.wait(lambda: all(len(tablet["in_sync"]) == 3 for tablet in self.tablets()))
-        CLUSTER.wait(lambda: CLUSTER.ebla("tablet", "merge", *[str(tablet["id"]) for tablet in self.tablets()[-2:]]))
+            wait(lambda: all(len(tablet["in_sync"]) == 3 for tablet in self.tablets()))
+        wait(lambda: CLUSTER.ebla("tablet", "merge", *[str(tablet["id"]) for tablet in self.tablets()[-2:]]))
 
     def test_counters_are_exact_and_scans_whole(self):
         with ThreadPoolExecutor(6) as pool:
@@ -429,7 +376,3 @@ class Faults(unittest.TestCase):
         self.assertLessEqual({one for claim in claims for one in claim.result()}, {(row.row_key, row[0].value) for row in owners})
         self.assertEqual({len(row) for row in owners}, {1})
         self.assertGreater(scans.result(), 0)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,17 +1,12 @@
 """A client in another language, with nothing but the contract.
 
 It starts `ebla dev`, asks the servers by reflection what they offer, generates stubs from
-the protos, and reads, writes and scans. Run by scripts/python-client.sh.
+the protos, and reads, writes and scans.
 """
 
 import importlib
-import os
-import pathlib
 import queue
-import socket
-import subprocess
 import sys
-import tempfile
 import unittest
 
 import grpc
@@ -21,82 +16,53 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
 )
 from grpc_tools import protoc
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
+from harness import (
+    ROOT,
+    TIMEOUT_S,
+    Dev,
+    directory,
+)
+
 PROTOS = ROOT / "proto" / "proto"
-DEADLINE_S = 10
 
 
 def generate_stubs(out):
     """Compiles the protos to Python modules below `out` and puts them on the path."""
     files = [str(path.relative_to(PROTOS)) for path in sorted(PROTOS.rglob("*.proto"))]
     arguments = ["protoc", f"-I{PROTOS}", f"--python_out={out}", f"--grpc_python_out={out}"]
-    if protoc.main([*arguments, *files]) != 0:
-        raise SystemExit("the protos do not compile")
+    assert protoc.main([*arguments, *files]) == 0, "the protos do not compile"
     sys.path.insert(0, str(out))
-
-
-def free_address():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return "127.0.0.1:%d" % listener.getsockname()[1]
-
-
-class Cluster:
-    """`ebla dev` in a directory of its own; ended by its own process id only."""
-
-    def __init__(self, place):
-        binary = os.environ.get("EBLA_BIN", str(ROOT / "target" / "debug" / "ebla"))
-        self.address = free_address()
-        self.log = open(place / "log", "wb")
-        arguments = ["dev", "--listen", self.address, "--data-dir", str(place / "data")]
-        self.process = subprocess.Popen(
-            [binary, *arguments], stdout=subprocess.PIPE, stderr=self.log, text=True
-        )
-        ready = self.process.stdout.readline()
-        if not ready.startswith("ready "):
-            self.stop()
-            raise SystemExit(f"not ready: {ready!r}\n{(place / 'log').read_text()}")
-
-    def stop(self):
-        self.process.terminate()
-        status = self.process.wait(timeout=30)
-        self.process.stdout.close()
-        self.log.close()
-        return status
 
 
 class ClientTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.place = tempfile.TemporaryDirectory(prefix="ebla-python-")
-        place = pathlib.Path(cls.place.name)
-        (place / "stubs").mkdir()
-        generate_stubs(place / "stubs")
+        generate_stubs(directory())
         cls.modules = {
             name: importlib.import_module(f"ebla.v1.{name}")
             for service in ("kv", "admin", "route", "room", "watch")
             for name in (f"{service}_pb2", f"{service}_pb2_grpc")
         }
-        cls.cluster = Cluster(place)
-        cls.master = grpc.insecure_channel(cls.cluster.address)
+        cls.cluster = Dev(servers=3)
+        cls.master = grpc.insecure_channel(cls.cluster.master)
         admin = cls.modules["admin_pb2_grpc"].AdminServiceStub(cls.master)
         request = cls.modules["admin_pb2"].CreateTableRequest(name="t", split_keys=[b"m"])
-        admin.CreateTable(request, timeout=30)
+        admin.CreateTable(request, timeout=TIMEOUT_S)
         cls.channels = {}
 
     @classmethod
     def tearDownClass(cls):
         for channel in [cls.master, *cls.channels.values()]:
             channel.close()
-        status = cls.cluster.stop()
-        cls.place.cleanup()
+        cls.cluster.process.terminate()
+        status = cls.cluster.process.wait(TIMEOUT_S)
         if status != 0:
             raise AssertionError(f"the cluster ended with {status} after SIGTERM")
 
     def routes(self):
         stub = self.modules["route_pb2_grpc"].RouteServiceStub(self.master)
         request = self.modules["route_pb2"].GetRoutesRequest(table="t")
-        return stub.GetRoutes(request, timeout=DEADLINE_S).routes
+        return stub.GetRoutes(request, timeout=TIMEOUT_S).routes
 
     def channel_of(self, key):
         """A channel to the leader of `key`, found in the map as any client would."""
@@ -113,11 +79,11 @@ class ClientTest(unittest.TestCase):
 
     def get(self, key):
         request = self.modules["kv_pb2"].GetRequest(table="t", key=key)
-        return self.kv(key).Get(request, timeout=DEADLINE_S)
+        return self.kv(key).Get(request, timeout=TIMEOUT_S)
 
     def write(self, key, *ops):
         request = self.modules["kv_pb2"].WriteRequest(table="t", ops=ops)
-        return self.kv(key).Write(request, timeout=DEADLINE_S)
+        return self.kv(key).Write(request, timeout=TIMEOUT_S)
 
     def op(self, **fields):
         return self.modules["kv_pb2"].WriteOp(**fields)
@@ -159,7 +125,7 @@ class ClientTest(unittest.TestCase):
         """Events of a watch that is served where `key` is, as they come."""
         watch = self.modules["watch_pb2"]
         stub = self.modules["watch_pb2_grpc"].WatchServiceStub(self.channel_of(key))
-        call = stub.Watch(watch.WatchRequest(table="t", **fields), timeout=DEADLINE_S)
+        call = stub.Watch(watch.WatchRequest(table="t", **fields), timeout=TIMEOUT_S)
         return call, (event for message in call for event in message.events)
 
     def test_changes_are_watched_and_a_token_goes_on(self):
@@ -185,7 +151,7 @@ class ClientTest(unittest.TestCase):
         watch = self.modules["watch_pb2"]
         stub = self.modules["watch_pb2_grpc"].WatchServiceStub(self.channel_of(b"a"))
         with self.assertRaises(grpc.RpcError) as caught:
-            next(stub.Watch(watch.WatchRequest(table="nosuch"), timeout=DEADLINE_S))
+            next(stub.Watch(watch.WatchRequest(table="nosuch"), timeout=TIMEOUT_S))
         self.assertEqual(caught.exception.code(), grpc.StatusCode.NOT_FOUND)
 
     def test_a_condition_that_does_not_hold_changes_nothing(self):
@@ -210,7 +176,7 @@ class ClientTest(unittest.TestCase):
         write = kv.WriteRequest(table="t", ops=[self.set(b"pipe", b"1")])
         calls = [kv.PipeCall(id=7, write=write), kv.PipeCall(id=7)]
         frames = iter([kv.PipeRequest(calls=calls)])
-        answers = [a for frame in self.kv(b"pipe").Pipe(frames, timeout=DEADLINE_S) for a in frame.answers]
+        answers = [a for frame in self.kv(b"pipe").Pipe(frames, timeout=TIMEOUT_S) for a in frame.answers]
         self.assertEqual(sorted(a.WhichOneof("answer") for a in answers), ["error", "write"])
         self.assertEqual({a.id for a in answers}, {7})
         self.assertEqual(self.get(b"pipe").value, b"1")
@@ -221,26 +187,26 @@ class ClientTest(unittest.TestCase):
             self.get_in("nowhere", b"k")
         self.assertEqual(caught.exception.code(), grpc.StatusCode.NOT_FOUND)
         with self.assertRaises(grpc.RpcError) as caught:
-            self.kv(b"a").Get(kv.GetRequest(table="t", key=b""), timeout=DEADLINE_S)
+            self.kv(b"a").Get(kv.GetRequest(table="t", key=b""), timeout=TIMEOUT_S)
         self.assertEqual(caught.exception.code(), grpc.StatusCode.INVALID_ARGUMENT)
 
     def get_in(self, table, key):
         request = self.modules["kv_pb2"].GetRequest(table=table, key=key)
-        return self.kv(b"a").Get(request, timeout=DEADLINE_S)
+        return self.kv(b"a").Get(request, timeout=TIMEOUT_S)
 
     def test_a_batch_is_scanned_back_in_order(self):
         kv = self.modules["kv_pb2"]
         keys = [b"scan-%03d" % number for number in range(500)]
         self.write(keys[0], *[self.set(key, b"value of " + key) for key in reversed(keys)])
         request = kv.ScanRequest(table="t", prefix=b"scan-")
-        pages = list(self.kv(keys[0]).Scan(request, timeout=DEADLINE_S))
+        pages = list(self.kv(keys[0]).Scan(request, timeout=TIMEOUT_S))
         rows = [(row.key, row.value) for page in pages for row in page.rows]
         self.assertEqual(rows, [(key, b"value of " + key) for key in keys])
         request = kv.ScanRequest(table="t", prefix=b"scan-", reverse=True, limit=3, keys_only=True)
-        pages = self.kv(keys[0]).Scan(request, timeout=DEADLINE_S)
+        pages = self.kv(keys[0]).Scan(request, timeout=TIMEOUT_S)
         self.assertEqual([row.key for page in pages for row in page.rows], keys[:-4:-1])
         frames = iter([kv.PipeRequest(calls=[kv.PipeCall(id=1, scan=request)])])
-        ((answer,),) = [frame.answers for frame in self.kv(keys[0]).Pipe(frames, timeout=DEADLINE_S)]
+        ((answer,),) = [frame.answers for frame in self.kv(keys[0]).Pipe(frames, timeout=TIMEOUT_S)]
         self.assertEqual([row.key for row in answer.scan.rows], keys[:-4:-1])
 
 
@@ -258,8 +224,8 @@ class ClientTest(unittest.TestCase):
         kv = self.modules["kv_pb2"]
         limit = 4 << 20
         for key, value in self.long_rows().items():
-            ask = lambda **part: self.kv(key).Get(
-                kv.GetRequest(table="t", key=key, message_bytes_max=limit, **part), timeout=DEADLINE_S
+            ask = lambda key=key, **part: self.kv(key).Get(
+                kv.GetRequest(table="t", key=key, message_bytes_max=limit, **part), timeout=TIMEOUT_S
             )
             row = ask()
             read = row.value
@@ -275,7 +241,7 @@ class ClientTest(unittest.TestCase):
         for limit in (4 << 20, 100_000):
             request = kv.ScanRequest(table="t", prefix=b"long-", message_bytes_max=limit)
             rows, value = {}, b""
-            for page in self.kv(b"long-").Scan(request, timeout=DEADLINE_S):
+            for page in self.kv(b"long-").Scan(request, timeout=TIMEOUT_S):
                 self.assertLessEqual(page.ByteSize(), limit)
                 for row in page.rows:
                     value += row.value
@@ -304,14 +270,14 @@ class ClientTest(unittest.TestCase):
         values = self.long_rows()
         calls = [kv.PipeCall(id=n, get=kv.GetRequest(table="t", key=key)) for n, key in enumerate(values)]
         frames = iter([kv.PipeRequest(calls=calls * 3, message_bytes_max=4 << 20)])
-        answers = [a for frame in self.kv(b"long-").Pipe(frames, timeout=DEADLINE_S) for a in frame.answers]
+        answers = [a for frame in self.kv(b"long-").Pipe(frames, timeout=TIMEOUT_S) for a in frame.answers]
         lengths = sorted(a.get.value_bytes or len(a.get.value) for a in answers)
         self.assertEqual(lengths, sorted(3 * [len(value) for value in values.values()]))
 
     def test_too_small_a_limit_is_refused_with_the_least_that_works(self):
         kv = self.modules["kv_pb2"]
         with self.assertRaises(grpc.RpcError) as caught:
-            self.kv(b"a").Get(kv.GetRequest(table="t", key=b"a", message_bytes_max=10), timeout=DEADLINE_S)
+            self.kv(b"a").Get(kv.GetRequest(table="t", key=b"a", message_bytes_max=10), timeout=TIMEOUT_S)
         self.assertEqual(caught.exception.code(), grpc.StatusCode.INVALID_ARGUMENT)
         self.assertIn("32768", caught.exception.details())
 
@@ -327,25 +293,25 @@ class ClientTest(unittest.TestCase):
         """A stub at any tablet server, once the cluster has its table of rooms."""
         room = self.modules["room_pb2"]
         stub = self.modules["room_pb2_grpc"].RoomServiceStub(self.channel_of(b"a"))
-        stub.Publish(room.PublishRequest(room=b"nobody", message=b"x"), timeout=DEADLINE_S)
+        stub.Publish(room.PublishRequest(room=b"nobody", message=b"x"), timeout=TIMEOUT_S)
         return stub
 
     def test_a_room_carries_what_is_published(self):
         room, rooms = self.modules["room_pb2"], self.rooms()
         requests = queue.Queue()
-        frames = rooms.Subscribe(iter(requests.get, None), timeout=DEADLINE_S)
+        frames = rooms.Subscribe(iter(requests.get, None), timeout=TIMEOUT_S)
         requests.put(room.SubscribeRequest(id=5, join=[b"talk", b"\x00\xff"]))
         answers = list(next(frames).answers)
         self.assertEqual([(answer.id, answer.HasField("error")) for answer in answers], [(5, False)])
-        published = rooms.Publish(room.PublishRequest(room=b"\x00\xff", message=b"hello"), timeout=DEADLINE_S)
+        published = rooms.Publish(room.PublishRequest(room=b"\x00\xff", message=b"hello"), timeout=TIMEOUT_S)
         self.assertEqual(published.delivered, 1)
         (message,) = next(frames).messages
         self.assertEqual((message.room, message.message), (b"\x00\xff", b"hello"))
         self.assertEqual(message.seq, published.seq)
-        who = rooms.Who(room.WhoRequest(room=b"talk"), timeout=DEADLINE_S)
+        who = rooms.Who(room.WhoRequest(room=b"talk"), timeout=TIMEOUT_S)
         self.assertEqual((who.subscribers, len(who.server_ids), who.partial), (1, 1, False))
         calls = [room.PublishCall(id=n, room=b"talk", message=b"%d" % n) for n in range(3)]
-        stream = rooms.PublishStream(iter([room.PublishStreamRequest(calls=calls)]), timeout=DEADLINE_S)
+        stream = rooms.PublishStream(iter([room.PublishStreamRequest(calls=calls)]), timeout=TIMEOUT_S)
         # Nothing more is sent, so the stream ends when all are answered.
         answers = [answer for frame in stream for answer in frame.answers]
         self.assertEqual([(answer.id, answer.delivered) for answer in answers], [(0, 1), (1, 1), (2, 1)])
@@ -355,9 +321,5 @@ class ClientTest(unittest.TestCase):
     def test_a_room_without_a_name_is_refused(self):
         room, rooms = self.modules["room_pb2"], self.rooms()
         with self.assertRaises(grpc.RpcError) as caught:
-            rooms.Publish(room.PublishRequest(message=b"x"), timeout=DEADLINE_S)
+            rooms.Publish(room.PublishRequest(message=b"x"), timeout=TIMEOUT_S)
         self.assertEqual(caught.exception.code(), grpc.StatusCode.INVALID_ARGUMENT)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -10,7 +10,13 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cluster import EBLA, directory, shared, wait
+from harness import (
+    EBLA,
+    Dev,
+    directory,
+    shared,
+    wait,
+)
 
 
 def fill(folder, files):
@@ -25,7 +31,7 @@ def tree(folder):
 
 class WithBucket(unittest.TestCase):
     def setUp(self):
-        self.db, self.bucket, self.dir = shared(), f"b{uuid.uuid4().hex}", Path(directory())
+        self.db, self.bucket, self.dir = shared(Dev), f"b{uuid.uuid4().hex}", Path(directory())
         self.table = self.db.ebla("table", "create", self.bucket, "--shape", "files", "--keep-uploads", "2h")
         self.addCleanup(self.db.ebla, "table", "drop", self.bucket, "--yes")
 

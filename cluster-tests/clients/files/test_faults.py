@@ -7,7 +7,15 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from cluster import EBLA, Client, Cluster, directory, free_addresses, spawn, wait
+from harness import (
+    EBLA,
+    Client,
+    Cluster,
+    Dev,
+    directory,
+    master_key,
+    wait,
+)
 
 MIB = 1 << 20
 DATA = random.Random(1).randbytes(12 * MIB)
@@ -32,8 +40,7 @@ def digest(data):
 class Faults(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.ebla = Cluster()
-        cls.addClassCleanup(lambda: [*map(cls.ebla.kill, cls.ebla.processes)])
+        cls.ebla = Cluster(workers=1)
 
     def last_tablet(self, bucket):
         return self.ebla.ebla("tablet", "list", bucket)[-1]
@@ -98,13 +105,10 @@ class Faults(unittest.TestCase):
 
 class Protection(unittest.TestCase):
     def test_bytes_and_secrets_are_sealed_and_a_token_keeps_to_its_prefix(self):
-        place, admin, user = Path(directory()), Client(), Client()
-        admin.master = user.master = free_addresses(1)[0]
-        (place / "key").write_text("0123456789abcdef" * 4)
-        flags = ["--servers", "1", "--auth", "required", "--key-file", place / "key", "--data-dir", place / "data"]
-        dev = spawn([EBLA, "dev", "--listen", admin.master, *flags], place / "log")
-        admin.flags, user.flags = ("--token-file", place / "data/admin.token"), ("--token-file", place / "token")
-        wait(lambda: admin.ebla("table", "create", "b", "--shape", "files", "--encrypt"))
+        admin = Dev("--auth", "required", *master_key())
+        place = Path(admin.place)
+        user = Client(admin.master, "--token-file", place / "token")
+        admin.ebla("table", "create", "b", "--shape", "files", "--encrypt")
         secret = admin.ebla("token", "create", "u", "--s3", "--allow", "read,write b/own/")["secret"]
         (place / "token").write_text(secret)
         (place / "token").chmod(0o600)
@@ -120,8 +124,8 @@ class Protection(unittest.TestCase):
         admin.ebla("token", "revoke", "u")
         self.assertEqual(admin.refusal("get", "ebla.secrets", "u")["exit"], 3)
 
-        dev.terminate()
-        dev.wait()
+        admin.process.terminate()
+        admin.process.wait()
         stored = [file.read_bytes() for file in (place / "data").rglob("*") if file.is_file()]
         self.assertTrue(any(b"own/a" in data for data in stored))
         for plain in DATA[:32], DATA[MIB - 32 : MIB], b"confidential", secret.encode():

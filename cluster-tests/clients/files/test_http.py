@@ -1,18 +1,22 @@
 """Buckets over HTTP, and their events."""
 
 import contextlib
-import functools
 import gzip
 import hashlib
 import http.client
 import json
 import os
-import pathlib
 import subprocess
 import unittest
 from urllib.parse import quote
 
-from cluster import EBLA, Client, directory, free_addresses, spawn, wait
+from harness import (
+    EBLA,
+    TIMEOUT_S,
+    Dev,
+    shared,
+    wait,
+)
 
 CHUNK = 256 << 10
 DATA = os.urandom(5 * CHUNK + 17)
@@ -28,27 +32,22 @@ def tag(data):
     return f'"{sha256(data)}"'
 
 
-@functools.cache
+def with_tokens():
+    return Dev("--auth", "required")
+
+
 def server():
-    """A cluster that requires tokens."""
-    client, place = Client(), directory()
-    client.master, client.web = free_addresses(2)
-    client.flags = ("--token-file", f"{place}/data/admin.token")
-    flags = ["--listen", client.master, "--http", client.web, "--data-dir", f"{place}/data"]
-    spawn([EBLA, "dev", "--servers", "1", "--auth", "required", *flags], f"{place}/log")
-    wait(lambda: "ready endpoints" in pathlib.Path(place, "log").read_text())
-    client.secret = pathlib.Path(client.flags[1]).read_text().strip()
-    return client
+    return shared(with_tokens)
 
 
 class Http(unittest.TestCase):
     def setUp(self):
-        self.bucket, self.secret = sha256(self.id().encode())[:8], server().secret
+        self.bucket, self.secret = sha256(self.id().encode())[:8], server().token_file.read_text().strip()
         self.ask("POST /v1/tables", json.dumps({"name": self.bucket, "shape": "files"}))
 
     def send(self, request, body=None, **headers):
         method, path = request.split(" ")
-        connection = http.client.HTTPConnection(server().web, timeout=30)
+        connection = http.client.HTTPConnection(server().web, timeout=TIMEOUT_S)
         self.addCleanup(connection.close)
         headers = {name.replace("_", "-"): value for name, value in headers.items()}
         path = path if path.startswith("/") else f"/v1/tables/{self.bucket}/{path}"

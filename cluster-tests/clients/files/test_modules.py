@@ -8,15 +8,22 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cluster import EBLA, directory, shared, wait
+from harness import (
+    EBLA,
+    ROOT,
+    Dev,
+    directory,
+    shared,
+    wait,
+)
 
-SHOP = Path(__file__).resolve().parents[3] / "examples/shop"
+SHOP = ROOT / "examples/shop"
 
 
 class Modules(unittest.TestCase):
     def setUp(self):
         """Copies the example, with table names of its own."""
-        self.db, self.dir, self.id = shared(), Path(directory()) / "shop", f"m{uuid.uuid4().hex}"
+        self.db, self.dir, self.id = shared(Dev), Path(directory()) / "shop", f"m{uuid.uuid4().hex}"
         self.media, self.products = f"{self.id}media", f"{self.id}products"
         shutil.copytree(SHOP, self.dir)
         for field in ["name", "logo", "manuals"]:

@@ -11,7 +11,16 @@ import unittest
 import uuid
 from pathlib import Path
 
-from cluster import EBLA, Client, directory, free_addresses, shared, spawn, wait
+from harness import (
+    EBLA,
+    Client,
+    Dev,
+    directory,
+    end,
+    shared,
+    spawn,
+    wait,
+)
 
 PATIENT = "--timeout", "60s"
 
@@ -22,25 +31,6 @@ def pick(record, names):
 
 def by_key(rows):
     return {row["key"]: row["value"] for row in rows}
-
-
-def end(process):
-    process.kill()
-    process.wait()
-
-
-class Dev(Client):
-    """`ebla dev` with one server."""
-
-    def __init__(self, *flags):
-        (self.master, self.web, self.postgres), self.place = free_addresses(3), directory()
-        self.start(*flags)
-
-    def start(self, *flags):
-        ports = "--listen", self.master, "--http", self.web, "--postgres", self.postgres
-        command = [EBLA, "dev", "--servers", "1", "--data-dir", f"{self.place}/data", *ports, *flags]
-        self.process = spawn(command, f"{self.place}/log", stdout=subprocess.PIPE)
-        assert self.process.stdout.readline(), Path(self.place, "log").read_text()
 
 
 class Device(Client):
@@ -56,6 +46,10 @@ class Device(Client):
         return subprocess.run(
             self.line(*arguments), check=False, capture_output=True, text=True, timeout=120, **options
         )
+
+    def with_timeout(self, arguments):
+        """Local commands take none."""
+        return arguments
 
     def do(self, *lines):
         for line in lines:
@@ -97,7 +91,7 @@ class Proxy:
     """
 
     def __init__(self, target, drops=lambda chunk: False, rate=1e12):
-        self.rate = rate
+        self.rate, self.has_dropped = rate, False
         self.listener, self.target, self.drops, self.sizes = socket.create_server(("127.0.0.1", 0)), target, drops, []
         self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
         threading.Thread(target=self.accept, daemon=True).start()
@@ -114,16 +108,18 @@ class Proxy:
                 self.sizes.append(len(chunk))
                 sink.sendall(chunk)
                 time.sleep(len(chunk) / self.rate)
+            if chunk:
+                self.has_dropped = True
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)
 
 
 class WithTable(unittest.TestCase):
-    scheme = "http"
+    scheme, deployment = "http", Dev
 
     @classmethod
     def setUpClass(cls):
-        cls.db = shared()
+        cls.db = shared(cls.deployment)
 
     def create(self, *flags, groups=("--together", 1)):
         self.table = f"t{uuid.uuid4().hex}"

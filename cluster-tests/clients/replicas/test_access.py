@@ -6,10 +6,18 @@ import time
 from pathlib import Path
 
 import jwt
-from cluster import Client, directory, meanwhile, wait
 from cryptography.hazmat.primitives.asymmetric import ec
-from devices import Dev, Proxy, WithTable, end
 from websockets.sync.client import connect
+
+from harness import (
+    Client,
+    Dev,
+    directory,
+    master_key,
+    meanwhile,
+    wait,
+)
+from replicas.devices import Proxy, WithTable
 
 ISSUER = "https://id.example.com"
 KEY, OTHER_KEY = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
@@ -27,10 +35,8 @@ class Access(WithTable):
 
     @classmethod
     def setUpClass(cls):
-        cls.db = Dev("--secure", "--key-file", private_file("ab" * 32))
-        cls.addClassCleanup(end, cls.db.process)
-        cls.ca = "--tls-ca", f"{cls.db.place}/data/certificates/ca.crt"
-        cls.db.flags = *cls.ca, "--token-file", f"{cls.db.place}/data/admin.token"
+        cls.db = Dev("--secure", *master_key())
+        cls.ca = "--tls-ca", cls.db.ca
 
     def setUp(self):
         self.create("--encrypt")
@@ -98,7 +104,7 @@ class Access(WithTable):
         forged = {"key": OTHER_KEY}, {"key": None, "algorithm": "none"}, {"key": "k" * 32, "algorithm": "HS256"}
         claims = {"life": -60}, {"exp": None}, {"aud": "other"}, {"iss": "other"}, {"sub": "ann/n"}, {"sub": ""}
         for fault in *forged, *claims:
-            with self.subTest(fault):
+            with self.subTest(str(fault)):
                 self.use(self.signed(**fault))
                 self.denied()
         for user in "bob", "an", "*":
@@ -110,8 +116,7 @@ class Access(WithTable):
     def test_a_jwt_reaches_only_its_prefix_in_any_call(self):
         self.trust_issuer()
         self.use(self.signed())
-        user = Client()
-        user.master, user.flags = self.db.master, self.ann.flags
+        user = Client(self.db.master, *self.ann.flags)
         user.ebla("set", self.table, "ann/a", 1)
         self.assertEqual(user.refusal("get", self.table, "bob/a")["reason"], "PERMISSION_DENIED")
         for prefix in "", "ann", "bob/":
@@ -120,7 +125,7 @@ class Access(WithTable):
 
     def test_a_follower_outlives_its_jwt_only_with_a_new_one(self):
         self.trust_issuer()
-        self.use(short := self.signed(life=6))
+        self.use(short := self.signed(life=10))
         stale = self.device(flags=(*self.ca, "--token-file", private_file(short)))
         renewed, expiring = self.follow(self.ann), self.follow(stale)
         self.use(self.signed())

@@ -7,8 +7,14 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cluster import EBLA, directory, free_addresses, spawn, wait
-from devices import Device, WithTable, end, pick
+from harness import (
+    EBLA,
+    directory,
+    free_addresses,
+    spawn,
+    wait,
+)
+from replicas.devices import Device, WithTable, pick
 
 BAD = "BAD_REQUEST", 2
 
@@ -193,7 +199,7 @@ class Tables(WithTable):
         ann = self.synced('set ann/a {"word":"red"}')
         self.remote("schema set", "--columns", "word text")
         self.remote("search set", "--text", "word")
-        self.addCleanup(end, spawn([*command, "watch", self.table, "--snapshot"], log))
+        spawn([*command, "watch", self.table, "--snapshot"], log)
         wait(lambda: "resolved" in log.read_text())
         for key in "ann/b", "ann/c":
             self.synced(f'set {key} {{"word":"red"}}')

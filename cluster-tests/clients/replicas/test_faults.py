@@ -6,11 +6,19 @@ import signal
 import subprocess
 import time
 
-from cluster import Cluster, free_addresses, meanwhile, wait
-from devices import Proxy, WithTable, end
+from harness import (
+    Cluster,
+    end,
+    free_addresses,
+    meanwhile,
+    wait,
+)
+from replicas.devices import Proxy, WithTable
 
 
 class Network(WithTable):
+    deployment = Cluster
+
     def test_a_write_whose_answer_is_lost_runs_once(self):
         self.create()
         ann = self.synced()
@@ -25,7 +33,7 @@ class Network(WithTable):
         self.create()
         self.fill(rows := {f"ann/{number:03}": "v" * 1000 for number in range(600)})
         ann, proxy = self.device(), Proxy(self.db.web, lambda chunk: b"ann/59" in chunk)
-        self.assertEqual(ann.refusal("sync", "--url", proxy.url, "--timeout", "1s")["exit"], 4)
+        wait(lambda: ann.refusal("sync", "--url", proxy.url, "--timeout", "1s")["exit"] == 4 and proxy.has_dropped)
         self.assertEqual(ann.rows(), {})
         self.agree(rows, ann)
 
@@ -33,7 +41,7 @@ class Network(WithTable):
         self.create()
         self.fill(rows := {f"ann/{number:03}": "v" * 10_000 for number in range(400)})
         ann, first, second = self.device(), Proxy(self.db.web, lambda chunk: b"ann/35" in chunk), Proxy(self.db.web)
-        ann.refusal("sync", "--url", first.url, "--timeout", "3s")
+        wait(lambda: ann.refusal("sync", "--url", first.url, "--timeout", "3s") and first.has_dropped)
         self.fill(changed := dict.fromkeys(["ann/001", "ann/001a", "ann/399"], "new"))
         for key in "ann/002", "ann/398":
             self.remote("delete", key)
@@ -72,10 +80,7 @@ class Network(WithTable):
 
 
 class Servers(WithTable):
-    @classmethod
-    def setUpClass(cls):
-        cls.db = Cluster()
-        cls.addClassCleanup(lambda: [*map(cls.db.kill, cls.db.processes)])
+    deployment = Cluster
 
     def test_a_follower_continues_at_another_server(self):
         self.create()

@@ -2,8 +2,14 @@
 
 import shutil
 
-from cluster import directory, wait
-from devices import PATIENT, Dev, Proxy, WithTable, end, pick
+from harness import (
+    Cluster,
+    Dev,
+    directory,
+    end,
+    wait,
+)
+from replicas.devices import PATIENT, Proxy, WithTable, pick
 
 
 def numbered(count, value="v"):
@@ -73,6 +79,8 @@ class Resync(WithTable):
 
 
 class Restores(WithTable):
+    deployment = Cluster
+
     def diverge(self):
         """Returns a backup, and a replica with later writes, of which one is pending."""
         self.create()
@@ -108,7 +116,6 @@ class Restores(WithTable):
     def test_in_a_new_cluster(self):
         ann, target = self.diverge()
         self.db = Dev()
-        self.addCleanup(end, self.db.process)
         self.db.ebla("backup", "restore", "--from", target, "--replicas", 1, *PATIENT)
         ann.do(f"create {self.table} --prefix ann/ --url http://{self.db.web}")
         self.check(ann)

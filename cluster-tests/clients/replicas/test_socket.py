@@ -4,9 +4,10 @@ import base64
 import json
 import struct
 
-from devices import WithTable, pick
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
+
+from replicas.devices import WithTable, pick
 
 HELLO = {"type": "hello", "version": 1, "prefix": "ann/", "id": None, "cursor": None}
 ADD = {"type": "add", "key": "ann/n", "delta": "1"}

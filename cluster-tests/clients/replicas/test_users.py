@@ -9,11 +9,18 @@ from pathlib import Path
 
 import jwt
 import psycopg
-from cluster import EBLA, directory, free_addresses, spawn, wait
 from cryptography.hazmat.primitives.asymmetric import ec
-from devices import Dev, end
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
+
+from harness import (
+    EBLA,
+    Dev,
+    directory,
+    free_addresses,
+    spawn,
+    wait,
+)
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 APP, OTHER_APP = "http://127.0.0.1:8000", "http://127.0.0.1:8001"
@@ -32,8 +39,7 @@ class Users(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         db = cls.db = Dev("--auth", "required", "--http-origins", f"{APP},{OTHER_APP}")
-        cls.addClassCleanup(end, db.process)
-        db.flags, place = ("--token-file", f"{db.place}/data/admin.token"), directory()
+        place = directory()
         for table, shape in ("likes", "rows"), ("log", "log"), ("cells", "wide"):
             db.ebla("table", "create", table, "--shape", shape)
         Path(place, "keys").write_text(jwt.algorithms.ECAlgorithm.to_jwk(KEY.public_key()))
@@ -41,7 +47,7 @@ class Users(unittest.TestCase):
         db.ebla("token", "create", "app", *issuer, *RIGHTS, "--allow=read notes/{sub}/")
         address, cls.worker_web = free_addresses(2)
         flags = "--masters", db.master, "--listen", address, "--http", cls.worker_web, "--data-dir", f"{place}/data"
-        cls.addClassCleanup(end, spawn([EBLA, "worker", *db.flags, *flags], f"{place}/log"))
+        spawn([EBLA, "worker", *db.flags, *flags], f"{place}/log")
         wait(lambda: len(db.ebla("worker", "list")) == 2)
 
     def ask(self, method, path, headers, body=None):
@@ -69,7 +75,7 @@ class Users(unittest.TestCase):
             self.assertEqual(self.ask("GET", "tables", bearer(signed(user))).status, status)
 
     def test_a_session_belongs_to_its_origin(self):
-        console, admin = f"http://{self.db.web}", Path(self.db.flags[1]).read_text().strip()
+        console, admin = f"http://{self.db.web}", self.db.token_file.read_text().strip()
         cookies = [
             self.ask("POST", "session", {**bearer(token), "origin": origin}).headers["set-cookie"].split(";")[0]
             for origin, token in [(console, admin), (APP, signed("ann"))]

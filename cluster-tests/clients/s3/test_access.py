@@ -4,19 +4,24 @@ import io
 import os
 import unittest
 
-from cluster import MIB, ORIGIN, Case, InBucket, Secure, code, send, wait
+from harness import (
+    Dev,
+    master_key,
+    wait,
+)
+from s3.buckets import MIB, ORIGIN, Case, InBucket, code, connect, send
 
 
 class Signatures(Case):
     def link(self, call, version=None, seconds=60, **options):
-        client = self.cluster.client(signature_version=version)
+        client = connect(self.cluster, signature_version=version)
         return client.generate_presigned_url(call, {"Bucket": self.bucket, "Key": "a +\xe9", **options}, seconds)
 
     def test_a_request_needs_a_signature(self):
-        self.assertEqual(send("GET", f"{self.cluster.url}/{self.bucket}").error, "AccessDenied")
-        self.assertEqual(code(self.cluster.client(key="other").list_buckets), "InvalidAccessKeyId")
-        self.assertEqual(code(self.cluster.client(secret="other").list_buckets), "SignatureDoesNotMatch")
-        self.assertEqual(code(self.cluster.client(signature_version="s3").list_buckets), "NotImplemented")
+        self.assertEqual(send("GET", f"{self.url}/{self.bucket}").error, "AccessDenied")
+        self.assertEqual(code(connect(self.cluster, key="other").list_buckets), "InvalidAccessKeyId")
+        self.assertEqual(code(connect(self.cluster, secret="other").list_buckets), "SignatureDoesNotMatch")
+        self.assertEqual(code(connect(self.cluster, signature_version="s3").list_buckets), "NotImplemented")
 
     def test_links_allow_only_what_was_signed(self):
         self.s3.put_object(Key="other")
@@ -33,7 +38,7 @@ class Signatures(Case):
         self.assertEqual(send("GET", self.link("get_object", "s3v4", 8 * 86400)).status, 403)
 
     def test_links_of_the_command(self):
-        command = ["file", "link", self.bucket, "a b/+%\xe9?", "--s3", self.cluster.url]
+        command = ["file", "link", self.bucket, "a b/+%\xe9?", "--s3", self.url]
         self.assertEqual(send("PUT", self.cluster.ebla(*command, "--put")["url"], b"new").status, 200)
         self.assertEqual(send("GET", self.cluster.ebla(*command)["url"]).data, b"new")
 
@@ -49,12 +54,12 @@ class Signatures(Case):
 
 class Rights(unittest.TestCase):
     def test_a_key_has_the_rights_of_its_token(self):
-        cluster = Secure()
+        cluster = Dev("--secure", *master_key())
         cluster.ebla("table", "create", "media", "--shape", "files", "--encrypt")
-        cluster.ebla("file", "put", "media", "us/a", "-", input=b"hidden")
+        cluster.ebla("file", "put", "media", "us/a", "-", input="hidden")
 
         def holder(name, *flags):
-            return InBucket(cluster.client(name, cluster.ebla("token", "create", name, *flags)["secret"]), "media")
+            return InBucket(connect(cluster, name, cluster.ebla("token", "create", name, *flags)["secret"]), "media")
 
         eu, sender = holder("eu", "--s3", "--allow=read,write media/eu/"), holder("in", "--s3", "--allow=write media")
         sender.create_bucket()
@@ -76,6 +81,6 @@ class Rights(unittest.TestCase):
         done = eu.delete_objects(Delete={"Objects": [{"Key": "eu/a"}, {"Key": "us/a"}]})
         self.assertEqual((done["Deleted"], done["Errors"][0]["Code"]), ([{"Key": "eu/a"}], "AccessDenied"))
         self.assertEqual(code(holder("plain", "--allow=read media").list_objects_v2), "InvalidAccessKeyId")
-        self.assertEqual(code(cluster.client().list_buckets), "AccessDenied")
-        cluster.run("token", "revoke", "eu")
+        self.assertEqual(code(connect(cluster).list_buckets), "AccessDenied")
+        cluster.output("token", "revoke", "eu")
         wait(lambda: code(eu.list_objects_v2, Prefix="eu/") in ("AccessDenied", "InvalidAccessKeyId"))

@@ -12,12 +12,17 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
-from cluster import Case, InBucket, Secure, code, names, send
+
+from harness import (
+    Dev,
+    master_key,
+)
+from s3.buckets import Case, InBucket, code, names, send
 
 
 def follow(cluster, method, url, body=None, headers=()):
     host = urlsplit(url).netloc
-    return send(method, f"http://{cluster.port}{url.split(host, 1)[1]}", body, {**dict(headers), "host": host})
+    return send(method, f"http://{cluster.s3}{url.split(host, 1)[1]}", body, {**dict(headers), "host": host})
 
 
 def signed(cluster, method, url, body=b"", keys=("ebla", "ebla")):
@@ -58,7 +63,7 @@ class Hosts(Case):
 
 class UnknownHosts(unittest.TestCase):
     def test_a_secret_key_works_under_any_name_that_is_not_ambiguous(self):
-        cluster = Secure()
+        cluster = Dev("--secure", *master_key())
         for name in "media", "other":
             cluster.ebla("table", "create", name, "--shape", "files")
         keys = "app", cluster.ebla("token", "create", "app", "--s3", "--allow=read,write")["secret"]
@@ -105,13 +110,13 @@ class Keys(Case):
 
 class Defaults(Case):
     def test_any_region(self):
-        s3 = InBucket(client(self.cluster.url, "US", signature_version="s3v4"), self.bucket)
+        s3 = InBucket(client(self.url, "US", signature_version="s3v4"), self.bucket)
         s3.put_object(Key="a +\xe9", Body=b"new", Metadata={"a": "b  c"})
         self.assertEqual(s3.list_objects_v2(Prefix="a +")["KeyCount"], 1)
         link = s3.client.generate_presigned_url("get_object", {"Bucket": self.bucket, "Key": "a +\xe9"})
         self.assertEqual(send("GET", link).data, b"new")
         self.assertEqual(send("DELETE", link).error, "SignatureDoesNotMatch")
-        self.assertEqual(code(client(self.cluster.url, "US", "other").list_buckets), "SignatureDoesNotMatch")
+        self.assertEqual(code(client(self.url, "US", "other").list_buckets), "SignatureDoesNotMatch")
 
     def test_what_asks_for_nothing_is_served(self):
         self.s3.put_object(Key="a", ACL="bucket-owner-full-control", RequestPayer="requester")
@@ -160,8 +165,8 @@ class Interfaces(Case):
             self.s3.put_object(Key=key)
         with tempfile.TemporaryDirectory() as place:
             Path(place, "stale").touch()
-            self.cluster.run("file", "pull", self.bucket, place, "--prefix", "a/", "--delete")
+            self.cluster.output("file", "pull", self.bucket, place, "--prefix", "a/", "--delete")
             self.assertEqual(sorted(os.listdir(place)), ["b", "empty"])
             Path(place, "empty").rmdir()
-            self.cluster.run("file", "push", self.bucket, place, "--prefix", "a/", "--delete")
+            self.cluster.output("file", "push", self.bucket, place, "--prefix", "a/", "--delete")
         self.assertEqual([file["Key"] for file in self.s3.list_objects_v2()["Contents"]], ["a/", "a/b/", "a/b/c"])

@@ -3,7 +3,7 @@
 import hashlib
 import os
 
-from cluster import MIB, Case, code
+from s3.buckets import MIB, Case, code
 
 
 class Buckets(Case):
@@ -42,12 +42,12 @@ class Files(Case):
 
     def test_the_commands_share_the_files(self):
         self.cluster.ebla("table", "create", "My_Files", "--shape", "files")
-        self.cluster.ebla("file", "put", "My_Files", "a", "-", "--meta", "k=v", "--meta", "a b=c", input=b"hello")
+        self.cluster.ebla("file", "put", "My_Files", "a", "-", "--meta", "k=v", "--meta", "a b=c", input="hello")
         head = self.s3.head_object(Bucket="My_Files", Key="a")
         self.assertEqual(head["ETag"], f'"{hashlib.sha256(b"hello").hexdigest()[:32]}-1"')
         self.assertEqual((head["Metadata"], head["MissingMeta"]), ({"k": "v"}, 1))
         self.s3.copy_object(Key="b", CopySource="My_Files/a")
-        self.assertEqual(self.cluster.run("file", "get", self.bucket, "b"), b"hello")
+        self.assertEqual(self.cluster.output("file", "get", self.bucket, "b"), b"hello")
 
     def test_headers_are_stored_copied_and_replaced(self):
         headers = {"ContentType": "text/html", "CacheControl": "max-age=5", "Metadata": {"a": "b  c"}}

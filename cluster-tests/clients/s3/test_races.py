@@ -3,10 +3,12 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import MIB, Case, code
+from s3.buckets import MIB, Case, code, replicated
 
 
 class Races(Case):
+    deployment = staticmethod(replicated)
+
     def test_dead_uploads_block_nothing_and_are_all_listed(self):
         begun = [self.s3.create_multipart_upload(Key="a")["UploadId"] for _ in range(130)]
         self.s3.put_object(Key="a", Body=bytes(MIB))

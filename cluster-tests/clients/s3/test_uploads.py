@@ -7,7 +7,10 @@ import os
 import socket
 import zlib
 
-from cluster import MIB, SIGNER, Case, code, send, wait
+from harness import (
+    wait,
+)
+from s3.buckets import MIB, SIGNER, Case, code, replicated, send
 
 
 def crc32(data):
@@ -32,7 +35,7 @@ class Bodies(Case):
         self.s3.put_object(Key="a", Body=b"old")
 
     def uploads(self):
-        return self.cluster.run("-o", "jsonl", "file", "uploads", self.bucket)
+        return self.cluster.output("-o", "jsonl", "file", "uploads", self.bucket)
 
     def check_unchanged(self):
         wait(lambda: not self.uploads())
@@ -89,9 +92,9 @@ class Bodies(Case):
         self.assertEqual(self.s3.read("a"), b"".join(pieces))
 
     def test_a_lost_sender_leaves_nothing(self):
-        headers = {**self.signed("PUT", "a").headers, "host": self.cluster.port, "content-length": 2 * MIB}
+        headers = {**self.signed("PUT", "a").headers, "host": self.cluster.s3, "content-length": 2 * MIB}
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-        with socket.create_connection(self.cluster.port.split(":")) as sender:
+        with socket.create_connection(self.cluster.s3.split(":")) as sender:
             sender.sendall(f"PUT /{self.bucket}/a HTTP/1.1\r\n{head}\r\n".encode() + bytes(MIB))
             wait(self.uploads)
         self.check_unchanged()
@@ -158,16 +161,17 @@ class Multipart(Case):
 
 
 class Restarts(Case):
+    deployment = staticmethod(replicated)
+
     def test_a_put_continues_while_each_server_is_killed(self):
         data, servers = os.urandom(2 * MIB), self.cluster.servers
 
         def body():
             for address in servers:
                 yield data
-                wait(lambda: self.cluster.ebla("file", "put", self.bucket, "b", "-", "--ack", "copies=3", input=b"x"))
-                servers[address].kill()
-                servers[address].wait()
-                servers[address] = self.cluster.start_server(address)
+                wait(lambda: self.cluster.ebla("file", "put", self.bucket, "b", "-", "--ack", "copies=3", input="x"))
+                self.cluster.kill(address)
+                self.cluster.start_server(address)
             yield data
 
         self.assertEqual(self.raw("PUT", "a", body(), {"content-length": str(8 * MIB)}).data.decode(), "")

@@ -8,8 +8,14 @@ from decimal import Decimal
 from pathlib import Path
 
 import psycopg
-from cluster import postgres, shared
 from psycopg.types.json import Json
+
+from harness import (
+    EBLA,
+    Cluster,
+    postgres,
+    shared,
+)
 
 ORDERS = (
     "region text, id bigint, qty integer, total decimal(12,2), weight double precision, paid boolean, "
@@ -31,7 +37,7 @@ LITERALS = {
 
 def setUpModule():
     global EBLA, OURS, PLAIN, THEIRS
-    EBLA, THEIRS, rng = shared(), postgres(), random.Random(1)
+    EBLA, THEIRS, rng = shared(Cluster), shared(postgres), random.Random(1)
     EBLA.typed("orders", ORDERS, "{region}/{id:4}", "--split-at", "eu/0050", "--split-at", "us")
     OURS, PLAIN = EBLA.connect(), EBLA.connect(options="-c ebla.pushdown=off")
     THEIRS.execute(f"CREATE TABLE orders ({ORDERS})")

@@ -7,15 +7,18 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from cluster import Cluster, wait
+from harness import (
+    ROOT,
+    Cluster,
+    wait,
+)
 
-SHIM = Path(__file__).resolve().parents[2] / "partitions/clockshim.c"
+SHIM = ROOT / "cluster-tests/partitions/clockshim.c"
 
 
 class WrongClock(unittest.TestCase):
     def test_expiries_follow_the_time_of_the_cluster(self):
-        ebla = Cluster()
-        self.addCleanup(lambda: [*map(ebla.kill, ebla.processes)])
+        ebla = Cluster(servers=1, workers=1)
         library, shift = f"{ebla.place}/clock.so", Path(ebla.place, "shift")
         subprocess.run(["cc", "-shared", "-fPIC", "-o", library, SHIM], check=True)
         ebla.ebla("sql", "CREATE TABLE t (id int PRIMARY KEY, n int)")

@@ -8,8 +8,14 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cluster import directory, meanwhile, shared
 from psycopg import errors
+
+from harness import (
+    Cluster,
+    directory,
+    meanwhile,
+    shared,
+)
 
 VALUES = {
     "n": [str(n) for n in range(-40, 40)],
@@ -22,7 +28,7 @@ TOTALS = "SELECT n % 3 AS g, count(*), count(t) AS ts, sum(d), avg(n), min(t), m
 
 class Derived(unittest.TestCase):
     def create(self, table):
-        self.ebla, self.draw = shared(), random.Random(table)
+        self.ebla, self.draw = shared(Cluster), random.Random(table)
         self.db, self.writer = self.enterContext(self.ebla.connect()), self.enterContext(self.ebla.connect())
         self.db.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, n int, t text, d decimal(6,2), day date)")
         self.addCleanup(self.ebla.ebla, "table", "drop", table, "--yes")
@@ -98,7 +104,7 @@ def message(fields):
 
 class Definitions(unittest.TestCase):
     def setUp(self):
-        self.ebla = shared()
+        self.ebla = shared(Cluster)
         self.db = self.enterContext(self.ebla.connect())
 
     def create(self, table, columns):
@@ -176,7 +182,7 @@ class Definitions(unittest.TestCase):
 
 class Migrations(unittest.TestCase):
     def setUp(self):
-        self.ebla = shared()
+        self.ebla = shared(Cluster)
 
     def start(self, table, rows):
         self.ebla.ebla("table", "create", table)

@@ -8,7 +8,12 @@ import time
 import unittest
 from pathlib import Path
 
-from cluster import Cluster, directory, meanwhile, wait
+from harness import (
+    Cluster,
+    directory,
+    meanwhile,
+    wait,
+)
 
 TOTALS = "SELECT word, count(*), sum(n), max(n) FROM t GROUP BY 1"
 FEEDS = "t.search", "by_n", "totals", "t.migration"
@@ -17,7 +22,6 @@ FEEDS = "t.search", "by_n", "totals", "t.migration"
 class LostSink(unittest.TestCase):
     def test_an_index_whose_tablet_restarts_empty_is_rebuilt(self):
         ebla = Cluster()
-        self.addCleanup(lambda: [*map(ebla.kill, ebla.processes)])
         ebla.ebla("table", "create", "safe")
         ebla.typed("t", "id text, n int", "{id}", "--replicas", 1)
         ebla.load("t", {"a": {"n": 1}})
@@ -38,7 +42,6 @@ class LostSink(unittest.TestCase):
 class Outages(unittest.TestCase):
     def setUp(self):
         self.ebla = Cluster()
-        self.addCleanup(lambda: [*map(self.ebla.kill, self.ebla.processes)])
         self.servers = [one["address"] for one in self.ebla.ebla("server", "list")]
 
     def test_tables_that_are_created_during_a_restart_have_all_copies(self):
@@ -98,7 +101,6 @@ class Outages(unittest.TestCase):
         for address in ebla.processes:
             ebla.kill(address)
         new = Cluster()
-        self.addCleanup(lambda: [*map(new.kill, new.processes)])
         for address in new.workers:
             new.kill(address)
         new.ebla("backup", "restore", "--from", target)
@@ -120,7 +122,6 @@ class Feeds(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.ebla, cls.draw = Cluster(), random.Random(1)
-        cls.addClassCleanup(lambda: [*map(cls.ebla.kill, cls.ebla.processes)])
         cls.ebla.typed("t", "id text, word text, n int", "{id}")
         cls.write()
         cls.ebla.ebla("search", "set", "t", "--text", "word", "--filter", "n", "--parts", 2)
@@ -137,7 +138,7 @@ class Feeds(unittest.TestCase):
         prefix = f"{draw.randrange(100):02}"
         for command in ("load", "t", "-", "--format", "jsonl"), ("delete-range", "t", prefix, f"{prefix}9", "--yes"):
             assert "BAD_REQUEST" not in cls.ebla.run(*command, input="\n".join(lines)).stderr
-        time.sleep(0.05)
+        time.sleep(0.2)
 
     def tearDown(self):
         self.write()

@@ -7,18 +7,28 @@ import subprocess
 import threading
 import unittest
 import uuid
-from pathlib import Path
 
 import psycopg
-from cluster import EBLA, Client, directory, free_addresses, shared, spawn, wait
 from psycopg import errors
+
+from harness import (
+    EBLA,
+    Cluster,
+    Dev,
+    directory,
+    free_addresses,
+    master_key,
+    shared,
+    spawn,
+    wait,
+)
 
 ENDLESS = "SELECT max(n % 7) FROM generate_series(1, 1000000000000) n"
 
 
 class Port(unittest.TestCase):
     def setUp(self):
-        self.ebla = shared()
+        self.ebla = shared(Cluster)
 
     def psql(self, command):
         done = subprocess.run(
@@ -62,14 +72,14 @@ class Port(unittest.TestCase):
             os.write(keyboard, typed)
 
     def test_a_changed_setting_is_reported(self):
-        with shared().connect(application_name="first") as connection:
+        with shared(Cluster).connect(application_name="first") as connection:
             self.assertEqual(connection.info.parameter_status("application_name"), "first")
             connection.execute("SET application_name = 'second'")
             self.assertEqual(connection.info.parameter_status("application_name"), "second")
 
     def test_a_uuid_is_found_in_each_format(self):
         one = uuid.UUID(int=0xABC)
-        with shared().connect() as connection:
+        with shared(Cluster).connect() as connection:
             connection.execute("CREATE TABLE uuids (id uuid PRIMARY KEY)")
             connection.execute("INSERT INTO uuids VALUES (%b)", [one])
             for cursor in connection.cursor(), psycopg.ClientCursor(connection):
@@ -152,25 +162,8 @@ class Port(unittest.TestCase):
 
 class Access(unittest.TestCase):
     def test_rights_hold_in_queries_plans_and_catalogs(self):
-        admin, place = Client(), directory()
-        admin.master, admin.postgres = free_addresses(2)
-        Path(place, "key").write_text("ab" * 32)
-        flags = [
-            "--secure",
-            "--servers",
-            "1",
-            "--listen",
-            admin.master,
-            "--postgres",
-            admin.postgres,
-            "--key-file",
-            f"{place}/key",
-        ]
-        spawn(
-            [EBLA, "dev", "--data-dir", f"{place}/d", *flags], f"{place}/log", stdout=subprocess.PIPE
-        ).stdout.readline()
-        tls = {"sslmode": "verify-full", "sslrootcert": f"{place}/d/certificates/ca.crt"}
-        admin.flags = ["--tls-ca", tls["sslrootcert"], "--token-file", f"{place}/d/admin.token"]
+        admin = Dev("--secure", *master_key())
+        tls = {"sslmode": "verify-full", "sslrootcert": admin.ca}
         admin.typed("orders", "region text, id bigint, n int", "{region}/{id:2}", "--encrypt")
         for sql in [
             "INSERT INTO orders VALUES ('eu', 1, 5), ('us', 2, 7)",
@@ -194,8 +187,9 @@ class Access(unittest.TestCase):
             self.assertRaises(errors.InsufficientPrivilege, db.execute, "SELECT count(*) FROM series")
         admin.ebla("sql", "INSERT INTO secrets SELECT repeat('x', 10000) FROM generate_series(1, 300)")
         slow = admin.ebla("token", "create", "slow", "--allow", "read", "--bytes-per-second", "64KiB")["secret"]
-        with admin.connect(password=slow, options="-c statement_timeout=3s", **tls) as db:
+        with admin.connect(password=slow, **tls) as db:
             self.assertEqual(db.execute("SELECT count(*) FROM orders").fetchone(), (2,))
+            db.execute("SET statement_timeout = '3s'")
             self.assertRaises(psycopg.OperationalError, db.execute, "SELECT count(*) FROM secrets")
         token = admin.ebla("token", "create", "eu", "--allow", "read orders/eu/")["secret"]
         self.assertRaises(psycopg.OperationalError, admin.connect, password="wrong", **tls)

@@ -7,7 +7,14 @@ import time
 import unittest
 from pathlib import Path
 
-from cluster import EBLA, Client, directory, free_addresses, shared, spawn, wait
+from harness import (
+    Client,
+    Cluster,
+    Dev,
+    master_key,
+    shared,
+    wait,
+)
 
 COLUMNS = "id text, title text, body text, brand text, tags text[], price bigint"
 FIELDS = ["--text", "title^3,body", "--facet", "brand,tags", "--filter", "price"]
@@ -45,7 +52,7 @@ def ranking(answer):
 class Search(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.ebla, cls.rows = shared(), products(1, "eu/", 200)
+        cls.ebla, cls.rows = shared(Cluster), products(1, "eu/", 200)
         create(cls.ebla, "shop", cls.rows, "--parts", 3, "--copies", 1)
         cls.addClassCleanup(cls.ebla.ebla, "search", "drop", "shop")
 
@@ -173,14 +180,8 @@ class Search(unittest.TestCase):
 
 class Secrets(unittest.TestCase):
     def test_an_encrypted_index_serves_a_prefix_token_and_dies_with_its_key(self):
-        admin, reader, place = Client(), Client(), directory()
-        admin.master = reader.master = free_addresses(1)[0]
-        Path(place, "key").write_text("ab" * 32)
-        flags = ["--secure", "--servers", "1", "--listen", admin.master, "--key-file", f"{place}/key"]
-        dev = spawn([EBLA, "dev", "--data-dir", f"{place}/d", *flags], f"{place}/log", stdout=subprocess.PIPE)
-        self.addCleanup(dev.kill)
-        dev.stdout.readline()
-        admin.flags = ["--tls-ca", f"{place}/d/certificates/ca.crt", "--token-file", f"{place}/d/admin.token"]
+        admin = Dev("--secure", *master_key())
+        place = admin.place
         admin.typed("t", COLUMNS, "{id}", "--encrypt")
         admin.load("t", {f"{r}/{n}": {"title": "xyzzy", "brand": f"xyzzy{n}"} for r in ("eu", "us") for n in range(150)})
         admin.ebla("search", "set", "t", *FIELDS)
@@ -190,7 +191,7 @@ class Secrets(unittest.TestCase):
         self.assertEqual(admin.rows("SELECT * FROM v"), [["xyzzy", 300]])
 
         Path(place, "eu").write_text(admin.ebla("token", "create", "eu", "--allow", "read t/eu/")["secret"])
-        reader.flags = [*admin.flags[:3], f"{place}/eu"]
+        reader = Client(admin.master, "--tls-ca", admin.ca, "--token-file", f"{place}/eu")
         self.assertEqual(reader.search("t", "xyzzy", "--prefix", "eu/")["total"], 150)
         result = reader.ebla("sql", "SELECT id FROM t WHERE id LIKE 'eu/%' AND brand = 'xyzzy7'")
         self.assertEqual((result["rows"], result["stats"]["rows_read"]), ([["eu/7"]], 1))
@@ -208,7 +209,7 @@ class Secrets(unittest.TestCase):
 
         clear = subprocess.run(["grep", "-rlE", "xyzzy|segment_id", place], check=False, capture_output=True).stdout
         self.assertEqual(clear, b"")
-        index = Path(place, "d/worker/search")
+        index = Path(place, "data/worker/search")
         self.assertTrue(any(index.iterdir()))
         admin.ebla("table", "destroy-key", "t", "--yes")
         wait(lambda: not any(index.iterdir()))

@@ -5,7 +5,10 @@ import random
 import time
 import unittest
 
-from cluster import shared
+from harness import (
+    Cluster,
+    shared,
+)
 
 
 def lines(rows):
@@ -14,9 +17,9 @@ def lines(rows):
 
 class Shapes(unittest.TestCase):
     def setUp(self):
-        self.ebla = shared().ebla
-        self.pushed = self.enterContext(shared().connect())
-        self.fetched = self.enterContext(shared().connect(options="-c ebla.pushdown=off"))
+        self.ebla = shared(Cluster).ebla
+        self.pushed = self.enterContext(shared(Cluster).connect())
+        self.fetched = self.enterContext(shared(Cluster).connect(options="-c ebla.pushdown=off"))
 
     def check(self, sql, rows, sent, read=10**9):
         self.assertEqual([db.execute(sql).fetchall() for db in (self.pushed, self.fetched)], [rows] * 2, sql)
@@ -28,7 +31,7 @@ class Shapes(unittest.TestCase):
         messages = ({"topic": "ab"[n % 2], "key": f"k{n % 7}", "value": str(n)} for n in range(5000))
         self.ebla("log", "load", "clicks", "-", input=lines(messages))
         # The rows of a consumer group lie among the messages.
-        shared().run("log", "consume", "clicks", "--topic", "a", "--group", "g", "--limit", 3).check_returncode()
+        shared(Cluster).run("log", "consume", "clicks", "--topic", "a", "--group", "g", "--limit", 3).check_returncode()
         [(loaded,)] = self.pushed.execute("SELECT max(time) FROM clicks")
         self.ebla("log", "append", "clicks", "--topic", "ab", "7")
         self.check(

@@ -7,7 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psycopg
-from cluster import shared
+
+from harness import (
+    Cluster,
+    shared,
+)
 
 PROTO = """syntax = "proto3"; package shop; import "google/protobuf/timestamp.proto";
 message User { int64 id = 1; string first_name = 2; Address home = 3; google.protobuf.Timestamp seen = 4; %s }
@@ -16,7 +20,7 @@ message Address { string city = 1; }"""
 
 class Tables(unittest.TestCase):
     def setUp(self):
-        self.cluster = shared()
+        self.cluster = shared(Cluster)
         self.ebla, self.refusal, self.rows = self.cluster.ebla, self.cluster.refusal, self.cluster.rows
 
     def test_existing_rows_are_checked_and_misfits_read_as_null(self):

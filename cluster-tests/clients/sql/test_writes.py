@@ -5,8 +5,14 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
-from cluster import postgres, shared, wait
 from psycopg import errors
+
+from harness import (
+    Cluster,
+    postgres,
+    shared,
+    wait,
+)
 
 SCRIPT = """CREATE TABLE stock (shop text, id bigint, n int NOT NULL, price numeric(6,2), PRIMARY KEY (shop, id))
 INSERT INTO stock VALUES ('a', 1, 1, 1.005), ('a', -2, 1 + 1, DEFAULT), ('b', 3, '3', -2) RETURNING *
@@ -56,13 +62,13 @@ def outcome(connection, sql):
 
 class Writes(unittest.TestCase):
     def setUp(self):
-        self.ebla = shared()
+        self.ebla = shared(Cluster)
         self.db = self.enterContext(self.ebla.connect())
 
     def test_each_step_of_a_script_ends_as_in_postgresql(self):
         for line in SCRIPT.splitlines():
             for sql in line, "SELECT * FROM stock":
-                self.assertEqual(outcome(self.db, sql), outcome(postgres(), sql), line)
+                self.assertEqual(outcome(self.db, sql), outcome(shared(postgres), sql), line)
 
     def test_a_failed_batch_says_what_it_has_committed(self):
         self.db.execute("CREATE TABLE piped (id int PRIMARY KEY)")

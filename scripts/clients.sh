@@ -1,0 +1,48 @@
+#!/bin/sh
+# Runs the tests of cluster-tests/clients against the binary in EBLA_BIN.
+#
+#   clients.sh [ARGUMENTS]  passes them to pytest. Paths are relative to that directory: `clients.sh sql -n0 -k pages`
+#   clients.sh --lint       runs ruff and mypy
+#
+# The virtual environment is cached. It is rebuilt when requirements.txt or Python changes.
+set -eu
+root=$(cd "$(dirname "$0")/.." && pwd)
+EBLA_BIN=$(realpath -m "${EBLA_BIN:-${CARGO_TARGET_DIR:-$root/target}/debug/ebla}")
+cd "$root/cluster-tests/clients"
+
+python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' || {
+    echo "clients: Python 3.11 or newer with venv is missing: run scripts/deps.sh test, or put it on the PATH" >&2
+    exit 1
+}
+cache="${XDG_CACHE_HOME:-$HOME/.cache}/ebla"
+venv="$cache/clients-$(python3 -VV | cat - requirements.txt | sha256sum | cut -c 1-16)"
+# Keeps bytecode between runs, and out of the checkout.
+export EBLA_BIN PYTHONPYCACHEPREFIX="$venv/bytecode"
+unset PYTHONDONTWRITEBYTECODE
+
+mkdir -p "$cache"
+(
+    flock 9
+    if [ ! -e "$venv/ready" ]; then
+        echo "clients: installing Python packages in $venv"
+        python3 -m venv --clear "$venv"
+        "$venv/bin/pip" install --quiet --no-compile --no-deps --requirement requirements.txt
+        "$venv/bin/pip" check
+        touch "$venv/ready"
+    fi
+) 9>"$cache/clients.lock" >&2
+
+if [ "${1:-}" = --lint ]; then
+    "$venv/bin/mypy" --cache-dir "$venv/mypy"
+    cd "$root"
+    exec "$venv/bin/ruff" check --quiet --no-cache cluster-tests/clients cluster-tests/released
+fi
+
+prometheus=$(sh "$root/scripts/find-prometheus.sh")
+export PATH="$venv/bin:$PATH:$prometheus"
+set -- pytest -o "cache_dir=$venv/pytest" "$@"
+# The SDKs of cloud services get no credentials. As root, they also get no network but loopback.
+if unshare --net ip link set lo up 2>/dev/null; then
+    exec unshare --net sh -c 'ip link set lo up && exec "$@"' sh "$@"
+fi
+exec "$@"
