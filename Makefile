@@ -27,8 +27,9 @@ PAIRS ?= 12
 
 BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search series sql watch web wide)
 
-.PHONY: help deps run build test quick fix doc deb released instructions
-.PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-clients
+.PHONY: help deps run build quick fix doc deb released instructions
+.PHONY: test test-deps test-rust test-clients upgrade-test
+.PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-browser
 .PHONY: bench bench-meta bench-replicas bench-zones $(BENCHES)
 .PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm partitions backups
 
@@ -46,14 +47,30 @@ run: deps ## start a cluster on ./ebla-data, load real data, run a demo; DEMO=on
 build: deps ## build all programs for tests
 	cargo build --locked --profile test --workspace --bins --examples
 
-# Two tests more at a time than there are cores, as many tests wait most of the time.
-test: build ## run all tests, including those with real processes
+test: test-rust test-clients ## run all tests but those in a browser
+
+test-deps:
+	@sh scripts/deps.sh test
+
+# Many tests wait most of the time.
+THREADS = $$(($$(nproc) + 2))
+# These tests assert a latency, so they run alone. `.config/nextest.toml` says the same.
+ALONE = hardly_noticed leads_soon hands_over a_revocation_ends vanish_together three_masters_survive ten_thousand_
+
+test-rust: test-deps build ## part of test: the Rust tests, including those with real processes
 	@if cargo nextest --version >/dev/null 2>&1; then \
-		cargo nextest run --locked --workspace --test-threads $$(($$(nproc) + 2)); \
+		cargo nextest run --locked --workspace --test-threads $(THREADS); \
 	else \
-		cargo test --locked --workspace --tests; \
+		cargo test --locked --workspace --tests -- --test-threads 1 $(ALONE) && \
+		cargo test --locked --workspace --tests -- $(addprefix --skip ,$(ALONE)); \
 	fi
 	cargo test --locked --workspace --doc
+
+test-clients: test-deps build ## part of test: psql, boto3 and other clients, and the tutorial; ARGS="sql -k pages"
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/clients.sh $(ARGS)
+
+upgrade-test: test-deps build ## upgrade a cluster of the previous release under load; FROM=COMMIT or EBLA_OLD=PROGRAM
+	sh scripts/upgrade-test.sh
 
 quick: ## check format, house rules and manual in seconds; compiles no dependency
 	cargo fmt --all --check
@@ -61,7 +78,7 @@ quick: ## check format, house rules and manual in seconds; compiles no dependenc
 
 # Cheapest first, as far as they need no build. Each part also runs alone. Parts before a + use the CPU time that those
 # behind it leave.
-PARTS = quick check-files check-lint build check-sim,check-embedding+check-package,check-clients check-doc+test
+PARTS = quick check-files check-lint build check-doc,check-embedding+check-package,check-browser check-sim+test
 
 check: ## run all checks of CI, part by part, and print their times; changes no file of the tree
 	@MAKE="$(MAKE)" sh scripts/check.sh $(PARTS)
@@ -69,11 +86,11 @@ check: ## run all checks of CI, part by part, and print their times; changes no 
 check-deps:
 	@sh scripts/deps.sh check
 
-check-files: check-deps ## part of check: protos and shell scripts
+check-files: check-deps ## part of check: protos, Python and shell scripts
 	sh scripts/lint-protos.sh
-	shellcheck scripts/bigtable-check.sh scripts/check.sh scripts/compile-rocksdb.sh scripts/embedding-check.sh \
-		scripts/sql-check.sh scripts/files-check.sh scripts/s3-check.sh scripts/unittest.sh \
-		scripts/browser-tools.sh scripts/replica-js-check.sh
+	sh scripts/clients.sh --lint
+	cd scripts && shellcheck browser-check.sh check.sh clients.sh compile-rocksdb.sh deb-check.sh deps.sh embedding-check.sh \
+		find-prometheus.sh lint-protos.sh upgrade-test.sh
 
 check-lint: deps ## part of check: clippy on all targets, with ebla-chaos and the seeded bugs
 	cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
@@ -91,18 +108,8 @@ check-package: check-deps build ## part of check: the demo of `make run`, and th
 check-embedding: build ## part of check: a program outside the checkout embeds Ebla; ARGS=--alone shares no build
 	sh scripts/embedding-check.sh "$(TARGET_DIR)" $(ARGS)
 
-check-clients: check-deps build ## part of check: Python, a Bigtable client, psql and psycopg, files, boto3, offline replicas, the OpenAPI document, Prometheus and its alerts, the console in a browser
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/python-client.sh
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/bigtable-check.sh
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/sql-check.sh
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/files-check.sh
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/s3-check.sh
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/unittest.sh replicas
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/replica-js-check.sh
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/openapi-check.sh
-	sh scripts/check-alerts.sh
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/prometheus-check.sh
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/console-check.sh
+check-browser: check-deps build ## part of check: the console and offline replicas in Chromium
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/browser-check.sh
 
 fix: ## format and apply the lints' suggestions
 	cargo fmt --all
@@ -164,15 +171,16 @@ sim: deps ## check the models, then run many simulator seeds; SEEDS=20000, or ex
 	$(if $(SEED),,FEED_SEEDS=$(SEEDS) cargo test --locked --release -p ebla-feed)
 	$(if $(SEED),,REPLICA_SEEDS=$(SEEDS) cargo test --locked --release -p ebla-replica simulation)
 
-sql-mutants: check-deps ## inject one known bug per invariant of schemas, SQL and search; its test must fail, and pass without it
+sql-mutants: test-deps ## inject one known bug per invariant of schemas, SQL and search; its test must fail, and pass without it
 	cargo build --locked --profile test --workspace --bin ebla --features ebla-schema/mutations
 	@export EBLA_BIN="$(TARGET_DIR)/debug/ebla"; \
 	for pair in CheckedByOldSchema:races PartialCountedTwice:in_parts TiesDropped:each_row_once UpdateUnconditional:increments \
 		StaleHitShown:stale_rows ExpiredCounted:stale_rows PartLeftOut:without_a_part StatisticsOfAllKeys:other_keys \
 		CommitUnsealed:encrypted_index RecentWritesMissed:generated_conditions CheckpointAfterQuery:of_the_past \
 		FinishBeforeReadOnly:acknowledged_write; do \
-		sh scripts/sql-check.sh -k "$${pair#*:}" || exit 1; \
-		EBLA_SEEDED_BUG=$${pair%:*} sh scripts/sql-check.sh -k "$${pair#*:}" 2>&1 | grep -q '^FAIL:' || { echo "missed $$pair"; exit 1; }; \
+		sh scripts/clients.sh sql -n0 -k "$${pair#*:}" || exit 1; \
+		COLUMNS=500 EBLA_SEEDED_BUG=$${pair%:*} sh scripts/clients.sh sql -n0 -k "$${pair#*:}" 2>&1 \
+			| grep -E '^(SUB)?FAILED.*AssertionError' || { echo "missed $$pair"; exit 1; }; \
 		echo "found $${pair%:*}"; \
 	done
 
@@ -196,7 +204,7 @@ chaos: build ## kill real processes repeatedly, ROUNDS=20, then run the pairs, t
 	$(MAKE) backups ROWS=1000000
 
 pairs: build ## put every kind of data through random pairs of events; PAIRS=12 SEED=1
-	PAIRS=$(PAIRS) SEED=$(or $(SEED),1) cargo test --locked --workspace --test crossing -- --ignored --nocapture
+	PAIRS=$(PAIRS) SEED=$(or $(SEED),1) cargo test --locked --workspace --test crossing -- --ignored --nocapture random_pairs
 
 backups: build ## back up ROWS=1000000 rows to a directory and a bucket in chains, restore and compare them
 	ROWS=$(if $(filter file,$(origin ROWS)),1000000,$(ROWS)) cargo test --locked --workspace --test processes \

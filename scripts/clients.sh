@@ -35,7 +35,7 @@ mkdir -p "$cache"
 if [ "${1:-}" = --lint ]; then
     "$venv/bin/mypy" --cache-dir "$venv/mypy"
     cd "$root"
-    exec "$venv/bin/ruff" check --quiet --no-cache cluster-tests/clients cluster-tests/released
+    exec "$venv/bin/ruff" check --quiet --no-cache cluster-tests/clients cluster-tests/released packaging
 fi
 
 prometheus=$(sh "$root/scripts/find-prometheus.sh")

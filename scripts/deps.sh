@@ -10,7 +10,7 @@ set -eu
 
 needed="clang libclang-dev protobuf-compiler g++ curl"
 if [ "${1:-}" = deb ] || [ "${1:-}" = check ]; then
-    needed="$needed dpkg-dev help2man"
+    needed="$needed dpkg-dev help2man python3"
 fi
 if [ "${1:-}" = test ] || [ "${1:-}" = check ]; then
     needed="$needed ca-certificates iproute2 jq mount postgresql"

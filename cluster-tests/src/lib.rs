@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `tests/processes/` | tests of real clusters by subject |
 //! | `tests/crossing/` | every kind of data, crossed with every event |
-//! | `tests/python` | a second client, in another language |
+//! | `clients/test_grpc.py` | a second client, in another language |
 //! | `models/` | small models of replication in which every order of events is tried |
 //! | `sim/` | the simulator, which runs a cluster on one thread from a seed |
 //! | `released/` | what each release left on disk, and the scripts that write it |

@@ -1,4 +1,4 @@
-//! Search and stored definitions through the Rust client. `tests/sql/` has the sinks and their faults.
+//! Search and stored definitions through the Rust client. `clients/sql/` has the sinks and their faults.
 
 use anyhow::{Context as _, Result};
 use ebla_client::{Client, Reason, v1};

@@ -1,4 +1,4 @@
-//! Buckets across a crash. `tests/files/` has commands, HTTP and faults.
+//! Buckets across a crash. `clients/files/` has commands, HTTP and faults.
 
 use anyhow::Result;
 use ebla_client::{Client, Error, Reason, v1};

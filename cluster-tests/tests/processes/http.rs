@@ -415,7 +415,7 @@ fn what_is_wrong_is_refused(web: &Web) -> Result<()> {
     Ok(())
 }
 
-/// The files of the console, and what its heat map is drawn from. `scripts/console-check.sh` uses the pages.
+/// The files of the console, and what its heat map is drawn from. `scripts/browser-check.sh` uses the pages.
 fn people_see_which_keys_are_busy(web: &Web) -> Result<()> {
     let frame = web.ask("GET /", "")?.expect(200)?;
     ensure!(frame.header("content-security-policy")?.contains("script-src 'self'"), "{}", frame.head);

@@ -1,4 +1,4 @@
-//! SQL and schemas through the Rust client. `tests/sql/` has the drivers, the comparison with PostgreSQL, and faults.
+//! SQL and schemas through the Rust client. `clients/sql/` has the drivers, the comparison with PostgreSQL, and faults.
 
 use anyhow::{Context as _, Result};
 use ebla_client::{Client, Query, Reason};

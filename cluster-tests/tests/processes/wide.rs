@@ -1,4 +1,4 @@
-//! Wide tables through commands and the Rust client. `tests/bigtable/` has the gateway, and failovers.
+//! Wide tables through commands and the Rust client. `clients/test_bigtable.py` has the gateway, and failovers.
 
 use anyhow::{Context as _, Result};
 use ebla_client::{Hlc, Reason};

@@ -1,4 +1,4 @@
-//! Tests of what the gateway decides itself. `scripts/bigtable-check.sh` runs Google's client against it.
+//! Tests of what the gateway decides itself. `cluster-tests/clients/test_bigtable.py` runs Google's client against it.
 
 use crate::caller::table_name;
 use crate::chunks::Chunks;

@@ -1,4 +1,4 @@
-//! What needs no cluster. `cluster-tests/tests/s3` tests the calls with a real client.
+//! What needs no cluster. `cluster-tests/clients/s3` tests the calls with a real client.
 
 use crate::checksum::{Algorithm, FULL_OBJECT};
 use crate::error::refusal;
