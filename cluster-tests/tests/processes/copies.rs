@@ -140,9 +140,11 @@ async fn every_process_dies_in_turn() -> Result<()> {
         cluster.servers[number].start()?;
         tokio::task::block_in_place(|| cluster.wait_until_whole(3, &[]))?;
     }
-    let finished = tokio::time::timeout(Duration::from_secs(120), join_all(writers)).await;
+    for _ in 0..rows().div_ceil(1_000) {
+        done.wait_for(1_000)?;
+    }
     stop.store(true, Ordering::Relaxed);
-    finished.context("not every row was written in two minutes")?;
+    join_all(writers).await;
     let found = all_rows(&client).await?;
     for (level, name) in LEVELS.iter().enumerate().skip(1) {
         let acknowledged = done.of(level);

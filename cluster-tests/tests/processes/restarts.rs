@@ -1,11 +1,11 @@
 //! Processes are killed and restarted, one by one and all at once, with and without load:
-//! every acknowledged row is found again and every counter is exact.
+//! every acknowledged row is found again and every add counts once or is in the loss ledger.
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use ebla_client::{Client, Outcome, Scan, Value};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, Node};
+use ebla_cluster_tests::cluster::{Cluster, Node, eventually};
 use ebla_cluster_tests::process::kills;
 use ebla_cluster_tests::writers::Progress;
 use futures::future::join_all;
@@ -45,7 +45,8 @@ fn value(number: u64) -> String {
 
 fn create_table(cli: &Cli) {
     let splits = [1, 2, 3, 4, 5].map(|part| key(part * rows() / 6));
-    let mut args = vec!["table", "create", "rows"];
+    // A slow restart causes a failover, which may drop what only the leader has acknowledged.
+    let mut args = vec!["table", "create", "rows", "--ack", "copies=2"];
     splits.iter().for_each(|split| args.extend(["--split-at", split]));
     let _ = cli.run(&args).expect(exit::OK);
 }
@@ -225,7 +226,12 @@ async fn counters_count_each_add_once() -> Result<()> {
     let kill_some = move || -> Result<Cluster> {
         for round in 0..2 * kills() {
             progress.wait_for(600, || false)?;
-            cluster.servers[round % 3].kill_and_restart()?;
+            cluster.servers[round % 3].process().kill()?;
+            if round % 4 == 1 {
+                // Long enough for a failover.
+                thread::sleep(Duration::from_secs(3));
+            }
+            cluster.servers[round % 3].start()?;
             cluster.wait_until_serving()?;
         }
         cluster.servers.iter_mut().try_for_each(Node::kill_and_restart)?;
@@ -236,6 +242,7 @@ async fn counters_count_each_add_once() -> Result<()> {
     stop.store(true, Ordering::Relaxed);
     let adds: Vec<Adds> = join_all(adders).await.into_iter().collect::<Result<_, _>>()?;
     ensure!(committed.count() > 1_000, "too few adds to prove anything");
+    let mut missing = 0;
     for counter in 0..COUNTERS {
         let sum = |of: fn(&Adds) -> &BTreeMap<u64, i64>| -> i64 {
             adds.iter().filter_map(|adds| of(adds).get(&counter)).sum()
@@ -243,12 +250,16 @@ async fn counters_count_each_add_once() -> Result<()> {
         let (committed, unknown) = (sum(|adds| &adds.committed), sum(|adds| &adds.unknown));
         let cell = client.get("counters", counter_key(counter)).await?.expect("the counter exists");
         let Value::Counter(found) = cell.value else { panic!("counter {counter} is no counter") };
-        assert!(
-            (committed..=committed + unknown).contains(&found),
-            "counter {counter} is {found}: {committed} adds stand, {unknown} are unknown"
-        );
         assert_eq!(unknown, 0, "with every server back, each outcome can be told");
+        assert!(found <= committed, "counter {counter} is {found}, but only {committed} adds stand");
+        missing += committed - found;
     }
+    let in_ledger = || {
+        let records = cluster.cli().list(&["lost", "list"]).unwrap_or_default();
+        records.iter().filter_map(|record| record["writes"].as_i64()).sum::<i64>()
+    };
+    println!("failovers dropped {missing} adds");
+    eventually("the ledger has the dropped adds", Duration::from_secs(30), || in_ledger() >= missing)?;
     assert_eq!(client.count("counters", Scan::all()).await?.count, COUNTERS);
     drop(cluster);
     Ok(())
