@@ -94,13 +94,10 @@ impl Arrivals {
     }
 }
 
-/// The directory of one try.
+/// A new name for the files of one transfer. An abandoned transfer of the same copy may still write and remove its own.
 pub(super) fn dir_name(record: &ReplicaRecord) -> String {
-    let attempt = match record.state {
-        crate::registry::ReplicaState::Bootstrapping { attempt } => attempt,
-        crate::registry::ReplicaState::Active | crate::registry::ReplicaState::Tombstoned => 0,
-    };
-    format!("tablet-{}-{attempt}", record.tablet.0)
+    static TRANSFERS: AtomicU64 = AtomicU64::new(0);
+    format!("tablet-{}-{}", record.tablet.0, TRANSFERS.fetch_add(1, Ordering::Relaxed))
 }
 
 /// Removes the directories of `dir` that a crash left, by their names; others are left alone.

@@ -471,17 +471,36 @@ mod tests {
     use ebla_kernel::ids::{TableId, TabletId};
     use std::os::unix::fs::symlink;
 
-    #[tokio::test]
-    async fn a_copy_that_finds_no_room_is_built_later() {
-        let dir = tempfile::tempdir().unwrap();
-        let (opened, node) = open_server(dir.path());
-        let target = Target {
+    fn target(dir: &std::path::Path) -> Target {
+        let (opened, node) = open_server(dir);
+        Target {
             node: Arc::new(node),
             replicas: Arc::clone(&opened.replicas),
             oplog: Arc::clone(&opened.oplog),
             tokens: Arc::clone(&opened.tokens),
-            dir: dir.path().join("incoming"),
-        };
+            dir: dir.join("incoming"),
+        }
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_transfer_leaves_the_files_of_the_next_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let target = target(dir.path());
+        let record = ReplicaRecord::blank(TabletId(1), TableId(2), ReplicaId(3));
+        let (abandoned, next) = (target.writer(&record), target.writer(&record));
+        // The second part fits once the writer has made its directory and taken the first.
+        for _ in 0..2 {
+            next.parts.send(Vec::new()).await.unwrap();
+        }
+        drop((abandoned.parts, abandoned.whole));
+        abandoned.ended.await.unwrap().unwrap();
+        assert_eq!(std::fs::read_dir(&target.dir).unwrap().count(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_copy_that_finds_no_room_is_built_later() {
+        let dir = tempfile::tempdir().unwrap();
+        let target = target(dir.path());
         let record = ReplicaRecord {
             state: ReplicaState::Bootstrapping { attempt: 1 },
             ..ReplicaRecord::blank(TabletId(1), TableId(2), ReplicaId(3))
