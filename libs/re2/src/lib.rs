@@ -32,6 +32,7 @@ mod tests;
 use automaton::Automaton;
 use regex_syntax::hir::{Hir, HirKind, Look};
 use std::sync::Arc;
+use std::thread;
 
 /// How a pattern is compiled.
 #[derive(Clone, Copy, Debug)]
@@ -129,16 +130,25 @@ impl Pattern {
     }
 
     fn compile(pattern: &str, alphabet: Alphabet, options: Options) -> Result<Self, Error> {
-        let body = parser::parse(pattern, alphabet, options)?;
+        let (body, depth) = parser::parse(pattern, alphabet, options)?;
         let (prefix, is_literal) = prefix_of(&body);
         if is_literal {
             return Ok(Self { prefix, automaton: None });
         }
         // Only its size can keep a parsed pattern from compiling.
-        let automaton = Automaton::new(body, options.memory_bytes_max)
+        let automaton = with_stack_for(depth, || Automaton::new(body, options.memory_bytes_max))
             .ok_or(Error::TooLarge(options.memory_bytes_max))?;
         Ok(Self { prefix, automaton: Some(Arc::new(automaton)) })
     }
+}
+
+/// Runs `compile` on a stack that is large enough for a pattern of this depth. None if there is no memory for it.
+fn with_stack_for(depth: usize, compile: impl FnOnce() -> Option<Automaton> + Send) -> Option<Automaton> {
+    if depth <= limits::SHALLOW_DEPTH_MAX {
+        return compile();
+    }
+    let builder = thread::Builder::new().stack_size(limits::DEEP_STACK_BYTES);
+    thread::scope(|scope| builder.spawn_scoped(scope, compile).ok()?.join().ok()?)
 }
 
 /// The literal with which a pattern begins, and whether that is all of it. Anchors at its ends change nothing.

@@ -6,6 +6,12 @@ pub const REPEAT_MAX: u32 = 1_000;
 /// Deepest nesting of groups and operators, as in Go. The compiler of the automaton is recursive.
 pub const DEPTH_MAX: usize = 1_000;
 
+/// Deepest nesting that compiles on the caller's stack. Without optimization, each level takes several kilobytes.
+pub const SHALLOW_DEPTH_MAX: usize = 64;
+
+/// Stack of the thread that compiles a deeper pattern.
+pub const DEEP_STACK_BYTES: usize = 32 << 20;
+
 /// Memory for a compiled pattern unless the caller says otherwise: RE2's default.
 pub const MEMORY_BYTES_DEFAULT: usize = 8 << 20;
 

@@ -16,8 +16,8 @@ const TOO_DEEP: Fault = Fault::Syntax("expression nests too deeply");
 const ASSERTIONS: [(&str, Look); 4] =
     [(r"\A", Look::Start), (r"\z", Look::End), (r"\b", Look::WordAscii), (r"\B", Look::WordAsciiNegate)];
 
-/// Parses a pattern.
-pub fn parse(pattern: &str, alphabet: Alphabet, options: Options) -> Result<Hir, Error> {
+/// Parses a pattern. Returns its tree and the depth of that tree.
+pub fn parse(pattern: &str, alphabet: Alphabet, options: Options) -> Result<(Hir, usize), Error> {
     let mut parser = Parser {
         rest: pattern,
         classes: Classes::new(pattern, alphabet, options.memory_bytes_max),
@@ -38,7 +38,10 @@ pub fn parse(pattern: &str, alphabet: Alphabet, options: Options) -> Result<Hir,
     }
     match parser.outer.last() {
         Some(outer) => Err(placed(Fault::Syntax("missing closing )"), outer.rest)),
-        None => Ok(parser.group.close().hir),
+        None => {
+            let Operand { hir, depth, .. } = parser.group.close();
+            Ok((hir, depth))
+        }
     }
 }
 
