@@ -94,6 +94,7 @@ check-files: check-deps ## part of check: protos, Python and shell scripts
 
 check-lint: deps ## part of check: clippy on all targets, with ebla-chaos and the seeded bugs
 	cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
+	cargo test --locked --quiet -p ebla-tidy --test features
 
 check-doc: deps ## part of check: the API documentation
 	RUSTDOCFLAGS="--deny warnings" cargo doc --locked --workspace --lib --no-deps --document-private-items

@@ -11,5 +11,9 @@ fn main() {
         println!("cargo::rustc-cfg=wraps_file_calls");
         println!("cargo::rustc-link-arg-bins=-Wl,--wrap=pread,--wrap=open,--wrap=readahead");
         println!("cargo::rustc-link-arg-bins=-Wl,--wrap=_ZN7rocksdb6crc32c6ExtendEjPKcm");
+        // Tests start the program thousands of times. Without optimization, its relocations take half of a start.
+        if is("PROFILE", "debug") {
+            println!("cargo::rustc-link-arg-bins=-no-pie");
+        }
     }
 }
