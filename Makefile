@@ -51,6 +51,7 @@ test: test-rust test-clients ## run all tests but those in a browser
 
 test-deps:
 	@sh scripts/deps.sh test
+	@sh scripts/clients.sh --install
 
 # Many tests wait most of the time.
 THREADS = $$(($$(nproc) + 2))
@@ -62,7 +63,7 @@ test-rust: test-deps build ## part of test: the Rust tests, including those with
 		cargo nextest run --locked --workspace --test-threads $(THREADS); \
 	else \
 		cargo test --locked --workspace --tests -- --test-threads 1 $(ALONE) && \
-		cargo test --locked --workspace --tests -- $(addprefix --skip ,$(ALONE)); \
+		cargo test --locked --workspace --tests --no-fail-fast -- --test-threads 2 $(addprefix --skip ,$(ALONE)); \
 	fi
 	cargo test --locked --workspace --doc
 
@@ -94,6 +95,7 @@ check-files: check-deps ## part of check: protos, Python and shell scripts
 
 check-lint: deps ## part of check: clippy on all targets, with ebla-chaos and the seeded bugs
 	cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
+	cargo clippy --locked -p ebla-tidy --test features -- --deny warnings
 	cargo test --locked --quiet -p ebla-tidy --test features
 
 check-doc: deps ## part of check: the API documentation

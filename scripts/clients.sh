@@ -3,6 +3,7 @@
 #
 #   clients.sh [ARGUMENTS]  passes them to pytest. Paths are relative to that directory: `clients.sh sql -n0 -k pages`
 #   clients.sh --lint       runs ruff and mypy
+#   clients.sh --install    only installs the clients
 #
 # The virtual environment is cached. It is rebuilt when requirements.txt or Python changes.
 set -eu
@@ -11,7 +12,7 @@ EBLA_BIN=$(realpath -m "${EBLA_BIN:-${CARGO_TARGET_DIR:-$root/target}/debug/ebla
 cd "$root/cluster-tests/clients"
 
 python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' || {
-    echo "clients: Python 3.11 or newer with venv is missing: run scripts/deps.sh test, or put it on the PATH" >&2
+    echo "clients: Python 3.11 or newer with venv is missing: install it, and put it on the PATH as python3" >&2
     exit 1
 }
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/ebla"
@@ -39,6 +40,7 @@ if [ "${1:-}" = --lint ]; then
 fi
 
 prometheus=$(sh "$root/scripts/find-prometheus.sh")
+[ "${1:-}" != --install ] || exit 0
 export PATH="$venv/bin:$PATH:$prometheus"
 set -- pytest -o "cache_dir=$venv/pytest" "$@"
 # The SDKs of cloud services get no credentials. As root, they also get no network but loopback.

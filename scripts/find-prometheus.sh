@@ -21,7 +21,10 @@ if [ ! -x "$home/promtool" ] || [ ! -x "$home/prometheus" ]; then
         if [ "$(id -u)" != 0 ]; then
             as_root="sudo"
         fi
-        $as_root apt-get update -qq >&2
+        $as_root apt-get update -qq >&2 || {
+            echo "find-prometheus: cannot download the package: as root, run apt-get update" >&2
+            exit 1
+        }
         (cd "$scratch" && apt-get download -qq prometheus) >&2
     fi
     dpkg -x "$scratch"/prometheus_*.deb "$scratch/unpacked"

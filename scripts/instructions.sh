@@ -23,7 +23,7 @@ esac
 
 # RocksDB is most of a read, so its compiler counts too.
 made_with="$(rustc -vV | awk '/^release:/ { release = $2 } /^host:/ { host = $2 }
-    END { print "rustc " release " for " host }'), clang $(clang++ -dumpversion)"
+    END { print "rustc " release " for " host }'), $(${CXX:-c++} --version | head -n 1)"
 
 # Without the feature, rustix asks the kernel where its clocks are, and reads memory that valgrind has unmapped.
 binary=$(cargo test --locked --release -p ebla-tabletserver --features rustix/use-libc-auxv --lib --no-run \

@@ -16,11 +16,10 @@
 //! |---|---|
 //! | `tests/processes/` | tests of real clusters by subject |
 //! | `tests/crossing/` | every kind of data, crossed with every event |
-//! | `clients/test_grpc.py` | a second client, in another language |
+//! | `clients/` | tests with third-party clients, in Python |
 //! | `models/` | small models of replication in which every order of events is tried |
 //! | `sim/` | the simulator, which runs a cluster on one thread from a seed |
 //! | `released/` | what each release left on disk, and the scripts that write it |
-//! | `failpoints/` | named places where a chaos build dies, fails or waits |
 //! | `bucket/` | an S3 server that fails when told to |
 //! | `partitions/` | a cluster on hosts that are cut off from each other, and its judge |
 

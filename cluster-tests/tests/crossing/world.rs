@@ -40,8 +40,9 @@ impl World {
             world.failures.push(format!("{}: {error:#}", world.event.name));
         }
         if !world.failures.is_empty() {
-            let logs = world.rig.keep_logs(&title)?;
-            bail!("{}\n\nthe logs are in {}", world.failures.join("\n"), logs.display());
+            let failures = world.failures.join("\n");
+            let logs = world.rig.keep_logs(&title).map_err(|error| error.context(failures.clone()))?;
+            bail!("{failures}\n\nthe logs are in {}", logs.display());
         }
         Ok(())
     }

@@ -43,10 +43,10 @@ fn value(number: u64) -> String {
     format!("value of {number}, {}", "x".repeat((number % 90) as usize))
 }
 
-fn create_table(cli: &Cli) {
+/// A slow restart causes a failover, which may drop what only the leader has acknowledged. `flag` prevents that.
+fn create_table(cli: &Cli, flag: &str) {
     let splits = [1, 2, 3, 4, 5].map(|part| key(part * rows() / 6));
-    // A slow restart causes a failover, which may drop what only the leader has acknowledged.
-    let mut args = vec!["table", "create", "rows", "--ack", "copies=2"];
+    let mut args = vec!["table", "create", "rows", flag];
     splits.iter().for_each(|split| args.extend(["--split-at", split]));
     let _ = cli.run(&args).expect(exit::OK);
 }
@@ -84,7 +84,7 @@ fn check_rows(cli: &Cli) -> u64 {
 fn rows_outlive_every_process() -> Result<()> {
     let mut cluster = Cluster::start(3, 3)?;
     let cli = cluster.cli();
-    create_table(&cli);
+    create_table(&cli, "--ack=copies=2");
     for file in 0..files() {
         assert!(load(&cli, file), "a load without faults succeeds");
     }
@@ -110,7 +110,7 @@ fn rows_outlive_every_process() -> Result<()> {
 fn rows_that_were_never_flushed_outlive_every_process() -> Result<()> {
     let mut cluster = Cluster::start_with(1, 3, &["--flush-interval", "off"])?;
     let cli = cluster.cli();
-    create_table(&cli);
+    create_table(&cli, "--replicas=1");
     for file in 0..3 {
         assert!(load(&cli, file), "a load without faults succeeds");
         cluster.kill_all()?;
@@ -124,7 +124,7 @@ fn rows_that_were_never_flushed_outlive_every_process() -> Result<()> {
 fn rows_loaded_while_processes_die_are_found() -> Result<()> {
     let mut cluster = Cluster::start(3, 3)?;
     let cli = cluster.cli();
-    create_table(&cli);
+    create_table(&cli, "--ack=copies=2");
     let done = Arc::new(AtomicBool::new(false));
     let loader = thread::spawn({
         let (cli, done) = (cli.clone(), done.clone());

@@ -1,4 +1,4 @@
-//! A blocking S3 client that checks its answers. Our builds do not optimize `aws-sdk-s3`, so that would be the bottleneck.
+//! A blocking S3 client that checks its answers. Releases hardly optimize `aws-sdk-s3`, so that could be the bottleneck.
 
 use super::{BUCKET, content};
 use anyhow::{Context as _, Result, bail, ensure};

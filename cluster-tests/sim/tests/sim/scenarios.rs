@@ -1,5 +1,5 @@
 //! Scenarios of splits, merges and moves, each at many moments: a number of microseconds after something
-//! was begun. Chance tries the same in `sim.rs`; here nothing else is in the way.
+//! was begun. Chance tries the same in `seeds.rs`; here nothing else is in the way.
 
 use ebla_kernel::meta::{Policy, TableKind};
 use ebla_sim::directed::{Directed, Masters, Step};
