@@ -8,7 +8,7 @@ use ebla_cluster_tests::cluster::{Dev, eventually};
 use ebla_wide::limits::{QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use ebla_wide::{Cells, Filter, Mutation, ReadRows, RowWrite, Time, WideClient as _};
 use serde_json::json;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,12 +29,14 @@ async fn a_scan_sees_the_writes_of_a_leader_whose_clock_is_ahead() -> Result<()>
     create(&dev.cli(), "--split-at b --split-at c --replicas 1");
     let (client, all) = (dev.connect(PATIENCE).await?, ReadRows::all);
     let table = client.wide("t");
+    // After a slow start, the cluster's time is behind the wall clock.
+    let (_, first) = table.increment("b", "f", "n", 1).await?;
+    let since = Instant::now();
     for read in [all(), all().reversed(), all().limit(2), ReadRows::default().key("a").key("b")] {
         // A scan ignores a leader that is slow to tell its time, so a busy machine may need several tries.
         for tries in 1.. {
-            // A read moves the clock of its leader. Servers that started on a busy machine are behind the wall clock, and
-            // the sum must stay below the maximum clock offset.
-            let ahead = Hlc::new(ebla_proto::clock::wall_ms() + 100, 0);
+            // A read moves the clock of its leader.
+            let ahead = Hlc::new(first.ms() + u64::try_from(since.elapsed().as_millis())? + 200, 0);
             table.scan(ReadRows::default().key("b").at(ahead))?.next_row().await?;
             let (_, written) = table.increment("b", "f", "n", 1).await?;
             let mut scan = table.scan(read.clone())?;
@@ -42,6 +44,8 @@ async fn a_scan_sees_the_writes_of_a_leader_whose_clock_is_ahead() -> Result<()>
                 break;
             }
             assert!(tries < 5, "{read:?}");
+            // A server that lags catches up at its next heartbeat.
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
     Ok(())
