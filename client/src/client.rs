@@ -690,6 +690,7 @@ impl Client {
         failure: Result<Error, Unanswered>,
     ) -> Result<(), Error> {
         let error = match failure {
+            Ok(error) if tries.deadline.waits_for_copies(&error) => error,
             Ok(error) if !error.is_worth_a_retry() => return Err(error),
             Ok(error) | Err(Unanswered::Moved(error)) => error,
             Err(Unanswered::TimedOut) => {

@@ -1,7 +1,7 @@
 //! When to try again: a deadline and a pause with full jitter below a doubling bound.
 
 use crate::error::Error;
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, OVERLOADED_TRY_MIN};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, COPIES_PATIENCE, OVERLOADED_TRY_MIN};
 use ebla_proto::error::Reason;
 use rand::Rng as _;
 use std::time::Duration;
@@ -31,6 +31,11 @@ impl Deadline {
 
     pub(crate) fn has_passed(&self) -> bool {
         self.left().is_zero()
+    }
+
+    /// Whether to retry after a refusal for too few copies. A failed copy soon leaves the in-sync set.
+    pub(crate) fn waits_for_copies(&self, error: &Error) -> bool {
+        error.lacks_replicas() && self.start().elapsed() < COPIES_PATIENCE.min(self.timeout / 2)
     }
 }
 

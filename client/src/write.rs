@@ -10,7 +10,7 @@
 use crate::client::{Client, Tries};
 use crate::error::Error;
 use crate::joined::{self, Part};
-use crate::limits::{COPIES_PATIENCE, COPY_SILENCE_MAX};
+use crate::limits::COPY_SILENCE_MAX;
 use crate::outcome::{Committed, Outcome, Ticket};
 use crate::pipe::{Call, EncodedWrite, Failure, WriteCall, expect_write};
 use crate::retry::Deadline;
@@ -257,7 +257,6 @@ impl Client {
         named: Named,
     ) -> Result<Outcome, Error> {
         let deadline = Deadline::after(self.timeout);
-        let is_patient = || deadline.start().elapsed() < COPIES_PATIENCE.min(self.timeout / 2);
         let has_adds = write.has_adds;
         // A copy that waits for others is silent meanwhile.
         let waits = has_adds || write.waits_for_copies == Some(true);
@@ -292,7 +291,7 @@ impl Client {
                     error
                 }
                 Err(NoOutcome::Refused(error)) if error.is_worth_a_retry() => error,
-                Err(NoOutcome::Refused(error)) if error.lacks_replicas() && is_patient() => error,
+                Err(NoOutcome::Refused(error)) if deadline.waits_for_copies(&error) => error,
                 Err(NoOutcome::Refused(error)) if may_have_run => {
                     let settled = Box::pin(self.settle(&asked.ticket(), error, deadline)).await;
                     return settled.map(|outcome| asked.own(outcome));

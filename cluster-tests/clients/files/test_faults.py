@@ -4,7 +4,9 @@ import hashlib
 import json
 import random
 import subprocess
+import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import (
@@ -71,6 +73,25 @@ class Faults(unittest.TestCase):
         self.assertEqual(digest(call(ebla, "get", "moving", "written")), digest(DATA))
         call(ebla, "put", "moving", "all", "-", "--ack", "in-sync", data=DATA[:MIB])
         wait(lambda: ebla.ebla("tablet", "verify", self.last_tablet("moving")["id"], "--dry-run"))
+
+    def test_files_and_cells_wait_until_a_dead_copy_leaves_the_in_sync_set(self):
+        ebla = Cluster(workers=0)
+        ebla.ebla("table", "create", "bucket", "--shape", "files", "--ack", "in-sync")
+        ebla.ebla("table", "create", "cells", "--shape", "wide", "--ack", "in-sync")
+        ebla.ebla("family", "create", "cells", "f")
+        writes = [
+            lambda: call(ebla, "put", "bucket", "a", "-", data=b"1"),
+            lambda: ebla.ebla("set", "cells", "a", "1", "--column", "f:q"),
+        ]
+        for write in writes:
+            write()
+        leaders = {ebla.ebla("tablet", "list", table)[0]["leader"] for table in ("bucket", "cells")}
+        ebla.kill(next(one["address"] for one in ebla.ebla("server", "list") if one["id"] not in leaders))
+        # Leaders refuse writes from the end of the copy's lease until it leaves the set.
+        time.sleep(1)
+        with ThreadPoolExecutor() as pool:
+            for written in [pool.submit(write) for write in writes]:
+                written.result()
 
     def test_a_bucket_moves_and_is_restored_with_its_rows(self):
         ebla, target = self.ebla, f"file://{directory()}"
