@@ -4,10 +4,6 @@
 //! that the same position means the same prefix on every copy (log matching). The bytes
 //! are borsh (a published canonical encoding); the layout with worked bytes is in
 //! `docs/formats.md`. The hash is a fast one: integrity on disk is the log's own checksum.
-//!
-//! `entry/shared.rs` reads a record without a copy of each key and value.
-
-mod shared;
 
 use crate::hlc::Hlc;
 use crate::ids::{Attempt, Epoch, Incarnation, Pos, ReplicaId, Seq, TabletId};

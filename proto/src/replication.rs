@@ -120,9 +120,7 @@ pub fn peer_input(
 }
 
 fn read_entry(bytes: &Bytes) -> Result<Entry, ApiError> {
-    // An entry may stay for minutes, and must not hold its whole frame in memory.
-    Entry::decode_shared(&Bytes::copy_from_slice(bytes))
-        .map_err(|error| ApiError::new(Reason::BadRequest, error.to_string()))
+    Entry::decode(bytes).map_err(|error| ApiError::new(Reason::BadRequest, error.to_string()))
 }
 
 #[cfg(test)]
