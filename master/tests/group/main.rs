@@ -229,9 +229,11 @@ async fn a_follower_that_was_away_catches_up_by_snapshot() {
     }
     group.start(away).await;
     let mut routes = RouteServiceClient::connect(format!("http://{}", group.peers[&away])).await.unwrap();
+    // The masters add their system table at some point.
+    let has_all = |tables: &[v1::Table]| tables.iter().filter(|it| it.name.starts_with('t')).count() == 21;
     eventually("catching up", async || {
         let map = routes.get_routes(v1::GetRoutesRequest::default()).await.unwrap().into_inner().routes?;
-        (map.tables.len() == 21).then_some(())
+        has_all(&map.tables).then_some(())
     })
     .await;
     let snapshots = group.config(away).data_dir.join("snapshots");
@@ -243,7 +245,7 @@ async fn a_follower_that_was_away_catches_up_by_snapshot() {
         let address = format!("http://{}", group.peers[&away]);
         let mut routes = RouteServiceClient::connect(address).await.ok()?;
         let map = routes.get_routes(v1::GetRoutesRequest::default()).await.ok()?.into_inner().routes?;
-        (map.tables.len() == 21).then_some(())
+        has_all(&map.tables).then_some(())
     })
     .await;
 }
