@@ -52,7 +52,7 @@ impl Datum<'static> {
                 .map(|text| text.trim_end_matches('Z').trim_end_matches("T00:00:00").to_owned()),
             Type::Timestamp | Type::Timestamptz => time(cell, style)?,
             Type::Time => Some(clock(cell)),
-            Type::Text | Type::Boolean | Type::Interval | Type::Bytea | Type::Json => Some(cell.to_owned()),
+            _ => Some(cell.to_owned()),
         };
         text.and_then(|text| Datum::parse(&text, kind).map(Datum::into_owned))
             .ok_or_else(|| kind.expectation())

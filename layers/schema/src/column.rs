@@ -29,7 +29,7 @@ pub enum Type {
     Timestamp,
     /// The same. Drivers return it with a time zone.
     Timestamptz,
-    /// A duration. Only queries make one.
+    /// Months, days and microseconds.
     Interval,
     /// Bytes.
     Bytea,
@@ -39,6 +39,40 @@ pub enum Type {
     Array(Box<Type>),
     /// Named fields.
     Struct(Box<Fields>),
+    /// 16 bits.
+    Smallint,
+    /// IEEE 754, 32 bits.
+    Real,
+    /// An exact number of any size. Each value has its own scale.
+    Numeric,
+    /// Text with an optional maximum length.
+    Varchar,
+    /// Text that is padded with spaces.
+    Char,
+    /// A UUID.
+    Uuid,
+    /// JSON that compares by value.
+    Jsonb,
+    /// A literal or parameter that has no type yet. Only queries have this type and the following ones.
+    Unknown,
+    /// A row.
+    Record(Box<Fields>),
+    /// Keys and values, such as the cells of a wide row.
+    Map(Box<Type>, Box<Type>),
+    /// An identifier in a catalog.
+    Name,
+    /// One byte in a catalog: PostgreSQL's `"char"`.
+    Byte,
+    /// An object identifier.
+    Oid,
+    /// The OID of a relation. It prints as its name.
+    Regclass,
+    /// The OID of a type.
+    Regtype,
+    /// The OID of a function.
+    Regproc,
+    /// The OID of a namespace.
+    Regnamespace,
 }
 
 /// A column, or a field of a struct.
@@ -52,12 +86,15 @@ pub struct Column {
     pub kind: Type,
     /// Whether it must have a value.
     pub not_null: bool,
+    /// The length or precision of its type or elements, encoded as PostgreSQL's `atttypmod`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub modifier: Option<i32>,
 }
 
 impl Column {
     /// A column that may be null.
     pub fn new(name: impl Into<String>, kind: Type) -> Self {
-        Self { name: name.into(), kind, not_null: false }
+        Self { name: name.into(), kind, not_null: false, modifier: None }
     }
 }
 
@@ -129,15 +166,29 @@ impl Type {
             Self::Integer => "integer",
             Self::Bigint => "bigint",
             Self::Double => "double",
-            Self::Decimal(..) => "decimal",
+            Self::Decimal(..) | Self::Numeric => "decimal",
             Self::Date => "date",
             Self::Time => "time",
             Self::Timestamp => "timestamp",
             Self::Timestamptz => "timestamptz",
             Self::Interval => "interval",
             Self::Bytea => "bytea",
-            Self::Json => "json",
-            Self::Struct(_) => "struct",
+            Self::Json | Self::Map(..) => "json",
+            Self::Struct(_) | Self::Record(_) => "struct",
+            Self::Smallint => "smallint",
+            Self::Real => "real",
+            Self::Varchar => "varchar",
+            Self::Char => "char",
+            Self::Uuid => "uuid",
+            Self::Jsonb => "jsonb",
+            Self::Unknown => "unknown",
+            Self::Name => "name",
+            Self::Oid => "oid",
+            Self::Regclass => "regclass",
+            Self::Regtype => "regtype",
+            Self::Regproc => "regproc",
+            Self::Regnamespace => "regnamespace",
+            Self::Byte => "\"char\"",
             Self::Array(element) => return element.name() + "[]",
         };
         name.to_owned()
@@ -178,6 +229,7 @@ impl Type {
             Self::Json => "valid JSON",
             Self::Array(_) => "a JSON array",
             Self::Struct(_) => "a JSON object",
+            _ => "a string",
         };
         format!("is not of type {}: give {form}", self.name())
     }
@@ -196,7 +248,7 @@ impl fmt::Display for Type {
 
 impl fmt::Display for Fields {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, Column { name, kind, not_null }) in self.iter().enumerate() {
+        for (place, Column { name, kind, not_null, .. }) in self.iter().enumerate() {
             let quote = if !name.is_empty() && name.chars().all(is_in_word) { "" } else { "\"" };
             let (comma, rule) = (if place > 0 { ", " } else { "" }, if *not_null { " not null" } else { "" });
             write!(f, "{comma}{quote}{}{quote} {kind}{rule}", name.replace('"', "\"\""))?;

@@ -69,7 +69,7 @@ impl<'a> Datum<'a> {
                 Some(digits) => hex::decode(digits).ok()?.into(),
                 None => BASE64_STANDARD.decode(text).ok()?.into(),
             }),
-            Type::Interval | Type::Array(_) | Type::Struct(_) => return None,
+            _ => return None,
         })
     }
 

@@ -52,6 +52,7 @@ impl<'a> Parser<'a> {
                 return Err(format!("{name:?} is declared twice: remove one"));
             }
             fields.push(Column {
+                modifier: None,
                 name,
                 kind: self.kind(depth)?,
                 not_null: !self.words("null") && self.words("not null"),

@@ -133,6 +133,7 @@ fn fitting<'a>(json: &'a str, kind: &Type, findings: &mut Findings) -> Option<Da
             note_missing(fields, &row, None, findings);
             Some(Datum::List(row))
         }
+        _ => todo!("SKELETON"),
     }
 }
 

@@ -74,7 +74,7 @@ fn decode(bytes: &[u8], kind: &Type) -> Option<Datum<'static>> {
         }
         Type::Text | Type::Json => Datum::Text(String::from_utf8(unescaped()?).ok()?.into()),
         Type::Bytea => Datum::Bytes(unescaped()?.into()),
-        Type::Interval | Type::Array(_) | Type::Struct(_) => return None,
+        _ => return None,
     })
 }
 
