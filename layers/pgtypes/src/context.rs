@@ -1,0 +1,71 @@
+//! What a function knows of its session and its statement.
+
+use crate::limits::VALUE_BYTES_MAX;
+use crate::objects::Catalog;
+use crate::time::TimeStyle;
+use crate::{Error, Result};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The settings that change how values are read, printed and converted.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Style {
+    /// `TimeZone`, `DateStyle` and `IntervalStyle`.
+    pub time: TimeStyle,
+    /// `extra_float_digits`, if it is 0 or less. Otherwise a float prints its shortest exact form.
+    pub float_digits: Option<i8>,
+    /// Whether `bytea_output` is `escape`.
+    pub escapes_bytea: bool,
+}
+
+/// Tells the work of a statement to stop. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub struct Interrupt(Arc<AtomicBool>);
+
+impl Interrupt {
+    /// Makes every later check fail.
+    pub fn raise(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    /// Every loop that can take more than linear time calls this.
+    ///
+    /// # Errors
+    /// 57014 once it is raised.
+    #[inline]
+    pub fn check(&self) -> Result<()> {
+        if self.0.load(Ordering::Relaxed) {
+            return Err(Error::new("57014", "the statement was cancelled"));
+        }
+        Ok(())
+    }
+}
+
+/// The session and the statement of a call. Feeds and fragments have the default.
+#[derive(Clone, Debug, Default)]
+pub struct Context {
+    /// The settings for values.
+    pub style: Style,
+    /// What `now()` returns, in microseconds since 1970. None where results must not depend on the time.
+    pub transaction_us: Option<i64>,
+    /// What `statement_timestamp()` returns.
+    pub statement_us: Option<i64>,
+    /// The objects that OIDs stand for.
+    pub catalog: Arc<Catalog>,
+    /// Stops long computations.
+    pub interrupt: Interrupt,
+}
+
+impl Context {
+    /// A function calls this before its result grows far beyond its arguments.
+    ///
+    /// # Errors
+    /// 54000 for a value that is too large, and 57014 after an interrupt.
+    pub fn check_size(&self, bytes: usize) -> Result<()> {
+        if bytes > VALUE_BYTES_MAX {
+            let limit = VALUE_BYTES_MAX >> 20;
+            return Err(Error::new("54000", format!("a value has at most {limit} MiB: compute it in parts")));
+        }
+        self.interrupt.check()
+    }
+}
