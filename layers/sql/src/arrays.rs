@@ -26,9 +26,11 @@ pub(crate) fn field(column: &Column) -> Field {
 pub(crate) fn data_type(kind: &Type) -> DataType {
     match kind {
         Type::Boolean => DataType::Boolean,
-        Type::Integer => DataType::Int32,
-        Type::Bigint => DataType::Int64,
-        Type::Double => DataType::Float64,
+        Type::Smallint | Type::Integer => DataType::Int32,
+        Type::Bigint | Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
+            DataType::Int64
+        }
+        Type::Real | Type::Double => DataType::Float64,
         Type::Decimal(digits, scale) => DataType::Decimal128(*digits, scale.cast_signed()),
         Type::Date => DataType::Date32,
         Type::Time => DataType::Time64(TimeUnit::Microsecond),
@@ -36,9 +38,21 @@ pub(crate) fn data_type(kind: &Type) -> DataType {
         Type::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())),
         Type::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
         Type::Bytea => DataType::Binary,
-        Type::Json => DataType::LargeUtf8,
+        Type::Json | Type::Jsonb => DataType::LargeUtf8,
         Type::Array(element) => DataType::new_list(data_type(element), true),
         Type::Struct(fields) => DataType::Struct(fields.iter().map(field).collect()),
+        // Their names may repeat.
+        Type::Record(fields) => DataType::Struct(
+            (1..)
+                .zip(fields.iter())
+                .map(|(n, it)| Field::new(format!("f{n}"), data_type(&it.kind), true))
+                .collect(),
+        ),
+        Type::Map(key, value) => {
+            let (key, value) =
+                (Field::new("key", data_type(key), false), Field::new("value", data_type(value), true));
+            Field::new_map("", "entries", key, value, false, true).data_type().clone()
+        }
         _ => DataType::Utf8,
     }
 }
@@ -130,12 +144,20 @@ pub(crate) fn datums(array: &dyn Array) -> Result<Vec<Datum<'static>>> {
             Datum::Interval(value.months, value.days, value.nanoseconds / 1_000)
         }),
         DataType::Binary => each(array.as_binary::<i32>(), |bytes| Datum::Bytes(bytes.to_vec().into())),
-        // A string function keeps this type, and its result need not be JSON.
-        DataType::LargeUtf8 => each(array.as_string::<i64>(), |text| {
-            Datum::parse(text, &Type::Json)
-                .map_or_else(|| Datum::Text(serde_json::json!(text).to_string().into()), Datum::into_owned)
-        }),
+        DataType::LargeUtf8 => each(array.as_string::<i64>(), |text| Datum::Text(text.to_owned().into())),
         _ => each(array.as_string::<i32>(), |text| Datum::Text(text.to_owned().into())),
+    })
+}
+
+/// The values of an array, without a copy of its strings.
+pub(crate) fn borrowed(array: &dyn Array) -> Result<Vec<Datum<'_>>> {
+    fn text(text: Option<&str>) -> Datum<'_> {
+        text.map_or(Datum::Null, |text| Datum::Text(text.into()))
+    }
+    Ok(match array.data_type() {
+        DataType::Utf8 => array.as_string::<i32>().iter().map(text).collect(),
+        DataType::LargeUtf8 => array.as_string::<i64>().iter().map(text).collect(),
+        _ => datums(array)?,
     })
 }
 

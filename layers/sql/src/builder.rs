@@ -2,11 +2,11 @@
 
 use crate::error::{Result, failure, unsupported};
 use datafusion::arrow::array::{
-    ArrayData, ArrayRef, AsArray as _, BooleanArray, LargeStringArray, ListArray, MapArray,
-    NullBufferBuilder, StructArray, make_array,
+    ArrayData, ArrayRef, AsArray as _, BooleanArray, IntervalMonthDayNanoArray, LargeStringArray, ListArray,
+    MapArray, NullBufferBuilder, StructArray, make_array,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano};
 use ebla_client::Reason;
 use ebla_schema::{ColumnSink, Datum};
 use std::sync::Arc;
@@ -116,8 +116,18 @@ fn other_array(values: Vec<Datum<'_>>, to: &DataType) -> Result<ArrayRef> {
     Ok(match to {
         DataType::Boolean => Arc::new(booleans.collect::<BooleanArray>()),
         DataType::LargeUtf8 => Arc::new(texts.collect::<LargeStringArray>()),
+        DataType::Interval(_) => {
+            Arc::new(values.iter().map(interval).collect::<Result<IntervalMonthDayNanoArray>>()?)
+        }
         nested => nested_array(values, nested)?,
     })
+}
+
+/// Arrow counts nanoseconds.
+fn interval(value: &Datum<'_>) -> Result<Option<IntervalMonthDayNano>> {
+    let Datum::Interval(months, days, us) = *value else { return Ok(None) };
+    let ns = us.checked_mul(1_000).ok_or_else(|| unsupported("an interval of more than 2,562,047 hours"))?;
+    Ok(Some(IntervalMonthDayNano::new(months, days, ns)))
 }
 
 fn nested_array(values: Vec<Datum<'_>>, to: &DataType) -> Result<ArrayRef> {
@@ -126,6 +136,9 @@ fn nested_array(values: Vec<Datum<'_>>, to: &DataType) -> Result<ArrayRef> {
     let mut lists: Vec<_> = values.into_iter().map(items).collect();
     let offsets = OffsetBuffer::from_lengths(lists.iter().map(ExactSizeIterator::len));
     Ok(match to {
+        DataType::Struct(fields) if fields.is_empty() => {
+            Arc::new(StructArray::new_empty_fields(lists.len(), nulls))
+        }
         DataType::Struct(fields) => {
             let columns = fields.iter().map(|field| {
                 array(

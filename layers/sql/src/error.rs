@@ -103,6 +103,19 @@ impl From<Error> for Failure {
     }
 }
 
+impl From<ebla_pgtypes::Error> for Failure {
+    fn from(error: ebla_pgtypes::Error) -> Self {
+        let reason = match &error.state[..2] {
+            "0A" | "XX" => Reason::SqlUnsupported,
+            "42" => Reason::BadQuery,
+            "53" | "54" => Reason::LimitReached,
+            "57" => Reason::TimedOut,
+            _ => Reason::QueryFailed,
+        };
+        failure(reason, error.state, error.message)
+    }
+}
+
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         failure.0

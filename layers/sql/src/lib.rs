@@ -23,6 +23,7 @@
 //! | `arrays.rs`, `builder.rs`, `text.rs` | values as Arrow arrays, and as PostgreSQL's text |
 //! | `limits.rs` | every bound with its reason |
 
+mod aggregates;
 mod answer;
 mod arrays;
 mod builder;
@@ -42,11 +43,14 @@ mod pushdown;
 mod read;
 mod run;
 mod session;
+mod sets;
 mod settings;
+mod subqueries;
 mod syntax;
 mod table;
 pub mod text;
 mod transaction;
+mod typed;
 mod view;
 mod write;
 

@@ -268,6 +268,14 @@ impl Run {
         })
     }
 
+    /// What functions know of the session and the statement. Its timestamp must have been chosen.
+    pub(crate) fn context(&self) -> Arc<ebla_pgtypes::Context> {
+        let at = self.reading.at();
+        let ms = if at == Hlc::MIN { wall_ms().saturating_sub(self.ago_ms) } else { at.ms() };
+        let now = Some(ms.cast_signed() * 1_000);
+        Arc::new(ebla_pgtypes::Context { transaction_us: now, statement_us: now, ..Default::default() })
+    }
+
     /// The engine's state, in which `now()` is the timestamp.
     pub(crate) fn state(&self, is_parallel: bool) -> SessionState {
         let (mut state, at) = (self.engine.state(is_parallel).clone(), self.reading.at());
@@ -279,7 +287,7 @@ impl Run {
     }
 
     pub(crate) fn optimize(&self, plan: &LogicalPlan) -> Result<LogicalPlan> {
-        Ok(self.state(false).optimize(plan)?)
+        Ok(self.state(false).optimize(&crate::subqueries::plan(plan.clone())?)?)
     }
 
     fn physical(&self, plan: LogicalPlan) -> BoxFuture<'_, Result<Executable>> {

@@ -1,0 +1,87 @@
+//! Expressions with PostgreSQL's types. All casts are explicit in them, so DataFusion coerces nothing.
+//!
+//! Constants are folded at once. A constant that fails stays a call, and fails only if it is evaluated.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `casts.rs` | casts, type modifiers and common types |
+//! | `calls.rs` | calls of the listed functions and operators |
+//! | `comparisons.rs` | comparisons, and keys for sorting, grouping and joining |
+//! | `kernels.rs` | the calls that have a vectorized implementation |
+//! | `routine.rs` | runs any other call row by row |
+
+mod calls;
+mod casts;
+mod comparisons;
+mod kernels;
+pub(crate) mod routine;
+
+pub(crate) use calls::Bound;
+
+use crate::arrays::{data_type, datums};
+use crate::builder::array;
+use crate::error::Result;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::{Expr, lit};
+use ebla_pgtypes::{Context, Value, Volatility};
+use ebla_schema::{Datum, Type};
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+/// An expression whose Arrow type is [`data_type`] of `kind`.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Typed {
+    pub(crate) expr: Expr,
+    pub(crate) kind: Type,
+    /// The `atttypmod` of a column or a cast.
+    pub(crate) modifier: Option<i32>,
+}
+
+impl Typed {
+    pub(crate) fn new(expr: Expr, kind: Type) -> Self {
+        Self { expr, kind, modifier: None }
+    }
+
+    /// A constant. A string literal and a bare NULL have the type `Unknown`.
+    pub(crate) fn constant(value: Datum<'_>, kind: Type) -> Result<Self> {
+        let scalar = match (value, data_type(&kind)) {
+            (Datum::Integer(number), _) if kind == Type::Bigint => number.into(),
+            (Datum::Text(text), _) if matches!(kind, Type::Unknown | Type::Text) => text.into_owned().into(),
+            (value, to) => ScalarValue::try_from_array(&array(vec![value], &to)?, 0)?,
+        };
+        Ok(Self::new(lit::<ScalarValue>(scalar), kind))
+    }
+
+    /// Its value, if it is a constant.
+    pub(crate) fn value(&self) -> Option<Value> {
+        match self.expr.as_literal()? {
+            ScalarValue::Utf8(Some(text)) => Some(Datum::Text(text.clone().into())),
+            ScalarValue::Int32(Some(number)) => Some(Datum::Integer((*number).into())),
+            scalar => datums(&scalar.to_array().ok()?).ok()?.pop(),
+        }
+    }
+}
+
+/// Builds the typed expressions of one statement.
+pub(crate) struct Typer {
+    pub(crate) context: Arc<Context>,
+    /// The types of `$1` and so on. The first cast of an `Unknown` one decides it.
+    pub(crate) parameters: RefCell<Vec<Type>>,
+    /// The highest of all calls so far, folded ones too.
+    pub(crate) volatility: Cell<Volatility>,
+}
+
+impl Typer {
+    pub(crate) fn new(context: Arc<Context>, parameters: Vec<Type>) -> Self {
+        Self { context, parameters: parameters.into(), volatility: Cell::default() }
+    }
+
+    /// A parameter of a statement that is only described. `$1` has the index 0.
+    pub(crate) fn placeholder(&self, index: usize) -> Typed {
+        let kind = self.parameters.borrow().get(index).cloned().unwrap_or(Type::Unknown);
+        let field = crate::arrays::field(&ebla_schema::Column::new("", kind.clone()));
+        let placeholder = Placeholder::new_with_field(format!("${}", index + 1), Some(field.into()));
+        Typed::new(Expr::Placeholder(placeholder), kind)
+    }
+}

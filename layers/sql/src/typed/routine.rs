@@ -1,0 +1,184 @@
+//! Runs a function, a cast or a key row by row, as one of DataFusion's scalar functions.
+
+use super::{Typed, Typer};
+use crate::arrays::{borrowed, data_type};
+use crate::builder::Builder;
+use crate::error::Result;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{DataFusionError, ScalarValue};
+use datafusion::logical_expr::{
+    self, ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+};
+use ebla_pgtypes::{Call, Context, Function, Value, Volatility};
+use ebla_schema::{ColumnSink as _, Datum, Type};
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+/// What a routine does with each row.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Action {
+    /// The function need not be on the list.
+    Call(&'static Function),
+    Cast,
+    /// A type modifier, and whether its cast is explicit.
+    Modify(i32, bool),
+    /// The sort key. That of a float is a float, with one zero and one NaN.
+    Key,
+}
+
+impl Action {
+    fn is_volatile(self) -> bool {
+        matches!(self, Self::Call(function) if function.volatility == Volatility::Volatile)
+    }
+
+    fn run(self, call: &Call<'_>) -> ebla_pgtypes::Result<Value> {
+        match (self, call.arguments, call.types) {
+            (Self::Call(function), ..) => function.value(call),
+            (_, [Datum::Null], _) => Ok(Datum::Null),
+            (Self::Cast, [value], [kind]) => ebla_pgtypes::cast(value, kind, call.result, call.context),
+            (Self::Modify(modifier, is_explicit), [value], [kind]) => {
+                ebla_pgtypes::modify(value, kind, modifier, is_explicit)
+            }
+            (Self::Key, [Datum::Double(number)], _) => {
+                Ok(Datum::Double(if number.is_nan() { f64::NAN } else { number + 0.0 }))
+            }
+            (Self::Key, [value], [kind]) => {
+                let mut key = Vec::new();
+                ebla_pgtypes::sort_key(value, kind, &mut key).map(|()| Datum::Bytes(key.into()))
+            }
+            (Self::Cast | Self::Modify(..) | Self::Key, ..) => Err(ebla_pgtypes::Error::mistyped()),
+        }
+    }
+}
+
+/// An action on arguments of known types.
+#[derive(Debug)]
+pub(crate) struct Routine {
+    pub(crate) action: Action,
+    pub(crate) types: Vec<Type>,
+    pub(crate) result: Type,
+    pub(crate) context: Arc<Context>,
+    /// As plans show it.
+    name: String,
+    signature: Signature,
+}
+
+impl Typer {
+    /// Applies an action to arguments as they are.
+    pub(crate) fn apply(&self, action: Action, arguments: Vec<Typed>, result: Type) -> Result<Typed> {
+        let is_constant =
+            !action.is_volatile() && arguments.iter().all(|argument| argument.expr.as_literal().is_some());
+        let values: Option<Vec<_>> =
+            is_constant.then(|| arguments.iter().map(Typed::value).collect()).flatten();
+        let (exprs, types): (Vec<_>, Vec<_>) = arguments.into_iter().map(|it| (it.expr, it.kind)).unzip();
+        if let Some(arguments) = &values
+            && let Ok(value) =
+                action.run(&Call { arguments, types: &types, result: &result, context: &self.context })
+        {
+            return Typed::constant(value, result);
+        }
+        self.context.interrupt.check()?;
+        Ok(Typed::new(
+            Routine::new(action, types, result.clone(), Arc::clone(&self.context)).call(exprs),
+            result,
+        ))
+    }
+}
+
+impl Routine {
+    pub(crate) fn new(action: Action, types: Vec<Type>, result: Type, context: Arc<Context>) -> Self {
+        let name = match action {
+            Action::Call(function) => function.signature.name.clone(),
+            Action::Cast => format!("as_{}", result.name()),
+            Action::Modify(modifier, is_explicit) => {
+                format!("{}_{modifier}", if is_explicit { "truncate" } else { "fit" })
+            }
+            Action::Key => "sort_key".to_owned(),
+        };
+        let volatility = if action.is_volatile() {
+            logical_expr::Volatility::Volatile
+        } else {
+            logical_expr::Volatility::Immutable
+        };
+        let signature = if types.is_empty() {
+            Signature::nullary(volatility)
+        } else {
+            Signature::any(types.len(), volatility)
+        };
+        Self { action, types, result, context, name, signature }
+    }
+
+    pub(crate) fn call(self, arguments: Vec<Expr>) -> Expr {
+        ScalarUDF::from(self).call(arguments)
+    }
+
+    /// The routine that an expression calls, and its arguments.
+    pub(crate) fn of(expr: &Expr) -> Option<(&Self, &[Expr])> {
+        let Expr::ScalarFunction(call) = expr else { return None };
+        Some((call.func.inner().downcast_ref()?, &call.args))
+    }
+
+    fn evaluate(&self, arguments: &[ColumnarValue], rows: usize) -> Result<ColumnarValue> {
+        let is_scalar = |argument: &ColumnarValue| matches!(argument, ColumnarValue::Scalar(_));
+        let is_constant = rows > 0 && !self.action.is_volatile() && arguments.iter().all(is_scalar);
+        let rows = if is_constant { 1 } else { rows };
+        let arrays = arguments.iter().map(|argument| argument.to_array(1)).collect::<Result<Vec<_>, _>>()?;
+        let mut columns =
+            arrays.iter().map(|array| Ok(borrowed(array)?.into_iter())).collect::<Result<Vec<_>>>()?;
+        let (mut row, mut results) =
+            (vec![Datum::Null; arrays.len()], Builder::new(&data_type(&self.result), rows));
+        for _ in 0..rows {
+            self.context.interrupt.check()?;
+            // A constant has one value, which stays in the row.
+            for (value, column) in row.iter_mut().zip(&mut columns) {
+                if let Some(next) = column.next() {
+                    value.set(next);
+                }
+            }
+            let call =
+                Call { arguments: &row, types: &self.types, result: &self.result, context: &self.context };
+            results.push(&mut self.action.run(&call)?);
+        }
+        let results = results.finish()?;
+        Ok(if is_constant { ScalarValue::try_from_array(&results, 0)?.into() } else { results.into() })
+    }
+}
+
+impl PartialEq for Routine {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.name, &self.types, &self.result) == (&other.name, &other.types, &other.result)
+    }
+}
+
+impl Eq for Routine {}
+
+impl Hash for Routine {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Routine {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// DataFusion tells the columns of a plan apart by this name, and several of our types share an Arrow type.
+    fn schema_name(&self, arguments: &[Expr]) -> Result<String, DataFusionError> {
+        let arguments =
+            arguments.iter().zip(&self.types).map(|(expr, kind)| format!("{} {kind}", expr.schema_name()));
+        Ok(format!("{}({}) {}", self.name, arguments.collect::<Vec<_>>().join(", "), self.result))
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType, DataFusionError> {
+        Ok(data_type(&self.result))
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue, DataFusionError> {
+        Ok(self.evaluate(&call.args, call.number_rows)?)
+    }
+}
