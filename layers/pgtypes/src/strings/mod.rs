@@ -1,30 +1,34 @@
 //! Strings, `bytea`, `uuid` and `boolean`.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `values.rs` | input, output, casts, modifiers and sort keys |
+//! | `codecs.rs` | the text forms of bytes |
+//! | `identifiers.rs` | quotes and parses identifiers; quotes literals |
 
-use crate::{Context, Error, Function, Result, Value};
-use ebla_schema::{Datum, Type};
-use std::borrow::Cow;
+mod codecs;
+mod identifiers;
+mod values;
+
+use crate::{Function, Value};
+use ebla_schema::Datum;
+pub use identifiers::{quote_ident, quote_literal};
+pub use values::parse_boolean;
+pub(crate) use values::{cast, input, modify, output, sort_key};
 
 pub(crate) fn functions() -> Vec<Function> {
-    Vec::new()
+    identifiers::functions()
 }
 
-pub(crate) fn input(text: &str, kind: &Type, _: &Context) -> Result<Value> {
-    Datum::parse(text, kind).map(Datum::into_owned).ok_or_else(|| Error::unsupported("SKELETON"))
+fn text(text: impl Into<String>) -> Value {
+    Datum::Text(text.into().into())
 }
 
-pub(crate) fn output<'a>(value: &'a Datum<'_>, kind: &Type, _: &Context) -> Result<Cow<'a, str>> {
-    Ok(value.text(kind))
+fn bytes(bytes: impl Into<Vec<u8>>) -> Value {
+    Datum::Bytes(bytes.into().into())
 }
 
-pub(crate) fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context) -> Result<Value> {
-    crate::input(&value.text(from), to, context) // SKELETON
-}
-
-pub(crate) fn sort_key(_: &Datum<'_>, _: &Type, key: &mut Vec<u8>) -> Result<()> {
-    key.push(0);
-    Err(Error::unsupported("SKELETON"))
-}
-
-pub(crate) fn modify(_: &Datum<'_>, _: &Type, _modifier: i32, _is_explicit: bool) -> Result<Value> {
-    Err(Error::unsupported("SKELETON"))
+/// Splits a string after `count` characters, or at its end.
+fn split_chars(string: &str, count: usize) -> (&str, &str) {
+    string.split_at(string.char_indices().nth(count).map_or(string.len(), |(offset, _)| offset))
 }
