@@ -11,6 +11,8 @@ from harness.resources import scope, scopes
 # These start first, so that no long file runs alone at the end.
 LONGEST = [
     "sql/test_feeds.py",
+    "sql/test_slt.py",
+    "sql/test_functions.py",
     "test_openapi.py",
     "replicas/test_access.py",
     "replicas/test_history.py",

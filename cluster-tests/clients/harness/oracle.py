@@ -22,9 +22,9 @@ def postgres() -> psycopg.Connection[Any]:
     if os.getuid() == 0:
         shutil.chown(place, "nobody")
         options["user"] = "nobody"
-    create = [initdb, "-D", "data", "-U", "postgres", "--locale=C", "-E", "UTF8", "--no-sync"]
+    create = [initdb, "-D", "data", "-U", "postgres", "--locale=C.UTF-8", "--lc-collate=C", "-E", "UTF8", "--no-sync"]
     subprocess.run(create, check=True, stdout=subprocess.DEVNULL, **options)
-    settings = ["--listen_addresses=", "--fsync=off", "--timezone=UTC", "-k", place]
+    settings = ["--listen_addresses=", "--fsync=off", "--timezone=UTC", "--jit=off", "-k", place]
     server = spawn([f"{os.path.dirname(initdb)}/postgres", "-D", "data", *settings], f"{place}/log", **options)
     # SIGKILL would leave its children and its shared memory.
     cleanups = scopes[-1].cleanups

@@ -1,4 +1,3 @@
--- Each line has the same rows as in PostgreSQL, or fails there too. A line behind `-- may lack` may be refused.
 SELECT * FROM orders
 SELECT id, id, o.*, 1, 1 FROM orders o WHERE id < 0
 SELECT 7 / 2, -7 / 2, -7 % 3, 7 / 2.0, 1.0 / 3, 2 / 3.0, 2 ^ 10, 0.1 + 0.2 = 0.3, 1e3 + 1, - - 1, NULL + 1
@@ -98,7 +97,6 @@ SELECT sum(10 / qty) FILTER (WHERE qty > 0) FROM orders
 SELECT count(*) FROM orders WHERE weight::int = 2 OR total::int = 12 OR placed::date = '2026-01-04' OR qty::text = '01'
 SELECT id FROM orders WHERE total::numeric(12, 1) = round(total, 1) AND qty::bool
 SELECT 1e300::float8, 1.5e-300::float8, 1e10, 12345678901234567890 + 1
--- may lack
 SELECT qty FROM orders INTERSECT ALL SELECT boss FROM people
 SELECT id, (SELECT name FROM people q WHERE q.id = p.boss) FROM people p
 SELECT id, (SELECT count(*) FROM people q WHERE q.id < p.id) FROM people p

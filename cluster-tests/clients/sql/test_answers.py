@@ -7,7 +7,6 @@ import unittest
 from decimal import Decimal
 from pathlib import Path
 
-import psycopg
 from psycopg.types.json import Json
 
 from harness import (
@@ -16,6 +15,8 @@ from harness import (
     postgres,
     shared,
 )
+
+from .oracle import is_ordered, outcome
 
 ORDERS = (
     "region text, id bigint, qty integer, total decimal(12,2), weight double precision, paid boolean, "
@@ -56,15 +57,10 @@ def setUpModule():
         )
 
 
-def comparable(value):
-    if isinstance(value, (Decimal, float, int)) and not isinstance(value, bool):
-        return float(f"{value:.11g}") + 0.0
-    return value
-
-
-def answer(connection, sql, *values, **options):
-    rows = [[*map(comparable, row)] for row in connection.execute(sql, *values, **options)]
-    return rows if "ORDER BY" in sql.rsplit(")", 1)[-1] else sorted(rows, key=repr)
+def answer(connection, sql, *values):
+    """The rows as the driver decodes them."""
+    rows = [*map(list, connection.execute(sql, *values))]
+    return rows if is_ordered(sql) else sorted(rows, key=repr)
 
 
 def condition(rng, depth=2):
@@ -124,33 +120,20 @@ def join(rng):
 
 class Answers(unittest.TestCase):
     def test_written_queries(self):
-        may_lack = False
         for sql in Path(__file__).with_name("queries.sql").read_text().splitlines():
-            may_lack |= sql == "-- may lack"
-            if sql.startswith("--"):
-                continue
             with self.subTest(sql):
-                try:
-                    expected = answer(THEIRS, sql)
-                except (psycopg.DataError, psycopg.ProgrammingError):
-                    self.assertRaises((psycopg.DataError, psycopg.ProgrammingError), answer, OURS, sql)
-                    continue
-                try:
-                    self.assertEqual(answer(OURS, sql), expected)
-                    self.assertEqual(answer(PLAIN, sql, binary=True), expected)
-                except psycopg.NotSupportedError:
-                    if not may_lack:
-                        raise
+                self.assertEqual(outcome(OURS, sql), outcome(THEIRS, sql))
+                self.assertEqual(outcome(PLAIN, sql, binary=True), outcome(THEIRS, sql, binary=True))
 
     def test_generated_queries(self):
         for seed in range(int(os.environ.get("SEEDS", "150"))):
             with self.subTest(sql := query(random.Random(seed))):
-                self.assertEqual([answer(OURS, sql), answer(PLAIN, sql)], [answer(THEIRS, sql)] * 2)
+                self.assertEqual([outcome(OURS, sql), outcome(PLAIN, sql)], [outcome(THEIRS, sql)] * 2)
 
     def test_generated_joins(self):
         for seed in range(int(os.environ.get("SEEDS", "100"))):
             with self.subTest(sql := join(random.Random(seed))):
-                self.assertEqual(answer(OURS, sql), answer(THEIRS, sql))
+                self.assertEqual(outcome(OURS, sql), outcome(THEIRS, sql))
 
     def test_parameters_stay_values(self):
         for sql, *values in [
@@ -165,7 +148,7 @@ class Answers(unittest.TestCase):
             ("SELECT * FROM people WHERE id = %s", None),
         ]:
             with self.subTest(sql):
-                self.assertEqual(answer(OURS, sql, values), answer(THEIRS, sql, values))
+                self.assertEqual(repr(answer(OURS, sql, values)), repr(answer(THEIRS, sql, values)))
 
     def test_leaders_send_little(self):
         for sql, read, sent in [

@@ -1,0 +1,57 @@
+"""Compares outcomes exactly: the text of each value, the names and OIDs of columns, the command tag, the SQLSTATE."""
+
+import re
+from dataclasses import dataclass, field
+
+from psycopg.pq import DiagnosticField, ExecStatus
+
+# With these, Ebla declines what PostgreSQL can do.
+REFUSALS = {"0A000", "54000", "54001"}
+
+
+@dataclass
+class Answer:
+    columns: list
+    rows: list
+    tag: str
+
+
+@dataclass
+class Failure:
+    state: str
+    message: str = field(default="", compare=False)
+
+
+def is_ordered(sql):
+    """Whether the outermost query has ORDER BY."""
+    while (outer := re.sub(r"\([^()]*\)", "", sql)) != sql:
+        sql = outer
+    return "ORDER BY" in sql.upper()
+
+
+def outcome(connection, sql, values=(), oids=None, *, ordered=None, binary=False):
+    """Runs a statement. `values` are the texts of $1, $2 and so on. Rows are sorted unless their order is defined."""
+    if values or binary:
+        encoded = [None if value is None else value.encode() for value in values]
+        result = connection.pgconn.exec_params(sql.encode(), encoded, oids, None, int(binary))
+    else:
+        result = connection.pgconn.exec_(sql.encode())
+    if result.status == ExecStatus.FATAL_ERROR:
+        state = result.error_field(DiagnosticField.SQLSTATE)
+        assert state, f"the connection broke at {sql}"
+        return Failure(state.decode(), result.error_field(DiagnosticField.MESSAGE_PRIMARY).decode())
+
+    def cell(row, column):
+        value = result.get_value(row, column)
+        return value if value is None or binary else value.decode()
+
+    places = range(result.nfields)
+    rows = [[cell(row, column) for column in places] for row in range(result.ntuples)]
+    if not (is_ordered(sql) if ordered is None else ordered):
+        rows.sort(key=repr)
+    columns = [(result.fname(column).decode(), result.ftype(column)) for column in places]
+    return Answer(columns, rows, result.command_status.decode())
+
+
+def is_refusal(ours):
+    return isinstance(ours, Failure) and ours.state in REFUSALS

@@ -1,0 +1,67 @@
+"""Every listed function and operator gives PostgreSQL's outcome on edge values, however a value is written.
+
+STATEMENTS=1000000 makes a long run, and SEED another one.
+"""
+
+import os
+import random
+from collections import Counter
+
+import pytest
+
+from harness import postgres
+
+from .edges import ZONES
+from .generator import ROWS, Generator, templates
+from .oracle import Answer, is_refusal, outcome
+
+BOOLEAN_OID = 16
+CALLS_PER_TABLE = 200
+
+
+class Comparison:
+    def __init__(self, ours, theirs):
+        self.ours, self.theirs = ours, theirs
+        self.counts, self.faults = Counter(), []
+
+    def compare(self, sql, values=()):
+        got = outcome(self.ours, sql, values)
+        # What is too large for Ebla would keep PostgreSQL busy.
+        expected = None if is_refusal(got) and got.state != "0A000" else outcome(self.theirs, sql, values)
+        verdict = "same" if got == expected else "refused" if is_refusal(got) else "wrong"
+        self.counts[verdict] += 1
+        if verdict == "wrong":
+            self.faults.append(f"{sql} {values or ''}\n  got {got}\n  expected {expected}")
+        return got
+
+    def call(self, generator, template):
+        first, *_ = [self.compare(*statement) for statement in generator.statements(template)]
+        if isinstance(first, Answer) and first.columns[0][1] == BOOLEAN_OID and not template.is_aggregate:
+            queries = generator.partition(template)
+            parts = [*map(self.compare, queries)]
+            if all(isinstance(part, Answer) for part in parts):
+                ids = sorted(int(id) for part in parts for (id,) in part.rows)
+                assert ids == [*range(ROWS)], queries
+
+    def run(self, names, seed, statements):
+        rng, listed, pending = random.Random(seed), [*templates(self.theirs, names)], []
+        while self.counts.total() < statements:
+            generator = Generator(rng, f"edges_{self.counts.total()}")
+            for sql in [f"SET TIME ZONE '{rng.choice(['UTC', *ZONES.split('|')])}'", *generator.setup()]:
+                assert isinstance(got := self.compare(sql), Answer), got
+            for _ in range(CALLS_PER_TABLE):
+                pending = pending or rng.sample(listed, len(listed))
+                self.call(generator, pending.pop())
+            self.compare(f"DROP TABLE {generator.table}")
+
+
+def test_generated_calls(dev):
+    comparison = Comparison(dev.connect(), postgres())
+    names = comparison.ours.execute("SELECT proname FROM pg_proc UNION SELECT oprname FROM pg_operator").fetchall()
+    assert len(names) > 250
+    seed, statements = int(os.environ.get("SEED", "1")), int(os.environ.get("STATEMENTS", "2000"))
+    comparison.run([name for (name,) in names], seed, statements)
+    print(dict(comparison.counts))
+    if comparison.faults:
+        pytest.fail("\n".join(comparison.faults[:50]), pytrace=False)
+    assert comparison.counts["refused"] < 0.02 * comparison.counts.total()
