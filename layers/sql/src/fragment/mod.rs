@@ -6,7 +6,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `term.rs` | the expressions that a fragment may contain |
+//! | `term.rs`, `routine.rs` | the expressions that a fragment may contain; listed functions among them |
 //! | `layout.rs`, `decoder.rs` | the columns of each shape; rows as Arrow batches |
 //! | `program.rs`, `reducer.rs` | filters and computes; groups or sorts |
 
@@ -14,6 +14,7 @@ pub(crate) mod decoder;
 pub(crate) mod layout;
 mod program;
 mod reducer;
+mod routine;
 mod term;
 
 pub(crate) use program::Program;

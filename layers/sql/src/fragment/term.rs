@@ -1,8 +1,10 @@
 //! The expressions of fragments. They form a closed list, in which no output can far outgrow its input. So a tablet
 //! server needs neither a parser nor a planner.
 
+use super::routine::WireRoutine;
 use crate::functions::FUNCTIONS;
 use crate::limits::{FRAGMENT_LITERAL_BYTES_MAX, FRAGMENT_OPERATIONS_MAX};
+use crate::typed::routine::Routine;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Like, Operator, binary_expr, cast, ident, lit};
@@ -40,11 +42,17 @@ pub(crate) enum Term {
     Cast(String, Box<Term>),
     /// An operator or a function.
     Call(String, Vec<Term>),
+    /// Leaders of release 0.3.0 refuse it, and the worker then fetches the rows.
+    Routine(Box<WireRoutine>, Vec<Term>),
 }
 
 impl Term {
     /// None unless a fragment can contain the expression.
     pub(crate) fn of(expr: &Expr) -> Option<Self> {
+        if let Some((routine, args)) = Routine::of(expr) {
+            let args = args.iter().map(Self::of).collect::<Option<_>>()?;
+            return Some(Self::Routine(Box::new(WireRoutine::of(routine)?), args));
+        }
         let call = |name: &str, args: Vec<&Expr>| {
             Some(Self::Call(name.to_owned(), args.into_iter().map(Self::of).collect::<Option<_>>()?))
         };
@@ -98,6 +106,11 @@ impl Term {
         let (name, args) = match self {
             Self::Column(name) => return Some(ident(name)),
             Self::Cast(to, inner) => return Some(cast(inner.expr()?, flat_type(to)?)),
+            Self::Routine(wire, args) => {
+                return Some(
+                    wire.routine(args.len())?.call(args.iter().map(Self::expr).collect::<Option<_>>()?),
+                );
+            }
             Self::Literal(kind, text) => {
                 return Some(lit(match (flat_type(kind)?, text) {
                     (kind, None) => ScalarValue::try_from(kind).ok()?,
@@ -147,7 +160,12 @@ impl Term {
                 FRAGMENT_OPERATIONS_MAX + 1
             }
             Self::Cast(_, inner) => 1 + inner.operations(),
-            Self::Call(_, args) => 1 + args.iter().map(Self::operations).sum::<usize>(),
+            Self::Routine(wire, args) if wire.is_like() && !matches!(args[..], [_, Self::Literal(..)]) => {
+                FRAGMENT_OPERATIONS_MAX + 1
+            }
+            Self::Call(_, args) | Self::Routine(_, args) => {
+                1 + args.iter().map(Self::operations).sum::<usize>()
+            }
         }
     }
 }

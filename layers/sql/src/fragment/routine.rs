@@ -1,0 +1,102 @@
+//! A listed function, a cast or a sort key within a fragment. A leader checks its types again.
+
+use crate::typed::routine::{Action, Routine};
+use ebla_pgtypes::types::category;
+use ebla_pgtypes::{Body, Context, Style, Volatility, coercion, resolve};
+use ebla_schema::Type;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum WireAction {
+    Call(String),
+    /// With the time that the input `'now'` stands for.
+    Cast(Option<i64>),
+    Key,
+}
+
+/// A routine as it travels. It runs with the default settings.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WireRoutine {
+    action: WireAction,
+    types: Vec<Type>,
+    result: Type,
+}
+
+impl WireRoutine {
+    /// None unless a leader would compute the same.
+    pub(super) fn of(routine: &Routine) -> Option<Self> {
+        let action = match routine.action {
+            Action::Key => WireAction::Key,
+            _ if routine.context.style != Style::default() && may_read_style(routine) => return None,
+            Action::Call(function) => WireAction::Call(function.signature.name.clone()),
+            Action::Cast => WireAction::Cast(routine.context.transaction_us),
+            Action::Modify(..) => return None,
+        };
+        let wire = Self { action, types: routine.types.clone(), result: routine.result.clone() };
+        match (routine.action, wire.routine(wire.types.len())?.action) {
+            (Action::Call(own), Action::Call(listed)) if !std::ptr::eq(own, listed) => None,
+            _ => Some(wire),
+        }
+    }
+
+    /// None for what a leader does not run.
+    pub(super) fn routine(&self, arguments: usize) -> Option<Routine> {
+        if arguments != self.types.len() || !self.types.iter().chain([&self.result]).all(is_portable) {
+            return None;
+        }
+        let (action, transaction_us) = match (&self.action, &self.types[..]) {
+            (WireAction::Call(name), types) => {
+                let function = resolve(name, types, &[])
+                    .ok()
+                    .filter(|it| it.result == self.result && it.arguments.len() == arguments)?
+                    .function;
+                let is_plain = function.volatility == Volatility::Immutable && !function.is_costly;
+                (is_plain && matches!(function.body, Body::Scalar(_)))
+                    .then_some((Action::Call(function), None))?
+            }
+            (WireAction::Cast(now_us), [from]) => {
+                coercion(from, &self.result).map(|_| (Action::Cast, *now_us))?
+            }
+            (WireAction::Key, [_]) => (Action::Key, None),
+            (WireAction::Cast(_) | WireAction::Key, _) => return None,
+        };
+        let context = Arc::new(Context { transaction_us, ..Context::default() });
+        Some(Routine::new(action, self.types.clone(), self.result.clone(), context))
+    }
+
+    /// Whether it matches a pattern. That takes the product of both lengths.
+    pub(super) fn is_like(&self) -> bool {
+        matches!(&self.action, WireAction::Call(name) if name.contains("~~") || name.ends_with("like"))
+    }
+}
+
+/// Whether a type is valid, and needs no catalog.
+fn is_portable(kind: &Type) -> bool {
+    match kind {
+        Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace | Type::Record(_) => false,
+        Type::Decimal(digits, scale) => (1..=38).contains(digits) && scale <= digits,
+        Type::Array(element) => is_portable(element),
+        Type::Map(key, value) => is_portable(key) && is_portable(value),
+        Type::Struct(fields) => fields.iter().all(|field| is_portable(&field.kind)),
+        _ => true,
+    }
+}
+
+/// The time zone matters for `timestamptz`. The other settings matter where a value meets its text.
+fn may_read_style(routine: &Routine) -> bool {
+    fn has(kind: &Type, is_wanted: fn(&Type) -> bool) -> bool {
+        match kind {
+            Type::Array(element) => has(element, is_wanted),
+            Type::Struct(fields) => fields.iter().any(|field| has(&field.kind, is_wanted)),
+            _ => is_wanted(kind),
+        }
+    }
+    let any = |is_wanted| routine.types.iter().chain([&routine.result]).any(|kind| has(kind, is_wanted));
+    any(|kind| *kind == Type::Timestamptz)
+        || any(|kind| {
+            matches!(category(kind), 'D' | 'T') || matches!(kind, Type::Real | Type::Double | Type::Bytea)
+        }) && any(|kind| category(kind) == 'S' || matches!(kind, Type::Json | Type::Jsonb))
+}
