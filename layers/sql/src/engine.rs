@@ -95,6 +95,7 @@ impl Engine {
             planners.insert(0, Arc::new(Operators));
             SessionStateBuilder::new()
                 .with_config(config.with_target_partitions(partitions.max(1)))
+                .with_query_planner(Arc::new(crate::extensions::Extensions))
                 .with_expr_planners(planners)
                 .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
                 .with_window_functions(SessionStateDefaults::default_window_functions())

@@ -31,6 +31,7 @@ mod catalog;
 mod derived;
 mod engine;
 mod error;
+mod extensions;
 mod fragment;
 mod functions;
 pub mod limits;

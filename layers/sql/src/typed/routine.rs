@@ -9,7 +9,7 @@ use datafusion::common::{DataFusionError, ScalarValue};
 use datafusion::logical_expr::{
     self, ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
-use ebla_pgtypes::{Call, Context, Function, Value, Volatility};
+use ebla_pgtypes::{Call, Context, Function, Rows, Value, Volatility};
 use ebla_schema::{ColumnSink as _, Datum, Type};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -118,6 +118,13 @@ impl Routine {
         Some((call.func.inner().downcast_ref()?, &call.args))
     }
 
+    /// The results of a set-returning function.
+    pub(crate) fn rows(&self, arguments: &[Datum<'_>]) -> ebla_pgtypes::Result<Rows> {
+        let Action::Call(function) = self.action else { return Err(ebla_pgtypes::Error::mistyped()) };
+        self.context.interrupt.check()?;
+        function.rows(&Call { arguments, types: &self.types, result: &self.result, context: &self.context })
+    }
+
     fn evaluate(&self, arguments: &[ColumnarValue], rows: usize) -> Result<ColumnarValue> {
         let is_scalar = |argument: &ColumnarValue| matches!(argument, ColumnarValue::Scalar(_));
         let is_constant = rows > 0 && !self.action.is_volatile() && arguments.iter().all(is_scalar);
@@ -172,6 +179,10 @@ impl ScalarUDFImpl for Routine {
 
     fn signature(&self) -> &Signature {
         &self.signature
+    }
+
+    fn is_strict(&self) -> bool {
+        !matches!(self.action, Action::Call(function) if !function.is_strict)
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType, DataFusionError> {
