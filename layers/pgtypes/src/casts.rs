@@ -1,5 +1,6 @@
 //! Which casts exist and where they apply, as in `pg_cast`. The families of types convert the values.
 
+use crate::containers::element_type;
 use crate::types::{Family, array_of, base, category, family, is_preferred, sql_name};
 use crate::{
     Context, Error, Result, Value, containers, input, json, numbers, objects, output, strings, time,
@@ -58,7 +59,7 @@ fn direct(from: &Type, to: &Type) -> Option<(Coercion, Family)> {
         (Text | Varchar, Regclass) => (Implicit, Family::Objects),
         (from, Oid) if is_object(from) => (Implicit, Family::Objects),
         (from, Integer | Bigint) if is_object(from) => (Assignment, Family::Objects),
-        (Array(from), Array(to)) => (coercion(from, to)?, Family::Containers),
+        (Array(from), Array(to)) => (coercion(element_type(from), element_type(to))?, Family::Containers),
         (Json | Jsonb, Struct(_)) => (Assignment, Family::Containers),
         (Record(from), Record(to) | Struct(to)) | (Struct(from), Struct(to)) if from.len() == to.len() => {
             let mut fields = from.iter().zip(to.iter()).map(|(from, to)| coercion(&from.kind, &to.kind));

@@ -2,3 +2,12 @@
 
 /// Bytes of a computed value. Functions such as `repeat` allocate as much as an argument says.
 pub const VALUE_BYTES_MAX: usize = 64 << 20;
+
+/// Dimensions of an array literal, as in PostgreSQL. Its reader is recursive.
+pub const ARRAY_DIMENSIONS_MAX: usize = 6;
+
+/// Levels of `json`. PostgreSQL's stack ends at about this depth, and clients parse recursively too.
+pub const JSON_DEPTH_MAX: usize = 16_000;
+
+/// Levels of `jsonb`. Its functions are recursive, and run on the small stacks of leaders.
+pub const JSONB_DEPTH_MAX: usize = 500;

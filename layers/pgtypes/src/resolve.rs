@@ -1,7 +1,8 @@
 //! Chooses among the overloads of a function or an operator, by the chapter "Type Conversion" of PostgreSQL's manual.
 
+use crate::containers::{dimension_count, element_type, with_dimensions};
 use crate::signature::is_operator;
-use crate::types::{array_of, base, category, sql_name};
+use crate::types::{base, category, sql_name};
 use crate::{Body, Coercion, Error, Function, Pattern, Result, coercion, common_type, overloads};
 use ebla_schema::Type;
 
@@ -159,8 +160,10 @@ impl Candidate {
         let (mut elements, mut compatibles) = (Vec::new(), Vec::new());
         for (pattern, kind) in self.patterns.iter().zip(types) {
             match (pattern, kind) {
-                (Pattern::Array, Type::Array(element)) => elements.push((**element).clone()),
-                (Pattern::CompatibleArray, Type::Array(element)) => compatibles.push((**element).clone()),
+                (Pattern::Array, Type::Array(element)) => elements.push(element_type(element).clone()),
+                (Pattern::CompatibleArray, Type::Array(element)) => {
+                    compatibles.push(element_type(element).clone())
+                }
                 (Pattern::NonArray, Type::Array(_)) => return None,
                 (Pattern::Element | Pattern::NonArray, _) | (Pattern::Array, Type::Unknown) => {
                     elements.push(kind.clone())
@@ -194,15 +197,22 @@ impl Candidate {
         }
         let Polymorphs { element, compatible } = self.bind(types).ok_or_else(Error::mistyped)?;
         let open = || Error::new("42804", "a polymorphic argument has no type: add a cast");
+        // An array keeps its dimensions. An unknown argument and the result get the most that occur.
+        let most = types.iter().map(dimension_count).fold(1, usize::max);
+        let array = |element: &Type, given: &Type| match (element, dimension_count(given)) {
+            (Type::Array(_), _) => Err(Error::new("42704", "an array cannot be an element: use ARRAY[...]")),
+            (_, 0) => Ok(with_dimensions(element.clone(), most)),
+            (_, count) => Ok(with_dimensions(element.clone(), count)),
+        };
         let actual = |pattern: &Pattern, given: &Type| match pattern {
             Pattern::Exact(kind) => Ok(kind.clone()),
             Pattern::Any if *given == Type::Unknown => Ok(Type::Text),
             Pattern::Record if *given == Type::Unknown => Ok(Type::Record(Box::default())),
             Pattern::Any | Pattern::Record => Ok(given.clone()),
             Pattern::Element | Pattern::NonArray => element.clone().ok_or_else(open),
-            Pattern::Array => element.clone().map(array_of).ok_or_else(open),
+            Pattern::Array => array(element.as_ref().ok_or_else(open)?, given),
             Pattern::Compatible => Ok(compatible.clone()),
-            Pattern::CompatibleArray => Ok(array_of(compatible.clone())),
+            Pattern::CompatibleArray => array(&compatible, given),
             Pattern::Missing(_) => Err(Error::unsupported(&signature.text)),
         };
         let arguments = self.arguments.iter().map(|&(argument, pattern)| match argument {
