@@ -270,7 +270,7 @@ struct Types;
 
 impl TypePlanner for Types {
     fn plan_type_field(&self, name: &ast::DataType) -> Result<Option<FieldRef>, DataFusionError> {
-        let kind = type_of(name).ok_or_else(|| unsupported(format!("the type {name}")))?;
+        let kind = type_of(name)?.0;
         Ok(Some(Arc::new(Field::new("", data_type(&kind), true))))
     }
 }

@@ -241,7 +241,7 @@ impl Expressions<'_> {
         {
             return expand(lookup, vec![inner]);
         }
-        let template = match (type_of(data_type), data_type) {
+        let template = match (type_of(data_type).ok().map(|it| it.0), data_type) {
             (Some(Type::Interval), _) if let Some(text) = &text => {
                 return expand("$1::interval", vec![string(with_units(text))]);
             }

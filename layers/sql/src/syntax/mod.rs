@@ -9,6 +9,7 @@
 //! | `wildcards.rs`, `rows.rs` | `*` and `USING`; comparisons of rows |
 //! | `spellings.rs` | other spellings of operators, UUIDs and intervals |
 //! | `growth.rs` | bounds what planning expands |
+//! | `types.rs` | the names of types |
 //! | `walk.rs` | walks over expressions |
 
 mod expressions;
@@ -18,11 +19,13 @@ pub(crate) mod parameters;
 mod rewrite;
 mod rows;
 mod spellings;
+mod types;
 pub(crate) mod walk;
 mod wildcards;
 
 pub(crate) use expressions::binary;
 pub(crate) use rewrite::{Options, SEARCH, mentions_hidden, rewrite, searched_tables};
+pub(crate) use types::type_of;
 
 use crate::error::{Failure, Result, bad_query, refuse_if, too_complex};
 use crate::limits::{CHAIN_TOKENS_MAX, LEVELS_MAX, RELATIONS_MAX, STATEMENT_BYTES_MAX};
@@ -34,7 +37,6 @@ use datafusion::sql::sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 use ebla_client::Error;
-use ebla_schema::Type;
 use std::ops::ControlFlow;
 
 /// A parsed statement.
@@ -214,17 +216,6 @@ pub(crate) fn string(text: impl Into<String>) -> Expr {
 pub(crate) fn string_of(expr: &Expr) -> Option<String> {
     let Expr::Value(value) = expr else { return None };
     value.value.clone().into_string().filter(|_| !matches!(value.value, Value::HexStringLiteral(_)))
-}
-
-/// Our type for a type of SQL.
-pub(crate) fn type_of(data_type: &ast::DataType) -> Option<Type> {
-    let name = data_type.to_string().to_lowercase().replace('"', "");
-    match name.trim_start_matches("pg_catalog.") {
-        "interval" => Some(Type::Interval),
-        "name" | "bpchar" => Some(Type::Text),
-        "oid" | "regclass" | "regtype" | "regproc" | "regnamespace" => Some(Type::Integer),
-        name => name.parse().ok(),
-    }
 }
 
 fn flow(result: Result<()>) -> ControlFlow<Failure> {

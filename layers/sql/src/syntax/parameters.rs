@@ -27,7 +27,7 @@ pub(crate) fn collect(statement: &Statement, types: &mut Vec<Option<Type>>) -> R
         };
         if let Some(index) = index(inner) {
             types.resize(types.len().max(index + 1), None);
-            types[index] = types[index].take().or_else(|| type_of(cast?));
+            types[index] = types[index].take().or_else(|| Some(type_of(cast?).ok()?.0));
         } else if matches!(expr, Expr::Value(value) if matches!(value.value, Value::Placeholder(_))) {
             return flow(Err(bad_query(
                 "42P02",

@@ -75,8 +75,7 @@ fn invalid(why: impl std::fmt::Display) -> Failure {
 
 /// A column, and whether it is the primary key.
 fn column(definition: &ColumnDef) -> Result<(Column, bool)> {
-    let kind = type_of(&definition.data_type).filter(|kind| *kind != Type::Interval);
-    let kind = kind.ok_or_else(|| unsupported(format!("a column of type {}", definition.data_type)))?;
+    let kind = type_of(&definition.data_type)?.0;
     let (mut column, mut is_key) = (Column::new(folded(&definition.name), kind), false);
     for option in &definition.options {
         match &option.option {

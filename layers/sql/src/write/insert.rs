@@ -118,12 +118,12 @@ fn literal(cell: &Expr, to: &Type) -> Option<Result<Datum<'static>>> {
             }
         }
         Expr::TypedString(typed) => {
-            let kind = type_of(&typed.data_type)?;
+            let kind = type_of(&typed.data_type).ok()?.0;
             Some(convert(input(&typed.value.value.clone().into_string()?, &kind).ok()?, &kind, to))
         }
         Expr::Cast { expr, data_type, .. } => {
             // A cast to `varchar(n)` truncates.
-            let kind = type_of(data_type)
+            let kind = Some(type_of(data_type).ok()?.0)
                 .filter(|kind| *kind != Type::Text || !data_type.to_string().contains('('))?;
             Some(convert(literal(expr, &kind)?.ok()?, &kind, to))
         }

@@ -1,0 +1,224 @@
+//! The names of types, and their modifiers as PostgreSQL's `atttypmod` encodes them.
+
+use super::folded;
+use crate::error::{Result, bad_query, unsupported};
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
+};
+use ebla_pgtypes::types::{array_of, named, sql_name};
+use ebla_schema::Type;
+
+/// PostgreSQL's types that Ebla lacks.
+const LACKING: &str = "aclitem bigserial bit box cid cidr circle cstring datemultirange daterange inet int2vector \
+    int4multirange int4range int8multirange int8range jsonpath line lseg macaddr macaddr8 money nummultirange numrange \
+    oidvector path pg_lsn pg_node_tree pg_snapshot point polygon record refcursor regcollation regconfig regdictionary \
+    regoper regoperator regprocedure regrole serial serial2 serial4 serial8 smallserial tid timetz tsmultirange tsquery \
+    tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit void xid xid8 xml";
+
+type Modified = (Type, Option<i32>);
+
+/// The type that a name stands for, and its modifier. A `Decimal` has its digits in the type.
+pub(crate) fn type_of(data_type: &DataType) -> Result<Modified> {
+    use DataType as Name;
+    use TimezoneInfo::{Tz, WithTimeZone};
+    let precision = |digits: &Option<u64>| Vec::from_iter(digits.map(signed));
+    let (kind, arguments) = match data_type {
+        Name::Bool | Name::Boolean => (Type::Boolean, vec![]),
+        Name::SmallInt(digits) | Name::Int2(digits) => (Type::Smallint, precision(digits)),
+        Name::Int(digits) | Name::Integer(digits) | Name::Int4(digits) => (Type::Integer, precision(digits)),
+        Name::BigInt(digits) | Name::Int8(digits) => (Type::Bigint, precision(digits)),
+        Name::Real | Name::Float4 => (Type::Real, vec![]),
+        Name::DoublePrecision | Name::Float8 => (Type::Double, vec![]),
+        Name::Float(ExactNumberInfo::Precision(bits)) => (float(*bits)?, vec![]),
+        Name::Float(digits) | Name::Double(digits) => (Type::Double, exact(digits)),
+        Name::Numeric(digits) | Name::Decimal(digits) | Name::Dec(digits) => (Type::Numeric, exact(digits)),
+        Name::Text | Name::String(None) => (Type::Text, vec![]),
+        Name::String(limit) => (Type::Varchar, precision(limit)),
+        Name::Varchar(limit) | Name::CharacterVarying(limit) | Name::CharVarying(limit) => {
+            (Type::Varchar, limit.iter().map(length).collect::<Result<_>>()?)
+        }
+        Name::Char(limit) | Name::Character(limit) => {
+            (Type::Char, vec![limit.as_ref().map_or(Ok(1), length)?])
+        }
+        Name::Uuid => (Type::Uuid, vec![]),
+        Name::Bytea => (Type::Bytea, vec![]),
+        Name::JSON => (Type::Json, vec![]),
+        Name::JSONB => (Type::Jsonb, vec![]),
+        Name::Regclass => (Type::Regclass, vec![]),
+        Name::Date => (Type::Date, vec![]),
+        Name::Time(_, Tz | WithTimeZone)
+        | Name::Bit(_)
+        | Name::BitVarying(_)
+        | Name::VarBit(_)
+        | Name::GeometricType(_)
+        | Name::TsVector
+        | Name::TsQuery => return Err(unsupported(format!("the type {data_type}"))),
+        Name::Time(digits, _) => (Type::Time, precision(digits)),
+        Name::Timestamp(digits, Tz | WithTimeZone) => (Type::Timestamptz, precision(digits)),
+        Name::Timestamp(digits, _) => (Type::Timestamp, precision(digits)),
+        Name::Interval { fields: None, precision: digits } => (Type::Interval, precision(digits)),
+        Name::Interval { fields: Some(fields), precision } => return interval(fields, *precision),
+        Name::Array(
+            ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _),
+        ) => {
+            // Dimensions are no part of an array's type.
+            let (kind, modifier) = type_of(element)?;
+            return Ok((if let Type::Array(_) = kind { kind } else { array_of(kind) }, modifier));
+        }
+        Name::Custom(name, arguments) => return custom(name, arguments),
+        _ => return undefined(data_type),
+    };
+    modified(kind, &arguments)
+}
+
+fn undefined<T>(name: impl std::fmt::Display) -> Result<T> {
+    Err(bad_query("42704", format!("type \"{name}\" does not exist: see the types in docs/sql.md")))
+}
+
+fn signed(number: u64) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}
+
+fn exact(digits: &ExactNumberInfo) -> Vec<i64> {
+    match *digits {
+        ExactNumberInfo::None => vec![],
+        ExactNumberInfo::Precision(digits) => vec![signed(digits)],
+        ExactNumberInfo::PrecisionAndScale(digits, scale) => vec![signed(digits), scale],
+    }
+}
+
+fn length(length: &CharacterLength) -> Result<i64> {
+    match length {
+        CharacterLength::IntegerLength { length, unit: None } => Ok(signed(*length)),
+        _ => Err(bad_query("42601", format!("syntax error at {length}: give the length as a number"))),
+    }
+}
+
+fn float(bits: u64) -> Result<Type> {
+    match u32::try_from(bits) {
+        Ok(1..=f32::MANTISSA_DIGITS) => Ok(Type::Real),
+        Ok(1..=f64::MANTISSA_DIGITS) => Ok(Type::Double),
+        _ => Err(bad_query("22023", "the precision of type float is out of range: give 1 to 53 bits")),
+    }
+}
+
+fn interval(fields: &IntervalFields, precision: Option<u64>) -> Result<Modified> {
+    let (first, last) = match fields {
+        IntervalFields::Year => ("year", "year"),
+        IntervalFields::Month => ("month", "month"),
+        IntervalFields::Day => ("day", "day"),
+        IntervalFields::Hour => ("hour", "hour"),
+        IntervalFields::Minute => ("minute", "minute"),
+        IntervalFields::Second => ("second", "second"),
+        IntervalFields::YearToMonth => ("year", "month"),
+        IntervalFields::DayToHour => ("day", "hour"),
+        IntervalFields::DayToMinute => ("day", "minute"),
+        IntervalFields::DayToSecond => ("day", "second"),
+        IntervalFields::HourToMinute => ("hour", "minute"),
+        IntervalFields::HourToSecond => ("hour", "second"),
+        IntervalFields::MinuteToSecond => ("minute", "second"),
+    };
+    let modifier = interval_modifier(first, last, precision.map(signed));
+    Ok((Type::Interval, Some(modifier.map_err(|why| bad_query("42601", why))?)))
+}
+
+/// A name that is quoted, qualified, or no keyword of the parser.
+fn custom(path: &ObjectName, arguments: &[String]) -> Result<Modified> {
+    let parts: Vec<_> = path.0.iter().filter_map(|part| part.as_ident()).map(folded).collect();
+    let name = match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        // The parser takes the names and types of simple fields for modifiers.
+        ["struct"] => return Err(unsupported("a struct type outside of `ebla schema set`")),
+        ["nchar"] if arguments.is_empty() => return modified(Type::Char, &[1]),
+        ["nchar"] => "bpchar",
+        [name] | ["pg_catalog", name] => name,
+        ["public", _] => return undefined(path),
+        [schema, _] if schema != "information_schema" => {
+            return Err(bad_query("3F000", format!("schema {schema:?} does not exist: leave it out")));
+        }
+        _ => return Err(unsupported(format!("the type {path}"))),
+    };
+    let element = name.strip_prefix('_').unwrap_or(name);
+    let kind = match named(element) {
+        Some(kind) if !matches!(kind, Type::Array(_)) => kind,
+        _ if LACKING.split(' ').any(|it| it == element) => {
+            return Err(unsupported(format!("the type {name}")));
+        }
+        _ => return undefined(name),
+    };
+    let numbers = arguments.iter().map(|text| text.parse()).collect::<Result<Vec<_>, _>>();
+    let numbers = numbers.map_err(|_| bad_query("22P02", "a type modifier is no integer: give digits"))?;
+    let (kind, modifier) = modified(kind, &numbers)?;
+    Ok((if element == name { kind } else { array_of(kind) }, modifier))
+}
+
+fn modified(kind: Type, arguments: &[i64]) -> Result<Modified> {
+    match with_arguments(&kind, arguments) {
+        Some(modified) => modified.map_err(|why| bad_query("22023", why)),
+        None => Err(bad_query("42601", format!("type {} has no modifier: remove it", sql_name(&kind)))),
+    }
+}
+
+/// What the modifiers of strings and numbers add to their value.
+const HEADER: i64 = 4;
+/// The bits of a modifier that hold the scale of a `numeric`.
+const SCALE_MASK: i64 = 0x7FF;
+/// The fields of an interval, each with its bit in the upper half of a modifier.
+const FIELDS: [(&str, u8); 6] =
+    [("year", 2), ("month", 1), ("day", 3), ("hour", 10), ("minute", 11), ("second", 12)];
+const ALL_FIELDS: i64 = 0x7FFF;
+const ANY_PRECISION: i64 = 0xFFFF;
+const SECOND_DIGITS: i64 = 6;
+const LENGTH_MAX: i64 = 10 << 20;
+const PRECISION_MAX: i64 = 1_000;
+const DIGITS_MAX: u8 = 38;
+
+/// The type and modifier of a name with arguments, such as `varchar(20)`. None if the type takes no arguments.
+fn with_arguments(kind: &Type, arguments: &[i64]) -> Option<Result<(Type, Option<i32>), String>> {
+    let wrong = |form: &str| Some(Err(format!("the modifier of type {kind} is invalid: give {form}")));
+    let modifier = match (kind, arguments) {
+        (_, []) => return Some(Ok((kind.clone(), None))),
+        (Type::Varchar | Type::Char, [length @ 1..=LENGTH_MAX]) => length + HEADER,
+        (Type::Varchar | Type::Char, _) => return wrong(&format!("a length of 1 to {LENGTH_MAX}")),
+        (Type::Numeric, &[digits]) => return with_arguments(kind, &[digits, 0]),
+        (Type::Numeric, &[digits @ 1..=PRECISION_MAX, scale]) if scale.saturating_abs() <= PRECISION_MAX => {
+            if digits <= DIGITS_MAX.into() && (0..=digits).contains(&scale) {
+                return Some(Ok((Type::Decimal(digits as u8, scale as u8), None)));
+            }
+            ((digits << 16) | (scale & SCALE_MASK)) + HEADER
+        }
+        (Type::Numeric, _) => {
+            return wrong(&format!("1 to {PRECISION_MAX} digits, and a scale within ±{PRECISION_MAX}"));
+        }
+        (Type::Time | Type::Timestamp | Type::Timestamptz, &[digits @ (0..)]) => digits.min(SECOND_DIGITS),
+        (Type::Interval, &[digits @ (0..)]) => (ALL_FIELDS << 16) | digits.min(SECOND_DIGITS),
+        (Type::Time | Type::Timestamp | Type::Timestamptz | Type::Interval, _) => {
+            return wrong(&format!("a precision of 0 to {SECOND_DIGITS}"));
+        }
+        _ => return None,
+    };
+    Some(Ok((kind.clone(), Some(modifier as i32))))
+}
+
+/// The modifier of `interval FIRST to LAST(precision)`.
+///
+/// # Errors
+/// If SQL has no such interval.
+fn interval_modifier(first: &str, last: &str, precision: Option<i64>) -> Result<i32, String> {
+    let place = |name| FIELDS.iter().position(|field| field.0 == name);
+    let fields = match (place(first), place(last), precision) {
+        (Some(first @ ..2), Some(last @ ..2), None)
+        | (Some(first @ 2..), Some(last), None)
+        | (Some(first @ 2..), Some(last @ 5), Some(0..))
+            if first <= last =>
+        {
+            &FIELDS[first..=last]
+        }
+        _ => {
+            return Err(
+                "the fields of the interval are invalid: give some such as day to second(3)".to_owned()
+            );
+        }
+    };
+    let mask: i64 = fields.iter().map(|(_, bit)| 1 << bit).sum();
+    Ok(((mask << 16) | precision.map_or(ANY_PRECISION, |digits| digits.min(SECOND_DIGITS))) as i32)
+}
