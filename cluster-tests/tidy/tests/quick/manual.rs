@@ -92,10 +92,11 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 118] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 121] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
+    ("ARRAY_DIMENSIONS_MAX", "dimensions of an array literal"),
     ("BACKUP_KEEP_MAX", "a schedule"),
     ("BACKUP_TEXT_BYTES_MAX", "URL and name of a backup"),
     ("BATCH_BYTES_MAX", "keys and values of a batch"),
@@ -133,6 +134,8 @@ const LIMITS_IN_ERRORS: [(&str, &str); 118] = [
     ("INDEX_COLUMNS_MAX", "columns of an index"),
     ("ISSUER_KEYS_MAX", "keys of a JWT issuer"),
     ("ISSUER_TEXT_BYTES_MAX", "JWT issuer, audience and key id"),
+    ("JSONB_DEPTH_MAX", "levels of JSON in SQL"),
+    ("JSON_DEPTH_MAX", "levels of JSON in SQL"),
     ("KEYS_MAX", "a request at the S3 port"),
     ("KEYS_REMEMBERED_MAX", "keys that `ebla load` checks for repeats"),
     ("KEY_BYTES_MAX", "key"),
