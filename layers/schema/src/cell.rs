@@ -26,7 +26,7 @@ impl Datum<'static> {
     /// # Errors
     /// With what is wrong, and what to do.
     pub fn from_cell(cell: &str, kind: &Type, style: CellStyle) -> Result<Self, String> {
-        if *kind == Type::Text && !cell.is_empty() {
+        if kind.is_string() && !cell.is_empty() {
             return Ok(Self::Text(cell.to_owned().into()));
         }
         let cell = cell.trim();
@@ -40,14 +40,18 @@ impl Datum<'static> {
             Type::Array(_) | Type::Struct(_) => {
                 return Datum::from_json(cell, kind).map(Datum::into_owned).ok_or_else(|| kind.expectation());
             }
-            Type::Integer | Type::Bigint if cell.contains(['E', 'e']) && cell.contains('+') => {
+            Type::Smallint | Type::Integer | Type::Bigint
+                if cell.contains(['E', 'e']) && cell.contains('+') =>
+            {
                 return Err(
                     "has lost digits in a spreadsheet: format the column as a number, and save it again"
                         .to_owned(),
                 );
             }
-            Type::Integer | Type::Bigint => number(cell, style)?.filter(|text| !text.ends_with(".000")),
-            Type::Double | Type::Decimal(..) => number(cell, style)?,
+            Type::Smallint | Type::Integer | Type::Bigint => {
+                number(cell, style)?.filter(|text| !text.ends_with(".000"))
+            }
+            Type::Real | Type::Double | Type::Decimal(..) | Type::Numeric => number(cell, style)?,
             Type::Date => time(cell, style)?
                 .map(|text| text.trim_end_matches('Z').trim_end_matches("T00:00:00").to_owned()),
             Type::Timestamp | Type::Timestamptz => time(cell, style)?,

@@ -27,6 +27,8 @@ pub struct SetOptions {
     pub is_dry_run: bool,
     /// The revision that the table must still have, if the new schema was derived from it.
     pub replaces: Option<u64>,
+    /// Whether the caller knows that the cluster has version 4. Otherwise the masters are asked if that matters.
+    pub is_finalized: bool,
 }
 
 /// How a change ended.
@@ -43,6 +45,8 @@ pub struct Report {
     pub misfits: u64,
     /// The first of them, by key, or by topic and offset.
     pub examples: Vec<(Bytes, Misfit)>,
+    /// The columns that have another type than the declared one, and why.
+    pub notes: Vec<String>,
 }
 
 /// Sets or changes the schema of a table. If the call is interrupted, repeating it finishes the check.
@@ -80,12 +84,16 @@ pub async fn set_schema(
     if options.replaces.is_some() && options.replaces != old.as_ref().map(Schema::revision) {
         return Err(overtaken());
     }
+    let needs_version = schema.has_exact_types();
+    let is_finalized = options.is_finalized || (needs_version && crate::has_exact_types(client).await?);
+    let notes = schema.adapt(old.as_ref(), is_finalized)?;
     let needs_check = old.as_ref().map_or(Ok(true), |old| evolve(old, &mut schema)).map_err(conflict)?;
     crate::used::check(&table, old.as_ref(), Some(&schema))?;
     let too_deep =
         |_| Error::new(Reason::BadRequest, "the schema has too many levels: declare the inner ones as json");
     let mut report = Report {
         schema: Schema::decode(&from_wire(&schema.definition())).map_err(too_deep)?,
+        notes,
         ..Report::default()
     };
     let checked_at = if needs_check { Some(report.check(client, name, Hlc::MIN).await?) } else { None };

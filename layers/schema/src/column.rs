@@ -1,5 +1,6 @@
 //! Columns and their types.
 
+use crate::upgrade::StoredColumn;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -53,7 +54,7 @@ pub enum Type {
     Uuid,
     /// JSON that compares by value.
     Jsonb,
-    /// A literal or parameter that has no type yet. Only queries have this type and the following ones.
+    /// A literal or parameter that has no type yet. Only queries have this type and the next two.
     Unknown,
     /// A row.
     Record(Box<Fields>),
@@ -77,24 +78,35 @@ pub enum Type {
 
 /// A column, or a field of a struct.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(from = "StoredColumn", into = "StoredColumn")]
 #[non_exhaustive]
 pub struct Column {
     /// Its name.
     pub name: String,
     /// Its type.
-    #[serde(rename = "type")]
     pub kind: Type,
     /// Whether it must have a value.
     pub not_null: bool,
     /// The length or precision of its type or elements, encoded as PostgreSQL's `atttypmod`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub modifier: Option<i32>,
+    /// Whether its `json` keeps the white space around it, and `null` is a value.
+    pub is_verbatim: bool,
 }
 
 impl Column {
     /// A column that may be null.
     pub fn new(name: impl Into<String>, kind: Type) -> Self {
-        Self { name: name.into(), kind, not_null: false, modifier: None }
+        Self { name: name.into(), kind, not_null: false, modifier: None, is_verbatim: false }
+    }
+
+    /// Whether JSON's `null` is one of its values. Only an absent field is NULL then.
+    #[must_use]
+    pub fn holds_json_null(&self) -> bool {
+        self.kind == Type::Jsonb || self.keeps_space()
+    }
+
+    pub(crate) fn keeps_space(&self) -> bool {
+        self.is_verbatim && self.kind == Type::Json
     }
 }
 
@@ -206,30 +218,83 @@ impl Type {
     /// Whether its values are numbers.
     #[must_use]
     pub fn is_number(&self) -> bool {
-        matches!(self, Self::Integer | Self::Bigint | Self::Double | Self::Decimal(..))
+        matches!(
+            self,
+            Self::Integer
+                | Self::Bigint
+                | Self::Smallint
+                | Self::Real
+                | Self::Double
+                | Self::Decimal(..)
+                | Self::Numeric
+        )
+    }
+
+    /// Whether its values are character strings.
+    #[must_use]
+    pub fn is_string(&self) -> bool {
+        matches!(self, Self::Text | Self::Varchar | Self::Char | Self::Name)
+    }
+
+    /// Whether its values are JSON texts.
+    #[must_use]
+    pub fn is_json(&self) -> bool {
+        matches!(self, Self::Json | Self::Jsonb | Self::Map(..))
+    }
+
+    /// The type within all levels of arrays.
+    #[must_use]
+    pub fn element(&self) -> &Self {
+        if let Self::Array(element) = self { element.element() } else { self }
+    }
+
+    pub(crate) fn element_mut(&mut self) -> &mut Self {
+        match self {
+            Self::Array(element) => element.element_mut(),
+            other => other,
+        }
+    }
+
+    /// Whether this type of whole numbers has the value.
+    #[inline]
+    pub(crate) fn holds(&self, number: i64) -> bool {
+        match self {
+            Self::Bigint => true,
+            Self::Integer => i32::try_from(number).is_ok(),
+            Self::Smallint => i16::try_from(number).is_ok(),
+            _ => u32::try_from(number).is_ok(),
+        }
     }
 
     /// Says that a value does not have this type, and what one looks like.
     #[must_use]
     pub fn expectation(&self) -> String {
         let form = match self {
-            Self::Text => "a string in UTF-8",
+            Self::Text | Self::Varchar | Self::Char | Self::Unknown => "a string in UTF-8",
+            Self::Name => "a string of at most 63 bytes",
+            Self::Byte => "one character",
+            Self::Uuid => "a UUID such as 123e4567-e89b-12d3-a456-426614174000",
+            Self::Smallint => "a whole number of 16 bits",
+            Self::Oid | Self::Regclass | Self::Regtype | Self::Regproc | Self::Regnamespace => {
+                "a whole number of 32 bits without a sign"
+            }
             Self::Boolean => "true or false",
             Self::Integer => "a whole number of 32 bits",
             Self::Bigint => "a whole number of 64 bits",
-            Self::Double => "a number",
+            Self::Real | Self::Double | Self::Numeric => "a number",
             Self::Decimal(digits, scale) => &format!(
                 "a number with at most {} digits before the point and {scale} after it",
                 digits.saturating_sub(*scale)
             ),
             Self::Date => "a date such as 2026-12-31",
-            Self::Time | Self::Interval => "a time such as 23:59:00",
+            Self::Interval => "a duration such as 1 year 2 mons 3 days 04:05:06",
+            Self::Time => "a time such as 23:59:00",
             Self::Timestamp | Self::Timestamptz => "a time such as 2026-12-31T23:59:00Z",
             Self::Bytea => "base64",
             Self::Json => "valid JSON",
+            Self::Jsonb => r"valid JSON without \u0000 or unpaired surrogates",
             Self::Array(_) => "a JSON array",
-            Self::Struct(_) => "a JSON object",
-            _ => "a string",
+            Self::Struct(_) | Self::Record(_) | Self::Map(..) => "a JSON object",
         };
         format!("is not of type {}: give {form}", self.name())
     }
@@ -241,6 +306,7 @@ impl fmt::Display for Type {
             Self::Decimal(digits, scale) => write!(f, "decimal({digits},{scale})"),
             Self::Array(element) => write!(f, "{element}[]"),
             Self::Struct(fields) => write!(f, "struct({fields})"),
+            Self::Numeric => f.write_str("numeric"),
             simple => f.write_str(&simple.name()),
         }
     }
@@ -248,7 +314,8 @@ impl fmt::Display for Type {
 
 impl fmt::Display for Fields {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, Column { name, kind, not_null, .. }) in self.iter().enumerate() {
+        for (place, column @ Column { name, not_null, .. }) in self.iter().enumerate() {
+            let kind = column.declared_type();
             let quote = if !name.is_empty() && name.chars().all(is_in_word) { "" } else { "\"" };
             let (comma, rule) = (if place > 0 { ", " } else { "" }, if *not_null { " not null" } else { "" });
             write!(f, "{comma}{quote}{}{quote} {kind}{rule}", name.replace('"', "\"\""))?;

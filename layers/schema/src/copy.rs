@@ -32,7 +32,7 @@ impl Schema {
             let has_64_bits = new
                 .descriptor(name)
                 .is_none_or(|field| matches!(field.kind(), Kind::Int64 | Kind::Sint64 | Kind::Sfixed64));
-            let form = match (&column.kind, kind, digits) {
+            let form = match (column.kind.basic(), kind.basic(), digits) {
                 (Type::Integer, Type::Bigint, Some(INTEGER_DIGITS)) if has_64_bits => {
                     format!(":{KEY_DIGITS_MAX}")
                 }
@@ -40,6 +40,7 @@ impl Schema {
                 (_, Type::Text, _) if *is_escaped || (digits.is_some() && suffix.starts_with('/')) => {
                     ":escaped".to_owned()
                 }
+                (Type::Bytea, Type::Bytea, _) if *is_escaped => ":escaped".to_owned(),
                 _ => String::new(),
             };
             format!("{{{name}{form}}}{suffix}")
@@ -48,7 +49,7 @@ impl Schema {
         let is_retyped = |part: &KeyColumn| {
             new.fields
                 .place(&part.column.name)
-                .is_some_and(|place| new.fields[place].kind != part.column.kind)
+                .is_some_and(|place| new.fields[place].kind.basic() != part.column.kind.basic())
         };
         Some(match key.columns.iter().any(is_retyped) {
             true => key.columns.iter().fold(key.prefix.clone(), |pattern, part| pattern + &text(part)),

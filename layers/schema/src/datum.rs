@@ -2,15 +2,26 @@
 
 use crate::column::Type;
 use crate::decimal::Decimal;
+use crate::limits::{INTERVAL_US_MAX, NAME_BYTES_MAX};
+use crate::{json, numeric};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chrono::{DateTime, NaiveDate, NaiveTime};
+use chrono::{Datelike as _, NaiveDate, NaiveTime};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::mem::ManuallyDrop;
 
-const SECOND_US: i64 = 1_000_000;
-const DAY_US: i64 = 86_400 * SECOND_US;
+pub(crate) const SECOND_US: i64 = 1_000_000;
+pub(crate) const DAY_US: i64 = 86_400 * SECOND_US;
+
+/// The latest date or timestamp. The earliest has a minus sign.
+pub(crate) const INFINITY: &str = "infinity";
+
+/// The calendar repeats after 400 years, which have this many days.
+const CYCLE_DAYS: i64 = 146_097;
+
+/// PostgreSQL's dates, from 4714-11-24 BC to 5874897-12-31.
+const DAYS: std::ops::RangeInclusive<i32> = -2_440_588..=2_145_042_905;
 
 /// A value. It may borrow from the bytes of its row.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -21,9 +32,9 @@ pub enum Datum<'a> {
     Null,
     /// A `boolean`.
     Boolean(bool),
-    /// An `integer` or a `bigint`.
+    /// A whole number of any type.
     Integer(i64),
-    /// A `double`.
+    /// A `double` or a `real`.
     Double(f64),
     /// A `decimal`.
     Decimal(Decimal),
@@ -35,7 +46,7 @@ pub enum Datum<'a> {
     Timestamp(i64),
     /// Months, days and microseconds.
     Interval(i32, i32, i64),
-    /// `text`, or the source of `json`.
+    /// A string, a `uuid`, the digits of a `numeric`, or the source of JSON.
     Text(Cow<'a, str>),
     /// A `bytea`.
     Bytes(Cow<'a, [u8]>),
@@ -48,28 +59,49 @@ impl<'a> Datum<'a> {
     #[must_use]
     pub fn parse(text: &'a str, kind: &Type) -> Option<Self> {
         Some(match kind {
-            Type::Text => Self::Text(text.into()),
-            Type::Json => Self::Text(serde_json::from_str::<&RawValue>(text).ok()?.get().into()),
+            Type::Name if text.len() > NAME_BYTES_MAX => return None,
+            Type::Byte if text.len() > 1 && !(text.len() == 4 && text.starts_with('\\')) => return None,
+            Type::Text | Type::Varchar | Type::Char | Type::Name | Type::Byte | Type::Unknown => {
+                Self::Text(text.into())
+            }
+            Type::Uuid => Self::Text(uuid::Uuid::try_parse(text).ok()?.to_string().into()),
+            Type::Numeric => Self::Text(numeric::canonical(text)?.into()),
+            Type::Jsonb if !json::is_unicode(text) => return None,
+            Type::Json | Type::Jsonb | Type::Map(..) => {
+                Self::Text(serde_json::from_str::<&RawValue>(text).ok()?.get().into())
+            }
             Type::Boolean => Self::Boolean(match text.to_ascii_lowercase().as_str() {
                 "true" | "t" | "yes" | "y" | "on" | "1" => true,
                 "false" | "f" | "no" | "n" | "off" | "0" => false,
                 _ => return None,
             }),
-            Type::Integer => Self::Integer(i32::try_from(integer(text)?).ok()?.into()),
-            Type::Bigint => Self::Integer(integer(text)?),
-            Type::Double => {
-                let is_word = text.ends_with(char::is_alphabetic);
-                Self::Double(text.parse().ok().filter(|number: &f64| number.is_finite() || is_word)?)
+            Type::Smallint
+            | Type::Integer
+            | Type::Bigint
+            | Type::Oid
+            | Type::Regclass
+            | Type::Regtype
+            | Type::Regproc
+            | Type::Regnamespace => Self::Integer(integer(text).filter(|number| kind.holds(*number))?),
+            Type::Real | Type::Double => {
+                let number =
+                    if *kind == Type::Real { text.parse::<f32>().map(f64::from) } else { text.parse() };
+                Self::Double(
+                    number.ok().filter(|number| number.is_finite() || text.ends_with(char::is_alphabetic))?,
+                )
             }
             Type::Decimal(digits, scale) => Self::Decimal(Decimal::parse(text)?.exactly(*digits, *scale)?),
-            Type::Date => Self::Date(date(text)?),
+            Type::Date => Self::Date(date(text).or_else(|| infinity(text, [i32::MIN, i32::MAX]))?),
             Type::Time => Self::Time(time(text)?),
-            Type::Timestamp | Type::Timestamptz => Self::Timestamp(timestamp(text)?),
+            Type::Timestamp | Type::Timestamptz => {
+                Self::Timestamp(timestamp(text).or_else(|| infinity(text, [i64::MIN, i64::MAX]))?)
+            }
+            Type::Interval => interval(text)?,
             Type::Bytea => Self::Bytes(match text.strip_prefix("\\x") {
                 Some(digits) => hex::decode(digits).ok()?.into(),
                 None => BASE64_STANDARD.decode(text).ok()?.into(),
             }),
-            _ => return None,
+            Type::Array(_) | Type::Struct(_) | Type::Record(_) => return None,
         })
     }
 
@@ -129,8 +161,13 @@ impl<'a> Datum<'a> {
             Self::Boolean(value) => value.to_string(),
             Self::Integer(value) => value.to_string(),
             Self::Double(value) if value.is_infinite() => value.to_string().replace("inf", "Infinity"),
+            Self::Double(value) if *kind == Type::Real => {
+                format!("{:?}", *value as f32).trim_end_matches(".0").to_owned()
+            }
             Self::Double(value) => format!("{value:?}").trim_end_matches(".0").to_owned(),
             Self::Decimal(value) => value.to_string(),
+            Self::Date(i32::MAX) | Self::Timestamp(i64::MAX) => INFINITY.to_owned(),
+            Self::Date(i32::MIN) | Self::Timestamp(i64::MIN) => format!("-{INFINITY}"),
             Self::Date(days) => date_text((*days).into()),
             Self::Time(us) => time_text(*us),
             Self::Timestamp(us) => {
@@ -139,7 +176,7 @@ impl<'a> Datum<'a> {
             Self::Interval(months, days, us) => interval_text(*months, *days, *us),
             Self::Bytes(bytes) => BASE64_STANDARD.encode(bytes),
             Self::List(items) => match kind {
-                Type::Struct(fields) => object(
+                Type::Struct(fields) | Type::Record(fields) => object(
                     fields.iter().zip(items).map(|(field, item)| (&field.name, item.json(&field.kind))),
                 ),
                 Type::Array(kind) => {
@@ -156,11 +193,7 @@ impl<'a> Datum<'a> {
         let is_bare = matches!(self, Self::Null | Self::Boolean(_) | Self::Integer(_) | Self::List(_))
             || matches!(self, Self::Double(value) if value.is_finite());
         let text = self.text(kind);
-        if is_bare || *kind == Type::Json {
-            text.into_owned()
-        } else {
-            serde_json::Value::from(text).to_string()
-        }
+        if is_bare || kind.is_json() { text.into_owned() } else { serde_json::Value::from(text).to_string() }
     }
 }
 
@@ -183,16 +216,30 @@ pub(crate) fn days(year: i64, month: i64, day: i64) -> Option<i32> {
     (1..=9999).contains(&year).then(|| date.to_epoch_days())
 }
 
-/// At most six digits.
+/// At most seven digits.
 fn number(digits: &[u8]) -> Option<i64> {
     digits
         .iter()
         .try_fold(0, |number, digit| digit.is_ascii_digit().then(|| 10 * number + i64::from(digit - b'0')))
 }
 
+fn infinity<T>(text: &str, [earliest, latest]: [T; 2]) -> Option<T> {
+    let (word, value) = text.strip_prefix('-').map_or((text, latest), |word| (word, earliest));
+    (word == INFINITY).then_some(value)
+}
+
+/// As in ISO 8601, the year 0 is 1 BC, and a year that is negative or has more than four digits has a sign.
 fn date(text: &str) -> Option<i32> {
-    let &[a, b, c, d, b'-', e, f, b'-', g, h] = text.as_bytes() else { return None };
-    days(number(&[a, b, c, d])?, number(&[e, f])?, number(&[g, h])?)
+    let &[ref year @ .., b'-', a, b, b'-', c, d] = text.as_bytes() else { return None };
+    let year = match year {
+        [_, _, _, _] => number(year)?,
+        [b'+', digits @ ..] if (5..=7).contains(&digits.len()) => number(digits)?,
+        [b'-', digits @ ..] if digits.len() == 4 => -number(digits)?,
+        _ => return None,
+    };
+    let in_cycle = days(400 + year.rem_euclid(400), number(&[a, b])?, number(&[c, d])?)?;
+    let days = i64::from(in_cycle) + (year.div_euclid(400) - 1) * CYCLE_DAYS;
+    days.try_into().ok().filter(|days| DAYS.contains(days))
 }
 
 fn time(text: &str) -> Option<i64> {
@@ -210,13 +257,17 @@ fn time(text: &str) -> Option<i64> {
     {
         return Some((3_600 * hour + 60 * minute + second) * SECOND_US + us);
     }
+    if text == "24:00:00" {
+        return Some(DAY_US);
+    }
     (text.parse::<NaiveTime>().ok()? - NaiveTime::MIN).num_microseconds()
 }
 
 /// A time without an offset is in UTC.
 fn timestamp(text: &str) -> Option<i64> {
-    let (day, rest) = text.split_at_checked(10)?;
-    let midnight = i64::from(date(day)?) * DAY_US;
+    let year_bytes = 4 + text.bytes().skip(4).position(|byte| byte == b'-')?;
+    let (day, rest) = text.split_at_checked(year_bytes + "-12-31".len())?;
+    let midnight = i64::from(date(day)?).checked_mul(DAY_US)?;
     let Some(rest) = rest.strip_prefix(['T', 't', ' ']) else { return rest.is_empty().then_some(midnight) };
     let (clock, zone) = rest.split_at(
         rest.bytes().position(|byte| matches!(byte, b'Z' | b'z' | b'U' | b'+' | b'-')).unwrap_or(rest.len()),
@@ -229,16 +280,40 @@ fn timestamp(text: &str) -> Option<i64> {
         }
         _ => return None,
     };
-    Some(
-        midnight
-            + time(clock.trim_end())?
-            + if zone.starts_with('-') { minutes } else { -minutes } * 60 * SECOND_US,
-    )
+    let offset = if zone.starts_with('-') { minutes } else { -minutes } * 60 * SECOND_US;
+    midnight.checked_add(time(clock.trim_end())? + offset)
+}
+
+/// Each part has its own sign, as in `1 year -2 mons +3 days -100:00:00.5`.
+fn interval(text: &str) -> Option<Datum<'static>> {
+    let (mut words, mut months, mut days) = (text.split(' '), 0_i32, 0_i32);
+    while let Some(count) = words.next() {
+        let Some(unit) = words.next() else { return Some(Datum::Interval(months, days, duration(count)?)) };
+        let (total, factor) = match unit.strip_suffix('s').unwrap_or(unit) {
+            "year" => (&mut months, 12),
+            "mon" | "month" => (&mut months, 1),
+            "day" => (&mut days, 1),
+            _ => return None,
+        };
+        *total = total.checked_add(count.parse::<i32>().ok()?.checked_mul(factor)?)?;
+    }
+    Some(Datum::Interval(months, days, 0))
+}
+
+fn duration(text: &str) -> Option<i64> {
+    let (hours, rest) = text.split_once(':')?;
+    let hours_us = hours.parse::<i64>().ok()?.checked_abs()?.checked_mul(3_600 * SECOND_US)?;
+    let us = hours_us.checked_add(time(&format!("00:{rest}"))?).filter(|us| *us <= INTERVAL_US_MAX)?;
+    Some(if text.starts_with('-') { -us } else { us })
 }
 
 fn date_text(days: i64) -> String {
-    let beyond = || if days < 0 { "-infinity" } else { "infinity" }.to_owned();
-    DateTime::from_timestamp(days * 86_400, 0).map_or_else(beyond, |time| time.date_naive().to_string())
+    let date = NaiveDate::from_epoch_days(days.rem_euclid(CYCLE_DAYS) as i32).unwrap_or_default();
+    let (month, day) = (date.month(), date.day());
+    match i64::from(date.year()) + 400 * days.div_euclid(CYCLE_DAYS) {
+        year @ 0..=9999 => format!("{year:04}-{month:02}-{day:02}"),
+        year => format!("{year:+05}-{month:02}-{day:02}"),
+    }
 }
 
 fn time_text(us: i64) -> String {

@@ -2,10 +2,9 @@
 
 use crate::column::{Column, Fields, Type, is_in_word};
 use crate::limits::{DEPTH_MAX, DIGITS_MAX, FIELDS_MAX};
+use crate::modifier::interval_fields;
+use crate::upgrade::DECIMAL_DEFAULT;
 use std::str::FromStr;
-
-/// The scale of a decimal that is declared without digits.
-const SCALE_DEFAULT: u8 = 10;
 
 impl FromStr for Fields {
     type Err = String;
@@ -19,7 +18,7 @@ impl FromStr for Type {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        parse(text, |parser| parser.kind(0))
+        parse(text, |parser| Ok(parser.kind(0)?.0))
     }
 }
 
@@ -51,12 +50,9 @@ impl<'a> Parser<'a> {
             if fields.place(&name).is_some() {
                 return Err(format!("{name:?} is declared twice: remove one"));
             }
-            fields.push(Column {
-                modifier: None,
-                name,
-                kind: self.kind(depth)?,
-                not_null: !self.words("null") && self.words("not null"),
-            });
+            let (kind, modifier) = self.kind(depth)?;
+            let not_null = !self.words("null") && self.words("not null");
+            fields.push(Column { not_null, modifier, ..Column::new(name, kind) });
             if !self.sign(",") {
                 return Ok(fields);
             }
@@ -74,48 +70,17 @@ impl<'a> Parser<'a> {
         if name.is_empty() { Err("expected the name of a column".to_owned()) } else { Ok(name) }
     }
 
-    fn kind(&mut self, mut depth: usize) -> Result<Type, String> {
+    fn kind(&mut self, mut depth: usize) -> Result<(Type, Option<i32>), String> {
         let too_deep = || format!("types have at most {DEPTH_MAX} levels: declare the inner ones as json");
-        let mut kind = match self.word().to_lowercase().as_str() {
-            "text" | "string" | "varchar" | "char" | "character" | "uuid" => {
-                self.words("varying");
-                self.numbers()?;
-                Type::Text
-            }
-            "boolean" | "bool" => Type::Boolean,
-            "integer" | "int" | "int4" | "smallint" | "int2" => Type::Integer,
-            "bigint" | "int8" => Type::Bigint,
-            "double" | "float" | "float8" | "real" | "float4" => {
-                self.words("precision");
-                Type::Double
-            }
-            "decimal" | "numeric" => self.decimal()?,
-            "date" => Type::Date,
-            "time" => Type::Time,
-            word @ ("timestamp" | "timestamptz") => {
-                self.numbers()?;
-                self.words("without time zone");
-                if word == "timestamptz" || self.words("with time zone") {
-                    Type::Timestamptz
-                } else {
-                    Type::Timestamp
-                }
-            }
-            "bytea" => Type::Bytea,
-            "json" | "jsonb" => Type::Json,
+        let (mut kind, modifier) = match self.word().to_lowercase().as_str() {
             "struct" if depth >= DEPTH_MAX => return Err(too_deep()),
             "struct" => {
                 let close = if self.sign("<") { ">" } else { self.expect("(").map(|()| ")")? };
                 let fields = self.fields(depth + 1)?;
                 self.expect(close)?;
-                Type::Struct(Box::new(fields))
+                (Type::Struct(Box::new(fields)), None)
             }
-            other => {
-                return Err(format!(
-                    "there is no type {other:?}: give text, boolean, integer, bigint, double, decimal(P,S), date, time, \
-                     timestamp, timestamptz, bytea, json, TYPE[] or struct(COLUMNS)"
-                ));
-            }
+            word => self.scalar(word)?,
         };
         while self.sign("[]") {
             (kind, depth) = (Type::Array(Box::new(kind)), depth + 1);
@@ -123,27 +88,82 @@ impl<'a> Parser<'a> {
                 return Err(too_deep());
             }
         }
-        Ok(kind)
+        Ok((kind, modifier))
+    }
+
+    fn scalar(&mut self, word: &str) -> Result<(Type, Option<i32>), String> {
+        let mut kind = match word {
+            "text" | "string" => return self.numbers().map(|_| (Type::Text, None)),
+            "char" | "character" if self.words("varying") => Type::Varchar,
+            "varchar" => Type::Varchar,
+            "char" | "character" | "bpchar" => Type::Char,
+            "uuid" => Type::Uuid,
+            "boolean" | "bool" => Type::Boolean,
+            "smallint" | "int2" => Type::Smallint,
+            "integer" | "int" | "int4" => Type::Integer,
+            "bigint" | "int8" => Type::Bigint,
+            "real" | "float4" => Type::Real,
+            "double" | "float" | "float8" => {
+                self.words("precision");
+                Type::Double
+            }
+            "decimal" => return Ok((self.decimal()?, None)),
+            "numeric" => Type::Numeric,
+            "date" => Type::Date,
+            "time" => Type::Time,
+            "timestamp" => Type::Timestamp,
+            "timestamptz" => Type::Timestamptz,
+            "interval" if let Some(first) = interval_fields().find(|field| self.words(field)) => {
+                let last = if self.words("to") { &self.word().to_lowercase() } else { first };
+                return Ok((
+                    Type::Interval,
+                    Some(Type::interval_modifier(first, last, self.numbers()?.pop())?),
+                ));
+            }
+            "interval" => Type::Interval,
+            "bytea" => Type::Bytea,
+            "json" => Type::Json,
+            "jsonb" => Type::Jsonb,
+            "name" => Type::Name,
+            "" if self.sign("\"char\"") => Type::Byte,
+            "oid" => Type::Oid,
+            "regclass" => Type::Regclass,
+            "regtype" => Type::Regtype,
+            "regproc" => Type::Regproc,
+            "regnamespace" => Type::Regnamespace,
+            other => {
+                return Err(format!(
+                    "there is no type {other:?}: give text, boolean, integer, bigint, double, decimal(P,S), date, time, \
+                     timestamp, timestamptz, bytea, json, TYPE[], struct(COLUMNS) or another of docs/schemas.md"
+                ));
+            }
+        };
+        let mut arguments = self.numbers()?;
+        match kind {
+            Type::Char if arguments.is_empty() && word != "bpchar" => arguments.push(1),
+            Type::Timestamp if self.words("with time zone") => kind = Type::Timestamptz,
+            Type::Time | Type::Timestamp => _ = self.words("without time zone"),
+            _ => {}
+        }
+        kind.with_arguments(&arguments).ok_or_else(|| format!("type {kind} has no modifier: remove it"))?
     }
 
     fn decimal(&mut self) -> Result<Type, String> {
-        let Some((digits, scale)) = self.numbers()? else {
-            return Ok(Type::Decimal(DIGITS_MAX, SCALE_DEFAULT));
-        };
-        match (u8::try_from(digits), u8::try_from(scale)) {
-            (Ok(digits @ 1..=DIGITS_MAX), Ok(scale)) if scale <= digits => Ok(Type::Decimal(digits, scale)),
+        match Type::Numeric.with_arguments(&self.numbers()?) {
+            Some(Ok((Type::Numeric, None))) => Ok(DECIMAL_DEFAULT),
+            Some(Ok((decimal, None))) => Ok(decimal),
             _ => Err(format!("a decimal has 1 to {DIGITS_MAX} digits, which include those after the point")),
         }
     }
 
     /// `(A)` or `(A,B)`, if it is there.
-    fn numbers(&mut self) -> Result<Option<(u32, u32)>, String> {
-        if !self.sign("(") {
-            return Ok(None);
+    fn numbers(&mut self) -> Result<Vec<i64>, String> {
+        let mut numbers = Vec::new();
+        while self.sign(if numbers.is_empty() { "(" } else { "," }) {
+            let sign = if self.sign("-") { -1 } else { 1 };
+            numbers.push(sign * self.word().parse::<i64>().map_err(|_| "expected a number")?);
         }
-        let number = |word: &str| word.parse().map_err(|_| "expected a number");
-        let numbers = (number(self.word())?, if self.sign(",") { number(self.word())? } else { 0 });
-        self.expect(")").map(|()| Some(numbers))
+        if numbers.is_empty() { Ok(numbers) } else { self.expect(")").map(|()| numbers) }
     }
 
     fn word(&mut self) -> &'a str {

@@ -58,6 +58,12 @@ impl Change {
                 Some(before) => {
                     self.needs_check |= column.not_null && !before.not_null;
                     self.kind(name, &before.kind, &mut column.kind)?;
+                    let [was, is] = [before.modifier, column.modifier].map(|limit| limit.unwrap_or(i32::MAX));
+                    if was != is && *column.kind.element() != Type::Varchar {
+                        let (old, new) = (before.declared_type(), column.declared_type());
+                        return Err(format!("field {name:?} cannot change from {old} to {new}"));
+                    }
+                    self.needs_check |= is < was;
                 }
                 None if old.removed.contains(name) => {
                     return Err(format!("the name {name:?} is reserved, because a removed field had it"));

@@ -1,8 +1,9 @@
 //! Decodes JSON objects. Numbers are read from their text, so no digit is lost.
 
-use crate::column::{Fields, Type};
+use crate::column::{Column, Fields, Type};
 use crate::datum::Datum;
 use crate::misfit::{Findings, Misfit};
+use crate::modifier::fitted;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _};
 use serde_json::value::RawValue;
@@ -47,6 +48,34 @@ pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     }
 }
 
+/// Whether the escapes of a JSON text stand for characters that `jsonb` can hold.
+pub(crate) fn is_unicode(mut json: &str) -> bool {
+    let has_escapes = json.contains("\\u");
+    while has_escapes && let Some(start) = json.find('"') {
+        let mut strings = serde_json::Deserializer::from_str(&json[start..]).into_iter::<Text<'_>>();
+        if !matches!(strings.next(), Some(Ok(Text(text))) if !text.contains('\0')) {
+            return false;
+        }
+        json = &json[start + strings.byte_offset()..];
+    }
+    true
+}
+
+/// A value that [`members`] has found in `object`, with the white space around it.
+pub(crate) fn with_space<'a>(object: &'a [u8], value: &'a str) -> &'a str {
+    let (before, rest) = object.split_at(value.as_ptr().addr() - object.as_ptr().addr());
+    let span = before.trim_ascii_end().len()..object.len() - rest[value.len()..].trim_ascii_start().len();
+    str::from_utf8(&object[span]).unwrap_or(value)
+}
+
+/// What follows the colon of a column's member. None if the member is left out.
+pub(crate) fn member(value: &Datum<'_>, column: &Column) -> Option<String> {
+    let json = value.json(&column.kind);
+    let is_absent = value.is_null() || (json == "null" && !column.holds_json_null());
+    (!is_absent)
+        .then(|| if column.keeps_space() && json.starts_with(' ') { format!(" {json}") } else { json })
+}
+
 pub(crate) fn no_object() -> Misfit {
     Misfit::new("", r#"the value is not a JSON object: give one such as {"name":"value"}"#)
 }
@@ -54,14 +83,14 @@ pub(crate) fn no_object() -> Misfit {
 /// Decodes the wanted members of an object into `row`, which is all NULL.
 pub(crate) fn read<'a>(
     fields: &Fields,
-    json: &'a [u8],
+    object: &'a [u8],
     wanted: Option<&[bool]>,
     row: &mut [Datum<'a>],
     findings: &mut Findings,
 ) -> Option<()> {
     // Most writers keep the order of the columns.
     let mut next = 0;
-    members(json, |name, json| {
+    members(object, |name, json| {
         let is_next = fields.get(next).is_some_and(|column| column.name == name);
         let Some(place) = is_next.then_some(next).or_else(|| fields.place(&name)) else {
             if findings.is_closed && !fields.removed.contains(&*name) {
@@ -74,15 +103,23 @@ pub(crate) fn read<'a>(
             findings.note(|| Misfit::new(&name, "appears twice: remove one"));
         }
         if wanted.is_none_or(|wanted| wanted[place]) {
-            let (slot, kind) = (&mut row[place], &fields[place].kind);
+            let (slot, column) = (&mut row[place], &fields[place]);
             // The most frequent values are decoded in place.
-            match kind {
+            match &column.kind {
                 Type::Bigint if let Ok(number) = json.parse() => slot.set(Datum::Integer(number)),
                 Type::Integer if let Ok(number) = json.parse::<i32>() => {
                     slot.set(Datum::Integer(number.into()))
                 }
                 Type::Text if let Some(text) = string(json) => slot.set(Datum::Text(text)),
-                _ => slot.set(findings.within(&name, |findings| datum(json, kind, findings))),
+                Type::Jsonb if is_unicode(json) => slot.set(Datum::Text(json.into())),
+                Type::Json if column.is_verbatim => {
+                    // Many writers put one space after the colon.
+                    let text = with_space(object, json);
+                    slot.set(Datum::Text(text.strip_prefix(' ').unwrap_or(text).into()));
+                }
+                kind => {
+                    slot.set(findings.within(&name, |findings| datum(json, kind, column.modifier, findings)))
+                }
             }
         }
     })
@@ -103,37 +140,68 @@ pub(crate) fn note_missing(
     }
 }
 
-fn datum<'a>(json: &'a str, kind: &Type, findings: &mut Findings) -> Datum<'a> {
-    fitting(json, kind, findings).unwrap_or_else(|| findings.note(|| Misfit::new("", kind.expectation())))
+fn datum<'a>(json: &'a str, kind: &Type, modifier: Option<i32>, findings: &mut Findings) -> Datum<'a> {
+    // An exponent or padding makes a value much longer than its JSON.
+    let may_grow = matches!(kind, Type::Numeric | Type::Char);
+    if may_grow && !findings.admits(0) {
+        return Datum::Null;
+    }
+    match fitting(json, kind, modifier, findings).map(|value| fitted(value, kind, modifier)) {
+        Some(Some(Datum::Text(text)))
+            if may_grow && !findings.admits(text.len() / size_of::<Datum<'_>>()) =>
+        {
+            Datum::Null
+        }
+        Some(Some(value)) => value,
+        Some(None) => findings.note(|| {
+            let limit = modifier.map(|modifier| kind.modifier_text(modifier)).unwrap_or_default();
+            Misfit::new("", format!("does not fit the type {kind}{limit}: shorten or round it"))
+        }),
+        None => findings.note(|| Misfit::new("", kind.expectation())),
+    }
 }
 
-fn fitting<'a>(json: &'a str, kind: &Type, findings: &mut Findings) -> Option<Datum<'a>> {
+fn fitting<'a>(
+    json: &'a str,
+    kind: &Type,
+    modifier: Option<i32>,
+    findings: &mut Findings,
+) -> Option<Datum<'a>> {
     match kind {
         _ if json == "null" => Some(Datum::Null),
-        Type::Json => Some(Datum::Text(json.into())),
-        Type::Text => string(json).map(Datum::Text),
+        Type::Jsonb if !is_unicode(json) => None,
+        Type::Json | Type::Jsonb | Type::Map(..) => Some(Datum::Text(json.into())),
+        Type::Text | Type::Varchar | Type::Char | Type::Unknown => string(json).map(Datum::Text),
         Type::Boolean => json.parse().ok().map(Datum::Boolean),
-        Type::Double if matches!(json, r#""NaN""# | r#""Infinity""# | r#""-Infinity""#) => {
+        Type::Real | Type::Double if matches!(json, r#""NaN""# | r#""Infinity""# | r#""-Infinity""#) => {
             Datum::parse(json.trim_matches('"'), kind)
         }
-        Type::Integer | Type::Bigint | Type::Double => Datum::parse(json, kind),
-        Type::Decimal(..) => Datum::parse(json.trim_matches('"'), kind),
-        Type::Date | Type::Time | Type::Timestamp | Type::Timestamptz | Type::Interval | Type::Bytea => {
-            Datum::parse(&string(json)?, kind).map(Datum::into_owned)
+        Type::Smallint | Type::Integer | Type::Bigint | Type::Real | Type::Double => Datum::parse(json, kind),
+        Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
+            Datum::parse(json, kind)
         }
+        Type::Decimal(..) | Type::Numeric => Datum::parse(json.trim_matches('"'), kind),
+        Type::Date
+        | Type::Time
+        | Type::Timestamp
+        | Type::Timestamptz
+        | Type::Interval
+        | Type::Bytea
+        | Type::Uuid
+        | Type::Name
+        | Type::Byte => Datum::parse(&string(json)?, kind).map(Datum::into_owned),
         Type::Array(element) => {
             let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
-            findings
-                .admits(items.len() * element.width())
-                .then(|| Datum::List(items.iter().map(|item| datum(item.get(), element, findings)).collect()))
+            findings.admits(items.len() * element.width()).then(|| {
+                Datum::List(items.iter().map(|item| datum(item.get(), element, modifier, findings)).collect())
+            })
         }
-        Type::Struct(fields) => {
+        Type::Struct(fields) | Type::Record(fields) => {
             let mut row = vec![Datum::Null; fields.len()];
             read(fields, json.as_bytes(), None, &mut row, findings)?;
             note_missing(fields, &row, None, findings);
             Some(Datum::List(row))
         }
-        _ => todo!("SKELETON"),
     }
 }
 
@@ -142,7 +210,7 @@ impl<'a> Datum<'a> {
     #[must_use]
     pub fn from_json(json: &'a str, kind: &Type) -> Option<Self> {
         let mut findings = Findings { is_closed: true, ..Findings::default() };
-        let datum = datum(serde_json::from_str::<&RawValue>(json).ok()?.get(), kind, &mut findings);
+        let datum = datum(serde_json::from_str::<&RawValue>(json).ok()?.get(), kind, None, &mut findings);
         findings.first.is_none().then_some(datum)
     }
 }

@@ -3,9 +3,11 @@
 //! Each combination of values has exactly one key. So a condition on these columns is a range of keys.
 
 use crate::column::{Column, Fields, Type};
-use crate::datum::Datum;
+use crate::datum::{Datum, INFINITY};
 use crate::limits::KEY_DIGITS_MAX;
 use crate::misfit::Misfit;
+use crate::modifier::fitted;
+use crate::numeric;
 use chrono::{DateTime, SecondsFormat};
 
 /// The pattern of a table's keys.
@@ -36,11 +38,20 @@ pub struct KeyColumn {
     pub(crate) is_escaped: bool,
 }
 
+impl Type {
+    /// Whether a column of a key can have it.
+    #[must_use]
+    pub fn fits_key(&self) -> bool {
+        !matches!(self.basic(), Self::Double | Self::Json | Self::Interval | Self::Array(_) | Self::Struct(_))
+    }
+}
+
 impl KeyColumn {
     /// Whether keys sort as its values do, if the columns before it are equal.
     #[must_use]
     pub fn is_ordered(&self) -> bool {
-        self.width().is_some() || (self.column.kind == Type::Text && self.suffix.is_empty())
+        let kind = &self.column.kind;
+        self.width().is_some() || *kind == Type::Uuid || (kind.is_string() && self.suffix.is_empty())
     }
 
     /// Whether both make the same part of a key from a value.
@@ -48,7 +59,7 @@ impl KeyColumn {
     pub fn formats_as(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|part| {
             let scale = if let Type::Decimal(_, scale) = part.column.kind { scale } else { 0 };
-            (&part.suffix, part.width(), part.is_escaped, scale)
+            (&part.suffix, part.width(), part.is_escaped, scale, part.column.kind == Type::Char)
         });
         own == others
     }
@@ -67,28 +78,44 @@ impl KeyColumn {
     pub fn format(&self, value: &Datum<'_>) -> Option<String> {
         let text = self.text(value)? + &self.suffix;
         let mut read = Datum::Null;
-        let reads_back = self.take(&text, &mut read).is_some_and(str::is_empty) && read == *value;
+        let reads_back = self.take(&text, &mut read).is_some_and(str::is_empty) && self.equates(&read, value);
         reads_back.then(|| text.clone())
+    }
+
+    /// Whether two values are equal. The key has neither the scale of a `numeric` nor the padding of a `char`.
+    pub(crate) fn equates(&self, a: &Datum<'_>, b: &Datum<'_>) -> bool {
+        match (a, b) {
+            (Datum::Text(a), Datum::Text(b)) => self.significant(a) == self.significant(b),
+            _ => a == b,
+        }
+    }
+
+    fn significant<'a>(&self, text: &'a str) -> &'a str {
+        match self.column.kind {
+            Type::Char => text.trim_end_matches(' '),
+            Type::Numeric => numeric::shortest(text),
+            _ => text,
+        }
     }
 
     /// What its part of a key begins with, if its text begins with `text`.
     #[must_use]
     pub fn format_start(&self, text: &str) -> String {
+        let text = self.significant(text);
         if self.is_escaped { text.replace('%', "%25").replace('/', "%2F") } else { text.to_owned() }
     }
 
     fn text(&self, value: &Datum<'_>) -> Option<String> {
         Some(match (value, self.digits) {
-            (Datum::Text(text), _) => self.format_start(text),
             (Datum::Integer(number @ 0..), Some(digits)) => format!("{number:0digits$}"),
             // The complement sorts negative numbers in order, and `-` sorts before the digits.
             (Datum::Integer(number), Some(digits)) => {
                 format!("-{:0digits$}", modulus(digits) + i128::from(*number))
             }
-            (Datum::Timestamp(us), _) => {
+            (Datum::Timestamp(us), _) if ![i64::MIN, i64::MAX].contains(us) => {
                 DateTime::from_timestamp_micros(*us)?.to_rfc3339_opts(SecondsFormat::Micros, true)
             }
-            (value, _) => value.text(&self.column.kind).into_owned(),
+            (value, _) => self.format_start(&value.text(&self.column.kind)),
         })
     }
 
@@ -97,7 +124,10 @@ impl KeyColumn {
     fn take<'a>(&self, rest: &'a str, slot: &mut Datum<'a>) -> Option<&'a str> {
         let (kind, sign) = (&self.column.kind, usize::from(rest.starts_with('-')));
         let end = match self.width() {
-            Some(width) => sign + width,
+            Some(width) if self.digits.is_some() => sign + width,
+            // The infinities sort around the digits. Years with a sign would not be in order, and have no key.
+            Some(_) if rest[sign..].starts_with(INFINITY) => sign + INFINITY.len(),
+            Some(width) => width,
             None if self.suffix.is_empty() => rest.len(),
             None => rest.find(&self.suffix)?,
         };
@@ -107,16 +137,17 @@ impl KeyColumn {
             Some(digits) => {
                 let number = i128::from(text[sign..].parse::<u64>().ok()?)
                     - if sign > 0 { modulus(digits) } else { 0 };
-                let fits = matches!(kind, Type::Bigint) || i32::try_from(number).is_ok();
-                slot.set(Datum::Integer(i64::try_from(number).ok().filter(|_| fits)?));
-            }
-            None if self.is_escaped && text.contains('%') => {
-                let plain = text.replace("%2F", "/").replace("%25", "%");
-                *slot = (self.format_start(&plain) == text).then(|| Datum::Text(plain.into()))?;
+                slot.set(Datum::Integer(i64::try_from(number).ok().filter(|number| kind.holds(*number))?));
             }
             None => {
-                *slot = Datum::parse(text, kind)
-                    .filter(|value| *kind == Type::Text || self.text(value).as_deref() == Some(text))?
+                let has_escapes = self.is_escaped && text.contains('%');
+                let value = match has_escapes {
+                    true => Datum::parse(&text.replace("%2F", "/").replace("%25", "%"), kind)?.into_owned(),
+                    false => Datum::parse(text, kind)?,
+                };
+                let is_plain = !has_escapes && matches!(kind, Type::Text | Type::Varchar);
+                let is_canonical = is_plain || self.text(&value)? == text;
+                *slot = fitted(value, kind, self.column.modifier).filter(|_| is_canonical)?;
             }
         }
         after(rest, &self.suffix)
@@ -150,15 +181,19 @@ impl KeyPattern {
                 fields.push(Column::new(name, if digits.is_some() { Type::Bigint } else { Type::Text }));
                 fields.len() - 1
             });
-            match (&fields[place].kind, digits) {
-                (kind, _) if is_escaped && (*kind != Type::Text || !suffix.starts_with('/')) => {
-                    return Err(wrong("can escape only text that a slash follows"));
+            match (&fields[place].kind.basic(), digits) {
+                (kind, _)
+                    if is_escaped
+                        && (!matches!(kind, Type::Text | Type::Bytea) || !suffix.starts_with('/')) =>
+                {
+                    return Err(wrong("can escape only text or bytea that a slash follows"));
                 }
                 (Type::Integer | Type::Bigint, Some(1..=KEY_DIGITS_MAX)) => {}
                 (_, Some(_)) => {
                     return Err(wrong(&format!("can pad only integers, to at most {KEY_DIGITS_MAX} digits")));
                 }
-                (kind @ (Type::Double | Type::Json | Type::Array(_) | Type::Struct(_)), None) => {
+                (_, None) if !fields[place].kind.fits_key() => {
+                    let kind = &fields[place].kind;
                     return Err(wrong(&format!("cannot hold a column of type {kind}")));
                 }
                 (_, None) => {}

@@ -17,7 +17,8 @@
 //! |---|---|
 //! | `schema.rs` | a schema: reads, checks and encodes rows |
 //! | `column.rs`, `declare.rs` | columns and their types; the text that declares them |
-//! | `datum.rs`, `decimal.rs` | one value and its text; exact decimals |
+//! | `datum.rs`, `decimal.rs`, `numeric.rs` | one value and its text; exact numbers of a fixed scale, and of any |
+//! | `modifier.rs`, `upgrade.rs` | lengths and precisions of types; the types that need cluster version 4 |
 //! | `key.rs` | columns within the key |
 //! | `json.rs`, `misfit.rs` | JSON values; what does not fit |
 //! | `message.rs`, `protobuf.rs`, `record.rs` | the columns of a message type; protobuf values; their wire format |
@@ -44,12 +45,15 @@ mod key;
 mod limits;
 mod message;
 mod misfit;
+mod modifier;
+mod numeric;
 mod ordered;
 mod protobuf;
 mod record;
 mod schema;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod used;
 
 pub use bug::is_seeded;
@@ -65,3 +69,4 @@ pub use json::members;
 pub use key::{KeyColumn, KeyPattern};
 pub use misfit::Misfit;
 pub use schema::{CHECK, Schema, State};
+pub use upgrade::has_exact_types;

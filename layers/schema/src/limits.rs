@@ -12,6 +12,24 @@ pub const ELEMENTS_MAX: usize = 1_000_000;
 /// Digits of a decimal: all that fit 128 bits.
 pub const DIGITS_MAX: u8 = 38;
 
+/// Digits of a `numeric` before its point, as in PostgreSQL.
+pub(crate) const NUMERIC_DIGITS_MAX: i32 = 131_072;
+
+/// Digits of a `numeric` after its point, as in PostgreSQL.
+pub(crate) const NUMERIC_SCALE_MAX: i32 = 16_383;
+
+/// The declared precision of a `numeric`, as in PostgreSQL.
+pub(crate) const PRECISION_MAX: i64 = 1_000;
+
+/// The declared length of a `varchar` or a `char`, as in PostgreSQL.
+pub(crate) const LENGTH_MAX: i64 = 10 << 20;
+
+/// Bytes of a `name`, as in PostgreSQL.
+pub(crate) const NAME_BYTES_MAX: usize = 63;
+
+/// Microseconds of an interval. Queries hold them as nanoseconds in 64 bits.
+pub(crate) const INTERVAL_US_MAX: i64 = i64::MAX / 1_000;
+
 /// Digits of a number in a key: all that a `bigint` has.
 pub const KEY_DIGITS_MAX: usize = 19;
 

@@ -2,21 +2,27 @@
 //!
 //! ```text
 //!   NULL          00
-//!   number, time  01 · big-endian, with the sign bit inverted: 16 bytes for a decimal, otherwise 8
+//!   number, time  01 · big-endian, with the sign bit inverted: 16 bytes for a decimal or an interval, otherwise 8
+//!   numeric       01 · class · exponent · digits
 //!   text, bytes   01 · every 00 as 00 FF · 00 01
 //! ```
 //!
-//! Indexes store this form, so it never changes.
+//! Indexes store this form, so it never changes. Equal values have one encoding, so it lacks the scale of a `numeric`,
+//! the padding of a `char` and the units of an interval. JSON is encoded as its text.
 
 use crate::column::Type;
-use crate::datum::Datum;
+use crate::datum::{DAY_US, Datum};
 use crate::decimal::Decimal;
+use crate::numeric;
+
+/// Intervals compare as if each month had 30 days.
+const MONTH_DAYS: i128 = 30;
 
 impl Type {
     /// Whether its values have an ordered encoding.
     #[must_use]
     pub fn is_ordered(&self) -> bool {
-        !matches!(self, Self::Interval | Self::Array(_) | Self::Struct(_))
+        !matches!(self, Self::Array(_) | Self::Struct(_) | Self::Record(_))
     }
 }
 
@@ -25,7 +31,15 @@ impl Datum<'_> {
     #[must_use]
     pub fn ordered(&self, kind: &Type) -> Vec<u8> {
         let integer = |value: i64| [&[1][..], &(value ^ i64::MIN).to_be_bytes()].concat();
+        let wide = |value: i128| [&[1][..], &(value ^ i128::MIN).to_be_bytes()].concat();
         match (self, kind) {
+            (_, Type::Numeric) => {
+                numeric::ordered(&self.text(kind)).map_or(vec![0], |bytes| [vec![1], bytes].concat())
+            }
+            (Self::Text(text), Type::Char) => escaped(text.trim_end_matches(' ').as_bytes()),
+            (&Self::Interval(months, days, us), _) => wide(
+                (i128::from(months) * MONTH_DAYS + i128::from(days)) * i128::from(DAY_US) + i128::from(us),
+            ),
             (Self::Boolean(value), _) => integer((*value).into()),
             (Self::Date(value), _) => integer((*value).into()),
             (Self::Integer(value) | Self::Time(value) | Self::Timestamp(value), _) => integer(*value),
@@ -34,11 +48,11 @@ impl Datum<'_> {
             (Self::Decimal(value), Type::Decimal(_, scale))
                 if let Some(Decimal(value, _)) = value.rounded(*scale) =>
             {
-                [&[1][..], &(value ^ i128::MIN).to_be_bytes()].concat()
+                wide(value)
             }
             (Self::Text(text), _) => escaped(text.as_bytes()),
             (Self::Bytes(bytes), _) => escaped(bytes),
-            (Self::Null | Self::Decimal(_) | Self::Interval(..) | Self::List(_), _) => vec![0],
+            (Self::Null | Self::Decimal(_) | Self::List(_), _) => vec![0],
         }
     }
 
@@ -51,6 +65,7 @@ impl Datum<'_> {
 
 fn decode(bytes: &[u8], kind: &Type) -> Option<Datum<'static>> {
     let integer = || Some(i64::from_be_bytes(bytes.try_into().ok()?) ^ i64::MIN);
+    let wide = || Some(i128::from_be_bytes(bytes.try_into().ok()?) ^ i128::MIN);
     let unescaped = || {
         let mut is_escape = false;
         Some(
@@ -64,17 +79,32 @@ fn decode(bytes: &[u8], kind: &Type) -> Option<Datum<'static>> {
     };
     Some(match kind {
         Type::Boolean => Datum::Boolean(integer()? != 0),
-        Type::Integer | Type::Bigint => Datum::Integer(integer()?),
+        Type::Smallint | Type::Integer | Type::Bigint => Datum::Integer(integer()?),
+        Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
+            Datum::Integer(integer()?)
+        }
         Type::Date => Datum::Date(integer()?.try_into().ok()?),
         Type::Time => Datum::Time(integer()?),
         Type::Timestamp | Type::Timestamptz => Datum::Timestamp(integer()?),
-        Type::Double => Datum::Double(f64::from_bits(flip(integer()?).cast_unsigned())),
-        Type::Decimal(_, scale) => {
-            Datum::Decimal(Decimal(i128::from_be_bytes(bytes.try_into().ok()?) ^ i128::MIN, *scale))
+        Type::Real | Type::Double => Datum::Double(f64::from_bits(flip(integer()?).cast_unsigned())),
+        Type::Decimal(_, scale) => Datum::Decimal(Decimal(wide()?, *scale)),
+        Type::Numeric => Datum::Text(numeric::from_ordered(bytes)?.into()),
+        Type::Interval => {
+            let (days, us) = (wide()? / i128::from(DAY_US), wide()? % i128::from(DAY_US));
+            Datum::Interval((days / MONTH_DAYS).try_into().ok()?, (days % MONTH_DAYS) as i32, us as i64)
         }
-        Type::Text | Type::Json => Datum::Text(String::from_utf8(unescaped()?).ok()?.into()),
+        Type::Text
+        | Type::Varchar
+        | Type::Char
+        | Type::Name
+        | Type::Byte
+        | Type::Uuid
+        | Type::Unknown
+        | Type::Json
+        | Type::Jsonb
+        | Type::Map(..) => Datum::Text(String::from_utf8(unescaped()?).ok()?.into()),
         Type::Bytea => Datum::Bytes(unescaped()?.into()),
-        _ => return None,
+        Type::Array(_) | Type::Struct(_) | Type::Record(_) => return None,
     })
 }
 
@@ -107,7 +137,9 @@ mod tests {
             ("text", " \0 \0\0 \0a \u{1} a a\0 ab é"),
             ("bytea", "\\x \\x00 \\x0001 \\x00ff \\xff \\xff00"),
             ("boolean", "false true"),
-            ("date", "1969-12-31 1970-01-01"),
+            ("date", "-infinity -4713-11-24 0000-02-29 1969-12-31 1970-01-01 +5874897-12-31 infinity"),
+            ("numeric", "-Infinity -1e50 -1.01 -1 0 1e-50 1 1.01 Infinity NaN"),
+            ("interval", "-01:00:00 00:00:00 00:00:00.5"),
         ];
         for (kind, values) in rising {
             let (kind, mut before): (Type, _) = (kind.parse().unwrap(), vec![0]);

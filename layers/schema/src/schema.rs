@@ -21,6 +21,9 @@ pub const CHECK: OpenCheck = |definition| Ok(Arc::new(Schema::decode(definition)
 /// The version of the stored form: a line of JSON, followed by the descriptor set if there is one.
 const FORMAT: u32 = 1;
 
+/// The same form, for a schema whose values release 0.3.0 would misread.
+const FORMAT_EXACT: u32 = 2;
+
 /// The schema of a table.
 #[derive(Clone, Debug, Default)]
 pub struct Schema {
@@ -105,7 +108,7 @@ impl Schema {
             let mut parts = definition.bytes.splitn(2, |byte| *byte == b'\n');
             let stored = serde_json::from_slice::<Stored>(parts.next()?)
                 .ok()
-                .filter(|stored| stored.format == FORMAT)?;
+                .filter(|stored| [FORMAT, FORMAT_EXACT].contains(&stored.format))?;
             let mut schema = match stored.values {
                 Values::Json(fields) => Self::json(fields),
                 Values::Protobuf { message, removed } => {
@@ -140,7 +143,7 @@ impl Schema {
         };
         let key = self.key().map(|key| key.text.clone());
         let stored = Stored {
-            format: FORMAT,
+            format: if self.fields.differ_from_basic() { FORMAT_EXACT } else { FORMAT },
             version: self.version,
             state: self.state,
             open: self.is_open,
@@ -222,7 +225,7 @@ impl Schema {
         }
         let matched = pattern.read(key, |part, value| {
             let field = &mut row[part.place];
-            if !is_wanted(part.place) || field == value {
+            if !is_wanted(part.place) || part.equates(field, value) {
                 return;
             }
             let is_absent = field.is_null()
@@ -307,15 +310,21 @@ impl Schema {
                 changes.iter().map(|(place, datum)| (*place, Given::Datum(datum))).collect();
             return protobuf.encode(base.unwrap_or_default(), &changes);
         }
-        let changes: Vec<_> =
-            changes.iter().map(|(place, datum)| (*place, datum.json(&self.fields[*place].kind))).collect();
+        let changes: Vec<_> = changes
+            .iter()
+            .map(|(place, datum)| (*place, json::member(datum, &self.fields[*place])))
+            .collect();
+        let base = base.unwrap_or(b"{}");
         let (mut declared, mut others) = (vec![None; self.fields.len()], Vec::new());
-        members(base.unwrap_or(b"{}"), |name, json| match self.fields.place(&name) {
+        members(base, |name, json| match self.fields.place(&name) {
+            Some(place) if self.fields[place].keeps_space() => {
+                declared[place] = Some(json::with_space(base, json))
+            }
             Some(place) => declared[place] = Some(json),
             None => others.push((name, json)),
         })
         .ok_or_else(no_object)?;
-        changes.iter().for_each(|(place, json)| declared[*place] = (json != "null").then_some(json));
+        changes.iter().for_each(|(place, json)| declared[*place] = json.as_deref());
         let declared = self
             .fields
             .iter()

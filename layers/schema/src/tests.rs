@@ -165,6 +165,62 @@ fn a_style_decides_what_is_ambiguous() {
     }
 }
 
+#[test]
+fn exact_types_check_their_values() {
+    for (kind, given, read) in [
+        ("smallint", "32768", None),
+        ("real", "16777217", Some("16777216")),
+        ("real", "1e39", None),
+        ("numeric", "1.50e1", Some(r#""15.0""#)),
+        ("numeric", "1e131072", None),
+        ("numeric(40,2)", "-1.5", Some(r#""-1.50""#)),
+        ("numeric(2,-3)", "12100", None),
+        ("varchar(2)[]", r#"["äö",null]"#, Some(r#"["äö",null]"#)),
+        ("varchar(2)[]", r#"["abc"]"#, None),
+        ("char(3)", r#""ä""#, Some(r#""ä  ""#)),
+        ("char(10485760)[]", r#"["","","","","",""]"#, None),
+        ("uuid", r#""123E4567E89B12D3A456426614174000""#, Some(r#""123e4567-e89b-12d3-a456-426614174000""#)),
+        ("jsonb", "null", Some("null")),
+        ("jsonb", r#"["\ud800"]"#, None),
+        ("time(0)", r#""24:00:00""#, Some(r#""24:00:00""#)),
+        ("timestamp(1)", r#""2026-01-01T00:00:00.25Z""#, None),
+        ("interval day to second(1)", r#""14 mons -00:00:00.5""#, Some(r#""1 year 2 mons -00:00:00.5""#)),
+        ("interval hour", r#""00:30:00""#, None),
+    ] {
+        let (schema, value) = (json(&format!("v {kind}")), format!(r#"{{"v":{given}}}"#));
+        let (column, (row, misfit)) = (&schema.fields()[0], schema.row(None, value.as_bytes()));
+        assert_eq!(column.declared_type(), kind);
+        assert_eq!(misfit.is_none().then(|| row[0].json(&column.kind)).as_deref(), read, "{kind} {given}");
+    }
+}
+
+#[test]
+fn equal_values_have_one_key() {
+    let schema = json("n numeric, c char(3), b bytea, d date").with_key("{n}/{c}/{b:escaped}/{d}").unwrap();
+    let (row, misfit) = schema.row(Some(b"1.5/a/%2F%2F8=/infinity"), br#"{"n": 1.50}"#);
+    assert_eq!((&row[..2], misfit), (&["1.50", "a  "].map(|text| Datum::Text(text.into()))[..], None));
+    assert_eq!(schema.key().unwrap().format(&row).unwrap(), "1.5/a/%2F%2F8=/infinity");
+    for key in ["1.50/a//2026-01-01", "1/a //2026-01-01", "1/abcd//2026-01-01", "1/a//-0001-01-01"] {
+        assert!(schema.check(Some(key.as_bytes()), b"{}").is_err(), "{key}");
+    }
+}
+
+#[test]
+fn columns_have_basic_types_before_finalization_and_keep_them() {
+    let declared =
+        || json("a uuid, b varchar(2)[], s struct(n numeric, t timestamp(0))").with_key("{a}").unwrap();
+    let basic = json("a text, b text[], s struct(n decimal, t timestamp)").with_key("{a}").unwrap();
+    for (old, is_finalized) in [(None, false), (Some(&basic), true)] {
+        let mut new = declared();
+        assert_eq!(new.adapt(old, is_finalized).unwrap().len(), 4);
+        assert_eq!((new.definition(), new.key()), (basic.definition(), basic.key()));
+    }
+    assert!(json("i interval").adapt(None, false).is_err());
+    assert_eq!(history([declared(), declared()]), Some(false));
+    assert_eq!(history(["a varchar(2)", "a varchar"].map(json)), Some(false));
+    assert_eq!(history(["a varchar(2)", "a varchar(1)"].map(json)), Some(true));
+}
+
 fn any_json() -> impl Strategy<Value = serde_json::Value> {
     let leaves = serde_json::json!([null, true, 1, 1.5, 1e300, "2026-01-02", "2026-01-02T03:04:05Z", "é"]);
     prop::sample::select(leaves.as_array().unwrap().clone()).prop_recursive(5, 20, 3, |inner| {
@@ -223,6 +279,14 @@ fn columns_have_the_values_of_rows_or_are_refused() {
 }
 
 proptest! {
+    #[test]
+    fn times_of_the_whole_range_read_back(days in -2_440_588..2_145_042_905_i32, us in -210_866_803_200_000_000..i64::MAX, months: i32) {
+        let interval = Datum::Interval(months, -days, us / 1_000);
+        for (value, kind) in [(Datum::Date(days), Type::Date), (Datum::Timestamp(us), Type::Timestamp), (interval, Type::Interval)] {
+            prop_assert_eq!(Datum::from_json(&value.json(&kind), &kind).map(Datum::into_owned), Some(value));
+        }
+    }
+
     #[test]
     fn a_sample_fits_its_inferred_columns(values in prop::collection::vec(any_json(), 1..4)) {
         let values: Vec<_> = values.iter().map(|value| format!(r#"{{"v": {value}}}"#)).collect();

@@ -31,8 +31,9 @@ impl Schema {
 
     /// Whether `new` reads this column of every row as it does.
     fn reads_same(&self, new: &Self, name: &str) -> bool {
-        let [was, is] =
-            [self, new].map(|schema| schema.fields.place(name).map(|place| &schema.fields[place].kind));
+        let [was, is] = [self, new].map(|schema| {
+            schema.fields.place(name).map(|place| (&schema.fields[place].kind, schema.fields[place].modifier))
+        });
         let (Some(old), Some(new)) = (self.descriptor(name), new.descriptor(name)) else { return was == is };
         was == is && self.decodes_same(&old, &new, &mut HashSet::new())
     }

@@ -118,7 +118,7 @@ fn interval(fields: &IntervalFields, precision: Option<u64>) -> Result<Modified>
         IntervalFields::HourToSecond => ("hour", "second"),
         IntervalFields::MinuteToSecond => ("minute", "second"),
     };
-    let modifier = interval_modifier(first, last, precision.map(signed));
+    let modifier = Type::interval_modifier(first, last, precision.map(signed));
     Ok((Type::Interval, Some(modifier.map_err(|why| bad_query("42601", why))?)))
 }
 
@@ -152,73 +152,8 @@ fn custom(path: &ObjectName, arguments: &[String]) -> Result<Modified> {
 }
 
 fn modified(kind: Type, arguments: &[i64]) -> Result<Modified> {
-    match with_arguments(&kind, arguments) {
+    match kind.with_arguments(arguments) {
         Some(modified) => modified.map_err(|why| bad_query("22023", why)),
         None => Err(bad_query("42601", format!("type {} has no modifier: remove it", sql_name(&kind)))),
     }
-}
-
-/// What the modifiers of strings and numbers add to their value.
-const HEADER: i64 = 4;
-/// The bits of a modifier that hold the scale of a `numeric`.
-const SCALE_MASK: i64 = 0x7FF;
-/// The fields of an interval, each with its bit in the upper half of a modifier.
-const FIELDS: [(&str, u8); 6] =
-    [("year", 2), ("month", 1), ("day", 3), ("hour", 10), ("minute", 11), ("second", 12)];
-const ALL_FIELDS: i64 = 0x7FFF;
-const ANY_PRECISION: i64 = 0xFFFF;
-const SECOND_DIGITS: i64 = 6;
-const LENGTH_MAX: i64 = 10 << 20;
-const PRECISION_MAX: i64 = 1_000;
-const DIGITS_MAX: u8 = 38;
-
-/// The type and modifier of a name with arguments, such as `varchar(20)`. None if the type takes no arguments.
-fn with_arguments(kind: &Type, arguments: &[i64]) -> Option<Result<(Type, Option<i32>), String>> {
-    let wrong = |form: &str| Some(Err(format!("the modifier of type {kind} is invalid: give {form}")));
-    let modifier = match (kind, arguments) {
-        (_, []) => return Some(Ok((kind.clone(), None))),
-        (Type::Varchar | Type::Char, [length @ 1..=LENGTH_MAX]) => length + HEADER,
-        (Type::Varchar | Type::Char, _) => return wrong(&format!("a length of 1 to {LENGTH_MAX}")),
-        (Type::Numeric, &[digits]) => return with_arguments(kind, &[digits, 0]),
-        (Type::Numeric, &[digits @ 1..=PRECISION_MAX, scale]) if scale.saturating_abs() <= PRECISION_MAX => {
-            if digits <= DIGITS_MAX.into() && (0..=digits).contains(&scale) {
-                return Some(Ok((Type::Decimal(digits as u8, scale as u8), None)));
-            }
-            ((digits << 16) | (scale & SCALE_MASK)) + HEADER
-        }
-        (Type::Numeric, _) => {
-            return wrong(&format!("1 to {PRECISION_MAX} digits, and a scale within ±{PRECISION_MAX}"));
-        }
-        (Type::Time | Type::Timestamp | Type::Timestamptz, &[digits @ (0..)]) => digits.min(SECOND_DIGITS),
-        (Type::Interval, &[digits @ (0..)]) => (ALL_FIELDS << 16) | digits.min(SECOND_DIGITS),
-        (Type::Time | Type::Timestamp | Type::Timestamptz | Type::Interval, _) => {
-            return wrong(&format!("a precision of 0 to {SECOND_DIGITS}"));
-        }
-        _ => return None,
-    };
-    Some(Ok((kind.clone(), Some(modifier as i32))))
-}
-
-/// The modifier of `interval FIRST to LAST(precision)`.
-///
-/// # Errors
-/// If SQL has no such interval.
-fn interval_modifier(first: &str, last: &str, precision: Option<i64>) -> Result<i32, String> {
-    let place = |name| FIELDS.iter().position(|field| field.0 == name);
-    let fields = match (place(first), place(last), precision) {
-        (Some(first @ ..2), Some(last @ ..2), None)
-        | (Some(first @ 2..), Some(last), None)
-        | (Some(first @ 2..), Some(last @ 5), Some(0..))
-            if first <= last =>
-        {
-            &FIELDS[first..=last]
-        }
-        _ => {
-            return Err(
-                "the fields of the interval are invalid: give some such as day to second(3)".to_owned()
-            );
-        }
-    };
-    let mask: i64 = fields.iter().map(|(_, bit)| 1 << bit).sum();
-    Ok(((mask << 16) | precision.map_or(ANY_PRECISION, |digits| digits.min(SECOND_DIGITS))) as i32)
 }
