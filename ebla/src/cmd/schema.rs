@@ -39,7 +39,7 @@ pub async fn run(global: &Global, command: Schema) -> anyhow::Result<ExitCode> {
                 change.version,
                 counted(change.misfits, "misfit", "misfits")
             );
-            out.one(&change, || [&[line], &change.examples[..]].concat().join("\n"))?;
+            out.one(&change, || [&[line], &change.examples[..], &change.notes[..]].concat().join("\n"))?;
             if change.misfits > 0 && !args.allow_misfits {
                 return Ok(ExitCode::from(FAILED));
             }

@@ -110,7 +110,12 @@ impl Plan {
         let other = format!(
             "table {name:?} has another schema: see `ebla schema show {name}`, or change it with `ebla schema set`"
         );
-        Ok(match set_schema(client, name, new, options).await {
+        let checked = set_schema(client, name, new, options).await;
+        if let Ok(report) = &checked {
+            // Existing columns keep their types.
+            self.schema = Some(Arc::new(report.schema.clone()));
+        }
+        Ok(match checked {
             Err(error) if error.reason() == Reason::SchemaConflict => Some(other),
             Ok(report) if old.is_some_and(|old| old.version != report.schema.version) => Some(other),
             report => report?.examples.first().filter(|_| self.sets_schema).map(|(key, misfit)| {

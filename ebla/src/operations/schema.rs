@@ -161,6 +161,9 @@ pub struct SchemaChange {
     /// The first 20 misfits.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub examples: Vec<String>,
+    /// The columns that have another type than the declared one, and why.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub notes: Vec<String>,
 }
 
 /// Columns that a sample fits.
@@ -193,7 +196,7 @@ pub async fn show(context: &Context, args: &ShowSchema) -> anyhow::Result<TableS
     let schema = Schema::of(&*context.client.current_table(&args.table).await?)?.ok_or_else(none)?;
     let columns = schema.fields().iter().map(|it| SchemaColumn {
         name: it.name.clone(),
-        r#type: it.kind.to_string(),
+        r#type: it.declared_type(),
         not_null: it.not_null,
     });
     Ok(TableSchema {
@@ -235,6 +238,7 @@ pub async fn set(context: &Context, args: &SetSchema) -> anyhow::Result<SchemaCh
         checked,
         misfits,
         examples,
+        notes: report.notes,
     })
 }
 

@@ -167,7 +167,7 @@ impl Model {
 impl<'a> Record<'a> {
     /// The strings of a text field, up to its limit.
     pub(crate) fn texts(&self, text: usize) -> impl Iterator<Item = Cow<'_, str>> {
-        let may_be_json = self.model.schema.is_none() || self.model.texts[text].leaf.kind == Type::Json;
+        let may_be_json = self.model.schema.is_none() || self.model.texts[text].leaf.kind.is_json();
         let strings = self
             .values_of(&self.model.texts[text].leaf)
             .into_iter()
@@ -229,8 +229,11 @@ fn collect<'v, 'a>(value: &'v Datum<'a>, kind: &Type, path: &[usize], found: &mu
 /// A value as the column of a filter has it.
 pub(crate) fn filter_value(value: &Datum<'_>, kind: &Type) -> Vec<u8> {
     match value {
-        Datum::Text(text) => Datum::Text(text[..text.floor_char_boundary(VALUE_BYTES)].into()).ordered(kind),
+        Datum::Text(text) if !kind.is_number() => {
+            Datum::Text(text[..text.floor_char_boundary(VALUE_BYTES)].into()).ordered(kind)
+        }
         Datum::Bytes(bytes) => Datum::Bytes(bytes[..bytes.len().min(VALUE_BYTES)].into()).ordered(kind),
-        value => value.ordered(kind),
+        // Only a `numeric` can be longer.
+        value => value.ordered(kind).into_iter().take(VALUE_BYTES).collect(),
     }
 }

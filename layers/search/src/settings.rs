@@ -111,7 +111,7 @@ impl Settings {
             all.iter().filter(|leaf| fits(leaf)).map(|leaf| leaf.name.clone()).collect::<Vec<_>>()
         };
         let is_enum = |leaf: &Leaf| schema.is_some_and(|schema| schema.is_enum(&leaf.name));
-        let scalars = names(&|leaf| leaf.kind != Type::Json);
+        let scalars = names(&|leaf| !leaf.kind.is_json());
         let scalar =
             |name: &String| Ok(scalars[find("field that can filter", name.trim(), scalars.iter())?].clone());
         let mut settings = Self {
@@ -121,16 +121,17 @@ impl Settings {
         };
         if choice.texts.is_empty() && choice.facets.is_empty() && choice.filters.is_empty() {
             settings.facet = names(&|leaf| leaf.kind == Type::Boolean || is_enum(leaf));
-            settings.filter =
-                names(&|leaf| !matches!(leaf.kind, Type::Boolean | Type::Text | Type::Json | Type::Bytea));
+            settings.filter = names(&|leaf| {
+                !matches!(leaf.kind.basic(), Type::Boolean | Type::Text | Type::Json | Type::Bytea)
+            });
         }
         settings.filter.retain(|name| !settings.facet.contains(name));
         let language = choice.language.as_deref().unwrap_or("none").to_lowercase();
         let texts = match &choice.texts[..] {
-            [] => &names(&|leaf| leaf.kind == Type::Text && !is_enum(leaf)),
+            [] => &names(&|leaf| leaf.kind.basic() == Type::Text && !is_enum(leaf)),
             given => given,
         };
-        let strings = names(&|leaf| matches!(leaf.kind, Type::Text | Type::Json));
+        let strings = names(&|leaf| matches!(leaf.kind.basic(), Type::Text | Type::Json));
         stemmer(&language)?;
         for text in texts {
             let text = Text::parse(text.trim(), &language, &strings)?;

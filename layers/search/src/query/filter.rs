@@ -180,7 +180,7 @@ fn literal(expr: &Expr, leaf: &Leaf) -> Result<String> {
 /// The encoded values that equal a literal. The range is empty for a number between two values of its type.
 pub(super) fn equal(text: &str, leaf: &Leaf) -> Result<Range<Vec<u8>>> {
     let scale = match leaf.kind {
-        Type::Integer | Type::Bigint => Some(0),
+        Type::Smallint | Type::Integer | Type::Bigint => Some(0),
         Type::Decimal(_, scale) => Some(scale),
         _ => None,
     };
