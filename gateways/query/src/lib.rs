@@ -74,7 +74,7 @@ impl QueryService for Services {
         let columns = answer
             .columns
             .iter()
-            .map(|column| v1::QueryColumn { name: column.name.clone(), r#type: column.kind.name() })
+            .map(|column| v1::QueryColumn { name: column.name.clone(), r#type: column.kind.basic().name() })
             .collect();
         // A change has committed by now, and its caller must learn that.
         let only_reads = answer.changed.is_none() && !answer.columns.is_empty();

@@ -1,26 +1,31 @@
 //! Values as PostgreSQL reads and writes them.
 
-use crate::error::{Result, failed, overflow};
-use ebla_schema::{Datum, Decimal, Type};
+use crate::error::{Failure, Result};
+use ebla_client::Error;
+use ebla_pgtypes::Context;
+use ebla_pgtypes::types::oid_of;
+use ebla_schema::{Datum, Type};
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
-/// The text of a value in a result.
+/// The context of what does not depend on a session.
+pub(crate) static DEFAULTS: LazyLock<Context> = LazyLock::new(Context::default);
+
+/// The text of a value in a result, with the default settings.
 #[must_use]
 pub fn output<'a>(value: &'a Datum<'_>, kind: &Type) -> Cow<'a, str> {
-    match (value, kind) {
-        (Datum::Boolean(value), _) => if *value { "t" } else { "f" }.into(),
-        (Datum::Timestamp(_), _) => value
-            .text(kind)
-            .replace('T', " ")
-            .replace('Z', if *kind == Type::Timestamptz { "+00" } else { "" })
-            .into(),
-        (Datum::Bytes(bytes), _) => format!("\\x{}", hex::encode(bytes)).into(),
-        // PostgreSQL has no arrays of arrays with different lengths. Those are JSON.
-        (Datum::List(items), Type::Array(kind)) if !matches!(**kind, Type::Array(_)) => {
-            array(items.iter().map(|item| (!item.is_null()).then(|| output(item, kind)))).into()
-        }
-        _ => value.text(kind),
+    output_in(value, kind, &DEFAULTS).unwrap_or_else(|_| value.text(kind))
+}
+
+/// The same with the settings of a session. What drivers see as `json` is JSON, such as a struct.
+///
+/// # Errors
+/// If the value is not valid for the type.
+pub fn output_in<'a>(value: &'a Datum<'_>, kind: &Type, context: &Context) -> Result<Cow<'a, str>, Error> {
+    if matches!(value, Datum::List(_)) && oid_of(kind) == oid_of(&Type::Json) {
+        return Ok(value.text(kind));
     }
+    Ok(ebla_pgtypes::output(value, kind, context).map_err(Failure::from)?)
 }
 
 /// An array such as `{a,"b c",NULL}`.
@@ -82,33 +87,7 @@ pub(crate) fn without_offset(text: &str) -> &str {
 
 /// Reads a string literal or a parameter.
 pub(crate) fn input(text: &str, kind: &Type) -> Result<Datum<'static>> {
-    let invalid = || {
-        failed("22P02", format!("{:?} {}", text.chars().take(100).collect::<String>(), kind.expectation()))
-    };
-    let trimmed = text.trim();
-    let value = match kind {
-        Type::Text => Datum::parse(text, kind),
-        Type::Bytea if !text.starts_with("\\x") => Some(Datum::Bytes(text.as_bytes().into())),
-        Type::Decimal(..) => return fitted(Decimal::parse(trimmed).ok_or_else(invalid)?, kind),
-        // Drivers add a time or a zone.
-        Type::Date => trimmed.split([' ', 'T']).next().and_then(|day| Datum::parse(day, kind)),
-        Type::Time => trimmed.split(['+', '-']).next().and_then(|time| Datum::parse(time, kind)),
-        Type::Timestamp => Datum::parse(without_offset(trimmed), kind),
-        Type::Struct(_) => Datum::from_json(text, kind),
-        Type::Array(element) => match Datum::from_json(text, kind) {
-            None => {
-                let items = elements(text).ok_or_else(invalid)?.into_iter();
-                Some(Datum::List(
-                    items
-                        .map(|item| item.map_or(Ok(Datum::Null), |item| input(&item, element)))
-                        .collect::<Result<_>>()?,
-                ))
-            }
-            list => list,
-        },
-        _ => Datum::parse(trimmed, kind),
-    };
-    value.map(Datum::into_owned).ok_or_else(invalid)
+    Ok(ebla_pgtypes::input(text, kind, &DEFAULTS)?)
 }
 
 /// Writes a UUID, or those of an array, in lower case with hyphens. Other text stays.
@@ -125,38 +104,7 @@ pub fn canonical_uuids(text: &str) -> String {
 
 /// Converts a value as an assignment or a cast does. Numbers are rounded.
 pub(crate) fn convert(value: Datum<'static>, from: &Type, to: &Type) -> Result<Datum<'static>> {
-    let is_exact = to.is_number() && *to != Type::Double;
-    match (value, from, to) {
-        (value, ..) if from == to || value.is_null() => Ok(value),
-        (Datum::List(items), Type::Array(from), Type::Array(to)) => {
-            Ok(Datum::List(items.into_iter().map(|item| convert(item, from, to)).collect::<Result<_>>()?))
-        }
-        (Datum::Integer(number), ..) if is_exact => fitted(Decimal(number.into(), 0), to),
-        (Datum::Decimal(number), ..) if is_exact => fitted(number, to),
-        (Datum::Double(number), ..) if is_exact => {
-            let number = if matches!(to, Type::Decimal(..)) { number } else { number.round_ties_even() };
-            let exact =
-                Decimal::parse(&number.to_string()).or_else(|| Decimal::parse(&format!("{number:.38}")));
-            fitted(exact.ok_or_else(overflow)?, to)
-        }
-        (Datum::Text(text), ..) => input(&text, to),
-        (Datum::Boolean(value), _, Type::Text) => input(&value.to_string(), to),
-        (value, _, Type::Json) => input(&value.json(from), to),
-        (value, ..) => input(&output(&value, from), to),
-    }
-}
-
-fn fitted(number: Decimal, to: &Type) -> Result<Datum<'static>> {
-    let value = match to {
-        Type::Decimal(digits, scale) => {
-            number.rounded(*scale).filter(|number| number.digits() <= *digits).map(Datum::Decimal)
-        }
-        _ => {
-            let whole = number.rounded(0).and_then(|whole| i64::try_from(whole.0).ok());
-            whole.filter(|whole| *to == Type::Bigint || i32::try_from(*whole).is_ok()).map(Datum::Integer)
-        }
-    };
-    value.ok_or_else(overflow)
+    if from == to { Ok(value) } else { Ok(ebla_pgtypes::cast(&value, from, to, &DEFAULTS)?) }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use crate::syntax::quote;
 use crate::table::Table;
 use crate::view::View;
 use ebla_client::v1;
+use ebla_pgtypes::types::Entry;
 use ebla_schema::{Column, Datum, Type};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -46,7 +47,8 @@ pub(super) fn of(name: &str, tables: &[v1::TableSummary]) -> Option<Vec<Json>> {
             .collect(),
         "pg_type" => TYPES
             .iter()
-            .flat_map(|(oid, array, name, ..)| {
+            .filter(|entry| entry.array_oid != 0)
+            .flat_map(|Entry { oid, array_oid: array, name, .. }| {
                 [type_row(*oid, name, 0, *array), type_row(*array, &format!("_{name}"), *oid, 0)]
             })
             .collect(),
@@ -213,21 +215,24 @@ impl Relation {
 
     fn columns(&self, numbers: impl Iterator<Item = usize>) -> Vec<Json> {
         let column = |(number, position): (usize, usize)| {
-            let Column { name, kind, not_null, .. } = &self.columns[number - 1];
+            let Column { name, kind, not_null, modifier: declared, .. } = &self.columns[number - 1];
             let (oid, (digits, scale)) = (
                 oid_of(kind),
                 if let Type::Decimal(digits, scale) = kind { Some((digits, scale)) } else { None }.unzip(),
             );
-            let (data_type, udt_name) = match TYPES.iter().find(|entry| entry.0 == oid || entry.1 == oid) {
-                Some((_, array, name, ..)) if *array == oid => ("ARRAY".to_owned(), Some(format!("_{name}"))),
-                entry => (
-                    format_type(&Datum::Integer(oid.into()), &Datum::Null),
-                    entry.map(|entry| entry.2.to_owned()),
-                ),
-            };
+            let (data_type, udt_name) =
+                match TYPES.iter().find(|entry| entry.oid == oid || entry.array_oid == oid) {
+                    Some(Entry { array_oid, name, .. }) if *array_oid == oid => {
+                        ("ARRAY".to_owned(), Some(format!("_{name}")))
+                    }
+                    entry => (
+                        format_type(&Datum::Integer(oid.into()), &Datum::Null),
+                        entry.map(|entry| entry.name.to_owned()),
+                    ),
+                };
             let row = json!({
                 "attrelid": self.oid, "attname": name, "atttypid": oid, "attstattarget": -1, "attlen": -1, "attnum": number,
-                "atttypmod": modifier(kind), "attstorage": "p", "attcompression": "", "attnotnull": not_null,
+                "atttypmod": declared.map_or(modifier(kind), i64::from), "attstorage": "p", "attcompression": "", "attnotnull": not_null,
                 "attidentity": "", "attgenerated": "", "attislocal": true, "column_name": name, "ordinal_position": position,
                 "is_nullable": if *not_null { "NO" } else { "YES" }, "data_type": data_type, "numeric_precision": digits,
                 "numeric_scale": scale, "udt_name": udt_name,
