@@ -78,8 +78,7 @@ impl Engine {
             options.execution.sort_spill_reservation_bytes = self.query_bytes.min(PARTITION_BYTES) / 8;
             // The output of a fragment may be null where the plan knows better.
             options.execution.skip_physical_aggregate_schema_check = true;
-            // These serve file formats, and would keep filters away from our scans.
-            options.optimizer.enable_leaf_expression_pushdown = false;
+            options.optimizer.max_passes = 1;
             // A partitioned join may leave a partition of its input unread. The dynamic filter of a join below it would
             // wait for that partition.
             options.optimizer.repartition_joins = false;
@@ -95,6 +94,8 @@ impl Engine {
             planners.insert(0, Arc::new(Operators));
             SessionStateBuilder::new()
                 .with_config(config.with_target_partitions(partitions.max(1)))
+                .with_optimizer_rules(crate::optimizer::logical_rules())
+                .with_physical_optimizer_rules(crate::optimizer::physical_rules())
                 .with_query_planner(Arc::new(crate::extensions::Extensions))
                 .with_expr_planners(planners)
                 .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())

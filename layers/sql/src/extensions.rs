@@ -37,6 +37,9 @@ impl ExtensionPlanner for Extensions {
         session: &dyn Session,
         context: &PhysicalPlanningContext,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+        if let Some(node) = node.as_any().downcast_ref::<crate::subqueries::Node>() {
+            return node.physical(inputs, session).map(Some);
+        }
         let Some(set) = node.as_any().downcast_ref::<ProjectSet>() else { return Ok(None) };
         let physical = |expr| planner.create_physical_expr(&expr, logical[0].schema(), session, context);
         let arguments = node.expressions().into_iter().map(physical).collect::<Result<_>>()?;

@@ -16,6 +16,7 @@
 //! | `answer.rs`, `error.rs` | the rows of a statement; its errors |
 //! | `syntax/`, `functions/` | parses and rewrites statements; our functions |
 //! | `run.rs`, `planner.rs` | the tables and timestamp of a statement; its logical plan |
+//! | `subqueries/`, `optimizer/` | subqueries as operators; the rules that rewrite a plan |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
 //! | `table.rs`, `view.rs`, `catalog/` | tables; views; `pg_catalog` |
 //! | `read/`, `fragment/`, `write/` | scans; what runs at a leader; statements that write |
@@ -37,6 +38,7 @@ mod functions;
 pub mod limits;
 mod lookup;
 mod memory;
+mod optimizer;
 mod pages;
 mod planner;
 mod prepared;

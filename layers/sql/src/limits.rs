@@ -73,6 +73,16 @@ pub(crate) const JOINED_VALUES_MAX: usize = 2_000;
 pub(crate) const JOINED_LIST_VALUES_MAX: usize = 250;
 pub(crate) const JOINED_VALUE_BYTES_MAX: usize = 300;
 
+/// The results of a subquery that are kept for equal outer values, and those in one batch. Beyond it, the subquery
+/// runs again and batches get shorter.
+pub(crate) const SUBQUERY_RESULT_BYTES: usize = 4 << 20;
+
+/// The nodes of an expression that the optimizer copies. Nested copies would grow exponentially.
+pub(crate) const COPIED_NODES_MAX: usize = 1_000;
+
+/// Conditions that the optimizer derives from the equalities of a join. They only narrow its scans.
+pub(crate) const DERIVED_CONDITIONS_MAX: usize = 256;
+
 /// Rows that a scan reads in the time of one call.
 pub(crate) const ROWS_PER_RANGE: usize = 1_000;
 

@@ -192,12 +192,14 @@ impl Run {
     /// Sizes only improve the plan of a join, so a failure is no error.
     async fn estimate_sizes(&mut self) {
         let admin = self.reading.client.with_timeout(ESTIMATE_TIMEOUT).admin();
-        for relation in self.relations.values_mut().flatten() {
-            let Relation::Table(table) = relation else { continue };
+        let admin = &admin;
+        let estimates = self.relations.values_mut().flatten().map(|relation| async move {
+            let Relation::Table(table) = relation else { return };
             let Ok(described) = admin.describe_table(&table.name).await else { return };
             Arc::make_mut(table).rows_estimate =
                 described.table.and_then(|summary| summary.rows_estimate.try_into().ok());
-        }
+        });
+        futures::future::join_all(estimates.collect::<Vec<_>>()).await;
     }
 
     /// Chooses a timestamp that is above every acknowledged write of its tables, unless it has one.
@@ -294,12 +296,14 @@ impl Run {
         Box::pin(async move {
             let plan = self.optimize(&plan)?;
             let plan = if self.reading.pushes_down { push_down(plan)? } else { plan };
+            let plan = crate::optimizer::finish(plan)?;
             // A serial plan keeps the order of the keys.
             let is_parallel = plan.exists(|node| {
                 Ok(matches!(node, LogicalPlan::Join(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)))
             })?;
             let holds_rows = is_parallel
                 || plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(sort) if sort.fetch.is_none())))?;
+            let is_parallel = is_parallel && !crate::optimizer::must_be_serial(&plan);
             let mut state = self.state(is_parallel);
             if is_parallel && !plan.exists(|node| Ok(sees_order(node)))? {
                 state.config_mut().set_extension(Arc::new(AnyOrder));

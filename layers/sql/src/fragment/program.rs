@@ -4,6 +4,7 @@ use super::decoder::{Counts, Decoder, Records};
 use super::{Fragment, Term};
 use crate::arrays::batch;
 use crate::error::{Result, unsupported};
+use crate::optimizer::effects::{lazy_condition, lazy_value};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Field, Schema as ArrowSchema, SchemaRef};
 use datafusion::common::DFSchema;
@@ -36,8 +37,14 @@ impl Program {
         let decoder = Decoder::new(fragment.layout.clone(), schema, |name| names.contains(name));
         let (input, props) = (DFSchema::try_from(Arc::clone(&decoder.output))?, ExecutionProps::new());
         let mut filters = exprs
-            .iter()
-            .map(|expr| create_physical_expr(expr, &input, &props, &Default::default()))
+            .into_iter()
+            .enumerate()
+            .map(
+                |(place, expr)| {
+                    if place < fragment.filters.len() { lazy_condition(expr) } else { lazy_value(expr) }
+                },
+            )
+            .map(|expr| create_physical_expr(&expr?, &input, &props, &Default::default()))
             .collect::<Result<Vec<_>, _>>()?;
         let computed = filters.split_off(fragment.filters.len());
         let fields = computed

@@ -68,6 +68,16 @@ impl Source {
             .filter(|source| source.table.runs_fragments() && source.decided.is_none())
     }
 
+    /// The rows of its table, roughly.
+    pub(crate) fn rows(&self) -> usize {
+        rows(&self.table)
+    }
+
+    /// The same for the keys that these conditions name, if they name whole keys or prefixes.
+    pub(crate) fn rows_in_ranges(&self, conditions: &[Expr]) -> Option<usize> {
+        rows_in_ranges(&self.table, conditions)
+    }
+
     fn pushed(&self, filter: &Expr) -> Option<Term> {
         Term::of(filter).filter(|_| self.table.runs_fragments() && self.reading.pushes_down)
     }
@@ -167,23 +177,30 @@ pub(crate) fn guard_limits(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Execu
     visit(plan, false, false).data()
 }
 
-/// The rows of a scan, roughly. The smaller side of a join is read first, and held in memory.
+fn rows(table: &Table) -> usize {
+    table.rows_estimate.filter(|rows| *rows > 0).unwrap_or(ROWS_ASSUMED)
+}
+
+fn rows_in_ranges(table: &Table, conditions: &[Expr]) -> Option<usize> {
+    let ranges = table.has_keys().then(|| key_ranges(table, conditions))?;
+    if ranges.iter().all(|range| range.only_key().is_some()) {
+        return Some(ranges.len());
+    }
+    let is_prefix = |range: &KeyRange| *range == KeyRange::prefix(range.start().clone());
+    (ranges.iter().all(is_prefix) && ranges != key_ranges(table, &[]))
+        .then(|| ranges.len() * rows(table).isqrt())
+}
+
+/// The rows of a scan, roughly.
 fn estimate(Scan { table, conditions, fragment, .. }: &Scan) -> usize {
-    let (rows, ranges) =
-        (table.rows_estimate.filter(|rows| *rows > 0).unwrap_or(ROWS_ASSUMED), key_ranges(table, conditions));
-    let rows = match &ranges[..] {
-        _ if fragment.filters.is_empty() => rows,
-        _ if !table.has_keys() => rows / SELECTIVITY,
-        ranges if ranges.iter().all(|range| range.only_key().is_some()) => ranges.len(),
-        ranges
-            if ranges.iter().all(|range| *range == KeyRange::prefix(range.start().clone()))
-                && !ranges[0].start().is_empty() =>
-        {
-            (ranges.len() * rows.isqrt()).min(rows / SELECTIVITY)
-        }
-        _ => rows / SELECTIVITY,
-    };
-    1 + rows
+    let kept = rows(table) / if fragment.filters.is_empty() { 1 } else { SELECTIVITY };
+    1 + rows_in_ranges(table, conditions).map_or(kept, |named| named.min(kept))
+}
+
+impl Scan {
+    pub(crate) fn into_plan(self) -> Arc<dyn ExecutionPlan> {
+        ScanExec::of(self)
+    }
 }
 
 impl DisplayAs for ScanExec {

@@ -1,9 +1,37 @@
-//! Subqueries and lateral joins.
+//! Subqueries and lateral joins. DataFusion never sees one.
+//!
+//! A subquery of a simple shape becomes a join. Any other becomes a *subplan*, which is planned once and runs for
+//! each outer row. Its outer references are *parameters*. A plan with parameters must be serial.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `lowering.rs`, `lifting.rs` | takes the subqueries out of each kind of node; out of an expression |
+//! | `joins.rs` | the shapes that become joins |
+//! | `parameter.rs` | outer references and parameters |
+//! | `node.rs`, `exec.rs` | the operators in a logical and in a physical plan |
+//! | `apply.rs`, `lateral.rs` | runs a subplan for a value; for rows |
+//! | `caching.rs`, `cache.rs` | finds the parts of a subplan that never change; keeps their rows |
+
+mod apply;
+mod cache;
+mod caching;
+mod exec;
+mod joins;
+mod lateral;
+mod lifting;
+mod lowering;
+mod node;
+mod parameter;
+
+pub(crate) use caching::add_caches;
+pub(crate) use node::Node;
+pub(crate) use parameter::has_parameter;
 
 use crate::error::Result;
 use datafusion::logical_expr::LogicalPlan;
 
 /// Turns the subqueries of a bound plan into operators. It runs before DataFusion's analyzer.
 pub(crate) fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
-    Ok(plan) // SKELETON
+    let mut lowering = lowering::Lowering::default();
+    Ok(plan.transform_up_with_subqueries(|node| lowering.visit(node))?.data)
 }

@@ -1,0 +1,103 @@
+//! Keeps errors out of operands that are not reached.
+//!
+//! DataFusion evaluates both operands of `AND` and `OR` for a whole batch. Only `CASE` skips rows, so
+//! `x <> 0 AND 1 / x > 0` becomes a `CASE`.
+
+use super::trees::{contains, rewrite_exprs, size};
+use crate::limits::COPIED_NODES_MAX;
+use crate::typed::routine::{Action, Routine};
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit, when};
+use ebla_pgtypes::{Coercion, coercion};
+
+/// Functions and operators that accept all arguments, unless their result overflows.
+const TOTAL: &str = "+ - * || ~~ !~~ ~~* !~~* = <> < <= > >= -> ->> abs add coalesce get_field length lower \
+    multiply subtract upper";
+
+/// Whether an expression can fail for another reason than an overflow.
+pub(crate) fn may_fail(expr: &Expr) -> bool {
+    contains(expr, |part| match (Routine::of(part), part) {
+        (Some((Routine { action: Action::Key, .. }, _)), _) => false,
+        (Some((Routine { action: Action::Cast, types, result, .. }, _)), _) => {
+            types.iter().any(|from| coercion(from, result) != Some(Coercion::Implicit))
+        }
+        (_, Expr::ScalarFunction(call)) => {
+            !call.args.is_empty() && !TOTAL.split(' ').any(|it| it == call.name())
+        }
+        _ => false,
+    })
+}
+
+/// Whether an expression can fail at all.
+pub(super) fn has_call(expr: &Expr) -> bool {
+    contains(expr, |part| matches!(part, Expr::ScalarFunction(call) if !call.args.is_empty()))
+}
+
+pub(super) fn short_circuit(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    match node {
+        // A fragment does this at the leader.
+        LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
+        LogicalPlan::Filter(_) => node.map_expressions(|expr| lazy_condition(expr).map(Transformed::yes)),
+        LogicalPlan::Join(mut join) => {
+            join.filter = join.filter.map(lazy_condition).transpose()?;
+            rewrite_exprs(LogicalPlan::Join(join), value).data().map(Transformed::yes)
+        }
+        _ => rewrite_exprs(node, value),
+    }
+}
+
+/// An expression that is true for the same rows, and evaluates only the operands that it needs.
+pub(crate) fn lazy_condition(expr: Expr) -> Result<Expr> {
+    test(expr, true)
+}
+
+/// The same for an expression whose value counts.
+pub(crate) fn lazy_value(expr: Expr) -> Result<Expr> {
+    value(expr).data()
+}
+
+/// Whether it is an `AND` or an `OR` in which a later operand can fail.
+fn is_eager(expr: &Expr) -> bool {
+    matches!(expr, Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right })
+        if has_call(right) || is_eager(left))
+}
+
+fn value(expr: Expr) -> Result<Transformed<Expr>> {
+    match expr {
+        Expr::Case(mut case) if case.expr.is_none() => {
+            for (condition, result) in &mut case.when_then_expr {
+                **condition = lazy_condition(std::mem::take(condition))?;
+                **result = lazy_value(std::mem::take(result))?;
+            }
+            case.else_expr = case.else_expr.map(|rest| lazy_value(*rest).map(Box::new)).transpose()?;
+            Ok(Transformed::yes(Expr::Case(case)))
+        }
+        _ if is_eager(&expr) && !expr.is_volatile() => {
+            let expr = operands(expr)?.data;
+            if size(&expr) > COPIED_NODES_MAX {
+                return Ok(Transformed::yes(expr));
+            }
+            let (is_true, is_false) = (test(expr.clone(), true)?, test(expr, false)?);
+            when(is_true, lit(true)).when(is_false, lit(false)).end().map(Transformed::yes)
+        }
+        _ => expr.map_children(value),
+    }
+}
+
+/// Rewrites what lies below a tree of `AND` and `OR`.
+fn operands(expr: Expr) -> Result<Transformed<Expr>> {
+    if is_eager(&expr) { expr.map_children(operands) } else { value(expr) }
+}
+
+/// An expression that is true where this one has the wanted value, and false or NULL elsewhere.
+fn test(expr: Expr, wanted: bool) -> Result<Expr> {
+    match (is_eager(&expr), expr) {
+        (true, Expr::BinaryExpr(BinaryExpr { left, op, right })) => {
+            let (left, right) = (test(*left, wanted)?, test(*right, wanted)?);
+            let needs_both = (op == Operator::And) == wanted;
+            if needs_both { when(left, right).end() } else { when(left, lit(true)).otherwise(right) }
+        }
+        (_, expr) => lazy_value(expr).map(|expr| if wanted { expr } else { Expr::Not(Box::new(expr)) }),
+    }
+}

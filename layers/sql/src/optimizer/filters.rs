@@ -1,0 +1,155 @@
+//! Moves conditions towards the scans. A volatile condition stays where it is.
+
+use super::effects::{has_call, may_fail};
+use super::simplify::{never_holds, simplified};
+use super::trees::{columns, contains, filter, is_on, size, substitute};
+use crate::limits::COPIED_NODES_MAX;
+use crate::subqueries::{Node, has_parameter};
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::{DFSchema, DFSchemaRef, HashSet, Result};
+use datafusion::logical_expr::utils::split_conjunction_owned;
+use datafusion::logical_expr::{
+    Aggregate, Distinct, EmptyRelation, Expr, LogicalPlan, MaterializedCtePlan, TableProviderFilterPushDown,
+    TableScan, cast, lit,
+};
+use std::sync::Arc;
+
+/// The rows of a plan for which all conditions hold. None of them is volatile.
+pub(super) fn push(plan: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPlan> {
+    match plan {
+        LogicalPlan::Filter(node) => {
+            let (kept, mut own): (Vec<_>, Vec<_>) =
+                split_conjunction_owned(node.predicate).into_iter().partition(Expr::is_volatile);
+            own.extend(conditions);
+            settle(push(Arc::unwrap_or_clone(node.input), own)?, kept)
+        }
+        LogicalPlan::Join(node) => super::joins::push(node, conditions),
+        LogicalPlan::TableScan(node) if node.fetch.is_none() => scan(node, conditions),
+        LogicalPlan::Distinct(Distinct::All(input)) if input.schema().fields().is_empty() => push(
+            datafusion::logical_expr::LogicalPlanBuilder::from(input).limit(0, Some(1))?.build()?,
+            conditions,
+        ),
+        LogicalPlan::Distinct(Distinct::All(input)) => {
+            let groups = columns(input.schema());
+            push(LogicalPlan::Aggregate(Aggregate::try_new(input, groups, Vec::new())?), conditions)
+        }
+        node => {
+            let (mut kept, mut moved) = (Vec::new(), vec![Vec::new(); node.inputs().len()]);
+            for condition in conditions {
+                match on_inputs(&node, &condition) {
+                    Some(parts) => moved.iter_mut().zip(parts).for_each(|(all, part)| all.extend(part)),
+                    None => kept.push(condition),
+                }
+            }
+            let mut moved = moved.into_iter();
+            let visit = |input| push(input, moved.next().unwrap_or_default()).map(Transformed::yes);
+            settle(with_all_groups(node.map_children(visit)?.data)?, kept)
+        }
+    }
+}
+
+/// What replaces a condition above a node, for each of its inputs. None if it cannot move.
+fn on_inputs(node: &LogicalPlan, condition: &Expr) -> Option<Vec<Option<Expr>>> {
+    let inlined = |values: &[Expr]| inlined(condition, node.schema(), values);
+    let same_if = |moves: bool| moves.then(|| vec![Some(condition.clone())]);
+    let reads_only =
+        |allowed: &[Expr]| !contains(condition, |it| it.try_as_col().is_some() && !allowed.contains(it));
+    match node {
+        LogicalPlan::Projection(node) => Some(vec![Some(inlined(&node.expr)?)]),
+        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
+            node.inputs().iter().map(|input| inlined(&columns(input.schema())).map(Some)).collect()
+        }
+        // Without groups, and for an empty grouping set, an aggregate has a row even if its input has none.
+        LogicalPlan::Aggregate(node) => match &node.group_expr[..] {
+            [] | [Expr::GroupingSet(_), ..] => None,
+            groups if reads_only(columns(&node.schema).get(..groups.len())?) => Some(vec![Some(inlined(groups)?)]),
+            _ => None,
+        },
+        LogicalPlan::Sort(node) => same_if(node.fetch.is_none()),
+        LogicalPlan::Window(node) => same_if(node.window_expr.iter().all(|call| {
+            matches!(call.clone().unalias(), Expr::WindowFunction(call) if reads_only(&call.params.partition_by))
+        })),
+        LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(_)) => Some(vec![None, Some(condition.clone())]),
+        LogicalPlan::Extension(extension) => same_if(match Node::of(node) {
+            Some(node) => is_on(condition, node.outer()?.schema()),
+            None => {
+                let own = extension.node.prevent_predicate_push_down_columns();
+                let is_own = |part: &Expr| part.try_as_col().is_some_and(|column| own.contains(&column.name));
+                node.inputs().len() == 1 && condition.any_column_refs() && !contains(condition, is_own)
+            }
+        }),
+        _ => None,
+    }
+}
+
+fn inlined(condition: &Expr, schema: &DFSchema, values: &[Expr]) -> Option<Expr> {
+    let is_small = |result: &Expr| size(result) <= COPIED_NODES_MAX.max(size(condition));
+    substitute(condition.clone(), schema, values)
+        .ok()
+        .filter(|result| !result.is_volatile() && is_small(result))
+}
+
+/// DataFusion drops a group key that seems to depend on the others, and it derives wrong dependencies from nested
+/// aggregates. It leaves a key alone that is cast to its own type.
+fn with_all_groups(node: LogicalPlan) -> Result<LogicalPlan> {
+    let has_groups = |it: &LogicalPlan| matches!(it, LogicalPlan::Aggregate(it) if !it.group_expr.is_empty());
+    match node {
+        LogicalPlan::Aggregate(node)
+            if node.group_expr.len() > 1 && super::trees::any_node(&node.input, has_groups) =>
+        {
+            let groups =
+                node.group_expr.into_iter().zip(node.schema.iter()).map(|(group, (table, field))| {
+                    cast(group.unalias(), field.data_type().clone())
+                        .alias_qualified(table.cloned(), field.name())
+                });
+            Aggregate::try_new(node.input, groups.collect(), node.aggr_expr).map(LogicalPlan::Aggregate)
+        }
+        other => Ok(other),
+    }
+}
+
+/// Simplifies conditions, and puts those first that cannot fail.
+pub(super) fn arranged(conditions: Vec<Expr>, schema: &DFSchemaRef) -> Result<Vec<Expr>> {
+    let (mut all, mut seen) = (Vec::new(), HashSet::new());
+    for condition in conditions {
+        all.extend(split_conjunction_owned(simplified(condition, schema)?));
+    }
+    all.retain(|it| *it != lit(true) && (it.is_volatile() || seen.insert(it.clone())));
+    all.sort_by_cached_key(|condition| (may_fail(condition), has_call(condition)));
+    Ok(all)
+}
+
+/// Applies conditions above a plan.
+pub(super) fn settle(plan: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPlan> {
+    let conditions = arranged(conditions, plan.schema())?;
+    if conditions.iter().any(never_holds) { Ok(no_rows(plan.schema())) } else { filter(plan, conditions) }
+}
+
+fn no_rows(schema: &DFSchemaRef) -> LogicalPlan {
+    LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: false, schema: Arc::clone(schema) })
+}
+
+/// No rule may change the conditions of a scan afterwards: it has promised to apply exactly these.
+fn scan(mut node: TableScan, conditions: Vec<Expr>) -> Result<LogicalPlan> {
+    use TableProviderFilterPushDown::{Exact, Inexact, Unsupported};
+    let conditions = arranged(conditions, &node.projected_schema)?;
+    if conditions.iter().any(never_holds) {
+        return Ok(no_rows(&node.projected_schema));
+    }
+    let support = node.source.supports_filters_pushdown(&conditions.iter().collect::<Vec<_>>())?;
+    let mut kept: Vec<Expr> = Vec::new();
+    for (condition, support) in conditions.into_iter().zip(support) {
+        // A condition that may fail must not overtake one that may guard it.
+        let overtakes =
+            !kept.is_empty() && may_fail(&condition) && (support == Exact || has_parameter(&condition));
+        match if overtakes { Unsupported } else { support } {
+            Exact => node.filters.push(condition),
+            Inexact => {
+                node.filters.push(condition.clone());
+                kept.push(condition);
+            }
+            Unsupported => kept.push(condition),
+        }
+    }
+    filter(LogicalPlan::TableScan(node), kept)
+}

@@ -1,0 +1,143 @@
+//! The rules that rewrite a plan. None may change an answer, so each is listed here, and runs once.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `filters.rs`, `joins.rs` | moves conditions towards the scans; through joins |
+//! | `join_order.rs`, `estimates.rs` | the order and the sides of joins; the sizes of plans |
+//! | `simplify.rs`, `effects.rs` | simplifies conditions; keeps errors out of operands that are not reached |
+//! | `sequence.rs` | keeps the order of subqueries and of `UNION ALL` |
+//! | `trees.rs` | searches, rewrites and builds plans |
+//!
+//! These rules of DataFusion are left out, besides those that serve only files or exact statistics:
+//!
+//! | Rule | Why |
+//! |---|---|
+//! | those for subqueries | see `subqueries/` |
+//! | `PushDownFilter` | It moves conditions below aggregates without groups, and copies volatile and failing ones. |
+//! | `EliminateJoin`, `EliminateDuplicatedExpr`, those for `DISTINCT` | They trust functional dependencies, which are wrong after some aggregates, or know aggregates by name. |
+//! | `EliminateCrossJoin`, `EliminateOuterJoin`, `JoinSelection` | `joins.rs` does their work. |
+//! | `ProjectionPushdown` | It evaluates parts of a join's condition for rows that never reach them. |
+//! | `TopKAggregation`, `LimitPushPastWindows` | They drop rows early, by assumptions about DataFusion's own functions. |
+
+pub(crate) mod effects;
+mod estimates;
+mod filters;
+mod join_order;
+mod joins;
+mod sequence;
+pub(crate) mod simplify;
+pub(crate) mod trees;
+
+pub(crate) use sequence::must_be_serial;
+
+use crate::subqueries::{Node, add_caches};
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
+use datafusion::common::{Column, Result};
+use datafusion::logical_expr::{Limit, LogicalPlan};
+use datafusion::optimizer::{self as logical, OptimizerConfig, OptimizerRule};
+use datafusion::physical_optimizer::{self as physical, PhysicalOptimizerRule};
+use std::sync::Arc;
+use trees::{any_node, project};
+
+pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
+    vec![
+        Arc::new(logical::simplify_expressions::SimplifyExpressions::new()),
+        Arc::new(Rule("distinct_on", distinct_on)),
+        Arc::new(Rule("place_conditions", |plan, _| filters::push(plan, Vec::new()))),
+        Arc::new(logical::eliminate_limit::EliminateLimit::new()),
+        Arc::new(logical::propagate_empty_relation::PropagateEmptyRelation::new()),
+        // A second run would add `=` to keys that match NULL with NULL.
+        Arc::new(logical::extract_equijoin_predicate::ExtractEquijoinPredicate::new()),
+        Arc::new(Rule("push_limits", push_limits)),
+        Arc::new(logical::optimize_projections::OptimizeProjections::new()),
+        Arc::new(Rule("drop_unused_subqueries", |plan, _| plan.transform_down(drop_unused).data())),
+        Arc::new(Rule("share_subexpressions", share_subexpressions)),
+        Arc::new(logical::optimize_projections::OptimizeProjections::new()),
+    ]
+}
+
+pub(crate) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
+    vec![
+        Arc::new(sequence::KeepOrder::Before),
+        Arc::new(physical::output_requirements::OutputRequirements::new_add_mode()),
+        Arc::new(physical::limited_distinct_aggregation::LimitedDistinctAggregation::new()),
+        Arc::new(physical::ensure_requirements::EnsureRequirements::new()),
+        Arc::new(physical::combine_partial_final_agg::CombinePartialFinalAggregate::new()),
+        Arc::new(physical::update_aggr_exprs::OptimizeAggregateOrder::new()),
+        Arc::new(physical::output_requirements::OutputRequirements::new_remove_mode()),
+        Arc::new(sequence::KeepOrder::After),
+        Arc::new(physical::limit_pushdown::LimitPushdown::new()),
+        Arc::new(physical::ensure_coop::EnsureCooperative::new()),
+        Arc::new(physical::filter_pushdown::FilterPushdown::new_post_optimization()),
+    ]
+}
+
+/// The last steps before the physical plan. They would hide conditions from any other.
+pub(crate) fn finish(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let plan = if repeats(&plan) { add_caches(plan)? } else { plan };
+    plan.transform_up(effects::short_circuit).data()
+}
+
+/// A name, and a rewrite of the whole plan.
+#[derive(Debug)]
+struct Rule(&'static str, fn(LogicalPlan, &dyn OptimizerConfig) -> Result<LogicalPlan>);
+
+impl OptimizerRule for Rule {
+    fn name(&self) -> &str {
+        self.0
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        self.1(plan, config).map(Transformed::yes)
+    }
+}
+
+/// Whether a subplan runs for each outer row.
+fn repeats(plan: &LogicalPlan) -> bool {
+    any_node(plan, |node| Node::of(node).is_some_and(Node::repeats))
+}
+
+fn distinct_on(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
+    let rule = logical::replace_distinct_aggregate::ReplaceDistinctWithAggregate::new();
+    let is_on =
+        |node: &LogicalPlan| matches!(node, LogicalPlan::Distinct(datafusion::logical_expr::Distinct::On(_)));
+    plan.transform_up(
+        |node| if is_on(&node) { rule.rewrite(node, config) } else { Ok(Transformed::no(node)) },
+    )
+    .data()
+}
+
+/// A subquery is not evaluated for rows beyond the limit.
+fn push_limits(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
+    let push = |node: LogicalPlan| {
+        if let LogicalPlan::Limit(limit) = &node
+            && let Some(apply) = Node::of(&limit.input)
+            && let (Some(_), Some(outer)) = (apply.column(), apply.outer())
+        {
+            let limit = Limit { input: Arc::new(outer.clone()), ..limit.clone() };
+            return apply.with_outer(LogicalPlan::Limit(limit)).map(Transformed::yes);
+        }
+        logical::push_down_limit::PushDownLimit::new().rewrite(node, config)
+    };
+    plan.transform_down(push).data()
+}
+
+/// Nor is it evaluated for a column that nothing reads.
+fn drop_unused(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if let LogicalPlan::Projection(projection) = &node
+        && let Some(apply) = Node::of(&projection.input)
+        && let (Some(column), Some(outer)) = (apply.column().map(Column::from_name), apply.outer())
+        && !projection.expr.iter().any(|expr| expr.column_refs().contains(&column))
+    {
+        return Ok(Transformed::yes(drop_unused(project(outer.clone(), projection.expr.clone())?)?.data));
+    }
+    Ok(Transformed::no(node))
+}
+
+/// In a subplan, the new projections would separate the conditions on parameters from their cache.
+fn share_subexpressions(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
+    if repeats(&plan) {
+        return Ok(plan);
+    }
+    logical::common_subexpr_eliminate::CommonSubexprEliminate::new().rewrite(plan, config).data()
+}

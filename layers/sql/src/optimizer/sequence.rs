@@ -1,0 +1,133 @@
+//! Keeps the order of subqueries and of `UNION ALL`, on which users of PostgreSQL rely.
+//!
+//! DataFusion drops a sort that no operator requires, and runs the inputs of a union at the same time.
+
+use super::trees::any_node;
+use datafusion::common::Result;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties as _, Partitioning, PlanProperties,
+};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::fmt;
+use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// Whether a plan has parameters, or an operator that sees the order of a subquery or of a function's rows.
+pub(crate) fn must_be_serial(plan: &LogicalPlan) -> bool {
+    let sorts = |plan: &LogicalPlan| any_node(plan, |node| matches!(node, LogicalPlan::Sort(_)));
+    let mut top = plan;
+    while let LogicalPlan::Projection(_) | LogicalPlan::Limit(_) | LogicalPlan::SubqueryAlias(_) = top {
+        top = top.inputs()[0];
+    }
+    super::repeats(plan)
+        || top.inputs().into_iter().any(sorts)
+        || !any_node(plan, |node| matches!(node, LogicalPlan::TableScan(_)))
+}
+
+/// The steps before and after DataFusion places the sorts of a serial plan.
+#[derive(Debug)]
+pub(super) enum KeepOrder {
+    Before,
+    After,
+}
+
+impl PhysicalOptimizerRule for KeepOrder {
+    fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+        if config.execution.target_partitions > 1 {
+            return Ok(plan);
+        }
+        let replacement = |node: &Plan| match self {
+            Self::Before if node.is::<UnionExec>() => Some(Sequence::of(Arc::clone(node), None)),
+            Self::Before => {
+                Some(Sequence::of(Arc::clone(node), Some(node.downcast_ref::<SortExec>()?.expr().clone())))
+            }
+            Self::After => node
+                .downcast_ref::<Sequence>()
+                .filter(|it| it.order.is_some())
+                .map(|it| Arc::clone(&it.input)),
+        };
+        plan.transform_up(|node| Ok(replacement(&node).map_or(Transformed::no(node), Transformed::yes)))
+            .data()
+    }
+
+    fn name(&self) -> &str {
+        "KeepOrder"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// Reads the partitions of its input one after the other.
+#[derive(Debug)]
+struct Sequence {
+    input: Plan,
+    /// What it requires of its input, which then has one partition.
+    order: Option<LexOrdering>,
+    properties: Arc<PlanProperties>,
+}
+
+impl Sequence {
+    fn of(input: Plan, order: Option<LexOrdering>) -> Plan {
+        let columns = EquivalenceProperties::new_with_orderings(input.schema(), order.clone());
+        let one = Partitioning::UnknownPartitioning(1);
+        let properties =
+            Arc::new(PlanProperties::new(columns, one, EmissionType::Incremental, Boundedness::Bounded));
+        Arc::new(Self { input, order, properties })
+    }
+}
+
+impl DisplayAs for Sequence {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for Sequence {
+    fn name(&self) -> &str {
+        "Sequence"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        vec![&self.input]
+    }
+
+    fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
+        vec![self.order.clone().map(Into::into)]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, mut inputs: Vec<Plan>) -> Result<Plan> {
+        Ok(Self::of(inputs.swap_remove(0), self.order.clone()))
+    }
+
+    fn execute(&self, _: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (input, partitions) =
+            (Arc::clone(&self.input), self.input.output_partitioning().partition_count());
+        let parts =
+            stream::iter(0..partitions).map(move |partition| input.execute(partition, Arc::clone(&task)));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), parts.try_flatten())))
+    }
+}

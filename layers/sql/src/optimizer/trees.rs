@@ -1,0 +1,133 @@
+//! Searches, rewrites and builds expressions and logical plans.
+
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
+use datafusion::common::{DFSchema, JoinConstraint, JoinType, NullEquality, Result};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction};
+use datafusion::logical_expr::{
+    BinaryExpr, EmptyRelation, Expr, Filter, Join, LogicalPlan, Operator, Projection, binary_expr,
+};
+use std::sync::Arc;
+
+/// Whether any part of an expression passes a test.
+pub(crate) fn contains(expr: &Expr, test: impl Fn(&Expr) -> bool) -> bool {
+    matches!(expr.exists(|part| Ok(test(part))), Ok(true))
+}
+
+pub(crate) fn any_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) -> bool {
+    matches!(plan.exists(|node| Ok(test(node))), Ok(true))
+}
+
+/// Whether an expression of the node itself passes a test.
+pub(crate) fn has_expr(node: &LogicalPlan, test: impl Fn(&Expr) -> bool) -> bool {
+    use TreeNodeRecursion::{Continue, Stop};
+    matches!(node.apply_expressions(|expr| Ok(if test(expr) { Stop } else { Continue })), Ok(Stop))
+}
+
+/// Whether an expression needs no other columns than these.
+pub(crate) fn is_on(expr: &Expr, schema: &DFSchema) -> bool {
+    !contains(expr, |part| part.try_as_col().is_some_and(|column| !schema.has_column(column)))
+}
+
+/// Whether the rows of a plan have the order of an `ORDER BY`.
+pub(crate) fn is_sorted(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Sort(_) => true,
+        LogicalPlan::Aggregate(_) | LogicalPlan::Join(_) => false,
+        other => other.inputs().first().is_some_and(|input| is_sorted(input)),
+    }
+}
+
+/// The operands of an equality, in the order in which they pass the two tests.
+pub(crate) fn equality(
+    condition: &Expr,
+    is_first: impl Fn(&Expr) -> bool,
+    is_second: impl Fn(&Expr) -> bool,
+) -> Option<(&Expr, &Expr)> {
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return None };
+    [(&**left, &**right), (&**right, &**left)].into_iter().find(|(a, b)| is_first(a) && is_second(b))
+}
+
+/// All conditions of a join.
+pub(crate) fn conditions(join: &Join) -> Vec<Expr> {
+    let operator = match join.null_equality {
+        NullEquality::NullEqualsNothing => Operator::Eq,
+        NullEquality::NullEqualsNull => Operator::IsNotDistinctFrom,
+    };
+    let keys = join.on.iter().map(|(left, right)| binary_expr(left.clone(), operator, right.clone()));
+    keys.chain(join.filter.iter().flat_map(split_conjunction).cloned()).collect()
+}
+
+/// Replaces parts of an expression, from the leaves up.
+pub(crate) fn replace(expr: Expr, mut by: impl FnMut(&Expr) -> Option<Expr>) -> Result<Transformed<Expr>> {
+    expr.transform_up(|part| Ok(by(&part).map_or(Transformed::no(part), Transformed::yes)))
+}
+
+/// Replaces the columns of a schema by their values.
+pub(crate) fn substitute(expr: Expr, schema: &DFSchema, values: &[Expr]) -> Result<Expr> {
+    replace(expr, |part| {
+        Some(values.get(schema.maybe_index_of_column(part.try_as_col()?)?)?.clone().unalias())
+    })
+    .data()
+}
+
+/// Rewrites the expressions of a node. Its columns keep their names.
+pub(crate) fn rewrite_exprs(
+    node: LogicalPlan,
+    mut rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>,
+) -> Result<Transformed<LogicalPlan>> {
+    if matches!(node, LogicalPlan::Sort(_) | LogicalPlan::Values(_) | LogicalPlan::Extension(_)) {
+        return node.map_expressions(rewrite);
+    }
+    let names = NamePreserver::new(&node);
+    let mut named = |expr: Expr| {
+        let name = names.save(&expr);
+        Ok(rewrite(expr)?.update_data(|expr| name.restore(expr)))
+    };
+    node.map_expressions(|expr| match expr {
+        Expr::GroupingSet(_) => expr.map_children(&mut named),
+        _ => named(expr),
+    })
+}
+
+pub(crate) fn columns(schema: &DFSchema) -> Vec<Expr> {
+    schema.iter().map(Expr::from).collect()
+}
+
+pub(crate) fn one_row() -> LogicalPlan {
+    LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: true, schema: Arc::new(DFSchema::empty()) })
+}
+
+pub(crate) fn project(input: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPlan> {
+    if exprs == columns(input.schema()) {
+        return Ok(input);
+    }
+    Projection::try_new(exprs, Arc::new(input)).map(LogicalPlan::Projection)
+}
+
+pub(crate) fn filter(input: LogicalPlan, conditions: impl IntoIterator<Item = Expr>) -> Result<LogicalPlan> {
+    let Some(condition) = conjunction(conditions) else { return Ok(input) };
+    Filter::try_new(condition, Arc::new(input)).map(LogicalPlan::Filter)
+}
+
+/// A later rule finds the keys among the conditions.
+pub(crate) fn join(
+    left: LogicalPlan,
+    right: LogicalPlan,
+    kind: JoinType,
+    on: impl IntoIterator<Item = Expr>,
+) -> Result<LogicalPlan> {
+    let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNothing);
+    Join::try_new(left, right, Vec::new(), conjunction(on), kind, JoinConstraint::On, nulls, false)
+        .map(LogicalPlan::Join)
+}
+
+/// The nodes of an expression.
+pub(super) fn size(expr: &Expr) -> usize {
+    let nodes = std::cell::Cell::new(0);
+    contains(expr, |_| {
+        nodes.update(|nodes| nodes + 1);
+        false
+    });
+    nodes.get()
+}

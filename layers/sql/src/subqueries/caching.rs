@@ -1,0 +1,88 @@
+//! Finds the parts of a subplan that give the same rows in every run.
+
+use super::node::{Node, Step};
+use super::parameter::has_parameter;
+use crate::optimizer::trees::{any_node, equality, filter, has_expr};
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
+use datafusion::datasource::cte_worktable::CteWorkTable;
+use datafusion::datasource::source_as_provider;
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{Expr, LogicalPlan, MaterializedCtePlan};
+use std::any::Any;
+
+/// Why the rows of a plan can change while its parameters do not.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Dependencies {
+    pub(super) is_volatile: bool,
+    /// A work table or a materialized `WITH` query from outside the plan.
+    pub(super) reads_cte: bool,
+}
+
+impl Dependencies {
+    pub(super) fn of(plan: &LogicalPlan) -> Self {
+        let reads_cte = any_node(plan, |node| match node {
+            LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan)) => !any_node(
+                plan,
+                |other| matches!(other, LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(cte)) if cte.id == scan.id),
+            ),
+            LogicalPlan::TableScan(scan) => source_as_provider(&scan.source).is_ok_and(|provider| {
+                (&*provider as &dyn Any).downcast_ref::<CteWorkTable>().is_some_and(|table| {
+                    !any_node(
+                        plan,
+                        |it| matches!(it, LogicalPlan::RecursiveQuery(it) if it.name == table.name()),
+                    )
+                })
+            }),
+            _ => false,
+        });
+        Self { is_volatile: any_node(plan, |node| has_expr(node, Expr::is_volatile)), reads_cte }
+    }
+}
+
+/// Puts a cache above each largest part of a subplan that never changes. It runs after the optimizer.
+pub(crate) fn add_caches(plan: LogicalPlan) -> Result<LogicalPlan> {
+    visit(plan, false)
+}
+
+fn visit(plan: LogicalPlan, repeats: bool) -> Result<LogicalPlan> {
+    match &plan {
+        LogicalPlan::EmptyRelation(_) | LogicalPlan::Values(_) => return Ok(plan),
+        _ if repeats && is_fixed(&plan) => return cache(plan, Vec::new()),
+        LogicalPlan::Filter(node) if repeats && is_fixed(&node.input) => {
+            let is_key = |expr: &Expr| expr.any_column_refs() && !has_parameter(expr);
+            let is_value = |expr: &Expr| !expr.any_column_refs() && has_parameter(expr);
+            let conditions = split_conjunction(&node.predicate).into_iter().filter(|it| !it.is_volatile());
+            let keys = conditions.filter_map(|condition| equality(condition, is_key, is_value));
+            let keys = keys.flat_map(|(key, value)| [key.clone(), value.clone()]).collect();
+            return filter(cache(LogicalPlan::clone(&node.input), keys)?, [node.predicate.clone()]);
+        }
+        _ => {}
+    }
+    let mut are_repeated = [false, Node::of(&plan).is_some_and(Node::repeats)].into_iter();
+    plan.map_children(|child| {
+        visit(child, are_repeated.next() == Some(true) || repeats).map(Transformed::yes)
+    })
+    .data()
+}
+
+fn cache(mut plan: LogicalPlan, keys: Vec<Expr>) -> Result<LogicalPlan> {
+    let mut scan = None;
+    if let LogicalPlan::TableScan(node) = &mut plan {
+        scan = Some(Box::new(node.clone()));
+        node.filters.retain(|condition| !has_parameter(condition));
+    }
+    Ok(Node::new(Step::Cache { scan }, Vec::new(), keys, vec![visit(plan, false)?])?.into())
+}
+
+fn is_fixed(plan: &LogicalPlan) -> bool {
+    !uses_parameters(plan)
+        && matches!(Dependencies::of(plan), Dependencies { is_volatile: false, reads_cte: false })
+}
+
+/// A nested subplan has its own parameters. A scan leaves conditions on parameters to the filter above it.
+fn uses_parameters(plan: &LogicalPlan) -> bool {
+    let inputs = Node::of(plan).and_then(Node::outer).map_or_else(|| plan.inputs(), |outer| vec![outer]);
+    !matches!(plan, LogicalPlan::TableScan(_))
+        && (has_expr(plan, has_parameter) || inputs.into_iter().any(uses_parameters))
+}
