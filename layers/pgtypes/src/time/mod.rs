@@ -1,47 +1,83 @@
 //! Dates, times, timestamps and intervals.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `calendar.rs`, `units.rs` | the Gregorian calendar and the ranges of the types; the names of units |
+//! | `zone.rs`, `posix.rs`, `abbreviations.rs` | time zones and the three ways to name one |
+//! | `style.rs` | `TimeZone`, `DateStyle` and `IntervalStyle` |
+//! | `tokens.rs`, `fields.rs`, `input.rs` | splits input, finds the meaning of each token, and makes the value |
+//! | `output.rs` | prints dates, times and timestamps |
+//! | `interval.rs`, `interval_input.rs`, `interval_output.rs` | arithmetic, input and output of intervals |
+//! | `casts.rs`, `operators.rs` | casts, type modifiers and sort keys; arithmetic operators |
 
-use crate::{Context, Error, Function, Result, Value};
+mod abbreviations;
+mod calendar;
+mod casts;
+mod fields;
+mod input;
+mod interval;
+mod interval_input;
+mod interval_output;
+mod operators;
+mod output;
+mod posix;
+mod style;
+mod tokens;
+mod units;
+mod zone;
+
+use crate::{Call, Error, Function, Result};
+pub(crate) use casts::{cast, modify, sort_key};
 use ebla_schema::{Datum, Type};
-use std::borrow::Cow;
+pub(crate) use input::input;
+use interval::Interval;
+pub use interval_input::interval_input;
+pub use output::json_text;
+pub(crate) use output::output;
+pub use style::TimeStyle;
+use zone::{UTC, Zone};
 
 pub(crate) fn functions() -> Vec<Function> {
-    Vec::new()
+    operators::functions()
 }
 
-pub(crate) fn input(text: &str, kind: &Type, _: &Context) -> Result<Value> {
-    Datum::parse(text, kind).map(Datum::into_owned).ok_or_else(|| Error::unsupported("SKELETON"))
+fn out_of_range(what: &str) -> Error {
+    Error::new("22008", format!("{what} out of range: use a value that the type can hold"))
 }
 
-pub(crate) fn output<'a>(value: &'a Datum<'_>, kind: &Type, _: &Context) -> Result<Cow<'a, str>> {
-    Ok(value.text(kind))
+/// Refuses a computation in which PostgreSQL 15 overflows without an error.
+fn wraps() -> Error {
+    Error::unsupported("date or time arithmetic that overflows")
 }
 
-pub(crate) fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context) -> Result<Value> {
-    crate::input(&value.text(from), to, context) // SKELETON
+/// A clock reading of the context.
+fn current(us: Option<i64>) -> Result<i64> {
+    us.ok_or_else(|| Error::unsupported("the current time in a stored expression"))
 }
 
-pub(crate) fn sort_key(_: &Datum<'_>, _: &Type, key: &mut Vec<u8>) -> Result<()> {
-    key.push(0);
-    Err(Error::unsupported("SKELETON"))
-}
-
-pub(crate) fn modify(_: &Datum<'_>, _: &Type, _modifier: i32) -> Result<Value> {
-    Err(Error::unsupported("SKELETON"))
-}
-
-/// `TimeZone`, `DateStyle` and `IntervalStyle`.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub struct TimeStyle {}
-
-impl TimeStyle {
-    /// Whether the zone has always had one offset.
-    #[must_use]
-    pub fn has_fixed_offset(&self) -> bool {
-        true // SKELETON
+impl Call<'_> {
+    fn date(&self, index: usize) -> Result<i32> {
+        let Some(Datum::Date(days)) = self.arguments.get(index) else { return Err(Error::mistyped()) };
+        Ok(*days)
     }
 
-    /// Changes `timezone`, `datestyle` or `intervalstyle`. Returns the value as `SHOW` prints it.
-    pub fn set(&mut self, _name: &str, _value: &str) -> Result<String> {
-        Err(Error::unsupported("SKELETON"))
+    /// A time or a timestamp. A date counts as its midnight.
+    fn micros(&self, index: usize) -> Result<i64> {
+        match self.arguments.get(index) {
+            Some(Datum::Time(us) | Datum::Timestamp(us)) => Ok(*us),
+            _ => casts::midnight(self.date(index)?, &UTC),
+        }
+    }
+
+    fn interval(&self, index: usize) -> Result<Interval> {
+        let Some(&Datum::Interval(months, days, us)) = self.arguments.get(index) else {
+            return Err(Error::mistyped());
+        };
+        Ok(Interval { months, days, us })
+    }
+
+    /// The zone in which an argument has its fields.
+    fn zone(&self, index: usize) -> &Zone {
+        self.context.style.time.zone_of(self.types.get(index).unwrap_or(&Type::Timestamp))
     }
 }
