@@ -21,11 +21,11 @@
 //! | `list.rs`, `signature.rs` | the list of functions and operators; the text that declares one |
 //! | `resolve.rs` | chooses among the overloads of a name |
 //! | `call.rs`, `context.rs` | the arguments of a call; what it knows of its session |
-//! | `comparisons.rs`, `aggregates.rs` | the comparison operators; the signatures of aggregate and window functions |
+//! | `comparisons.rs`, `aggregates/` | the comparison operators; aggregate and window functions |
 //! | `numbers/`, `time/`, `strings/`, `json/`, `containers/`, `objects/` | one family of types each, with its functions |
 //! | `error.rs`, `limits.rs` | errors; every bound with its reason |
 
-mod aggregates;
+pub mod aggregates;
 mod call;
 mod casts;
 mod comparisons;

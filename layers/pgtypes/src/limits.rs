@@ -1,5 +1,13 @@
 //! Every bound of this crate, with its reason.
 
+/// Rows of a moving frame up to which floats are added in order, as PostgreSQL does. That takes this many steps for
+/// each row. A wider frame adds partial sums, so the last digits can differ.
+pub const FLOAT_FRAME_ROWS_MAX: usize = 256;
+
+/// Bytes of an aggregate's result for one frame. What exceeds it counts as one value for the whole partition,
+/// because the results of `array_agg` can be quadratic in the partition.
+pub const FRAME_RESULT_BYTES: usize = 1 << 10;
+
 /// Bytes of a computed value. Functions such as `repeat` allocate as much as an argument says.
 pub const VALUE_BYTES_MAX: usize = 64 << 20;
 

@@ -84,6 +84,11 @@ impl Numeric {
         Datum::Text(self.text().into())
     }
 
+    /// The memory that it owns.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        if let Units::Big(units) = &self.units { units.bits().div_ceil(8) as usize } else { 0 }
+    }
+
     /// Digits after the point.
     #[must_use]
     pub fn scale(&self) -> i32 {
