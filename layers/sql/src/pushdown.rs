@@ -1,13 +1,15 @@
 //! Moves partial aggregates and top rows into the fragments of an optimized plan. The engine itself hands filters,
 //! projections and limits to a scan.
 
-use crate::fragment::{Order, Term, aggregate_function};
+use crate::aggregates::Partial;
+use crate::fragment::{Order, Term};
 use crate::read::ranges::key_order;
 use crate::read::{Scan, Source};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
 use datafusion::common::{Column, Result};
 use datafusion::datasource::provider_as_source;
+use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::{
     Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScan, cast, ident, lit, when,
 };
@@ -104,12 +106,12 @@ fn decided(scan: Scan) -> Source {
 
 /// The leaders aggregate their rows, and the worker aggregates their results.
 fn partial(node: &Aggregate) -> Option<LogicalPlan> {
-    let (names, arguments): (Vec<_>, Vec<_>) = node.aggr_expr.iter().map(call).collect::<Option<_>>()?;
+    let (functions, arguments): (Vec<_>, Vec<_>) = node.aggr_expr.iter().map(call).collect::<Option<_>>()?;
     let (keys, (mut scan, exprs)) =
         (node.group_expr.len(), over_scan(&node.input, [&node.group_expr[..], &arguments].concat())?);
     scan.fragment.columns = exprs.iter().map(Term::of).collect::<Option<_>>()?;
     scan.fragment.aggregates =
-        Some(names.iter().cloned().zip(scan.fragment.columns.split_off(keys)).collect());
+        Some(functions.iter().cloned().zip(scan.fragment.columns.split_off(keys)).collect());
     let name = |place: usize| format!("{}{place}", if place < keys { "group" } else { "partial" });
     let fields = node
         .schema
@@ -121,13 +123,11 @@ fn partial(node: &Aggregate) -> Option<LogicalPlan> {
 
     let groups: Vec<_> = (0..keys).map(name).map(ident).collect();
     let (mut merges, mut results) = (Vec::new(), groups.clone());
-    for (function, place) in names.iter().zip(keys..) {
-        let (is_count, merged) = (function == "count", format!("merged{place}"));
-        merges.push(
-            aggregate_function(if is_count { "sum" } else { function })?
-                .call(vec![ident(name(place))])
-                .alias(&merged),
-        );
+    for (function, place) in functions.iter().zip(keys..) {
+        let (is_count, merged) = (function.name() == "count", format!("merged{place}"));
+        let merge =
+            if is_count { sum_udaf() } else { function.function(node.schema.field(place).data_type())? };
+        merges.push(merge.call(vec![ident(name(place))]).alias(&merged));
         results.push(match is_count {
             true => when(ident(&merged).is_not_null(), ident(&merged)).otherwise(lit(0_i64)).ok()?,
             false => cast(ident(merged), node.schema.field(place).data_type().clone()),
@@ -149,8 +149,8 @@ pub(crate) fn sees_order(node: &LogicalPlan) -> bool {
     }
 }
 
-/// The name and the argument of an aggregate that can be computed in parts.
-fn call(expr: &Expr) -> Option<(String, Expr)> {
+/// The function and the argument of an aggregate that can be computed in parts.
+fn call(expr: &Expr) -> Option<(Partial, Expr)> {
     let Expr::AggregateFunction(call) = expr.clone().unalias_nested().data else { return None };
     let ([argument], false) = (&call.params.args[..], call.params.distinct) else { return None };
     let argument = call
@@ -158,5 +158,5 @@ fn call(expr: &Expr) -> Option<(String, Expr)> {
         .filter
         .map_or(Ok(argument.clone()), |filter| when(*filter, argument.clone()).end())
         .ok()?;
-    Some((aggregate_function(call.func.name())?.name().to_owned(), argument))
+    Some((Partial::of(&call.func)?, argument))
 }

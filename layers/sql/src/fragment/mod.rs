@@ -18,9 +18,10 @@ mod routine;
 mod term;
 
 pub(crate) use program::Program;
-pub(crate) use reducer::{Reducer, aggregate_function};
+pub(crate) use reducer::Reducer;
 pub(crate) use term::Term;
 
+use crate::aggregates::Partial;
 use crate::error::{Failure, Result};
 use crate::limits::{
     BATCH_ROWS, FRAGMENT_BYTES_MAX, FRAGMENT_HELD_BYTES, FRAGMENT_HELD_BYTES_MAX, FRAGMENT_OPERATIONS_MAX,
@@ -74,7 +75,7 @@ pub(crate) struct Fragment {
     /// The columns of its output, or the keys of its groups.
     pub(crate) columns: Vec<Term>,
     /// Functions and their arguments; none if rows are not grouped.
-    pub(crate) aggregates: Option<Vec<(String, Term)>>,
+    pub(crate) aggregates: Option<Vec<(Partial, Term)>>,
     /// Which rows the limit keeps; empty for the first ones.
     pub(crate) order: Vec<Order>,
     pub(crate) limit: Option<usize>,

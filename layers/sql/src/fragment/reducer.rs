@@ -7,10 +7,6 @@ use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::datasource::memory::MemorySourceConfig;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::functions_aggregate::count::count_udaf;
-use datafusion::functions_aggregate::min_max::{max_udaf, min_udaf};
-use datafusion::functions_aggregate::sum::sum_udaf;
-use datafusion::logical_expr::AggregateUDF;
 use datafusion::physical_expr::aggregate::AggregateExprBuilder;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr, PhysicalSortExpr};
@@ -22,11 +18,6 @@ use datafusion::physical_plan::{ExecutionPlan as _, collect};
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use std::sync::{Arc, LazyLock, Mutex};
-
-/// The aggregates that a fragment computes in part.
-pub(crate) fn aggregate_function(name: &str) -> Option<Arc<AggregateUDF>> {
-    [count_udaf(), sum_udaf(), min_udaf(), max_udaf()].into_iter().find(|function| function.name() == name)
-}
 
 /// It has no memory limit, because the input of a call is bounded.
 static CONTEXT: LazyLock<Arc<TaskContext>> = LazyLock::new(Arc::default);
@@ -90,8 +81,9 @@ fn grouping(Fragment { columns, aggregates, .. }: &Fragment, schema: &SchemaRef)
         (0..columns.len()).map(|place| (column(place), place.to_string())).collect(),
     );
     let mut functions = Vec::new();
-    for ((name, _), place) in aggregates.iter().flatten().zip(columns.len()..) {
-        let function = aggregate_function(name).ok_or_else(|| unsupported(name))?;
+    for ((partial, _), place) in aggregates.iter().flatten().zip(columns.len()..) {
+        let function =
+            partial.function(schema.field(place).data_type()).ok_or_else(|| unsupported(partial))?;
         let function = AggregateExprBuilder::new(function, vec![column(place)]).schema(Arc::clone(schema));
         functions.push(Arc::new(function.alias(place.to_string()).build()?));
     }
