@@ -351,7 +351,7 @@ impl Run {
     }
 }
 
-fn references(query: &Query) -> Result<Vec<TableReference>> {
+pub(crate) fn references(query: &Query) -> Result<Vec<TableReference>> {
     let statement =
         datafusion::sql::parser::Statement::Statement(Box::new(Statement::Query(Box::new(query.clone()))));
     let mut references = resolve_table_references(&statement, true)?.0;

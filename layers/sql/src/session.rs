@@ -243,7 +243,7 @@ impl Session {
                     let hint = "CREATE, ALTER and DROP cannot be rolled back, so they cannot run in a transaction: use autocommit";
                     return Err(failure(Reason::SqlUnsupported, "25001", hint));
                 }
-                definitions::run(&mut self.begin(), statement).await.map(Answer::done)
+                definitions::run(&mut self.begin(), statement).await
             }
             other => {
                 let text = other.to_string();

@@ -3,11 +3,12 @@
 use super::lossless::{Lossless, ROUNDED, is_nested, is_timestamp, takes_any};
 use super::rekey::Rekey;
 use crate::arrays::Row;
-use crate::text::convert;
+use crate::text::DEFAULTS;
 use ebla_client::v1;
 use ebla_feed::Entry;
 use ebla_kernel::limits::VALUE_BYTES_MAX;
-use ebla_schema::{Datum, Misfit, Schema, Type, members, object};
+use ebla_pgtypes::{cast, coercion, modify};
+use ebla_schema::{Column, Datum, Misfit, Schema, Type, members, object};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -85,7 +86,7 @@ impl Conversion {
         for ((value, from), Computed { place, .. }) in values.into_iter().zip(kinds).zip(&self.computed) {
             let column = &self.new.fields()[*place];
             draft.columns[*place] =
-                assigned(value, from, &column.kind).map_err(|why| format!("{}: {why}", column.name))?;
+                assigned(&value, from, column).map_err(|why| format!("{}: {why}", column.name))?;
         }
         let key = self
             .rekey
@@ -147,9 +148,10 @@ impl Conversion {
             let json = written[from]
                 .filter(|json| *json != "null")
                 .map(Cow::from)
-                .or_else(|| (is_nested(was) || *was == Type::Json).then(|| value.json(was).into()));
+                .or_else(|| (is_nested(was) || was.is_json()).then(|| value.json(was).into()));
             match (copied, json.filter(|_| !is_simple && !is_in_key(&self.new, to))) {
                 _ if value.is_null() => {}
+                _ if is.is_verbatim && *was == is.kind => draft.columns[to] = value.clone().into_owned(),
                 (Some(numbers), _) if !is_in_key(old, from) => {
                     ebla_schema::copy_field(&row.value, numbers, &mut draft.copied)
                 }
@@ -189,7 +191,9 @@ impl Conversion {
             let Some((place, value)) = place(name).zip(value) else { continue };
             draft.columns[place] = match (&value, &self.new.fields()[place].kind) {
                 (Datum::Text(text), Type::Bytea) => Datum::Bytes(text.as_bytes().to_vec().into()),
-                (Datum::Text(text), Type::Json) if let Some(json) = Datum::parse(text, &Type::Json) => {
+                (Datum::Text(text), Type::Json | Type::Jsonb)
+                    if let Some(json) = Datum::parse(text, &Type::Json) =>
+                {
                     json.into_owned()
                 }
                 (_, to) => {
@@ -240,10 +244,25 @@ fn is_in_key(schema: &Schema, place: usize) -> bool {
     schema.key().is_some_and(|key| key.columns.iter().any(|part| part.place == place))
 }
 
-/// Converts a computed value as an `INSERT` does. But text keeps its offset from UTC, as in a direct write.
-fn assigned(value: Datum<'static>, from: &Type, to: &Type) -> Result<Datum<'static>, String> {
-    let to = if *to == Type::Timestamp { &Type::Timestamptz } else { to };
-    convert(value, from, to).map_err(|failure| failure.0.message().to_owned())
+/// Converts a computed value as an `INSERT` does. But text keeps its offset from UTC, as in a direct write. JSON and
+/// any other type convert into each other.
+fn assigned(value: &Datum<'_>, from: &Type, column: &Column) -> ebla_pgtypes::Result<Datum<'static>> {
+    let to = if column.kind == Type::Timestamp { &Type::Timestamptz } else { &column.kind };
+    let value = match value {
+        Datum::Null => Datum::Null,
+        Datum::Text(text)
+            if is_nested(to)
+                && let Some(list) = Datum::from_json(text, to) =>
+        {
+            list.into_owned()
+        }
+        _ if to.is_json() && coercion(from, to).is_none() => Datum::Text(value.json(from).into()),
+        _ => cast(value, from, to, &DEFAULTS)?,
+    };
+    match column.modifier {
+        Some(modifier) => modify(&value, to, modifier, false),
+        None => Ok(value),
+    }
 }
 
 /// The paths of the timestamps in `from` that `to` keeps.

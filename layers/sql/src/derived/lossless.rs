@@ -1,8 +1,9 @@
 //! Gives a value another type without loss, or fails. A value that the new type accepts as it is stays as a direct
 //! write would store it. Errors never quote a value.
 
-use crate::text::convert;
-use ebla_schema::{Datum, Decimal, Fields, Schema, Type, members, object};
+use crate::text::DEFAULTS;
+use ebla_pgtypes::cast;
+use ebla_schema::{Datum, Fields, Schema, Type, members, object};
 use serde_json::value::RawValue;
 
 pub(super) const ROUNDED: &str = "the new type cannot hold the value: round it with --select";
@@ -39,38 +40,33 @@ impl Lossless<'_> {
         from: &Type,
         to: &Type,
     ) -> Result<Datum<'static>, String> {
-        let reversible = |value: Datum<'static>, from: &Type| {
-            convert(value.clone(), from, to)
-                .ok()
-                .filter(|new| convert(new.clone(), to, from).ok() == Some(value))
+        let reversible = || {
+            let new = cast(&value, from, to, &DEFAULTS).ok()?;
+            (cast(&new, to, from, &DEFAULTS).ok()? == value).then_some(new)
         };
         // Strings and bytes have one encoding there.
         let is_protobuf = self.old.is_some_and(|old| old.message().is_some());
         let new = match (&value, from, to) {
             _ if from == to || value.is_null() => return Ok(value),
             _ if from.is_number() && to.is_number() => {
-                return reversible(value, from).ok_or_else(|| ROUNDED.to_owned());
+                return same_number(&value.text(from), to).ok_or_else(|| ROUNDED.to_owned());
             }
             (Datum::Text(text), Type::Text, Type::Bytea) if is_protobuf => {
                 Some(Datum::Bytes(text.as_bytes().to_vec().into()))
             }
-            (Datum::Bytes(bytes), _, Type::Text) if is_protobuf => {
+            (Datum::Bytes(bytes), ..) if is_protobuf && to.is_string() => {
                 String::from_utf8(bytes.to_vec()).ok().map(|text| Datum::Text(text.into()))
             }
             _ if let Some(new) = Datum::from_json(&value.json(from), to).map(Datum::into_owned) => Some(new),
             (.., Type::Bytea) => None,
-            (Datum::Text(text), _, Type::Double) if let Some(number) = Decimal::parse(text.trim()) => {
-                reversible(Datum::Decimal(number), &Type::Decimal(number.digits(), number.1))
-            }
+            (Datum::Text(text), _, Type::Real | Type::Double) => same_number(text.trim(), to),
             (Datum::Text(text), ..)
                 if is_nested(to)
                     && let Some(new @ Datum::List(_)) = Datum::from_json(text, to) =>
             {
                 Some(new.into_owned())
             }
-            _ => Datum::parse(value.text(from).trim(), to)
-                .map(Datum::into_owned)
-                .or_else(|| reversible(value.clone(), from)),
+            _ => Datum::parse(value.text(from).trim(), to).map(Datum::into_owned).or_else(reversible),
         };
         new.ok_or_else(|| format!("the value {}, or convert it with --select", to.expectation()))
     }
@@ -79,15 +75,15 @@ impl Lossless<'_> {
     pub(super) fn json(self, json: &str, from: &Type, to: &Type) -> Result<String, String> {
         match (from, to) {
             _ if json == "null" => Ok(json.to_owned()),
-            (_, Type::Json) => Ok(json.to_owned()),
-            (Type::Json, _) if is_nested(to) => Ok(json.to_owned()),
+            (_, Type::Json | Type::Jsonb) => Ok(json.to_owned()),
+            (Type::Json | Type::Jsonb, _) if is_nested(to) => Ok(json.to_owned()),
             (Type::Array(from), Type::Array(to)) => {
                 let items: Vec<_> =
                     elements(json).map(|item| self.json(item, from, to)).collect::<Result<_, _>>()?;
                 Ok(format!("[{}]", items.join(",")))
             }
             (Type::Struct(from), Type::Struct(to)) => self.fields(json, from, to),
-            (_, Type::Text) if is_nested(from) => Ok(serde_json::json!(json).to_string()),
+            _ if to.is_string() && is_nested(from) => Ok(serde_json::json!(json).to_string()),
             _ => {
                 let old =
                     Datum::from_json(json, from).ok_or_else(|| format!("the value {}", to.expectation()))?;
@@ -96,9 +92,7 @@ impl Lossless<'_> {
                 // Protobuf accepts fewer spellings.
                 let may_stay = self.new.message().is_none() || has_nanoseconds;
                 match Datum::from_json(json, to) {
-                    Some(read)
-                        if may_stay && (read == new || (*to == Type::Text && *from != Type::Bytea)) =>
-                    {
+                    Some(read) if may_stay && (read == new || (to.is_string() && *from != Type::Bytea)) => {
                         Ok(json.to_owned())
                     }
                     _ if has_nanoseconds => Err(ROUNDED.to_owned()),
@@ -122,6 +116,15 @@ impl Lossless<'_> {
         });
         Ok(object(kept.into_iter().collect::<Result<Vec<_>, _>>()?))
     }
+}
+
+/// The number of type `to` that has the same digits. A cast would round a double to 15 of them.
+fn same_number(text: &str, to: &Type) -> Option<Datum<'static>> {
+    let (new, digits) =
+        (Datum::parse(text, to)?, |text: &str| Datum::Text(text.into()).ordered(&Type::Numeric));
+    let is_same =
+        matches!(new, Datum::Double(number) if !number.is_finite()) || digits(&new.text(to)) == digits(text);
+    is_same.then(|| new.into_owned())
 }
 
 fn has_nanoseconds(time: &str) -> bool {

@@ -25,7 +25,7 @@ use ebla_kernel::definition::{Definition, GROUPS, READ_ONLY, TABLE};
 use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::{definitions, to_wire};
-use ebla_schema::Schema;
+use ebla_schema::{Schema, Type, has_exact_types};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,6 +61,8 @@ pub struct Report {
     pub target: String,
     /// The fields of the old table that the new one lacks. The start finds undeclared ones only in the first rows.
     pub left_out: Vec<String>,
+    /// The columns that have another type than the declared one, and why.
+    pub notes: Vec<String>,
 }
 
 /// Creates the table `target` with the settings of `source` and a new schema, and begins to fill it. `select` computes
@@ -77,6 +79,7 @@ pub async fn start(
 ) -> Result<Report, Error> {
     let stored = client.current_table(source).await?;
     control::check_table(&stored, Kind::Migration)?;
+    let (schema, notes) = adapted(client, Schema::of(&stored)?.unwrap_or_default(), schema).await?;
     let revision = revision_of_workers(client).await?;
     let migration =
         Migration { target: target.to_owned(), select: select.to_owned(), rekeys: false, revision };
@@ -118,7 +121,25 @@ pub async fn start(
     let mut spec = Spec::new(Kind::Migration, &migration, fields);
     spec.undivided = migration.rekeys;
     let feed = control::create(client, &stored, SUFFIX, spec).await?.name();
-    Ok(Report { feed, target: migration.target, left_out })
+    Ok(Report { feed, target: migration.target, left_out, notes })
+}
+
+/// The new schema as the cluster can store it, and notes on the types that differ.
+async fn adapted(client: &Client, old: Schema, mut new: Schema) -> Result<(Schema, Vec<String>), Error> {
+    if new.message().is_none() {
+        // A declaration cannot say that a `json` column holds JSON's null.
+        let columns = new.fields().iter().cloned().map(|mut column| {
+            let before = old.fields().place(&column.name).map(|place| &old.fields()[place]);
+            column.is_verbatim |= column.kind == Type::Json && before.is_some_and(|it| it.holds_json_null());
+            column
+        });
+        let mut exact = Schema::json(columns.collect());
+        exact.is_open = new.is_open;
+        let keyed = new.key().into_iter().try_fold(exact, |schema, key| schema.with_key(&key.text));
+        new = keyed.map_err(|why| Error::new(Reason::BadRequest, why))?;
+    }
+    let is_finalized = old.has_exact_types() || (new.has_exact_types() && has_exact_types(client).await?);
+    new.adapt(None, is_finalized).map(|notes| (new, notes))
 }
 
 /// Refuses new keys while the cluster can return to release 0.3.0. Not every caller may know the version. Such a
@@ -190,7 +211,7 @@ pub async fn finish(
     let schema = Schema::of(&*client.current_table(&target).await?)?.unwrap_or_default();
     let left_out = left_out(client, source, &schema, u64::MAX).await?;
     control::remove(client, &feed).await?;
-    Ok(Report { feed, target, left_out })
+    Ok(Report { feed, target, left_out, notes: Vec::new() })
 }
 
 /// Drops the target, and leaves the source as it was. Gives the name of the table that it has dropped. If no migration

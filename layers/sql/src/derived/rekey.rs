@@ -20,14 +20,17 @@ impl Rekey {
             from.columns.len() == to.columns.len(),
         );
         let continues = |was: &KeyColumn, is: &KeyColumn| {
-            let (is_text, has_name) = (was.column.kind == Type::Text, was.column.name == is.column.name);
+            let (is_text, has_name) = (was.column.kind.is_string(), was.column.name == is.column.name);
             let has_value = match item(is) {
                 None => has_name,
                 Some(Computed { renames: Some(name), .. }) => *name == was.column.name,
                 Some(_) => has_name && has_as_many && !is_text,
             };
             // The texts 7 and 007 are one number.
-            has_value && (!is_text || is.column.kind == Type::Text)
+            has_value
+                && (!is_text
+                    || is.column.kind == was.column.kind
+                    || matches!(is.column.kind, Type::Text | Type::Varchar))
         };
         let pair =
             |was: &KeyColumn| Some((was.clone(), to.columns.iter().find(|is| continues(was, is))?.clone()));

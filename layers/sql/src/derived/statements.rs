@@ -1,4 +1,4 @@
-//! `CREATE` and `DROP` of indexes and materialized views.
+//! `CREATE` of indexes and materialized views.
 
 use super::index::Index;
 use super::materialized::Materialized;
@@ -9,11 +9,11 @@ use crate::run::{Relation, Run};
 use crate::syntax::walk::visit_expressions;
 use crate::syntax::{folded, table_name, unqualified};
 use crate::table::Table;
+use crate::write::definitions::{no_column, rename_columns};
 use datafusion::sql::sqlparser::ast::{CreateIndex, CreateTableOptions, CreateView, Expr, IndexType};
 use ebla_client::Reason;
-use ebla_feed::{Feed, Kind, Spec, control};
+use ebla_feed::{Kind, Spec, control};
 use ebla_kernel::meta::check_table_name;
-use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -28,8 +28,14 @@ pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<(
         create.columns.len() > INDEX_COLUMNS_MAX,
         &format!("an index with more than {INDEX_COLUMNS_MAX} columns"),
     )?;
-    let Relation::Table(table) = run.relation(&table_name(&create.table_name)?).await? else {
-        return Err(unsupported("an index on a view"));
+    refuse_if(
+        create.r#async || !create.index_options.is_empty() || !create.alter_options.is_empty(),
+        "this form of CREATE INDEX",
+    )?;
+    let table = match run.relation(&table_name(&create.table_name)?).await? {
+        Relation::Table(table) => table,
+        Relation::View(_) => return Err(bad_query("42809", "a view has no indexes: name its table")),
+        Relation::Materialized(_) => return Err(unsupported("an index on a materialized view")),
     };
     check_source(&table, Kind::Index, create.with.iter().map(ToString::to_string))?;
     let mut index = Index { columns: Vec::new() };
@@ -38,21 +44,33 @@ pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<(
             return Err(unsupported("an index on an expression"));
         };
         let column = table.columns.iter().find(|column| column.name == folded(name));
-        let column = column.ok_or_else(|| {
-            bad_query("42703", format!("there is no column {:?}: see `ebla schema show`", folded(name)))
-        })?;
+        let column = column.ok_or_else(|| no_column(&folded(name)))?;
+        // Any other `json` may have been declared as `jsonb`.
+        if column.is_verbatim && column.kind.is_json() {
+            return Err(bad_query("42704", "json has no order, so it cannot be in an index: use jsonb"));
+        }
         refuse_if(
             !column.kind.is_ordered(),
             &format!("an index on a column of type {}", column.kind.name()),
         )?;
         index.columns.push(column.name.clone());
     }
-    let name = create
-        .name
-        .as_ref()
-        .map_or_else(|| Ok(format!("{}_{}_idx", table.name, index.columns.join("_"))), table_name)?;
+    let name = match &create.name {
+        Some(name) => table_name(name)?,
+        None => free_name(run, &format!("{}_{}_idx", table.name, index.columns.join("_"))).await?,
+    };
     let spec = Spec::new(Kind::Index, &index, index.evaluator(run, &table)?.fields);
     build(run, &table, &name, spec, create.if_not_exists).await
+}
+
+/// `stem`, with a number if that is taken.
+async fn free_name(run: &mut Run, stem: &str) -> Result<String> {
+    let (mut name, mut number) = (stem.to_owned(), 0);
+    while run.is_taken(&name).await? {
+        number += 1;
+        name = format!("{stem}{number}");
+    }
+    Ok(name)
 }
 
 pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
@@ -75,15 +93,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
         view.as_view().query().ok().as_ref() != Some(&create.query),
         "a view whose text does not read back the same",
     )?;
-    view.columns
-        .iter_mut()
-        .zip(&create.columns)
-        .for_each(|(column, named)| column.name = folded(&named.name));
-    if view.columns.iter().map(|column| &column.name).collect::<HashSet<_>>().len()
-        < view.columns.len().max(create.columns.len())
-    {
-        return Err(bad_query("42P16", "each column of a view needs one distinct name: use AS"));
-    }
+    rename_columns(&mut view.columns, &create.columns)?;
     let table = run.tables().next().cloned().filter(|_| run.relations.len() == 1);
     let table = table.ok_or_else(|| unsupported("a materialized view of anything but one table"))?;
     let options = if let CreateTableOptions::With(options) = &create.options { &options[..] } else { &[] };
@@ -129,25 +139,4 @@ async fn build(run: &mut Run, table: &Table, name: &str, spec: Spec, if_not_exis
         Err(error) => Err(error.into()),
         Ok(_) => Ok(feeds.wait(&client, name, control::FOREVER).await.map(drop)?),
     }
-}
-
-pub(crate) async fn drop_all(
-    run: &mut Run,
-    mut names: Vec<String>,
-    sink: Kind,
-    if_exists: bool,
-) -> Result<()> {
-    let feeds = Feed::listed(run.listed().await?);
-    let missing: Vec<_> = names
-        .extract_if(.., |name| !feeds.iter().any(|feed| feed.spec.sink == sink && feed.is_called(name)))
-        .collect();
-    if let Some(name) = missing.first().filter(|_| !if_exists) {
-        let (state, what) =
-            if sink == Kind::Index { ("42704", "index") } else { ("42P01", "materialized view") };
-        return Err(bad_query(state, format!("there is no {what} {name:?}: see `ebla feed list`")));
-    }
-    for name in names {
-        control::remove(&run.reading.client, &name).await?;
-    }
-    Ok(())
 }

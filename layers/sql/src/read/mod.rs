@@ -60,7 +60,7 @@ impl Reading {
         }
     }
 
-    fn note(&self, note: String) {
+    pub(crate) fn note(&self, note: String) {
         let notes = &mut self.summary().notes;
         notes.extend(Some(note).filter(|note| !notes.contains(note)));
     }

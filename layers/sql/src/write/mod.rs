@@ -9,7 +9,7 @@
 //! | `target.rs` | the rows of those queries as keys and values |
 //! | `insert.rs` | `VALUES` and `ON CONFLICT` |
 //! | `changes.rs` | conditional changes, and their commit |
-//! | `definitions.rs` | `CREATE`, `ALTER` and `DROP` |
+//! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
 
 pub(crate) mod changes;
 pub(crate) mod definitions;

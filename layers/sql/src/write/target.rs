@@ -2,12 +2,12 @@
 
 use super::changes::{Change, Expected};
 use crate::arrays::{Row, bytes};
-use crate::error::{Failure, Result, SQLSTATE, bad_query, failed};
+use crate::error::{Failure, Result, SQLSTATE, bad_query, failed, failure, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::table::Table;
 use bytes::Bytes;
-use ebla_client::{Hlc, v1};
-use ebla_schema::{Column, Datum, Misfit, Schema};
+use ebla_client::{Hlc, Reason, v1};
+use ebla_schema::{Column, Datum, Misfit, Schema, Type};
 use std::sync::Arc;
 
 /// The columns with which a query tells a stored row.
@@ -131,15 +131,12 @@ impl Target {
             }
         }
         let (key, value) = match &self.0.schema {
-            Some(schema) => typed(schema, key, value.as_deref(), &fields).map_err(|misfit| {
-                misfit
-                    .refusal(old.map(|old| &old.key[..]))
-                    .with_fact(SQLSTATE, if misfit.is_missing() { "23502" } else { "23514" })
-            })?,
+            Some(schema) => typed(schema, key, old, &fields)?,
             None => {
                 key.zip(value).ok_or_else(|| failed("23502", "key and value must not be null: give both"))?
             }
         };
+        ebla_kernel::op::check_key(&key).map_err(|bad| failure(Reason::BadRequest, "54000", bad))?;
         Ok(v1::Row { key, value, expires_ms, ..v1::Row::default() })
     }
 }
@@ -148,18 +145,50 @@ impl Target {
 fn typed(
     schema: &Schema,
     key: Option<Bytes>,
-    base: Option<&[u8]>,
+    old: Option<&v1::Row>,
     fields: &[(usize, Datum<'static>)],
-) -> Result<(Bytes, Bytes), Misfit> {
-    let value = schema.encode(base, fields)?;
+) -> Result<(Bytes, Bytes)> {
+    let refusal = |misfit: Misfit, state| {
+        misfit
+            .refusal(old.map(|old| &old.key[..]))
+            .with_fact(SQLSTATE, if misfit.is_missing() { "23502" } else { state })
+    };
+    let value =
+        schema.encode(old.map(|old| &old.value[..]), fields).map_err(|misfit| refusal(misfit, "23514"))?;
     let key = match schema.key() {
         Some(pattern) => {
             let mut row = schema.row(key.as_deref(), &[]).0;
             fields.iter().for_each(|(place, value)| row[*place] = value.clone());
-            pattern.format(&row)?.into()
+            pattern.format(&row).map_err(|misfit| refusal(misfit, "0A000"))?.into()
         }
         None => key.unwrap_or_else(|| uuid::Uuid::now_v7().to_string().into()),
     };
-    schema.check(Some(&key), &value)?;
+    let (read, misfit) = schema.row(Some(&key), &value);
+    if let Some(misfit) = misfit {
+        let is_given = schema.message().is_none()
+            && fields.iter().any(|(place, _)| schema.fields()[*place].name == misfit.field);
+        // A value of the column's type can only be beyond a limit.
+        return Err(refusal(misfit, if is_given { "54000" } else { "23514" }).into());
+    }
+    for (place, given) in fields {
+        let column = &schema.fields()[*place];
+        if is_altered(column, given, &read[*place]) {
+            return Err(in_column(
+                unsupported("JSON's null or surrounding white space in an element of an array"),
+                column,
+            ));
+        }
+    }
     Ok((key, value.into()))
+}
+
+/// Whether JSON does not read back as it was given.
+fn is_altered(column: &Column, given: &Datum<'_>, read: &Datum<'_>) -> bool {
+    match (given, read) {
+        _ if *column.kind.element() != Type::Jsonb => column.is_verbatim && given != read,
+        (Datum::List(given), Datum::List(read)) => {
+            given.iter().zip(read).any(|(given, read)| is_altered(column, given, read))
+        }
+        _ => given.is_null() != read.is_null(),
+    }
 }

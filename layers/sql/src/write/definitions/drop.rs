@@ -1,0 +1,120 @@
+//! `DROP`, and the views that depend on what is dropped.
+
+use super::{Object, object};
+use crate::error::{Result, bad_query};
+use crate::run::{Run, no_relation, references};
+use crate::view::View;
+use ebla_client::Client;
+use ebla_feed::{Feed, Kind, control};
+use std::collections::BTreeSet;
+
+/// The views and feeds that go with a table, a view or a column.
+#[derive(Default)]
+pub(super) struct Dependents {
+    /// Each comes after a view that it reads.
+    pub(super) views: Vec<View>,
+    pub(super) feeds: Vec<Feed>,
+}
+
+/// Whether a view reads one of these relations, or is stored with it.
+pub(super) fn needs(view: &View, names: &BTreeSet<String>) -> bool {
+    // A view that does not parse reads nothing.
+    let read = view.query().and_then(|query| references(&query)).unwrap_or_default();
+    names.contains(&view.table)
+        || read.iter().any(|it| names.contains(it.table()) && !crate::catalog::has(it))
+}
+
+impl Dependents {
+    /// Those that need `CASCADE`. An index does not.
+    fn names(&self) -> impl Iterator<Item = String> {
+        let materialized = self.feeds.iter().filter(|feed| feed.spec.sink == Kind::View).map(Feed::name);
+        self.views.iter().map(|view| view.name.clone()).chain(materialized)
+    }
+
+    /// Adds the views that need its own or the `named` relations. Without `CASCADE`, all must be named.
+    pub(super) async fn complete(
+        &mut self,
+        run: &mut Run,
+        named: &BTreeSet<String>,
+        cascade: bool,
+    ) -> Result<()> {
+        let mut gone: BTreeSet<_> = self.names().chain(named.iter().cloned()).collect();
+        let mut others: Vec<_> =
+            View::all(run.listed().await?).filter(|view| !gone.contains(&view.name)).collect();
+        while !gone.is_empty() {
+            let found: Vec<_> = others.extract_if(.., |view| needs(view, &gone)).collect();
+            gone = found.iter().map(|view| view.name.clone()).collect();
+            self.views.extend(found);
+        }
+        let Some(name) = self.names().find(|name| !cascade && !named.contains(name)) else { return Ok(()) };
+        Err(bad_query(
+            "2BP01",
+            format!("view {name:?} depends on what would be dropped: drop it first, or add CASCADE"),
+        ))
+    }
+
+    pub(super) async fn remove(self, client: &Client) -> Result<()> {
+        for view in self.views.iter().rev() {
+            view.remove(client).await?;
+        }
+        for feed in &self.feeds {
+            control::remove(client, &feed.name()).await?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn all(
+    run: &mut Run,
+    names: Vec<String>,
+    kind: Object,
+    if_exists: bool,
+    cascade: bool,
+) -> Result<()> {
+    let mut named = BTreeSet::new();
+    for name in names {
+        let found = match object(run, &name).await {
+            // The rights to a feed are those to its table.
+            Err(failure) if failure.is("42501") && matches!(kind, Object::Index | Object::Materialized) => {
+                None
+            }
+            found => found?,
+        };
+        match found {
+            Some(found) if found == kind => _ = named.insert(name),
+            Some(Object::PrimaryKey) if kind == Object::Index => {
+                return Err(bad_query("2BP01", format!("{name:?} is a primary key: drop its table")));
+            }
+            Some(found) => {
+                return Err(bad_query(
+                    "42809",
+                    format!("{name:?} is of another kind: use {}", found.drop_command()),
+                ));
+            }
+            None if if_exists => {}
+            None if kind == Object::Index => {
+                return Err(bad_query("42704", format!("there is no index {name:?}: see `ebla feed list`")));
+            }
+            None => return Err(no_relation(name)),
+        }
+    }
+    let listed = run.listed().await?;
+    let is_concerned = |feed: &Feed| {
+        named.contains(&feed.table.name)
+            || (kind != Object::Table && named.iter().any(|name| feed.is_called(name)))
+    };
+    let mut dependents = Dependents {
+        views: View::all(listed).filter(|view| named.contains(&view.name)).collect(),
+        feeds: Feed::listed(listed).into_iter().filter(is_concerned).collect(),
+    };
+    dependents.complete(run, &named, cascade).await?;
+    // Tables go first, so that a protected one keeps its views. Each takes along what is stored with it.
+    if kind == Object::Table {
+        for name in &named {
+            run.reading.client.admin().drop_table(name).await?;
+        }
+        dependents.views.retain(|view| !named.contains(&view.table));
+        dependents.feeds.clear();
+    }
+    dependents.remove(&run.reading.client).await
+}

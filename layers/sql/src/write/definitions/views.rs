@@ -1,0 +1,125 @@
+//! `CREATE VIEW`, and the columns that a view reads.
+
+use super::{check_distinct, exists, invalid};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::planner::columns;
+use crate::run::{Relation, Run};
+use crate::syntax::{folded, quote, table_name};
+use crate::table::Table;
+use crate::view::View;
+use datafusion::sql::sqlparser::ast::{CreateTableOptions, CreateView, SqlOption, ViewColumnDef};
+use ebla_pgtypes::types::base;
+use ebla_schema::Column;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// Every view meets them: it is read-only, and it reads with the rights of its caller.
+const OPTIONS: [&str; 3] = ["check_option", "security_barrier", "security_invoker"];
+
+/// Gives the first columns of a view the names of its statement.
+pub(crate) fn rename_columns(columns: &mut [Column], names: &[ViewColumnDef]) -> Result<()> {
+    if names.len() > columns.len() {
+        return Err(bad_query("42601", "the view has more names than its query has columns: remove some"));
+    }
+    columns.iter_mut().zip(names).for_each(|(column, named)| column.name = folded(&named.name));
+    check_distinct(columns)
+}
+
+/// The columns of a view, with `table` in place of the stored one. None if its query is invalid.
+async fn describe(run: &Run, view: &View, table: Option<Table>) -> Result<Option<Vec<Column>>> {
+    let mut own = Run::of(&run.engine, Arc::clone(&run.reading));
+    own.listed.clone_from(&run.listed);
+    own.relations.extend(table.map(|table| (table.name.clone(), Ok(Relation::Table(Arc::new(table))))));
+    let all = View { sql: format!("SELECT * FROM {}", quote(&view.name)), ..View::default() };
+    match own.describe(all.query()?).await {
+        Err(failure) if failure.0.is_retryable() || failure.is("42501") => Err(failure),
+        plan => Ok(plan.ok().map(|plan| columns(&plan))),
+    }
+}
+
+/// Whether a view needs a column of a table.
+pub(super) async fn reads_column(run: &Run, view: &View, table: &Table, name: &str) -> Result<bool> {
+    let mut without = table.clone();
+    without.columns.retain(|column| column.name != name);
+    Ok(describe(run, view, None).await? != describe(run, view, Some(without)).await?)
+}
+
+/// A new query may only add columns, so that other views stay valid.
+async fn check_replacement(run: &Run, old: &View, new: &[Column]) -> Result<()> {
+    // The stored types can be those of an earlier release.
+    let old = describe(run, old, None).await?.unwrap_or_default();
+    let is_same = |(old, new): (&Column, &Column)| {
+        old.name == new.name && base(&old.kind) == base(&new.kind) && old.modifier == new.modifier
+    };
+    if new.len() < old.len() || !old.iter().zip(new).all(is_same) {
+        return Err(invalid("a view keeps the names and types of its columns: drop it, and create it again"));
+    }
+    Ok(())
+}
+
+fn check_clauses(create: &CreateView) -> Result<()> {
+    refuse_if(create.temporary, "a temporary view")?;
+    refuse_if(
+        create.or_alter || create.secure || create.params.is_some() || !create.cluster_by.is_empty(),
+        "this form of CREATE VIEW",
+    )?;
+    let CreateTableOptions::With(options) = &create.options else { return Ok(()) };
+    let is_known = |option: &SqlOption| matches!(option, SqlOption::KeyValue { key, .. } | SqlOption::Ident(key) if OPTIONS.contains(&&*folded(key)));
+    let Some(option) = options.iter().find(|option| !is_known(option)) else { return Ok(()) };
+    Err(bad_query("22023", format!("a view has no option {option}: remove it")))
+}
+
+pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
+    check_clauses(&create)?;
+    let (name, sql) = (table_name(&create.name)?, create.query.to_string());
+    let (mut view, old) = (View { name: name.clone(), sql, ..View::default() }, run.view(&name).await?);
+    refuse_if(
+        view.query().ok().as_ref() != Some(&create.query),
+        "a view whose text does not read back the same",
+    )?;
+    let is_table =
+        run.listed().await?.iter().flat_map(|summary| &summary.table).any(|table| table.name == name);
+    if is_table || if old.is_some() { !create.or_replace } else { run.is_taken(&name).await? } {
+        if create.or_replace {
+            return Err(bad_query("42809", format!("{name:?} is no view: choose another name")));
+        }
+        return if create.if_not_exists { Ok(()) } else { Err(exists(&name)) };
+    }
+    let plan = run.describe(create.query).await?;
+    (view.sources, view.columns) =
+        (plan.schema().fields().iter().map(|field| field.name().clone()).collect(), columns(&plan));
+    rename_columns(&mut view.columns, &create.columns)?;
+    refuse_if(
+        view.sources.iter().collect::<HashSet<_>>().len() < view.sources.len(),
+        "a view whose query repeats the name of a column",
+    )?;
+    if let Some(old) = &old {
+        check_replacement(run, old, &view.columns).await?;
+    }
+    if run.relations.contains_key(&name) {
+        return Err(invalid("a view cannot read itself: use WITH RECURSIVE"));
+    }
+    let first = run
+        .tables()
+        .map(|table| &table.name)
+        .chain(run.views().into_iter().map(|view| &view.table.name))
+        .next()
+        .ok_or_else(|| unsupported("a view that reads no table"))?;
+    let kept = old.as_ref().filter(|old| run.relations.contains_key(&old.table));
+    (view.table, view.version) = kept.map_or((first.clone(), 0), |old| (old.table.clone(), old.version));
+    let client = run.reading.client.clone();
+    view.replaces = old.as_ref().map(|old| old.table.clone());
+    match view.store(&client).await {
+        Err(failure) if create.if_not_exists && failure.is("42P07") => return Ok(()),
+        stored => stored?,
+    }
+    let Some(old) = old.as_ref().filter(|_| kept.is_none()) else { return Ok(()) };
+    let removed = old.remove(&client).await;
+    if removed.as_ref().is_err_and(|failure| failure.0.is_definite()) {
+        // The caller may not replace the old view, so the new one goes again.
+        let stored = View::all(&client.admin().list_tables().await?)
+            .find(|it| it.name == name && it.table == view.table);
+        stored.unwrap_or(view).remove(&client).await?;
+    }
+    removed
+}
