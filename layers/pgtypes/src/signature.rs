@@ -11,7 +11,7 @@ use crate::types::{category, is_preferred, named};
 use ebla_schema::{Column, Type};
 
 /// PostgreSQL's types that Ebla lacks, with their categories. Their overloads can make a call ambiguous.
-const MISSING: [(&str, char); 9] = [
+const MISSING: [(&str, char); 11] = [
     ("timetz", 'D'),
     ("money", 'N'),
     ("inet", 'I'),
@@ -20,6 +20,8 @@ const MISSING: [(&str, char); 9] = [
     ("tsvector", 'U'),
     ("pg_lsn", 'U'),
     ("jsonpath", 'U'),
+    ("macaddr", 'U'),
+    ("void", 'P'),
     ("anyrange", 'P'),
 ];
 

@@ -1,6 +1,6 @@
 //! Reads and prints `real` and `double precision`.
 
-use super::numeric_text::place_point;
+use super::numeric_text::{place_point, split_number};
 use super::{is_space, malformed, out_of_range, split_sign};
 use crate::{Error, Result};
 use ebla_schema::Type;
@@ -21,7 +21,10 @@ pub(super) fn parse(text: &str, kind: &Type) -> Result<f64> {
         if unsigned.starts_with("0x") || unsigned.starts_with("nan(") {
             return Err(Error::unsupported("a hexadecimal float or a NaN with a payload"));
         }
-        return Err(malformed(text, kind));
+        // A number out of range is reported before the text that follows it.
+        let leading = split_number(trimmed).filter(|(_, rest)| !rest.is_empty());
+        let overflow = leading.and_then(|(number, _)| parse(number, kind).err());
+        return Err(overflow.unwrap_or_else(|| malformed(text, kind)));
     };
     let mut mantissa = trimmed.bytes().take_while(|byte| !byte.is_ascii_alphabetic());
     if (value == 0.0 || value.is_infinite()) && mantissa.any(|byte| matches!(byte, b'1'..=b'9')) {

@@ -139,8 +139,15 @@ impl Display for Numeric {
     }
 }
 
+/// The decimal number that text begins with, and the rest.
+pub(super) fn split_number(text: &str) -> Option<(&str, &str)> {
+    let (whole, rest) = split_digits(split_sign(text).1);
+    let (fraction, rest) = rest.strip_prefix('.').map_or(("", rest), split_digits);
+    (whole.len() + fraction.len() > 0).then(|| text.split_at(text.len() - split_exponent(rest).1.len()))
+}
+
 /// Reads an optional exponent, such as `e-3`.
-pub(super) fn split_exponent(text: &str) -> (i64, &str) {
+fn split_exponent(text: &str) -> (i64, &str) {
     let Some(rest) = text.strip_prefix(['e', 'E']) else { return (0, text) };
     let (is_negative, rest) = split_sign(rest.trim_start_matches(is_space));
     let (digits, rest) = split_digits(rest);
