@@ -1,6 +1,7 @@
 """Schemas through commands and HTTP, invariant q1 (a valid table has no misfit), and SQL on the other shapes."""
 
 import itertools
+import json
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +11,7 @@ import psycopg
 
 from harness import (
     Cluster,
+    directory,
     shared,
 )
 
@@ -95,6 +97,37 @@ class Tables(unittest.TestCase):
         loaded = self.cluster.run("load", "sheet", "-", "--format", "csv", input=text)
         self.assertRegex(loaded.stderr, 'line 6.*column "day" could have the day or the month first')
         self.assertEqual(self.rows("SELECT * FROM sheet"), [[1, "1234.50", "2026-12-31", "007"], [2, None, None, None]])
+
+    def test_leaders_check_exact_types_also_after_a_restore(self):
+        self.ebla("sql", "CREATE TABLE exact (id varchar(2) PRIMARY KEY, s smallint, r real, n numeric, c char(2))")
+        self.ebla("load", "exact", "-", "--format", "csv", input='id,s,r,n,c\na,7,8.2,"1,234.50",x\n')
+        target = f"file://{directory()}"
+        self.ebla("backup", "create", "--to", target, "--table", "exact", "--wait")
+        self.ebla("backup", "restore", "--from", target, "--table", "exact", "--as", "exact2")
+        types = [column["type"] for column in self.ebla("schema", "show", "exact2")["columns"]]
+        self.assertEqual(types, ["varchar(2)", "smallint", "real", "numeric", "char(2)"])
+        self.assertEqual(self.rows("SELECT * FROM exact2"), [["a", 7, 8.2, "1234.50", "x "]])
+        for key, value in ("abc", {}), ("b", {"s": 40000}), ("b", {"r": 1e40}), ("b", {"n": "x"}), ("b", {"c": "xyz"}):
+            self.assertEqual(self.refusal("set", "exact2", key, json.dumps(value))["reason"], "SCHEMA_MISMATCH")
+
+    def test_only_a_migration_gives_a_column_its_exact_type(self):
+        self.ebla("sql", "CREATE TABLE basic (id int PRIMARY KEY, u text, d float8, t timestamp, j json)")
+        self.ebla("sql", "INSERT INTO basic VALUES (1, repeat('A', 32), 0.30000000000000004, '2026-01-02 0:0:0.6', 'null')")
+        columns = "id smallint, u uuid, d %s, t timestamp(0), j json"
+        unchanged = self.ebla("schema", "set", "basic", "--columns", columns % "real")
+        self.assertEqual((unchanged["version"], len(unchanged["notes"])), (1, 4))
+        self.ebla("schema", "migrate", "basic", "refined", "--columns", columns % "numeric", "--select", "t AS t")
+        self.ebla("schema", "migrate", "basic", "--finish")
+        row = ["aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa", "0.30000000000000004", "2026-01-02T00:00:01Z", "null"]
+        self.assertEqual(self.rows("SELECT u, d, t, j::text FROM refined WHERE id = 1"), [row])
+
+    def test_search_reads_exact_types(self):
+        self.ebla("sql", "CREATE TABLE wares (id smallint PRIMARY KEY, title varchar(20), price numeric)")
+        self.addCleanup(self.ebla, "table", "drop", "wares", "--yes")
+        self.ebla("sql", "INSERT INTO wares VALUES (1, 'red lamp', 9.50), (2, 'blue lamp', 10)")
+        self.ebla("search", "set", "wares")
+        found = self.ebla("search", "query", "wares", "lamp", "--where", "price > 9.5 AND id < 2.5")
+        self.assertEqual([hit["row"]["id"] for hit in found["hits"]], [2])
 
     def test_a_prepared_statement_notices_a_new_schema(self):
         with self.cluster.connect() as db:
