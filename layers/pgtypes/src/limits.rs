@@ -19,3 +19,19 @@ pub const JSON_DEPTH_MAX: usize = 16_000;
 
 /// Levels of `jsonb`. Its functions are recursive, and run on the small stacks of leaders.
 pub const JSONB_DEPTH_MAX: usize = 500;
+
+/// Size of a regular expression: its bytes plus its nodes, with repetitions written out. Each takes about 50 bytes.
+/// The expressions that a thread caches share the same bound.
+pub const REGEX_SIZE_MAX: usize = 250_000;
+
+/// Nested parentheses in a regular expression. Parsing and matching recurse into them.
+pub const REGEX_DEPTH_MAX: usize = 64;
+
+/// Compiled regular expressions that a thread keeps. Few statements use more, and the cache is searched in order.
+pub const REGEX_CACHE_ENTRIES: usize = 32;
+
+/// Bytes of each automaton that `regex-automata` builds for a cached expression. A larger one runs on our own NFA.
+pub const REGEX_PREFILTER_BYTES: usize = 128 << 10;
+
+/// Bytes of text times states, up to which `regex-automata` searches. It cannot be interrupted.
+pub const REGEX_PREFILTER_STEPS: usize = 4_000_000;

@@ -1,11 +1,14 @@
 //! The text forms of bytes: `hex`, `escape` and `base64`.
 
 use crate::{Error, Result};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use ebla_schema::Type;
 use std::ops::RangeInclusive;
 
 /// What `hex` and `base64` skip.
 const SPACES: [char; 4] = [' ', '\t', '\n', '\r'];
+/// The bytes in a line of 76 characters.
+const BASE64_LINE_BYTES: usize = 57;
 
 pub(super) fn from_hex(digits: &str) -> Result<Vec<u8>> {
     let invalid = |_| Error::new("22023", "invalid hexadecimal data: give two digits for each byte");
@@ -53,4 +56,29 @@ pub(super) fn to_escapes(data: &[u8], plain: RangeInclusive<u8>) -> String {
         }
     }
     result
+}
+
+pub(super) fn to_base64(data: &[u8]) -> String {
+    let mut result = String::new();
+    for line in data.chunks(BASE64_LINE_BYTES) {
+        BASE64_STANDARD.encode_string(line, &mut result);
+        result.extend((line.len() == BASE64_LINE_BYTES).then_some('\n'));
+    }
+    result
+}
+
+/// As in PostgreSQL, data may follow the padding. Each later group is as short as the padded one.
+pub(super) fn from_base64(source: &str) -> Result<Vec<u8>> {
+    let invalid = || Error::new("22023", "invalid base64 data: give groups of four symbols, padded with =");
+    let symbols = source.replace(SPACES, "");
+    let padding = symbols.find('=');
+    if !symbols.len().is_multiple_of(4) || padding.is_some_and(|offset| offset % 4 < 2) {
+        return Err(invalid());
+    }
+    let mut data = BASE64_STANDARD.decode(symbols.replace('=', "A")).map_err(|_| invalid())?;
+    if let Some(offset) = padding {
+        let padded = data.split_off(offset / 4 * 3);
+        data.extend(padded.chunks(3).flat_map(|group| group.iter().take(offset % 4 - 1)));
+    }
+    Ok(data)
 }
