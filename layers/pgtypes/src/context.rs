@@ -2,6 +2,7 @@
 
 use crate::limits::VALUE_BYTES_MAX;
 use crate::objects::Catalog;
+use crate::session::Session;
 use crate::time::TimeStyle;
 use crate::{Error, Result};
 use std::sync::Arc;
@@ -50,6 +51,8 @@ pub struct Context {
     pub transaction_us: Option<i64>,
     /// What `statement_timestamp()` returns.
     pub statement_us: Option<i64>,
+    /// None where results must not depend on a session.
+    pub session: Option<Arc<dyn Session>>,
     /// The objects that OIDs stand for.
     pub catalog: Arc<Catalog>,
     /// Stops long computations.

@@ -23,6 +23,7 @@
 //! | `call.rs`, `context.rs` | the arguments of a call; what it knows of its session |
 //! | `comparisons.rs`, `aggregates/` | the comparison operators; aggregate and window functions |
 //! | `numbers/`, `time/`, `strings/`, `json/`, `containers/`, `objects/` | one family of types each, with its functions |
+//! | `session.rs` | the functions that read or change the session |
 //! | `error.rs`, `limits.rs` | errors; every bound with its reason |
 
 pub mod aggregates;
@@ -38,6 +39,7 @@ mod list;
 pub mod numbers;
 pub mod objects;
 mod resolve;
+pub mod session;
 mod signature;
 pub mod strings;
 pub mod time;

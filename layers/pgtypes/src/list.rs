@@ -1,7 +1,7 @@
 //! The list of all functions and operators. A name on it has every overload that PostgreSQL has for our types.
 
 use crate::{Call, Error, Result, Signature, Value};
-use crate::{aggregates, comparisons, containers, json, numbers, objects, strings, time};
+use crate::{aggregates, comparisons, containers, json, numbers, objects, session, strings, time};
 use ebla_schema::Datum;
 use std::sync::LazyLock;
 
@@ -14,6 +14,7 @@ static LIST: LazyLock<Vec<Function>> = LazyLock::new(|| {
         strings::functions(),
         json::functions(),
         containers::functions(),
+        session::functions(),
         objects::functions(),
         aggregates::functions(),
     ];

@@ -1,0 +1,83 @@
+//! The functions that read or change the session.
+
+use crate::{Call, Error, Function, Result, Value};
+use ebla_schema::Datum;
+use std::fmt::Debug;
+use std::sync::LazyLock;
+
+/// The name of the only role and of the only database. Rights come from tokens.
+pub const NAME: &str = "ebla";
+
+const VERSION: &str = concat!("PostgreSQL 15.0 (Ebla ", env!("CARGO_PKG_VERSION"), ")");
+const CATALOG: &str = "pg_catalog";
+
+/// The session that runs a statement.
+pub trait Session: Debug + Send + Sync {
+    /// The value of a setting, as `SHOW` prints it.
+    ///
+    /// # Errors
+    /// 42704 if there is no such setting.
+    fn setting(&self, name: &str) -> Result<String>;
+
+    /// Changes a setting, or resets it if there is no value. A local change ends with the transaction.
+    ///
+    /// # Errors
+    /// Those of `SET`.
+    fn set(&self, name: &str, value: Option<&str>, is_local: bool) -> Result<()>;
+
+    /// The schemas of `search_path` that exist.
+    fn schemas(&self) -> Vec<&'static str>;
+
+    /// The number that stands for its process ID.
+    fn id(&self) -> i32;
+}
+
+/// `current_setting` for a statement that may change settings while it runs.
+pub static CHANGING_SETTING: LazyLock<Function> =
+    LazyLock::new(|| Function::scalar("current_setting(variadic any) text", current_setting).volatile());
+
+pub(crate) fn functions() -> Vec<Function> {
+    let stable = [
+        Function::scalar("current_setting(text) text", current_setting),
+        Function::scalar("current_setting(text, bool) text", current_setting),
+        Function::scalar("current_user() name", |_| Ok(text(NAME))),
+        Function::scalar("session_user() name", |_| Ok(text(NAME))),
+        Function::scalar("current_database() name", |_| Ok(text(NAME))),
+        Function::scalar("current_schema() name", |call| {
+            Ok(session(call)?.schemas().first().copied().map_or(Datum::Null, text))
+        }),
+        Function::scalar("current_schemas(bool) name[]", current_schemas),
+        Function::scalar("version() text", |_| Ok(text(VERSION))),
+        Function::scalar("pg_backend_pid() int4", |call| Ok(Datum::Integer(session(call)?.id().into()))),
+    ];
+    let set = Function::scalar("set_config(text, text, bool) text", set_config).called_on_null().volatile();
+    stable.into_iter().map(Function::stable).chain([set]).collect()
+}
+
+fn text(text: &'static str) -> Value {
+    Datum::Text(text.into())
+}
+
+fn session<'a>(call: &Call<'a>) -> Result<&'a dyn Session> {
+    call.context.session.as_deref().ok_or_else(|| Error::unsupported("the session in a stored expression"))
+}
+
+fn current_setting(call: &Call<'_>) -> Result<Value> {
+    match session(call)?.setting(call.text(0)?) {
+        Err(error) if error.state == "42704" && call.boolean(1) == Ok(true) => Ok(Datum::Null),
+        value => Ok(Datum::Text(value?.into())),
+    }
+}
+
+fn set_config(call: &Call<'_>) -> Result<Value> {
+    let name = call.text(0).map_err(|_| Error::new("22004", "the name of a setting is NULL: give a name"))?;
+    let session = session(call)?;
+    session.set(name, call.text(1).ok(), call.boolean(2) == Ok(true))?;
+    Ok(Datum::Text(session.setting(name)?.into()))
+}
+
+fn current_schemas(call: &Call<'_>) -> Result<Value> {
+    let named = session(call)?.schemas();
+    let implicit = (call.boolean(0)? && !named.contains(&CATALOG)).then_some(CATALOG);
+    Ok(Datum::List(implicit.into_iter().chain(named).map(text).collect()))
+}
