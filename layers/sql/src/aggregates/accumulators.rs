@@ -1,7 +1,7 @@
 //! The states of an aggregate, one for each group.
 
 use crate::arrays::{borrowed, data_type};
-use crate::builder::Builder;
+use crate::builder::{Builder, array};
 use crate::error::Failure;
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, BooleanArray, Float64Array};
 use datafusion::arrow::datatypes::Float64Type;
@@ -176,11 +176,29 @@ fn row_states(
     empty.state(EmitTo::All)
 }
 
+/// States whose first result can be read while they go on, as for a running total.
+trait Running: GroupsAccumulator + Sync + Debug {
+    fn first_result(&self) -> Result<ScalarValue, Failure>;
+}
+
+impl Running for States {
+    fn first_result(&self) -> Result<ScalarValue, Failure> {
+        let result = self.states[0].result(&self.aggregate.call(&[]))?;
+        Ok(ScalarValue::try_from_array(&array(vec![result], &data_type(&self.aggregate.result))?, 0)?)
+    }
+}
+
+impl Running for Floats {
+    fn first_result(&self) -> Result<ScalarValue, Failure> {
+        Ok(self.totals[0].into())
+    }
+}
+
 /// All rows as one group, which exists even without rows.
 #[derive(Debug)]
 pub(super) struct Ungrouped<G>(pub(super) G);
 
-impl<G: GroupsAccumulator + Sync + Debug> Accumulator for Ungrouped<G> {
+impl<G: Running> Accumulator for Ungrouped<G> {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         self.0.update_batch(values, &vec![0; values[0].len()], None, 1)
     }
@@ -191,7 +209,7 @@ impl<G: GroupsAccumulator + Sync + Debug> Accumulator for Ungrouped<G> {
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
         self.0.update_batch(&[], &[], None, 1)?;
-        ScalarValue::try_from_array(&self.0.evaluate(EmitTo::All)?, 0)
+        Ok(self.0.first_result()?)
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {

@@ -37,11 +37,16 @@ impl Function {
         Aggregate::new(name, vec![kind.clone()], kind.clone(), Input::Unsorted, Arc::clone(context))
             .map(Self::udf)
     }
+}
 
-    /// None for an aggregate of DataFusion.
-    pub(super) fn of(function: &AggregateUDF) -> Option<&Aggregate> {
-        function.inner().downcast_ref::<Self>().map(|function| &*function.aggregate)
-    }
+/// None for an aggregate of DataFusion.
+pub(crate) fn own_aggregate(function: &AggregateUDF) -> Option<&Aggregate> {
+    function.inner().downcast_ref::<Function>().map(|function| &*function.aggregate)
+}
+
+/// The name of any aggregate in SQL.
+pub(crate) fn name_of(function: &AggregateUDF) -> &str {
+    own_aggregate(function).map_or(function.name(), |own| &own.name)
 }
 
 impl AggregateUDFImpl for Function {

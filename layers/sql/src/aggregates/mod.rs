@@ -21,6 +21,7 @@ mod over;
 mod partial;
 mod plain;
 
+pub(crate) use function::name_of;
 pub(crate) use partial::Partial;
 
 use crate::error::{Result, bad_query, refuse_if};

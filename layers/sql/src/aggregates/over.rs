@@ -4,6 +4,7 @@
 
 use super::evaluator::{Evaluator, Work};
 use super::frames::{Edge, Frame, count_of};
+use super::function::Function;
 use super::{AggregateCall, FrameBound, Window, known};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::typed::{Typed, Typer};
@@ -71,12 +72,15 @@ impl Over {
         })
     }
 
+    fn is_running(&self) -> bool {
+        self.frame.start == Edge::First && matches!(self.frame.end, Edge::Current | Edge::Last)
+    }
+
     /// Whether DataFusion's aggregates are right on the frame: it is never empty, and needs no arithmetic on values.
     pub(super) fn has_plain_frame(&self, is_distinct: bool) -> bool {
         let Frame { units, start, end, .. } = self.frame;
-        let is_running = start == Edge::First && matches!(end, Edge::Current | Edge::Last);
         let is_sliding = units == WindowFrameUnits::Rows && (start..=end).contains(&Edge::Current);
-        is_running || (is_sliding && !is_distinct && self.native_frame().is_some())
+        self.is_running() || (is_sliding && !is_distinct && self.native_frame().is_some())
     }
 
     /// The frame as DataFusion's, if its offsets are constant and cannot overflow a position.
@@ -100,7 +104,7 @@ impl Over {
         Some(WindowFrame::new_bounds(units, bound(start, &self.offsets[0])?, bound(end, &self.offsets[1])?))
     }
 
-    /// A call of DataFusion's aggregate over [`Self::native_frame`].
+    /// A call over [`Self::native_frame`].
     pub(super) fn native(
         &self,
         function: impl Into<WindowFunctionDefinition>,
@@ -130,6 +134,13 @@ impl Over {
         mut arguments: Vec<Expr>,
         filter: Option<Expr>,
     ) -> Expr {
+        if self.frame.end == Edge::Current
+            && self.is_running()
+            && filter.is_none()
+            && !aggregate.start().grows()
+        {
+            return self.native(Function::udf(aggregate), arguments).into();
+        }
         arguments.insert(0, filter.unwrap_or_else(|| lit(true)));
         self.evaluated(aggregate.result.clone(), Work::Aggregate(Arc::new(aggregate)), arguments)
     }
@@ -139,29 +150,29 @@ impl Over {
         let AggregateCall { name, arguments, ignores_nulls, .. } = call;
         refuse_if(call.is_distinct || call.filter.is_some(), &format!("{name} with DISTINCT or FILTER"))?;
         let is_plain_shift = !ignores_nulls
-            && arguments.len() <= 2
+            && arguments.get(2).is_none_or(|default| default.expr.as_literal().is_some())
             && arguments.get(1).is_none_or(|offset| matches!(offset.value(), Some(Datum::Integer(1..))));
         let mut arguments: Vec<_> = arguments.into_iter().map(|argument| argument.expr).collect();
         let work = match name.as_str() {
             "ntile" => Work::Buckets,
             "lag" | "lead" if !is_plain_shift => Work::Shift { is_backward: name == "lag", ignores_nulls },
+            "first_value" | "last_value" if !ignores_nulls && self.has_plain_frame(false) => {
+                return Ok(Typed::new(self.native(streaming(&name)?, arguments).into(), result));
+            }
             "first_value" | "last_value" | "nth_value" => {
                 Work::Nth { is_backward: name == "last_value", ignores_nulls }
             }
-            _ => return self.streamed(&name, arguments, result),
+            _ => {
+                // Ranks are unsigned in DataFusion.
+                let is_rank = arguments.is_empty() && result == Type::Bigint;
+                let call = Expr::from(self.frameless(streaming(&name)?, arguments));
+                return Ok(Typed::new(if is_rank { cast(call, DataType::Int64) } else { call }, result));
+            }
         };
         if arguments.len() == 1 {
             arguments.push(lit(1_i32));
         }
         Ok(Typed::new(self.evaluated(result.clone(), work, arguments), result))
-    }
-
-    fn streamed(&self, name: &str, arguments: Vec<Expr>, result: Type) -> Result<Typed> {
-        let function = all_default_window_functions().into_iter().find(|function| function.name() == name);
-        // Ranks are unsigned in DataFusion.
-        let is_rank = arguments.is_empty() && result == Type::Bigint;
-        let call = Expr::from(self.frameless(function.ok_or_else(|| unsupported(name))?, arguments));
-        Ok(Typed::new(if is_rank { cast(call, DataType::Int64) } else { call }, result))
     }
 
     fn evaluated(&self, result: Type, work: Work, mut arguments: Vec<Expr>) -> Expr {
@@ -173,6 +184,14 @@ impl Over {
         arguments.extend(self.base.iter().chain(self.order.iter().map(|key| &key.expr)).cloned());
         self.frameless(Arc::new(WindowUDF::from(evaluator)), arguments).into()
     }
+}
+
+/// DataFusion's window function of this name.
+fn streaming(name: &str) -> Result<Arc<WindowUDF>> {
+    all_default_window_functions()
+        .into_iter()
+        .find(|function| function.name() == name)
+        .ok_or_else(|| unsupported(name))
 }
 
 fn split(bound: FrameBound) -> (Edge, Option<Typed>) {

@@ -1,6 +1,6 @@
 //! The aggregates that leaders compute in part, as a fragment names them.
 
-use super::function::Function;
+use super::function::{Function, own_aggregate};
 use crate::arrays::data_type;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::AggregateUDF;
@@ -32,7 +32,7 @@ impl fmt::Display for Partial {
 
 impl Partial {
     pub(crate) fn of(function: &AggregateUDF) -> Option<Self> {
-        let Some(ours) = Function::of(function) else {
+        let Some(ours) = own_aggregate(function) else {
             return PLAIN.contains(&function.name()).then(|| Self::Plain(function.name().to_owned()));
         };
         let (name, kind) = (ours.name.as_str(), &ours.result);
