@@ -207,7 +207,7 @@ impl Lowering {
         plan: &LogicalPlan,
     ) -> Result<Option<Vec<Expr>>> {
         let (values, LogicalPlan::Aggregate(node)) = peel(plan)? else { return Ok(None) };
-        let calls = |total: &Expr, names: &[&str]| matches!(total.clone().unalias(), Expr::AggregateFunction(call) if names.contains(&call.func.name()));
+        let calls = |total: &Expr, names: &[&str]| matches!(total.clone().unalias(), Expr::AggregateFunction(call) if names.contains(&crate::aggregates::name_of(&call.func)));
         let is_known = |total| calls(total, &["count"]) || calls(total, &NULL_IF_EMPTY);
         if !node.group_expr.is_empty() || !node.aggr_expr.iter().all(is_known) {
             return Ok(None);
