@@ -30,7 +30,7 @@ pub struct Group {
     pub values: Vec<Vec<u8>>,
     /// How many they are.
     pub rows: i64,
-    /// Sums and counts.
+    /// Sums and counts. Those that are missing at the end are zero.
     pub sums: Vec<i128>,
     /// The least of some values. A maximum is the minimum of inverted bytes.
     pub minimums: Vec<Option<Vec<u8>>>,
@@ -55,11 +55,17 @@ impl Group {
         Ok(self)
     }
 
+    /// The same totals without the zeros that removed rows have left at the end of the sums.
+    fn trimmed(mut self) -> Self {
+        self.sums.truncate(self.sums.iter().rposition(|sum| *sum != 0).map_or(0, |last| last + 1));
+        self
+    }
+
     /// Adds `other`, or with a negative `sign` subtracts it. The minimums then remain to be checked.
     fn add(&mut self, other: &Self, sign: i64) {
         self.values.clone_from(&other.values);
         self.rows += sign * other.rows;
-        self.sums.resize(other.sums.len(), 0);
+        self.sums.resize(self.sums.len().max(other.sums.len()), 0);
         self.sums
             .iter_mut()
             .zip(&other.sums)
@@ -258,7 +264,7 @@ impl Sink for Grouped {
         while let Some(row) = stored.try_next().await? {
             let (group, wanted) =
                 (self.layout.open::<Group>(&row.key, row.value.into_bytes()).ok(), wanted.remove(&row.key));
-            if group.is_none() || group != wanted {
+            if group.is_none() || group.map(Group::trimmed) != wanted.clone().map(Group::trimmed) {
                 note_difference(&mut report, || {
                     format!("a group of {} rows has other totals", wanted.unwrap_or_default().rows)
                 });
