@@ -74,7 +74,7 @@ impl<'c> Writer<'c> {
     fn scalar_text<'a>(&self, (value, kind): Operand<'a>) -> Result<Cow<'a, str>> {
         match value {
             Datum::Boolean(value) => Ok(if *value { "true" } else { "false" }.into()),
-            Datum::Date(_) | Datum::Timestamp(_) => time::output(value, kind, self.context), // SKELETON
+            Datum::Date(_) | Datum::Timestamp(_) => time::json_text(value, kind, self.context).map(Cow::from),
             _ => output(value, kind, self.context),
         }
     }

@@ -1,6 +1,7 @@
 //! The time zone abbreviations of `pg_timezone_abbrevs`.
 
 use super::zone::{Names, Zone};
+use crate::Result;
 use chrono_tz::Tz;
 use std::sync::LazyLock;
 
@@ -122,4 +123,9 @@ pub fn zone(name: &str) -> Option<Zone> {
 
 pub fn is_daylight(name: &str) -> bool {
     DAYLIGHT.iter().flat_map(|(_, names)| names.split(' ')).any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// The zone that an argument names. Abbreviations take precedence over full names.
+pub fn any_zone(name: &str) -> Result<Zone> {
+    zone(name).map_or_else(|| Zone::named(name), Ok)
 }

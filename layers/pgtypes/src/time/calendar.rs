@@ -85,6 +85,26 @@ pub fn weekday(days: i64) -> i64 {
     (days + 4).rem_euclid(7)
 }
 
+/// The first day of the ISO week.
+pub fn monday(days: i64) -> i64 {
+    days - weekday(days - 1)
+}
+
+pub fn iso_year_start(year: i64) -> i64 {
+    monday(days_of(year, 1, 4))
+}
+
+/// The ISO week-numbering year, and the days since its start.
+pub fn iso_year(days: i64) -> (i64, i64) {
+    let (year, ..) = civil(monday(days) + 3);
+    (year, days - iso_year_start(year))
+}
+
+/// The number of a year, century or millennium. It is negative before Christ, and never 0.
+pub fn period(year: i64, years: i64) -> i64 {
+    (year - 1).div_euclid(years) + i64::from(year > 0)
+}
+
 /// The number that is written before AD or BC.
 pub fn year_of_era(year: i64) -> i64 {
     if year > 0 { year } else { 1 - year }

@@ -231,7 +231,9 @@ impl Fields {
             self.clock[3] = Scanner(fraction).micros()?;
         } else if may_be_date && !self.has(DATE) && digits.len() >= 6 {
             let end = digits.len() - "mmdd".len();
-            (self.year, self.month, self.day) = (Scanner(&digits[..end]).int()?, pair(end)?, pair(end + 2)?);
+            // An excessive year fails later, so that a syntax error takes precedence.
+            let year = Scanner(&digits[..end]).int().unwrap_or(i32::MAX.into());
+            (self.year, self.month, self.day) = (year, pair(end)?, pair(end + 2)?);
             self.has_short_year = end == 2;
             return self.mark(DATE);
         }

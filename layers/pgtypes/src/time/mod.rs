@@ -9,11 +9,18 @@
 //! | `output.rs` | prints dates, times and timestamps |
 //! | `interval.rs`, `interval_input.rs`, `interval_output.rs` | arithmetic, input and output of intervals |
 //! | `casts.rs`, `operators.rs` | casts, type modifiers and sort keys; arithmetic operators |
+//! | `extract.rs`, `truncate.rs` | `extract` and `date_part`; `date_trunc` and `date_bin` |
+//! | `constructors.rs`, `spans.rs` | functions that make a value; functions on spans of time |
+//! | `template.rs`, `to_char.rs`, `from_char.rs` | template patterns; printing and reading with them |
+//! | `tests.rs` | properties of the parsers |
 
 mod abbreviations;
 mod calendar;
 mod casts;
+mod constructors;
+mod extract;
 mod fields;
+mod from_char;
 mod input;
 mod interval;
 mod interval_input;
@@ -21,8 +28,14 @@ mod interval_output;
 mod operators;
 mod output;
 mod posix;
+mod spans;
 mod style;
+mod template;
+#[cfg(test)]
+mod tests;
+mod to_char;
 mod tokens;
+mod truncate;
 mod units;
 mod zone;
 
@@ -38,7 +51,16 @@ pub use style::TimeStyle;
 use zone::{UTC, Zone};
 
 pub(crate) fn functions() -> Vec<Function> {
-    operators::functions()
+    let groups = [
+        operators::functions(),
+        extract::functions(),
+        truncate::functions(),
+        constructors::functions(),
+        spans::functions(),
+        to_char::functions(),
+        from_char::functions(),
+    ];
+    groups.into_iter().flatten().collect()
 }
 
 fn out_of_range(what: &str) -> Error {

@@ -2,6 +2,7 @@
 
 use super::calendar::{self, DAY, is_finite, is_finite_date};
 use super::{Interval, UTC, wraps};
+use crate::numbers::division_by_zero;
 use crate::{Body, Call, Error, Function, Result, Value};
 use ebla_schema::Datum;
 
@@ -104,7 +105,7 @@ fn multiply(interval: Interval, factor: f64) -> Result<Value> {
 
 fn divide(interval: Interval, divisor: f64) -> Result<Value> {
     if divisor == 0.0 {
-        return Err(Error::new("22012", "division by zero: guard the divisor with NULLIF"));
+        return Err(division_by_zero());
     }
     Ok(interval.scaled(|field| field / divisor)?.value())
 }

@@ -1,5 +1,8 @@
 //! The names of units in intervals, `extract` and `date_trunc`.
 
+use crate::types::sql_name;
+use crate::{Call, Error};
+
 /// PostgreSQL ignores the rest of a longer name.
 const SIGNIFICANT_BYTES: usize = 10;
 
@@ -77,4 +80,12 @@ impl Unit {
             _ => return None,
         })
     }
+}
+
+/// The error of a call whose arguments begin with a unit and a value that lacks it.
+pub fn wrong_unit(call: &Call<'_>, is_known: bool) -> Error {
+    let (state, problem) = if is_known { ("0A000", "supported") } else { ("22023", "recognized") };
+    let (name, kind) =
+        (call.text(0).unwrap_or_default(), call.types.get(1).map(sql_name).unwrap_or_default());
+    Error::new(state, format!("unit \"{name:.100}\" not {problem} for type {kind}: name one of its fields"))
 }

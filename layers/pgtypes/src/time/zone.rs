@@ -87,6 +87,11 @@ impl Zone {
         ZONES.get(name).map_or_else(|| name.to_ascii_uppercase(), |zone| zone.name().to_owned())
     }
 
+    /// The zone that an abbreviation belongs to, with its summer time.
+    pub fn place(self) -> Self {
+        if self == Self::MoscowStandard { Self::Named(Tz::Europe__Moscow) } else { self }
+    }
+
     pub fn is_fixed(&self) -> bool {
         matches!(self, Self::Fixed(..))
     }
@@ -127,7 +132,13 @@ impl Zone {
         let second = local.days * DAY_SECONDS + local.time / SECOND;
         let after = self.offset_at_second(second + DAY_SECONDS);
         let is_after = self.offset_at_second(second - after) == after;
-        local.timestamp(if is_after { after } else { self.offset_at_second(second - DAY_SECONDS) })
+        let offset = if is_after { after } else { self.offset_at_second(second - DAY_SECONDS) };
+        // An abbreviation has the meaning that it had at the resulting instant.
+        local.timestamp(if matches!(self, Self::MoscowStandard) {
+            self.offset_at_second(second - offset)
+        } else {
+            offset
+        })
     }
 }
 
