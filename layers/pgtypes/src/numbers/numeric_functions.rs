@@ -49,7 +49,7 @@ pub(super) fn functions() -> Vec<Function> {
     ]
 }
 
-/// One call on the longest values takes milliseconds, so each call checks for an interrupt.
+/// Arithmetic on the longest values is slow, so each call checks for an interrupt.
 pub(super) fn unary(call: &Call<'_>, function: impl Fn(&Numeric) -> Result<Numeric>) -> Result<Value> {
     call.context.interrupt.check()?;
     function(&call.numeric(0)?).map(Numeric::into_value)
