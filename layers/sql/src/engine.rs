@@ -2,7 +2,6 @@
 
 use crate::arrays::UTC;
 use crate::error::{Result, failure};
-use crate::functions::operators::Operators;
 use crate::limits::{JOINED_VALUES_MAX, QUERIES_MAX, SPILL_BYTES_MAX};
 use crate::memory::StatementPool;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -71,10 +70,6 @@ impl Engine {
         self.states[usize::from(is_parallel)].get_or_init(|| {
             let mut config = SessionConfig::new().set_str("datafusion.execution.time_zone", UTC);
             let options = config.options_mut();
-            options.sql_parser.parse_float_as_decimal = true;
-            options.sql_parser.map_string_types_to_utf8view = false;
-            options.sql_parser.collect_spans = true;
-            options.sql_parser.enable_subquery_sort_elimination = false;
             options.execution.sort_spill_reservation_bytes = self.query_bytes.min(PARTITION_BYTES) / 8;
             // The output of a fragment may be null where the plan knows better.
             options.execution.skip_physical_aggregate_schema_check = true;
@@ -90,14 +85,11 @@ impl Engine {
             } else {
                 1
             };
-            let mut planners = SessionStateDefaults::default_expr_planners();
-            planners.insert(0, Arc::new(Operators));
             SessionStateBuilder::new()
                 .with_config(config.with_target_partitions(partitions.max(1)))
                 .with_optimizer_rules(crate::optimizer::logical_rules())
                 .with_physical_optimizer_rules(crate::optimizer::physical_rules())
                 .with_query_planner(Arc::new(crate::extensions::Extensions))
-                .with_expr_planners(planners)
                 .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
                 .with_window_functions(SessionStateDefaults::default_window_functions())
                 .build()

@@ -1,8 +1,9 @@
 //! The errors of statements: Ebla's reason, PostgreSQL's SQLSTATE, and the place in the text.
 
 use datafusion::arrow::error::ArrowError;
-use datafusion::common::{DataFusionError, SchemaError};
+use datafusion::common::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
+use datafusion::sql::sqlparser::tokenizer::Span;
 use ebla_client::{Error, Reason};
 use ebla_proto::error::ApiError;
 use std::fmt::Display;
@@ -83,6 +84,12 @@ impl Failure {
         sqlstate(&self.0) == state
     }
 
+    /// [`Self::at`] the start of a token.
+    pub(crate) fn near(self, token: Option<Span>) -> Self {
+        let start = token.unwrap_or_else(Span::empty).start;
+        self.at(start.line, start.column)
+    }
+
     /// Gives a wrong statement's error its place, unless it has one.
     pub(crate) fn at(self, line: u64, column: u64) -> Self {
         if line == 0 || self.0.reason() != Reason::BadQuery || self.0.fact("line").is_some() {
@@ -156,18 +163,9 @@ impl From<DataFusionError> for Failure {
     fn from(error: DataFusionError) -> Self {
         let error = error.iter().next().unwrap_or(&error);
         let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |cause| cause.source());
-        let failure = causes
-            .find_map(|cause| cause.downcast_ref().cloned().map(Self))
-            .unwrap_or_else(|| classify(error));
-        match error.diagnostic().and_then(|diagnostic| diagnostic.span) {
-            Some(span) => failure.at(span.start.line, span.start.column),
-            None => failure,
-        }
+        causes.find_map(|cause| cause.downcast_ref().cloned().map(Self)).unwrap_or_else(|| classify(error))
     }
 }
-
-/// Words by which the planner says that valid SQL is beyond it.
-const LACKS: [&str; 5] = ["orrelated", "not supported", "nsupported", "subquery can only", "not support"];
 
 /// Characters of an engine's message that are shown. Some contain a whole plan.
 const MESSAGE_CHARS: usize = 400;
@@ -176,36 +174,23 @@ fn classify(error: &DataFusionError) -> Failure {
     let root = error.find_root();
     let text: String =
         root.message().lines().next().unwrap_or_default().chars().take(MESSAGE_CHARS).collect();
-    let lacking = || unsupported(format!("this form of statement ({text})"));
     match root {
-        DataFusionError::SQL(error, _) => (**error).clone().into(),
-        // The optimizer loses a column only where it cannot decorrelate a subquery.
-        DataFusionError::SchemaError(..) if error.to_string().contains("Optimizer rule") => lacking(),
-        DataFusionError::SchemaError(error, _) if matches!(**error, SchemaError::FieldNotFound { .. }) => {
-            bad_query("42703", text)
-        }
-        DataFusionError::SchemaError(..) => bad_query("42702", text),
-        DataFusionError::Plan(_) if LACKS.iter().any(|word| text.contains(word)) => lacking(),
-        DataFusionError::Plan(_) if text.contains("GROUP BY") => bad_query("42803", text),
-        DataFusionError::Plan(_) if text.contains("function") => bad_query("42883", text),
-        DataFusionError::Plan(_) => bad_query("42000", text),
-        DataFusionError::NotImplemented(_) if text.contains("<subquery>") => {
-            unsupported("a subquery that is correlated in this way (use a join or a window)")
-        }
-        DataFusionError::NotImplemented(_) | DataFusionError::Internal(_) => lacking(),
+        // The binder has accepted the statement, so it is valid.
+        DataFusionError::SchemaError(..)
+        | DataFusionError::Plan(_)
+        | DataFusionError::NotImplemented(_)
+        | DataFusionError::Internal(_) => unsupported(format!("this form of statement ({text})")),
         DataFusionError::ResourcesExhausted(_) => {
             let hint = "the statement needs more memory or temporary space than the worker allows: read fewer rows or \
                         columns, or raise --query-memory";
             failure(Reason::LimitReached, "53200", hint)
         }
-        _ if text.contains("by zero") => division_by_zero(),
-        _ if ["verflow", "Can't cast value", "too large", "too small"]
-            .iter()
-            .any(|word| text.contains(word)) =>
-        {
-            overflow()
-        }
-        DataFusionError::ArrowError(..) => failed("22P02", text),
+        DataFusionError::ArrowError(error, _) => match **error {
+            ArrowError::DivideByZero => division_by_zero(),
+            ArrowError::ArithmeticOverflow(_) => overflow(),
+            ArrowError::CastError(_) | ArrowError::ParseError(_) => failed("22P02", text),
+            _ => failed("22000", text),
+        },
         _ => failed("22000", text),
     }
 }

@@ -1,7 +1,7 @@
 //! SQL on Ebla's tables. DataFusion plans and runs queries. This crate gives it tables and PostgreSQL's semantics.
 //!
 //! ```text
-//!   text ─ syntax/ ─▶ planner.rs ─▶ pushdown.rs ─▶ read/ ══ fragments ══▶ leaders: fragment/
+//!   text ─ syntax/ ─▶ binder/ ────▶ pushdown.rs ─▶ read/ ══ fragments ══▶ leaders: fragment/
 //!                         └─▶ write/ ══ one conditional batch ══▶ a leader
 //! ```
 //!
@@ -12,10 +12,10 @@
 //! |---|---|
 //! | `engine.rs`, `memory.rs` | what all statements of a worker share; their memory |
 //! | `session.rs`, `transaction.rs`, `settings.rs` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
-//! | `prepared.rs`, `lookup.rs` | types before execution; a read by key as a get |
+//! | `prepared.rs`, `parameters.rs`, `lookup.rs` | types before execution; parameters; a read by key as a get |
 //! | `answer.rs`, `error.rs` | the rows of a statement; its errors |
-//! | `syntax/`, `functions/` | parses and rewrites statements; our functions |
-//! | `run.rs`, `planner.rs` | the tables and timestamp of a statement; its logical plan |
+//! | `syntax/`, `functions/` | parses statements; our functions |
+//! | `run.rs`, `binder/` | the tables and timestamp of a statement; its logical plan |
 //! | `subqueries/`, `optimizer/` | subqueries as operators; the rules that rewrite a plan |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
 //! | `table.rs`, `view.rs`, `catalog/` | tables; views; `pg_catalog` |
@@ -27,6 +27,7 @@
 mod aggregates;
 mod answer;
 mod arrays;
+mod binder;
 mod builder;
 mod catalog;
 mod derived;
@@ -40,7 +41,7 @@ mod lookup;
 mod memory;
 mod optimizer;
 mod pages;
-mod planner;
+mod parameters;
 mod prepared;
 mod pushdown;
 mod read;

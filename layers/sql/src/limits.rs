@@ -17,8 +17,17 @@ pub(crate) const RELATIONS_MAX: usize = 200;
 /// Nodes of a plan in which each use of a view or a common table expression is expanded.
 pub(crate) const PLAN_NODES_MAX: usize = 2_000;
 
-/// Expressions that rewrites may copy. Nested copies would grow exponentially.
+/// Expressions that the binder may copy. Nested copies would grow exponentially.
 pub(crate) const COPIES_MAX: usize = 50_000;
+
+/// Expressions that the binder visits. Each use of a view or a common table expression counts.
+pub(crate) const EXPRESSIONS_MAX: usize = 1_000_000;
+
+/// Fields of rows that `<` or `>` compares. Each nests the condition one level deeper.
+pub(crate) const ORDERED_FIELDS_MAX: usize = 500;
+
+/// Grouping sets of a query, as in PostgreSQL.
+pub(crate) const GROUPING_SETS_MAX: usize = 4_096;
 
 /// Nested expressions whose operands the engine copies.
 pub(crate) const DOUBLINGS_MAX: usize = 8;

@@ -3,9 +3,10 @@
 use crate::arrays::Row;
 use crate::error::Result;
 use crate::fragment::decoder::Decoder;
+use crate::parameters;
 use crate::read::wire_row;
 use crate::run::{Relation, Run};
-use crate::syntax::{folded, parameters, select, table_name};
+use crate::syntax::{folded, select, table_name};
 use crate::table::Table;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, SelectItem, Statement, TableFactor, TableWithJoins,

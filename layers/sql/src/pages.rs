@@ -2,6 +2,7 @@
 //! continues it. It grants nothing: each page is read with its caller's rights.
 
 use crate::answer::Answer;
+use crate::binder::Planned;
 use crate::error::{Result, bad_query, failure};
 use crate::fragment::layout::KEY_BYTES;
 use crate::limits::PAGE_ROWS_MAX;
@@ -15,7 +16,7 @@ use bytes::Buf as _;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder, ident, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, ident, lit};
 use ebla_client::{Reason, v1};
 use ebla_schema::{Datum, is_seeded};
 use std::sync::Arc;
@@ -87,8 +88,8 @@ impl Page {
     }
 
     /// Reads the page, and one more row to learn whether another page follows.
-    pub(crate) async fn read(mut self, run: &Run, plan: LogicalPlan) -> Result<Answer> {
-        let (columns, size) = (crate::planner::columns(&plan), self.size as usize);
+    pub(crate) async fn read(mut self, run: &Run, Planned { plan, columns, .. }: Planned) -> Result<Answer> {
+        let size = self.size as usize;
         // A change of the schema between two pages must not change how they are found.
         let seeking = self.seek(run, &plan).filter(|_| self.skipped == 0 || !self.last_key.is_empty());
         let (is_ordered, skipped, plan) = match seeking {
@@ -183,10 +184,6 @@ fn break_ties(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
                     sort.expr.push(key.sort(true, false));
                 }
                 Transformed::new(LogicalPlan::Sort(sort), true, TreeNodeRecursion::Stop)
-            }
-            // Its rows differ in their sort keys.
-            LogicalPlan::Distinct(Distinct::On(ref on)) if on.sort_expr.is_some() => {
-                Transformed::new(node, true, TreeNodeRecursion::Stop)
             }
             LogicalPlan::Projection(_)
             | LogicalPlan::Filter(_)

@@ -1,16 +1,17 @@
 //! The types of a statement's parameters and columns, before it runs.
 
 use crate::answer::Answer;
-use crate::arrays::kind_of;
+use crate::binder::Purpose;
 use crate::error::{Result, refuse_if, unsupported};
 use crate::lookup::Lookup;
-use crate::planner::columns;
+use crate::parameters::{self, Parameters};
 use crate::run::Run;
-use crate::syntax::{Statement, folded, parameters};
+use crate::syntax::{Statement, folded};
 use crate::transaction::State;
 use crate::write::Write;
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::Error;
+use ebla_pgtypes::types::base;
 use ebla_schema::{Column, Type};
 use std::sync::Arc;
 
@@ -31,10 +32,8 @@ impl Prepared {
     /// # Errors
     /// `BAD_QUERY` for a malformed parameter.
     pub fn direct(statement: Statement) -> Result<Self, Error> {
-        let mut types = Vec::new();
-        parameters::collect(&statement.tree, &mut types)?;
         Ok(Self {
-            parameters: vec![Type::Text; types.len()],
+            parameters: vec![Type::Text; parameters::count(&statement.tree)?],
             columns: Arc::default(),
             statement,
             lookup: None,
@@ -64,54 +63,26 @@ impl Prepared {
         statement: Statement,
         mut types: Vec<Option<Type>>,
     ) -> Result<Self> {
-        parameters::collect(&statement.tree, &mut types)?;
-        // The queries that it runs, and the one that has its columns.
-        let (queries, result, mut fixed) = match &*statement.tree {
-            ast::Statement::Query(query) => (vec![*query.clone()], Some(query.clone()), Vec::new()),
+        types.resize(types.len().max(parameters::count(&statement.tree)?), None);
+        let types = types.iter().map(|kind| kind.as_ref().map_or(Type::Unknown, base)).collect();
+        run.parameters = Parameters { types, ..Parameters::default() };
+        let columns = match &*statement.tree {
+            ast::Statement::Query(query) => run.describe(query, Purpose::Result).await?.columns,
             ast::Statement::Insert(_) | ast::Statement::Update(_) | ast::Statement::Delete(_) => {
-                let write = Write::new(&mut run, (*statement.tree).clone()).await?;
-                (write.inputs(&mut run, &mut types), write.returning(&mut run, Vec::new()), Vec::new())
+                Write::new(&mut run, (*statement.tree).clone()).await?.describe(&mut run).await?
             }
-            ast::Statement::ShowVariable { variable } => {
-                (Vec::new(), None, State::default().show(variable)?.columns.to_vec())
-            }
-            other => explained(other)?
-                .map(|(query, _)| (vec![*query], None, vec![plan_column()]))
-                .unwrap_or_default(),
+            ast::Statement::ShowVariable { variable } => State::default().show(variable)?.columns.to_vec(),
+            other => match explained(other)? {
+                Some((query, _)) => {
+                    run.describe(&query, Purpose::Result).await.map(|_| vec![plan_column()])?
+                }
+                None => Vec::new(),
+            },
         };
-        for query in queries {
-            if types.contains(&None) {
-                infer(&mut run, Box::new(query), &mut types).await?;
-            }
-        }
-        let parameters: Vec<_> = types.into_iter().map(|kind| kind.unwrap_or(Type::Text)).collect();
-        if let Some(mut query) = result {
-            // Some functions refuse a constant NULL.
-            let samples: Vec<_> = parameters
-                .iter()
-                .map(|kind| (kind.is_number() || *kind == Type::Text).then(|| "1".to_owned()))
-                .collect();
-            parameters::bind(&mut query, &parameters, &samples)?;
-            fixed = columns(&run.describe(query).await?);
-        }
-        Ok(Self { lookup: Lookup::of(&statement.tree, &run), parameters, columns: fixed.into(), statement })
+        let or_text = |kind: &Type| if *kind == Type::Unknown { Type::Text } else { kind.clone() };
+        let parameters = run.parameters.types.iter().map(or_text).collect();
+        Ok(Self { lookup: Lookup::of(&statement.tree, &run), parameters, columns: columns.into(), statement })
     }
-}
-
-/// Fills in the types that the engine finds. If it cannot plan without them, they stay open.
-async fn infer(run: &mut Run, mut query: Box<Query>, types: &mut [Option<Type>]) -> Result<()> {
-    let arrays = parameters::for_inference(&mut query, types)?;
-    let found =
-        run.describe(query).await.ok().and_then(|plan| plan.get_parameter_types().ok()).unwrap_or_default();
-    for (index, kind) in types.iter_mut().enumerate().filter(|(_, kind)| kind.is_none()) {
-        let found = found.get(&format!("${}", index + 1)).and_then(Option::as_ref).map(kind_of);
-        *kind = if arrays.contains(&index) {
-            Some(Type::Array(Box::new(found.unwrap_or(Type::Text))))
-        } else {
-            found
-        };
-    }
-    Ok(())
 }
 
 pub(crate) fn plan_column() -> Column {

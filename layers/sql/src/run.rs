@@ -1,16 +1,17 @@
 //! One run of a statement: finds its tables, chooses its timestamp, and executes its plans.
 
 use crate::arrays::{Row, rows};
+use crate::binder::{Planned, Purpose, bind};
 use crate::catalog;
 use crate::derived::index::Index;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::limits::{ESTIMATE_TIMEOUT, INDEX_LAG_MS, RELATIONS_MAX};
-use crate::planner::Planner;
+use crate::parameters::Parameters;
 use crate::pushdown::{push_down, sees_order};
 use crate::read::{AnyOrder, Reading, guard_limits};
 use crate::settings::{BOUNDED, FRESH, Settings};
-use crate::syntax::{SEARCH, searched_tables};
+use crate::syntax::references;
 use crate::table::Table;
 use crate::view::View;
 use chrono::DateTime;
@@ -21,8 +22,7 @@ use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
-use datafusion::sql::resolve::resolve_table_references;
-use datafusion::sql::sqlparser::ast::{Query, Statement};
+use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Client, Hlc, Reason, v1};
 use ebla_feed::{Feed, Generation, Kind};
 use ebla_kernel::range::KeyRange;
@@ -48,10 +48,11 @@ pub(crate) struct Run {
     pub(crate) reading: Arc<Reading>,
     /// How far in the past it reads, unless it has a timestamp.
     pub(crate) ago_ms: u64,
-    /// Errors wait for the planner, which knows their place in the text.
+    /// Errors wait for the binder, which knows their place in the text.
     pub(crate) relations: BTreeMap<String, Result<Relation>>,
     /// All tables that the caller may know, once a view or the catalog has needed them.
     pub(crate) listed: Option<Vec<v1::TableSummary>>,
+    pub(crate) parameters: Parameters,
 }
 
 pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
@@ -64,16 +65,27 @@ impl Run {
     }
 
     pub(crate) fn of(engine: &Arc<Engine>, reading: Arc<Reading>) -> Self {
-        Self { engine: Arc::clone(engine), reading, ago_ms: 0, relations: BTreeMap::new(), listed: None }
+        Self {
+            engine: Arc::clone(engine),
+            reading,
+            ago_ms: 0,
+            relations: BTreeMap::new(),
+            listed: None,
+            parameters: Parameters::default(),
+        }
     }
 
     /// Plans the stored query of a feed. Its table may have been restored under another name.
-    pub(crate) fn plan_on(&self, table: &Arc<Table>, query: Query) -> Result<LogicalPlan> {
+    pub(crate) fn plan_on(&self, table: &Arc<Table>, query: Query) -> Result<Planned> {
         let relations = references(&query)?
             .iter()
             .map(|name| (name.table().to_owned(), Ok(Relation::Table(Arc::clone(table)))))
             .collect();
-        Planner::plan(&Self { relations, ..Self::of(&self.engine, Arc::clone(&self.reading)) }, query)
+        bind(
+            &Self { relations, ..Self::of(&self.engine, Arc::clone(&self.reading)) },
+            &query,
+            Purpose::Stored,
+        )
     }
 
     /// The feed of this name, also if the caller may not know its table.
@@ -170,7 +182,7 @@ impl Run {
             let name = reference.table();
             if catalog::has(&reference) {
                 self.listed().await?;
-            } else if name != crate::planner::SERIES {
+            } else {
                 match self.relation(name).await {
                     Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
                     Err(failure) if !self.relations.contains_key(name) => return Err(failure),
@@ -251,22 +263,32 @@ impl Run {
     }
 
     /// The plan of a query that is only described.
-    pub(crate) fn describe(&mut self, query: Box<Query>) -> BoxFuture<'_, Result<LogicalPlan>> {
+    pub(crate) fn describe<'a>(
+        &'a mut self,
+        query: &'a Query,
+        purpose: Purpose<'a>,
+    ) -> BoxFuture<'a, Result<Planned>> {
         Box::pin(async move {
-            self.resolve(&query).await?;
-            Planner::plan(self, *query)
+            self.resolve(query).await?;
+            let planned = bind(self, query, purpose)?;
+            self.parameters.types.clone_from(&planned.parameters);
+            Ok(planned)
         })
     }
 
     /// The plan of a query that will run.
-    pub(crate) fn plan(&mut self, query: Box<Query>) -> BoxFuture<'_, Result<LogicalPlan>> {
+    pub(crate) fn plan<'a>(
+        &'a mut self,
+        query: &'a Query,
+        purpose: Purpose<'a>,
+    ) -> BoxFuture<'a, Result<Planned>> {
         Box::pin(async move {
-            self.resolve(&query).await?;
+            self.resolve(query).await?;
             if self.tables().count() > 1 && self.tables().all(|table| table.rows_estimate.is_none()) {
                 self.estimate_sizes().await;
             }
             self.choose_time().await?;
-            Planner::plan(self, *query)
+            bind(self, query, purpose)
         })
     }
 
@@ -352,12 +374,7 @@ impl Run {
 }
 
 pub(crate) fn references(query: &Query) -> Result<Vec<TableReference>> {
-    let statement =
-        datafusion::sql::parser::Statement::Statement(Box::new(Statement::Query(Box::new(query.clone()))));
-    let mut references = resolve_table_references(&statement, true)?.0;
-    let (searched, has_table_search) = searched_tables(query);
-    references.retain(|name| name.table() != SEARCH || has_table_search);
-    references.extend(searched.into_iter().map(TableReference::bare));
+    let mut references = references::tables(query)?;
     references.extend(catalog::tools::is_implied(query).then(|| TableReference::bare("pg_class")));
     Ok(references)
 }

@@ -1,15 +1,16 @@
 //! Runs the statements of one caller.
 
 use crate::answer::Answer;
+use crate::binder::Purpose;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, failure, panicked, refuse_if, unsupported};
 use crate::limits::RETRY_PAUSE_MAX;
 use crate::pages::Page;
+use crate::parameters::{Parameters, from_json_forms};
 use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::Reading;
 use crate::run::Run;
 use crate::settings::{AT, BOUNDED, FRESH, PARTIAL, READ_ONLY, TIMEOUT};
-use crate::syntax::parameters::{bind, from_json_forms};
 use crate::syntax::{Statement, parse};
 use crate::transaction::{State, Status};
 use crate::write::changes::{CONFLICT, Progress};
@@ -34,6 +35,8 @@ pub struct Session {
     progress: Progress,
     page: Option<Page>,
     ago_ms: u64,
+    /// Those of the current statement.
+    parameters: Parameters,
 }
 
 impl Session {
@@ -41,7 +44,16 @@ impl Session {
     #[must_use]
     pub fn new(engine: Arc<Engine>, client: Client) -> Self {
         let (state, cancel, progress) = Default::default();
-        Self { engine, client, state, cancel, progress, page: None, ago_ms: 0 }
+        Self {
+            engine,
+            client,
+            state,
+            cancel,
+            progress,
+            page: None,
+            ago_ms: 0,
+            parameters: Parameters::default(),
+        }
     }
 
     /// Runs the one statement of a request.
@@ -173,8 +185,8 @@ impl Session {
                 };
                 failure(Reason::TimedOut, "57014", why)
             });
-            let Statement { mut tree, start } = prepared.statement.clone();
-            bind(&mut tree, &prepared.parameters, values)?;
+            let Statement { tree, start } = prepared.statement.clone();
+            self.parameters = Parameters { types: prepared.parameters.clone(), values: values.into() };
             self.progress = Progress::default();
             let ended = tokio::select! {
                 ended = AssertUnwindSafe(self.run(*tree, prepared)).catch_unwind() => ended.unwrap_or_else(|_| Err(panicked())),
@@ -200,7 +212,11 @@ impl Session {
             summary,
             ..Reading::new(self.client.clone(), &self.engine.feeds, settings)
         };
-        Run { ago_ms: self.ago_ms, ..Run::of(&self.engine, Arc::new(reading)) }
+        Run {
+            ago_ms: self.ago_ms,
+            parameters: self.parameters.clone(),
+            ..Run::of(&self.engine, Arc::new(reading))
+        }
     }
 
     fn keep_time(&mut self, run: &Run) {
@@ -213,7 +229,7 @@ impl Session {
     async fn run(&mut self, statement: ast::Statement, prepared: &Prepared) -> Result<Answer> {
         if let Some((query, analyzes)) = explained(&statement)? {
             let mut run = self.begin();
-            let plan = run.plan(query).await?;
+            let plan = run.plan(&query, Purpose::Result).await?.plan;
             let lines = run
                 .explain(plan, analyzes)
                 .await?
@@ -243,6 +259,8 @@ impl Session {
                     let hint = "CREATE, ALTER and DROP cannot be rolled back, so they cannot run in a transaction: use autocommit";
                     return Err(failure(Reason::SqlUnsupported, "25001", hint));
                 }
+                // A view stores its text, so it can have no parameters.
+                self.parameters = Parameters::default();
                 definitions::run(&mut self.begin(), statement).await
             }
             other => {
@@ -260,11 +278,11 @@ impl Session {
 
     async fn select(&mut self, query: Box<Query>) -> Result<Answer> {
         let mut run = self.begin();
-        let plan = run.plan(query).await?;
+        let planned = run.plan(&query, Purpose::Result).await?;
         self.keep_time(&run);
         match self.page.take() {
-            Some(page) => page.read(&run, plan).await,
-            None => Ok(Answer::streaming(crate::planner::columns(&plan), run.stream(plan).await?)
+            Some(page) => page.read(&run, planned).await,
+            None => Ok(Answer::streaming(planned.columns, run.stream(planned.plan).await?)
                 .with_statistics(&run.reading)),
         }
     }

@@ -79,12 +79,6 @@ pub fn unquoted(json: &str) -> Option<String> {
     serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()))
 }
 
-/// A `timestamp` ignores an offset, and JDBC relies on that.
-pub(crate) fn without_offset(text: &str) -> &str {
-    let offset = text.find(':').and_then(|clock| Some(clock + text[clock..].find(['+', '-'])?));
-    text[..offset.unwrap_or(text.len())].trim_end()
-}
-
 /// Reads a string literal or a parameter.
 pub(crate) fn input(text: &str, kind: &Type) -> Result<Datum<'static>> {
     Ok(ebla_pgtypes::input(text, kind, &DEFAULTS)?)

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 /// The kind of its definition.
 const VIEW: &str = "view";
 
+/// In a source of release 0.3.0, this character and a place in the select list can follow the name.
+const MARK: char = '\u{2063}';
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct View {
     pub(crate) sql: String,
@@ -44,6 +47,24 @@ impl View {
         match crate::parse(&self.sql)?.pop().map(|statement| *statement.tree) {
             Some(Statement::Query(query)) => Ok(query),
             _ => Err(bad_query("42P17", format!("view {:?} holds no query: create it again", self.name))),
+        }
+    }
+
+    /// The place of one of its columns among the `names` that its query has now. A `*` may have grown.
+    pub(crate) fn place(&self, index: usize, names: &[&str]) -> Option<usize> {
+        let source = self.sources.get(index)?;
+        let (name, mark) = source.split_once(MARK).unwrap_or((source, ""));
+        let places = (0..names.len()).filter(|place| names[*place] == name);
+        let namesakes = |sources: &[String]| {
+            sources.iter().filter(|other| other.split(MARK).next() == Some(name)).count()
+        };
+        // That release named some expressions differently. They keep their distance from one end of the list.
+        match mark.parse::<usize>() {
+            Ok(place) if places.clone().count() != namesakes(&self.sources) => {
+                let is_first = place == index && self.sources[0].contains(MARK);
+                if is_first { Some(index) } else { (names.len() + index).checked_sub(self.sources.len()) }
+            }
+            _ => places.clone().nth(namesakes(&self.sources[..index])),
         }
     }
 

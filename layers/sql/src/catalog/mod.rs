@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `tables.txt` | the tables and their columns; those without `pg_` are in `information_schema` |
 //! | `rows.rs`, `types.rs` | their rows; the numbers and names of types |
-//! | `tools.rs` | simplifies the catalog queries of tools, where the engine could not plan them |
+//! | `tools.rs` | finds functions and casts that read the catalog |
 
 mod rows;
 pub(crate) mod tools;

@@ -7,6 +7,7 @@
 use super::REVISION;
 use super::evaluator::Evaluator;
 use crate::arrays::{Row, kind_of};
+use crate::binder::Planned;
 use crate::error::{Result, overflow, refuse_if, unsupported};
 use crate::fragment::layout::HIDDEN;
 use crate::read::Source;
@@ -70,6 +71,7 @@ pub(crate) enum Total {
 /// The query, taken apart.
 pub(super) struct Parts {
     pub plan: LogicalPlan,
+    columns: Vec<Column>,
     aggregate: Aggregate,
     filter: Option<Expr>,
     totals: Vec<Total>,
@@ -117,7 +119,8 @@ impl Materialized {
     }
 
     fn parts_on(&self, run: &Run, table: &Arc<Table>) -> Result<Parts> {
-        let (plan, mut lowest, mut leaves) = (run.plan_on(table, *self.as_view().query()?)?, None, 0);
+        let Planned { plan, columns, .. } = run.plan_on(table, *self.as_view().query()?)?;
+        let (mut lowest, mut leaves) = (None, 0);
         plan.apply_with_subqueries(|node| {
             leaves += usize::from(node.inputs().is_empty());
             if let LogicalPlan::Aggregate(aggregate) = node {
@@ -146,14 +149,14 @@ impl Materialized {
         )?;
         let keys = aggregate.group_expr.iter().map(|key| Ok((Total::Key, key.clone())));
         let (totals, inputs) = keys.chain(aggregate.aggr_expr.iter().map(total_of)).collect::<Result<_>>()?;
-        Ok(Parts { plan, aggregate, filter, totals, inputs })
+        Ok(Parts { plan, columns, aggregate, filter, totals, inputs })
     }
 
-    /// The plan with which `run` reads the view.
-    pub(crate) fn plan(run: &Run, feed: Feed) -> Result<LogicalPlan> {
+    /// The plan with which `run` reads the view, and its columns.
+    pub(crate) fn plan(run: &Run, feed: Feed) -> Result<(LogicalPlan, Vec<Column>)> {
         let view: Self = super::settings(&feed.spec.settings)?;
         let parts = view.parts(run, &Arc::new(Table::of(Arc::clone(&feed.table))?), &feed.spec.fields)?;
-        let (stamp, Parts { plan, aggregate, totals, .. }) = (parts.stamp(), parts);
+        let (stamp, Parts { plan, columns: mut results, aggregate, totals, .. }) = (parts.stamp(), parts);
         let columns = aggregate
             .schema
             .fields()
@@ -191,7 +194,8 @@ impl Materialized {
             .zip(&view.columns)
             .map(|(output, column)| Expr::Column(output).alias(&column.name))
             .collect();
-        Ok(LogicalPlanBuilder::from(plan).project(names)?.build()?)
+        results.iter_mut().zip(view.columns).for_each(|(result, stored)| result.name = stored.name);
+        Ok((LogicalPlanBuilder::from(plan).project(names)?.build()?, results))
     }
 }
 

@@ -12,7 +12,6 @@ use super::rekey::Rekey;
 use crate::engine::Engine;
 use crate::error::{Result, bad_query, panicked, unsupported};
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
-use crate::planner::columns;
 use crate::run::Run;
 use crate::syntax::quote;
 use crate::table::Table;
@@ -375,13 +374,14 @@ impl Migration {
                 ..View::default()
             }
             .query()?;
-            let plan = run.plan_on(source, *query)?;
+            let planned = run.plan_on(source, *query)?;
+            planned.check_immutable()?;
             let (LogicalPlan::Projection(projection), [LogicalPlan::TableScan(_)]) =
-                (&plan, &plan.inputs()[..])
+                (&planned.plan, &planned.plan.inputs()[..])
             else {
                 return Err(unsupported("a migration that does more than compute columns from each row"));
             };
-            for (column, expr) in columns(&plan).iter().zip(&projection.expr) {
+            for (column, expr) in planned.columns.iter().zip(&projection.expr) {
                 let unknown = || {
                     bad_query(
                         "42703",

@@ -2,19 +2,17 @@
 
 use super::index::Index;
 use super::materialized::Materialized;
+use crate::binder::Purpose;
 use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
-use crate::planner::columns;
 use crate::run::{Relation, Run};
-use crate::syntax::walk::visit_expressions;
-use crate::syntax::{folded, table_name, unqualified};
+use crate::syntax::{folded, table_name};
 use crate::table::Table;
 use crate::write::definitions::{no_column, rename_columns};
 use datafusion::sql::sqlparser::ast::{CreateIndex, CreateTableOptions, CreateView, Expr, IndexType};
 use ebla_client::Reason;
 use ebla_feed::{Kind, Spec, control};
 use ebla_kernel::meta::check_table_name;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<()> {
@@ -75,20 +73,10 @@ async fn free_name(run: &mut Run, stem: &str) -> Result<String> {
 
 pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
     refuse_if(create.or_replace || create.temporary, "OR REPLACE or TEMPORARY for a materialized view")?;
-    let mut view = Materialized {
-        sql: create.query.to_string(),
-        columns: columns(&run.describe(create.query.clone()).await?),
-        sources: None,
-        stamp: None,
-    };
-    // They become constants of the plan, which would differ between sessions or workers.
-    let varies = visit_expressions(&create.query, |expr| match expr {
-        Expr::Function(call) if ["current_setting", "version"].contains(&&*unqualified(&call.name)) => {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    });
-    refuse_if(varies.is_break(), "current_setting() or version() in a materialized view")?;
+    let planned = run.describe(&create.query, Purpose::Result).await?;
+    planned.check_immutable()?;
+    let mut view =
+        Materialized { sql: create.query.to_string(), columns: planned.columns, sources: None, stamp: None };
     refuse_if(
         view.as_view().query().ok().as_ref() != Some(&create.query),
         "a view whose text does not read back the same",

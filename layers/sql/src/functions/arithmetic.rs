@@ -2,15 +2,12 @@
 
 use super::{Function, argument_kind, by_row};
 use crate::arrays::{cast, data_type};
-use crate::error::{Result, bad_query, division_by_zero, failed, overflow, refuse_if};
+use crate::error::{Result, bad_query, division_by_zero, overflow};
 use crate::text::convert;
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, Decimal128Array, Float64Array};
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::compute::{binary, try_binary};
-use datafusion::arrow::datatypes::{
-    DataType, Decimal128Type, Decimal256Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano,
-    IntervalMonthDayNanoType, i256,
-};
+use datafusion::arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Float64Type, Int64Type, i256};
 use datafusion::arrow::error::ArrowError;
 use ebla_schema::Type;
 use std::sync::Arc;
@@ -33,7 +30,7 @@ enum Operation {
     Modulo,
 }
 
-pub(super) fn functions() -> [Function; 13] {
+pub(super) fn functions() -> [Function; 9] {
     use Operation::{Add, Divide, Modulo, Multiply, Subtract};
     [
         Function::new("add", 2, |args| Add.returns(args), |args, to| Add.run(args, to)),
@@ -47,13 +44,6 @@ pub(super) fn functions() -> [Function; 13] {
             |args| Ok(args[0].clone()),
             |args, to| Ok(numeric::neg(&cast(&args[0], to)?)?),
         ),
-        Function::new("finite", 1, DOUBLE, |args, to| {
-            let numbers = cast(&args[0], to)?;
-            let is_finite = numbers.as_primitive::<Float64Type>().iter().flatten().all(f64::is_finite);
-            is_finite.then_some(numbers).ok_or_else(|| {
-                failed("22003", "a function has no finite result: check the range of its arguments")
-            })
-        }),
         Function::new("round_to_even", 1, DOUBLE, |args, to| {
             Ok(Arc::new(
                 cast(&args[0], to)?
@@ -61,16 +51,7 @@ pub(super) fn functions() -> [Function; 13] {
                     .unary::<_, Float64Type>(f64::round_ties_even),
             ))
         }),
-        Function::new("multiply_interval", 2, |_| Ok(Type::Interval), multiply_interval),
-        // `sum(x)` becomes `total(sum(summand(x)))`, and `avg(x)` becomes `average` of that and the count.
         Function::new("summand", 1, summand, widen),
-        Function::new("total", 1, |args| Ok(args[0].clone()), |args, to| cast(&args[0], to)),
-        Function::new(
-            "average",
-            2,
-            |args| Divide.returns(&[args[0].clone(), Type::Decimal(19, 0)]),
-            |args, to| Divide.run(args, to),
-        ),
         Function::new(
             "to_bigint",
             1,
@@ -81,24 +62,6 @@ pub(super) fn functions() -> [Function; 13] {
             },
         ),
     ]
-}
-
-fn multiply_interval(args: &[ArrayRef], to: &DataType) -> Result<ArrayRef> {
-    refuse_if(
-        !matches!(argument_kind(args[1].data_type()), Type::Integer | Type::Bigint),
-        "an interval times anything but an integer",
-    )?;
-    let (intervals, factors) = (cast(&args[0], to)?, cast(&args[1], &DataType::Int32)?);
-    let times = |interval: IntervalMonthDayNano, by: i32| {
-        interval
-            .checked_mul(IntervalMonthDayNano::new(by, by, by.into()))
-            .ok_or_else(|| Operation::Multiply.failure(false))
-    };
-    Ok(Arc::new(try_binary::<_, _, _, IntervalMonthDayNanoType>(
-        intervals.as_primitive::<IntervalMonthDayNanoType>(),
-        factors.as_primitive::<Int32Type>(),
-        times,
-    )?))
 }
 
 fn summand(args: &[Type]) -> Result<Type> {

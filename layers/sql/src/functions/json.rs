@@ -1,13 +1,13 @@
 //! Functions on JSON. They also take text, structs and maps. Text that is no JSON has no members.
 
 use super::{Function, Returns, TEXT, by_row};
-use crate::text::{convert, unquoted};
+use crate::text::unquoted;
 use ebla_schema::{Datum, Type, members};
 use serde_json::value::RawValue;
 
 const JSON: Returns = |_| Ok(Type::Json);
 
-pub(super) fn functions() -> [Function; 6] {
+pub(super) fn functions() -> [Function; 2] {
     [
         Function::new("json_get", 2, JSON, |args, to| {
             by_row(args, to, |row, kind| Ok(text(member(&row[0].text(kind), &row[1]).map(str::to_owned))))
@@ -15,26 +15,6 @@ pub(super) fn functions() -> [Function; 6] {
         Function::new("json_get_text", 2, TEXT, |args, to| {
             by_row(args, to, |row, kind| Ok(text(member(&row[0].text(kind), &row[1]).and_then(unquoted))))
         }),
-        Function::new("as_json", 1, JSON, |args, to| {
-            by_row(args, to, |row, kind| convert(row[0].clone(), kind, &Type::Json))
-        }),
-        Function::new("to_json", 1, JSON, |args, to| {
-            by_row(args, to, |row, kind| Ok(text(Some(row[0].json(kind)))))
-        }),
-        Function::new("json_typeof", 1, TEXT, |args, to| {
-            by_row(args, to, |row, kind| Ok(text(type_name(&row[0].text(kind)).map(str::to_owned))))
-        }),
-        Function::new(
-            "json_array_length",
-            1,
-            |_| Ok(Type::Integer),
-            |args, to| {
-                by_row(args, to, |row, kind| {
-                    Ok(items(&row[0].text(kind))
-                        .map_or(Datum::Null, |items| Datum::Integer(items.len() as i64)))
-                })
-            },
-        ),
     ]
 }
 
@@ -61,15 +41,4 @@ fn member<'a>(json: &'a str, key: &Datum<'_>) -> Option<&'a str> {
         }
         _ => None,
     }
-}
-
-fn type_name(json: &str) -> Option<&'static str> {
-    Some(match serde_json::from_str::<&RawValue>(json).ok()?.get().bytes().next()? {
-        b'{' => "object",
-        b'[' => "array",
-        b'"' => "string",
-        b't' | b'f' => "boolean",
-        b'n' => "null",
-        _ => "number",
-    })
 }

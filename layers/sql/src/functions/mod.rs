@@ -1,33 +1,27 @@
-//! The scalar functions of statements: most of DataFusion's, and ours where PostgreSQL behaves differently.
+//! Scalar functions on Arrow arrays: most of DataFusion's, our kernels, and what fragments of release 0.3.0 call.
 //!
 //! | File | What it holds |
 //! |---|---|
 //! | `arithmetic.rs` | operators and sums that fail on overflow |
-//! | `json.rs` | `->`, `->>` and the like |
-//! | `times.rs` | `to_char` with the patterns of PostgreSQL |
+//! | `json.rs` | `->` and `->>` on text, structs and maps |
 //! | `growing.rs` | bounds for functions whose output can be far larger than their input |
-//! | `operators.rs` | chooses among them by the types of operands |
 
 mod arithmetic;
 mod growing;
 mod json;
-pub(crate) mod operators;
-mod times;
 
 use crate::arrays::{data_type, kind_of, rows};
 use crate::builder::array;
-use crate::catalog::types::format_type;
-use crate::error::{Result, failed};
+use crate::error::Result;
 use crate::text::convert;
-use datafusion::arrow::array::{ArrayRef, AsArray as _, StringArray};
+use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::{DataFusionError, TableReference};
+use datafusion::common::DataFusionError;
 use datafusion::execution::SessionStateDefaults;
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use ebla_schema::{Datum, Type};
-use md5::{Digest as _, Md5};
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
@@ -41,7 +35,7 @@ pub(crate) static FUNCTIONS: LazyLock<HashMap<String, Arc<ScalarUDF>>> = LazyLoc
     let theirs = SessionStateDefaults::default_scalar_functions()
         .into_iter()
         .filter(|function| !LEFT_OUT.contains(&function.name()));
-    let ours = arithmetic::functions().into_iter().chain(json::functions()).chain(others());
+    let ours = arithmetic::functions().into_iter().chain(json::functions()).chain([to_text()]);
     let mut named = HashMap::new();
     for function in theirs.map(growing::bounded).chain(ours.map(|function| Arc::new(function.into()))) {
         named.extend(function.aliases().iter().map(|alias| (alias.clone(), Arc::clone(&function))));
@@ -50,65 +44,11 @@ pub(crate) static FUNCTIONS: LazyLock<HashMap<String, Arc<ScalarUDF>>> = LazyLoc
     named
 });
 
-fn others() -> [Function; 8] {
-    [
-        Function::new(
-            "only_element",
-            1,
-            |args| Ok(if let Type::Array(element) = &args[0] { (**element).clone() } else { Type::Text }),
-            |args, to| {
-                by_row(args, to, |row, _| match &row[0] {
-                    Datum::List(items) if items.len() <= 1 => Ok(items.first().cloned().unwrap_or_default()),
-                    _ => Err(failed("21000", "a scalar subquery has more than one row: aggregate it")),
-                })
-            },
-        ),
-        Function::new(
-            "parse_ident",
-            1,
-            |_| Ok(Type::Array(Box::new(Type::Text))),
-            |args, to| {
-                by_row(args, to, |row, kind| {
-                    Ok(Datum::List(
-                        TableReference::parse_str(&row[0].text(kind))
-                            .to_vec()
-                            .into_iter()
-                            .map(|part| Datum::Text(part.into()))
-                            .collect(),
-                    ))
-                })
-            },
-        ),
-        Function::new("md5", 1, TEXT, |args, _| {
-            let bytes = crate::arrays::cast(&args[0], &DataType::Binary)?;
-            Ok(Arc::new(
-                bytes
-                    .as_binary::<i32>()
-                    .iter()
-                    .map(|bytes| bytes.map(|bytes| hex::encode(Md5::digest(bytes))))
-                    .collect::<StringArray>(),
-            ))
-        }),
-        Function::new("to_text", 1, TEXT, |args, to| match args[0].data_type().is_string() {
-            true => crate::arrays::cast(&args[0], to),
-            false => by_row(args, to, |row, kind| convert(row[0].clone(), kind, &Type::Text)),
-        }),
-        Function::new(
-            "to_bytea",
-            1,
-            |_| Ok(Type::Bytea),
-            |args, to| by_row(args, to, |row, kind| convert(row[0].clone(), kind, &Type::Bytea)),
-        ),
-        Function::new("to_char", 2, TEXT, |args, to| {
-            by_row(args, to, |row, _| times::to_char(&row[0], &row[1].text(&Type::Text)))
-        }),
-        Function::new("format_type", 2, TEXT, |args, to| {
-            by_row(args, to, |row, _| Ok(Datum::Text(format_type(&row[0], &row[1]).into())))
-        }),
-        Function::new("quote_ident", 1, TEXT, |args, to| {
-            by_row(args, to, |row, kind| Ok(Datum::Text(crate::syntax::quote(&row[0].text(kind)).into())))
-        }),
-    ]
+/// The text of any value. Pages sort maps by it.
+fn to_text() -> Function {
+    Function::new("to_text", 1, TEXT, |args, to| {
+        by_row(args, to, |row, kind| convert(row[0].clone(), kind, &Type::Text))
+    })
 }
 
 type Returns = fn(&[Type]) -> Result<Type>;

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Query, Visit as _, Visit
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
-pub(super) fn check(query: &Query) -> Result<()> {
+pub(crate) fn check(query: &Query) -> Result<()> {
     ended(query.visit(&mut Growth::default()))
 }
 

@@ -1,30 +1,19 @@
-//! Parses statements within bounds, and rewrites their syntax trees for the engine.
+//! Parses statements within bounds. Nothing here depends on the type of an expression.
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `parameters.rs` | parameters as typed literals of the tree; they never pass through SQL text |
-//! | `rewrite.rs` | queries: refuses what the engine would ignore |
-//! | `expressions.rs` | PostgreSQL's operators, casts and functions in the engine's terms |
-//! | `names.rs` | the names of result columns |
-//! | `wildcards.rs`, `rows.rs` | `*` and `USING`; comparisons of rows |
-//! | `spellings.rs` | other spellings of operators, UUIDs and intervals |
+//! | `spellings.rs` | tokens that the parser would misread |
+//! | `references.rs` | the tables and names that a query uses |
 //! | `growth.rs` | bounds what planning expands |
 //! | `types.rs` | the names of types |
 //! | `walk.rs` | walks over expressions |
 
-mod expressions;
-mod growth;
-pub(crate) mod names;
-pub(crate) mod parameters;
-mod rewrite;
-mod rows;
+pub(crate) mod growth;
+pub(crate) mod references;
 mod spellings;
 mod types;
 pub(crate) mod walk;
-mod wildcards;
 
-pub(crate) use expressions::binary;
-pub(crate) use rewrite::{Options, SEARCH, mentions_hidden, rewrite, searched_tables};
 pub(crate) use types::type_of;
 
 use crate::error::{Failure, Result, bad_query, refuse_if, too_complex};
@@ -71,8 +60,7 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
         let tree = parser
             .parse_statement()
             .and_then(|tree| parser.expect_token(&Token::EOF).map(|_| Box::new(tree)));
-        let mut tree = tree.map_err(|error| Failure::from(error).at(end.line, end.column))?;
-        spellings::unify_uuids(&mut tree);
+        let tree = tree.map_err(|error| Failure::from(error).at(end.line, end.column))?;
         Ok(Statement { tree, start })
     };
     tokens
@@ -208,8 +196,19 @@ pub(crate) fn quote(name: &str) -> String {
     if is_plain && !is_reserved { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
-pub(crate) fn string(text: impl Into<String>) -> Expr {
-    Expr::value(Value::SingleQuotedString(text.into()))
+/// All parts of a name.
+pub(crate) fn parts(name: &ObjectName) -> Vec<String> {
+    name.0.iter().map(|part| part.as_ident().map(folded).unwrap_or_default()).collect()
+}
+
+/// An expression without the parentheses around it.
+pub(crate) fn bare(expr: &Expr) -> &Expr {
+    if let Expr::Nested(inner) = expr { bare(inner) } else { expr }
+}
+
+/// Whether it is the keyword `DEFAULT`.
+pub(crate) fn is_default(expr: &Expr) -> bool {
+    matches!(bare(expr), Expr::Identifier(name) if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
 }
 
 /// The content of a string literal.

@@ -2,7 +2,7 @@
 //!
 //! The parser's own functions compile a walk of the whole grammar for each closure, about 400 kB of code. These share one.
 
-use datafusion::sql::sqlparser::ast::{self, Expr, Visit, VisitMut};
+use datafusion::sql::sqlparser::ast::{self, Expr, Visit};
 use std::ops::ControlFlow;
 
 /// Calls `visit` on each expression, parents first.
@@ -14,17 +14,5 @@ pub(crate) fn visit_expressions<B>(
     let erased: &mut dyn FnMut(&Expr) -> ControlFlow<()> =
         &mut |expr| visit(expr).map_break(|value| end = ControlFlow::Break(value));
     let _ = ast::visit_expressions(tree, erased);
-    end
-}
-
-/// Calls `visit` on each expression, children first.
-pub(crate) fn visit_expressions_mut<B>(
-    tree: &mut impl VisitMut,
-    mut visit: impl FnMut(&mut Expr) -> ControlFlow<B>,
-) -> ControlFlow<B> {
-    let mut end = ControlFlow::Continue(());
-    let erased: &mut dyn FnMut(&mut Expr) -> ControlFlow<()> =
-        &mut |expr| visit(expr).map_break(|value| end = ControlFlow::Break(value));
-    let _ = ast::visit_expressions_mut(tree, erased);
     end
 }

@@ -21,15 +21,14 @@ pub(crate) use statement::Write;
 
 use crate::answer::Answer;
 use crate::arrays::{Row, rows};
+use crate::binder::Purpose;
 use crate::error::{Result, refuse_if};
 use crate::limits::BATCH_ROWS;
-use crate::planner::columns;
 use crate::read::Reading;
 use crate::run::Run;
-use crate::text::convert;
 use bytes::Bytes;
 use changes::{Change, Changes, Expected, Progress, batch, failed_operation, too_large};
-use datafusion::arrow::array::RecordBatch;
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Outcome, WriteOptions};
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
@@ -42,33 +41,34 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use target::Edit;
 
+/// The rows of a plan, batch by batch.
+async fn batches(run: &Run, plan: LogicalPlan) -> Result<BoxStream<'static, Result<Vec<Row>>>> {
+    Ok(run
+        .stream(plan)
+        .await?
+        .err_into()
+        .and_then(|batch| ready(rows(batch.columns(), batch.num_rows())))
+        .boxed())
+}
+
 /// The rows of a query, whose last columns are converted for the columns `into`.
 async fn assigned(
     run: &mut Run,
     query: Box<Query>,
     into: &[Column],
 ) -> Result<BoxStream<'static, Result<Vec<Row>>>> {
-    let plan = run.plan(query).await?;
-    let pairs: Vec<_> =
-        columns(&plan).into_iter().enumerate().rev().zip(into.iter().rev().cloned()).collect();
-    let assign = move |batch: RecordBatch| {
-        let mut rows = rows(batch.columns(), batch.num_rows())?;
-        for row in &mut rows {
-            for ((place, from), to) in &pairs {
-                row[*place] = convert(std::mem::take(&mut row[*place]), &from.kind, &to.kind)
-                    .map_err(|failure| target::in_column(failure, to))?;
-            }
-        }
-        Ok(rows)
-    };
-    Ok(run.stream(plan).await?.err_into().and_then(move |batch| ready(assign(batch))).boxed())
+    let plan = run.plan(&query, Purpose::Change(into)).await?.plan;
+    batches(run, plan).await
 }
 
 impl Write {
     /// The edits that the statement proposes, or those of some `keys`.
     async fn edits(&self, run: &mut Run, keys: Option<&[Bytes]>) -> Result<BoxStream<'_, Result<Vec<Edit>>>> {
         let (rows, columns) = match &self.kind {
-            Kind::Insert(insert) => insert.rows(run).await?,
+            Kind::Insert(insert) => {
+                self.check_conflict_action(run).await?;
+                insert.rows(run).await?
+            }
             Kind::Update(set) => (assigned(run, self.matching(keys), &set.columns).await?, &set.columns[..]),
             Kind::Delete => (assigned(run, self.matching(keys), &[]).await?, &[][..]),
         };
@@ -114,8 +114,8 @@ impl Write {
             }
             let (count, mut answer) = (all.len(), Answer::done(self.command()));
             if let Some(query) = self.returning(run, all.into_iter().map(|edit| edit.change.row).collect()) {
-                let plan = run.plan(query).await?;
-                answer = Answer::of(self.command(), columns(&plan), run.collect(plan).await?);
+                let planned = run.plan(&query, Purpose::Change(&[])).await?;
+                answer = Answer::of(self.command(), planned.columns, run.collect(planned.plan).await?);
             }
             answer.changed = Some(count as u64);
             Ok((changes, answer))

@@ -2,20 +2,21 @@
 
 use super::insert::{Insert, OnConflict};
 use super::target::{STORED, Target};
+use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::run::{Relation, Run};
-use crate::syntax::{binary, folded, own, parameters, select, table_name, unqualified};
+use crate::syntax::{folded, is_default, own, select, table_name, unqualified};
 use crate::table::{Content, Table};
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{
     self, Assignment, AssignmentTarget, BinaryOperator, ConflictTarget, Expr, FromTable, Ident, ObjectName,
-    OnConflictAction, OnInsert, Query, SelectItem, SetExpr, Statement, TableFactor, TableObject,
-    TableWithJoins, UpdateTableFromKind, Value,
+    OnConflictAction, OnInsert, Query, SelectItem, Statement, TableFactor, TableObject, TableWithJoins,
+    UpdateTableFromKind, Value,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_client::v1;
-use ebla_schema::{Column, Type};
+use ebla_schema::Column;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -43,10 +44,12 @@ pub(super) struct Assignments {
 }
 
 /// No column has a default other than NULL.
-pub(super) fn without_default(value: Expr) -> Expr {
-    let is_default =
-        matches!(&value, Expr::Identifier(name) if name.quote_style.is_none() && folded(name) == "default");
-    if is_default { Expr::value(Value::Null) } else { value }
+fn without_default(value: Expr) -> Expr {
+    if is_default(&value) { Expr::value(Value::Null) } else { value }
+}
+
+fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
+    Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) }
 }
 
 fn and(a: Option<Expr>, b: Option<Expr>) -> Option<Expr> {
@@ -160,7 +163,7 @@ impl Write {
         } else {
             write.target.all_columns()
         };
-        let source = source.ok_or_else(|| unsupported("DEFAULT VALUES"))?;
+        let source = source.unwrap_or_else(|| own("VALUES (DEFAULT)", Parser::parse_query));
         Ok(Self {
             kind: Kind::Insert(Insert { columns, names_columns, source, on_conflict }),
             items: returning,
@@ -187,13 +190,25 @@ impl Write {
     }
 
     fn assignments(&self, assignments: Vec<Assignment>) -> Result<Assignments> {
-        let pair = |Assignment { target, value }| match target {
-            AssignmentTarget::ColumnName(name) if name.0.len() == 1 => {
-                Ok((unqualified(&name), without_default(value)))
+        let (mut names, mut values) = (Vec::new(), Vec::new());
+        for Assignment { target, value } in assignments {
+            let (targets, sources) = match (target, value) {
+                (AssignmentTarget::ColumnName(name), value) => (vec![name], vec![value]),
+                (AssignmentTarget::Tuple(names), Expr::Tuple(values)) => (names, values),
+                (AssignmentTarget::Tuple(_), _) => {
+                    return Err(unsupported("an assignment to several columns from anything but a list"));
+                }
+            };
+            if targets.len() != sources.len() {
+                return Err(bad_query(
+                    "42601",
+                    "the columns and the values of SET differ in number: give one value for each",
+                ));
             }
-            _ => Err(unsupported("an assignment to a part of a column, or to several columns at once")),
-        };
-        let (names, values): (Vec<_>, _) = assignments.into_iter().map(pair).collect::<Result<_>>()?;
+            refuse_if(targets.iter().any(|name| name.0.len() > 1), "an assignment to a part of a column")?;
+            names.extend(targets.iter().map(unqualified));
+            values.extend(sources.into_iter().map(without_default));
+        }
         Ok(Assignments { columns: self.target.columns(names)?, values })
     }
 
@@ -277,22 +292,23 @@ impl Write {
         from
     }
 
-    /// Gives each parameter that is assigned to a column the type of that column. Returns the queries with the others.
-    pub(crate) fn inputs(&self, run: &mut Run, types: &mut [Option<Type>]) -> Vec<Query> {
-        let mut assign = |values: &[Expr], columns: &[Column]| {
-            for (index, column) in values
-                .iter()
-                .zip(columns)
-                .filter_map(|(value, column)| Some((parameters::index(value)?, column)))
-            {
-                types[index].get_or_insert_with(|| column.kind.clone());
-            }
-        };
-        self.set().inspect(|set| assign(&set.values, &set.columns));
-        let Kind::Insert(insert) = &self.kind else { return vec![*self.matching(None)] };
-        if let SetExpr::Values(values) = &*insert.source.body {
-            values.rows.iter().for_each(|row| assign(&row.content, &insert.columns));
+    /// Binds its queries, which decides the types of parameters. Returns the columns of `RETURNING`.
+    pub(crate) async fn describe(&self, run: &mut Run) -> Result<Vec<Column>> {
+        if let Kind::Insert(insert) = &self.kind {
+            insert.describe(run).await?;
+            self.check_conflict_action(run).await?;
+        } else {
+            let assigned = self.set().map_or(&[][..], |set| &set.columns);
+            run.describe(&self.matching(None), Purpose::Change(assigned)).await?;
         }
-        vec![*insert.source.clone(), *self.conflicting(run, Vec::new(), Vec::new())]
+        let Some(query) = self.returning(run, Vec::new()) else { return Ok(Vec::new()) };
+        Ok(run.describe(&query, Purpose::Change(&[])).await?.columns)
+    }
+
+    /// A wrong `DO UPDATE` is an error even if no row conflicts.
+    pub(super) async fn check_conflict_action(&self, run: &mut Run) -> Result<()> {
+        let Some(set) = self.set() else { return Ok(()) };
+        let query = self.conflicting(run, Vec::new(), Vec::new());
+        run.describe(&query, Purpose::Change(&set.columns)).await.map(drop)
     }
 }

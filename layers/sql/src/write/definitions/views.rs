@@ -1,8 +1,8 @@
 //! `CREATE VIEW`, and the columns that a view reads.
 
 use super::{check_distinct, exists, invalid};
+use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::planner::columns;
 use crate::run::{Relation, Run};
 use crate::syntax::{folded, quote, table_name};
 use crate::table::Table;
@@ -10,7 +10,6 @@ use crate::view::View;
 use datafusion::sql::sqlparser::ast::{CreateTableOptions, CreateView, SqlOption, ViewColumnDef};
 use ebla_pgtypes::types::base;
 use ebla_schema::Column;
-use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Every view meets them: it is read-only, and it reads with the rights of its caller.
@@ -31,9 +30,9 @@ async fn describe(run: &Run, view: &View, table: Option<Table>) -> Result<Option
     own.listed.clone_from(&run.listed);
     own.relations.extend(table.map(|table| (table.name.clone(), Ok(Relation::Table(Arc::new(table))))));
     let all = View { sql: format!("SELECT * FROM {}", quote(&view.name)), ..View::default() };
-    match own.describe(all.query()?).await {
+    match own.describe(&*all.query()?, Purpose::Result).await {
         Err(failure) if failure.0.is_retryable() || failure.is("42501") => Err(failure),
-        plan => Ok(plan.ok().map(|plan| columns(&plan))),
+        plan => Ok(plan.ok().map(|plan| plan.columns)),
     }
 }
 
@@ -85,14 +84,9 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
         }
         return if create.if_not_exists { Ok(()) } else { Err(exists(&name)) };
     }
-    let plan = run.describe(create.query).await?;
-    (view.sources, view.columns) =
-        (plan.schema().fields().iter().map(|field| field.name().clone()).collect(), columns(&plan));
+    view.columns = run.describe(&create.query, Purpose::Result).await?.columns;
+    view.sources = view.columns.iter().map(|column| column.name.clone()).collect();
     rename_columns(&mut view.columns, &create.columns)?;
-    refuse_if(
-        view.sources.iter().collect::<HashSet<_>>().len() < view.sources.len(),
-        "a view whose query repeats the name of a column",
-    )?;
     if let Some(old) = &old {
         check_replacement(run, old, &view.columns).await?;
     }

@@ -1,0 +1,183 @@
+//! Calls of functions, and the constructs that look like them.
+
+use super::scope::Allows;
+use super::{Binder, constructs, nodes};
+use crate::aggregates;
+use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::syntax::{folded, parts};
+use crate::typed::{Bound, Typed};
+use datafusion::sql::sqlparser::ast::{
+    self, BinaryOperator, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments,
+    ObjectName,
+};
+use ebla_pgtypes::types::named;
+use ebla_pgtypes::{Body, Coercion, coercion};
+use ebla_schema::{Datum, Type};
+
+/// The digits of a second that times have.
+const PRECISION_MAX: i64 = 6;
+
+pub(super) enum Called {
+    Value(Typed),
+    Set(Bound),
+}
+
+pub(super) fn function_name(name: &ObjectName) -> Result<String> {
+    match &parts(name)[..] {
+        [function] => Ok(function.clone()),
+        [schema, function] if schema == "pg_catalog" || schema == "information_schema" => {
+            Ok(function.clone())
+        }
+        [schema, _] if schema == "public" => {
+            Err(bad_query("42883", format!("function {name} does not exist: leave out the schema")))
+        }
+        _ => Err(bad_query("3F000", format!("the schema of {name} does not exist: leave it out"))),
+    }
+}
+
+pub(super) fn has_aggregate_clauses(call: &Function) -> bool {
+    call.over.is_some()
+        || call.filter.is_some()
+        || call.null_treatment.is_some()
+        || !call.within_group.is_empty()
+        || matches!(&call.args, FunctionArguments::List(list) if list.duplicate_treatment.is_some() || !list.clauses.is_empty())
+}
+
+impl Binder<'_> {
+    pub(super) fn function(&mut self, call: &Function) -> Result<Typed> {
+        refuse_if(call.uses_odbc_syntax || call.parameters != FunctionArguments::None, "this form of call")?;
+        let name = function_name(&call.name)?;
+        let arguments = match &call.args {
+            FunctionArguments::Subquery(query) if name == "array" => return self.array_subquery(query),
+            FunctionArguments::Subquery(_) => {
+                return Err(unsupported("a subquery without parentheses as an argument"));
+            }
+            FunctionArguments::List(list) if name == "grouping" || aggregates::exists(&name) => {
+                return self.aggregate_call(name, call, list);
+            }
+            FunctionArguments::List(list) => &list.args[..],
+            FunctionArguments::None => &[],
+        };
+        let (values, names) = match (name.as_str(), arguments) {
+            ("coalesce", _) => self.restricted(Allows::Windows, |binder| binder.arguments(arguments))?,
+            // The form is a keyword.
+            (
+                "normalize",
+                [text, FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Identifier(form)))],
+            ) => (vec![self.argument(text)?.0, nodes::text(&form.value.to_uppercase())], Vec::new()),
+            _ => self.arguments(arguments)?,
+        };
+        let value = self.scalar_call(&name, values, &names)?;
+        if has_aggregate_clauses(call) {
+            return Err(bad_query(
+                "42809",
+                format!("{name} is no aggregate or window function: give it only arguments"),
+            ));
+        }
+        Ok(value)
+    }
+
+    /// The values, and the names of the last ones.
+    pub(super) fn arguments(&mut self, arguments: &[FunctionArg]) -> Result<(Vec<Typed>, Vec<String>)> {
+        let (mut values, mut names) = (Vec::new(), Vec::new());
+        for argument in arguments {
+            let (value, name) = self.argument(argument)?;
+            if name.as_ref().map_or(!names.is_empty(), |name| names.contains(name)) {
+                return Err(bad_query(
+                    "42601",
+                    "an argument after a named one needs a name of its own: give it one",
+                ));
+            }
+            values.push(value);
+            names.extend(name);
+        }
+        Ok((values, names))
+    }
+
+    fn argument(&mut self, argument: &FunctionArg) -> Result<(Typed, Option<String>)> {
+        let (value, name) = match argument {
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::BinaryOp {
+                left,
+                op: BinaryOperator::Assignment,
+                right,
+            })) if let ast::Expr::Identifier(name) = &**left => {
+                return Ok((self.expr(right)?, Some(folded(name))));
+            }
+            FunctionArg::Unnamed(value) => (value, None),
+            FunctionArg::Named { name, arg, operator }
+            | FunctionArg::ExprNamed { name: ast::Expr::Identifier(name), arg, operator }
+                if matches!(operator, FunctionArgOperator::RightArrow | FunctionArgOperator::Assignment) =>
+            {
+                (arg, Some(folded(name)))
+            }
+            FunctionArg::Named { .. } | FunctionArg::ExprNamed { .. } => {
+                return Err(unsupported("this form of argument"));
+            }
+        };
+        match value {
+            FunctionArgExpr::Expr(value) => Ok((self.expr(value)?, name)),
+            FunctionArgExpr::QualifiedWildcard(table) => Ok((self.whole_row(&parts(table))?, name)),
+            FunctionArgExpr::Wildcard | FunctionArgExpr::WildcardWithOptions(_) => {
+                Err(unsupported("* as this argument"))
+            }
+        }
+    }
+
+    /// A call within an expression.
+    pub(super) fn scalar_call(&mut self, name: &str, values: Vec<Typed>, names: &[String]) -> Result<Typed> {
+        match self.call(name, values, names)? {
+            Called::Value(value) => Ok(value),
+            Called::Set(call) => self.set_column(call),
+        }
+    }
+
+    pub(super) fn call(&mut self, name: &str, mut values: Vec<Typed>, names: &[String]) -> Result<Called> {
+        let value = match (name, values.len()) {
+            _ if !names.is_empty() => return self.listed(name, values, names),
+            ("coalesce", 1..) => self.coalesce(values),
+            ("greatest" | "least", 1..) => self.extreme(values, name == "greatest"),
+            ("nullif", 2) => self.nullif(values),
+            ("coalesce" | "greatest" | "least" | "nullif", _) => {
+                Err(bad_query("42601", format!("{name} has the wrong number of arguments: give it two")))
+            }
+            ("pg_typeof", 1) => self.construct(&constructs::TYPE_OF, values, Type::Regtype),
+            ("current_date", 0) => self.current(&Type::Date, None),
+            ("current_timestamp", ..2) => self.current(&Type::Timestamptz, values.pop()),
+            ("localtimestamp", ..2) => self.current(&Type::Timestamp, values.pop()),
+            ("localtime", ..2) => self.current(&Type::Time, values.pop()),
+            ("current_time", ..2) if self.is_stored => self.current(&Type::Time, values.pop()),
+            ("current_time", _) => Err(unsupported("the type time with time zone")),
+            ("user" | "current_role", 0) => return self.listed("current_user", values, names),
+            ("current_catalog", 0) => return self.listed("current_database", values, names),
+            (_, 1)
+                if let Some(kind) = named(name).filter(|kind| coercion(&values[0].kind, kind).is_some()) =>
+            {
+                self.convert(values.remove(0), &kind, None, Coercion::Explicit)
+            }
+            _ => return self.listed(name, values, names),
+        };
+        value.map(Called::Value)
+    }
+
+    fn listed(&self, name: &str, values: Vec<Typed>, names: &[String]) -> Result<Called> {
+        if let Some(value) = self.extension(name, &values, names)? {
+            return Ok(Called::Value(value));
+        }
+        let call = self.typer.bind(name, values, names)?;
+        if let Body::Set(_) = call.function.body {
+            Ok(Called::Set(call))
+        } else {
+            self.typer.scalar(call).map(Called::Value)
+        }
+    }
+
+    /// The time of the transaction as a value of some type.
+    fn current(&self, kind: &Type, precision: Option<Typed>) -> Result<Typed> {
+        let modifier = match precision.map(|precision| precision.value()) {
+            None => None,
+            Some(Some(Datum::Integer(digits @ 0..))) => i32::try_from(digits.min(PRECISION_MAX)).ok(),
+            Some(_) => return Err(bad_query("42601", "the precision of a time is a constant: give 0 to 6")),
+        };
+        self.convert(self.typer.call("now", Vec::new())?, kind, modifier, Coercion::Explicit)
+    }
+}

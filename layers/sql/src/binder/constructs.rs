@@ -1,0 +1,150 @@
+//! Computes the constructs that are no listed function. The binder decides their types.
+
+use super::Binder;
+use crate::error::Result;
+use crate::typed::Typed;
+use crate::typed::routine::Action;
+use ebla_pgtypes::containers::{dimension_count, element_type};
+use ebla_pgtypes::types::oid_of;
+use ebla_pgtypes::{Call, Error, Function, Value, cast, compare, overloads};
+use ebla_schema::{Datum, Type};
+use std::cmp::Ordering;
+use std::sync::LazyLock;
+
+type Construct = LazyLock<Function>;
+type Computed = ebla_pgtypes::Result<Value>;
+
+/// An array or a record of its arguments.
+pub(super) static LIST: Construct = LazyLock::new(|| lax("list_of", |call| Ok(list(call.arguments))));
+/// Checks that a list of lists is an array of several dimensions.
+pub(super) static RECTANGULAR: Construct = LazyLock::new(|| strict("rectangular", rectangular));
+/// An element or a field, counted from 1.
+pub(super) static SUBSCRIPT: Construct = LazyLock::new(|| strict("subscript", subscript));
+pub(super) static SLICE: Construct = LazyLock::new(|| strict("slice", slice));
+/// Whether all fields of a record are NULL or, if the second argument is false, none is.
+pub(super) static FIELDS_ARE_NULL: Construct = LazyLock::new(|| lax("fields_are_null", fields_are_null));
+/// These three take two operands and the signature of an operator.
+pub(super) static ANY: Construct = LazyLock::new(|| lax("any_of", |call| quantified(call, false)));
+pub(super) static ALL: Construct = LazyLock::new(|| lax("all_of", |call| quantified(call, true)));
+pub(super) static NULL_IF: Construct = LazyLock::new(|| lax("null_if", null_if));
+pub(super) static GREATEST: Construct =
+    LazyLock::new(|| lax("greatest_of", |call| extreme(call, Ordering::Greater)));
+pub(super) static LEAST: Construct = LazyLock::new(|| lax("least_of", |call| extreme(call, Ordering::Less)));
+pub(super) static IDENTITY: Construct = LazyLock::new(|| lax("identity", |call| Ok(first(call))));
+pub(super) static TYPE_OF: Construct =
+    LazyLock::new(|| lax("type_of", |call| Ok(Datum::Integer(oid_of(&call.types[0]).into()))));
+pub(super) static TRY_CAST: Construct = LazyLock::new(|| strict("try_cast", try_cast));
+
+impl Binder<'_> {
+    pub(super) fn construct(
+        &self,
+        function: &'static Function,
+        arguments: Vec<Typed>,
+        result: Type,
+    ) -> Result<Typed> {
+        self.typer.apply(Action::Call(function), arguments, result)
+    }
+}
+
+fn strict(name: &str, body: fn(&Call<'_>) -> Computed) -> Function {
+    Function::scalar(&format!("{name}(variadic any) any"), body)
+}
+
+fn lax(name: &str, body: fn(&Call<'_>) -> Computed) -> Function {
+    strict(name, body).called_on_null()
+}
+
+fn first(call: &Call<'_>) -> Value {
+    call.arguments[0].clone().into_owned()
+}
+
+fn list(items: &[Datum<'_>]) -> Value {
+    Datum::List(items.iter().cloned().map(Datum::into_owned).collect())
+}
+
+fn rectangular(call: &Call<'_>) -> Computed {
+    let mut lists = vec![&call.arguments[0]];
+    for _ in 1..dimension_count(call.result) {
+        lists = lists.into_iter().flat_map(items).collect();
+        if lists.windows(2).any(|pair| items(pair[0]).len() != items(pair[1]).len()) {
+            return Err(Error::new(
+                "2202E",
+                "the parts of an array differ in length: give all the same dimensions",
+            ));
+        }
+    }
+    Ok(if lists.into_iter().all(|list| items(list).is_empty()) { list(&[]) } else { first(call) })
+}
+
+fn items<'a>(list: &'a Datum<'a>) -> &'a [Datum<'a>] {
+    if let Datum::List(items) = list { items } else { &[] }
+}
+
+fn subscript(call: &Call<'_>) -> Computed {
+    let (items, index) = (call.list(0)?, usize::try_from(call.integer(1)? - 1).ok());
+    Ok(index.and_then(|index| items.get(index)).cloned().unwrap_or_default().into_owned())
+}
+
+fn slice(call: &Call<'_>) -> Computed {
+    let items = call.list(0)?;
+    let clamped = |place: i64| usize::try_from(place).unwrap_or(0).min(items.len());
+    Ok(list(items.get(clamped(call.integer(1)? - 1)..clamped(call.integer(2)?)).unwrap_or_default()))
+}
+
+fn fields_are_null(call: &Call<'_>) -> Computed {
+    let wanted = call.boolean(1)?;
+    let Datum::List(fields) = &call.arguments[0] else { return Ok(Datum::Boolean(wanted)) };
+    Ok(Datum::Boolean(fields.iter().all(|field| field.is_null() == wanted)))
+}
+
+/// The operator whose signature is the third argument.
+fn operator(call: &Call<'_>) -> ebla_pgtypes::Result<&'static Function> {
+    let signature = call.text(2)?;
+    let (name, _) = signature.split_once('(').unwrap_or_default();
+    overloads(name).iter().find(|function| function.signature.text == signature).ok_or_else(Error::mistyped)
+}
+
+fn quantified(call: &Call<'_>, is_all: bool) -> Computed {
+    let ([value, array @ Datum::List(_), _], [kind, of_array, _]) = (call.arguments, call.types) else {
+        return Ok(Datum::Null);
+    };
+    let (operator, types) = (operator(call)?, [kind.clone(), element_type(of_array).clone()]);
+    let (mut operands, mut result) = ([value.clone(), Datum::Null], Datum::Boolean(is_all));
+    for item in (0..dimension_count(of_array))
+        .fold(vec![array], |lists, _| lists.into_iter().flat_map(items).collect())
+    {
+        call.context.interrupt.check()?;
+        operands[1] = item.clone();
+        match operator.value(&Call { arguments: &operands, types: &types, ..*call })? {
+            Datum::Boolean(holds) if holds == is_all => {}
+            Datum::Null => result = Datum::Null,
+            decided => return Ok(decided),
+        }
+    }
+    Ok(result)
+}
+
+fn null_if(call: &Call<'_>) -> Computed {
+    let comparison =
+        Call { arguments: &call.arguments[..2], types: &call.types[..2], result: &Type::Boolean, ..*call };
+    Ok(if operator(call)?.value(&comparison)? == Datum::Boolean(true) { Datum::Null } else { first(call) })
+}
+
+/// Of equal values the first one counts.
+fn extreme(call: &Call<'_>, wanted: Ordering) -> Computed {
+    let mut best = &Datum::Null;
+    for value in call.arguments.iter().filter(|value| !value.is_null()) {
+        if best.is_null() || compare(value, best, call.result)? == wanted {
+            best = value;
+        }
+    }
+    Ok(best.clone().into_owned())
+}
+
+fn try_cast(call: &Call<'_>) -> Computed {
+    const DATA_EXCEPTION: &str = "22";
+    match cast(&call.arguments[0], &call.types[0], call.result, call.context) {
+        Err(error) if error.state.starts_with(DATA_EXCEPTION) => Ok(Datum::Null),
+        other => other,
+    }
+}

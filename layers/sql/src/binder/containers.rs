@@ -1,0 +1,263 @@
+//! Arrays, rows, fields and subscripts.
+
+use super::scope::{ambiguous, no_column};
+use super::{Binder, Item, constructs, nodes};
+use crate::error::{Failure, Result, bad_query, unsupported};
+use crate::functions::FUNCTIONS;
+use crate::syntax::{bare, folded, parts};
+use crate::typed::Typed;
+use datafusion::logical_expr::lit;
+use datafusion::sql::sqlparser::ast::{
+    self, AccessExpr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Subscript,
+};
+use ebla_pgtypes::Coercion;
+use ebla_pgtypes::containers::{dimension_count, element_type, with_dimensions};
+use ebla_pgtypes::types::{array_of, sql_name};
+use ebla_schema::{Column, Datum, Type};
+
+/// A part of a row constructor.
+pub(super) enum RowPart<'q> {
+    Field(&'q ast::Expr),
+    /// `t.*`.
+    All(&'q ObjectName),
+}
+
+/// The parts of `(a, b)` or `ROW(a, b)`.
+pub(super) fn row_syntax(expr: &ast::Expr) -> Option<Vec<RowPart<'_>>> {
+    fn part(expr: &ast::Expr) -> RowPart<'_> {
+        if let ast::Expr::QualifiedWildcard(name, _) = expr {
+            RowPart::All(name)
+        } else {
+            RowPart::Field(expr)
+        }
+    }
+    match bare(expr) {
+        ast::Expr::Tuple(fields) => Some(fields.iter().map(part).collect()),
+        ast::Expr::Function(call @ ast::Function { args: FunctionArguments::List(list), .. })
+            if parts(&call.name) == ["row"] && !super::calls::has_aggregate_clauses(call) =>
+        {
+            let parts = list.args.iter().map(|argument| match argument {
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(field)) => Some(part(field)),
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => Some(RowPart::All(name)),
+                _ => None,
+            });
+            parts.collect()
+        }
+        _ => None,
+    }
+}
+
+fn fields_of(kind: &Type) -> Result<&[Column]> {
+    match kind {
+        Type::Record(fields) | Type::Struct(fields) => Ok(fields),
+        _ => {
+            Err(bad_query("42809", format!("type {} has no fields: select the whole value", sql_name(kind))))
+        }
+    }
+}
+
+fn no_subscript(kind: &Type) -> Failure {
+    bad_query("42804", format!("type {} takes no such subscript: add a cast", sql_name(kind)))
+}
+
+impl Binder<'_> {
+    /// The fields of a row constructor. None for any other expression.
+    pub(super) fn row_fields(&mut self, expr: &ast::Expr) -> Result<Option<Vec<Typed>>> {
+        let (Some(row), mut fields) = (row_syntax(expr), Vec::new()) else { return Ok(None) };
+        for part in row {
+            match part {
+                RowPart::Field(field) => fields.push(self.expr(field)?),
+                RowPart::All(name) => {
+                    fields.extend(self.items_of(&parts(name))?.into_iter().map(|item| item.value))
+                }
+            }
+        }
+        Ok(Some(fields))
+    }
+
+    pub(super) fn row(&self, fields: Vec<Typed>) -> Result<Typed> {
+        self.record(
+            (1..).zip(fields).map(|(number, value)| Item { name: format!("f{number}"), value }).collect(),
+        )
+    }
+
+    pub(super) fn record(&self, items: Vec<Item>) -> Result<Typed> {
+        let (mut fields, mut values) = (Vec::new(), Vec::new());
+        for Item { name, value } in items {
+            let value = self.known(value)?;
+            fields.push(Column::new(name, value.kind.clone()));
+            values.push(value);
+        }
+        self.construct(&constructs::LIST, values, Type::Record(Box::new(fields.into_iter().collect())))
+    }
+
+    /// `element` is the type that a cast around the constructor asks for.
+    pub(super) fn array(&mut self, array: &ast::Array, element: Option<&Type>) -> Result<Typed> {
+        let values = array.elem.iter().map(|item| match bare(item) {
+            ast::Expr::Array(inner) => self.array(inner, element),
+            _ => self.expr(item),
+        });
+        let values: Vec<_> = values.collect::<Result<_>>()?;
+        let dimensions = values.iter().map(|value| dimension_count(&value.kind)).max().unwrap_or(0);
+        let list =
+            self.array_of(values, element.map(|kind| with_dimensions(kind.clone(), dimensions)).as_ref())?;
+        // Without the keyword it is DataFusion's list, whose lists may differ in length.
+        if dimensions == 0 || !array.named || self.is_stored {
+            return Ok(list);
+        }
+        let kind = list.kind.clone();
+        self.construct(&constructs::RECTANGULAR, vec![list], kind)
+    }
+
+    fn array_of(&self, values: Vec<Typed>, element: Option<&Type>) -> Result<Typed> {
+        let values = match element {
+            Some(kind) => values
+                .into_iter()
+                .map(|value| self.typer.cast(value, kind, Coercion::Explicit))
+                .collect::<Result<_>>()?,
+            None => self.unify(values, "ARRAY")?,
+        };
+        let kind = element.or(values.first().map(|value| &value.kind)).cloned();
+        let kind =
+            kind.ok_or_else(|| bad_query("42P18", "an empty array has no type: write ARRAY[]::integer[]"))?;
+        self.construct(&constructs::LIST, values, array_of(kind))
+    }
+
+    pub(super) fn field(&self, value: Typed, name: &str) -> Result<Typed> {
+        if let Type::Map(..) = value.kind {
+            return self.entry(value, nodes::text(name));
+        }
+        let places: Vec<_> =
+            (0..).zip(fields_of(&value.kind)?).filter(|(_, field)| field.name == name).collect();
+        match places[..] {
+            [] => Err(no_column(name)),
+            [(place, field)] => self.field_at(value.clone(), place, field),
+            _ => Err(ambiguous(name)),
+        }
+    }
+
+    fn field_at(&self, value: Typed, place: i32, field: &Column) -> Result<Typed> {
+        match value.kind {
+            Type::Struct(_) => {
+                Ok(Item::of(field, FUNCTIONS["get_field"].call(vec![value.expr, lit(&field.name)])).value)
+            }
+            _ => self.construct(
+                &constructs::SUBSCRIPT,
+                vec![value, nodes::integer(place + 1)],
+                field.kind.clone(),
+            ),
+        }
+    }
+
+    pub(super) fn all_fields(&mut self, row: &Typed) -> Result<Vec<Item>> {
+        let items = (0..).zip(fields_of(&row.kind)?).map(|(place, field)| {
+            let row = self.copy(row)?;
+            Ok(Item { name: field.name.clone(), value: self.field_at(row, place, field)? })
+        });
+        items.collect()
+    }
+
+    /// A chain of fields and subscripts. Its first names may qualify a column.
+    pub(super) fn access(&mut self, root: &ast::Expr, mut chain: &[AccessExpr]) -> Result<Typed> {
+        let mut value = match root {
+            ast::Expr::Identifier(first) => {
+                let mut names = vec![folded(first)];
+                while let [AccessExpr::Dot(ast::Expr::Identifier(name)), rest @ ..] = chain {
+                    names.push(folded(name));
+                    chain = rest;
+                }
+                self.reference(&names)?
+            }
+            _ => self.expr(root)?,
+        };
+        for steps in
+            chain.chunk_by(|a, b| matches!((a, b), (AccessExpr::Subscript(_), AccessExpr::Subscript(_))))
+        {
+            value = match steps {
+                [AccessExpr::Dot(ast::Expr::Identifier(name))] => self.field(value, &folded(name))?,
+                [AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None })] => {
+                    self.slice(value, lower_bound.as_ref(), upper_bound.as_ref())?
+                }
+                _ => self.subscripts(value, steps)?,
+            };
+        }
+        Ok(value)
+    }
+
+    fn slice(&mut self, array: Typed, lower: Option<&ast::Expr>, upper: Option<&ast::Expr>) -> Result<Typed> {
+        let kind @ Type::Array(_) = array.kind.clone() else { return Err(no_subscript(&array.kind)) };
+        let mut bound = |given: Option<&ast::Expr>, default| match given {
+            Some(given) => self.typer.cast(self.expr(given)?, &Type::Integer, Coercion::Assignment),
+            None => Ok(nodes::integer(default)),
+        };
+        let arguments = vec![array, bound(lower, 1)?, bound(upper, i32::MAX)?];
+        self.construct(&constructs::SLICE, arguments, kind)
+    }
+
+    fn subscripts(&mut self, mut value: Typed, steps: &[AccessExpr]) -> Result<Typed> {
+        // A stored list of lists has lists as its elements. An array of several dimensions has none.
+        let is_list =
+            self.is_stored || value.expr.column_refs().iter().any(|column| column.relation.is_some());
+        let is_array = matches!(value.kind, Type::Array(_));
+        for step in steps {
+            let AccessExpr::Subscript(Subscript::Index { index }) = step else {
+                return Err(unsupported("this form of subscript"));
+            };
+            let index = self.expr(index)?;
+            value = match value.kind.clone() {
+                Type::Array(element) => self.element(value, index, *element)?,
+                Type::Struct(_) if let Some(Datum::Text(name)) = index.value() => self.field(value, &name)?,
+                // The array has fewer dimensions.
+                kind if is_array => Typed::constant(Datum::Null, kind)?,
+                Type::Map(..) => self.entry(value, index)?,
+                // A `json` column may be a `jsonb` column of release 0.3.0.
+                Type::Json if value.expr.try_as_col().is_some() => self.json_element(value, index)?,
+                Type::Jsonb => self.json_element(value, index)?,
+                kind => return Err(no_subscript(&kind)),
+            };
+        }
+        match &value.kind {
+            Type::Array(kind) if is_array && !is_list => {
+                Typed::constant(Datum::Null, element_type(kind).clone())
+            }
+            _ => Ok(value),
+        }
+    }
+
+    fn element(&self, array: Typed, index: Typed, kind: Type) -> Result<Typed> {
+        let (index, modifier) =
+            (self.typer.cast(index, &Type::Integer, Coercion::Assignment)?, array.modifier);
+        match index.value() {
+            // Leaders can compute this form. It would count a negative index from the end.
+            Some(Datum::Integer(number @ 1..)) if array.expr.try_as_col().is_some() => Ok(Typed {
+                expr: FUNCTIONS["array_element"].call(vec![array.expr, lit(number)]),
+                kind,
+                modifier,
+            }),
+            _ => Ok(Typed { modifier, ..self.construct(&constructs::SUBSCRIPT, vec![array, index], kind)? }),
+        }
+    }
+
+    fn json_element(&self, json: Typed, key: Typed) -> Result<Typed> {
+        let is_integer = matches!(key.kind, Type::Smallint | Type::Integer);
+        let key = self.typer.cast(
+            key,
+            &Type::Text,
+            if is_integer { Coercion::Explicit } else { Coercion::Implicit },
+        )?;
+        self.typer.call(
+            "#>",
+            vec![self.typer.cast(json, &Type::Jsonb, Coercion::Explicit)?, self.array_of(vec![key], None)?],
+        )
+    }
+
+    fn entry(&self, map: Typed, key: Typed) -> Result<Typed> {
+        let Type::Map(keys, values) = map.kind.clone() else { return Err(no_subscript(&map.kind)) };
+        let key = self.typer.cast(key, &keys, Coercion::Assignment)?;
+        if key.value().is_some_and(|key| !key.is_null()) {
+            return Ok(Typed::new(FUNCTIONS["get_field"].call(vec![map.expr, key.expr]), *values));
+        }
+        let key = self.typer.cast(key, &Type::Text, Coercion::Explicit)?;
+        self.typer.cast(self.member(map, key, true)?, &values, Coercion::Explicit)
+    }
+}

@@ -1,0 +1,124 @@
+//! What Ebla offers beyond PostgreSQL: DataFusion's other functions, and `->` on text.
+
+use super::{Binder, nodes};
+use crate::arrays::{data_type, kind_of};
+use crate::error::{Result, bad_query, refuse_if};
+use crate::functions::FUNCTIONS;
+use crate::typed::Typed;
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
+use datafusion::logical_expr::{self, Expr, ReturnFieldArgs, ScalarUDF, cast, lit};
+use ebla_pgtypes::{Coercion, Volatility, overloads};
+use ebla_schema::Type;
+use std::collections::HashSet;
+use std::sync::{Arc, LazyLock};
+
+/// The names of the functions of PostgreSQL 15.
+static IN_POSTGRES: LazyLock<HashSet<&str>> =
+    LazyLock::new(|| include_str!("pg_proc.txt").split_whitespace().collect());
+
+fn types_of(values: &[Typed]) -> Vec<Type> {
+    values.iter().map(|value| value.kind.clone()).collect()
+}
+
+fn cast_if_needed(expr: Expr, from: &DataType, to: &DataType) -> Expr {
+    if from == to { expr } else { cast(expr, to.clone()) }
+}
+
+impl Binder<'_> {
+    /// The call of one of DataFusion's functions. None if the list decides about this call.
+    pub(super) fn extension(&self, name: &str, values: &[Typed], names: &[String]) -> Result<Option<Typed>> {
+        let is_listed = !overloads(name).is_empty();
+        if is_listed && (!self.is_stored || self.typer.bind(name, values.to_vec(), names).is_ok()) {
+            return Ok(None);
+        }
+        refuse_if(!self.is_stored && IN_POSTGRES.contains(name), &format!("the function {name}"))?;
+        let Some(function) = FUNCTIONS.get(name).filter(|_| names.is_empty()) else { return Ok(None) };
+        if let ("nvl" | "ifnull", [_, _]) = (name, values) {
+            return self.coalesce(values.to_vec()).map(Some);
+        }
+        let configured = function.inner().with_updated_config(self.run.engine.state(false).config_options());
+        self.foreign_call(configured.as_ref().unwrap_or(function), values).map(Some)
+    }
+
+    fn foreign_call(&self, function: &ScalarUDF, values: &[Typed]) -> Result<Typed> {
+        let mismatch = |_| {
+            bad_query(
+                "42883",
+                format!("function {} does not take these arguments: add casts", function.name()),
+            )
+        };
+        let (exprs, given): (Vec<_>, Vec<_>) =
+            values.iter().map(|value| self.foreign_argument(value.clone())).collect::<Result<_>>()?;
+        let wanted = fields_with_udf(&given, function).map_err(mismatch)?;
+        let constants: Vec<_> = exprs.iter().map(Expr::as_literal).collect();
+        let result = function
+            .return_field_from_args(ReturnFieldArgs { arg_fields: &wanted, scalar_arguments: &constants })
+            .map_err(mismatch)?;
+        let mut arguments = Vec::new();
+        for ((expr, value), (from, to)) in exprs.into_iter().zip(values).zip(given.iter().zip(&wanted)) {
+            if let (Expr::Placeholder(_), Type::Unknown) = (&value.expr, &value.kind) {
+                self.typer.cast(value.clone(), &kind_of(to.data_type()), Coercion::Implicit)?;
+            }
+            arguments.push(cast_if_needed(expr, from.data_type(), to.data_type()));
+        }
+        let volatility = match function.signature().volatility {
+            logical_expr::Volatility::Immutable => Volatility::Immutable,
+            logical_expr::Volatility::Stable => Volatility::Stable,
+            logical_expr::Volatility::Volatile => Volatility::Volatile,
+        };
+        self.typer.volatility.update(|highest| highest.max(volatility));
+        let kind = match result.data_type() {
+            DataType::Map(entries, _) if let Type::Struct(pair) = kind_of(entries.data_type()) => {
+                Type::Map(Box::new(pair[0].kind.clone()), Box::new(pair[1].kind.clone()))
+            }
+            other => kind_of(other),
+        };
+        Ok(Typed::new(cast_if_needed(function.call(arguments), result.data_type(), &data_type(&kind)), kind))
+    }
+
+    /// DataFusion would take a `numeric` for text, and an untyped NULL or parameter too.
+    fn foreign_argument(&self, value: Typed) -> Result<(Expr, FieldRef)> {
+        let field = |kind| Arc::new(Field::new("", kind, true));
+        let value = match &value.kind {
+            Type::Unknown if value == nodes::null() || value.expr.as_literal().is_none() => {
+                return Ok((lit(ScalarValue::Null), field(DataType::Null)));
+            }
+            Type::Numeric => self.typer.cast(value, &Type::Double, Coercion::Implicit)?,
+            Type::Array(element) if **element == Type::Numeric => {
+                self.typer.cast(value, &Type::Array(Box::new(Type::Double)), Coercion::Implicit)?
+            }
+            _ => value,
+        };
+        Ok((value.expr, field(data_type(&value.kind))))
+    }
+
+    /// `->` or `->>` on text, a struct or a map. Text that is no JSON has no members.
+    pub(super) fn member(&self, value: Typed, key: Typed, as_text: bool) -> Result<Typed> {
+        let (name, kind) = if as_text { ("json_get_text", Type::Text) } else { ("json_get", Type::Json) };
+        Ok(Typed::new(FUNCTIONS[name].call(vec![value.expr, self.known(key)?.expr]), kind))
+    }
+
+    /// Release 0.3.0 compared text with any type, and had more operators for `double` and `bigint`.
+    pub(super) fn stored_operator(&self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
+        let operands = vec![left, right];
+        self.typer.call(symbol, operands.clone()).or_else(|failure| {
+            let types = match (symbol, &types_of(&operands)[..]) {
+                ("%", _) => [Type::Numeric, Type::Numeric],
+                ("||" | "~~" | "!~~" | "~~*" | "!~~*", _) => [Type::Text, Type::Text],
+                (_, [Type::Text, other] | [other, Type::Text]) => [other.clone(), other.clone()],
+                (_, [left, Type::Bigint]) => [left.clone(), Type::Integer],
+                _ => return Err(failure),
+            };
+            let converted = operands
+                .into_iter()
+                .zip(&types)
+                .map(|(value, to)| self.typer.cast(value, to, Coercion::Explicit));
+            converted
+                .collect::<Result<_>>()
+                .and_then(|operands| self.typer.call(symbol, operands))
+                .map_err(|_| failure)
+        })
+    }
+}

@@ -1,0 +1,229 @@
+//! The items of `FROM`: tables, views and subqueries.
+
+use super::scope::{Range, Scope};
+use super::table_functions::Expansion;
+use super::{Binder, Item, Rows, nodes};
+use crate::arrays::data_type;
+use crate::catalog;
+use crate::derived::materialized::Materialized;
+use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
+use crate::fragment::layout::HIDDEN;
+use crate::limits::RELATIONS_MAX;
+use crate::read::Source;
+use crate::run::{Relation, no_relation};
+use crate::syntax::{folded, parts, references};
+use crate::table::Table;
+use crate::view::View;
+use datafusion::common::TableReference;
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableFunctionArgs};
+use ebla_schema::Type;
+use std::sync::Arc;
+
+/// Some items of `FROM`.
+pub(super) struct Input {
+    pub(super) plan: LogicalPlan,
+    pub(super) scope: Scope,
+    /// The calls, if it is a function.
+    pub(super) expansion: Option<Expansion>,
+}
+
+impl Input {
+    pub(super) fn new(plan: LogicalPlan, scope: Scope) -> Self {
+        Self { plan, scope, expansion: None }
+    }
+
+    pub(super) fn named(plan: LogicalPlan, mut range: Range, alias: Option<&TableAlias>) -> Result<Self> {
+        if let Some(alias) = alias {
+            (range.name, range.schema) = (folded(&alias.name), None);
+            rename(&mut range.items, alias)?;
+        }
+        Ok(Self::new(plan, Scope::of(range)))
+    }
+}
+
+/// Applies the column names of an alias.
+pub(super) fn rename(items: &mut [Item], alias: &TableAlias) -> Result<()> {
+    refuse_if(alias.at.is_some(), "AT after an alias")?;
+    refuse_if(
+        alias.columns.iter().any(|column| column.data_type.is_some()),
+        "a column definition list here",
+    )?;
+    if alias.columns.len() > items.len() {
+        return Err(bad_query(
+            "42P10",
+            format!("{} has only {} columns: give fewer names", alias.name, items.len()),
+        ));
+    }
+    items.iter_mut().zip(&alias.columns).for_each(|(item, column)| item.name = folded(&column.name));
+    Ok(())
+}
+
+impl Binder<'_> {
+    /// `before` has the items that a lateral reference may name.
+    pub(super) fn factor(&mut self, factor: &TableFactor, before: &Scope) -> Result<Input> {
+        match factor {
+            TableFactor::Table { sample: Some(_), .. } => Err(unsupported("TABLESAMPLE")),
+            TableFactor::Table {
+                name,
+                alias,
+                args,
+                with_hints,
+                version: None,
+                with_ordinality,
+                partitions,
+                json_path: None,
+                sample: None,
+                index_hints,
+            } if with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty() => {
+                let input = match args {
+                    None if !with_ordinality => self.relation(name, alias.as_ref()),
+                    Some(TableFunctionArgs { args, settings: None }) => {
+                        self.table_function(name, args, *with_ordinality, alias.as_ref(), before)
+                    }
+                    _ => Err(unsupported("this form of FROM")),
+                };
+                input.map_err(|failure| {
+                    failure.near(name.0.first().and_then(|part| Some(part.as_ident()?.span)))
+                })
+            }
+            TableFactor::Function { lateral: _, name, args, with_ordinality, alias } => {
+                self.table_function(name, args, *with_ordinality, alias.as_ref(), before)
+            }
+            TableFactor::UNNEST {
+                alias,
+                array_exprs,
+                with_offset: false,
+                with_offset_alias: None,
+                with_ordinality,
+            } => self.unnest(array_exprs, *with_ordinality, alias.as_ref(), before),
+            TableFactor::Derived { lateral, subquery, alias, sample: None } => {
+                let visible = if *lateral { before.clone() } else { Scope::default() };
+                let rows = self.nested(visible, |binder| binder.query(subquery))?;
+                self.derived(rows, Range::default(), alias.as_ref())
+            }
+            TableFactor::NestedJoin { table_with_joins, alias: None } => {
+                self.joined(table_with_joins, before)
+            }
+            TableFactor::NestedJoin { table_with_joins, alias } => {
+                let Input { plan, scope, .. } = self.joined(table_with_joins, before)?;
+                Input::named(plan, Range { items: scope.items, ..Range::default() }, alias.as_ref())
+            }
+            _ => Err(unsupported("this form of FROM")),
+        }
+    }
+
+    fn derived(&mut self, rows: Rows, range: Range, alias: Option<&TableAlias>) -> Result<Input> {
+        let Rows { plan, items, .. } = self.project(rows)?;
+        Input::named(plan, Range { items, ..range }, alias)
+    }
+
+    fn relation(&mut self, name: &ObjectName, alias: Option<&TableAlias>) -> Result<Input> {
+        let reference = match &parts(name)[..] {
+            [table] => TableReference::bare(&**table),
+            [schema, table] | [_, schema, table] => TableReference::partial(&**schema, &**table),
+            _ => {
+                return Err(bad_query(
+                    "42601",
+                    format!("the name {name} has too many parts: quote a name that has dots"),
+                ));
+            }
+        };
+        let mut range = Range { name: reference.table().to_owned(), ..Range::default() };
+        if reference.schema().is_none()
+            && let Some(rows) = self.common_table(&range.name)?
+        {
+            return self.derived(rows, range, alias);
+        }
+        self.counts.relations += 1;
+        if self.counts.relations > RELATIONS_MAX {
+            return Err(too_complex(format!("{RELATIONS_MAX} tables")));
+        }
+        if let Some(table) = catalog::table(&reference, self.run.listed.as_deref().unwrap_or_default()) {
+            range.schema = Some(reference.schema().unwrap_or("pg_catalog").to_owned());
+            return self.scan(Arc::new(table), range, alias);
+        }
+        let schema = range.schema.insert(reference.schema().unwrap_or("public").to_owned());
+        let found = self.run.relations.get(&range.name).filter(|_| schema == "public");
+        let rows = match found.cloned().ok_or_else(|| no_relation(&reference))?? {
+            Relation::Table(table) => return self.scan(table, range, alias),
+            Relation::View(view) => self.view(&view)?,
+            Relation::Materialized(feed) => {
+                let (plan, columns) = Materialized::plan(self.run, *feed)?;
+                let plan = LogicalPlanBuilder::from(plan).alias(self.qualifier(&range.name))?.build()?;
+                let items = columns
+                    .iter()
+                    .zip(nodes::columns(&plan))
+                    .map(|(column, expr)| Item::of(column, expr))
+                    .collect();
+                Rows::new(plan, items)
+            }
+        };
+        self.derived(rows, range, alias)
+    }
+
+    fn qualifier(&mut self, name: &str) -> TableReference {
+        let mut unique = name.to_owned();
+        while !self.qualifiers.insert(unique.clone()) {
+            unique = self.fresh(name);
+        }
+        TableReference::bare(unique)
+    }
+
+    pub(super) fn scan(
+        &mut self,
+        table: Arc<Table>,
+        mut range: Range,
+        alias: Option<&TableAlias>,
+    ) -> Result<Input> {
+        let shows_hidden = HIDDEN.iter().any(|name| self.mentioned.contains(*name));
+        let source = Source::new(Arc::clone(&table), Arc::clone(&self.run.reading), shows_hidden);
+        let qualifier =
+            self.qualifier(&alias.map_or_else(|| range.name.clone(), |alias| folded(&alias.name)));
+        let plan =
+            LogicalPlanBuilder::scan(qualifier, provider_as_source(Arc::new(source)), None)?.build()?;
+        let columns =
+            table.columns.iter().filter(|column| shows_hidden || !HIDDEN.contains(&column.name.as_str()));
+        let (key, family) = (table.key_columns(), Type::Map(Box::new(Type::Text), Box::new(Type::Text)));
+        for (column, output) in columns.zip(plan.schema().iter()) {
+            let mut item = Item::of(column, Expr::from(output));
+            if column.kind == Type::Json && *output.1.data_type() == data_type(&family) {
+                item.value.kind = family.clone();
+            }
+            range.key.extend(key.contains(&column.name.as_str()).then(|| item.value.expr.clone()));
+            if HIDDEN.contains(&column.name.as_str()) {
+                range.hidden.push(item)
+            } else {
+                range.items.push(item)
+            }
+        }
+        Input::named(plan, range, alias)
+    }
+
+    /// A view sees no names of the statement. Its columns keep the types that it was stored with.
+    fn view(&mut self, view: &View) -> Result<Rows> {
+        let (query, wildcards) = (view.query()?, self.counts.wildcards);
+        self.mentioned.extend(references::identifiers(&query));
+        let outer =
+            (std::mem::take(&mut self.levels), std::mem::take(&mut self.common_tables), self.is_stored);
+        self.is_stored = true;
+        let rows = self.query(&query);
+        (self.levels, self.common_tables, self.is_stored) = outer;
+        let rows = rows?;
+        let names: Vec<_> = rows.items.iter().map(|item| item.name.as_str()).collect();
+        let items = view.columns.iter().enumerate().map(|(index, column)| {
+            let place =
+                if self.counts.wildcards == wildcards { Some(index) } else { view.place(index, &names) };
+            let lost = || {
+                bad_query(
+                    "42703",
+                    format!("view {:?} has lost its column {:?}: create it again", view.name, column.name),
+                )
+            };
+            let item = place.and_then(|place| rows.items.get(place)).ok_or_else(lost)?;
+            Ok(Item { name: column.name.clone(), value: self.as_stored(item.value.clone(), &column.kind)? })
+        });
+        Ok(Rows { items: items.collect::<Result<_>>()?, ..rows })
+    }
+}

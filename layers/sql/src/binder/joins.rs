@@ -1,0 +1,182 @@
+//! Joins. A right side that reads the left one becomes a `Subquery` node.
+
+use super::from::Input;
+use super::scope::{Allows, Scope, find, no_column};
+use super::{Binder, Item, nodes};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::syntax::unqualified;
+use datafusion::common::NullEquality;
+use datafusion::logical_expr::{self, Expr, Join, JoinType, LogicalPlan, lit};
+use datafusion::sql::sqlparser::ast::{JoinConstraint, JoinOperator, TableWithJoins};
+use std::sync::Arc;
+
+/// What `USING` or `NATURAL` stands for.
+#[derive(Default)]
+struct Merged {
+    conditions: Vec<Expr>,
+    items: Vec<Item>,
+    /// The definitions of the items that are no column of either side.
+    computed: Vec<Expr>,
+}
+
+fn join_type(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint)> {
+    let (kind, constraint) = match operator {
+        JoinOperator::CrossJoin(on @ JoinConstraint::None) => return Ok((JoinType::Inner, on)),
+        JoinOperator::Join(on) | JoinOperator::Inner(on) => (JoinType::Inner, on),
+        JoinOperator::Left(on) | JoinOperator::LeftOuter(on) => (JoinType::Left, on),
+        JoinOperator::Right(on) | JoinOperator::RightOuter(on) => (JoinType::Right, on),
+        JoinOperator::FullOuter(on) => (JoinType::Full, on),
+        JoinOperator::LeftSemi(on) => (JoinType::LeftSemi, on),
+        JoinOperator::LeftAnti(on) => (JoinType::LeftAnti, on),
+        _ => return Err(unsupported("this kind of join")),
+    };
+    if *constraint == JoinConstraint::None {
+        return Err(bad_query("42601", "a join has no condition: add ON or USING, or write CROSS JOIN"));
+    }
+    Ok((kind, constraint))
+}
+
+impl Binder<'_> {
+    pub(super) fn from(&mut self, list: &[TableWithJoins]) -> Result<Input> {
+        let Some((first, rest)) = list.split_first() else {
+            return Ok(Input::new(nodes::one_row(), Scope::default()));
+        };
+        rest.iter().try_fold(self.joined(first, &Scope::default())?, |left, next| {
+            let right = self.joined(next, &left.scope)?;
+            self.join(left, right, JoinType::Inner, &JoinConstraint::None)
+        })
+    }
+
+    pub(super) fn joined(&mut self, tables: &TableWithJoins, before: &Scope) -> Result<Input> {
+        tables.joins.iter().try_fold(self.factor(&tables.relation, before)?, |left, join| {
+            refuse_if(join.global, "GLOBAL JOIN")?;
+            let (kind, constraint) = join_type(&join.join_operator)?;
+            let right = self.factor(&join.relation, &before.clone().and(&left.scope))?;
+            self.join(left, right, kind, constraint)
+        })
+    }
+
+    fn join(
+        &mut self,
+        mut left: Input,
+        mut right: Input,
+        kind: JoinType,
+        constraint: &JoinConstraint,
+    ) -> Result<Input> {
+        self.typer.context.interrupt.check()?;
+        let is_taken =
+            |name: &str| !name.is_empty() && left.scope.ranges.iter().any(|range| range.name == name);
+        if let Some(range) = right.scope.ranges.iter().find(|range| is_taken(&range.name)) {
+            return Err(bad_query("42712", format!("FROM names {:?} twice: give one an alias", range.name)));
+        }
+        let both = || left.scope.clone().and(&right.scope);
+        let Merged { conditions, items, computed } = match constraint {
+            JoinConstraint::None => Merged::default(),
+            JoinConstraint::On(condition) => {
+                let condition =
+                    self.nested(both(), |binder| binder.clause(Some(condition), Allows::Scalars))?;
+                Merged { conditions: Vec::from_iter(condition), ..Merged::default() }
+            }
+            JoinConstraint::Using(names) => {
+                self.merge(names.iter().map(unqualified), &left.scope, &right.scope, kind)?
+            }
+            JoinConstraint::Natural => {
+                let names = left.scope.items.iter().map(|item| item.name.clone());
+                let common = names.filter(|name| right.scope.items.iter().any(|item| item.name == *name));
+                self.merge(common, &left.scope, &right.scope, kind)?
+            }
+        };
+        if matches!(kind, JoinType::Right | JoinType::Full) {
+            left = self.with_presence(left)?;
+        }
+        if matches!(kind, JoinType::Left | JoinType::Full) {
+            right = self.with_presence(right)?;
+        }
+        let is_filter = matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti);
+        let mut scope = if is_filter { left.scope } else { left.scope.and(&right.scope) };
+        scope.items.retain(|item| items.iter().all(|merged| merged.name != item.name));
+        scope.items.splice(..0, items);
+        let condition =
+            (kind != JoinType::Inner || !conditions.is_empty()).then(|| nodes::connect(conditions, true));
+        Ok(Input::new(nodes::extend(self.join_node(left.plan, right, kind, condition)?, computed)?, scope))
+    }
+
+    fn join_node(
+        &mut self,
+        left: LogicalPlan,
+        right: Input,
+        kind: JoinType,
+        condition: Option<Expr>,
+    ) -> Result<LogicalPlan> {
+        let subquery = nodes::subquery(right.plan)?;
+        let is_lateral = subquery
+            .outer_ref_columns
+            .iter()
+            .filter_map(nodes::outer_column)
+            .any(|column| left.schema().has_column(column));
+        let right = match (kind, right.expansion) {
+            _ if !is_lateral => subquery.subquery,
+            (JoinType::Inner, Some(expansion)) => {
+                return nodes::filter(self.expand(left, expansion)?, condition);
+            }
+            (JoinType::Right | JoinType::Full, _) => {
+                return Err(bad_query(
+                    "42P10",
+                    "a RIGHT or FULL join cannot be lateral: use an inner or LEFT join",
+                ));
+            }
+            _ => Arc::new(LogicalPlan::Subquery(subquery)),
+        };
+        let (on, nulls) = (logical_expr::JoinConstraint::On, NullEquality::NullEqualsNothing);
+        Ok(LogicalPlan::Join(Join::try_new(
+            Arc::new(left),
+            right,
+            Vec::new(),
+            condition,
+            kind,
+            on,
+            nulls,
+            false,
+        )?))
+    }
+
+    fn merge(
+        &mut self,
+        names: impl Iterator<Item = String>,
+        left: &Scope,
+        right: &Scope,
+        kind: JoinType,
+    ) -> Result<Merged> {
+        let mut merged = Merged::default();
+        for name in names {
+            if find(&merged.items, &name)?.is_some() {
+                return Err(bad_query("42701", format!("USING names {name:?} twice: remove one")));
+            }
+            let value =
+                |side: &Scope| Ok(find(&side.items, &name)?.ok_or_else(|| no_column(&name))?.value.clone());
+            let pair: Vec<_> = [left, right].into_iter().map(value).collect::<Result<_>>()?;
+            let mut unified = self.unify(pair.clone(), "JOIN/USING")?;
+            merged.conditions.push(self.typer.call("=", pair)?.expr);
+            let mut value = match kind {
+                JoinType::Full => self.coalesce(unified)?,
+                _ => unified.swap_remove(usize::from(kind == JoinType::Right)),
+            };
+            if value.expr.try_as_col().is_none() {
+                merged.computed.push(self.define(&name, &mut value.expr));
+            }
+            merged.items.push(Item { name, value });
+        }
+        Ok(merged)
+    }
+
+    /// Prepares the nullable side of a join. A missing row is NULL as a whole, unlike a row of NULLs.
+    fn with_presence(&mut self, Input { plan, mut scope, .. }: Input) -> Result<Input> {
+        let mut added = Vec::new();
+        for range in &mut scope.ranges {
+            if range.presence.is_none() && !range.is_scalar && self.mentioned.contains(&range.name) {
+                added.push(self.define("present", range.presence.insert(lit(true))));
+            }
+        }
+        Ok(Input::new(nodes::extend(plan, added)?, scope))
+    }
+}

@@ -1,0 +1,288 @@
+//! Parse analysis: turns the syntax tree of a query into a logical plan, by PostgreSQL's rules for names and types.
+//!
+//! A table keeps the names of its columns, under a qualifier that is unique in the statement. Every computed column
+//! gets a unique name such as `total#3`. So a reference means one column, at any depth of subqueries.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `query.rs`, `with.rs` | set operations, `VALUES` and `LIMIT`; common table expressions |
+//! | `select.rs`, `order.rs`, `grouping.rs` | the select list; `ORDER BY` and `DISTINCT`; `GROUP BY` |
+//! | `from.rs`, `joins.rs`, `table_functions.rs` | tables and views; joins; set-returning functions |
+//! | `scope.rs`, `names.rs` | what a name refers to; the names of result columns |
+//! | `expressions.rs`, `literals.rs` | operators and special syntax; constants, parameters, casts and assignments |
+//! | `predicates.rs`, `subqueries.rs` | `IN`, `ANY`, `ALL` and comparisons of rows; subqueries in expressions |
+//! | `conditionals.rs`, `containers.rs` | `CASE` and its relatives; arrays, rows, fields and subscripts |
+//! | `calls.rs`, `windows.rs` | calls of functions; aggregate and window calls |
+//! | `extensions.rs`, `pg_proc.txt` | functions that only DataFusion has; the names of PostgreSQL's |
+//! | `constructs.rs` | computes the constructs that are no listed function |
+//! | `nodes.rs` | builds and inspects DataFusion's nodes |
+
+mod calls;
+mod conditionals;
+mod constructs;
+mod containers;
+mod expressions;
+mod extensions;
+mod from;
+mod grouping;
+mod joins;
+mod literals;
+mod names;
+mod nodes;
+mod order;
+mod predicates;
+mod query;
+mod scope;
+mod select;
+mod subqueries;
+mod table_functions;
+mod windows;
+mod with;
+
+use crate::aggregates::Order;
+use crate::arrays::Row;
+use crate::error::{Result, bad_query, refuse_if, too_complex};
+use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
+use crate::run::Run;
+use crate::syntax::{growth, references};
+use crate::typed::{Typed, Typer};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::logical_expr::{Expr, LogicalPlan, ident};
+use datafusion::sql::sqlparser::ast::{Query, SetExpr};
+use ebla_pgtypes::Volatility;
+use ebla_schema::{Column, Type};
+use scope::{Allows, Level, Scope};
+use std::collections::HashSet;
+
+/// A bound query. It has not been through DataFusion's analyzer.
+pub(crate) struct Planned {
+    pub(crate) plan: LogicalPlan,
+    /// The columns of the result. Their names may repeat.
+    pub(crate) columns: Vec<Column>,
+    /// The highest of all its calls.
+    pub(crate) volatility: Volatility,
+    /// The types of the parameters, including those that the query has decided.
+    pub(crate) parameters: Vec<Type>,
+}
+
+/// What the rows of a query are for.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose<'a> {
+    Result,
+    /// The query of a feed, which an earlier release may have accepted.
+    Stored,
+    /// They fill the first of these columns.
+    Insert(&'a [Column]),
+    /// Each stands for one written row. Its last values are assigned to these columns.
+    Change(&'a [Column]),
+}
+
+/// Binds a query whose tables `run` has found.
+pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
+    growth::check(query)?;
+    let typer = Typer::new(run.context(), run.parameters.types.clone());
+    let mut binder = Binder {
+        run,
+        typer: &typer,
+        levels: Vec::new(),
+        common_tables: Vec::new(),
+        mentioned: references::identifiers(query),
+        qualifiers: HashSet::new(),
+        is_stored: matches!(purpose, Purpose::Stored),
+        counts: Counts::default(),
+    };
+    let rows = binder.statement(query, purpose)?;
+    let Rows { plan, items, .. } = binder.project(rows)?;
+    check_size(&plan)?;
+    let columns = items.iter().map(Item::column).collect();
+    Ok(Planned { plan, columns, volatility: typer.volatility.get(), parameters: typer.parameters.take() })
+}
+
+fn check_size(plan: &LogicalPlan) -> Result<()> {
+    let mut nodes = 0;
+    plan.apply_with_subqueries(|_| {
+        nodes += 1;
+        if nodes > PLAN_NODES_MAX {
+            return Err(too_complex(format!("{PLAN_NODES_MAX} operators")).into());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(())
+}
+
+impl Planned {
+    /// A feed must compute the same at any time and in any session.
+    pub(crate) fn check_immutable(&self) -> Result<()> {
+        if self.volatility == Volatility::Immutable {
+            return Ok(());
+        }
+        Err(bad_query(
+            "42P17",
+            "the result must depend on the row alone: leave out functions such as now() and random()",
+        ))
+    }
+
+    /// Its rows, if they are constants that depend on no timestamp.
+    pub(crate) fn constant_rows(&self) -> Option<Vec<Row>> {
+        let rows = match &self.plan {
+            _ if self.volatility != Volatility::Immutable => return None,
+            LogicalPlan::Values(node) => &node.values[..],
+            LogicalPlan::Projection(node) if *node.input == nodes::one_row() => {
+                std::slice::from_ref(&node.expr)
+            }
+            _ => return None,
+        };
+        let value = |(cell, column): (&Expr, &Column)| {
+            Typed::new(cell.clone().unalias(), column.kind.clone()).value()
+        };
+        rows.iter().map(|row| row.iter().zip(&self.columns).map(value).collect()).collect()
+    }
+}
+
+/// A value with the name that SQL knows it by.
+#[derive(Clone)]
+struct Item {
+    name: String,
+    value: Typed,
+}
+
+impl Item {
+    fn of(column: &Column, expr: Expr) -> Self {
+        Self {
+            name: column.name.clone(),
+            value: Typed { expr, kind: column.kind.clone(), modifier: column.modifier },
+        }
+    }
+
+    fn column(&self) -> Column {
+        let mut column = Column::new(&self.name, self.value.kind.clone());
+        column.modifier = self.value.modifier;
+        column
+    }
+}
+
+/// The result of a query, as expressions over a plan. A literal stays `Unknown` until its use decides its type.
+#[derive(Clone)]
+struct Rows {
+    plan: LogicalPlan,
+    items: Vec<Item>,
+    /// The order of the plan's rows, if the query has one.
+    order: Vec<Order>,
+    /// The items of its `FROM`.
+    scope: Scope,
+}
+
+impl Rows {
+    fn new(plan: LogicalPlan, items: Vec<Item>) -> Self {
+        Self { plan, items, order: Vec::new(), scope: Scope::default() }
+    }
+
+    fn values(&self) -> Vec<Typed> {
+        self.items.iter().map(|item| item.value.clone()).collect()
+    }
+}
+
+struct Binder<'a> {
+    run: &'a Run,
+    typer: &'a Typer,
+    /// The queries around the current expression, outermost first.
+    levels: Vec<Level>,
+    /// Those in scope, outermost first.
+    common_tables: Vec<with::CommonTable>,
+    /// The names in the expressions of the statement. Hidden columns and whole rows are provided only on demand.
+    mentioned: HashSet<String>,
+    /// Those that scans have taken.
+    qualifiers: HashSet<String>,
+    /// Whether the text is a view's or a feed's. It may then use what release 0.3.0 accepted and PostgreSQL does not.
+    is_stored: bool,
+    counts: Counts,
+}
+
+/// What the statement has used so far.
+#[derive(Default)]
+struct Counts {
+    names: usize,
+    relations: usize,
+    expressions: usize,
+    copies: usize,
+    wildcards: usize,
+}
+
+impl Binder<'_> {
+    fn statement(&mut self, query: &Query, purpose: Purpose<'_>) -> Result<Rows> {
+        let (mut rows, columns) = match (purpose, &*query.body) {
+            (Purpose::Result | Purpose::Stored, _) => return self.query(query),
+            (Purpose::Change(columns), SetExpr::Select(select)) => {
+                (self.select(select, &[], Allows::Scalars)?, columns)
+            }
+            (Purpose::Insert(columns) | Purpose::Change(columns), _) => {
+                let rows = self.query_into(query, Some(columns))?;
+                let filled = filled(columns, rows.items.len())?;
+                (rows, filled)
+            }
+        };
+        let first = rows.items.len().saturating_sub(columns.len());
+        for (item, column) in rows.items[first..].iter_mut().zip(columns) {
+            item.value = self.assign(item.value.clone(), column)?;
+        }
+        Ok(rows)
+    }
+
+    /// A name that nothing else in the statement has.
+    fn fresh(&mut self, name: &str) -> String {
+        self.counts.names += 1;
+        format!("{name}#{}", self.counts.names)
+    }
+
+    /// Replaces an expression by a new column, and returns the definition of that column.
+    fn define(&mut self, name: &str, expr: &mut Expr) -> Expr {
+        let name = self.fresh(name);
+        std::mem::replace(expr, ident(&name)).alias(name)
+    }
+
+    /// Computes the items. They become the columns of the plan.
+    fn project(&mut self, Rows { plan, mut items, .. }: Rows) -> Result<Rows> {
+        if matches!(plan, LogicalPlan::Values(_) | LogicalPlan::Projection(_) | LogicalPlan::Union(_))
+            && items.iter().map(|item| &item.value.expr).eq(&nodes::columns(&plan))
+        {
+            return Ok(Rows::new(plan, items));
+        }
+        let (mut exprs, mut passed) = (Vec::new(), HashSet::new());
+        for Item { name, value } in &mut items {
+            *value = self.known(value.clone())?;
+            exprs.push(match &value.expr {
+                Expr::Column(column) if passed.insert(column.clone()) => value.expr.clone(),
+                _ => self.define(name, &mut value.expr),
+            });
+        }
+        Ok(Rows::new(nodes::project(plan, exprs)?, items))
+    }
+
+    /// Another use of an operand. Nested copies would grow exponentially, so they are counted.
+    fn copy(&mut self, value: &Typed) -> Result<Typed> {
+        let mut size = 0;
+        nodes::contains(&value.expr, &mut |_| {
+            size += 1;
+            size > COPIES_MAX + 1
+        });
+        self.counts.copies += size - 1;
+        if self.counts.copies > COPIES_MAX {
+            return Err(too_complex(format!("{COPIES_MAX} repeated expressions")));
+        }
+        refuse_if(
+            nodes::is_volatile(&value.expr),
+            "a volatile function in an operand that is used several times",
+        )?;
+        Ok(value.clone())
+    }
+}
+
+/// The columns that so many values of an `INSERT` fill.
+fn filled(columns: &[Column], values: usize) -> Result<&[Column]> {
+    columns.get(..values).ok_or_else(|| miscounted(columns, values))
+}
+
+/// The error of an `INSERT` with too many or too few values.
+pub(crate) fn miscounted(columns: &[Column], values: usize) -> crate::error::Failure {
+    bad_query("42601", format!("INSERT has {values} values for {} columns: give one for each", columns.len()))
+}

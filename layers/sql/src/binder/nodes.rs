@@ -1,0 +1,162 @@
+//! Builds and inspects DataFusion's nodes. Its own builder would resolve names and coerce types again.
+
+use crate::error::Result;
+use crate::typed::Typed;
+use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, ScalarValue, Spans};
+use datafusion::logical_expr::{Case, EmptyRelation, Expr, Filter, LogicalPlan, Projection, Subquery, lit};
+use ebla_schema::Type;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) fn boolean(expr: Expr) -> Typed {
+    Typed::new(expr, Type::Boolean)
+}
+
+/// The third truth value.
+pub(super) fn unknown() -> Expr {
+    lit(ScalarValue::Boolean(None))
+}
+
+pub(super) fn null() -> Typed {
+    Typed::new(lit(ScalarValue::Utf8(None)), Type::Unknown)
+}
+
+pub(super) fn text(text: &str) -> Typed {
+    Typed::new(lit(text), Type::Text)
+}
+
+pub(super) fn integer(number: i32) -> Typed {
+    Typed::new(lit(number), Type::Integer)
+}
+
+pub(super) fn not_if(is_negated: bool, expr: Expr) -> Expr {
+    if is_negated { Expr::Not(Box::new(expr)) } else { expr }
+}
+
+/// The conjunction or disjunction of any number of conditions, as a balanced tree.
+pub(super) fn connect(mut conditions: Vec<Expr>, is_all: bool) -> Expr {
+    if conditions.len() < 2 {
+        return conditions.pop().unwrap_or_else(|| lit(is_all));
+    }
+    let right = connect(conditions.split_off(conditions.len() / 2), is_all);
+    let left = connect(conditions, is_all);
+    if is_all { left.and(right) } else { left.or(right) }
+}
+
+pub(super) fn case(
+    operand: Option<Expr>,
+    branches: impl IntoIterator<Item = (Expr, Expr)>,
+    otherwise: Option<Expr>,
+) -> Expr {
+    let branches = branches.into_iter().map(|(when, then)| (Box::new(when), Box::new(then)));
+    Expr::Case(Case::new(operand.map(Box::new), branches.collect(), otherwise.map(Box::new)))
+}
+
+/// One row without columns.
+pub(super) fn one_row() -> LogicalPlan {
+    LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: true, schema: Arc::new(DFSchema::empty()) })
+}
+
+pub(super) fn columns(plan: &LogicalPlan) -> Vec<Expr> {
+    plan.schema().columns().into_iter().map(Expr::Column).collect()
+}
+
+pub(super) fn project(plan: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPlan> {
+    Ok(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?))
+}
+
+/// Adds columns.
+pub(super) fn extend(plan: LogicalPlan, added: Vec<Expr>) -> Result<LogicalPlan> {
+    if added.is_empty() {
+        return Ok(plan);
+    }
+    let exprs = columns(&plan).into_iter().chain(added).collect();
+    project(plan, exprs)
+}
+
+pub(super) fn filter(plan: LogicalPlan, condition: Option<Expr>) -> Result<LogicalPlan> {
+    let Some(condition) = condition else { return Ok(plan) };
+    Ok(LogicalPlan::Filter(Filter::try_new(condition, Arc::new(plan))?))
+}
+
+/// A plan with the outer references that it does not resolve itself, at any depth.
+pub(super) fn subquery(plan: LogicalPlan) -> Result<Subquery> {
+    let mut free = BTreeMap::new();
+    plan.apply(|node| {
+        node.apply_expressions(|root| {
+            root.apply(|expr| {
+                let references =
+                    subquery_of(expr).map_or(std::slice::from_ref(expr), |it| &it.outer_ref_columns);
+                free.extend(references.iter().filter_map(|it| Some((outer_column(it)?.clone(), it.clone()))));
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    })?;
+    plan.apply(|node| {
+        free.retain(|column, _| !node.schema().has_column(column));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(Subquery {
+        subquery: Arc::new(plan),
+        outer_ref_columns: free.into_values().collect(),
+        spans: Spans::new(),
+    })
+}
+
+pub(super) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
+    match expr {
+        Expr::ScalarSubquery(subquery) => Some(subquery),
+        Expr::Exists(test) => Some(&test.subquery),
+        Expr::InSubquery(test) => Some(&test.subquery),
+        _ => None,
+    }
+}
+
+pub(super) fn outer_column(expr: &Expr) -> Option<&Column> {
+    if let Expr::OuterReferenceColumn(_, column) = expr { Some(column) } else { None }
+}
+
+/// Whether a node of the expression passes a test. Subqueries are not entered.
+pub(super) fn has(expr: &Expr, test: &dyn Fn(&Expr) -> bool) -> bool {
+    matches!(expr.exists(|node| Ok(test(node))), Ok(true))
+}
+
+/// Whether a node of the expression or of its subqueries passes a test.
+pub(super) fn contains(expr: &Expr, test: &mut dyn FnMut(&Expr) -> bool) -> bool {
+    let found = expr.exists(|node| match subquery_of(node) {
+        _ if test(node) => Ok(true),
+        Some(inner) => {
+            inner.subquery.exists(|plan| Ok(plan.expressions().iter().any(|expr| contains(expr, test))))
+        }
+        None => Ok(false),
+    });
+    matches!(found, Ok(true))
+}
+
+pub(super) fn is_volatile(expr: &Expr) -> bool {
+    contains(expr, &mut Expr::is_volatile_node)
+}
+
+pub(super) fn has_subquery(expr: &Expr) -> bool {
+    has(expr, &|node| subquery_of(node).is_some())
+}
+
+pub(super) fn has_aggregate(expr: &Expr) -> bool {
+    has(expr, &|node| matches!(node, Expr::AggregateFunction(_)))
+}
+
+pub(super) fn has_window(expr: &Expr) -> bool {
+    has(expr, &|node| matches!(node, Expr::WindowFunction(_)))
+}
+
+/// Whether it can be evaluated without any row.
+pub(super) fn is_closed(expr: &Expr) -> bool {
+    !has(expr, &|node| {
+        matches!(node, Expr::Column(_) | Expr::OuterReferenceColumn(..)) || subquery_of(node).is_some()
+    })
+}
+
+pub(super) fn is_constant(expr: &Expr) -> bool {
+    matches!(expr, Expr::Literal(..) | Expr::Placeholder(_))
+}

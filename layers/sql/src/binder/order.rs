@@ -1,0 +1,241 @@
+//! `ORDER BY`, `DISTINCT` and `DISTINCT ON`.
+
+use super::grouping::Grouping;
+use super::literals::signed_number;
+use super::scope::{Scope, ambiguous};
+use super::select::Targets;
+use super::{Binder, Item, Rows, nodes};
+use crate::aggregates::Order;
+use crate::error::{Result, bad_query, refuse_if};
+use crate::syntax::{bare, folded, unqualified};
+use crate::typed::Typed;
+use datafusion::logical_expr::{Expr, LogicalPlan, Sort, ident, lit};
+use datafusion::sql::sqlparser::ast::{self, Distinct, OrderByExpr, OrderBySort, Value};
+use ebla_schema::Type;
+use std::sync::Arc;
+
+/// An item of `ORDER BY`, by its place among the targets.
+pub(super) struct SortKey {
+    place: usize,
+    is_descending: bool,
+    nulls_first: bool,
+}
+
+/// Which rows count as duplicates.
+pub(super) enum Uniqueness {
+    Rows,
+    /// Those that agree in these targets.
+    On(Vec<usize>),
+}
+
+/// Whether a key is descending, and whether its NULLs come first.
+pub(super) fn direction(OrderByExpr { expr: _, options, with_fill }: &OrderByExpr) -> Result<(bool, bool)> {
+    refuse_if(with_fill.is_some(), "WITH FILL")?;
+    let is_descending = match &options.sort {
+        None | Some(OrderBySort::Asc) => false,
+        Some(OrderBySort::Desc) => true,
+        Some(OrderBySort::Using(operator)) => {
+            let symbol = unqualified(operator);
+            refuse_if(symbol != "<" && symbol != ">", "USING with an operator other than < and >")?;
+            symbol == ">"
+        }
+    };
+    Ok((is_descending, options.nulls_first.unwrap_or(is_descending)))
+}
+
+impl Targets<'_> {
+    /// The target that an expression means by its name, its number or the same syntax.
+    pub(super) fn find(&self, expr: &ast::Expr) -> Result<Option<usize>> {
+        let not_integer =
+            || bad_query("42601", "a constant here must be the number of a column: give an integer");
+        if let Some(digits) = signed_number(expr) {
+            let number: i32 = digits.parse().map_err(|_| not_integer())?;
+            return match usize::try_from(number) {
+                Ok(number @ 1..) if number <= self.width => Ok(Some(number - 1)),
+                _ => Err(bad_query("42P10", format!("the select list has no column {number}: count from 1"))),
+            };
+        }
+        match bare(expr) {
+            ast::Expr::Value(value) if !matches!(value.value, Value::Placeholder(_)) => Err(not_integer()),
+            ast::Expr::Identifier(name) => {
+                let name = folded(name);
+                let mut places = (0..self.width).filter(|place| self.items[*place].name == name);
+                match places.next() {
+                    Some(first) if places.any(|other| self.items[other].value != self.items[first].value) => {
+                        Err(ambiguous(&name))
+                    }
+                    first => Ok(first),
+                }
+            }
+            expr => Ok(self.sources.iter().find(|(source, _)| bare(source) == expr).map(|(_, place)| *place)),
+        }
+    }
+
+    fn add(&mut self, value: Typed) -> usize {
+        self.items.iter().position(|item| item.value == value).unwrap_or_else(|| {
+            self.items.push(Item { name: "key".to_owned(), value });
+            self.items.len() - 1
+        })
+    }
+}
+
+impl Binder<'_> {
+    /// The place of a key among the targets. It is added if it is not there.
+    fn target<'q>(&mut self, expr: &'q ast::Expr, targets: &mut Targets<'q>) -> Result<usize> {
+        let place = match targets.find(expr)? {
+            Some(place) => place,
+            None => targets.add(self.expr(expr)?),
+        };
+        targets.sources.push((expr, place));
+        targets.items[place].value = self.known(targets.items[place].value.clone())?;
+        Ok(place)
+    }
+
+    pub(super) fn sort_keys<'q>(
+        &mut self,
+        order: &'q [OrderByExpr],
+        targets: &mut Targets<'q>,
+    ) -> Result<Vec<SortKey>> {
+        let mut keys = Vec::<SortKey>::new();
+        for key in order {
+            let (place, (is_descending, nulls_first)) = (self.target(&key.expr, targets)?, direction(key)?);
+            if keys.iter().all(|earlier| earlier.place != place) {
+                keys.push(SortKey { place, is_descending, nulls_first });
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Adds a last sort key, and returns the name of the `bigint` column that it reads.
+    pub(super) fn sort_by_ordinality(
+        &mut self,
+        keys: &mut Vec<SortKey>,
+        targets: &mut Targets<'_>,
+    ) -> String {
+        let name = self.fresh("ordinality");
+        let place = targets.add(Typed::new(ident(&name), Type::Bigint));
+        keys.push(SortKey { place, is_descending: false, nulls_first: false });
+        name
+    }
+
+    pub(super) fn uniqueness<'q>(
+        &mut self,
+        clause: Option<&'q Distinct>,
+        keys: &[SortKey],
+        targets: &mut Targets<'q>,
+    ) -> Result<Option<Uniqueness>> {
+        match clause {
+            None | Some(Distinct::All) => Ok(None),
+            Some(Distinct::Distinct) if targets.items.len() > targets.width => Err(bad_query(
+                "42P10",
+                "SELECT DISTINCT sorts only by its result: add the key to the select list",
+            )),
+            Some(Distinct::Distinct) => Ok(Some(Uniqueness::Rows)),
+            Some(Distinct::On(exprs)) => {
+                let mut places: Vec<_> =
+                    exprs.iter().map(|expr| self.target(expr, targets)).collect::<Result<_>>()?;
+                places.sort_unstable();
+                places.dedup();
+                if keys.iter().take(places.len()).any(|key| !places.contains(&key.place)) {
+                    return Err(bad_query(
+                        "42P10",
+                        "DISTINCT ON does not match ORDER BY: sort by its expressions first",
+                    ));
+                }
+                Ok(Some(Uniqueness::On(places)))
+            }
+        }
+    }
+
+    /// Sorts the result of a set operation or of `VALUES`.
+    pub(super) fn order_result(
+        &mut self,
+        rows: Rows,
+        order: &[OrderByExpr],
+        takes_expressions: bool,
+    ) -> Result<Rows> {
+        if order.is_empty() {
+            return Ok(rows);
+        }
+        let Rows { plan, items, .. } = self.project(rows)?;
+        let mut targets = Targets { width: items.len(), items: items.clone(), sources: Vec::new() };
+        let keys =
+            self.nested(Scope { items, ..Scope::default() }, |binder| binder.sort_keys(order, &mut targets))?;
+        let is_valid = takes_expressions || self.is_stored || targets.items.len() == targets.width;
+        refuse_if(!is_valid, "an expression in the ORDER BY of a set operation")?;
+        self.arrange(plan, targets, &keys, None)
+    }
+
+    /// Computes the targets, removes duplicates and sorts.
+    pub(super) fn arrange(
+        &mut self,
+        plan: LogicalPlan,
+        targets: Targets<'_>,
+        keys: &[SortKey],
+        unique: Option<Uniqueness>,
+    ) -> Result<Rows> {
+        let mut rows = Rows::new(plan, targets.items);
+        if keys.is_empty() && unique.is_none() {
+            return Ok(rows);
+        }
+        if let Some(Uniqueness::Rows) = unique {
+            rows = self.distinct(rows, None)?;
+        }
+        // An untyped literal waits for its use.
+        let is_typed = |item: &Item| item.value.kind != Type::Unknown;
+        let typed = self.project(Rows::new(
+            rows.plan,
+            rows.items.iter().filter(|item| is_typed(item)).cloned().collect(),
+        ))?;
+        rows.items
+            .iter_mut()
+            .filter(|item| is_typed(item))
+            .zip(typed.items)
+            .for_each(|(item, column)| *item = column);
+        let (mut plan, value) = (typed.plan, |place: usize| rows.items[place].value.clone());
+        let order: Vec<_> = keys
+            .iter()
+            .map(|&SortKey { place, is_descending, nulls_first }| Order {
+                value: value(place),
+                is_descending,
+                nulls_first,
+            })
+            .collect();
+        if let Some(Uniqueness::On(places)) = unique {
+            plan = self.first_of_each(plan, places.into_iter().map(value).collect(), order.clone())?;
+        }
+        rows.items.truncate(targets.width);
+        let plan = self.sort(plan, &order)?;
+        Ok(Rows { order, ..Rows::new(plan, rows.items) })
+    }
+
+    pub(super) fn first_of_each(
+        &mut self,
+        plan: LogicalPlan,
+        partition: Vec<Typed>,
+        order: Vec<Order>,
+    ) -> Result<LogicalPlan> {
+        let (plan, number) = self.ranked(plan, "row_number", partition, order)?;
+        nodes::filter(plan, Some(number.expr.eq(lit(1_i64))))
+    }
+
+    /// Keeps one of each group of equal rows, if the group meets a condition on aggregates.
+    pub(super) fn distinct(&mut self, rows: Rows, mut having: Option<Expr>) -> Result<Rows> {
+        refuse_if(rows.items.is_empty(), "a comparison of rows without columns")?;
+        let mut rows = if having.is_none() { self.project(rows)? } else { rows };
+        let grouping = Grouping::by(rows.values());
+        let exprs = rows.items.iter_mut().map(|item| &mut item.value.expr).chain(&mut having).collect();
+        let plan = self.aggregate(rows.plan, grouping, &Scope::default(), exprs)?;
+        Ok(Rows::new(nodes::filter(plan, having)?, rows.items))
+    }
+
+    pub(super) fn sort(&self, plan: LogicalPlan, order: &[Order]) -> Result<LogicalPlan> {
+        if order.is_empty() {
+            return Ok(plan);
+        }
+        let keys = order
+            .iter()
+            .map(|key| Ok(self.typer.key(key.value.clone())?.sort(!key.is_descending, key.nulls_first)));
+        Ok(LogicalPlan::Sort(Sort { expr: keys.collect::<Result<_>>()?, input: Arc::new(plan), fetch: None }))
+    }
+}

@@ -1,0 +1,219 @@
+//! `IN`, `ANY`, `ALL`, tests for NULL, and comparisons of rows.
+
+use super::nodes::{self, boolean, connect};
+use super::{Binder, constructs};
+use crate::error::{Result, bad_query, refuse_if, too_complex};
+use crate::limits::ORDERED_FIELDS_MAX;
+use crate::syntax::bare;
+use crate::typed::Typed;
+use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
+use datafusion::sql::sqlparser::ast;
+use ebla_pgtypes::containers::{dimension_count, element_type, with_dimensions};
+use ebla_pgtypes::types::base;
+use ebla_pgtypes::{Coercion, common_type};
+use ebla_schema::{Datum, Type};
+
+/// A side of a comparison. Two row constructors are compared field by field, and a NULL field is unknown.
+pub(super) enum Operand {
+    Value(Box<Typed>),
+    Row(Vec<Typed>),
+}
+
+fn pairs(left: Vec<Typed>, right: Vec<Typed>) -> Result<Vec<(Typed, Typed)>> {
+    if left.len() != right.len() {
+        return Err(bad_query("42601", "the compared rows differ in length: give both the same columns"));
+    }
+    Ok(left.into_iter().zip(right).collect())
+}
+
+impl Binder<'_> {
+    pub(super) fn operand(&mut self, expr: &ast::Expr) -> Result<Operand> {
+        match self.row_fields(expr)? {
+            Some(fields) => Ok(Operand::Row(fields)),
+            None => Ok(Operand::Value(Box::new(self.expr(expr)?))),
+        }
+    }
+
+    pub(super) fn single(&self, operand: Operand) -> Result<Typed> {
+        match operand {
+            Operand::Value(value) => Ok(*value),
+            Operand::Row(fields) => self.row(fields),
+        }
+    }
+
+    pub(super) fn binary(&mut self, left: &ast::Expr, symbol: &str, right: &ast::Expr) -> Result<Typed> {
+        let left = self.operand(left)?;
+        let right = match (&left, bare(right)) {
+            (Operand::Row(_), ast::Expr::Subquery(query)) => Operand::Row(self.row_subquery(query)?),
+            _ => self.operand(right)?,
+        };
+        match (left, right) {
+            (Operand::Row(left), Operand::Row(right)) => self.compare_rows(left, symbol, right).map(boolean),
+            (left, right) => self.operator(self.single(left)?, symbol, self.single(right)?),
+        }
+    }
+
+    pub(super) fn compare_rows(&mut self, left: Vec<Typed>, symbol: &str, right: Vec<Typed>) -> Result<Expr> {
+        let pairs = pairs(left, right)?;
+        refuse_if(pairs.is_empty(), "a comparison of rows without columns")?;
+        if let "=" | "<>" = symbol {
+            let tests = pairs.into_iter().map(|(left, right)| Ok(self.operator(left, symbol, right)?.expr));
+            return Ok(connect(tests.collect::<Result<_>>()?, symbol == "="));
+        }
+        refuse_if(!matches!(symbol, "<" | "<=" | ">" | ">="), "this operator on rows")?;
+        if pairs.len() > ORDERED_FIELDS_MAX {
+            return Err(too_complex(format!("{ORDERED_FIELDS_MAX} fields in a comparison of rows")));
+        }
+        let mut rest = None;
+        for (left, right) in pairs.into_iter().rev() {
+            rest = Some(match rest {
+                None => self.operator(left, symbol, right)?.expr,
+                Some(rest) => {
+                    let decides =
+                        self.typer.call(&symbol[..1], vec![self.copy(&left)?, self.copy(&right)?])?;
+                    decides.expr.or(self.operator(left, "=", right)?.expr.and(rest))
+                }
+            });
+        }
+        Ok(rest.unwrap_or_default())
+    }
+
+    pub(super) fn null_test(&mut self, expr: &ast::Expr, is_null: bool) -> Result<Expr> {
+        let value = self.expr(expr)?;
+        Ok(match value.kind {
+            Type::Record(_) => {
+                self.construct(
+                    &constructs::FIELDS_ARE_NULL,
+                    vec![value, boolean(lit(is_null))],
+                    Type::Boolean,
+                )?
+                .expr
+            }
+            _ if is_null => value.expr.is_null(),
+            _ => value.expr.is_not_null(),
+        })
+    }
+
+    pub(super) fn distinct_test(
+        &mut self,
+        left: &ast::Expr,
+        right: &ast::Expr,
+        is_same: bool,
+    ) -> Result<Expr> {
+        let pairs = match (self.operand(left)?, self.operand(right)?) {
+            (Operand::Row(left), Operand::Row(right)) => pairs(left, right)?,
+            (left, right) => vec![(self.single(left)?, self.single(right)?)],
+        };
+        let operator = if is_same { Operator::IsNotDistinctFrom } else { Operator::IsDistinctFrom };
+        let tests = pairs.into_iter().map(|pair| match pair {
+            // This needs no equality operator.
+            (value, null) | (null, value) if null == nodes::null() => {
+                Ok(nodes::not_if(!is_same, value.expr.is_null()))
+            }
+            (left, right) => {
+                self.typer.equality_keys(left, right).map(|(left, right)| binary_expr(left, operator, right))
+            }
+        });
+        Ok(connect(tests.collect::<Result<_>>()?, is_same))
+    }
+
+    /// Several items that read no column get a common type. Each other item is compared separately.
+    pub(super) fn in_list(&mut self, left: &ast::Expr, list: &[ast::Expr], is_negated: bool) -> Result<Expr> {
+        let symbol = if is_negated { "<>" } else { "=" };
+        let Operand::Value(value) = self.operand(left)? else {
+            let tests = list.iter().map(|item| Ok(self.binary(left, symbol, item)?.expr));
+            return Ok(connect(tests.collect::<Result<_>>()?, is_negated));
+        };
+        let (mut others, constants): (Vec<_>, Vec<_>) =
+            self.exprs(list)?.into_iter().partition(|item| item.expr.any_column_refs());
+        let types: Vec<_> = [&*value].into_iter().chain(&constants).map(|item| base(&item.kind)).collect();
+        let constants = match common_type(&types, "IN") {
+            Ok(common) if constants.len() > 1 => constants
+                .into_iter()
+                .map(|item| self.typer.cast(item, &common, Coercion::Implicit))
+                .collect::<Result<_>>()?,
+            _ => constants,
+        };
+        let (literals, computed): (Vec<_>, Vec<_>) =
+            constants.into_iter().partition(|item| nodes::is_closed(&item.expr));
+        others.extend(computed);
+        let mut tests = self.memberships(&value, literals, is_negated)?;
+        for item in others {
+            let value = if tests.is_empty() { (*value).clone() } else { self.copy(&value)? };
+            tests.push(self.operator(value, symbol, item)?.expr);
+        }
+        Ok(connect(tests, is_negated))
+    }
+
+    /// Lists of keys, which can become ranges. There is one list for each type in which `value` is compared.
+    fn memberships(&mut self, value: &Typed, items: Vec<Typed>, is_negated: bool) -> Result<Vec<Expr>> {
+        let mut lists = Vec::<(Expr, Vec<Expr>)>::new();
+        for item in items {
+            self.typer.context.interrupt.check()?;
+            let (key, item) = self.typer.equality_keys(value.clone(), item)?;
+            match lists.iter_mut().find(|(known, _)| *known == key) {
+                Some((_, list)) => list.push(item),
+                None => lists.push((key, vec![item])),
+            }
+        }
+        for _ in 1..lists.len() {
+            self.copy(value)?;
+        }
+        Ok(lists.into_iter().map(|(key, list)| key.in_list(list, is_negated)).collect())
+    }
+
+    /// `ANY` or `ALL`.
+    pub(super) fn quantified(
+        &mut self,
+        left: &ast::Expr,
+        symbol: &str,
+        right: &ast::Expr,
+        is_all: bool,
+    ) -> Result<Expr> {
+        if let ast::Expr::Subquery(query) = bare(right) {
+            return self.quantified_subquery(left, symbol, query, is_all);
+        }
+        let (value, array) = (self.expr(left)?, self.expr(right)?);
+        self.quantified_array(value, symbol, array, is_all)
+    }
+
+    pub(super) fn quantified_array(
+        &mut self,
+        value: Typed,
+        symbol: &str,
+        array: Typed,
+        is_all: bool,
+    ) -> Result<Expr> {
+        let sample = match &array.kind {
+            Type::Array(element) => Typed::constant(Datum::Null, element_type(element).clone())?,
+            Type::Unknown => nodes::null(),
+            _ => return Err(bad_query("42809", "ANY and ALL need an array or a subquery: give one")),
+        };
+        let mut call = self.typer.bind(symbol, vec![value, sample], &[])?;
+        if call.result != Type::Boolean {
+            return Err(bad_query(
+                "42809",
+                format!("operator {symbol} gives no boolean: use a comparison with ANY and ALL"),
+            ));
+        }
+        let dimensions = dimension_count(&array.kind).max(1);
+        let (element, value) = (call.arguments.remove(1).kind, call.arguments.remove(0));
+        let array =
+            self.typer.cast(array, &with_dimensions(element.clone(), dimensions), Coercion::Explicit)?;
+        if let (("=", false) | ("<>", true), Some(Datum::List(items))) = ((symbol, is_all), array.value())
+            && dimensions == 1
+            && value.expr.any_column_refs()
+            && !value.expr.is_volatile()
+        {
+            let items = items
+                .into_iter()
+                .map(|item| Typed::constant(item, element.clone()))
+                .collect::<Result<_>>()?;
+            return Ok(connect(self.memberships(&value, items, is_all)?, is_all));
+        }
+        let arguments = vec![value, array, nodes::text(&call.function.signature.text)];
+        Ok(self
+            .construct(if is_all { &constructs::ALL } else { &constructs::ANY }, arguments, Type::Boolean)?
+            .expr)
+    }
+}

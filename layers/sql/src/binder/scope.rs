@@ -1,0 +1,209 @@
+//! What a name in an expression refers to.
+
+use super::{Binder, Item, nodes};
+use crate::aggregates::Window;
+use crate::arrays::field;
+use crate::error::{Failure, Result, bad_query};
+use crate::typed::{Bound, Typed};
+use datafusion::logical_expr::Expr;
+use ebla_schema::{Column, Type};
+
+/// An item of `FROM` that has a name. All its values are columns of the plan.
+#[derive(Clone, Default)]
+pub(super) struct Range {
+    pub(super) name: String,
+    /// The schema of a table or view that has no alias.
+    pub(super) schema: Option<String>,
+    pub(super) items: Vec<Item>,
+    /// The columns that `*` leaves out.
+    pub(super) hidden: Vec<Item>,
+    /// The columns of its primary key.
+    pub(super) key: Vec<Expr>,
+    /// Whether it is a function whose whole row is its only value.
+    pub(super) is_scalar: bool,
+    /// A column that is NULL where an outer join has found no row of it.
+    pub(super) presence: Option<Expr>,
+}
+
+/// The names that some items of `FROM` provide.
+#[derive(Clone, Default)]
+pub(super) struct Scope {
+    pub(super) ranges: Vec<Range>,
+    /// What `*` stands for.
+    pub(super) items: Vec<Item>,
+}
+
+impl Scope {
+    pub(super) fn of(range: Range) -> Self {
+        Self { items: range.items.clone(), ranges: vec![range] }
+    }
+
+    pub(super) fn and(mut self, other: &Self) -> Self {
+        self.ranges.extend_from_slice(&other.ranges);
+        self.items.extend_from_slice(&other.items);
+        self
+    }
+}
+
+/// The calls that a clause may contain. Each case includes the earlier ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(super) enum Allows {
+    #[default]
+    Scalars,
+    Aggregates,
+    Windows,
+    Sets,
+}
+
+/// A query while its expressions are bound.
+#[derive(Default)]
+pub(super) struct Level {
+    pub(super) scope: Scope,
+    pub(super) allows: Allows,
+    /// The result columns, where an expression may name them.
+    pub(super) outputs: Vec<Item>,
+    /// Those of the `WINDOW` clause.
+    pub(super) windows: Vec<(String, Window)>,
+    /// The set-returning calls so far, with the names of their columns.
+    pub(super) sets: Vec<(String, Bound)>,
+    pub(super) has_aggregates: bool,
+    /// The name of the column of the last scalar subquery.
+    pub(super) subquery_name: String,
+}
+
+/// The only item that has a name.
+pub(super) fn find<'a>(items: impl IntoIterator<Item = &'a Item>, name: &str) -> Result<Option<&'a Item>> {
+    let mut found = items.into_iter().filter(|item| item.name == name);
+    match (found.next(), found.next()) {
+        (first, None) => Ok(first),
+        _ => Err(ambiguous(name)),
+    }
+}
+
+pub(super) fn ambiguous(name: &str) -> Failure {
+    bad_query("42702", format!("column reference {name:?} is ambiguous: qualify or rename it"))
+}
+
+pub(super) fn no_column(name: &str) -> Failure {
+    bad_query(
+        "42703",
+        format!("column {name:?} does not exist: check the name, and quote it if it has capitals"),
+    )
+}
+
+fn no_range(names: &[String]) -> Failure {
+    bad_query(
+        "42P01",
+        format!("no table {:?} is visible here: add it to FROM, or use its alias", names.join(".")),
+    )
+}
+
+/// A column as a query sees it that lies `depth` levels further in.
+fn seen(value: &Typed, depth: usize) -> Typed {
+    match &value.expr {
+        Expr::Column(column) if depth > 0 => {
+            let field = field(&Column::new(&column.name, value.kind.clone()));
+            Typed { expr: Expr::OuterReferenceColumn(field.into(), column.clone()), ..value.clone() }
+        }
+        _ => value.clone(),
+    }
+}
+
+impl Binder<'_> {
+    /// The innermost query. Expressions are only bound within [`Self::nested`].
+    pub(super) fn level(&mut self) -> &mut Level {
+        self.levels.last_mut().expect("an expression belongs to a query")
+    }
+
+    /// Binds something as a query within the current one.
+    pub(super) fn nested<T>(&mut self, scope: Scope, bind: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.levels.push(Level { scope, ..Level::default() });
+        let bound = bind(self);
+        self.levels.pop();
+        bound
+    }
+
+    /// Binds something that may contain no calls beyond `most`.
+    pub(super) fn restricted<T>(
+        &mut self,
+        most: Allows,
+        bind: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let before = self.level().allows;
+        self.level().allows = before.min(most);
+        let bound = bind(self);
+        self.level().allows = before;
+        bound
+    }
+
+    /// The value of a name such as `a`, `t.a` or `public.t.a`. Further parts name the fields of a struct.
+    pub(super) fn reference(&mut self, names: &[String]) -> Result<Typed> {
+        for length in (1..names.len()).rev() {
+            if let Some((range, depth)) = self.range(&names[..length]) {
+                let item = find(range.items.iter().chain(&range.hidden), &names[length])?;
+                let item = item.ok_or_else(|| no_column(&names.join(".")))?;
+                return self.fields(seen(&item.value, depth), &names[length + 1..]);
+            }
+        }
+        match (self.unqualified(&names[0])?, &names[1..]) {
+            (Some(value), rest)
+                if rest.is_empty() || matches!(value.kind, Type::Struct(_) | Type::Map(..)) =>
+            {
+                self.fields(value, rest)
+            }
+            (_, []) if self.range(names).is_some() => self.whole_row(names),
+            (_, []) => match find(&self.level().outputs, &names[0])?.cloned() {
+                Some(output) => self.copy(&output.value),
+                None => Err(no_column(&names[0])),
+            },
+            (_, rest) => Err(no_range(&names[..rest.len()])),
+        }
+    }
+
+    fn fields(&self, value: Typed, names: &[String]) -> Result<Typed> {
+        names.iter().try_fold(value, |value, name| self.field(value, name))
+    }
+
+    fn unqualified(&self, name: &str) -> Result<Option<Typed>> {
+        for (depth, Level { scope, .. }) in self.levels.iter().rev().enumerate() {
+            let hidden = scope.ranges.iter().flat_map(|range| &range.hidden);
+            if let Some(item) = find(scope.items.iter().chain(hidden), name)? {
+                return Ok(Some(seen(&item.value, depth)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn range(&self, names: &[String]) -> Option<(&Range, usize)> {
+        let (name, schemas) = names.split_last()?;
+        let is_meant = |range: &&Range| {
+            range.name == *name && (schemas.is_empty() || schemas.last() == range.schema.as_ref())
+        };
+        self.levels
+            .iter()
+            .rev()
+            .zip(0..)
+            .find_map(|(level, depth)| Some((level.scope.ranges.iter().find(is_meant)?, depth)))
+    }
+
+    /// What `t.*` stands for.
+    pub(super) fn items_of(&self, names: &[String]) -> Result<Vec<Item>> {
+        let (range, depth) = self.range(names).ok_or_else(|| no_range(names))?;
+        Ok(range
+            .items
+            .iter()
+            .map(|item| Item { name: item.name.clone(), value: seen(&item.value, depth) })
+            .collect())
+    }
+
+    pub(super) fn whole_row(&self, names: &[String]) -> Result<Typed> {
+        let (range, depth) = self.range(names).ok_or_else(|| no_range(names))?;
+        if let (true, [only]) = (range.is_scalar, &range.items[..]) {
+            return Ok(seen(&only.value, depth));
+        }
+        let row = self.record(self.items_of(names)?)?;
+        let Some(presence) = range.presence.clone() else { return Ok(row) };
+        let is_present = seen(&nodes::boolean(presence), depth).expr;
+        Ok(Typed::new(nodes::case(None, [(is_present, row.expr)], None), row.kind))
+    }
+}

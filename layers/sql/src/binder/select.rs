@@ -1,0 +1,145 @@
+//! `SELECT`: its list, and the order in which its clauses are computed.
+
+use super::names::column_name;
+use super::scope::{Allows, Level, Scope};
+use super::subqueries::as_filter;
+use super::{Binder, Item, Rows, nodes};
+use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
+use crate::limits::COLUMNS_MAX;
+use crate::syntax::{folded, parts};
+use crate::typed::Bound;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::{
+    self, OrderByExpr, Select, SelectFlavor, SelectItem, SelectItemQualifiedWildcardKind,
+    WildcardAdditionalOptions,
+};
+
+/// The result columns, and after them the values that only `ORDER BY` or `DISTINCT ON` needs.
+#[derive(Default)]
+pub(super) struct Targets<'q> {
+    pub(super) items: Vec<Item>,
+    /// The number of result columns.
+    pub(super) width: usize,
+    /// The syntax of items, with their places.
+    pub(super) sources: Vec<(&'q ast::Expr, usize)>,
+}
+
+impl Binder<'_> {
+    /// `allows` applies to the select list.
+    pub(super) fn select(&mut self, select: &Select, order: &[OrderByExpr], allows: Allows) -> Result<Rows> {
+        refuse_if(select.into.is_some(), "SELECT INTO")?;
+        refuse_if(!is_standard(select), "this form of SELECT")?;
+        let input = self.from(&select.from)?;
+        self.nested(input.scope, |binder| {
+            binder.level().allows = allows;
+            binder.declare_windows(&select.named_window)?;
+            let mut targets = binder.targets(&select.projection)?;
+            let condition = binder.clause(select.selection.as_ref(), Allows::Scalars)?;
+            if binder.is_stored || select.qualify.is_some() {
+                binder.level().outputs = targets.items.clone();
+            }
+            let mut having = binder.clause(select.having.as_ref(), Allows::Aggregates)?;
+            let mut qualify = binder.clause(select.qualify.as_ref(), Allows::Windows)?;
+            let mut keys = binder.sort_keys(order, &mut targets)?;
+            let grouping = binder.grouping(&select.group_by, &mut targets)?;
+            let unique = binder.uniqueness(select.distinct.as_ref(), &keys, &mut targets)?;
+
+            let Level { scope, mut sets, has_aggregates, .. } = std::mem::take(binder.level());
+            let mut plan = nodes::filter(input.plan, condition)?;
+            if grouping.is_some() || has_aggregates || having.is_some() {
+                let grouping = grouping.unwrap_or_default();
+                plan = binder.expand_sets(plan, grouping.take_sets(&mut sets), None)?;
+                let exprs = computed(&mut targets, &mut sets).chain(&mut having).chain(&mut qualify);
+                plan = binder.aggregate(plan, grouping, &scope, exprs.collect())?;
+                plan = nodes::filter(plan, having)?;
+            }
+            plan = binder
+                .compute_windows(plan, computed(&mut targets, &mut sets).chain(&mut qualify).collect())?;
+            plan = nodes::filter(plan, qualify)?;
+            // The results of one call keep their order within the sorted rows.
+            let is_numbered = !sets.is_empty() && !keys.is_empty() && select.distinct.is_none();
+            let ordinality = is_numbered.then(|| binder.sort_by_ordinality(&mut keys, &mut targets));
+            plan = binder.expand_sets(plan, sets, ordinality)?;
+            Ok(Rows { scope, ..binder.arrange(plan, targets, &keys, unique)? })
+        })
+    }
+
+    /// A condition that selects rows.
+    pub(super) fn clause(&mut self, condition: Option<&ast::Expr>, most: Allows) -> Result<Option<Expr>> {
+        condition
+            .map(|condition| self.restricted(most, |binder| binder.condition(condition).map(as_filter)))
+            .transpose()
+    }
+
+    fn targets<'q>(&mut self, list: &'q [SelectItem]) -> Result<Targets<'q>> {
+        let mut targets = Targets::default();
+        for item in list {
+            if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
+                let value = self.expr(expr)?;
+                let name = match item {
+                    SelectItem::ExprWithAlias { alias, .. } => folded(alias),
+                    _ => column_name(expr, &self.level().subquery_name),
+                };
+                targets.sources.push((expr, targets.items.len()));
+                targets.items.push(Item { name, value });
+            } else {
+                targets.items.extend(self.wildcard(item)?);
+            }
+            targets.width = targets.items.len();
+            if targets.width > COLUMNS_MAX {
+                return Err(too_complex(format!("{COLUMNS_MAX} columns in a result")));
+            }
+        }
+        Ok(targets)
+    }
+
+    fn wildcard(&mut self, item: &SelectItem) -> Result<Vec<Item>> {
+        self.counts.wildcards += 1;
+        let is_plain = |options: &WildcardAdditionalOptions| *options == WildcardAdditionalOptions::default();
+        match item {
+            SelectItem::Wildcard(options) if is_plain(options) => match &self.level().scope {
+                Scope { ranges, .. } if ranges.is_empty() => {
+                    Err(bad_query("42601", "SELECT * has no table: add FROM"))
+                }
+                scope => Ok(scope.items.clone()),
+            },
+            SelectItem::QualifiedWildcard(of, options) if is_plain(options) => match of {
+                SelectItemQualifiedWildcardKind::ObjectName(name) => self.items_of(&parts(name)),
+                SelectItemQualifiedWildcardKind::Expr(row) => {
+                    let row = self.expr(row)?;
+                    self.all_fields(&row)
+                }
+            },
+            _ => Err(unsupported("this form of select list")),
+        }
+    }
+}
+
+/// The expressions that are evaluated after aggregates and windows.
+fn computed<'a>(
+    targets: &'a mut Targets<'_>,
+    sets: &'a mut [(String, Bound)],
+) -> impl Iterator<Item = &'a mut Expr> {
+    let arguments = sets.iter_mut().flat_map(|(_, call)| &mut call.arguments);
+    targets.items.iter_mut().map(|item| &mut item.value).chain(arguments).map(|value| &mut value.expr)
+}
+
+/// Whether it has no clause of another dialect. Optimizer hints are comments.
+fn is_standard(select: &Select) -> bool {
+    matches!(
+        select,
+        Select {
+            select_modifiers: None,
+            top: None,
+            exclude: None,
+            prewhere: None,
+            value_table_mode: None,
+            ..
+        }
+    ) && select.flavor == SelectFlavor::Standard
+        && select.lateral_views.is_empty()
+        && select.connect_by.is_empty()
+        && select.cluster_by.is_empty()
+        && select.distribute_by.is_empty()
+        && select.sort_by.is_empty()
+}

@@ -1,0 +1,194 @@
+//! Functions in `FROM`, and set-returning functions in the select list.
+
+use super::calls::{Called, function_name};
+use super::from::Input;
+use super::scope::{Allows, Range, Scope};
+use super::{Binder, Item, constructs, nodes};
+use crate::error::{Result, bad_query, refuse_if};
+use crate::run::Relation;
+use crate::sets;
+use crate::syntax::folded;
+use crate::syntax::references::SEARCH;
+use crate::typed::{Bound, Typed};
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::logical_expr::{Expr, LogicalPlan, ident};
+use datafusion::sql::sqlparser::ast::{self, FunctionArg, ObjectName, TableAlias};
+use ebla_pgtypes::Coercion;
+use ebla_schema::{Datum, Type};
+use std::sync::Arc;
+
+/// Calls that advance together.
+#[derive(Clone, Default)]
+pub(super) struct Expansion {
+    /// With the names of their columns.
+    calls: Vec<(String, Bound)>,
+    ordinality: Option<String>,
+    /// The definitions of the columns that records are split into.
+    fields: Vec<Expr>,
+}
+
+impl Binder<'_> {
+    /// Binds the arguments of a function in `FROM`. Earlier items are outer references.
+    fn lateral<T>(&mut self, before: &Scope, bind: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.nested(before.clone(), |binder| binder.nested(Scope::default(), bind))
+    }
+
+    pub(super) fn table_function(
+        &mut self,
+        name: &ObjectName,
+        arguments: &[FunctionArg],
+        is_numbered: bool,
+        alias: Option<&TableAlias>,
+        before: &Scope,
+    ) -> Result<Input> {
+        let name = function_name(name)?;
+        let (values, names) = self.lateral(before, |binder| binder.arguments(arguments))?;
+        let calls = match name.as_str() {
+            SEARCH => {
+                refuse_if(is_numbered || !names.is_empty(), "search() with ordinality or named arguments")?;
+                return self.search(values, alias);
+            }
+            "unnest" if values.len() > 1 && names.is_empty() => self.unnest_each(values)?,
+            _ => match self.call(&name, values, &names)? {
+                Called::Set(call) => vec![call],
+                Called::Value(value) => {
+                    vec![Bound {
+                        function: &constructs::IDENTITY,
+                        result: value.kind.clone(),
+                        arguments: vec![value],
+                    }]
+                }
+            },
+        };
+        self.function_rows(name, calls, is_numbered, alias)
+    }
+
+    pub(super) fn unnest(
+        &mut self,
+        arrays: &[ast::Expr],
+        is_numbered: bool,
+        alias: Option<&TableAlias>,
+        before: &Scope,
+    ) -> Result<Input> {
+        let arrays = self.lateral(before, |binder| binder.exprs(arrays))?;
+        self.function_rows("unnest".to_owned(), self.unnest_each(arrays)?, is_numbered, alias)
+    }
+
+    fn unnest_each(&self, arrays: Vec<Typed>) -> Result<Vec<Bound>> {
+        arrays.into_iter().map(|array| self.typer.bind("unnest", vec![array], &[])).collect()
+    }
+
+    fn function_rows(
+        &mut self,
+        name: String,
+        calls: Vec<Bound>,
+        is_numbered: bool,
+        alias: Option<&TableAlias>,
+    ) -> Result<Input> {
+        let usual =
+            alias.filter(|_| calls.len() == 1).map_or_else(|| name.clone(), |alias| folded(&alias.name));
+        let (mut expansion, mut items) = (Expansion::default(), Vec::new());
+        for call in calls {
+            let column = self.fresh(&name);
+            let value = Typed::new(ident(&column), call.result.clone());
+            if let Type::Record(_) = value.kind {
+                for mut item in self.all_fields(&value)? {
+                    expansion.fields.push(self.define(&item.name, &mut item.value.expr));
+                    items.push(item);
+                }
+            } else {
+                items.push(Item {
+                    name: call.function.signature.result_name.as_ref().unwrap_or(&usual).clone(),
+                    value,
+                });
+            }
+            expansion.calls.push((column, call));
+        }
+        if is_numbered {
+            let column = ident(&*expansion.ordinality.insert(self.fresh("ordinality")));
+            items.push(Item { name: "ordinality".to_owned(), value: Typed::new(column, Type::Bigint) });
+        }
+        let range = Range { name, items, is_scalar: expansion.fields.is_empty(), ..Range::default() };
+        let input = Input::named(self.expand(nodes::one_row(), expansion.clone())?, range, alias)?;
+        Ok(Input { expansion: Some(expansion), ..input })
+    }
+
+    /// Runs the calls for each row of a plan. Outer references to that plan become its columns.
+    pub(super) fn expand(&mut self, plan: LogicalPlan, mut expansion: Expansion) -> Result<LogicalPlan> {
+        let mut subqueries = Vec::new();
+        for Typed { expr, .. } in expansion.calls.iter_mut().flat_map(|(_, call)| &mut call.arguments) {
+            let local = std::mem::take(expr).transform_up(|node| match node {
+                Expr::OuterReferenceColumn(_, column) if plan.schema().has_column(&column) => {
+                    Ok(Transformed::yes(Expr::Column(column)))
+                }
+                other => Ok(Transformed::no(other)),
+            });
+            *expr = local?.data;
+            if nodes::has_subquery(expr) {
+                subqueries.push(self.define("argument", expr));
+            }
+        }
+        let plan = sets::expand(
+            self.typer,
+            nodes::extend(plan, subqueries)?,
+            expansion.calls,
+            expansion.ordinality,
+        )?;
+        nodes::extend(plan, expansion.fields)
+    }
+
+    /// The column that will hold the results of a call in the select list.
+    pub(super) fn set_column(&mut self, call: Bound) -> Result<Typed> {
+        refuse_if(self.level().allows < Allows::Sets, "a set-returning function in this place")?;
+        let is_repeatable = !call.arguments.iter().any(|argument| argument.expr.is_volatile());
+        let is_same =
+            |known: &Bound| std::ptr::eq(known.function, call.function) && known.arguments == call.arguments;
+        if let Some((name, _)) = self.level().sets.iter().find(|(_, known)| is_repeatable && is_same(known)) {
+            return Ok(Typed::new(ident(name), call.result));
+        }
+        let name = self.fresh(&call.function.signature.name);
+        let column = Typed::new(ident(&name), call.result.clone());
+        self.level().sets.push((name, call));
+        Ok(column)
+    }
+
+    /// Runs the calls of a select list. Those at the same depth of nesting advance together.
+    pub(super) fn expand_sets(
+        &mut self,
+        mut plan: LogicalPlan,
+        mut waiting: Vec<(String, Bound)>,
+        mut ordinality: Option<String>,
+    ) -> Result<LogicalPlan> {
+        while !waiting.is_empty() {
+            let missing: Vec<_> = waiting.iter().map(|(name, _)| ident(name)).collect();
+            let waits = |argument: &Typed| nodes::has(&argument.expr, &|node| missing.contains(node));
+            let calls = waiting.extract_if(.., |(_, call)| !call.arguments.iter().any(waits)).collect();
+            plan =
+                self.expand(plan, Expansion { calls, ordinality: ordinality.take(), fields: Vec::new() })?;
+        }
+        Ok(plan)
+    }
+
+    fn search(&mut self, arguments: Vec<Typed>, alias: Option<&TableAlias>) -> Result<Input> {
+        let usage = || {
+            let takes = "search takes the name of a table in quotes, a query and an optional prefix";
+            bad_query("42883", format!("{takes}: write search('products', $1)"))
+        };
+        let text = |value| {
+            self.evaluate(self.typer.cast(value, &Type::Text, Coercion::Explicit)?, "an argument of search()")
+        };
+        let values: Vec<_> = arguments.into_iter().map(text).collect::<Result<_>>()?;
+        let (table, query, prefix) = match &values[..] {
+            [Datum::Text(table), Datum::Text(query)] => (table, &**query, ""),
+            [Datum::Text(table), Datum::Text(query), Datum::Text(prefix)] => (table, &**query, &**prefix),
+            // A NULL finds nothing, as a query without words does.
+            [Datum::Text(table), _] | [Datum::Text(table), _, _] => (table, "?", ""),
+            _ => return Err(usage()),
+        };
+        let Relation::Table(table) = self.run.relations.get(&**table).cloned().ok_or_else(usage)?? else {
+            return Err(usage());
+        };
+        let range = Range { name: SEARCH.to_owned(), ..Range::default() };
+        self.scan(Arc::new(table.searched(query.to_owned(), prefix.to_owned())), range, alias)
+    }
+}

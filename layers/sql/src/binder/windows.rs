@@ -1,0 +1,252 @@
+//! The syntax of aggregate and window calls, and where they may stand. `aggregates/` gives them their meaning.
+
+use super::calls::has_aggregate_clauses;
+use super::order::direction;
+use super::scope::Allows;
+use super::{Binder, nodes};
+use crate::aggregates::{self, AggregateCall, FrameBound, Order, Window};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::syntax::folded;
+use crate::typed::Typed;
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::functions_aggregate::grouping::grouping_udaf;
+use datafusion::logical_expr::{self, Expr, LogicalPlan, WindowFrameUnits, ident};
+use datafusion::sql::sqlparser::ast::{
+    self, DuplicateTreatment, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArgumentList, Ident, NamedWindowDefinition, NamedWindowExpr, NullTreatment, OrderByExpr,
+    WindowFrameBound, WindowSpec, WindowType,
+};
+use ebla_schema::Type;
+use std::sync::Arc;
+
+/// The expressions that a call evaluates for each row.
+fn inputs(call: &AggregateCall) -> impl Iterator<Item = &Expr> {
+    let sorted = call.order.iter().chain(&call.within_group).map(|key| &key.value);
+    call.arguments.iter().chain(sorted).map(|value| &value.expr).chain(&call.filter)
+}
+
+/// Whether two window calls can share one sort.
+fn sort_alike(a: &Expr, b: &Expr) -> bool {
+    let (Expr::WindowFunction(a), Expr::WindowFunction(b)) = (a, b) else { return false };
+    (&a.params.partition_by, &a.params.order_by) == (&b.params.partition_by, &b.params.order_by)
+}
+
+impl Binder<'_> {
+    pub(super) fn aggregate_call(
+        &mut self,
+        name: String,
+        syntax: &Function,
+        list: &FunctionArgumentList,
+    ) -> Result<Typed> {
+        let call = self.restricted(Allows::Windows, |binder| binder.call_parts(name, syntax, list))?;
+        let (is_window, allows) = (call.over.is_some(), self.level().allows);
+        let is_nested =
+            inputs(&call).any(|expr| nodes::has_window(expr) || (!is_window && nodes::has_aggregate(expr)));
+        refuse_if(
+            !is_window && self.reads_only_outer(&call),
+            "an aggregate of the columns of an outer query",
+        )?;
+        let value = if call.name == "grouping" {
+            refuse_if(has_aggregate_clauses(syntax) || call.arguments.is_empty(), "this form of grouping()")?;
+            Typed::new(grouping_udaf().call(inputs(&call).cloned().collect()), Type::Integer)
+        } else {
+            aggregates::bind(self.typer, call)?
+        };
+        if is_window && (is_nested || allows < Allows::Windows) {
+            return Err(bad_query(
+                "42P20",
+                "a window function is not allowed here: compute it in a subquery",
+            ));
+        }
+        if is_nested || allows < Allows::Aggregates {
+            return Err(bad_query(
+                "42803",
+                "an aggregate is not allowed here: use HAVING, or compute it in a subquery",
+            ));
+        }
+        self.level().has_aggregates |= !is_window;
+        Ok(value)
+    }
+
+    /// Such an aggregate belongs to the outer query.
+    fn reads_only_outer(&mut self, call: &AggregateCall) -> bool {
+        let ranges = &self.level().scope.ranges;
+        let is_own = |reference: &Expr| {
+            ranges
+                .iter()
+                .flat_map(|range| range.items.iter().chain(&range.hidden))
+                .any(|item| item.value.expr.try_as_col() == nodes::outer_column(reference))
+        };
+        let passes = |test: &dyn Fn(&Expr) -> bool| {
+            inputs(call).any(|expr| {
+                nodes::has(expr, &|node| {
+                    nodes::subquery_of(node).is_some_and(|it| it.outer_ref_columns.iter().any(test))
+                })
+            })
+        };
+        (inputs(call).any(Expr::contains_outer) || passes(&|_| true))
+            && !inputs(call).any(Expr::any_column_refs)
+            && !passes(&is_own)
+    }
+
+    fn call_parts(
+        &mut self,
+        name: String,
+        syntax: &Function,
+        list: &FunctionArgumentList,
+    ) -> Result<AggregateCall> {
+        let (arguments, names) = match &list.args[..] {
+            [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] => Default::default(),
+            [] if name == "count" && !self.is_stored => {
+                return Err(bad_query("42809", "count has no argument: write count(*)"));
+            }
+            arguments => self.arguments(arguments)?,
+        };
+        refuse_if(!names.is_empty(), "a named argument of an aggregate")?;
+        let mut call = AggregateCall {
+            name,
+            arguments,
+            is_distinct: list.duplicate_treatment == Some(DuplicateTreatment::Distinct),
+            ignores_nulls: syntax.null_treatment == Some(NullTreatment::IgnoreNulls),
+            filter: self.clause(syntax.filter.as_deref(), Allows::Scalars)?,
+            order: Vec::new(),
+            within_group: self.orders(&syntax.within_group)?,
+            over: match &syntax.over {
+                None => None,
+                Some(WindowType::NamedWindow(name)) => Some(self.named_window(name)?),
+                Some(WindowType::WindowSpec(window)) => Some(self.window(window)?),
+            },
+        };
+        for clause in &list.clauses {
+            match clause {
+                FunctionArgumentClause::OrderBy(keys) => call.order = self.orders(keys)?,
+                FunctionArgumentClause::IgnoreOrRespectNulls(nulls) => {
+                    call.ignores_nulls = *nulls == NullTreatment::IgnoreNulls
+                }
+                _ => return Err(unsupported("this clause in the arguments of an aggregate")),
+            }
+        }
+        Ok(call)
+    }
+
+    fn orders(&mut self, keys: &[OrderByExpr]) -> Result<Vec<Order>> {
+        let order = keys.iter().map(|key| {
+            let (value, (is_descending, nulls_first)) = (self.expr(&key.expr)?, direction(key)?);
+            Ok(Order { value: self.known(value)?, is_descending, nulls_first })
+        });
+        order.collect()
+    }
+
+    pub(super) fn declare_windows(&mut self, definitions: &[NamedWindowDefinition]) -> Result<()> {
+        for NamedWindowDefinition(name, definition) in definitions {
+            if self.named_window(name).is_ok() {
+                return Err(bad_query("42P20", format!("window {name} is defined twice: rename one")));
+            }
+            let window = match definition {
+                NamedWindowExpr::NamedWindow(other) => self.named_window(other)?,
+                NamedWindowExpr::WindowSpec(window) => self.window(window)?,
+            };
+            self.level().windows.push((folded(name), window));
+        }
+        Ok(())
+    }
+
+    fn named_window(&mut self, name: &Ident) -> Result<Window> {
+        let wanted = folded(name);
+        let found =
+            self.level().windows.iter().find(|(known, _)| *known == wanted).map(|(_, window)| window.clone());
+        found
+            .ok_or_else(|| bad_query("42704", format!("window {name} does not exist: define it with WINDOW")))
+    }
+
+    fn window(
+        &mut self,
+        WindowSpec { window_name, partition_by, order_by, window_frame }: &WindowSpec,
+    ) -> Result<Window> {
+        let (mut partition, mut order) = self.restricted(Allows::Aggregates, |binder| {
+            Ok((binder.exprs(partition_by)?, binder.orders(order_by)?))
+        })?;
+        if let Some(name) = window_name {
+            let base = self.named_window(name)?;
+            if !partition.is_empty() || base.frame.is_some() || !(order.is_empty() || base.order.is_empty()) {
+                return Err(bad_query(
+                    "42P20",
+                    format!("the clauses of window {name} cannot be replaced: define another window"),
+                ));
+            }
+            partition = base.partition;
+            order.extend(base.order);
+        }
+        let Some(frame) = window_frame else { return Ok(Window { partition, order, frame: None }) };
+        let units = match frame.units {
+            ast::WindowFrameUnits::Rows => WindowFrameUnits::Rows,
+            ast::WindowFrameUnits::Range => WindowFrameUnits::Range,
+            ast::WindowFrameUnits::Groups => WindowFrameUnits::Groups,
+        };
+        let end = frame.end_bound.as_ref().unwrap_or(&WindowFrameBound::CurrentRow);
+        Ok(Window {
+            partition,
+            order,
+            frame: Some((units, self.frame_bound(&frame.start_bound)?, self.frame_bound(end)?)),
+        })
+    }
+
+    fn frame_bound(&mut self, bound: &WindowFrameBound) -> Result<FrameBound> {
+        self.restricted(Allows::Scalars, |binder| {
+            Ok(match bound {
+                WindowFrameBound::CurrentRow => FrameBound::CurrentRow,
+                WindowFrameBound::Preceding(offset) => {
+                    FrameBound::Preceding(binder.exprs(offset.as_deref())?.pop())
+                }
+                WindowFrameBound::Following(offset) => {
+                    FrameBound::Following(binder.exprs(offset.as_deref())?.pop())
+                }
+            })
+        })
+    }
+
+    /// Computes the window calls in `exprs`, and rewrites those to read the results.
+    pub(super) fn compute_windows(
+        &mut self,
+        mut plan: LogicalPlan,
+        exprs: Vec<&mut Expr>,
+    ) -> Result<LogicalPlan> {
+        let mut calls = Vec::<(Expr, String)>::new();
+        for expr in exprs {
+            let rewritten = std::mem::take(expr).transform_down(|node| {
+                let Expr::WindowFunction(call) = &node else { return Ok(Transformed::no(node)) };
+                if let Some((_, name)) = calls.iter().find(|(known, _)| *known == node) {
+                    return Ok(Transformed::yes(ident(name)));
+                }
+                let name = self.fresh(call.fun.name());
+                calls.push((node, name.clone()));
+                Ok(Transformed::yes(ident(name)))
+            });
+            *expr = rewritten?.data;
+        }
+        while let Some((last, _)) = calls.last().cloned() {
+            self.typer.context.interrupt.check()?;
+            let alike = calls
+                .extract_if(.., |(call, _)| sort_alike(call, &last))
+                .map(|(call, name)| call.alias(name));
+            plan = LogicalPlan::Window(logical_expr::Window::try_new(alike.collect(), Arc::new(plan))?);
+        }
+        Ok(plan)
+    }
+
+    /// Adds `row_number` or `rank` to a plan.
+    pub(super) fn ranked(
+        &mut self,
+        plan: LogicalPlan,
+        function: &str,
+        partition: Vec<Typed>,
+        order: Vec<Order>,
+    ) -> Result<(LogicalPlan, Typed)> {
+        let over = Some(Window { partition, order, frame: None });
+        let mut rank = aggregates::bind(
+            self.typer,
+            AggregateCall { name: function.to_owned(), over, ..AggregateCall::default() },
+        )?;
+        Ok((self.compute_windows(plan, vec![&mut rank.expr])?, rank))
+    }
+}

@@ -1,0 +1,228 @@
+//! Common table expressions. Each use is bound separately, so that it has its own columns.
+//! One that calls a volatile function is evaluated once, and its uses share the rows.
+
+use super::from::rename;
+use super::query::{keeps_duplicates, renamed};
+use super::{Binder, Item, Rows, nodes};
+use crate::arrays::field;
+use crate::error::{Failure, Result, bad_query, refuse_if};
+use crate::syntax::folded;
+use datafusion::arrow::datatypes::Schema;
+use datafusion::common::TableReference;
+use datafusion::datasource::cte_worktable::CteWorkTable;
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{
+    JoinType, LogicalPlan, LogicalPlanBuilder, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
+    MaterializedCteScan, RecursiveQuery,
+};
+use datafusion::sql::sqlparser::ast::{Cte, Query, SetExpr, SetOperator, With};
+use ebla_pgtypes::types::base;
+use ebla_pgtypes::{Coercion, Volatility};
+use ebla_schema::Column;
+use std::rc::Rc;
+use std::sync::Arc;
+
+pub(super) struct CommonTable {
+    name: String,
+    definition: Rc<Cte>,
+    /// How many levels and common tables its query sees. A recursive one sees itself.
+    levels: usize,
+    tables: usize,
+    is_volatile: bool,
+    state: State,
+}
+
+enum State {
+    /// The next use binds it.
+    Idle,
+    /// The next use takes these rows.
+    Ready(Box<Rows>),
+    /// All uses read these rows.
+    Shared(MaterializedCteId, Box<Rows>),
+    /// It is being bound, and may not refer to itself here.
+    Open,
+    /// Its recursive term is being bound, and may read this work table once.
+    Recursing(Box<Rows>),
+}
+
+impl CommonTable {
+    /// Makes shared rows available to the query that has declared them.
+    pub(super) fn provide(self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let State::Shared(id, rows) = self.state else { return Ok(plan) };
+        let node = MaterializedCte::try_new(id, self.name, Arc::new(rows.plan), Arc::new(plan))?;
+        Ok(LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(node)))
+    }
+}
+
+fn invalid_recursion(name: &str) -> Failure {
+    let hint = "refer to it once, after UNION, and outside of subqueries, aggregates and outer joins";
+    bad_query("42P19", format!("the recursion of {name:?} is invalid: {hint}"))
+}
+
+impl Binder<'_> {
+    /// Brings the tables of a `WITH` into scope. Each is checked, even if nothing uses it.
+    pub(super) fn declare(&mut self, with: &With) -> Result<()> {
+        let (first, end) = (self.common_tables.len(), self.common_tables.len() + with.cte_tables.len());
+        for (index, definition) in (first..).zip(&with.cte_tables) {
+            refuse_if(definition.from.is_some(), "FROM after a common table expression")?;
+            let name = folded(&definition.alias.name);
+            if self.common_tables[first..].iter().any(|table| table.name == name) {
+                return Err(bad_query("42712", format!("WITH defines {name:?} twice: rename one")));
+            }
+            self.common_tables.push(CommonTable {
+                name,
+                definition: Rc::new(definition.clone()),
+                levels: self.levels.len(),
+                tables: if with.recursive { end } else { index },
+                is_volatile: false,
+                state: State::Idle,
+            });
+        }
+        for index in first..end {
+            let rows = self.instance(index)?;
+            let rows = Box::new(self.project(rows)?);
+            let is_shared = self.common_tables[index].is_volatile
+                && nodes::subquery(rows.plan.clone())?.outer_ref_columns.is_empty();
+            self.common_tables[index].state =
+                if is_shared { State::Shared(MaterializedCteId::next(), rows) } else { State::Ready(rows) };
+        }
+        Ok(())
+    }
+
+    /// One use of the common table that has this name.
+    pub(super) fn common_table(&mut self, name: &str) -> Result<Option<Rows>> {
+        let Some(index) = self.common_tables.iter().rposition(|table| table.name == name) else {
+            return Ok(None);
+        };
+        let table = &mut self.common_tables[index];
+        match std::mem::replace(&mut table.state, State::Idle) {
+            State::Idle => self.instance(index).map(Some),
+            State::Ready(rows) => Ok(Some(*rows)),
+            State::Recursing(rows) => {
+                table.state = State::Open;
+                Ok(Some(*rows))
+            }
+            State::Shared(id, rows) => {
+                let scan = MaterializedCteScan::new(id, name.to_owned(), Arc::clone(rows.plan.schema()));
+                let scan = Rows::new(
+                    LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan)),
+                    rows.items.clone(),
+                );
+                table.state = State::Shared(id, rows);
+                let items = self.new_columns(&scan.items);
+                Ok(Some(Rows::new(renamed(scan, &items)?, items)))
+            }
+            State::Open => Err(invalid_recursion(name)),
+        }
+    }
+
+    /// Binds a common table in the scope of its definition.
+    fn instance(&mut self, index: usize) -> Result<Rows> {
+        let table = &mut self.common_tables[index];
+        refuse_if(
+            table.is_volatile,
+            "a second use of a correlated common table expression that calls a volatile function",
+        )?;
+        table.state = State::Open;
+        let (definition, visible) = (Rc::clone(&table.definition), table.tables);
+        let (levels, tables) = (self.levels.split_off(table.levels), self.common_tables.split_off(visible));
+        let before = self.typer.volatility.take();
+        let rows = if index < visible {
+            self.recursive(index, &definition.query)
+        } else {
+            self.query(&definition.query)
+        };
+        self.levels.extend(levels);
+        self.common_tables.extend(tables);
+        let (mut rows, table) = (rows?, &mut self.common_tables[index]);
+        (table.state, table.is_volatile) = (State::Idle, self.typer.volatility.get() == Volatility::Volatile);
+        self.typer.volatility.update(|own| own.max(before));
+        rename(&mut rows.items, &definition.alias)?;
+        Ok(rows)
+    }
+
+    /// A query of `WITH RECURSIVE`. It need not refer to itself.
+    fn recursive(&mut self, index: usize, query: &Query) -> Result<Rows> {
+        let is_plain = query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
+        match &*query.body {
+            SetExpr::Query(inner) if is_plain => self.within(query, |binder| binder.recursive(index, inner)),
+            SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } if is_plain => self
+                .within(query, |binder| {
+                    binder.recursive_union(index, left, right, keeps_duplicates(*set_quantifier)?)
+                }),
+            SetExpr::SetOperation { op: SetOperator::Union, .. } => self.query(query).or_else(|failure| {
+                refuse_if(failure.is("42P19"), "ORDER BY or LIMIT in a recursive query").and(Err(failure))
+            }),
+            _ => self.query(query),
+        }
+    }
+
+    fn recursive_union(
+        &mut self,
+        index: usize,
+        first: &SetExpr,
+        step: &SetExpr,
+        is_all: bool,
+    ) -> Result<Rows> {
+        let (first, definition) = (self.body(first)?, Rc::clone(&self.common_tables[index].definition));
+        let (shown, mut start) = (folded(&definition.alias.name), first.clone());
+        rename(&mut start.items, &definition.alias)?;
+        for Item { value, .. } in &mut start.items {
+            // The scale of a decimal can change with each step.
+            *value = self.known(self.typer.cast(value.clone(), &base(&value.kind), Coercion::Implicit)?)?;
+        }
+        let (name, items) = (self.fresh(&shown), self.new_columns(&start.items));
+        self.common_tables[index].state = State::Recursing(Box::new(self.work_table(&name, &items)?));
+        let step = self.body(step)?;
+        if let State::Recursing(_) = self.common_tables[index].state {
+            return self.set_operation([first, step], SetOperator::Union, is_all);
+        }
+        if !reads(&step.plan, &name) {
+            return Err(invalid_recursion(&shown));
+        }
+        let mut sides = [start, step];
+        self.match_columns(&mut sides, "UNION")?;
+        let [start, step] = sides;
+        if start.items.iter().zip(&items).any(|(overall, first)| overall.value.kind != first.value.kind) {
+            return Err(bad_query(
+                "42804",
+                format!("a column of {shown:?} changes its type: cast it in the first term"),
+            ));
+        }
+        let query = RecursiveQuery::try_new(
+            name,
+            renamed(start, &items)?.into(),
+            renamed(step, &items)?.into(),
+            !is_all,
+        )?;
+        Ok(Rows::new(LogicalPlan::RecursiveQuery(query), items))
+    }
+
+    /// The rows of the previous step.
+    fn work_table(&mut self, name: &str, items: &[Item]) -> Result<Rows> {
+        let fields =
+            items.iter().map(|item| field(&Column::new(self.fresh(&item.name), item.value.kind.clone())));
+        let table = CteWorkTable::new(name, Arc::new(Schema::new(fields.collect::<Vec<_>>())));
+        let plan =
+            LogicalPlanBuilder::scan(TableReference::bare(name), provider_as_source(Arc::new(table)), None)?
+                .build()?;
+        let items = items
+            .iter()
+            .zip(nodes::columns(&plan))
+            .map(|(item, expr)| Item::of(&item.column(), expr))
+            .collect();
+        Ok(Rows::new(plan, items))
+    }
+}
+
+/// Whether a plan reads a work table in a place where recursion is valid.
+fn reads(plan: &LogicalPlan, name: &str) -> bool {
+    match plan {
+        LogicalPlan::TableScan(scan) => scan.table_name.table() == name,
+        LogicalPlan::Aggregate(node) if node.group_expr.is_empty() => false,
+        LogicalPlan::Join(join) if join.join_type == JoinType::Full => false,
+        LogicalPlan::Join(join) if join.join_type == JoinType::Left => reads(&join.left, name),
+        LogicalPlan::Join(join) if join.join_type == JoinType::Right => reads(&join.right, name),
+        _ => plan.inputs().into_iter().any(|input| reads(input, name)),
+    }
+}

@@ -1,0 +1,71 @@
+//! The parameters of a statement. Their values become constants of its plan, and are never parsed as SQL.
+
+use crate::error::{Result, bad_query};
+use crate::limits::PARAMETERS_MAX;
+use crate::syntax::walk::visit_expressions;
+use crate::text::{array, output, unquoted};
+use datafusion::sql::sqlparser::ast::{Expr, Statement, Value};
+use ebla_schema::{Datum, Type};
+use serde_json::value::RawValue;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+#[derive(Clone, Default)]
+pub(crate) struct Parameters {
+    /// `Unknown` where no use has decided yet.
+    pub(crate) types: Vec<Type>,
+    /// Empty while the statement is only described.
+    pub(crate) values: Arc<[Option<String>]>,
+}
+
+/// `$1` has the index 0.
+pub(crate) fn index_of(name: &str) -> Option<usize> {
+    name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1).filter(|index| *index < PARAMETERS_MAX)
+}
+
+fn name(expr: &Expr) -> Option<&str> {
+    let Expr::Value(value) = expr else { return None };
+    if let Value::Placeholder(name) = &value.value { Some(name) } else { None }
+}
+
+/// The index of the parameter that `expr` is.
+pub(crate) fn index(expr: &Expr) -> Option<usize> {
+    index_of(name(expr)?)
+}
+
+/// The highest number of a parameter.
+pub(crate) fn count(statement: &Statement) -> Result<usize> {
+    let mut count = 0;
+    let malformed = visit_expressions(statement, |expr| {
+        match (name(expr), index(expr)) {
+            (Some(name), None) => {
+                return ControlFlow::Break(format!("there is no parameter {name}: write $1, $2 and so on"));
+            }
+            (_, Some(index)) => count = count.max(index + 1),
+            (None, None) => {}
+        }
+        ControlFlow::Continue(())
+    });
+    malformed.break_value().map_or(Ok(count), |message| Err(bad_query("42P02", message)))
+}
+
+/// Converts values from the form that JSON results have to PostgreSQL's. They differ for `bytea` and arrays.
+pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> Result<()> {
+    for ((number, kind), value) in (1..).zip(types).zip(values) {
+        let Some(text) = value else { continue };
+        match kind {
+            Type::Bytea => {
+                let hint =
+                    || format!("parameter ${number} is a bytea: give base64, or \\x and hexadecimal digits");
+                let bytes = Datum::parse(text, kind).ok_or_else(|| bad_query("22P02", hint()))?;
+                *text = output(&bytes, kind).into_owned();
+            }
+            Type::Array(element) if matches!(**element, Type::Array(_) | Type::Struct(_)) => {}
+            Type::Array(_) if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(text) => {
+                *text = array(items.iter().map(|item| unquoted(item.get())));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
