@@ -103,7 +103,7 @@ impl Regex {
         Ok(match self.prefilter_for(text) {
             Some(prefilter) => prefilter.is_match(text),
             None if self.plan.traits.has_references => self.find(text, 0, false, context)?.is_some(),
-            None => search.leftmost(self.plan.entry, 0, true)?.is_some(),
+            None => search.earliest_end(0)?.is_some(),
         })
     }
 
@@ -115,7 +115,8 @@ impl Regex {
         wants_groups: bool,
         context: &Context,
     ) -> Result<Option<Match>> {
-        let (search, plan) = (Search { regex: self, text, context }, &self.plan);
+        context.interrupt.check()?;
+        let (search, plan, origin) = (Search { regex: self, text, context }, &self.plan, from);
         if let Some(prefilter) = self.prefilter_for(&text[from..]) {
             let Some(start) = prefilter.start(text, from) else { return Ok(None) };
             from = start;
@@ -123,6 +124,9 @@ impl Regex {
         while let Some(span) = search.leftmost(plan.entry, from, plan.traits.is_lazy())? {
             if !wants_groups && !plan.traits.has_references {
                 return Ok(Some(Match { span, groups: Vec::new() }));
+            }
+            if plan.traits.has_references && span.start == text.len() && !search.tries_end(origin)? {
+                break;
             }
             // The automaton only approximates a back reference, so each of its matches is a candidate.
             let ends = if plan.traits.has_references {

@@ -107,6 +107,13 @@ impl Parser<'_> {
                 None => atom,
             });
         }
+        // At the end of a branch, `{1,1}` gives no preference to a group that has none.
+        if let Some(Node::Repeat(inner, Quantifier { min: 1, max: Some(1), preference })) = nodes.last_mut()
+            && !matches!(**inner, Node::Reference(_))
+            && !inner.traits().is_uniform()
+        {
+            *preference = inner.traits().preference.and(*preference);
+        }
         Ok(Node::Sequence(nodes))
     }
 

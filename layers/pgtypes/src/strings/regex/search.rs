@@ -3,7 +3,7 @@
 use super::automaton::{State, StateId};
 use super::plan::Plan;
 use super::tree::Lookaround;
-use super::{Regex, Span};
+use super::{Regex, Span, next_offset};
 use crate::{Context, Result};
 
 /// An expression and the text that it is matched against.
@@ -79,6 +79,30 @@ impl Search<'_> {
             .char_indices()
             .map(move |(index, c)| (start + index, Some(c)))
             .chain([(end, None)])
+    }
+
+    /// The first offset at which any match ends.
+    pub(super) fn earliest_end(&self, from: usize) -> Result<Option<usize>> {
+        let mut threads = Threads::default();
+        for (offset, c) in self.positions(from..self.text.len()) {
+            threads.alive.push((self.regex.plan.entry, offset));
+            if self.step(&mut threads, offset, c)?.is_some() {
+                return Ok(Some(offset));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a match with back references may start at the end of the text. PostgreSQL tries the starts in batches,
+    /// each up to the earliest end of a candidate, and begins no further batch at the end of the text.
+    pub(super) fn tries_end(&self, mut from: usize) -> Result<bool> {
+        while let Some(next) = self.earliest_end(from)?.and_then(|end| next_offset(self.text, end)) {
+            if next == self.text.len() {
+                return Ok(false);
+            }
+            from = next;
+        }
+        Ok(true)
     }
 
     /// The longest or shortest of the matches that start first.

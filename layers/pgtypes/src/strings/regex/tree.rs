@@ -81,7 +81,7 @@ impl Quantifier {
 /// What decides how the match of a node is chosen and divided.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Traits {
-    preference: Option<Preference>,
+    pub(super) preference: Option<Preference>,
     /// It has both greedy and non-greedy parts.
     is_mixed: bool,
     pub(super) has_groups: bool,
