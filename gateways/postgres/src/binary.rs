@@ -1,39 +1,86 @@
-//! The binary format of values. A parameter is turned into its text, which the session then reads.
+//! The binary format of values. A parameter is turned into text that means the same under all settings.
 
-use crate::wire::{Body, malformed, put_sized, refusal, utf8};
+use crate::limits::PARAMETER_BYTES_MAX;
+use crate::numeric;
+use crate::wire::{Body, invalid_binary, malformed, put_sized, refusal, utf8};
 use bytes::BufMut as _;
 use ebla_client::Error;
-use ebla_schema::{Datum, Decimal, Type};
-use ebla_sql::text::{array, output};
+use ebla_pgtypes::{Context, Value};
+use ebla_schema::{Datum, Type};
+use ebla_sql::text::{array, output, output_in};
 use ebla_sql::{oid_of, type_of_oid};
+use uuid::Uuid;
+
+const DAY_US: i64 = 86_400_000_000;
 
 /// PostgreSQL counts from 2000.
 const EPOCH_DAYS: i32 = 10_957;
-const EPOCH_US: i64 = EPOCH_DAYS as i64 * 86_400_000_000;
+const EPOCH_US: i64 = EPOCH_DAYS as i64 * DAY_US;
 
-pub(crate) const UUID: u32 = 2950;
-pub(crate) const UUID_ARRAY: u32 = 2951;
-const JSONB: u32 = 3802;
+const JSONB_VERSION: u8 = 1;
+const NAME_BYTES: usize = 64;
 
-/// The sign of a negative `numeric`.
-const NEGATIVE: u16 = 0x4000;
+/// The `typlen` of a type: -1 if its values vary in size.
+pub(crate) fn size_of_type(kind: &Type) -> i16 {
+    match kind {
+        Type::Boolean | Type::Byte => 1,
+        Type::Smallint => 2,
+        Type::Integer | Type::Real | Type::Date => 4,
+        Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => 4,
+        Type::Bigint | Type::Double | Type::Time | Type::Timestamp | Type::Timestamptz => 8,
+        Type::Interval | Type::Uuid => 16,
+        Type::Name => NAME_BYTES as i16,
+        _ => -1,
+    }
+}
 
 /// Writes a value behind its length.
-pub(crate) fn put_value(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, is_binary: bool) {
+pub(crate) fn put_value(
+    out: &mut Vec<u8>,
+    value: &Datum<'_>,
+    kind: &Type,
+    is_binary: bool,
+    context: &Context,
+) -> Result<(), Error> {
     if value.is_null() {
-        return out.put_i32(-1);
+        out.put_i32(-1);
+        Ok(())
+    } else if is_binary {
+        put_sized(out, 0, |out| put_binary(out, value, kind, context))
+    } else {
+        output_in(value, kind, context).map(|text| put_sized(out, 0, |out| out.extend(text.as_bytes())))
     }
-    put_sized(out, 0, |out| match (value, kind) {
-        _ if !is_binary => out.extend(output(value, kind).as_bytes()),
+}
+
+fn put_binary(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, context: &Context) -> Result<(), Error> {
+    let text = || output_in(value, kind, context);
+    match (value, kind) {
+        (_, Type::Decimal(..) | Type::Numeric) => numeric::put(out, &text()?),
+        (_, Type::Jsonb) => out.extend([JSONB_VERSION].iter().chain(text()?.as_bytes())),
+        (_, Type::Byte) => {
+            if let Datum::Integer(code) = cast(value, kind, &Type::Integer)? {
+                out.put_int(code, 1);
+            }
+        }
+        (Datum::Text(text), Type::Uuid) => {
+            out.extend(
+                Uuid::try_parse(text).map_err(|error| refusal("22P02", error.to_string()))?.as_bytes(),
+            );
+        }
         (Datum::Boolean(value), _) => out.put_u8((*value).into()),
-        (Datum::Integer(value), _) => out.put_int(*value, if *kind == Type::Integer { 4 } else { 8 }),
+        (Datum::Integer(value), Type::Smallint) => out.put_int(*value, 2),
+        (Datum::Integer(value), Type::Bigint) => out.put_i64(*value),
+        (Datum::Integer(value), _) => out.put_int(*value, 4),
+        (Datum::Double(value), Type::Real) => out.put_f32(*value as f32),
         (Datum::Double(value), _) => out.put_f64(*value),
-        (Datum::Decimal(value), _) => put_numeric(out, *value),
+        (Datum::Date(i32::MAX), _) => out.put_i32(i32::MAX),
         (Datum::Date(days), _) => out.put_i32(days.saturating_sub(EPOCH_DAYS)),
-        (Datum::Time(us), _) => out.put_i64(*us),
+        (Datum::Time(us) | Datum::Timestamp(us @ i64::MAX), _) => out.put_i64(*us),
         (Datum::Timestamp(us), _) => out.put_i64(us.saturating_sub(EPOCH_US)),
         (Datum::Interval(months, days, us), _) => {
-            out.extend([&us.to_be_bytes()[..], &days.to_be_bytes(), &months.to_be_bytes()].concat())
+            out.put_i64(*us);
+            out.put_i32(*days);
+            out.put_i32(*months);
         }
         (Datum::Bytes(bytes), _) => out.extend(&**bytes),
         (Datum::List(items), Type::Array(element)) if !matches!(**element, Type::Array(_)) => {
@@ -46,99 +93,147 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, is_bi
                 1,
             ];
             head.iter().take(if items.is_empty() { 3 } else { 5 }).for_each(|number| out.put_u32(*number));
-            items.iter().for_each(|item| put_value(out, item, element, true));
+            items.iter().try_for_each(|item| put_value(out, item, element, true, context))?;
         }
-        _ => out.extend(output(value, kind).as_bytes()),
-    });
+        (Datum::List(items), Type::Record(fields)) => {
+            out.put_u32(items.len() as u32);
+            for (item, field) in items.iter().zip(fields.iter()) {
+                out.put_u32(oid_of(&field.kind));
+                put_value(out, item, &field.kind, true, context)?;
+            }
+        }
+        _ => out.extend(text()?.as_bytes()),
+    }
+    Ok(())
 }
 
-/// Digits of base 10,000, behind their count, the exponent of the first, the sign and the scale.
-fn put_numeric(out: &mut Vec<u8>, Decimal(units, scale): Decimal) {
-    let text =
-        format!("{}{}", units.unsigned_abs(), "0".repeat(usize::from(scale.next_multiple_of(4) - scale)));
-    let digit = |group: &[u8]| group.iter().fold(0, |number, byte| 10 * number + u16::from(byte - b'0'));
-    let mut digits: Vec<_> = text.as_bytes().rchunks(4).rev().map(digit).collect();
-    let weight = if units == 0 { 0 } else { digits.len() as i16 - 1 - i16::from(scale.div_ceil(4)) };
-    while digits.pop_if(|digit| *digit == 0).is_some() {}
-    let head =
-        [digits.len() as u16, weight.cast_unsigned(), if units < 0 { NEGATIVE } else { 0 }, scale.into()];
-    head.into_iter().chain(digits).for_each(|number| out.put_u16(number));
-}
-
-fn numeric(body: &mut Body<'_>) -> Result<Decimal, Error> {
-    let (count, weight, sign, scale) = (body.u16()?, body.u16()?.cast_signed(), body.u16()?, body.u16()?);
-    let digits: String =
-        (0..count).map(|_| body.u16().map(|digit| format!("{digit:04}"))).collect::<Result<_, _>>()?;
-    let significant = digits.trim_end_matches('0');
-    let exponent = 4 * (i64::from(weight) + 1) - significant.len() as i64;
-    let number =
-        Decimal::parse(&format!("{}0{significant}e{exponent}", if sign == NEGATIVE { "-" } else { "" }));
-    let number =
-        number.filter(|_| sign & !NEGATIVE == 0).and_then(|number| number.rounded(scale.try_into().ok()?));
-    number.ok_or_else(|| refusal("22003", "a decimal has at most 38 digits, and is finite: send a double"))
+fn cast(value: &Datum<'_>, from: &Type, to: &Type) -> Result<Value, Error> {
+    ebla_pgtypes::cast(value, from, to, &Context::default())
+        .map_err(|error| refusal(error.state, error.message))
 }
 
 /// The text of a parameter that has this OID.
 pub(crate) fn text_of(bytes: &[u8], oid: u32) -> Result<String, Error> {
     let kind = type_of_oid(oid)
         .ok_or_else(|| refusal("0A000", format!("type {oid} has no binary format here: send it as text")))?;
-    let body = &mut Body(bytes);
-    let value = match (&kind, bytes.len()) {
-        _ if oid == UUID => return Ok(uuid::Uuid::from_bytes(body.take()?).to_string()),
-        (Type::Json, 1..) if oid == JSONB => Datum::Text(utf8(&bytes[1..])?.into()),
-        (Type::Text | Type::Json, _) => Datum::Text(utf8(bytes)?.into()),
-        (Type::Bytea, _) => Datum::Bytes(bytes.into()),
-        (Type::Boolean, 1) => Datum::Boolean(bytes != [0]),
-        (Type::Integer | Type::Bigint, length @ (2 | 4 | 8)) => {
-            Datum::Integer(bytes::Buf::get_int(&mut body.0, length))
-        }
-        (Type::Double, 4) => Datum::from(f32::from_bits(body.u32()?)),
-        (Type::Double, 8) => Datum::Double(f64::from_be_bytes(body.take()?)),
-        (Type::Decimal(..), _) => Datum::Decimal(numeric(body)?),
-        (Type::Date, 4) => Datum::Date(body.u32()?.cast_signed().saturating_add(EPOCH_DAYS)),
-        (Type::Time, 8) => Datum::Time(i64::from_be_bytes(body.take()?)),
-        (Type::Timestamp | Type::Timestamptz, 8) => {
-            Datum::Timestamp(i64::from_be_bytes(body.take()?).saturating_add(EPOCH_US))
-        }
-        (Type::Interval, 16) => {
-            let (us, days, months) =
-                (i64::from_be_bytes(body.take()?), body.u32()?.cast_signed(), body.u32()?.cast_signed());
-            return Ok(format!("{months} months {days} days {us} microseconds"));
-        }
-        (Type::Array(_), _) => return array_text(body),
-        _ => return Err(malformed()),
-    };
-    Ok(output(&value, &kind).into_owned())
+    let mut body = Body(bytes);
+    let text = read_text(&mut body, &kind)?;
+    if body.0.is_empty() { Ok(text) } else { Err(invalid_binary()) }
 }
 
-fn array_text(body: &mut Body<'_>) -> Result<String, Error> {
-    let (dimensions, _, element) = (body.u32()?, body.u32()?, body.u32()?);
-    if dimensions > 1 || matches!(type_of_oid(element), Some(Type::Array(_))) {
-        return Err(refusal("0A000", "an array parameter has one dimension: send nested arrays as JSON"));
+fn read_text(body: &mut Body<'_>, kind: &Type) -> Result<String, Error> {
+    Ok(match kind {
+        Type::Smallint => body.u16()?.cast_signed().to_string(),
+        Type::Integer => body.u32()?.cast_signed().to_string(),
+        Type::Bigint => i64::from_be_bytes(body.take()?).to_string(),
+        Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
+            body.u32()?.to_string()
+        }
+        Type::Numeric => numeric::text(body)?,
+        Type::Uuid => Uuid::from_bytes(body.take()?).to_string(),
+        Type::Interval => {
+            let (us, days, months) =
+                (i64::from_be_bytes(body.take()?), body.u32()?.cast_signed(), body.u32()?.cast_signed());
+            // In the SQL standard's style, the first sign would apply to fields that have none.
+            format!("{months:+} months {days:+} days {us:+} microseconds")
+        }
+        Type::Array(element) => read_array(body, oid_of(element))?,
+        Type::Jsonb if body.take()? != [JSONB_VERSION] => return Err(invalid_binary()),
+        Type::Name if body.0.len() >= NAME_BYTES => {
+            return Err(refusal(
+                "42622",
+                format!("a name has fewer than {NAME_BYTES} bytes: send it as text"),
+            ));
+        }
+        Type::Text | Type::Varchar | Type::Char | Type::Name | Type::Unknown | Type::Json | Type::Jsonb => {
+            utf8(std::mem::take(&mut body.0))?.to_owned()
+        }
+        _ => output(&read_value(body, kind)?, kind).into_owned(),
+    })
+}
+
+fn read_value<'a>(body: &mut Body<'a>, kind: &Type) -> Result<Datum<'a>, Error> {
+    let value = match kind {
+        Type::Bytea => Some(Datum::Bytes(std::mem::take(&mut body.0).into())),
+        Type::Boolean => Some(Datum::Boolean(body.take()? != [0])),
+        Type::Byte => {
+            Some(cast(&Datum::Integer(i8::from_be_bytes(body.take()?).into()), &Type::Integer, kind)?)
+        }
+        Type::Real => Some(Datum::Double(f32::from_be_bytes(body.take()?).into())),
+        Type::Double => Some(Datum::Double(f64::from_be_bytes(body.take()?))),
+        Type::Time => {
+            Some(i64::from_be_bytes(body.take()?)).filter(|us| (0..=DAY_US).contains(us)).map(Datum::Time)
+        }
+        Type::Date => match i32::from_be_bytes(body.take()?) {
+            infinite @ (i32::MIN | i32::MAX) => Some(Datum::Date(infinite)),
+            days => (days < i32::MAX - EPOCH_DAYS).then(|| Datum::Date(days + EPOCH_DAYS)),
+        },
+        Type::Timestamp | Type::Timestamptz => match i64::from_be_bytes(body.take()?) {
+            infinite @ (i64::MIN | i64::MAX) => Some(Datum::Timestamp(infinite)),
+            us => (us < i64::MAX - EPOCH_US).then(|| Datum::Timestamp(us + EPOCH_US)),
+        },
+        _ => return Err(malformed()),
+    };
+    value.ok_or_else(|| refusal("22008", format!("a parameter is out of range for {kind}: check its value")))
+}
+
+fn read_array(body: &mut Body<'_>, element: u32) -> Result<String, Error> {
+    let (dimensions, flags, given) = (body.u32()?, body.u32()?, body.u32()?);
+    if flags > 1 {
+        return Err(invalid_binary());
     }
-    let (length, _) = if dimensions == 0 { (0, 0) } else { (body.u32()?, body.u32()?) };
-    let items = (0..length).map(|_| body.value()?.map(|bytes| text_of(bytes, element)).transpose());
+    if given != element {
+        return Err(refusal("42804", format!("an array has elements of type {given}: send type {element}")));
+    }
+    let (length, first) = if dimensions == 0 { (0, 1) } else { (body.u32()?, body.u32()?) };
+    if dimensions > 1 || length > 0 && first != 1 {
+        let hint = "an array parameter has one dimension, which starts at 1: send nested arrays as JSON";
+        return Err(refusal("0A000", hint));
+    }
+    let mut room = Room::default();
+    let items =
+        (0..length).map(|_| body.value()?.map(|bytes| room.admit(text_of(bytes, element)?)).transpose());
     Ok(array(items.collect::<Result<Vec<_>, _>>()?))
+}
+
+/// Counts the text of parameters. A `numeric` of ten bytes can have over 100,000 digits.
+#[derive(Default)]
+pub(crate) struct Room {
+    pub(crate) used: usize,
+}
+
+impl Room {
+    pub(crate) fn admit(&mut self, text: String) -> Result<String, Error> {
+        self.used += text.len();
+        if self.used > PARAMETER_BYTES_MAX {
+            let hint =
+                format!("parameters have at most {PARAMETER_BYTES_MAX} bytes as text: send less at once");
+            return Err(refusal("54000", hint));
+        }
+        Ok(text)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ebla_pgtypes::input;
+    use ebla_pgtypes::types::{TYPES, array_of};
     use proptest::prelude::*;
 
     proptest! {
         #[test]
-        fn an_array_of_decimals_reads_back(units: i128, shift in 1..128_u32, scale in 0..=38_u8) {
-            let (list, mut out) = (Datum::List(vec![Datum::Decimal(Decimal(units >> shift, scale)), Datum::Null]), Vec::new());
-            let kind = Type::Array(Box::new(Type::Decimal(38, scale)));
-            put_value(&mut out, &list, &kind, true);
-            prop_assert_eq!(text_of(&out[4..], oid_of(&kind)).unwrap(), output(&list, &kind));
+        fn an_array_of_numbers_reads_back(number in r"-?[0019]{1,50}(\.[0019]{1,50})?|NaN|-?Infinity") {
+            let (kind, context, mut out) = (array_of(Type::Numeric), Context::default(), Vec::new());
+            let list = input(&format!("{{{number},NULL}}"), &kind, &context).unwrap();
+            put_binary(&mut out, &list, &kind, &context).unwrap();
+            prop_assert_eq!(input(&text_of(&out, oid_of(&kind)).unwrap(), &kind, &context).unwrap(), list);
         }
 
         #[test]
-        fn any_bytes_give_short_text_or_an_error(bytes in prop::collection::vec(prop::sample::select(vec![0, 0, 0, 1, 23, 127, 128, 255]), 0..30)) {
-            for oid in [16, 17, 20, 25, 700, 1007, 1082, 1083, 1114, 1186, 1700, UUID, JSONB] {
-                prop_assert!(text_of(&bytes, oid).map_or(true, |text| text.len() < 300));
+        fn any_bytes_give_bounded_text_or_an_error(bytes in prop::collection::vec(prop::sample::select(vec![0, 0, 0, 1, 23, 127, 128, 255]), 0..30)) {
+            for oid in TYPES.iter().flat_map(|entry| [entry.oid, entry.array_oid]) {
+                prop_assert!(text_of(&bytes, oid).map_or(true, |text| text.len() < 150_000));
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Simple and extended queries of one connection.
 
-use crate::binary::{UUID, UUID_ARRAY, put_value, text_of};
+use crate::binary::{Room, put_value, size_of_type, text_of};
 use crate::limits::{MESSAGE_BYTES_MAX, NAMED_MAX, TREE_BYTES_PER_BYTE};
 use crate::wire::{Body, Wire, malformed, put_text, refusal, utf8};
 use bytes::BufMut as _;
@@ -44,19 +44,17 @@ struct Formats(Vec<u16>);
 
 impl Formats {
     fn read(body: &mut Body<'_>, values: usize) -> Result<Self, Error> {
-        Some(body.list(Body::u16)?)
-            .filter(|codes| codes.len() <= 1 || codes.len() == values)
-            .map(Self)
-            .ok_or_else(malformed)
+        let codes = body.list(Body::u16)?;
+        if codes.iter().any(|code| *code > 1) {
+            return Err(refusal("22023", "a format code is invalid: give 0 for text or 1 for binary"));
+        }
+        Some(codes).filter(|codes| codes.len() <= 1 || codes.len() == values).map(Self).ok_or_else(malformed)
     }
 
     fn is_binary(&self, place: usize) -> bool {
         self.0.get(place).or(self.0.first()) == Some(&1)
     }
 }
-
-/// The setting whose changes a client is told.
-const APPLICATION: &str = "application_name";
 
 struct Connection<'a> {
     wire: &'a mut Wire,
@@ -65,27 +63,21 @@ struct Connection<'a> {
     portals: HashMap<String, Portal>,
     /// Rows that statements have committed by themselves since it was last ready.
     committed: u64,
-    /// The value of [`APPLICATION`] that the client has.
-    reported: Option<String>,
 }
 
 /// Serves until the client leaves or the port stops.
 pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSignal) -> Result<(), Error> {
-    let mut connection = Connection {
-        wire,
-        session,
-        statements: HashMap::new(),
-        portals: HashMap::new(),
-        committed: 0,
-        reported: None,
-    };
+    let mut connection =
+        Connection { wire, session, statements: HashMap::new(), portals: HashMap::new(), committed: 0 };
     let (mut stopped, mut awaits_sync) = (std::pin::pin!(stop.requested()), false);
     connection.ready();
+    let mut is_ready = true;
     loop {
         let (tag, message) = tokio::select! {
             biased;
             received = connection.wire.receive(MESSAGE_BYTES_MAX) => received?,
             () = &mut stopped => return Err(refusal("57P01", "the worker is stopping: connect again")),
+            error = idle(&connection.session), if is_ready => return Err(error),
         };
         let body = &mut Body(&message);
         let done = match tag {
@@ -109,10 +101,25 @@ pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSigna
             }
             Ok(()) => {}
         }
-        if matches!(tag, b'S' | b'Q') {
+        is_ready = matches!(tag, b'S' | b'Q');
+        if is_ready {
             awaits_sync = false;
             connection.ready();
         }
+    }
+}
+
+/// Ends when the session has waited too long for a statement.
+async fn idle(session: &Session) -> Error {
+    let Some((setting, timeout)) = session.idle_timeout() else { return std::future::pending().await };
+    tokio::time::sleep(timeout).await;
+    let state = if session.status() == Status::Idle { "57P05" } else { "25P03" };
+    refusal(state, format!("the connection was idle for longer than {setting}: connect again"))
+}
+
+pub(crate) fn report_settings(wire: &mut Wire, session: &mut Session) {
+    for (name, value) in session.changed_settings() {
+        wire.send(b'S', |out| [name, &value].into_iter().for_each(|text| put_text(out, text)));
     }
 }
 
@@ -137,9 +144,9 @@ fn with_committed(error: Error, rows: u64) -> Error {
     ))
 }
 
-fn check_new<T>(named: &HashMap<String, T>, name: &str) -> Result<(), Error> {
+fn check_new<T>(named: &HashMap<String, T>, name: &str, state: &str) -> Result<(), Error> {
     if !name.is_empty() && named.contains_key(name) {
-        return Err(refusal("42P05", format!("{name:?} exists already: close it first")));
+        return Err(refusal(state, format!("{name:?} exists already: close it first")));
     }
     if named.len() >= NAMED_MAX {
         return Err(refusal(
@@ -169,13 +176,8 @@ impl Connection<'_> {
             self.portals.clear();
         }
         self.committed = 0;
-        let application = self.session.setting(APPLICATION).unwrap_or_default();
-        if self.reported.as_deref() != Some(application) {
-            self.wire.send(b'S', |out| {
-                [APPLICATION, application].into_iter().for_each(|text| put_text(out, text))
-            });
-            self.reported = Some(application.to_owned());
-        }
+        self.session.sync();
+        report_settings(self.wire, &mut self.session);
         self.wire.send(b'Z', |out| out.push(status));
     }
 
@@ -191,7 +193,7 @@ impl Connection<'_> {
             if !answer.columns.is_empty() || answer.command == "SELECT" {
                 describe_rows(self.wire, Some(&answer.columns), &Formats::default());
             }
-            send_rows(self.wire, &mut answer, &Formats::default(), 0).await?;
+            send_rows(self.wire, &self.session, &mut answer, &Formats::default(), 0).await?;
         }
         Ok(())
     }
@@ -201,18 +203,24 @@ impl Connection<'_> {
         if self.session.status() == Status::Idle {
             self.committed += answer.changed.unwrap_or(0);
         }
-        if matches!(answer.command, "COMMIT" | "ROLLBACK") && self.session.status() == Status::Idle {
+        if matches!(answer.command, "COMMIT" | "CLOSE CURSOR ALL" | "DISCARD ALL")
+            || answer.command == "ROLLBACK" && self.session.status() == Status::Idle
+        {
             self.portals.clear();
         }
-        if matches!(answer.command, "DEALLOCATE" | "DISCARD ALL") {
-            self.statements.retain(|name, _| !prepared.deallocates(name));
+        if matches!(answer.command, "DEALLOCATE" | "DEALLOCATE ALL" | "DISCARD ALL") {
+            let removed =
+                self.statements.extract_if(|name, _| !name.is_empty() && prepared.deallocates(name)).count();
+            if removed == 0 && answer.command == "DEALLOCATE" {
+                return Err(no_statement());
+            }
         }
         Ok(answer)
     }
 
     async fn parse(&mut self, body: &mut Body<'_>) -> Result<(), Error> {
         let (name, sql, given) = (body.text()?, body.text()?, body.list(Body::u32)?);
-        check_new(&self.statements, name)?;
+        check_new(&self.statements, name, "42P05")?;
         self.statements.remove(name);
         let mut statements = ebla_sql::parse(sql).map_err(|error| placed(error, sql))?;
         let (_memory, types) = (
@@ -245,8 +253,8 @@ impl Connection<'_> {
     }
 
     fn bind(&mut self, body: &mut Body<'_>) -> Result<(), Error> {
-        let (_memory, name) = (self.wire.reserve(2 * body.0.len())?, body.text()?);
-        check_new(&self.portals, name)?;
+        let (length, name) = (body.0.len(), body.text()?);
+        check_new(&self.portals, name, "42P03")?;
         let parsed = Arc::clone(self.statements.get(body.text()?).ok_or_else(no_statement)?);
         let (formats, given) = (Formats::read(body, parsed.oids.len())?, body.list(Body::value)?);
         if given.len() != parsed.oids.len() {
@@ -258,18 +266,18 @@ impl Connection<'_> {
         let text = |place: usize, bytes| {
             if formats.is_binary(place) {
                 text_of(bytes, parsed.oids[place])
-            } else if matches!(parsed.oids[place], UUID | UUID_ARRAY) {
-                utf8(bytes).map(ebla_sql::text::canonical_uuids)
             } else {
                 utf8(bytes).map(str::to_owned)
             }
         };
+        let mut room = Room::default();
         let values = given
             .into_iter()
             .enumerate()
-            .map(|(place, value)| value.map(|bytes| text(place, bytes)).transpose())
+            .map(|(place, value)| value.map(|bytes| room.admit(text(place, bytes)?)).transpose())
             .collect::<Result<_, _>>()?;
         let formats = Formats::read(body, parsed.columns().len())?;
+        let _memory = self.wire.reserve(length + room.used)?;
         self.portals.insert(name.to_owned(), Portal { parsed, values, formats, answer: None, _memory });
         self.wire.send(b'2', |_| {});
         Ok(())
@@ -309,7 +317,7 @@ impl Connection<'_> {
                 return Ok(());
             }
         };
-        send_rows(self.wire, &mut answer, &portal.formats, rows_max).await?;
+        send_rows(self.wire, &self.session, &mut answer, &portal.formats, rows_max).await?;
         self.portals.insert(name, Portal { answer: Some(answer), ..portal });
         Ok(())
     }
@@ -330,10 +338,10 @@ fn describe_rows(wire: &mut Wire, columns: Option<&[Column]>, formats: &Formats)
         out.put_u16(columns.len() as u16);
         for (place, column) in columns.iter().enumerate() {
             put_text(out, &column.name);
-            // No table and column of origin; the type; no length; the digits of a decimal.
+            // No table and column of origin.
             out.put_bytes(0, 6);
             out.put_u32(oid_of(&column.kind));
-            out.put_i16(-1);
+            out.put_i16(size_of_type(&column.kind));
             out.put_int(column.modifier.map_or(ebla_sql::modifier(&column.kind), i64::from), 4);
             out.put_u16(formats.is_binary(place).into());
         }
@@ -343,18 +351,21 @@ fn describe_rows(wire: &mut Wire, columns: Option<&[Column]>, formats: &Formats)
 /// Sends all rows, or suspends after `rows_max` unless that is 0.
 async fn send_rows(
     wire: &mut Wire,
+    session: &Session,
     answer: &mut Answer,
     formats: &Formats,
     rows_max: u32,
 ) -> Result<(), Error> {
-    let mut sent = 0;
+    let (mut sent, columns) = (0, Arc::clone(&answer.columns));
     while let Some(row) = wire.attend(answer.next_row()).await? {
-        wire.send(b'D', |out| {
+        let context = session.context_of(answer);
+        wire.try_send(b'D', |out| {
             out.put_u16(row.len() as u16);
-            for (place, (value, column)) in row.iter().zip(&*answer.columns).enumerate() {
-                put_value(out, value, &column.kind, formats.is_binary(place));
+            for (place, (value, column)) in row.iter().zip(&*columns).enumerate() {
+                put_value(out, value, &column.kind, formats.is_binary(place), context)?;
             }
-        });
+            Ok(())
+        })?;
         sent += 1;
         if sent == u64::from(rows_max) {
             wire.send(b's', |_| {});
@@ -364,7 +375,12 @@ async fn send_rows(
             wire.flush().await?;
         }
     }
-    answer.summary().notes.into_iter().for_each(|note| wire.report("WARNING", &refusal("01000", note)));
+    let notes = answer.summary().notes.into_iter().map(|note| refusal("01000", note));
+    for warning in notes.chain(answer.warning.take()) {
+        if session.setting("client_min_messages").as_deref() != Some("error") {
+            wire.report("WARNING", &warning);
+        }
+    }
     let tag = match (answer.command, answer.changed) {
         ("SELECT", _) => format!("SELECT {sent}"),
         ("INSERT", Some(rows)) => format!("INSERT 0 {rows}"),

@@ -14,6 +14,9 @@ pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A later message. It has room for parameters that fill a batch.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
+/// The parameters of a portal as text. That of a `bytea` has twice its size.
+pub const PARAMETER_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
+
 /// Longer messages count against the budget. Output is sent once it is this long.
 pub const BUFFER_BYTES: usize = 64 << 10;
 

@@ -1,7 +1,8 @@
 //! The port, and the start of a connection: TLS, the password, and requests to cancel.
 
-use crate::connection::serve;
+use crate::connection::{report_settings, serve};
 use crate::limits::{BUDGET_BYTES, PASSWORD_BYTES_MAX, STARTUP_BYTES_MAX, STARTUP_TIMEOUT};
+use crate::options::configure;
 use crate::wire::{Body, Wire, lost, malformed, put_text, refusal};
 use bytes::BufMut as _;
 use ebla_client::{Client, Error, Reason};
@@ -21,18 +22,6 @@ use tokio::time::{Instant, timeout_at};
 const CANCEL: u32 = 80_877_102;
 const TLS: u32 = 80_877_103;
 const VERSION: u32 = 3 << 16;
-
-/// The settings that a client is told at the start. `SET` cannot change their meaning.
-const REPORTED: [&str; 8] = [
-    "client_encoding",
-    "DateStyle",
-    "integer_datetimes",
-    "IntervalStyle",
-    "server_encoding",
-    "server_version",
-    "standard_conforming_strings",
-    "TimeZone",
-];
 
 /// The end of a token can interrupt a commit, so its code is `transaction_resolution_unknown`.
 fn interrupted(why: &Error) -> Error {
@@ -70,8 +59,7 @@ impl Server {
         let mut wire = timeout_at(deadline, self.negotiate(incoming)).await.map_err(late)?.map_err(lost)?;
         let ended = match timeout_at(deadline, self.log_in(&mut wire, is_local)).await.map_err(late)? {
             Ok(Some((session, token_end))) => {
-                // The first half stands for a process id, which is positive.
-                let key = (rand::random::<u64>() >> 1).to_be_bytes();
+                let key = (i64::from(session.id()) << 32 | i64::from(rand::random::<u32>())).to_be_bytes();
                 self.cancellers().insert(key, session.canceller());
                 wire.send(b'K', |out| out.extend(key));
                 let ended = tokio::select! {
@@ -144,28 +132,9 @@ impl Server {
         }
         let (client, token_end) = self.authenticate(wire, is_local).await?;
         let mut session = Session::new(Arc::clone(&self.engine), client);
-        for (name, value) in settings {
-            match name.to_ascii_lowercase().as_str() {
-                // JDBC always sends the zone of its machine. It is told UTC below.
-                "user" | "database" | "timezone" => {}
-                "options" => {
-                    let mut options = value.split(' ').filter_map(|option| {
-                        option.trim_start_matches("-c").trim_start_matches("--").split_once('=')
-                    });
-                    options.try_for_each(|(name, value)| session.set(name, value))?;
-                }
-                "client_encoding" => session.set(name, value.trim_matches('\''))?,
-                _ => session.set(name, value)?,
-            }
-        }
+        configure(&mut session, &settings)?;
         wire.send(b'R', |out| out.put_u32(0));
-        for name in REPORTED {
-            wire.send(b'S', |out| {
-                [name, session.setting(name).unwrap_or_default()]
-                    .into_iter()
-                    .for_each(|text| put_text(out, text))
-            });
-        }
+        report_settings(wire, &mut session);
         Ok(Some((session, token_end)))
     }
 

@@ -20,6 +20,10 @@ pub(crate) fn lost(error: io::Error) -> Error {
     refusal("08006", error.to_string())
 }
 
+pub(crate) fn invalid_binary() -> Error {
+    refusal("22P03", "a parameter does not have the binary format of its type: send it as text")
+}
+
 /// The unread part of a message.
 pub(crate) struct Body<'a>(pub(crate) &'a [u8]);
 
@@ -57,6 +61,9 @@ impl<'a> Body<'a> {
 }
 
 pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, Error> {
+    if bytes.contains(&0) {
+        return Err(refusal("22021", "text cannot contain a zero byte: send it as bytea"));
+    }
     std::str::from_utf8(bytes)
         .map_err(|_| refusal("22021", "the text is not UTF-8: set the client's encoding to UTF8"))
 }
@@ -67,12 +74,13 @@ pub(crate) fn put_text(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Writes what `content` writes, behind its length plus `extra`.
-pub(crate) fn put_sized(out: &mut Vec<u8>, extra: usize, content: impl FnOnce(&mut Vec<u8>)) {
+pub(crate) fn put_sized<T>(out: &mut Vec<u8>, extra: usize, content: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     let start = out.len() + 4;
     out.put_u32(0);
-    content(out);
+    let result = content(out);
     let length = (out.len() - start + extra) as u32;
     out[start - 4..start].copy_from_slice(&length.to_be_bytes());
+    result
 }
 
 /// One connection, with its buffers.
@@ -153,6 +161,17 @@ impl Wire {
     pub(crate) fn send(&mut self, tag: u8, body: impl FnOnce(&mut Vec<u8>)) {
         self.output.push(tag);
         put_sized(&mut self.output, 4, body);
+    }
+
+    /// Sends nothing if `body` fails.
+    pub(crate) fn try_send(
+        &mut self,
+        tag: u8,
+        body: impl FnOnce(&mut Vec<u8>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let start = self.output.len();
+        self.output.push(tag);
+        put_sized(&mut self.output, 4, body).inspect_err(|_| self.output.truncate(start))
     }
 
     pub(crate) fn report(&mut self, severity: &str, error: &Error) {

@@ -8,6 +8,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::common::runtime::SpawnedTask;
 use datafusion::execution::SendableRecordBatchStream;
 use ebla_client::{Error, v1};
+use ebla_pgtypes::Context;
 use ebla_schema::Column;
 use futures::TryStreamExt as _;
 use std::sync::Arc;
@@ -22,6 +23,10 @@ pub struct Answer {
     pub columns: Arc<[Column]>,
     /// Rows that it wrote or deleted.
     pub changed: Option<u64>,
+    /// What its values are printed with.
+    pub(crate) context: Arc<Context>,
+    /// Why the statement had no effect.
+    pub warning: Option<Error>,
     ready: std::vec::IntoIter<Row>,
     rest: Rest,
     reading: Option<Arc<Reading>>,
@@ -46,6 +51,14 @@ impl Answer {
 
     pub(crate) fn streaming(columns: Vec<Column>, batches: SendableRecordBatchStream) -> Self {
         Self { rest: Rest::Planned(batches), ..Self::of("SELECT", columns, Vec::new()) }
+    }
+
+    pub(crate) fn with_context(self, context: Arc<Context>) -> Self {
+        Self { context, ..self }
+    }
+
+    pub(crate) fn with_warning(self, warning: Option<Failure>) -> Self {
+        Self { warning: warning.map(Error::from), ..self }
     }
 
     pub(crate) fn with_statistics(self, reading: &Arc<Reading>) -> Self {

@@ -11,7 +11,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `engine.rs`, `memory.rs` | what all statements of a worker share; their memory |
-//! | `session.rs`, `transaction.rs`, `settings.rs` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
+//! | `session.rs`, `transaction.rs`, `settings/` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
 //! | `prepared.rs`, `parameters.rs`, `lookup.rs` | types before execution; parameters; a read by key as a get |
 //! | `answer.rs`, `error.rs` | the rows of a statement; its errors |
 //! | `syntax/`, `functions/` | parses statements; our functions |

@@ -45,7 +45,7 @@ pub const STACK_BYTES: usize = 256 << 20;
 pub(crate) const QUERIES_MAX: usize = 64;
 
 /// The time of a statement, including the time that its caller takes to read the rows.
-pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT_DEFAULT: &str = "1min";
 
 /// Temporary files of one statement.
 pub(crate) const SPILL_BYTES_MAX: u64 = 10 << 30;
@@ -131,8 +131,8 @@ pub(crate) const ESTIMATE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Savepoints of a transaction. Each may hold a copy of its writes.
 pub(crate) const SAVEPOINTS_MAX: usize = 32;
 
-/// The value of a setting.
-pub(crate) const SETTING_BYTES_MAX: usize = 256;
+/// Names and values of all settings of a session. Each savepoint can hold a copy.
+pub(crate) const SETTINGS_BYTES_MAX: usize = 64 << 10;
 
 /// Columns of an index, as in PostgreSQL.
 pub(crate) const INDEX_COLUMNS_MAX: usize = 32;

@@ -12,6 +12,8 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, SelectItem, Statement, TableFactor, TableWithJoins,
 };
 use ebla_client::Client;
+use ebla_pgtypes::types::base;
+use ebla_pgtypes::{Context, input};
 use ebla_schema::{Datum, Type};
 use std::sync::Arc;
 
@@ -73,7 +75,13 @@ impl Lookup {
     }
 
     /// None if the statement must be planned after all: its table has changed, or the values make no key.
-    pub(crate) async fn get(&self, client: &Client, values: &[Option<String>]) -> Result<Option<Vec<Row>>> {
+    pub(crate) async fn get(
+        &self,
+        client: &Client,
+        types: &[Type],
+        values: &[Option<String>],
+        context: &Context,
+    ) -> Result<Option<Vec<Row>>> {
         let (current, planned) = (client.cached_table(&self.table.name).await?, self.table.stored.as_deref());
         let identity = |table: &ebla_client::v1::Table| {
             (
@@ -82,7 +90,9 @@ impl Lookup {
             )
         };
         let is_current = planned.map(identity) == Some(identity(&current));
-        let Some(key) = self.key(values).filter(|key| is_current && ebla_kernel::op::check_key(key).is_ok())
+        let Some(key) = self
+            .key(types, values, context)
+            .filter(|key| is_current && ebla_kernel::op::check_key(key).is_ok())
         else {
             return Ok(None);
         };
@@ -95,16 +105,34 @@ impl Lookup {
         Ok(Some(vec![self.output.iter().map(|place| columns[*place].clone().into_owned()).collect()]))
     }
 
-    fn key(&self, values: &[Option<String>]) -> Option<bytes::Bytes> {
+    fn key(&self, types: &[Type], values: &[Option<String>], context: &Context) -> Option<bytes::Bytes> {
+        let value = |index: usize, column: &Type| {
+            let kind = Some(&types[index]).filter(|kind| compares_as(kind, column))?;
+            input(values[index].as_deref()?, kind, context).ok()
+        };
         let Some(pattern) = self.table.key_pattern() else {
-            return values[self.key[0]].clone().map(Into::into);
+            return Some(value(self.key[0], &Type::Text)?.text(&Type::Text).into_owned().into());
         };
         let mut key = pattern.prefix.clone();
         for (part, index) in pattern.columns.iter().zip(&self.key) {
             let kind = Some(&part.column.kind).filter(|kind| **kind != Type::Bytea)?;
-            key += &part.format(&Datum::parse(values[*index].as_deref()?, kind)?)?;
+            let value = value(*index, kind)?;
+            // A cast would round a number to the scale of the column.
+            key += &match kind {
+                Type::Decimal(..) => part.format(&Datum::parse(&value.text(&types[*index]), kind)?)?,
+                _ => part.format(&value)?,
+            };
         }
         Some(key.into())
+    }
+}
+
+/// Whether a parameter is compared with a column as a value of the column's type.
+fn compares_as(parameter: &Type, column: &Type) -> bool {
+    match (parameter, column) {
+        (Type::Smallint | Type::Integer | Type::Bigint, Type::Smallint | Type::Integer | Type::Bigint)
+        | (Type::Text | Type::Varchar | Type::Uuid, Type::Text | Type::Varchar) => true,
+        _ => *parameter == base(column),
     }
 }
 

@@ -7,7 +7,6 @@ use crate::lookup::Lookup;
 use crate::parameters::{self, Parameters};
 use crate::run::Run;
 use crate::syntax::{Statement, folded};
-use crate::transaction::State;
 use crate::write::Write;
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::Error;
@@ -71,7 +70,9 @@ impl Prepared {
             ast::Statement::Insert(_) | ast::Statement::Update(_) | ast::Statement::Delete(_) => {
                 Write::new(&mut run, (*statement.tree).clone()).await?.describe(&mut run).await?
             }
-            ast::Statement::ShowVariable { variable } => State::default().show(variable)?.columns.to_vec(),
+            ast::Statement::ShowVariable { variable } => {
+                run.caller.clone().unwrap_or_default().settings.show(variable)?.columns.to_vec()
+            }
             other => match explained(other)? {
                 Some((query, _)) => {
                     run.describe(&query, Purpose::Result).await.map(|_| vec![plan_column()])?

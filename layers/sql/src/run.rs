@@ -13,6 +13,7 @@ use crate::read::{AnyOrder, Reading, guard_limits};
 use crate::settings::{BOUNDED, FRESH, Settings};
 use crate::syntax::references;
 use crate::table::Table;
+use crate::transaction::Caller;
 use crate::view::View;
 use chrono::DateTime;
 use datafusion::common::TableReference;
@@ -53,6 +54,8 @@ pub(crate) struct Run {
     /// All tables that the caller may know, once a view or the catalog has needed them.
     pub(crate) listed: Option<Vec<v1::TableSummary>>,
     pub(crate) parameters: Parameters,
+    /// None for a stored query, which must not depend on a session.
+    pub(crate) caller: Option<Caller>,
 }
 
 pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
@@ -72,6 +75,7 @@ impl Run {
             relations: BTreeMap::new(),
             listed: None,
             parameters: Parameters::default(),
+            caller: None,
         }
     }
 
@@ -296,8 +300,15 @@ impl Run {
     pub(crate) fn context(&self) -> Arc<ebla_pgtypes::Context> {
         let at = self.reading.at();
         let ms = if at == Hlc::MIN { wall_ms().saturating_sub(self.ago_ms) } else { at.ms() };
-        let now = Some(ms.cast_signed() * 1_000);
-        Arc::new(ebla_pgtypes::Context { transaction_us: now, statement_us: now, ..Default::default() })
+        let us = ms.cast_signed() * 1_000;
+        Arc::new(match &self.caller {
+            Some(caller) => caller.context(&self.reading.settings, us),
+            None => ebla_pgtypes::Context {
+                transaction_us: Some(us),
+                statement_us: Some(us),
+                ..Default::default()
+            },
+        })
     }
 
     /// The engine's state, in which `now()` is the timestamp.

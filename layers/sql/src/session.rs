@@ -10,13 +10,18 @@ use crate::parameters::{Parameters, from_json_forms};
 use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::Reading;
 use crate::run::Run;
-use crate::settings::{AT, BOUNDED, FRESH, PARTIAL, READ_ONLY, TIMEOUT};
+use crate::settings::{
+    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, PARTIAL, READ_ONLY, Settings, TIMEOUT,
+    search_path,
+};
 use crate::syntax::{Statement, parse};
 use crate::transaction::{State, Status};
 use crate::write::changes::{CONFLICT, Progress};
 use crate::write::{Write, definitions};
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::{Client, Error, Reason, v1};
+use ebla_pgtypes::Context;
+use ebla_pgtypes::session::Session as _;
 use ebla_schema::{Datum, Type};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -30,6 +35,8 @@ pub struct Session {
     engine: Arc<Engine>,
     client: Client,
     state: State,
+    /// The settings that the caller was last told.
+    reported: Option<Settings>,
     cancel: Arc<Notify>,
     /// What the current statement has written.
     progress: Progress,
@@ -50,6 +57,7 @@ impl Session {
             state,
             cancel,
             progress,
+            reported: None,
             page: None,
             ago_ms: 0,
             parameters: Parameters::default(),
@@ -64,14 +72,14 @@ impl Session {
         let [statement] = parse(&request.sql)?
             .try_into()
             .map_err(|_| bad_query("42601", "a request has exactly one statement: send them one by one"))?;
-        let is_control = matches!(*statement.tree, ast::Statement::Commit { .. })
-            || State::default().control(&statement.tree)?.is_some_and(|answer| answer.columns.is_empty());
+        let is_control =
+            State::default().control(&statement.tree)?.is_some_and(|answer| answer.columns.is_empty());
         refuse_if(is_control, "a transaction or setting outside of the Postgres port")?;
         (self.page, self.ago_ms) = (Page::of(&request)?, request.ago_ms);
         let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
         for (name, value) in [
             (AT, at),
-            (TIMEOUT, request.timeout_ms),
+            (TIMEOUT, request.timeout_ms.min(i32::MAX as u64)),
             (PARTIAL, request.partial.into()),
             (FRESH, request.fresh.into()),
             (BOUNDED, request.bounded.into()),
@@ -99,9 +107,30 @@ impl Session {
 
     /// Fails the open transaction. The caller must do that after every error.
     pub fn fail(&mut self) {
-        if let Some(open) = &mut self.state.transaction {
-            open.has_failed = true;
+        match &mut self.state.transaction {
+            Some(open) => open.has_failed = true,
+            None => self.state.end(false),
         }
+    }
+
+    /// Ends the implicit transaction. The caller must do that after each message or pipeline.
+    pub fn sync(&mut self) {
+        if self.status() == Status::Idle {
+            self.state.end(true);
+        }
+    }
+
+    /// What `pg_backend_pid()` returns.
+    #[must_use]
+    pub fn id(&self) -> i32 {
+        self.state.caller.settings.id()
+    }
+
+    /// How long it may wait for its next statement, and the setting that says so.
+    #[must_use]
+    pub fn idle_timeout(&self) -> Option<(&'static str, Duration)> {
+        let name = if self.status() == Status::Idle { IDLE_TIMEOUT } else { IDLE_TRANSACTION_TIMEOUT };
+        Some((name, self.state.settings().duration(name)?))
     }
 
     /// `notify_waiters` on it cancels the statements that are running.
@@ -112,16 +141,31 @@ impl Session {
 
     /// The value of a setting.
     #[must_use]
-    pub fn setting(&self, name: &str) -> Option<&str> {
-        self.state.settings.get(name).ok()
+    pub fn setting(&self, name: &str) -> Option<String> {
+        self.state.caller.settings.setting(name).ok()
     }
 
-    /// Changes a setting.
+    /// The settings that drivers track, if they have changed since the last call.
+    pub fn changed_settings(&mut self) -> Vec<(&'static str, String)> {
+        let current = self.state.settings();
+        current.reported(self.reported.replace(current.clone()).as_ref())
+    }
+
+    /// Gives a setting its initial value, to which `RESET` returns.
     ///
     /// # Errors
-    /// `SQL_UNSUPPORTED` for an unknown name or value.
+    /// Those of `SET`.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), Error> {
-        Ok(self.state.settings.set(name, value)?)
+        Ok(self.state.caller.settings.initialize(name, value).map_err(Failure::from)?)
+    }
+
+    /// What the next row of an answer is printed with. Its statement may have called `set_config`.
+    pub fn context_of<'a>(&self, answer: &'a mut Answer) -> &'a Context {
+        let settings = self.state.settings();
+        if answer.context.style != *settings.style() {
+            Arc::make_mut(&mut answer.context).style.clone_from(settings.style());
+        }
+        &answer.context
     }
 
     /// Finds the types of a statement's columns, and of the parameters that `types` leaves open.
@@ -134,9 +178,11 @@ impl Session {
         types: Vec<Option<Type>>,
     ) -> BoxFuture<'_, Result<Prepared, Error>> {
         Box::pin(async move {
-            let start = statement.start;
-            let prepared =
-                AssertUnwindSafe(Prepared::new(self.begin(), statement, types)).catch_unwind().await;
+            self.state.admit(&statement.tree)?;
+            let (start, caller) = (statement.start, Some(self.state.caller.describing()));
+            let prepared = AssertUnwindSafe(Prepared::new(Run { caller, ..self.begin() }, statement, types))
+                .catch_unwind()
+                .await;
             Ok(prepared.map_err(|_| panicked())?.map_err(|failure| failure.at(start.line, start.column))?)
         })
     }
@@ -158,14 +204,26 @@ impl Session {
             return Ok(answer);
         }
         metrics::counter!("ebla_sql_statements_total").increment(1);
-        let reads_newest = self.state.settings.at() == 0 && self.state.snapshot().is_none();
-        if let Some(lookup) = prepared.lookup.as_ref().filter(|_| {
-            reads_newest && self.state.transaction.as_ref().is_none_or(|open| open.changes.is_empty())
-        }) && let Some(rows) = lookup.get(&self.client, values).await?
-        {
-            return Ok(Answer::of("SELECT", Arc::clone(&prepared.columns), rows));
+        self.state.note_query();
+        if let Some(answer) = self.look_up(prepared, values).await? {
+            return Ok(answer);
         }
         Ok(self.until_interrupted(prepared, values).await?)
+    }
+
+    /// Runs a read by key as a get, if that gives the same answer.
+    async fn look_up(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Option<Answer>> {
+        let settings = self.state.settings();
+        let reads_newest = settings.at() == 0
+            && self.state.snapshot().is_none()
+            && self.state.transaction.as_ref().is_none_or(|open| open.changes.is_empty());
+        let Some(lookup) = prepared.lookup.as_ref().filter(|_| reads_newest && settings.searches_public())
+        else {
+            return Ok(None);
+        };
+        let context = Context { style: settings.style().clone(), ..Context::default() };
+        let rows = lookup.get(&self.client, &prepared.parameters, values, &context).await?;
+        Ok(rows.map(|rows| Answer::of("SELECT", Arc::clone(&prepared.columns), rows)))
     }
 
     fn until_interrupted<'a>(
@@ -175,7 +233,7 @@ impl Session {
     ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
             let (slot, cancelled, timeout) =
-                (self.engine.slot()?, self.canceller().notified_owned(), self.state.settings.timeout());
+                (self.engine.slot()?, self.canceller().notified_owned(), self.state.settings().timeout());
             let passed = tokio::time::sleep(timeout);
             let mut interruption = Box::pin(async move {
                 let _slot = slot;
@@ -199,7 +257,7 @@ impl Session {
     }
 
     fn begin(&mut self) -> Run {
-        let settings = self.state.settings.clone();
+        let settings = self.state.settings();
         let ts = Some(settings.at())
             .filter(|at| *at > 0)
             .or(self.state.snapshot().map(|open| open.ts))
@@ -214,6 +272,7 @@ impl Session {
         };
         Run {
             ago_ms: self.ago_ms,
+            caller: Some(self.state.caller.clone()),
             parameters: self.parameters.clone(),
             ..Run::of(&self.engine, Arc::new(reading))
         }
@@ -227,6 +286,9 @@ impl Session {
 
     /// Only these statements run. The engine sees nothing but queries.
     async fn run(&mut self, statement: ast::Statement, prepared: &Prepared) -> Result<Answer> {
+        if !self.state.settings().searches_public() {
+            search_path::check_qualified(self.begin(), &statement).await?;
+        }
         if let Some((query, analyzes)) = explained(&statement)? {
             let mut run = self.begin();
             let plan = run.plan(&query, Purpose::Result).await?.plan;
@@ -240,12 +302,10 @@ impl Session {
         }
         match statement {
             ast::Statement::Query(query) => prepared.check_columns(self.select(query).await?),
-            ast::Statement::Commit { .. } => self
-                .state
-                .commit()
-                .commit(&self.client, &mut self.progress)
-                .await
-                .map(|()| Answer::done("COMMIT")),
+            ast::Statement::Commit { chain, .. } => {
+                self.state.take_changes().commit(&self.client, &mut self.progress).await?;
+                Ok(self.state.finish(true, chain))
+            }
             ast::Statement::Insert(_) | ast::Statement::Update(_) | ast::Statement::Delete(_) => {
                 self.write(&statement, prepared).await
             }
@@ -283,14 +343,15 @@ impl Session {
         match self.page.take() {
             Some(page) => page.read(&run, planned).await,
             None => Ok(Answer::streaming(planned.columns, run.stream(planned.plan).await?)
+                .with_context(run.context())
                 .with_statistics(&run.reading)),
         }
     }
 
     fn check_writable(&self) -> Result<(), Failure> {
-        if self.state.settings.is_on(READ_ONLY)
-            || self.state.settings.is_on(BOUNDED)
-            || self.state.settings.at() > 0
+        if self.state.settings().is_on(READ_ONLY)
+            || self.state.settings().is_on(BOUNDED)
+            || self.state.settings().at() > 0
             || self.ago_ms > 0
         {
             return Err(failure(
@@ -305,7 +366,7 @@ impl Session {
     async fn write(&mut self, statement: &ast::Statement, prepared: &Prepared) -> Result<Answer> {
         self.check_writable()?;
         let (is_partial, mut pause) = (
-            self.state.settings.is_on(PARTIAL) && self.state.transaction.is_none(),
+            self.state.settings().is_on(PARTIAL) && self.state.transaction.is_none(),
             Duration::from_millis(2),
         );
         loop {
@@ -315,7 +376,7 @@ impl Session {
                 return write.in_parts(&mut run, &mut self.progress).await;
             }
             let (changes, answer) = write.at_once(&mut run, self.state.transaction.is_some()).await?;
-            let answer = prepared.check_columns(answer)?;
+            let answer = prepared.check_columns(answer)?.with_context(run.context());
             self.keep_time(&run);
             if let Some(open) = &mut self.state.transaction {
                 // The transaction's writes are copied if the run still shares them.

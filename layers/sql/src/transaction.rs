@@ -2,20 +2,21 @@
 //!
 //! A transaction collects its writes at the worker. Nothing reaches a tablet before `COMMIT`, so `ROLLBACK` and a lost
 //! connection have nothing to undo.
+//!
+//! Outside of `BEGIN`, the statements of one message or pipeline form an implicit transaction. Each commits its own
+//! writes, but they share `now()` and local settings, and an error undoes their settings.
 
 use crate::answer::Answer;
-use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
+use crate::error::{Failure, Result, bad_query, failure, refuse_if};
 use crate::limits::SAVEPOINTS_MAX;
-use crate::settings::{ISOLATION, READ_ONLY, Settings};
-use crate::syntax::{folded, string_of};
+use crate::settings::{Saved, Settings, Shared};
+use crate::syntax::folded;
 use crate::write::changes::Changes;
-use datafusion::sql::sqlparser::ast::{
-    ContextModifier, DiscardObject, Expr, Ident, Reset, Set, Statement, TransactionAccessMode,
-    TransactionMode,
-};
+use datafusion::sql::sqlparser::ast::{CloseCursor, DiscardObject, Ident, Statement};
 use ebla_client::Reason;
-use ebla_schema::{Column, Datum, Type};
-use std::sync::Arc;
+use ebla_pgtypes::Context;
+use ebla_proto::clock::wall_ms;
+use std::sync::{Arc, OnceLock};
 
 /// Whether a session is in a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,17 +36,50 @@ pub(crate) struct Transaction {
     pub(crate) has_failed: bool,
     /// The timestamp of its first read; 0 before.
     pub(crate) ts: u64,
-    /// Each has its name, the writes so far, the current settings, and those for after the commit.
-    savepoints: Vec<(String, Arc<Changes>, Settings, Settings)>,
-    settings_before: Settings,
-    /// The current ones without those of `SET LOCAL`.
-    settings_after: Settings,
+    savepoints: Vec<Savepoint>,
+}
+
+struct Savepoint {
+    name: String,
+    changes: Arc<Changes>,
+    settings: Saved,
+}
+
+/// What a statement knows of its session and its transaction.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Caller {
+    pub(crate) settings: Arc<Shared>,
+    /// What `now()` returns: the time of `BEGIN`, or else the timestamp of the first statement.
+    transaction_us: Arc<OnceLock<i64>>,
+    /// When the statement began, unless the transaction began with it.
+    statement_us: Option<i64>,
+}
+
+impl Caller {
+    /// The context of a statement that began with these settings, and reads at this time.
+    pub(crate) fn context(&self, settings: &Settings, read_us: i64) -> Context {
+        let is_past = settings.at() > 0;
+        let now = if is_past { read_us } else { *self.transaction_us.get_or_init(|| read_us) };
+        Context {
+            style: settings.style().clone(),
+            transaction_us: Some(now),
+            statement_us: self.statement_us.filter(|_| !is_past).max(Some(now)),
+            session: Some(Arc::clone(&self.settings) as _),
+            ..Context::default()
+        }
+    }
+
+    /// For a statement that is only described. It does not fix the time of the transaction.
+    pub(crate) fn describing(&self) -> Self {
+        Self { transaction_us: Arc::default(), ..self.clone() }
+    }
 }
 
 /// What outlasts a statement.
 #[derive(Default)]
 pub(crate) struct State {
-    pub(crate) settings: Settings,
+    pub(crate) caller: Caller,
+    /// None in an implicit transaction.
     pub(crate) transaction: Option<Transaction>,
 }
 
@@ -56,164 +90,157 @@ impl State {
             .map_or(Status::Idle, |open| if open.has_failed { Status::Failed } else { Status::Open })
     }
 
-    /// The open transaction, if all of its reads have one timestamp.
-    pub(crate) fn snapshot(&mut self) -> Option<&mut Transaction> {
-        self.transaction.as_mut().filter(|_| self.settings.is_repeatable())
+    pub(crate) fn settings(&self) -> Settings {
+        self.caller.settings.current()
     }
 
-    /// Ends the transaction, and gives its writes.
-    pub(crate) fn commit(&mut self) -> Arc<Changes> {
-        let Some(ended) = self.transaction.take() else { return Arc::default() };
-        self.settings = ended.settings_after;
-        ended.changes
+    /// The open transaction, if all of its reads have one timestamp.
+    pub(crate) fn snapshot(&mut self) -> Option<&mut Transaction> {
+        self.transaction.as_mut().filter(|_| self.caller.settings.current().is_repeatable())
+    }
+
+    /// Notes that a statement begins which reads or writes.
+    pub(crate) fn note_query(&mut self) {
+        self.caller.statement_us =
+            self.caller.transaction_us.get().map(|_| chrono::Utc::now().timestamp_micros());
+        if self.transaction.is_some() {
+            self.caller.settings.note_query();
+        }
+    }
+
+    fn begin(&mut self) {
+        self.caller.transaction_us.get_or_init(|| wall_ms().cast_signed() * 1_000);
+        self.transaction.get_or_insert_default();
+    }
+
+    /// The writes to commit. The transaction becomes an implicit one, so an error ends it.
+    pub(crate) fn take_changes(&mut self) -> Arc<Changes> {
+        self.transaction.take().map(|ended| ended.changes).unwrap_or_default()
+    }
+
+    /// Ends the transaction, whether it is implicit or not.
+    pub(crate) fn end(&mut self, commits: bool) {
+        self.caller.settings.end(commits);
+        (self.transaction, self.caller.transaction_us) = Default::default();
+    }
+
+    /// Completes `COMMIT` or `ROLLBACK`. `AND CHAIN` begins a transaction with the same modes.
+    pub(crate) fn finish(&mut self, commits: bool, chains: bool) -> Answer {
+        let before = self.settings();
+        self.end(commits);
+        if chains {
+            self.begin();
+            self.caller.settings.copy_modes(&before);
+        }
+        Answer::done(if commits { "COMMIT" } else { "ROLLBACK" })
+    }
+
+    /// A failed transaction takes only the statements that roll it back.
+    pub(crate) fn admit(&self, statement: &Statement) -> Result<()> {
+        if self.status() == Status::Failed
+            && !matches!(statement, Statement::Commit { .. } | Statement::Rollback { .. })
+        {
+            return Err(failure(
+                Reason::BadRequest,
+                "25P02",
+                "the transaction has failed: end it with ROLLBACK",
+            ));
+        }
+        Ok(())
     }
 
     /// Runs a statement that needs no server. None for all others.
     pub(crate) fn control(&mut self, statement: &Statement) -> Result<Option<Answer>> {
-        let has_failed = self.status() == Status::Failed;
+        self.admit(statement)?;
+        let (status, settings) = (self.status(), &self.caller.settings);
         let command = match statement {
-            Statement::Commit { chain: true, .. } | Statement::Rollback { chain: true, .. } => {
-                return Err(unsupported("AND CHAIN"));
+            Statement::StartTransaction { modes, begin, .. } => {
+                settings.set_modes(modes, false)?;
+                self.begin();
+                let answer = Answer::done(if *begin { "BEGIN" } else { "START TRANSACTION" });
+                return Ok(Some(answer.with_warning((status == Status::Open).then(in_transaction))));
             }
-            Statement::Rollback { savepoint: Some(name), .. } => {
-                let (open, place) = self.savepoint(name)?;
-                open.savepoints.truncate(place + 1);
-                let (_, changes, settings, after) = open.savepoints[place].clone();
-                (open.changes, open.settings_after, open.has_failed) = (changes, after, false);
-                self.settings = settings;
-                "ROLLBACK"
-            }
-            Statement::Commit { .. } if !has_failed => return Ok(None),
-            Statement::Rollback { .. } | Statement::Commit { .. } => self.roll_back(),
-            _ if has_failed => {
-                return Err(failure(
-                    Reason::BadRequest,
-                    "25P02",
-                    "the transaction has failed: end it with ROLLBACK",
-                ));
-            }
-            Statement::StartTransaction { modes, .. } => {
-                let (settings_before, settings_after) = (self.settings.clone(), self.settings.clone());
-                self.settings = with_modes(self.settings.clone(), modes)?;
-                self.transaction.get_or_insert_with(|| Transaction {
-                    settings_before,
-                    settings_after,
-                    ..Transaction::default()
-                });
-                "BEGIN"
-            }
-            Statement::Savepoint { name } => {
-                let open = self
-                    .transaction
-                    .as_mut()
-                    .ok_or_else(|| bad_query("25P01", "a savepoint needs a transaction: send BEGIN first"))?;
-                refuse_if(
-                    open.savepoints.len() >= SAVEPOINTS_MAX,
-                    &format!("a transaction with more than {SAVEPOINTS_MAX} savepoints"),
-                )?;
-                open.savepoints.push((
-                    folded(name),
-                    Arc::clone(&open.changes),
-                    self.settings.clone(),
-                    open.settings_after.clone(),
-                ));
-                "SAVEPOINT"
-            }
-            Statement::ReleaseSavepoint { name } => self
-                .savepoint(name)
-                .map(|(open, place)| open.savepoints.truncate(place))
-                .map(|()| "RELEASE")?,
-            Statement::Set(set) => self.set(set).map(|()| "SET")?,
-            Statement::Reset(reset) => match &reset.reset {
-                Reset::ConfigurationParameter(name) => {
-                    self.assign(false, &name.to_string(), "default").map(|()| "RESET")?
+            Statement::Savepoint { name } => self.save(name).map(|()| "SAVEPOINT")?,
+            Statement::ReleaseSavepoint { name } => self.release(name).map(|()| "RELEASE")?,
+            Statement::Rollback { savepoint: Some(name), .. } => self.restore(name).map(|()| "ROLLBACK")?,
+            Statement::Commit { .. } if status == Status::Open => return Ok(None),
+            Statement::Commit { chain, .. } | Statement::Rollback { chain, .. } => {
+                let is_idle = status == Status::Idle;
+                if is_idle && *chain {
+                    return Err(no_transaction());
                 }
-                _ => self.reset().map(|()| "RESET")?,
-            },
-            Statement::Discard { object_type: DiscardObject::ALL } => self.reset().map(|()| "DISCARD ALL")?,
+                let answer = self.finish(is_idle && matches!(statement, Statement::Commit { .. }), *chain);
+                return Ok(Some(answer.with_warning(is_idle.then(no_transaction))));
+            }
+            Statement::Set(set) => settings.run_set(set).map(|()| "SET")?,
+            Statement::Reset(reset) => settings.reset(&reset.reset).map(|()| "RESET")?,
+            Statement::ShowVariable { variable } => return settings.show(variable).map(Some),
+            Statement::Discard { object_type } => self.discard(*object_type)?,
+            Statement::Deallocate { name, .. } if folded(name) == "all" => "DEALLOCATE ALL",
             Statement::Deallocate { .. } => "DEALLOCATE",
-            Statement::ShowVariable { variable } => return self.show(variable).map(Some),
+            Statement::Close { cursor: CloseCursor::All } => "CLOSE CURSOR ALL",
+            Statement::UNLISTEN { .. } => "UNLISTEN",
             _ => return Ok(None),
         };
         Ok(Some(Answer::done(command)))
     }
 
-    fn reset(&mut self) -> Result<()> {
-        refuse_if(self.transaction.is_some(), "a reset of all settings in a transaction")
-            .map(|()| self.settings = Settings::default())
-    }
-
-    fn roll_back(&mut self) -> &'static str {
-        if let Some(ended) = self.transaction.take() {
-            self.settings = ended.settings_before;
-        }
-        "ROLLBACK"
-    }
-
-    fn savepoint(&mut self, name: &Ident) -> Result<(&mut Transaction, usize)> {
-        let found = self.transaction.as_mut().and_then(|open| {
-            open.savepoints.iter().rposition(|(known, ..)| *known == folded(name)).map(|place| (open, place))
-        });
-        found.ok_or_else(|| bad_query("3B001", format!("there is no savepoint {name}: check its name")))
-    }
-
-    fn set(&mut self, set: &Set) -> Result<()> {
-        let text = |value: &Expr| string_of(value).unwrap_or_else(|| value.to_string());
-        match set {
-            Set::SingleAssignment { scope, variable, values, .. } => self.assign(
-                *scope == Some(ContextModifier::Local),
-                &variable.to_string(),
-                &values.iter().map(text).collect::<Vec<_>>().join(", "),
-            ),
-            Set::SetTimeZone { local, value } => self.assign(*local, "timezone", &text(value)),
-            Set::SetNames { charset_name, .. } => self.assign(false, "client_encoding", &charset_name.value),
-            Set::SetTransaction { modes, snapshot: None, session } => {
-                self.change(!session, |settings| with_modes(settings, modes))
+    /// A session keeps no plans, sequences or temporary tables.
+    fn discard(&self, object: DiscardObject) -> Result<&'static str> {
+        Ok(match object {
+            DiscardObject::ALL if self.transaction.is_some() => return Err(in_transaction()),
+            DiscardObject::ALL => {
+                self.caller.settings.reset_all();
+                self.caller.settings.end(true);
+                "DISCARD ALL"
             }
-            _ => Err(unsupported("this form of SET")),
-        }
+            DiscardObject::PLANS => "DISCARD PLANS",
+            DiscardObject::SEQUENCES => "DISCARD SEQUENCES",
+            DiscardObject::TEMP => "DISCARD TEMP",
+        })
     }
 
-    fn assign(&mut self, is_local: bool, name: &str, value: &str) -> Result<()> {
-        self.change(is_local, |mut settings| settings.set(name, value).map(|()| settings))
-    }
-
-    fn change(&mut self, is_local: bool, change: impl Fn(Settings) -> Result<Settings>) -> Result<()> {
-        let changed = change(self.settings.clone())?;
-        match &mut self.transaction {
-            None if is_local => return Ok(()),
-            Some(open) if !is_local => open.settings_after = change(open.settings_after.clone())?,
-            None | Some(_) => {}
-        }
-        self.settings = changed;
+    fn save(&mut self, name: &Ident) -> Result<()> {
+        let open = self.transaction.as_mut().ok_or_else(no_transaction)?;
+        refuse_if(
+            open.savepoints.len() >= SAVEPOINTS_MAX,
+            &format!("a transaction with more than {SAVEPOINTS_MAX} savepoints"),
+        )?;
+        let (changes, settings) = (Arc::clone(&open.changes), self.caller.settings.save());
+        open.savepoints.push(Savepoint { name: folded(name), changes, settings });
         Ok(())
     }
 
-    pub(crate) fn show(&self, words: &[Ident]) -> Result<Answer> {
-        let name = words.iter().map(folded).collect::<Vec<_>>().join(".");
-        let value = self.settings.get(match name.as_str() {
-            "transaction.isolation.level" | "transaction_isolation" => ISOLATION,
-            "transaction_read_only" => READ_ONLY,
-            "time.zone" => "timezone",
-            name => name,
-        })?;
-        Ok(Answer::of(
-            "SHOW",
-            [Column::new(&name, Type::Text)],
-            vec![vec![Datum::Text(value.to_owned().into())]],
-        ))
+    fn release(&mut self, name: &Ident) -> Result<()> {
+        let open = self.transaction.as_mut().ok_or_else(no_transaction)?;
+        self.caller.settings.release(&open.unwind(name)?.settings);
+        Ok(())
+    }
+
+    fn restore(&mut self, name: &Ident) -> Result<()> {
+        let open = self.transaction.as_mut().ok_or_else(no_transaction)?;
+        let savepoint = open.unwind(name)?;
+        self.caller.settings.restore(&savepoint.settings);
+        (open.changes, open.has_failed) = (Arc::clone(&savepoint.changes), false);
+        open.savepoints.push(savepoint);
+        Ok(())
     }
 }
 
-fn with_modes(mut settings: Settings, modes: &[TransactionMode]) -> Result<Settings> {
-    for mode in modes {
-        match mode {
-            TransactionMode::AccessMode(access) => settings
-                .set(READ_ONLY, if *access == TransactionAccessMode::ReadOnly { "on" } else { "off" })?,
-            TransactionMode::IsolationLevel(level) => {
-                settings.set(ISOLATION, &level.to_string().to_lowercase()).map_err(|_| unsupported(mode))?
-            }
-        }
+impl Transaction {
+    /// Takes the newest savepoint of this name, and removes the later ones.
+    fn unwind(&mut self, name: &Ident) -> Result<Savepoint> {
+        let place = self.savepoints.iter().rposition(|savepoint| savepoint.name == folded(name));
+        place
+            .and_then(|place| self.savepoints.drain(place..).next())
+            .ok_or_else(|| bad_query("3B001", format!("there is no savepoint {name}: check its name")))
     }
-    Ok(settings)
+}
+
+fn no_transaction() -> Failure {
+    bad_query("25P01", "there is no transaction in progress: send BEGIN first")
+}
+
+fn in_transaction() -> Failure {
+    bad_query("25001", "there is already a transaction in progress: end it first")
 }

@@ -41,8 +41,8 @@ pub(super) fn of(name: &str, tables: &[v1::TableSummary]) -> Option<Vec<Json>> {
         "pg_namespace" | "schemata" => {
             [(CATALOG, "pg_catalog"), (PUBLIC, "public"), (13_000, "information_schema")].map(schema).into()
         }
-        "pg_settings" => Settings::defaults()
-            .chain([("max_index_keys", "32")])
+        "pg_settings" => Settings::default()
+            .all()
             .map(|(name, setting)| json!({ "name": name, "setting": setting }))
             .collect(),
         "pg_type" => TYPES

@@ -1,0 +1,163 @@
+//! How long the value of a setting lasts: for the connection, the session or the transaction.
+
+use super::known::known;
+use super::{DEFERRABLE, ISOLATION, READ_ONLY, Settings};
+use ebla_pgtypes::session::Session;
+use ebla_pgtypes::{Error, Result};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The modes of a transaction, and the settings from which it takes them when it begins.
+const MODES: [(&str, &str); 3] = [
+    (ISOLATION, "default_transaction_isolation"),
+    (READ_ONLY, "default_transaction_read_only"),
+    (DEFERRABLE, "default_transaction_deferrable"),
+];
+
+/// The settings of a session. Its running statements share them, since they can call `set_config`.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    id: i32,
+    scopes: Mutex<Scopes>,
+}
+
+#[derive(Debug, Default)]
+struct Scopes {
+    /// What `RESET` returns to. A custom setting stays here, empty, once it has been assigned.
+    initial: Settings,
+    /// What a rollback returns to.
+    committed: Settings,
+    open: Saved,
+    /// Whether the transaction has run a query.
+    has_queried: bool,
+}
+
+/// What a savepoint restores.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Saved {
+    current: Settings,
+    /// The current ones without those of `SET LOCAL`.
+    lasting: Settings,
+    /// Whether a savepoint is open.
+    is_nested: bool,
+}
+
+impl Default for Shared {
+    fn default() -> Self {
+        Self { id: rand::random_range(1..=i32::MAX), scopes: Mutex::default() }
+    }
+}
+
+impl Shared {
+    fn scopes(&self) -> MutexGuard<'_, Scopes> {
+        self.scopes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn current(&self) -> Settings {
+        self.scopes().open.current.clone()
+    }
+
+    /// Sets the value with which the session starts.
+    pub(crate) fn initialize(&self, name: &str, value: &str) -> Result<()> {
+        let mut scopes = self.scopes();
+        scopes.initial = scopes.initial.with(name, value)?;
+        let settings = scopes.committed.with(name, value)?;
+        scopes.begin(&settings);
+        Ok(())
+    }
+
+    /// Ends the transaction.
+    pub(crate) fn end(&self, commits: bool) {
+        let mut scopes = self.scopes();
+        let settings = if commits { &scopes.open.lasting } else { &scopes.committed }.clone();
+        scopes.begin(&settings);
+    }
+
+    pub(crate) fn note_query(&self) {
+        self.scopes().has_queried = true;
+    }
+
+    /// Opens a savepoint.
+    pub(crate) fn save(&self) -> Saved {
+        let open = &mut self.scopes().open;
+        std::mem::replace(open, Saved { is_nested: true, ..open.clone() })
+    }
+
+    /// Rolls back to a savepoint, which stays open.
+    pub(crate) fn restore(&self, saved: &Saved) {
+        self.scopes().open = Saved { is_nested: true, ..saved.clone() };
+    }
+
+    /// Releases a savepoint. A `READ ONLY` that was set within it ends.
+    pub(crate) fn release(&self, saved: &Saved) {
+        self.scopes().open.is_nested = saved.is_nested;
+        self.copy_modes(&saved.current);
+    }
+
+    pub(crate) fn copy_modes(&self, from: &Settings) {
+        let current = &mut self.scopes().open.current;
+        MODES.iter().for_each(|(mode, _)| current.put(mode, from.value(mode)));
+    }
+
+    /// Resets all but the modes of the transaction.
+    pub(crate) fn reset_all(&self) {
+        let mut scopes = self.scopes();
+        let initial = scopes.initial.clone();
+        let before = std::mem::replace(&mut scopes.open.current, initial.clone());
+        scopes.open.lasting = initial;
+        drop(scopes);
+        self.copy_modes(&before);
+    }
+}
+
+impl Scopes {
+    fn begin(&mut self, settings: &Settings) {
+        self.committed = settings.clone();
+        MODES.iter().for_each(|(mode, default)| self.committed.put(mode, settings.value(default)));
+        self.open =
+            Saved { current: self.committed.clone(), lasting: self.committed.clone(), is_nested: false };
+        self.has_queried = false;
+    }
+
+    /// After its first query, a transaction can only become read-only.
+    fn check_modes(&self, changed: &Settings) -> Result<()> {
+        let differs = |mode| self.open.current.value(mode) != changed.value(mode);
+        if (self.has_queried || self.open.is_nested)
+            && (differs(ISOLATION) || differs(DEFERRABLE) || differs(READ_ONLY) && !changed.is_on(READ_ONLY))
+        {
+            return Err(Error::new(
+                "25001",
+                "this mode cannot change after a query or savepoint: give it with BEGIN",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Session for Shared {
+    fn setting(&self, name: &str) -> Result<String> {
+        let scopes = self.scopes();
+        scopes.open.current.get(name).or_else(|_| scopes.initial.get(name)).map(str::to_owned)
+    }
+
+    fn set(&self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
+        let mut scopes = self.scopes();
+        let changed = scopes.open.current.with(name, value.unwrap_or_else(|| scopes.initial.value(name)))?;
+        scopes.check_modes(&changed)?;
+        if known(name).is_none() && scopes.initial.get(name).is_err() {
+            scopes.initial = scopes.initial.with(name, "")?;
+        }
+        if !is_local {
+            scopes.open.lasting = scopes.open.lasting.with(name, changed.value(name))?;
+        }
+        scopes.open.current = changed;
+        Ok(())
+    }
+
+    fn schemas(&self) -> Vec<&'static str> {
+        self.current().schemas()
+    }
+
+    fn id(&self) -> i32 {
+        self.id
+    }
+}
