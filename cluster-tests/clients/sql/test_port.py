@@ -85,7 +85,7 @@ class Port(unittest.TestCase):
             for cursor in connection.cursor(), psycopg.ClientCursor(connection):
                 for condition, value in ("%t", one), ("ANY(%t)", [one]):
                     found = cursor.execute(f"SELECT id FROM uuids WHERE id = {condition}", [value]).fetchall()
-                    self.assertEqual(found, [(str(one),)])
+                    self.assertEqual(found, [(one,)])
 
     def test_bad_statements_are_refused(self):
         doubling = "".join(f", t{n + 1} AS (SELECT a.x FROM t{n} a, t{n} b)" for n in range(40))
