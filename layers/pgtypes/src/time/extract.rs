@@ -69,6 +69,11 @@ fn in_units(us: i64, unit: i64) -> f64 {
 
 fn field(call: &Call<'_>) -> Result<Field> {
     let name = call.text(0)?;
+    // `date_part` takes a date as a timestamp.
+    if let ([_, Datum::Date(_)], Type::Double) = (call.arguments, call.result) {
+        let arguments = &[Datum::Text(name.into()), Datum::Timestamp(call.micros(1)?)];
+        return field(&Call { arguments, types: &[Type::Text, Type::Timestamp], ..*call });
+    }
     let Some(unit) = Unit::named(name).or_else(|| Unit::label(name)) else {
         let is_value = matches!(
             Keyword::named(&name.to_ascii_lowercase()),
@@ -77,8 +82,7 @@ fn field(call: &Call<'_>) -> Result<Field> {
         return Err(wrong_unit(call, is_value && !matches!(call.types, [_, Type::Time | Type::Interval])));
     };
     let field = match call.types {
-        // `date_part` takes a date as a timestamp.
-        [_, Type::Date] if !matches!(call.result, Type::Double) => of_date(call.date(1)?, unit),
+        [_, Type::Date] => of_date(call.date(1)?, unit),
         [_, Type::Time] => of_time(call.micros(1)?, unit),
         [_, Type::Interval] => of_interval(call.interval(1)?, unit),
         [_, Type::Timestamptz] => {

@@ -258,9 +258,9 @@ impl Fields {
         let (century, within) = (sign * self.century, or(self.year % 100, 100));
         let year = match (century, self.year) {
             (1.., 0) => (century - 1) * 100 + 1,
-            (..0, 0) => century * 100,
+            (..=-1, 0) => century * 100,
             (1.., _) if self.year_digits <= 2 => (century - 1) * 100 + within,
-            (..0, _) if self.year_digits <= 2 => (century + 1) * 100 - within,
+            (..=-1, _) if self.year_digits <= 2 => (century + 1) * 100 - within,
             (_, year) => sign * year,
         };
         year + i64::from(year < 0)

@@ -23,26 +23,26 @@ pub struct Season {
 #[derive(PartialEq, Debug)]
 enum Day {
     /// Week 5 is the last one.
-    OfMonth { month: i64, week: i64, day: i64 },
+    InMonth { month: i64, week: i64, day: i64 },
     /// From 1, without the leap day.
-    OfCommonYear(i64),
+    Julian(i64),
     /// From 0.
-    OfYear(i64),
+    Ordinal(i64),
 }
 
 impl Season {
     fn end_in(&self, year: i64) -> i64 {
         let days = match self.end.0 {
-            Day::OfMonth { month, week, day } => {
+            Day::InMonth { month, week, day } => {
                 let first = days_of(year, month, 1);
                 let later = (day - weekday(first)).rem_euclid(7) + (week - 1) * 7;
                 first + if later < month_length(year, month) { later } else { later - 7 }
             }
-            Day::OfCommonYear(day) => {
+            Day::Julian(day) => {
                 let (_, month, day) = civil(day - 1);
                 days_of(year, month, day)
             }
-            Day::OfYear(day) => days_of(year, 1, day + 1),
+            Day::Ordinal(day) => days_of(year, 1, day + 1),
         };
         days * DAY_SECONDS + self.end.1 - self.offset
     }
@@ -106,11 +106,11 @@ fn rule(text: &mut Scanner<'_>) -> Option<(Day, i64)> {
     let day = if text.eat('M') {
         let month = number(text, 1..=12).filter(|_| text.eat('.'))?;
         let week = number(text, 1..=5).filter(|_| text.eat('.'))?;
-        Day::OfMonth { month, week, day: number(text, 0..=6)? }
+        Day::InMonth { month, week, day: number(text, 0..=6)? }
     } else if text.eat('J') {
-        Day::OfCommonYear(number(text, 1..=365)?)
+        Day::Julian(number(text, 1..=365)?)
     } else {
-        Day::OfYear(number(text, 0..=365)?)
+        Day::Ordinal(number(text, 0..=365)?)
     };
     Some((day, if text.eat('/') { seconds(text)? } else { 2 * HOUR_SECONDS }))
 }
