@@ -33,7 +33,7 @@ pub(crate) use sequence::must_be_serial;
 use crate::subqueries::{Node, add_caches};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
 use datafusion::common::{Column, Result};
-use datafusion::logical_expr::{Limit, LogicalPlan};
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan};
 use datafusion::optimizer::{self as logical, OptimizerConfig, OptimizerRule};
 use datafusion::physical_optimizer::{self as physical, PhysicalOptimizerRule};
 use std::sync::Arc;
@@ -124,14 +124,22 @@ fn push_limits(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Logica
 
 /// Nor is it evaluated for a column that nothing reads.
 fn drop_unused(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    if let LogicalPlan::Projection(projection) = &node
-        && let Some(apply) = Node::of(&projection.input)
-        && let (Some(column), Some(outer)) = (apply.column().map(Column::from_name), apply.outer())
-        && !projection.expr.iter().any(|expr| expr.column_refs().contains(&column))
-    {
-        return Ok(Transformed::yes(drop_unused(project(outer.clone(), projection.expr.clone())?)?.data));
+    fn pruned(plan: &LogicalPlan, mut readers: Vec<Expr>) -> Result<LogicalPlan> {
+        let apply = Node::of(plan)
+            .and_then(|apply| Some((apply, Column::from_name(apply.column()?), apply.outer()?)));
+        let Some((apply, column, outer)) = apply else { return Ok(plan.clone()) };
+        if !readers.iter().any(|expr| expr.column_refs().contains(&column)) {
+            return pruned(outer, readers);
+        }
+        readers.extend(plan.expressions());
+        apply.with_outer(pruned(outer, readers)?)
     }
-    Ok(Transformed::no(node))
+    match node {
+        LogicalPlan::Projection(node) if Node::of(&node.input).is_some() => {
+            project(pruned(&node.input, node.expr.clone())?, node.expr).map(Transformed::yes)
+        }
+        other => Ok(Transformed::no(other)),
+    }
 }
 
 /// In a subplan, the new projections would separate the conditions on parameters from their cache.

@@ -16,30 +16,17 @@ use crate::optimizer::trees::{
 };
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::cast::as_int64_array;
-use datafusion::common::{JoinType, Result};
+use datafusion::common::{DFSchema, JoinType, Result, ScalarValue};
 use datafusion::functions_aggregate::expr_fn::{count, first_value};
+use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
-    Aggregate, ColumnarValue, Expr, LogicalPlan, Volatility, create_udf, ident, lit, when,
+    Aggregate, ColumnarValue, Expr, LogicalPlan, Volatility, create_udf, ident, lit, not_exists, when,
 };
+use datafusion::physical_expr::aggregate::AggregateExprBuilder;
+use datafusion::physical_expr::create_physical_expr;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// Aggregates that are NULL for no rows, as a left join makes them.
-const NULL_IF_EMPTY: [&str; 12] = [
-    "sum",
-    "avg",
-    "min",
-    "max",
-    "bool_and",
-    "bool_or",
-    "array_agg",
-    "string_agg",
-    "json_agg",
-    "jsonb_agg",
-    "stddev",
-    "variance",
-];
 
 /// A subquery as uncorrelated rows, and the conditions that join them to the outer rows.
 struct Split {
@@ -128,8 +115,8 @@ fn peel(mut plan: &LogicalPlan) -> Result<(Vec<Expr>, &LogicalPlan)> {
     Ok((values, plan))
 }
 
-/// The rows of `outer` for which a condition holds.
-pub(super) fn semi_join(outer: &LogicalPlan, mut condition: &Expr) -> Result<Option<LogicalPlan>> {
+/// The subquery of `EXISTS` or `IN`, whether the test is negated, and the left operand of `IN`.
+fn test_of(mut condition: &Expr) -> Option<(&LogicalPlan, bool, Option<&Expr>)> {
     let mut is_negated = false;
     while let Expr::Not(operand) = condition {
         (condition, is_negated) = (operand, !is_negated);
@@ -139,9 +126,32 @@ pub(super) fn semi_join(outer: &LogicalPlan, mut condition: &Expr) -> Result<Opt
         Expr::InSubquery(test) if !has_subquery(&test.expr) && !test.expr.is_volatile() => {
             (&test.subquery, is_negated != test.negated, Some(&test.expr))
         }
-        _ => return Ok(None),
+        _ => return None,
     };
-    let (mut values, mut body) = peel(&subquery.subquery)?;
+    Some((&subquery.subquery, is_negated, operand.map(|operand| &**operand)))
+}
+
+/// An uncorrelated `NOT IN` on one table as an anti join, and the conditions that handle NULL on either side.
+pub(super) fn anti_join(outer: &LogicalPlan, condition: &Expr) -> Result<Option<(LogicalPlan, Vec<Expr>)>> {
+    use LogicalPlan::{Filter, Projection, SubqueryAlias, TableScan};
+    let Some((plan, true, Some(operand))) = test_of(condition) else { return Ok(None) };
+    let is_costly =
+        |node: &LogicalPlan| !matches!(node, Filter(_) | Projection(_) | SubqueryAlias(_) | TableScan(_));
+    let split = Split::of(plan, outer).filter(|split| split.on.is_empty() && !any_node(plan, is_costly));
+    let Some(mut split) = split else { return Ok(None) };
+    let value = Expr::from(plan.schema().qualified_field(0));
+    split.on.push(operand.clone().eq(value.clone()));
+    let checks = vec![
+        not_exists(Arc::new(filter(plan.clone(), [value.is_null()])?)),
+        operand.clone().is_not_null().or(not_exists(Arc::new(plan.clone()))),
+    ];
+    Ok(split.hash_join(outer, JoinType::LeftAnti)?.map(|joined| (joined, checks)))
+}
+
+/// The rows of `outer` for which a condition holds.
+pub(super) fn semi_join(outer: &LogicalPlan, condition: &Expr) -> Result<Option<LogicalPlan>> {
+    let Some((plan, is_negated, operand)) = test_of(condition) else { return Ok(None) };
+    let (mut values, mut body) = peel(plan)?;
     if let (None, LogicalPlan::Limit(limit)) = (operand, body)
         && body.skip()?.is_none()
         && body.fetch()? != Some(0)
@@ -182,16 +192,13 @@ impl Lowering {
     ) -> Result<Option<Expr>> {
         let (values, body) = peel(plan)?;
         match (test, &values[..]) {
-            (Test::Exists, _) => {
-                let rows = self.join_groups(outer, body, vec![count(lit(1_i64))])?;
-                Ok(rows.and_then(|mut rows| rows.pop()).map(Expr::is_not_null))
-            }
+            (Test::Exists, _) => Ok(self.join_groups(outer, body, Vec::new())?.map(|(is_found, _)| is_found)),
             (Test::Scalar, _) if matches!(body, LogicalPlan::Aggregate(_)) => {
                 Ok(self.join_totals(outer, plan)?.and_then(|mut values| values.pop()))
             }
             (Test::Scalar, [value]) if !value.contains_outer() => {
                 let totals = vec![count(lit(1_i64)), first_value(value.clone(), Vec::new())];
-                match self.join_groups(outer, body, totals)?.as_deref() {
+                match self.join_groups(outer, body, totals)?.map(|(_, totals)| totals).as_deref() {
                     Some([rows, first]) => when(is_one_row(rows.clone()), first.clone()).end().map(Some),
                     _ => Ok(None),
                 }
@@ -207,28 +214,29 @@ impl Lowering {
         plan: &LogicalPlan,
     ) -> Result<Option<Vec<Expr>>> {
         let (values, LogicalPlan::Aggregate(node)) = peel(plan)? else { return Ok(None) };
-        let calls = |total: &Expr, names: &[&str]| matches!(total.clone().unalias(), Expr::AggregateFunction(call) if names.contains(&crate::aggregates::name_of(&call.func)));
-        let is_known = |total| calls(total, &["count"]) || calls(total, &NULL_IF_EMPTY);
-        if !node.group_expr.is_empty() || !node.aggr_expr.iter().all(is_known) {
-            return Ok(None);
-        }
-        let Some(mut totals) = self.join_groups(outer, &node.input, node.aggr_expr.clone())? else {
+        let defaults = node.aggr_expr.iter().map(|total| for_no_rows(total, node.input.schema()));
+        let (true, Some(defaults)) = (node.group_expr.is_empty(), defaults.collect::<Option<Vec<_>>>())
+        else {
             return Ok(None);
         };
-        for (total, _) in totals.iter_mut().zip(&node.aggr_expr).filter(|(_, call)| calls(call, &["count"])) {
-            *total = when(total.clone().is_null(), lit(0_i64)).otherwise(total.clone())?;
+        let Some((is_found, mut totals)) = self.join_groups(outer, &node.input, node.aggr_expr.clone())?
+        else {
+            return Ok(None);
+        };
+        for (total, default) in totals.iter_mut().zip(defaults).filter(|(_, default)| !default.is_null()) {
+            *total = when(is_found.clone(), total.clone()).otherwise(lit(default))?;
         }
         let value = |value| localized(substitute(value, &node.schema, &totals)?, outer.schema());
         values.into_iter().map(value).collect::<Result<_>>().map(Some)
     }
 
-    /// Joins aggregates of a subquery's rows to `outer`, and returns their columns. They are NULL for no rows.
+    /// Joins aggregates of a subquery's rows to `outer`. Returns whether there are such rows, and their columns.
     fn join_groups(
         &mut self,
         outer: &mut LogicalPlan,
         plan: &LogicalPlan,
         totals: Vec<Expr>,
-    ) -> Result<Option<Vec<Expr>>> {
+    ) -> Result<Option<(Expr, Vec<Expr>)>> {
         let Some(split) = Split::of(plan, outer).filter(|_| cannot_fail(plan)) else { return Ok(None) };
         let keys = split.keys(outer);
         let is_bound = |total: &Expr| total.contains_outer() || may_fail(total);
@@ -245,11 +253,12 @@ impl Lowering {
         let width = split.rows.schema().fields().len();
         let keyed = project(split.rows.clone(), [columns(split.rows.schema()), groups].concat())?;
         let groups = columns(keyed.schema()).split_off(width);
+        let is_found = groups[0].clone().is_not_null();
         let totals = totals.into_iter().map(|total| total.unalias().alias(self.name())).collect();
         let grouped = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(keyed), groups, totals)?);
         let totals = columns(grouped.schema()).split_off(on.len());
         *outer = join(std::mem::take(outer), grouped, JoinType::Left, on)?;
-        Ok(Some(totals))
+        Ok(Some((is_found, totals)))
     }
 }
 
@@ -264,4 +273,15 @@ fn is_one_row(rows: Expr) -> Expr {
     create_udf("at_most_one", vec![DataType::Int64], DataType::Int64, Volatility::Immutable, Arc::new(check))
         .call(vec![rows])
         .is_not_null()
+}
+
+/// The result of an aggregate for no rows.
+fn for_no_rows(total: &Expr, input: &DFSchema) -> Option<ScalarValue> {
+    let Expr::AggregateFunction(call) = total.clone().unalias() else { return None };
+    let physical =
+        |argument| create_physical_expr(argument, input, &ExecutionProps::new(), &Default::default()).ok();
+    let arguments = call.params.args.iter().map(physical).collect::<Option<_>>()?;
+    let builder =
+        AggregateExprBuilder::new(call.func, arguments).schema(Arc::clone(input.inner())).alias("total");
+    builder.build().ok()?.create_accumulator().ok()?.evaluate().ok()
 }

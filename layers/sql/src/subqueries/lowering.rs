@@ -80,6 +80,9 @@ impl Lowering {
             if let Some(joined) = super::joins::semi_join(&input, &condition)? {
                 return Ok(joined);
             }
+            if let Some((joined, checks)) = super::joins::anti_join(&input, &condition)? {
+                return self.filter(joined, checks);
+            }
             let condition = self.lift(&mut input, condition)?;
             filter(input, [condition])
         })
