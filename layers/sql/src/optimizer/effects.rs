@@ -13,7 +13,7 @@ use ebla_pgtypes::{Coercion, coercion};
 
 /// Functions and operators that accept all arguments, unless their result overflows.
 const TOTAL: &str = "+ - * || ~~ !~~ ~~* !~~* = <> < <= > >= -> ->> abs add coalesce get_field length lower \
-    multiply row_key subtract upper";
+    multiply row_key subtract summand upper";
 
 /// Whether an expression can fail for another reason than an overflow.
 pub(crate) fn may_fail(expr: &Expr) -> bool {

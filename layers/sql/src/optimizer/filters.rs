@@ -9,8 +9,8 @@ use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{DFSchema, DFSchemaRef, HashSet, Result};
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, EmptyRelation, Expr, LogicalPlan, MaterializedCtePlan, TableProviderFilterPushDown,
-    TableScan, cast, lit,
+    Distinct, EmptyRelation, Expr, LogicalPlan, MaterializedCtePlan, TableProviderFilterPushDown, TableScan,
+    lit,
 };
 use std::sync::Arc;
 
@@ -25,14 +25,6 @@ pub(super) fn push(plan: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPl
         }
         LogicalPlan::Join(node) => super::joins::push(node, conditions),
         LogicalPlan::TableScan(node) if node.fetch.is_none() => scan(node, conditions),
-        LogicalPlan::Distinct(Distinct::All(input)) if input.schema().fields().is_empty() => push(
-            datafusion::logical_expr::LogicalPlanBuilder::from(input).limit(0, Some(1))?.build()?,
-            conditions,
-        ),
-        LogicalPlan::Distinct(Distinct::All(input)) => {
-            let groups = columns(input.schema());
-            push(LogicalPlan::Aggregate(Aggregate::try_new(input, groups, Vec::new())?), conditions)
-        }
         node => {
             let (mut kept, mut moved) = (Vec::new(), vec![Vec::new(); node.inputs().len()]);
             for condition in conditions {
@@ -43,7 +35,7 @@ pub(super) fn push(plan: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPl
             }
             let mut moved = moved.into_iter();
             let visit = |input| push(input, moved.next().unwrap_or_default()).map(Transformed::yes);
-            settle(with_all_groups(node.map_children(visit)?.data)?, kept)
+            settle(node.map_children(visit)?.data, kept)
         }
     }
 }
@@ -65,7 +57,8 @@ fn on_inputs(node: &LogicalPlan, condition: &Expr) -> Option<Vec<Option<Expr>>> 
             groups if reads_only(columns(&node.schema).get(..groups.len())?) => Some(vec![Some(inlined(groups)?)]),
             _ => None,
         },
-        LogicalPlan::Sort(node) => same_if(node.fetch.is_none()),
+        LogicalPlan::Distinct(Distinct::All(_)) => same_if(true),
+LogicalPlan::Sort(node) => same_if(node.fetch.is_none()),
         LogicalPlan::Window(node) => same_if(node.window_expr.iter().all(|call| {
             matches!(call.clone().unalias(), Expr::WindowFunction(call) if reads_only(&call.params.partition_by))
         })),
@@ -87,25 +80,6 @@ fn inlined(condition: &Expr, schema: &DFSchema, values: &[Expr]) -> Option<Expr>
     substitute(condition.clone(), schema, values)
         .ok()
         .filter(|result| !result.is_volatile() && is_small(result))
-}
-
-/// DataFusion drops a group key that seems to depend on the others, and it derives wrong dependencies from nested
-/// aggregates. It leaves a key alone that is cast to its own type.
-fn with_all_groups(node: LogicalPlan) -> Result<LogicalPlan> {
-    let has_groups = |it: &LogicalPlan| matches!(it, LogicalPlan::Aggregate(it) if !it.group_expr.is_empty());
-    match node {
-        LogicalPlan::Aggregate(node)
-            if node.group_expr.len() > 1 && super::trees::any_node(&node.input, has_groups) =>
-        {
-            let groups =
-                node.group_expr.into_iter().zip(node.schema.iter()).map(|(group, (table, field))| {
-                    cast(group.unalias(), field.data_type().clone())
-                        .alias_qualified(table.cloned(), field.name())
-                });
-            Aggregate::try_new(node.input, groups.collect(), node.aggr_expr).map(LogicalPlan::Aggregate)
-        }
-        other => Ok(other),
-    }
 }
 
 /// Simplifies conditions, and puts those first that cannot fail.

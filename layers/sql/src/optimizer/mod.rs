@@ -5,6 +5,7 @@
 //! | `filters.rs`, `joins.rs` | moves conditions towards the scans; through joins |
 //! | `join_order.rs`, `estimates.rs` | the order and the sides of joins; the sizes of plans |
 //! | `simplify.rs`, `effects.rs` | simplifies conditions; keeps errors out of operands that are not reached |
+//! | `groups.rs` | `DISTINCT` and aggregates |
 //! | `sequence.rs` | keeps the order of subqueries and of `UNION ALL` |
 //! | `trees.rs` | searches, rewrites and builds plans |
 //!
@@ -22,6 +23,7 @@
 pub(crate) mod effects;
 mod estimates;
 mod filters;
+mod groups;
 mod join_order;
 mod joins;
 mod sequence;
@@ -42,8 +44,8 @@ use trees::{any_node, project};
 pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     vec![
         Arc::new(logical::simplify_expressions::SimplifyExpressions::new()),
-        Arc::new(Rule("distinct_on", distinct_on)),
         Arc::new(Rule("place_conditions", |plan, _| filters::push(plan, Vec::new()))),
+        Arc::new(Rule("rewrite_groups", |plan, _| plan.transform_up(groups::rewrite).data())),
         Arc::new(logical::eliminate_limit::EliminateLimit::new()),
         Arc::new(logical::propagate_empty_relation::PropagateEmptyRelation::new()),
         // A second run would add `=` to keys that match NULL with NULL.
@@ -95,16 +97,6 @@ impl OptimizerRule for Rule {
 /// Whether a subplan runs for each outer row.
 fn repeats(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| Node::of(node).is_some_and(Node::repeats))
-}
-
-fn distinct_on(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
-    let rule = logical::replace_distinct_aggregate::ReplaceDistinctWithAggregate::new();
-    let is_on =
-        |node: &LogicalPlan| matches!(node, LogicalPlan::Distinct(datafusion::logical_expr::Distinct::On(_)));
-    plan.transform_up(
-        |node| if is_on(&node) { rule.rewrite(node, config) } else { Ok(Transformed::no(node)) },
-    )
-    .data()
 }
 
 /// A subquery is not evaluated for rows beyond the limit.

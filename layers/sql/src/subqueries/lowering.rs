@@ -155,7 +155,7 @@ impl Lowering {
         let matched = self.nested_loop(left.clone(), right.clone(), JoinType::Left, on)?;
         let rest = self.nested_loop(right, left.clone(), JoinType::LeftAnti, on)?;
         let rest = project(join(left, rest, JoinType::Right, [lit(false)])?, output.clone())?;
-        union(vec![project(matched, output)?, rest])
+        self.union(vec![project(matched, output)?, rest])
     }
 
     fn lateral(&mut self, mut left: LogicalPlan, right: LogicalPlan, is_outer: bool) -> Result<LogicalPlan> {
@@ -173,7 +173,21 @@ impl Lowering {
     /// DataFusion evaluates `VALUES` while it plans, so each row becomes a query.
     fn values(&mut self, Values { schema, values }: Values) -> Result<LogicalPlan> {
         let rows = values.into_iter().map(|row| self.unary(project(one_row(), named(row, &schema))?));
-        union(rows.collect::<Result<_>>()?)
+        let rows = rows.collect::<Result<_>>()?;
+        self.union(rows)
+    }
+
+    /// `UNION ALL` of plans with the same columns. Those of a union have no table, so they need other names.
+    fn union(&mut self, mut inputs: Vec<LogicalPlan>) -> Result<LogicalPlan> {
+        if inputs.len() == 1 {
+            return Ok(inputs.remove(0));
+        }
+        let schema = Arc::clone(inputs[0].schema());
+        let renamed: Vec<_> = columns(&schema).into_iter().map(|column| column.alias(self.name())).collect();
+        let inputs = inputs.into_iter().map(|input| project(input, renamed.clone()).map(Arc::new));
+        let union = Union::try_new_with_loose_types(inputs.collect::<Result<_>>()?)?;
+        let output = named(columns(&union.schema), &schema);
+        project(LogicalPlan::Union(union), output)
     }
 
     fn limit(&mut self, Limit { skip, fetch, input }: Limit) -> Result<LogicalPlan> {
@@ -189,14 +203,4 @@ impl Lowering {
 fn named(exprs: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     let pairs = exprs.into_iter().zip(schema.columns());
     pairs.map(|(expr, column)| expr.unalias().alias_qualified(column.relation, column.name)).collect()
-}
-
-/// `UNION ALL` of plans with the same columns.
-fn union(mut inputs: Vec<LogicalPlan>) -> Result<LogicalPlan> {
-    if inputs.len() == 1 {
-        return Ok(inputs.remove(0));
-    }
-    let union = Union::try_new_with_loose_types(inputs.into_iter().map(Arc::new).collect())?;
-    let output = named(columns(&union.schema), union.inputs[0].schema());
-    project(LogicalPlan::Union(union), output)
 }
