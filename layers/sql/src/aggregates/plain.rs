@@ -68,6 +68,16 @@ pub(super) fn guarded(value: Expr, filter: Option<&Expr>) -> Result<Expr> {
     }
 }
 
+/// A product of decimals that is too long for a `Decimal`, computed in 256 bits instead of as text.
+fn wide_product(value: &Expr) -> Option<Expr> {
+    let (Routine { action: Action::Call(operator), types, .. }, factors) = Routine::of(value)? else {
+        return None;
+    };
+    let (kernel, types) = (&FUNCTIONS["wide_product"], Vec::from_iter(types.iter().map(data_type)));
+    (operator.signature.name == "*" && kernel.return_type(&types).is_ok())
+        .then(|| kernel.call(factors.to_vec()))
+}
+
 /// A call with at least one argument.
 struct Plain<'a> {
     typer: &'a Typer,
@@ -133,8 +143,12 @@ impl Plain<'_> {
             {
                 return self.exact_sum(value).map(Some);
             }
+            ("sum", Type::Numeric) if !is_distinct && let Some(product) = wide_product(&value.expr) => {
+                let sum = self.native(sum_udaf(), product, false);
+                return Ok(Some(Typed::new(cast(sum, DataType::Utf8), Type::Numeric)));
+            }
             ("count", _) if is_distinct => (key()?, true),
-            ("count", _) => (value.expr.clone(), false),
+            ("count", _) => (wide_product(&value.expr).unwrap_or_else(|| value.expr.clone()), false),
             ("min" | "max", _) if !is_float && key()? == value.expr => (value.expr.clone(), false),
             ("bool_and" | "bool_or", _) if is_grouped => (value.expr.clone(), false),
             ("array_agg", Type::Array(_)) => return Ok(None),

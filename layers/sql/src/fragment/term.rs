@@ -27,7 +27,7 @@ const OPERATORS: [Operator; 12] = [
 
 const CALLABLE: &str = "abs add array_element array_has array_length cardinality ceil character_length date_bin date_part \
     date_trunc divide ends_with floor get_field greatest json_get json_get_text left lower mod multiply negate nullif octet_length right \
-    round round_to_even split_part starts_with strpos substr subtract summand to_bigint upper";
+    round round_to_even split_part starts_with strpos substr subtract summand to_bigint upper wide_product";
 
 /// Longer names of types are nested, and their parser is recursive.
 const TYPE_BYTES_MAX: usize = 64;

@@ -21,6 +21,9 @@ const SCALE: u8 = 16;
 /// A sum of 10^12 numbers with more digits than this could leave 128 bits, so it gets 256.
 const SUMMAND_DIGITS_MAX: u8 = 26;
 
+/// The same bound for 256 bits.
+const WIDE_SUMMAND_DIGITS_MAX: u8 = 64;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
     Add,
@@ -30,7 +33,7 @@ enum Operation {
     Modulo,
 }
 
-pub(super) fn functions() -> [Function; 9] {
+pub(super) fn functions() -> [Function; 10] {
     use Operation::{Add, Divide, Modulo, Multiply, Subtract};
     [
         Function::new("add", 2, |args| Add.returns(args), |args, to| Add.run(args, to)),
@@ -52,6 +55,7 @@ pub(super) fn functions() -> [Function; 9] {
             ))
         }),
         Function::new("summand", 1, summand, widen),
+        Function::new("wide_product", 2, wide_product_type, wide_product),
         Function::new(
             "to_bigint",
             1,
@@ -74,6 +78,24 @@ fn summand(args: &[Type]) -> Result<Type> {
             return Err(bad_query("42883", format!("sum and avg take numbers, not {other}: add a cast")));
         }
     })
+}
+
+/// The type of a summand that is a product of decimals with more digits than a `Decimal` has.
+fn wide_product_type(args: &[Type]) -> Result<Type> {
+    match args {
+        [Type::Decimal(a, a_scale), Type::Decimal(b, b_scale)]
+            if (DIGITS_MAX + 1..=WIDE_SUMMAND_DIGITS_MAX).contains(&(a + b)) =>
+        {
+            Ok(Type::Decimal(a + b, a_scale + b_scale))
+        }
+        _ => Err(crate::error::unsupported("a wide product of these types")),
+    }
+}
+
+fn wide_product(args: &[ArrayRef], to: &DataType) -> Result<ArrayRef> {
+    let multiply = |a, b| i256::from_i128(a).wrapping_mul(i256::from_i128(b));
+    let products = binary::<_, _, _, Decimal256Type>(&units(&args[0])?.0, &units(&args[1])?.0, multiply)?;
+    Ok(Arc::new(products.with_data_type(to.clone())))
 }
 
 /// A cast without the checks that a wider type does not need.
