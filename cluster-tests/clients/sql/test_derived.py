@@ -124,6 +124,37 @@ class Definitions(unittest.TestCase):
             with self.assertRaises(errors.FeatureNotSupported):
                 self.db.execute(f"CREATE MATERIALIZED VIEW refused AS SELECT count(*) FROM {source}")
 
+    def test_a_view_of_numerics_floats_and_intervals_equals_its_query(self):
+        self.create("mixed", "id int PRIMARY KEY, g numeric, f float8, d decimal(38,2), span interval")
+        query = """SELECT g, sign(f) AS s, sum(d) AS wide, sum(d / 3) AS thirds, avg(f::numeric) AS mean,
+            max(d / 7) AS top, min(f) AS low, sum(span) AS spans, max(span) AS longest FROM mixed GROUP BY 1, 2"""
+        self.db.execute(f"CREATE MATERIALIZED VIEW mixes AS {query}")
+        for change in (
+            "INSERT INTO mixed VALUES (1, 1.50, 1e300, 9e35, '1 mon'), (2, 1.50, 1e-300, 9e35, '31 days')",
+            "INSERT INTO mixed VALUES (3, 1.50, 0.5, -0.01, '-1 hour'), (4, NULL, 'NaN', NULL, NULL)",
+            "UPDATE mixed SET f = 'Infinity' WHERE id = 1",
+            "DELETE FROM mixed WHERE id < 3",
+        ):
+            self.db.execute(change)
+            self.assertCountEqual(self.ebla.rows("SELECT * FROM mixes", "--fresh"), self.ebla.rows(query))
+        self.ebla.ebla("feed", "verify", "mixes")
+
+    def test_a_view_does_not_depend_on_a_session(self):
+        self.create("zoned", "at timestamptz")
+        self.db.execute("INSERT INTO zoned VALUES ('2020-01-01 23:00Z')")
+        query = "SELECT at::date::text, count(*) FROM zoned WHERE at < '2020-01-02' GROUP BY 1 HAVING max(at) < now()"
+        self.db.execute(f"CREATE MATERIALIZED VIEW days AS {query}")
+        self.db.execute("SET TIME ZONE 'Asia/Tokyo'")
+        self.assertEqual(self.db.execute("SELECT * FROM days").fetchall(), [("2020-01-01", 1)])
+        self.db.execute("CREATE MATERIALIZED VIEW latest AS SELECT max(at) FROM zoned WHERE at > '2020-01-01 00:00Z'")
+        for clause, error in (
+            ("GROUP BY at::date", errors.FeatureNotSupported),
+            ("WHERE at < '2020-01-02'", errors.FeatureNotSupported),
+            ("WHERE at < now()", errors.InvalidObjectDefinition),
+        ):
+            with self.assertRaises(error):
+                self.db.execute(f"CREATE MATERIALIZED VIEW refused AS SELECT count(*) FROM zoned {clause}")
+
     def test_a_change_of_the_plans_of_views_raises_their_revision(self):
         """If the hash changes, raise REVISION in layers/sql/src/derived. Views of 0.3.0 have no hash to compare."""
         self.create("stamped", "n int, t text, d decimal(6,2), day date, at timestamp")

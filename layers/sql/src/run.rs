@@ -80,7 +80,12 @@ impl Run {
     }
 
     /// Plans the stored query of a feed. Its table may have been restored under another name.
-    pub(crate) fn plan_on(&self, table: &Arc<Table>, query: Query) -> Result<Planned> {
+    pub(crate) fn plan_on(
+        &self,
+        table: &Arc<Table>,
+        query: Query,
+        context: &Arc<ebla_pgtypes::Context>,
+    ) -> Result<Planned> {
         let relations = references(&query)?
             .iter()
             .map(|name| (name.table().to_owned(), Ok(Relation::Table(Arc::clone(table)))))
@@ -88,7 +93,7 @@ impl Run {
         bind(
             &Self { relations, ..Self::of(&self.engine, Arc::clone(&self.reading)) },
             &query,
-            Purpose::Stored,
+            Purpose::Stored(context),
         )
     }
 

@@ -1,7 +1,8 @@
 //! A table as SQL sees it.
 
 use crate::arrays::Row;
-use crate::derived::materialized::{Stamp, Total};
+use crate::derived::materialized::Stamp;
+use crate::derived::totals::Total;
 use crate::error::Result;
 use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use ebla_client::{Shape, v1};

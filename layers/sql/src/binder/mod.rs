@@ -49,10 +49,11 @@ use crate::typed::{Typed, Typer};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
 use datafusion::sql::sqlparser::ast::{Query, SetExpr};
-use ebla_pgtypes::Volatility;
+use ebla_pgtypes::{Context, Volatility};
 use ebla_schema::{Column, Type};
 use scope::{Allows, Level, Scope};
 use std::collections::HashSet;
+use std::sync::Arc;
 
 /// A bound query. It has not been through DataFusion's analyzer.
 pub(crate) struct Planned {
@@ -69,8 +70,8 @@ pub(crate) struct Planned {
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose<'a> {
     Result,
-    /// The query of a feed, which an earlier release may have accepted.
-    Stored,
+    /// The query of a feed, which an earlier release may have accepted. It has a context of its own.
+    Stored(&'a Arc<Context>),
     /// They fill the first of these columns.
     Insert(&'a [Column]),
     /// Each stands for one written row. Its last values are assigned to these columns.
@@ -80,7 +81,8 @@ pub(crate) enum Purpose<'a> {
 /// Binds a query whose tables `run` has found.
 pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
     growth::check(query)?;
-    let typer = Typer::new(run.context(), run.parameters.types.clone());
+    let context = if let Purpose::Stored(context) = purpose { Arc::clone(context) } else { run.context() };
+    let typer = Typer::new(context, run.parameters.types.clone());
     let mut binder = Binder {
         run,
         typer: &typer,
@@ -88,7 +90,7 @@ pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Pla
         common_tables: Vec::new(),
         mentioned: references::identifiers(query),
         qualifiers: HashSet::new(),
-        is_stored: matches!(purpose, Purpose::Stored),
+        is_stored: matches!(purpose, Purpose::Stored(_)),
         counts: Counts::default(),
     };
     let rows = binder.statement(query, purpose)?;
@@ -211,7 +213,7 @@ struct Counts {
 impl Binder<'_> {
     fn statement(&mut self, query: &Query, purpose: Purpose<'_>) -> Result<Rows> {
         let (mut rows, columns) = match (purpose, &*query.body) {
-            (Purpose::Result | Purpose::Stored, _) => return self.query(query),
+            (Purpose::Result | Purpose::Stored(_), _) => return self.query(query),
             (Purpose::Change(columns), SetExpr::Select(select)) => {
                 (self.select(select, &[], Allows::Scalars)?, columns)
             }

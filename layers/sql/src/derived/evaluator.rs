@@ -7,6 +7,7 @@ use crate::fragment::layout::HIDDEN;
 use crate::limits::BATCH_ROWS;
 use crate::run::Run;
 use crate::table::Table;
+use crate::typed::routine::{Action, Routine};
 use datafusion::arrow::array::{AsArray as _, BooleanArray};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::common::DFSchema;
@@ -139,8 +140,18 @@ fn check_repeatable(expr: &Expr) -> Result<()> {
     let is_subquery =
         |expr: &Expr| Ok(matches!(expr, Expr::Exists(_) | Expr::InSubquery(_) | Expr::ScalarSubquery(_)));
     refuse_if(expr.exists(is_subquery)?, "a subquery in a materialized view or a migration")?;
-    if expr.exists(|expr| Ok(matches!(expr, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable)))? {
-        return Err(bad_query("42P17", "the result must depend on the row alone: leave out functions such as now() and random()"));
+    let varies = |expr: &Expr| match (Routine::of(expr), expr) {
+        (Some((Routine { action: Action::Call(function), .. }, _)), _) => {
+            function.volatility != ebla_pgtypes::Volatility::Immutable
+        }
+        (_, Expr::ScalarFunction(call)) => call.func.signature().volatility != Volatility::Immutable,
+        _ => false,
+    };
+    if expr.exists(|expr| Ok(varies(expr)))? {
+        return Err(bad_query(
+            "42P17",
+            "the result must depend on the row alone: leave out functions such as now() and random()",
+        ));
     }
     Ok(())
 }

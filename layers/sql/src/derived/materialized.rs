@@ -3,34 +3,43 @@
 //!
 //! The query is planned on the columns that it had at its creation, so later columns cannot change its meaning. Each
 //! generation records the [`Stamp`] of its plan. A planner that arrives at another one neither reads nor continues it.
+//! Feeds and readers plan it with the default settings, such as the time zone UTC.
 
 use super::REVISION;
 use super::evaluator::Evaluator;
-use crate::arrays::{Row, kind_of};
+use super::portable::is_portable;
+use super::totals::{Total, contribution};
+use crate::arrays::kind_of;
 use crate::binder::Planned;
-use crate::error::{Result, overflow, refuse_if, unsupported};
+use crate::error::{Result, refuse_if, unsupported};
 use crate::fragment::layout::HIDDEN;
+use crate::fragment::may_read_style;
 use crate::read::Source;
 use crate::run::Run;
 use crate::table::{Content, Table};
+use crate::typed::routine::{Action, Routine};
+use crate::typed::{Typed, Typer};
 use crate::view::View;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
-use datafusion::logical_expr::{
-    Aggregate, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, ident, lit, when,
-};
+use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, ident};
 use ebla_client::v1;
-use ebla_feed::{Feed, Group, Grouped, Kind, Layout};
-use ebla_schema::{Column, Datum, Decimal, Type};
+use ebla_feed::{Feed, Grouped, Kind, Layout};
+use ebla_pgtypes::{Coercion, Context, Style};
+use ebla_schema::Column;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
+
+/// The revision of release 0.3.0. A view keeps it if that release computes the same groups.
+const PORTABLE: u32 = 1;
 
 /// The settings of its feed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Materialized {
     pub(crate) sql: String,
+    #[serde(alias = "outputs")]
     pub(crate) columns: Vec<Column>,
     /// The columns of the table that it reads, in their order at its creation. Release 0.3.0 stored neither field.
     pub(super) sources: Option<Vec<String>>,
@@ -48,24 +57,10 @@ pub(crate) struct Stamp {
 impl Stamp {
     /// Whether a generation with these settings has such groups. Those of release 0.3.0 have revision 1.
     pub(crate) fn fits(&self, settings: &str) -> bool {
-        super::settings(settings)
-            .is_ok_and(|view: Materialized| view.stamp.map_or(self.revision == 1, |stored| stored == *self))
+        super::settings(settings).is_ok_and(|view: Materialized| {
+            view.stamp.map_or(self.revision == PORTABLE, |stored| stored == *self)
+        })
     }
-}
-
-/// A column of the aggregate, and what a [`Group`] keeps for it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Total {
-    /// One of its values.
-    Key,
-    /// One sum.
-    Count,
-    /// Three sums: the count of values, their upper halves and their lower halves. So none overflows.
-    Sum,
-    /// One minimum.
-    Min,
-    /// One minimum, of inverted bytes.
-    Max,
 }
 
 /// The query, taken apart.
@@ -77,6 +72,7 @@ pub(super) struct Parts {
     totals: Vec<Total>,
     /// What each total takes of a row.
     inputs: Vec<Expr>,
+    revision: u32,
 }
 
 impl Materialized {
@@ -92,15 +88,44 @@ impl Materialized {
         View { sql: self.sql.clone(), columns: self.columns.clone(), ..View::default() }
     }
 
+    /// Its stored form. Release 0.3.0 ignores stamps, so a view that it would misread lacks a field that it needs.
+    pub(super) fn settings(&self) -> serde_json::Value {
+        let mut settings = serde_json::json!(self);
+        if self.stamp.as_ref().is_some_and(|stamp| stamp.revision != PORTABLE)
+            && let Some(columns) = settings.as_object_mut().and_then(|fields| fields.remove("columns"))
+        {
+            settings["outputs"] = columns;
+        }
+        settings
+    }
+
     /// Fixes its meaning. Gives the columns that the schema must keep.
     pub(super) fn bind(&mut self, run: &Run, table: &Arc<Table>) -> Result<Vec<String>> {
-        let parts = self.parts_on(run, table)?;
+        self.check_session(run, table)?;
+        let parts = self.parts_on(run, table, &Arc::default())?;
         parts.evaluator(run, table)?;
         let exprs = parts.filter.iter().chain(&parts.aggregate.group_expr).chain(&parts.aggregate.aggr_expr);
         let used: Vec<_> = exprs.flat_map(Expr::column_refs).map(|column| column.name.clone()).collect();
         self.sources = Some(in_order(table, &used));
         self.stamp = Some(self.parts(run, table, &used)?.stamp());
         Ok(in_order(table, &used))
+    }
+
+    /// Refuses a query that means something else in the session that creates it.
+    fn check_session(&self, run: &Run, table: &Arc<Table>) -> Result<()> {
+        let context = run.context();
+        let mut differs = false;
+        let plan = self.parts_on(run, table, &context)?.plan;
+        if context.style != Style::default() {
+            plan.apply(|node| {
+                differs |= node.expressions().iter().any(|expr| calls(expr, may_read_style));
+                Ok(TreeNodeRecursion::Continue)
+            })?;
+        }
+        refuse_if(
+            differs || plan != self.parts_on(run, table, &without_session(&context))?.plan,
+            "a materialized view that depends on the session (create it after SET TIME ZONE 'UTC', and use AT TIME ZONE)",
+        )
     }
 
     /// `fields` are those of its feed.
@@ -111,15 +136,17 @@ impl Materialized {
             .filter_map(|name| table.columns.iter().find(|column| column.name == name))
             .cloned()
             .collect();
-        match self.parts_on(run, &Arc::new(Table { columns, ..Table::clone(table) })) {
+        let context = without_session(&run.context());
+        match self.parts_on(run, &Arc::new(Table { columns, ..Table::clone(table) }), &context) {
             // The query may name a column that no total reads.
-            Err(_) if self.sources.is_none() => self.parts_on(run, table),
+            Err(_) if self.sources.is_none() => self.parts_on(run, table, &context),
             parts => parts,
         }
     }
 
-    fn parts_on(&self, run: &Run, table: &Arc<Table>) -> Result<Parts> {
-        let Planned { plan, columns, .. } = run.plan_on(table, *self.as_view().query()?)?;
+    fn parts_on(&self, run: &Run, table: &Arc<Table>, context: &Arc<Context>) -> Result<Parts> {
+        let query = self.as_view().query()?;
+        let Planned { plan, columns, .. } = run.plan_on(table, *query.clone(), context)?;
         let (mut lowest, mut leaves) = (None, 0);
         plan.apply_with_subqueries(|node| {
             leaves += usize::from(node.inputs().is_empty());
@@ -134,11 +161,7 @@ impl Materialized {
             LogicalPlan::Filter(filter) => (Some(filter.predicate.clone()), &*filter.input),
             below => (None, below),
         };
-        let LogicalPlan::TableScan(scan) =
-            (if let LogicalPlan::SubqueryAlias(alias) = below { &alias.input } else { below })
-        else {
-            return Err(other());
-        };
+        let LogicalPlan::TableScan(scan) = below else { return Err(other()) };
         refuse_if(
             Source::undecided(scan).is_none(),
             "a materialized view of search(), of another function or of a catalog",
@@ -148,23 +171,26 @@ impl Materialized {
             "ROLLUP or CUBE in a materialized view",
         )?;
         let keys = aggregate.group_expr.iter().map(|key| Ok((Total::Key, key.clone())));
-        let (totals, inputs) = keys.chain(aggregate.aggr_expr.iter().map(total_of)).collect::<Result<_>>()?;
-        Ok(Parts { plan, columns, aggregate, filter, totals, inputs })
+        let calls = aggregate.aggr_expr.iter().zip(&aggregate.schema.fields()[keys.len()..]);
+        let (totals, inputs): (Vec<_>, Vec<_>) = keys
+            .chain(calls.map(|(call, field)| Total::of(call, field.data_type())))
+            .collect::<Result<_>>()?;
+        let revision =
+            if is_portable(&query, &totals, &inputs, filter.as_ref()) { PORTABLE } else { REVISION };
+        Ok(Parts { plan, columns, aggregate, filter, totals, inputs, revision })
     }
 
     /// The plan with which `run` reads the view, and its columns.
     pub(crate) fn plan(run: &Run, feed: Feed) -> Result<(LogicalPlan, Vec<Column>)> {
         let view: Self = super::settings(&feed.spec.settings)?;
         let parts = view.parts(run, &Arc::new(Table::of(Arc::clone(&feed.table))?), &feed.spec.fields)?;
-        let (stamp, Parts { plan, columns: mut results, aggregate, totals, .. }) = (parts.stamp(), parts);
-        let columns = aggregate
-            .schema
-            .fields()
+        let (stamp, Parts { plan, columns: results, aggregate, totals, .. }) = (parts.stamp(), parts);
+        let kinds = totals
             .iter()
-            .enumerate()
-            .map(|(place, field)| Column::new(format!("c{place}"), kind_of(field.data_type())));
-        let table =
-            Table::computed(feed.name(), columns.collect(), Content::Groups(Box::new(feed), totals, stamp));
+            .zip(aggregate.schema.fields())
+            .map(|(total, field)| total.stored_type(field.data_type()));
+        let columns = kinds.enumerate().map(|(place, kind)| Column::new(format!("c{place}"), kind)).collect();
+        let table = Table::computed(feed.name(), columns, Content::Groups(Box::new(feed), totals, stamp));
         let scan = LogicalPlanBuilder::scan(
             "groups",
             provider_as_source(Arc::new(Source::new(Arc::new(table), Arc::clone(&run.reading), false))),
@@ -187,16 +213,28 @@ impl Materialized {
                 .map(Transformed::yes)
         };
         let plan = plan.transform_up(replace)?.data;
-        let names: Vec<_> = plan
-            .schema()
-            .columns()
-            .into_iter()
-            .zip(&view.columns)
-            .map(|(output, column)| Expr::Column(output).alias(&column.name))
-            .collect();
-        results.iter_mut().zip(view.columns).for_each(|(result, stored)| result.name = stored.name);
-        Ok((LogicalPlanBuilder::from(plan).project(names)?.build()?, results))
+        // An earlier release may have given a column another type.
+        let (typer, mut outputs) = (Typer::new(without_session(&run.context()), Vec::new()), Vec::new());
+        for ((output, result), column) in plan.schema().columns().into_iter().zip(results).zip(&view.columns)
+        {
+            let value =
+                typer.cast(Typed::new(output.into(), result.kind), &column.kind, Coercion::Explicit)?;
+            outputs.push(value.expr.alias(&column.name));
+        }
+        Ok((LogicalPlanBuilder::from(plan).project(outputs)?.build()?, view.columns))
     }
+}
+
+/// The time stays, for the part of the query that a reader runs.
+fn without_session(context: &Context) -> Arc<Context> {
+    Arc::new(Context { style: Style::default(), session: None, ..context.clone() })
+}
+
+fn calls(expr: &Expr, is_wanted: fn(&Routine) -> bool) -> bool {
+    let is_call = |routine: &Routine| !matches!(routine.action, Action::Key) && is_wanted(routine);
+    crate::optimizer::trees::contains(expr, |part| {
+        Routine::of(part).is_some_and(|(routine, _)| is_call(routine))
+    })
 }
 
 /// Those of the `names` that the table declares, in its order.
@@ -213,24 +251,22 @@ impl Parts {
             format!("{total:?} {} {}\n", text(input), kind_of(field.data_type()))
         });
         let plan: String = totals.chain(self.filter.iter().map(text)).collect();
-        Stamp { revision: REVISION, plan: format!("{:016x}", xxh3_64(plan.as_bytes())) }
+        Stamp { revision: self.revision, plan: format!("{:016x}", xxh3_64(plan.as_bytes())) }
     }
 
     pub(super) fn sink(self, run: &Run, table: &Table, layout: Arc<Layout>) -> Result<Grouped> {
         let (evaluator, totals) = (self.evaluator(run, table)?, self.totals);
         Ok(Grouped::new(
             layout,
-            evaluator.derive(move |_, values, kinds| Ok(contribution(&totals, &values, kinds))),
+            evaluator.derive(move |_, values, kinds| {
+                contribution(&totals, &values, kinds).map_err(|error| error.message)
+            }),
         ))
     }
 
     fn evaluator(&self, run: &Run, table: &Table) -> Result<Evaluator> {
         let evaluator = Evaluator::new(run, table, self.filter.clone(), self.inputs.clone())?;
-        for (total, kind) in self.totals.iter().zip(&evaluator.kinds) {
-            refuse_if(
-                *total == Total::Sum && *kind == Type::Double,
-                "a materialized sum or avg of doubles, which would drift without a cast to decimal,",
-            )?;
+        for kind in &evaluator.kinds {
             refuse_if(
                 !kind.is_ordered(),
                 &format!("a group or total of type {} in a materialized view", kind.name()),
@@ -238,64 +274,4 @@ impl Parts {
         }
         Ok(evaluator)
     }
-}
-
-fn total_of(call: &Expr) -> Result<(Total, Expr)> {
-    let other = || {
-        unsupported("a materialized aggregate other than count, sum, avg, min and max, or one with DISTINCT,")
-    };
-    let Expr::AggregateFunction(call) = call.clone().unalias_nested().data else { return Err(other()) };
-    let (total, input) = match (call.func.name(), &call.params.args[..], call.params.distinct) {
-        ("count", [value], false) => (Total::Count, when(value.clone().is_not_null(), lit(true)).end()?),
-        ("sum", [value], false) => (Total::Sum, value.clone()),
-        ("min" | "bool_and", [value], _) => (Total::Min, value.clone()),
-        ("max" | "bool_or", [value], _) => (Total::Max, value.clone()),
-        _ => return Err(other()),
-    };
-    Ok((total, call.params.filter.into_iter().try_fold(input, |input, filter| when(*filter, input).end())?))
-}
-
-fn turned(total: Total, bytes: Vec<u8>) -> Vec<u8> {
-    if total == Total::Max { bytes.into_iter().map(|byte| !byte).collect() } else { bytes }
-}
-
-fn contribution(totals: &[Total], values: &Row, kinds: &[Type]) -> Group {
-    let (mut group, halves) =
-        (Group::default(), |number: i128| [1, number >> 64, number & i128::from(u64::MAX)]);
-    for ((total, value), kind) in totals.iter().zip(values).zip(kinds) {
-        match (total, value) {
-            (Total::Key, _) => group.values.push(value.ordered(kind)),
-            (Total::Count, _) => group.sums.push((!value.is_null()).into()),
-            (Total::Sum, Datum::Integer(number)) => group.sums.extend(halves((*number).into())),
-            (Total::Sum, Datum::Decimal(number)) => group.sums.extend(halves(number.0)),
-            (Total::Sum, _) => group.sums.extend([0; 3]),
-            (Total::Min | Total::Max, _) => {
-                group.minimums.push((!value.is_null()).then(|| turned(*total, value.ordered(kind))))
-            }
-        }
-    }
-    group
-}
-
-/// The output of the aggregate for a group. The default group gives that for no rows.
-pub(crate) fn row_of(group: Group, totals: &[Total], columns: &[Column]) -> Result<Row> {
-    let (mut values, mut sums, mut minimums) =
-        (group.values.into_iter(), group.sums.into_iter(), group.minimums.into_iter());
-    let mut sum = || sums.next().unwrap_or(0);
-    let number = |number: i128, kind: &Type| match kind {
-        Type::Decimal(digits, scale) => Decimal(number, *scale).exactly(*digits, *scale).map(Datum::Decimal),
-        _ => number.try_into().ok().map(Datum::Integer),
-    };
-    let value = |(total, Column { kind, .. }): (&Total, &Column)| match total {
-        Total::Key => Some(Datum::from_ordered(&values.next().unwrap_or_default(), kind)),
-        Total::Count => number(sum(), kind),
-        Total::Sum => match [sum(), sum(), sum()] {
-            [0, ..] => Some(Datum::Null),
-            [_, upper, lower] => number(upper.checked_mul(1 << 64)?.checked_add(lower)?, kind),
-        },
-        Total::Min | Total::Max => {
-            Some(Datum::from_ordered(&turned(*total, minimums.next().flatten().unwrap_or_default()), kind))
-        }
-    };
-    totals.iter().zip(columns).map(value).collect::<Option<_>>().ok_or_else(overflow)
 }

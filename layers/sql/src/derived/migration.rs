@@ -374,7 +374,7 @@ impl Migration {
                 ..View::default()
             }
             .query()?;
-            let planned = run.plan_on(source, *query)?;
+            let planned = run.plan_on(source, *query, &run.context())?;
             planned.check_immutable()?;
             let (LogicalPlan::Projection(projection), [LogicalPlan::TableScan(_)]) =
                 (&planned.plan, &planned.plan.inputs()[..])

@@ -5,6 +5,7 @@
 //! | `index.rs`, `materialized.rs`, `migration.rs` | the settings and the function of each kind |
 //! | `evaluator.rs`, `conversion.rs` | computes expressions row by row; encodes a migrated row |
 //! | `lossless.rs`, `rekey.rs`, `left_out.rs` | the values and the keys of migrated rows; the fields that they lose |
+//! | `totals.rs`, `portable.rs` | how a materialized view stores its aggregates; which views release 0.3.0 stores alike |
 //! | `statements.rs` | `CREATE` and `DROP` of indexes and materialized views |
 //! | `opener.rs` | opens the sinks in a worker |
 
@@ -16,8 +17,10 @@ mod lossless;
 pub(crate) mod materialized;
 pub mod migration;
 mod opener;
+mod portable;
 mod rekey;
 pub(crate) mod statements;
+pub(crate) mod totals;
 
 pub use opener::Sinks;
 
@@ -25,7 +28,7 @@ use crate::error::{Result, unsupported};
 
 /// Counts the changes of what expressions compute from a row. Raise it with each such change, and with each change of
 /// the plans of views. Views of a lower revision are then rebuilt, and migrations start again before they finish.
-const REVISION: u32 = 1;
+const REVISION: u32 = 2;
 
 pub(crate) fn settings<T: serde::de::DeserializeOwned>(json: &str) -> Result<T> {
     serde_json::from_str(json).map_err(|_| unsupported("a feed with these settings"))

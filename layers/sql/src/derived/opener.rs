@@ -72,8 +72,12 @@ async fn check_stamp(
     // Release 0.3.0 stopped within a batch if a row was too large, and has written a part of that row.
     let (fits, was_stuck) = (own.fits(&part.settings), view.stamp.is_none() && !part.error.is_empty());
     if (!fits || was_stuck) && feed.spec.generation == part.id.generation {
-        let asked =
-            control::rebuild_with(client, feed.clone(), &Materialized { stamp: Some(own), ..view }).await;
+        let asked = control::rebuild_with(
+            client,
+            feed.clone(),
+            &Materialized { stamp: Some(own), ..view }.settings(),
+        )
+        .await;
         // A view that can continue does not need the masters.
         asked.or_else(|error| if fits { Ok(()) } else { Err(error) })?;
     }

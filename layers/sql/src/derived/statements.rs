@@ -74,7 +74,6 @@ async fn free_name(run: &mut Run, stem: &str) -> Result<String> {
 pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
     refuse_if(create.or_replace || create.temporary, "OR REPLACE or TEMPORARY for a materialized view")?;
     let planned = run.describe(&create.query, Purpose::Result).await?;
-    planned.check_immutable()?;
     let mut view =
         Materialized { sql: create.query.to_string(), columns: planned.columns, sources: None, stamp: None };
     refuse_if(
@@ -87,7 +86,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
     let options = if let CreateTableOptions::With(options) = &create.options { &options[..] } else { &[] };
     check_source(&table, Kind::View, options.iter().map(ToString::to_string))?;
     let fields = view.bind(run, &table)?;
-    let spec = Spec::new(Kind::View, &view, fields);
+    let spec = Spec::new(Kind::View, &view.settings(), fields);
     build(run, &table, &table_name(&create.name)?, spec, create.if_not_exists).await
 }
 

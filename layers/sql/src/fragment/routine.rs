@@ -86,7 +86,7 @@ fn is_portable(kind: &Type) -> bool {
 }
 
 /// The time zone matters for `timestamptz`. The other settings matter where a value meets its text.
-fn may_read_style(routine: &Routine) -> bool {
+pub(crate) fn may_read_style(routine: &Routine) -> bool {
     fn has(kind: &Type, is_wanted: fn(&Type) -> bool) -> bool {
         match kind {
             Type::Array(element) => has(element, is_wanted),

@@ -3,7 +3,8 @@
 use super::ranges::seeks;
 use super::{Scan, scan_of};
 use crate::arrays::Row;
-use crate::derived::materialized::{Stamp, Total, row_of};
+use crate::derived::materialized::Stamp;
+use crate::derived::totals::{Total, row_of};
 use crate::error::{Failure, Result, failure};
 use crate::limits::BATCH_ROWS;
 use crate::settings::FRESH;
