@@ -115,7 +115,7 @@ impl Lookup {
         };
         let mut key = pattern.prefix.clone();
         for (part, index) in pattern.columns.iter().zip(&self.key) {
-            let kind = Some(&part.column.kind).filter(|kind| **kind != Type::Bytea)?;
+            let kind = &part.column.kind;
             let value = value(*index, kind)?;
             // A cast would round a number to the scale of the column.
             key += &match kind {

@@ -15,6 +15,8 @@ use std::sync::Arc;
 /// A column of the new schema that an item of the `SELECT` fills.
 pub(super) struct Computed {
     pub place: usize,
+    /// The type of the item.
+    pub kind: Type,
     /// The old columns that the item reads.
     pub reads: Vec<String>,
     /// The old column, if the item is nothing else.
@@ -71,8 +73,8 @@ impl Conversion {
         Self { old, new, computed, kept, times, rekey }
     }
 
-    /// `values` and `kinds` are those of the items of the `SELECT`.
-    pub(super) fn entry(&self, row: &v1::Row, values: Row, kinds: &[Type]) -> Result<Entry, String> {
+    /// `values` are those of the items of the `SELECT`.
+    pub(super) fn entry(&self, row: &v1::Row, values: Row) -> Result<Entry, String> {
         let mut draft = Draft {
             members: Vec::new(),
             columns: vec![Datum::Null; self.new.fields().len()],
@@ -83,7 +85,7 @@ impl Conversion {
         // A field that does not fit would be lost as a NULL.
         misfit.map_or(Ok(()), |misfit| Err(misfit.to_string()))?;
         self.keep(row, &old, &mut draft)?;
-        for ((value, from), Computed { place, .. }) in values.into_iter().zip(kinds).zip(&self.computed) {
+        for (value, Computed { place, kind: from, .. }) in values.into_iter().zip(&self.computed) {
             let column = &self.new.fields()[*place];
             draft.columns[*place] =
                 assigned(&value, from, column).map_err(|why| format!("{}: {why}", column.name))?;

@@ -28,8 +28,11 @@ impl Index {
 
     pub(super) fn sink(&self, run: &Run, table: &Table, layout: Arc<Layout>) -> Result<Mapped> {
         let keys = Arc::clone(&layout);
-        let derive = self.evaluator(run, table)?.derive(move |row, values, kinds| {
-            let values: Vec<_> = values.iter().zip(kinds).map(|(value, kind)| value.ordered(kind)).collect();
+        let columns =
+            self.columns.iter().filter_map(|name| table.columns.iter().find(|column| column.name == *name));
+        let kinds: Vec<_> = columns.map(|column| column.kind.clone()).collect();
+        let derive = self.evaluator(run, table)?.derive(move |row, values, _| {
+            let values: Vec<_> = values.iter().zip(&kinds).map(|(value, kind)| value.ordered(kind)).collect();
             Ok((keys.entry(&values, &row.key), row.key.clone()))
         });
         Ok(Mapped::index(&layout, derive))

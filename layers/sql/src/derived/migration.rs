@@ -388,17 +388,23 @@ impl Migration {
                         format!("the new schema has no column {:?}: name each item with AS", column.name),
                     )
                 };
-                exprs
-                    .insert(schema.fields().place(&column.name).ok_or_else(unknown)?, expr.clone().unalias());
+                exprs.insert(
+                    schema.fields().place(&column.name).ok_or_else(unknown)?,
+                    (expr.clone().unalias(), column.kind.clone()),
+                );
             }
         }
-        let computed = |(place, expr): (&usize, &Expr)| Computed {
+        let computed = |(place, (expr, kind)): (&usize, &(Expr, Type))| Computed {
+            kind: kind.clone(),
             place: *place,
             reads: expr.column_refs().iter().map(|column| column.name.clone()).collect(),
             renames: expr.try_as_col().map(|column| column.name.clone()),
         };
         let computed = exprs.iter().map(computed).collect();
-        Ok((Evaluator::new(run, source, None, exprs.into_values().collect())?, computed))
+        Ok((
+            Evaluator::new(run, source, None, exprs.into_values().map(|(expr, _)| expr).collect())?,
+            computed,
+        ))
     }
 
     /// A rebuild empties the target. This makes a [`finish`] fail that has waited for the old generation.
@@ -427,7 +433,7 @@ impl Migration {
         let (evaluator, computed) = self.evaluator(run, source, &new)?;
         let rekey = Rekey::new(old.as_deref(), &new, &computed).filter(|_| self.rekeys);
         let conversion = Conversion::new(old, new, computed, rekey);
-        let derive = evaluator.derive(move |row, values, kinds| conversion.entry(row, values, kinds));
+        let derive = evaluator.derive(move |row, values, _| conversion.entry(row, values));
         Ok(Mapped::copy(layout, self.target, derive))
     }
 }
