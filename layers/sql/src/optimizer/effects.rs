@@ -6,9 +6,9 @@
 use super::trees::{contains, rewrite_exprs, size};
 use crate::limits::COPIED_NODES_MAX;
 use crate::typed::routine::{Action, Routine};
-use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit, when};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, binary_expr, case, lit, when};
 use ebla_pgtypes::{Coercion, coercion};
 
 /// Functions and operators that accept all arguments, unless their result overflows.
@@ -49,7 +49,13 @@ pub(super) fn short_circuit(node: LogicalPlan) -> Result<Transformed<LogicalPlan
 
 /// An expression that is true for the same rows, and evaluates only the operands that it needs.
 pub(crate) fn lazy_condition(expr: Expr) -> Result<Expr> {
-    test(expr, true)
+    match (is_eager(&expr), expr) {
+        (true, Expr::BinaryExpr(BinaryExpr { left, op, right })) => {
+            let (left, right) = (lazy_condition(*left)?, lazy_condition(*right)?);
+            if op == Operator::And { when(left, right).end() } else { when(left, lit(true)).otherwise(right) }
+        }
+        (_, expr) => lazy_value(expr),
+    }
 }
 
 /// The same for an expression whose value counts.
@@ -73,31 +79,21 @@ fn value(expr: Expr) -> Result<Transformed<Expr>> {
             case.else_expr = case.else_expr.map(|rest| lazy_value(*rest).map(Box::new)).transpose()?;
             Ok(Transformed::yes(Expr::Case(case)))
         }
-        _ if is_eager(&expr) && !expr.is_volatile() => {
-            let expr = operands(expr)?.data;
-            if size(&expr) > COPIED_NODES_MAX {
-                return Ok(Transformed::yes(expr));
+        Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right })
+            if has_call(&right) =>
+        {
+            let (left, right) = (lazy_value(*left)?, lazy_value(*right)?);
+            if size(&right) > COPIED_NODES_MAX {
+                return Ok(Transformed::yes(binary_expr(left, op, right)));
             }
-            let (is_true, is_false) = (test(expr.clone(), true)?, test(expr, false)?);
-            when(is_true, lit(true)).when(is_false, lit(false)).end().map(Transformed::yes)
+            let (decides, if_null) =
+                (op == Operator::Or, binary_expr(right.clone(), op, lit(ScalarValue::Boolean(None))));
+            case(left)
+                .when(lit(decides), lit(decides))
+                .when(lit(!decides), right)
+                .otherwise(if_null)
+                .map(Transformed::yes)
         }
         _ => expr.map_children(value),
-    }
-}
-
-/// Rewrites what lies below a tree of `AND` and `OR`.
-fn operands(expr: Expr) -> Result<Transformed<Expr>> {
-    if is_eager(&expr) { expr.map_children(operands) } else { value(expr) }
-}
-
-/// An expression that is true where this one has the wanted value, and false or NULL elsewhere.
-fn test(expr: Expr, wanted: bool) -> Result<Expr> {
-    match (is_eager(&expr), expr) {
-        (true, Expr::BinaryExpr(BinaryExpr { left, op, right })) => {
-            let (left, right) = (test(*left, wanted)?, test(*right, wanted)?);
-            let needs_both = (op == Operator::And) == wanted;
-            if needs_both { when(left, right).end() } else { when(left, lit(true)).otherwise(right) }
-        }
-        (_, expr) => lazy_value(expr).map(|expr| if wanted { expr } else { Expr::Not(Box::new(expr)) }),
     }
 }

@@ -22,7 +22,9 @@ pub(super) fn push(mut node: Join, above: Vec<Expr>) -> Result<LogicalPlan> {
 /// An outer join need not add rows that a condition above it drops. One that may fail does not count: in an
 /// inner join it would also see rows that have no partner.
 fn reduced(node: &Join, above: &[Expr]) -> JoinType {
-    let needs = |side: &LogicalPlan| above.iter().any(|it| !may_fail(it) && rejects_nulls(it, side.schema(), &node.schema));
+    let needs = |side: &LogicalPlan| {
+        above.iter().any(|it| !may_fail(it) && rejects_nulls(it, side.schema(), &node.schema))
+    };
     match node.join_type {
         JoinType::Left if needs(&node.right) => JoinType::Inner,
         JoinType::Right if needs(&node.left) => JoinType::Inner,

@@ -6,6 +6,7 @@
 //! | `join_order.rs`, `estimates.rs` | the order and the sides of joins; the sizes of plans |
 //! | `simplify.rs`, `effects.rs` | simplifies conditions; keeps errors out of operands that are not reached |
 //! | `groups.rs` | `DISTINCT` and aggregates |
+//! | `pruning.rs` | limits, and subqueries whose results are not needed |
 //! | `sequence.rs` | keeps the order of subqueries and of `UNION ALL` |
 //! | `trees.rs` | searches, rewrites and builds plans |
 //!
@@ -18,7 +19,7 @@
 //! | `EliminateJoin`, `EliminateDuplicatedExpr`, those for `DISTINCT` | They trust functional dependencies, which are wrong after some aggregates, or know aggregates by name. |
 //! | `EliminateCrossJoin`, `EliminateOuterJoin`, `JoinSelection` | `joins.rs` does their work. |
 //! | `ProjectionPushdown` | It evaluates parts of a join's condition for rows that never reach them. |
-//! | `TopKAggregation`, `LimitPushPastWindows` | They drop rows early, by assumptions about DataFusion's own functions. |
+//! | `TopKAggregation`, `LimitPushPastWindows` | They drop rows early, and are not proven for our aggregates and window functions. |
 
 pub(crate) mod effects;
 mod estimates;
@@ -26,6 +27,7 @@ mod filters;
 mod groups;
 mod join_order;
 mod joins;
+mod pruning;
 mod sequence;
 pub(crate) mod simplify;
 pub(crate) mod trees;
@@ -33,13 +35,13 @@ pub(crate) mod trees;
 pub(crate) use sequence::must_be_serial;
 
 use crate::subqueries::{Node, add_caches};
+use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
-use datafusion::common::{Column, Result};
-use datafusion::logical_expr::{Expr, Limit, LogicalPlan};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::{self as logical, OptimizerConfig, OptimizerRule};
 use datafusion::physical_optimizer::{self as physical, PhysicalOptimizerRule};
 use std::sync::Arc;
-use trees::{any_node, project};
+use trees::any_node;
 
 pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     vec![
@@ -50,9 +52,9 @@ pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         Arc::new(logical::propagate_empty_relation::PropagateEmptyRelation::new()),
         // A second run would add `=` to keys that match NULL with NULL.
         Arc::new(logical::extract_equijoin_predicate::ExtractEquijoinPredicate::new()),
-        Arc::new(Rule("push_limits", push_limits)),
+        Arc::new(Rule("push_limits", pruning::push_limits)),
         Arc::new(logical::optimize_projections::OptimizeProjections::new()),
-        Arc::new(Rule("drop_unused_subqueries", |plan, _| plan.transform_down(drop_unused).data())),
+        Arc::new(Rule("drop_unused_subqueries", |plan, _| plan.transform_down(pruning::drop_unused).data())),
         Arc::new(Rule("share_subexpressions", share_subexpressions)),
         Arc::new(logical::optimize_projections::OptimizeProjections::new()),
     ]
@@ -97,41 +99,6 @@ impl OptimizerRule for Rule {
 /// Whether a subplan runs for each outer row.
 fn repeats(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| Node::of(node).is_some_and(Node::repeats))
-}
-
-/// A subquery is not evaluated for rows beyond the limit.
-fn push_limits(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
-    let push = |node: LogicalPlan| {
-        if let LogicalPlan::Limit(limit) = &node
-            && let Some(apply) = Node::of(&limit.input)
-            && let (Some(_), Some(outer)) = (apply.column(), apply.outer())
-        {
-            let limit = Limit { input: Arc::new(outer.clone()), ..limit.clone() };
-            return apply.with_outer(LogicalPlan::Limit(limit)).map(Transformed::yes);
-        }
-        logical::push_down_limit::PushDownLimit::new().rewrite(node, config)
-    };
-    plan.transform_down(push).data()
-}
-
-/// Nor is it evaluated for a column that nothing reads.
-fn drop_unused(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    fn pruned(plan: &LogicalPlan, mut readers: Vec<Expr>) -> Result<LogicalPlan> {
-        let apply = Node::of(plan)
-            .and_then(|apply| Some((apply, Column::from_name(apply.column()?), apply.outer()?)));
-        let Some((apply, column, outer)) = apply else { return Ok(plan.clone()) };
-        if !readers.iter().any(|expr| expr.column_refs().contains(&column)) {
-            return pruned(outer, readers);
-        }
-        readers.extend(plan.expressions());
-        apply.with_outer(pruned(outer, readers)?)
-    }
-    match node {
-        LogicalPlan::Projection(node) if Node::of(&node.input).is_some() => {
-            project(pruned(&node.input, node.expr.clone())?, node.expr).map(Transformed::yes)
-        }
-        other => Ok(Transformed::no(other)),
-    }
 }
 
 /// In a subplan, the new projections would separate the conditions on parameters from their cache.

@@ -2,7 +2,7 @@
 //!
 //! DataFusion drops a sort that no operator requires, and runs the inputs of a union at the same time.
 
-use super::trees::any_node;
+use super::trees::{any_node, reads_table};
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
@@ -30,9 +30,7 @@ pub(crate) fn must_be_serial(plan: &LogicalPlan) -> bool {
     while let LogicalPlan::Projection(_) | LogicalPlan::Limit(_) | LogicalPlan::SubqueryAlias(_) = top {
         top = top.inputs()[0];
     }
-    super::repeats(plan)
-        || top.inputs().into_iter().any(sorts)
-        || !any_node(plan, |node| matches!(node, LogicalPlan::TableScan(_)))
+    super::repeats(plan) || top.inputs().into_iter().any(sorts) || !reads_table(plan)
 }
 
 /// The steps before and after DataFusion places the sorts of a serial plan.

@@ -18,6 +18,10 @@ pub(crate) fn any_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) 
     matches!(plan.exists(|node| Ok(test(node))), Ok(true))
 }
 
+pub(crate) fn reads_table(plan: &LogicalPlan) -> bool {
+    any_node(plan, |node| matches!(node, LogicalPlan::TableScan(_)))
+}
+
 /// Whether an expression of the node itself passes a test.
 pub(crate) fn has_expr(node: &LogicalPlan, test: impl Fn(&Expr) -> bool) -> bool {
     use TreeNodeRecursion::{Continue, Stop};

@@ -12,7 +12,8 @@ use super::node::{Node, Test};
 use super::parameter::{is_correlated, localized};
 use crate::optimizer::effects::may_fail;
 use crate::optimizer::trees::{
-    any_node, columns, conditions, equality, filter, has_expr, is_on, is_sorted, join, project, substitute,
+    any_node, columns, conditions, equality, filter, has_expr, is_on, is_sorted, join, project, reads_table,
+    substitute,
 };
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::cast::as_int64_array;
@@ -237,7 +238,10 @@ impl Lowering {
         plan: &LogicalPlan,
         totals: Vec<Expr>,
     ) -> Result<Option<(Expr, Vec<Expr>)>> {
-        let Some(split) = Split::of(plan, outer).filter(|_| cannot_fail(plan)) else { return Ok(None) };
+        // The rows of a function or of `VALUES` have an order, which a subplan keeps.
+        let Some(split) = Split::of(plan, outer).filter(|_| cannot_fail(plan) && reads_table(outer)) else {
+            return Ok(None);
+        };
         let keys = split.keys(outer);
         let is_bound = |total: &Expr| total.contains_outer() || may_fail(total);
         if keys.is_empty() || keys.len() < split.on.len() || totals.iter().any(is_bound) {

@@ -1,0 +1,69 @@
+//! Keeps subqueries from running for rows beyond a limit, and for columns that nothing reads.
+
+use super::trees::{is_on, project, size, substitute};
+use crate::limits::COPIED_NODES_MAX;
+use crate::subqueries::Node;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
+use datafusion::common::{Column, Result};
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan, Sort};
+use datafusion::optimizer::push_down_limit::PushDownLimit;
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule as _};
+use std::sync::Arc;
+
+/// Moves limits towards the scans, and below subqueries.
+pub(super) fn push_limits(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
+    let push = |node: LogicalPlan| {
+        if let LogicalPlan::Limit(limit) = &node
+            && let Some(apply) = Node::of(&limit.input)
+            && let (Some(_), Some(outer)) = (apply.column(), apply.outer())
+        {
+            let limit = Limit { input: Arc::new(outer.clone()), ..limit.clone() };
+            return apply.with_outer(LogicalPlan::Limit(limit)).map(Transformed::yes);
+        }
+        PushDownLimit::new().rewrite(node, config)?.transform_data(push_top)
+    };
+    plan.transform_down(push).data()
+}
+
+/// Removes the subqueries whose columns a projection does not read.
+pub(super) fn drop_unused(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    fn pruned(plan: &LogicalPlan, mut readers: Vec<Expr>) -> Result<LogicalPlan> {
+        let apply = Node::of(plan)
+            .and_then(|apply| Some((apply, Column::from_name(apply.column()?), apply.outer()?)));
+        let Some((apply, column, outer)) = apply else { return Ok(plan.clone()) };
+        if !readers.iter().any(|expr| expr.column_refs().contains(&column)) {
+            return pruned(outer, readers);
+        }
+        readers.extend(plan.expressions());
+        apply.with_outer(pruned(outer, readers)?)
+    }
+    match node {
+        LogicalPlan::Projection(node) if Node::of(&node.input).is_some() => {
+            project(pruned(&node.input, node.expr.clone())?, node.expr).map(Transformed::yes)
+        }
+        other => Ok(Transformed::no(other)),
+    }
+}
+
+/// Moves `ORDER BY` with a limit below a subquery that its keys do not need.
+fn push_top(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    fn below(plan: &LogicalPlan, mut sort: Sort) -> Option<LogicalPlan> {
+        if let LogicalPlan::Projection(node) = plan {
+            for key in &mut sort.expr {
+                key.expr = substitute(key.expr.clone(), &node.schema, &node.expr)
+                    .ok()
+                    .filter(|key| !key.is_volatile() && size(key) <= COPIED_NODES_MAX)?;
+            }
+            return project(below(&node.input, sort)?, node.expr.clone()).ok();
+        }
+        let apply = Node::of(plan).filter(|apply| apply.column().is_some() && apply.repeats())?;
+        let outer =
+            apply.outer().filter(|outer| sort.expr.iter().all(|key| is_on(&key.expr, outer.schema())))?;
+        apply.with_outer(LogicalPlan::Sort(Sort { input: Arc::new(outer.clone()), ..sort })).ok()
+    }
+    let moved = match &node {
+        LogicalPlan::Sort(sort) if sort.fetch.is_some() => below(&sort.input, sort.clone()),
+        _ => None,
+    };
+    Ok(moved.map_or(Transformed::no(node), Transformed::yes))
+}
