@@ -44,11 +44,6 @@ pub(crate) fn own_aggregate(function: &AggregateUDF) -> Option<&Aggregate> {
     function.inner().downcast_ref::<Function>().map(|function| &*function.aggregate)
 }
 
-/// The name of any aggregate in SQL.
-pub(crate) fn name_of(function: &AggregateUDF) -> &str {
-    own_aggregate(function).map_or(function.name(), |own| &own.name)
-}
-
 impl AggregateUDFImpl for Function {
     fn name(&self) -> &str {
         &self.name

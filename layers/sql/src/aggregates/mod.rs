@@ -21,7 +21,7 @@ mod over;
 mod partial;
 mod plain;
 
-pub(crate) use function::{name_of, own_aggregate};
+pub(crate) use function::own_aggregate;
 pub(crate) use partial::Partial;
 
 use crate::error::{Result, bad_query, refuse_if};

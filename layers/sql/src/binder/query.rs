@@ -76,6 +76,10 @@ impl Binder<'_> {
         let outer = self.common_tables.len();
         with.iter().try_for_each(|with| self.declare(with))?;
         let mut rows = bind(self)?;
+        // A subquery of the select list may read shared rows too.
+        if self.common_tables[outer..].iter().any(|table| table.is_volatile) {
+            rows = self.project(rows)?;
+        }
         rows.plan =
             self.common_tables.drain(outer..).try_rfold(rows.plan, |plan, table| table.provide(plan))?;
         Ok(rows)

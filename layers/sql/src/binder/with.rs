@@ -28,7 +28,7 @@ pub(super) struct CommonTable {
     /// How many levels and common tables its query sees. A recursive one sees itself.
     levels: usize,
     tables: usize,
-    is_volatile: bool,
+    pub(super) is_volatile: bool,
     state: State,
 }
 
