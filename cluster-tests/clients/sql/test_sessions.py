@@ -187,6 +187,13 @@ def test_binary_values_go_both_ways(both, kind):
             assert ours == theirs, item
 
 
+def test_only_declared_digits_are_described(both):
+    compare(both, ["CREATE TABLE prices (n numeric(6,2))", "INSERT INTO prices VALUES (1)"])
+    for item in "n", "n + 1", "1.5", "sum(n)", "sqrt(n)", "ARRAY[n]":
+        ours, theirs = (binary(db, f"SELECT {item} FROM prices", []) for db in both)
+        assert ours == theirs, item
+
+
 def test_malformed_parameters_fail(both):
     late = b"\x7f" + b"\xff" * 6 + b"\0"
     for oid, data in (25, b"a\0"), (25, b"\xff"), (23, b"12"), (23, b"12345"), (1083, late), (1114, late), (114, b"{"):

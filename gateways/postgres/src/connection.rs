@@ -342,7 +342,7 @@ fn describe_rows(wire: &mut Wire, columns: Option<&[Column]>, formats: &Formats)
             out.put_bytes(0, 6);
             out.put_u32(oid_of(&column.kind));
             out.put_i16(size_of_type(&column.kind));
-            out.put_int(column.modifier.map_or(ebla_sql::modifier(&column.kind), i64::from), 4);
+            out.put_i32(column.modifier.unwrap_or(-1));
             out.put_u16(formats.is_binary(place).into());
         }
     });

@@ -11,7 +11,7 @@ use ebla_proto::v1::feed_service_server::FeedServiceServer;
 use ebla_proto::v1::query_service_server::{QueryService, QueryServiceServer};
 use ebla_proto::v1::search_service_server::SearchServiceServer;
 use ebla_search::SearchService;
-use ebla_sql::{Answer, Engine, Session};
+use ebla_sql::{Answer, Engine, Session, json_forms};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
@@ -74,7 +74,10 @@ impl QueryService for Services {
         let columns = answer
             .columns
             .iter()
-            .map(|column| v1::QueryColumn { name: column.name.clone(), r#type: column.kind.basic().name() })
+            .map(|column| v1::QueryColumn {
+                name: column.name.clone(),
+                r#type: json_forms::type_name(column),
+            })
             .collect();
         // A change has committed by now, and its caller must learn that.
         let only_reads = answer.changed.is_none() && !answer.columns.is_empty();
@@ -105,7 +108,7 @@ async fn next_response(unsent: Unsent) -> Result<Option<(v1::SqlResponse, Unsent
         let texts = row
             .iter()
             .zip(&*answer.columns)
-            .map(|(value, column)| (!value.is_null()).then(|| value.text(&column.kind).into_owned()));
+            .map(|(value, column)| (!value.is_null()).then(|| json_forms::text(value, column)));
         let row = v1::QueryRow { values: texts.map(|text| v1::QueryValue { text }).collect() };
         bytes += size_of_val(&row) + row.encoded_len();
         response.rows.push(row);

@@ -22,6 +22,7 @@
 //! | `read/`, `fragment/`, `write/` | scans; what runs at a leader; statements that write |
 //! | `derived/` | indexes, materialized views and migrations |
 //! | `arrays.rs`, `builder.rs`, `text.rs` | values as Arrow arrays, and as PostgreSQL's text |
+//! | `json_forms.rs` | values and names of types in JSON results |
 //! | `limits.rs` | every bound with its reason |
 
 mod aggregates;
@@ -36,6 +37,7 @@ mod error;
 mod extensions;
 mod fragment;
 mod functions;
+pub mod json_forms;
 pub mod limits;
 mod lookup;
 mod memory;

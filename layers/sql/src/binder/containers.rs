@@ -120,7 +120,8 @@ impl Binder<'_> {
         let kind = element.or(values.first().map(|value| &value.kind)).cloned();
         let kind =
             kind.ok_or_else(|| bad_query("42P18", "an empty array has no type: write ARRAY[]::integer[]"))?;
-        self.construct(&constructs::LIST, values, array_of(kind))
+        let modifier = values.first().filter(|_| element.is_none()).and_then(|value| value.modifier);
+        Ok(Typed { modifier, ..self.construct(&constructs::LIST, values, array_of(kind))? })
     }
 
     pub(super) fn field(&self, value: Typed, name: &str) -> Result<Typed> {

@@ -188,6 +188,7 @@ impl Binder<'_> {
         let (key, family) = (table.key_columns(), Type::Map(Box::new(Type::Text), Box::new(Type::Text)));
         for (column, output) in columns.zip(plan.schema().iter()) {
             let mut item = Item::of(column, Expr::from(output));
+            item.value = item.value.with_declared_digits();
             if column.kind == Type::Json && *output.1.data_type() == data_type(&family) {
                 item.value.kind = family.clone();
             }

@@ -135,7 +135,7 @@ impl Binder<'_> {
             (Type::Array(element), dimensions @ 2..) => with_dimensions((**element).clone(), dimensions),
             _ => kind,
         };
-        self.convert(value, &kind, modifier, Coercion::Explicit)
+        self.convert(value, &kind, modifier, Coercion::Explicit).map(Typed::with_declared_digits)
     }
 
     pub(super) fn try_cast(&mut self, expr: &ast::Expr, to: &DataType) -> Result<Typed> {
@@ -194,11 +194,12 @@ impl Binder<'_> {
 
     /// Converts values to their common type. They keep a modifier only if all have it.
     pub(super) fn unify(&self, values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
+        let are_numbers = crate::json_forms::are_numbers(&values);
         let mut values = self.typer.unify(values, construct)?;
         if values.windows(2).any(|pair| pair[0].modifier != pair[1].modifier) {
             values.iter_mut().for_each(|value| value.modifier = None);
         }
-        Ok(values)
+        Ok(values.into_iter().map(|value| value.number_if(are_numbers)).collect())
     }
 
     /// A value that planning needs. It is NULL while its parameters are only described.

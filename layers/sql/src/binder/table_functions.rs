@@ -53,6 +53,7 @@ impl Binder<'_> {
                 Called::Set(call) => vec![call],
                 Called::Value(value) => {
                     vec![Bound {
+                        gives_numbers: false,
                         function: &constructs::IDENTITY,
                         result: value.kind.clone(),
                         arguments: vec![value],

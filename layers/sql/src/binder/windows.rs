@@ -50,7 +50,8 @@ impl Binder<'_> {
             refuse_if(has_aggregate_clauses(syntax) || call.arguments.is_empty(), "this form of grouping()")?;
             Typed::new(grouping_udaf().call(inputs(&call).cloned().collect()), Type::Integer)
         } else {
-            aggregates::bind(self.typer, call)?
+            let gives_numbers = crate::json_forms::gives_numbers(&call.name, &call.arguments);
+            aggregates::bind(self.typer, call)?.number_if(gives_numbers)
         };
         if is_window && (is_nested || allows < Allows::Windows) {
             return Err(bad_query(

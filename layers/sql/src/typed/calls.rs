@@ -3,7 +3,9 @@
 use super::routine::Action;
 use super::{Typed, Typer};
 use crate::error::{Result, bad_query};
-use ebla_pgtypes::{Argument, Body, Coercion, Function, Pattern, input, resolve};
+use crate::json_forms::gives_numbers;
+use ebla_pgtypes::session::CHANGING_SETTING;
+use ebla_pgtypes::{Argument, Body, Coercion, Function, Pattern, Volatility, input, resolve};
 use ebla_schema::Type;
 
 /// An overload with its arguments, which have the types and the order of its parameters.
@@ -13,6 +15,8 @@ pub(crate) struct Bound {
     /// One for a `numeric` parameter may be a `Decimal`.
     pub(crate) arguments: Vec<Typed>,
     pub(crate) result: Type,
+    /// Whether JSON shows a `numeric` result as a number.
+    pub(crate) gives_numbers: bool,
 }
 
 impl Typer {
@@ -31,6 +35,7 @@ impl Typer {
             }
             resolved => resolved?,
         };
+        let gives_numbers = gives_numbers(name, &given);
         let (function, mut arguments) = (resolved.function, Vec::new());
         for (place, (argument, kind)) in resolved.arguments.into_iter().enumerate() {
             let value = match argument {
@@ -47,7 +52,7 @@ impl Typer {
             );
         }
         self.volatility.update(|highest| highest.max(function.volatility));
-        Ok(Bound { function, arguments, result: resolved.result })
+        Ok(Bound { function, arguments, result: resolved.result, gives_numbers })
     }
 
     /// The call of a scalar function or an operator.
@@ -61,9 +66,13 @@ impl Typer {
                 return Ok(comparison);
             }
             if let Some(vectorized) = self.kernel(&call)? {
-                return Ok(vectorized);
+                return Ok(vectorized.number_if(call.gives_numbers));
             }
         }
-        self.apply(Action::Call(call.function), call.arguments, call.result)
+        // An earlier call may be `set_config`.
+        let may_change = self.volatility.get() == Volatility::Volatile
+            && call.function.signature.name == CHANGING_SETTING.signature.name;
+        let function = if may_change { &CHANGING_SETTING } else { call.function };
+        Ok(self.apply(Action::Call(function), call.arguments, call.result)?.number_if(call.gives_numbers))
     }
 }

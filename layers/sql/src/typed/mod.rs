@@ -53,6 +53,12 @@ impl Typed {
         Ok(Self::new(lit::<ScalarValue>(scalar), kind))
     }
 
+    /// For a column or a cast. The digits of other decimals are only bounds, which drivers must not see.
+    pub(crate) fn with_declared_digits(self) -> Self {
+        let digits = i32::try_from(crate::modifier(&self.kind)).ok().filter(|digits| *digits > 0);
+        Self { modifier: self.modifier.or(digits), ..self }
+    }
+
     /// Its value, if it is a constant.
     pub(crate) fn value(&self) -> Option<Value> {
         match self.expr.as_literal()? {

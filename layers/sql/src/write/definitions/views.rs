@@ -48,7 +48,9 @@ async fn check_replacement(run: &Run, old: &View, new: &[Column]) -> Result<()> 
     // The stored types can be those of an earlier release.
     let old = describe(run, old, None).await?.unwrap_or_default();
     let is_same = |(old, new): (&Column, &Column)| {
-        old.name == new.name && base(&old.kind) == base(&new.kind) && old.modifier == new.modifier
+        old.name == new.name
+            && base(&old.kind) == base(&new.kind)
+            && old.modifier.unwrap_or(-1) == new.modifier.unwrap_or(-1)
     };
     if new.len() < old.len() || !old.iter().zip(new).all(is_same) {
         return Err(invalid("a view keeps the names and types of its columns: drop it, and create it again"));

@@ -1,0 +1,94 @@
+//! Results as gRPC, HTTP and `ebla sql` have them.
+//!
+//! A decimal is a string in JSON. But functions such as `sqrt` and `extract` gave numbers in release 0.3.0, and are
+//! `numeric` in PostgreSQL. Their results have the type modifier [`NUMBER`], and so does what is computed from them.
+//! Like any modifier, it passes through subqueries and views, and a cast removes it.
+
+use crate::typed::Typed;
+use ebla_pgtypes::containers::{dimension_count, with_dimensions};
+use ebla_pgtypes::types::base;
+use ebla_schema::{Column, Datum, Type};
+
+/// To PostgreSQL's drivers, this modifier means none.
+pub(crate) const NUMBER: i32 = -1;
+
+/// Their results are numbers for all arguments.
+const NUMBER_FUNCTIONS: [&str; 17] = [
+    "^",
+    "exp",
+    "extract",
+    "factorial",
+    "ln",
+    "log",
+    "log10",
+    "pow",
+    "power",
+    "sign",
+    "sqrt",
+    "stddev",
+    "stddev_pop",
+    "stddev_samp",
+    "var_pop",
+    "var_samp",
+    "variance",
+];
+
+fn is_decimal(kind: &Type) -> bool {
+    base(kind.element()) == Type::Numeric
+}
+
+fn is_number(value: &Typed) -> bool {
+    value.modifier == Some(NUMBER)
+}
+
+fn is_string(value: &Typed) -> bool {
+    is_decimal(&value.kind) && !is_number(value)
+}
+
+/// Whether a call gives numbers. Its arguments are not converted yet.
+pub(crate) fn gives_numbers(name: &str, arguments: &[Typed]) -> bool {
+    NUMBER_FUNCTIONS.contains(&name)
+        || arguments.iter().any(is_number)
+        || matches!(name, "round" | "trunc") && !arguments.iter().any(is_string)
+}
+
+/// Whether the alternatives of a construct such as `CASE` are numbers.
+pub(crate) fn are_numbers(values: &[Typed]) -> bool {
+    values.iter().any(is_number) && !values.iter().any(is_string)
+}
+
+impl Typed {
+    pub(crate) fn number_if(self, is_number: bool) -> Self {
+        if is_number && is_decimal(&self.kind) { Self { modifier: Some(NUMBER), ..self } } else { self }
+    }
+}
+
+/// The name of a column's type. It is one that released clients can decode.
+#[must_use]
+pub fn type_name(column: &Column) -> String {
+    match column.modifier {
+        Some(NUMBER) => with_dimensions(Type::Double, dimension_count(&column.kind)).name(),
+        _ => column.kind.basic().name(),
+    }
+}
+
+/// The text of a value that is not NULL.
+#[must_use]
+pub fn text(value: &Datum<'_>, column: &Column) -> String {
+    match column.modifier {
+        Some(NUMBER) => number_json(value).trim_matches('"').to_owned(),
+        _ => value.text(&column.kind).into_owned(),
+    }
+}
+
+/// Keeps all significant digits. NaN and the infinities are strings, as those of a double are.
+fn number_json(value: &Datum<'_>) -> String {
+    if let Datum::List(items) = value {
+        return format!("[{}]", items.iter().map(number_json).collect::<Vec<_>>().join(","));
+    }
+    match value.text(&Type::Numeric) {
+        text if text.contains('.') => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
+        text if text.ends_with(|c: char| c.is_ascii_digit()) => text.into_owned(),
+        _ => value.json(&Type::Numeric),
+    }
+}
