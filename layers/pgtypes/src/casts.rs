@@ -38,7 +38,7 @@ fn direct(from: &Type, to: &Type) -> Option<(Coercion, Family)> {
     if let (Some(from), Some(to)) = (rank(from), rank(to)) {
         return Some((if from <= to { Implicit } else { Assignment }, Family::Numbers));
     }
-    let is_object = |kind| family(kind) == Family::Objects;
+    let is_object = |kind| family(kind) == Family::Objects && category(kind) == 'N';
     Some(match (from, to) {
         (Integer, Boolean | Byte) | (Boolean | Byte, Integer) => (Explicit, Family::Strings),
         (Text | Varchar | Char, Text | Varchar | Char | Name) | (Name | Byte, Text) => {
@@ -59,6 +59,9 @@ fn direct(from: &Type, to: &Type) -> Option<(Coercion, Family)> {
         (Text | Varchar, Regclass) => (Implicit, Family::Objects),
         (from, Oid) if is_object(from) => (Implicit, Family::Objects),
         (from, Integer | Bigint) if is_object(from) => (Assignment, Family::Objects),
+        (Int2vector | Oidvector, Array(_)) => {
+            (coercion(&objects::vectors::as_array(from), to)?, Family::Objects)
+        }
         (Array(from), Array(to)) => (coercion(element_type(from), element_type(to))?, Family::Containers),
         (Json | Jsonb, Struct(_)) => (Assignment, Family::Containers),
         (Record(from), Record(to) | Struct(to)) | (Struct(from), Struct(to)) if from.len() == to.len() => {
@@ -67,6 +70,12 @@ fn direct(from: &Type, to: &Type) -> Option<(Coercion, Family)> {
         }
         _ => return None,
     })
+}
+
+/// [`coercion`] for the casts that `pg_cast` lists: those that do not go through text.
+#[must_use]
+pub fn declared_coercion(from: &Type, to: &Type) -> Option<Coercion> {
+    direct(from, to).map(|(coercion, _)| coercion)
 }
 
 /// Where a value of one type converts to another. None if it never does.

@@ -47,7 +47,7 @@ pub mod types;
 mod values;
 
 pub use call::Call;
-pub use casts::{Coercion, cast, coercion, common_type, modify};
+pub use casts::{Coercion, cast, coercion, common_type, declared_coercion, modify};
 pub use context::{Context, Interrupt, Style};
 use ebla_schema::Datum;
 pub use error::{Error, Result};

@@ -1,6 +1,7 @@
 //! Chooses among the overloads of a function or an operator, by the chapter "Type Conversion" of PostgreSQL's manual.
 
 use crate::containers::{dimension_count, element_type, with_dimensions};
+use crate::objects::vectors;
 use crate::signature::is_operator;
 use crate::types::{base, category, sql_name};
 use crate::{Body, Coercion, Error, Function, Pattern, Result, coercion, common_type, overloads};
@@ -47,6 +48,9 @@ struct Polymorphs {
 /// # Errors
 /// 42883 if none fits, 42725 if several do, and 42804 if a polymorphic type stays open.
 pub fn resolve(name: &str, types: &[Type], names: &[String]) -> Result<Resolved> {
+    if types.iter().any(|kind| vectors::element(kind).is_some()) {
+        return vectors::resolve(name, types, names);
+    }
     let bases: Vec<_> = types.iter().map(base).collect();
     let mut candidates: Vec<_> =
         overloads(name).iter().filter_map(|function| Candidate::of(function, types.len(), names)).collect();

@@ -58,6 +58,8 @@ pub static TYPES: &[Entry] = &[
     entry([2206, 2211], "regtype", "regtype", 'N', Type::Regtype),
     entry([24, 1008], "regproc", "regproc", 'N', Type::Regproc),
     entry([4089, 4090], "regnamespace", "regnamespace", 'N', Type::Regnamespace),
+    entry([22, 1006], "int2vector", "int2vector", 'A', Type::Int2vector),
+    entry([30, 1013], "oidvector", "oidvector", 'A', Type::Oidvector),
     entry([705, 0], "unknown", "unknown", 'X', Type::Unknown),
 ];
 
@@ -83,6 +85,7 @@ pub(crate) fn family(kind: &Type) -> Family {
         Type::Json | Type::Jsonb | Type::Map(..) => Family::Json,
         Type::Array(_) | Type::Record(_) | Type::Struct(_) => Family::Containers,
         Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => Family::Objects,
+        Type::Int2vector | Type::Oidvector => Family::Objects,
         _ => Family::Strings,
     }
 }

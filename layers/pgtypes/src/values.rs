@@ -57,7 +57,7 @@ pub fn is_ordered(kind: &Type) -> bool {
 pub fn sort_key(value: &Datum<'_>, kind: &Type, key: &mut Vec<u8>) -> Result<()> {
     match family(kind) {
         Family::Numbers => numbers::sort_key(value, kind, key),
-        Family::Objects => numbers::sort_key(value, &Type::Bigint, key),
+        Family::Objects => objects::sort_key(value, kind, key),
         Family::Time => time::sort_key(value, kind, key),
         Family::Strings => strings::sort_key(value, kind, key),
         Family::Json => json::sort_key(value, kind, key),

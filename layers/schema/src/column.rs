@@ -74,6 +74,10 @@ pub enum Type {
     Regproc,
     /// The OID of a namespace.
     Regnamespace,
+    /// Column numbers in a catalog, as text with spaces between them.
+    Int2vector,
+    /// OIDs in the same form.
+    Oidvector,
 }
 
 /// A column, or a field of a struct.
@@ -200,6 +204,8 @@ impl Type {
             Self::Regtype => "regtype",
             Self::Regproc => "regproc",
             Self::Regnamespace => "regnamespace",
+            Self::Int2vector => "int2vector",
+            Self::Oidvector => "oidvector",
             Self::Byte => "\"char\"",
             Self::Array(element) => return element.name() + "[]",
         };
@@ -273,6 +279,7 @@ impl Type {
             Self::Text | Self::Varchar | Self::Char | Self::Unknown => "a string in UTF-8",
             Self::Name => "a string of at most 63 bytes",
             Self::Byte => "one character",
+            Self::Int2vector | Self::Oidvector => "whole numbers with spaces between them",
             Self::Uuid => "a UUID such as 123e4567-e89b-12d3-a456-426614174000",
             Self::Smallint => "a whole number of 16 bits",
             Self::Oid | Self::Regclass | Self::Regtype | Self::Regproc | Self::Regnamespace => {

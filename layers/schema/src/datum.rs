@@ -61,9 +61,14 @@ impl<'a> Datum<'a> {
         Some(match kind {
             Type::Name if text.len() > NAME_BYTES_MAX => return None,
             Type::Byte if text.len() > 1 && !(text.len() == 4 && text.starts_with('\\')) => return None,
-            Type::Text | Type::Varchar | Type::Char | Type::Name | Type::Byte | Type::Unknown => {
-                Self::Text(text.into())
-            }
+            Type::Text
+            | Type::Varchar
+            | Type::Char
+            | Type::Name
+            | Type::Byte
+            | Type::Int2vector
+            | Type::Oidvector
+            | Type::Unknown => Self::Text(text.into()),
             Type::Uuid => Self::Text(uuid::Uuid::try_parse(text).ok()?.to_string().into()),
             Type::Numeric => Self::Text(numeric::canonical(text)?.into()),
             Type::Jsonb if !json::is_unicode(text) => return None,

@@ -171,7 +171,9 @@ fn fitting<'a>(
         _ if json == "null" => Some(Datum::Null),
         Type::Jsonb if !is_unicode(json) => None,
         Type::Json | Type::Jsonb | Type::Map(..) => Some(Datum::Text(json.into())),
-        Type::Text | Type::Varchar | Type::Char | Type::Unknown => string(json).map(Datum::Text),
+        Type::Text | Type::Varchar | Type::Char | Type::Int2vector | Type::Oidvector | Type::Unknown => {
+            string(json).map(Datum::Text)
+        }
         Type::Boolean => json.parse().ok().map(Datum::Boolean),
         Type::Real | Type::Double if matches!(json, r#""NaN""# | r#""Infinity""# | r#""-Infinity""#) => {
             Datum::parse(json.trim_matches('"'), kind)

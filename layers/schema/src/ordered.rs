@@ -99,6 +99,8 @@ fn decode(bytes: &[u8], kind: &Type) -> Option<Datum<'static>> {
         | Type::Name
         | Type::Byte
         | Type::Uuid
+        | Type::Int2vector
+        | Type::Oidvector
         | Type::Unknown
         | Type::Json
         | Type::Jsonb

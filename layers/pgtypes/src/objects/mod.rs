@@ -1,25 +1,82 @@
 //! OIDs, and the objects that they stand for.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `values.rs` | input, output and casts of `oid` and its alias types |
+//! | `names.rs` | qualified names, schemas and the search path |
+//! | `relations.rs` | the tables, views and indexes that a caller may know |
+//! | `types.rs`, `routines.rs` | what `pg_type` and `pg_proc` show |
+//! | `information.rs` | functions about the role, the database, comments and missing kinds of objects |
+//! | `vectors.rs` | `int2vector` and `oidvector` |
 
-use crate::{Context, Error, Function, Result, Value};
+mod information;
+pub mod names;
+pub mod relations;
+pub mod routines;
+pub mod types;
+mod values;
+pub mod vectors;
+
+use crate::{Call, Error, Function, Result, Value};
 use ebla_schema::{Datum, Type};
-use std::borrow::Cow;
+use relations::Relations;
+pub(crate) use values::{cast, input, output, sort_key};
+
+/// The OID of the only role.
+pub const ROLE: u32 = 10;
+/// The OID of the only database.
+pub const DATABASE: u32 = 1;
+/// PostgreSQL's number for the encoding.
+pub const UTF8: i64 = 6;
+/// Lower OIDs belong to built-in objects.
+pub const FIRST_USER_OID: u32 = 16_384;
+
+/// What only the SQL layer knows about objects. A function that needs a missing part refuses.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    /// None unless the statement has loaded them.
+    pub relations: Option<Relations>,
+    /// Reads the name of a type with the parser of SQL.
+    pub parse_type: Option<fn(&str) -> Result<Type>>,
+}
+
+impl Catalog {
+    fn loaded(&self) -> Result<&Relations> {
+        self.relations.as_ref().ok_or_else(|| Error::unsupported("a lookup of a relation in this place"))
+    }
+}
 
 pub(crate) fn functions() -> Vec<Function> {
-    Vec::new()
+    let groups = [
+        information::functions(),
+        relations::functions(),
+        routines::functions(),
+        types::functions(),
+        values::functions(),
+        vectors::functions(),
+    ];
+    groups.into_iter().flatten().map(Function::stable).collect()
 }
 
-pub(crate) fn input(text: &str, kind: &Type, _: &Context) -> Result<Value> {
-    Datum::parse(text, kind).map(Datum::into_owned).ok_or_else(|| Error::unsupported("SKELETON"))
+impl Call<'_> {
+    fn oid(&self, index: usize) -> Result<u32> {
+        self.integer(index)?.try_into().map_err(|_| Error::mistyped())
+    }
 }
 
-pub(crate) fn output<'a>(value: &'a Datum<'_>, kind: &Type, _: &Context) -> Result<Cow<'a, str>> {
-    Ok(value.text(kind))
+fn text(text: impl Into<String>) -> Value {
+    Datum::Text(text.into().into())
 }
 
-pub(crate) fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context) -> Result<Value> {
-    crate::input(&value.text(from), to, context) // SKELETON
+/// The result of `pg_*_is_visible` for an object of `pg_catalog`, which is always in the search path.
+fn visible_if(exists: bool) -> Value {
+    if exists { Datum::Boolean(true) } else { Datum::Null }
 }
 
-/// The objects that a caller may know.
-#[derive(Debug, Default)]
-pub struct Catalog {}
+/// Refuses an unknown OID that may be one of PostgreSQL's built-in objects.
+fn refuse_built_in(oid: u32) -> Result<()> {
+    if (ROLE..FIRST_USER_OID).contains(&oid) {
+        return Err(Error::unsupported(format!("the built-in object with OID {oid}")));
+    }
+    Ok(())
+}

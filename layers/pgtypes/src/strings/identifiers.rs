@@ -81,7 +81,7 @@ fn parse_ident(call: &Call<'_>) -> Result<Value> {
 }
 
 /// The identifier that begins a string, and the rest.
-pub(super) fn identifier(source: &str) -> Option<(String, &str)> {
+pub(crate) fn identifier(source: &str) -> Option<(String, &str)> {
     if source.starts_with('"') {
         let mut rest = source;
         while let Some(inside) = rest.strip_prefix('"') {

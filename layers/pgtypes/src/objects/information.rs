@@ -1,0 +1,100 @@
+//! Functions about the role, the database, comments, and kinds of objects that Ebla lacks.
+
+use super::names::Namespace;
+use super::types::{C_COLLATION, DEFAULT_COLLATION};
+use super::{DATABASE, ROLE, UTF8, text, visible_if};
+use crate::session::NAME;
+use crate::{Call, Error, Function, Result, Value};
+use ebla_schema::Datum;
+
+/// PostgreSQL has this many encodings.
+const ENCODING_COUNT: i64 = 42;
+
+/// These give NULL for an object that does not exist, and Ebla has no such objects.
+const OF_MISSING_OBJECTS: [&str; 11] = [
+    "obj_description(oid) text",
+    "obj_description(oid, name) text",
+    "col_description(oid, int4) text",
+    "shobj_description(oid, name) text",
+    "pg_get_function_sqlbody(oid) text",
+    "pg_get_partkeydef(oid) text",
+    "pg_get_ruledef(oid) text",
+    "pg_get_ruledef(oid, bool) text",
+    "pg_get_statisticsobjdef_columns(oid) text",
+    "pg_get_triggerdef(oid) text",
+    "pg_get_triggerdef(oid, bool) text",
+];
+
+pub(super) fn functions() -> Vec<Function> {
+    // Every stored expression of the catalog is NULL, so only other values reach this body.
+    let expression = |_: &Call<'_>| Err(Error::unsupported("a value of type pg_node_tree"));
+    let mut all = vec![
+        Function::scalar("pg_get_expr(text, oid) text", expression),
+        Function::scalar("pg_get_expr(text, oid, bool) text", expression),
+        Function::scalar("pg_is_in_recovery() bool", |_| Ok(Datum::Boolean(false))),
+        Function::scalar("pg_collation_is_visible(oid) bool", |call| {
+            Ok(visible_if([DEFAULT_COLLATION, C_COLLATION].contains(&call.oid(0)?)))
+        }),
+        Function::scalar("pg_get_userbyid(oid) name", |call| match call.oid(0)? {
+            ROLE => Ok(text(NAME)),
+            oid => Ok(text(format!("unknown (OID={oid})"))),
+        }),
+        Function::scalar("pg_encoding_to_char(int4) name", |call| match call.integer(0)? {
+            UTF8 => Ok(text("UTF8")),
+            0..ENCODING_COUNT => Err(Error::unsupported("an encoding other than UTF8")),
+            _ => Ok(text("")),
+        }),
+    ];
+    all.extend(OF_MISSING_OBJECTS.map(|signature| Function::scalar(signature, |_| Ok(Datum::Null))));
+    for subject in ["text", "oid", "name, text", "name, oid", "oid, text", "oid, oid"] {
+        all.push(Function::scalar(&format!("has_schema_privilege({subject}, text) bool"), |call| {
+            has_privilege(call, &["usage", "create"], |schema| match schema {
+                Datum::Text(name) => Namespace::named(name).map(|_| true),
+                oid => Ok(Namespace::ALL.iter().any(|schema| is_oid(oid, schema.oid))),
+            })
+        }));
+        all.push(Function::scalar(&format!("has_database_privilege({subject}, text) bool"), |call| {
+            has_privilege(call, &["connect", "create", "temp", "temporary"], |database| match database {
+                Datum::Text(name) => check_database(name).map(|()| true),
+                oid => Ok(is_oid(oid, DATABASE)),
+            })
+        }));
+    }
+    all
+}
+
+fn is_oid(value: &Datum<'_>, oid: u32) -> bool {
+    *value == Datum::Integer(oid.into())
+}
+
+pub(super) fn check_database(name: &str) -> Result<()> {
+    if name != NAME {
+        return Err(Error::new("3D000", format!("database {name:?} does not exist: use current_database()")));
+    }
+    Ok(())
+}
+
+/// The only role owns the database and its schemas. Tokens restrict access to tables.
+fn has_privilege(call: &Call<'_>, known: &[&str], exists: fn(&Datum<'_>) -> Result<bool>) -> Result<Value> {
+    let [role @ .., object, Datum::Text(privileges)] = call.arguments else { return Err(Error::mistyped()) };
+    let is_owner = match role {
+        [Datum::Text(name)] if name != NAME && name != "public" => {
+            return Err(Error::new("42704", format!("role {name:?} does not exist: use current_user")));
+        }
+        [Datum::Text(name)] => name == NAME,
+        _ => role.iter().all(|oid| is_oid(oid, ROLE)),
+    };
+    let exists = exists(object)?;
+    for privilege in privileges.to_ascii_lowercase().split(',').map(str::trim_ascii) {
+        if !known.contains(&privilege.strip_suffix(" with grant option").unwrap_or(privilege)) {
+            return Err(Error::new(
+                "22023",
+                format!("unrecognized privilege type: give {}", known.join(" or ")),
+            ));
+        }
+    }
+    if !is_owner {
+        return Err(Error::unsupported("a privilege of another role"));
+    }
+    Ok(if exists { Datum::Boolean(true) } else { Datum::Null })
+}

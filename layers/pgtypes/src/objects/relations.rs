@@ -1,0 +1,240 @@
+//! The tables, views and indexes that a caller may know, and the functions that describe them.
+
+use super::information::check_database;
+use super::names::{self, Namespace};
+use super::{DATABASE, text};
+use crate::strings::quote_ident;
+use crate::{Body, Call, Context, Error, Function, Result, Value};
+use ebla_schema::{Column, Datum};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::LazyLock;
+
+/// A table, a view or an index.
+#[derive(Clone, Debug)]
+pub struct Relation {
+    /// Its OID.
+    pub oid: u32,
+    /// Its schema.
+    pub schema: Namespace,
+    /// Its name.
+    pub name: String,
+    /// Its columns.
+    pub columns: Vec<Column>,
+    /// What it is.
+    pub kind: Kind,
+}
+
+/// The kinds of relations.
+#[derive(Clone, Debug)]
+pub enum Kind {
+    /// A user's table.
+    Table {
+        /// An estimate of its rows.
+        rows: u64,
+        /// Its size.
+        bytes: u64,
+        /// Whether it has a primary key or another index.
+        has_index: bool,
+    },
+    /// A table or view of the catalog itself.
+    System,
+    /// A view, and its query.
+    View(String),
+    /// A materialized view, and its query.
+    Materialized(String),
+    /// An index.
+    Index(Index),
+}
+
+/// What an index covers.
+#[derive(Clone, Debug)]
+pub struct Index {
+    /// The OID of its table.
+    pub table: u32,
+    /// The name of its table.
+    pub table_name: String,
+    /// The numbers of its columns in the table, from 1.
+    pub key: Vec<usize>,
+    /// Whether it stands for the primary key.
+    pub is_primary: bool,
+}
+
+/// The OID of a primary key is this much above that of its index.
+pub const CONSTRAINT_OFFSET: u32 = 1;
+
+impl Relation {
+    /// Its description as an index.
+    #[must_use]
+    pub fn index(&self) -> Option<&Index> {
+        if let Kind::Index(index) = &self.kind { Some(index) } else { None }
+    }
+
+    /// The query of a view.
+    #[must_use]
+    pub fn query(&self) -> Option<&str> {
+        if let Kind::View(query) | Kind::Materialized(query) = &self.kind { Some(query) } else { None }
+    }
+
+    /// The statement that creates an index. The pretty form leaves out the schema.
+    #[must_use]
+    pub fn index_definition(&self, is_pretty: bool) -> Option<String> {
+        let index = self.index()?;
+        let (unique, schema) =
+            (if index.is_primary { "UNIQUE " } else { "" }, if is_pretty { "" } else { "public." });
+        let (name, table) = (quote_ident(&self.name), quote_ident(&index.table_name));
+        Some(format!("CREATE {unique}INDEX {name} ON {schema}{table} USING btree ({})", self.column_list()))
+    }
+
+    fn column_list(&self) -> String {
+        self.columns.iter().map(|column| quote_ident(&column.name)).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Only tables report a size.
+    fn bytes(&self) -> i64 {
+        if let Kind::Table { bytes, .. } = self.kind { bytes.cast_signed() } else { 0 }
+    }
+}
+
+/// Relations by OID and by name.
+#[derive(Debug, Default)]
+pub struct Relations {
+    by_oid: BTreeMap<u32, Relation>,
+    by_name: HashMap<(Namespace, String), u32>,
+}
+
+impl Relations {
+    /// Adds a relation whose OID is not yet in use.
+    pub fn insert(&mut self, relation: Relation) {
+        self.by_name.entry((relation.schema, relation.name.clone())).or_insert(relation.oid);
+        self.by_oid.insert(relation.oid, relation);
+    }
+
+    /// The relation that has this OID.
+    #[must_use]
+    pub fn get(&self, oid: u32) -> Option<&Relation> {
+        self.by_oid.get(&oid)
+    }
+
+    /// All of them, in the order of their OIDs.
+    pub fn all(&self) -> impl Iterator<Item = &Relation> {
+        self.by_oid.values()
+    }
+
+    fn named(&self, schema: Option<Namespace>, name: &str, context: &Context) -> Option<&Relation> {
+        let within = |schema| self.get(*self.by_name.get(&(schema, name.to_owned()))?);
+        schema.map_or_else(|| Namespace::path(context).find_map(within), within)
+    }
+
+    pub(super) fn find(&self, source: &str, context: &Context) -> Result<&Relation> {
+        let (schema, name) = names::qualified(source)?;
+        let found =
+            [&name, names::truncated(&name)].into_iter().find_map(|name| self.named(schema, name, context));
+        found.ok_or_else(|| Error::new("42P01", format!("relation {name:?} does not exist: see pg_class")))
+    }
+
+    fn is_visible(&self, relation: &Relation, context: &Context) -> bool {
+        self.named(None, &relation.name, context).is_some_and(|first| first.schema == relation.schema)
+    }
+
+    /// The shortest name that finds a relation.
+    pub(super) fn name(&self, oid: u32, context: &Context) -> Option<String> {
+        let relation = self.get(oid)?;
+        let name = quote_ident(&relation.name);
+        Some(if self.is_visible(relation, context) {
+            name.into()
+        } else {
+            format!("{}.{name}", relation.schema.name)
+        })
+    }
+}
+
+/// Whether a function of this name needs [`super::Catalog::relations`].
+#[must_use]
+pub fn are_read_by(function: &str) -> bool {
+    static NAMES: LazyLock<HashSet<String>> =
+        LazyLock::new(|| functions().into_iter().map(|function| function.signature.name).collect());
+    matches!(function, "regclass" | "to_regclass") || NAMES.contains(function)
+}
+
+pub(super) fn functions() -> Vec<Function> {
+    vec![
+        Function::scalar("pg_table_is_visible(oid) bool", |call| {
+            let relations = call.context.catalog.loaded()?;
+            describe(call, |relation| Some(Datum::Boolean(relations.is_visible(relation, call.context))))
+        }),
+        Function::scalar("pg_relation_is_publishable(regclass) bool", |call| {
+            describe(call, |relation| Some(Datum::Boolean(matches!(relation.kind, Kind::Table { .. }))))
+        }),
+        Function::scalar("pg_get_indexdef(oid) text", index_definition),
+        Function::scalar("pg_get_indexdef(oid, int4, bool) text", index_definition),
+        Function::scalar("pg_get_constraintdef(oid) text", constraint_definition),
+        Function::scalar("pg_get_constraintdef(oid, bool) text", constraint_definition),
+        Function::scalar("pg_get_viewdef(oid) text", view_definition),
+        Function::scalar("pg_get_viewdef(oid, bool) text", view_definition),
+        Function::scalar("pg_get_viewdef(oid, int4) text", view_definition),
+        Function::scalar("pg_get_viewdef(text) text", view_definition),
+        Function::scalar("pg_get_viewdef(text, bool) text", view_definition),
+        Function::scalar("pg_get_serial_sequence(text, text) text", serial_sequence),
+        Function::scalar("pg_table_size(regclass) int8", size),
+        Function::scalar("pg_relation_size(regclass) int8", size),
+        Function::new("pg_relation_size(regclass, text) int8", Body::Refused),
+        Function::scalar("pg_total_relation_size(regclass) int8", size),
+        Function::scalar("pg_database_size(name) int8", database_size),
+        Function::scalar("pg_database_size(oid) int8", database_size),
+    ]
+}
+
+/// A fact about the relation that the first argument names. An unknown OID gives NULL.
+fn describe(call: &Call<'_>, fact: impl FnOnce(&Relation) -> Option<Value>) -> Result<Value> {
+    let relations = call.context.catalog.loaded()?;
+    let relation = match call.arguments.first() {
+        Some(Datum::Text(name)) => Some(relations.find(name, call.context)?),
+        _ => relations.get(call.oid(0)?),
+    };
+    Ok(relation.and_then(fact).unwrap_or_default())
+}
+
+fn view_definition(call: &Call<'_>) -> Result<Value> {
+    describe(call, |view| view.query().map(text))
+}
+
+fn index_definition(call: &Call<'_>) -> Result<Value> {
+    describe(call, |relation| match call.integer(1).unwrap_or(0) {
+        0 => relation.index_definition(call.boolean(2) == Ok(true)).map(text),
+        number => {
+            let column = usize::try_from(number - 1).ok().and_then(|place| relation.columns.get(place));
+            relation.index().map(|_| text(column.map(|column| quote_ident(&column.name)).unwrap_or_default()))
+        }
+    })
+}
+
+fn constraint_definition(call: &Call<'_>) -> Result<Value> {
+    let index = call.context.catalog.loaded()?.get(call.oid(0)?.saturating_sub(CONSTRAINT_OFFSET));
+    let key = index.filter(|relation| relation.index().is_some_and(|index| index.is_primary));
+    Ok(key.map_or(Datum::Null, |key| text(format!("PRIMARY KEY ({})", key.column_list()))))
+}
+
+/// No column has a sequence.
+fn serial_sequence(call: &Call<'_>) -> Result<Value> {
+    let (table, name) = (call.context.catalog.loaded()?.find(call.text(0)?, call.context)?, call.text(1)?);
+    if table.columns.iter().all(|column| column.name != name) {
+        return Err(Error::new(
+            "42703",
+            format!("{:?} has no column {name:?}: see pg_attribute", table.name),
+        ));
+    }
+    Ok(Datum::Null)
+}
+
+fn size(call: &Call<'_>) -> Result<Value> {
+    describe(call, |relation| Some(Datum::Integer(relation.bytes())))
+}
+
+fn database_size(call: &Call<'_>) -> Result<Value> {
+    match call.text(0) {
+        Ok(name) => check_database(name)?,
+        Err(_) if call.oid(0)? == DATABASE => {}
+        Err(_) => return Ok(Datum::Null),
+    }
+    Ok(Datum::Integer(call.context.catalog.loaded()?.all().map(Relation::bytes).sum()))
+}

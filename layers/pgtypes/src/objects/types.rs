@@ -1,0 +1,234 @@
+//! What `pg_type` shows, and the names of types with their modifiers.
+
+use super::names::{self, Namespace};
+use super::values::NO_OBJECT;
+use super::{refuse_built_in, text, vectors, visible_if};
+use crate::types::{TYPES, oid_of, type_of_oid};
+use crate::{Call, Context, Error, Function, Pattern, Result, Value};
+use ebla_schema::{Datum, Type};
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+/// The OID of the database's collation.
+pub const DEFAULT_COLLATION: u32 = 100;
+/// The OID of the collation "C".
+pub const C_COLLATION: u32 = 950;
+/// The modifiers of strings and numbers count a header of this many bytes.
+pub const MODIFIER_HEADER: i32 = 4;
+
+/// How PostgreSQL stores and reads the values of a type. Drivers derive their codecs from this.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Physical {
+    /// `typlen`.
+    pub length: i16,
+    /// `typalign`.
+    pub alignment: char,
+    /// `typstorage`.
+    pub storage: char,
+    /// The OID and the name of `typinput`.
+    pub input: (u32, &'static str),
+}
+
+impl Physical {
+    /// `typbyval`: whether a value fits a machine word.
+    #[must_use]
+    pub fn is_by_value(&self) -> bool {
+        matches!(self.length, 1 | 2 | 4 | 8)
+    }
+}
+
+const fn physical(length: i16, alignment: char, storage: char, input: (u32, &'static str)) -> Physical {
+    Physical { length, alignment, storage, input }
+}
+
+/// By the OID of the type.
+const PHYSICAL: &[(u32, Physical)] = &[
+    (16, physical(1, 'c', 'p', (1242, "boolin"))),
+    (17, physical(-1, 'i', 'x', (1244, "byteain"))),
+    (18, physical(1, 'c', 'p', (1245, "charin"))),
+    (19, physical(64, 'c', 'p', (34, "namein"))),
+    (20, physical(8, 'd', 'p', (460, "int8in"))),
+    (21, physical(2, 's', 'p', (38, "int2in"))),
+    (22, physical(-1, 'i', 'p', (40, "int2vectorin"))),
+    (23, physical(4, 'i', 'p', (42, "int4in"))),
+    (24, physical(4, 'i', 'p', (44, "regprocin"))),
+    (25, physical(-1, 'i', 'x', (46, "textin"))),
+    (26, physical(4, 'i', 'p', (1798, "oidin"))),
+    (30, physical(-1, 'i', 'p', (54, "oidvectorin"))),
+    (114, physical(-1, 'i', 'x', (321, "json_in"))),
+    (700, physical(4, 'i', 'p', (200, "float4in"))),
+    (701, physical(8, 'd', 'p', (214, "float8in"))),
+    (705, physical(-2, 'c', 'p', (109, "unknownin"))),
+    (1042, physical(-1, 'i', 'x', (1044, "bpcharin"))),
+    (1043, physical(-1, 'i', 'x', (1046, "varcharin"))),
+    (1082, physical(4, 'i', 'p', (1084, "date_in"))),
+    (1083, physical(8, 'd', 'p', (1143, "time_in"))),
+    (1114, physical(8, 'd', 'p', (1312, "timestamp_in"))),
+    (1184, physical(8, 'd', 'p', (1150, "timestamptz_in"))),
+    (1186, physical(16, 'd', 'p', (1160, "interval_in"))),
+    (1700, physical(-1, 'i', 'm', (1701, "numeric_in"))),
+    (2205, physical(4, 'i', 'p', (2218, "regclassin"))),
+    (2206, physical(4, 'i', 'p', (2220, "regtypein"))),
+    (2249, physical(-1, 'd', 'x', (2290, "record_in"))),
+    (2276, physical(4, 'i', 'p', (2294, "any_in"))),
+    (2277, physical(-1, 'd', 'x', (2296, "anyarray_in"))),
+    (2283, physical(4, 'i', 'p', (2312, "anyelement_in"))),
+    (2776, physical(4, 'i', 'p', (2777, "anynonarray_in"))),
+    (2950, physical(16, 'c', 'p', (2952, "uuid_in"))),
+    (3802, physical(-1, 'i', 'x', (3806, "jsonb_in"))),
+    (4089, physical(4, 'i', 'p', (4084, "regnamespacein"))),
+    (5077, physical(4, 'i', 'p', (5086, "anycompatible_in"))),
+    (5078, physical(-1, 'd', 'x', (5088, "anycompatiblearray_in"))),
+];
+const ARRAY_INPUT: (u32, &str) = (750, "array_in");
+
+/// The pseudo-types of signatures: their OID, that of their array, and their name in SQL.
+static PSEUDO: [(Pattern, u32, u32, &str); 7] = [
+    (Pattern::Record, 2249, 2287, "record"),
+    (Pattern::Any, 2276, 0, "\"any\""),
+    (Pattern::Array, 2277, 0, "anyarray"),
+    (Pattern::Element, 2283, 0, "anyelement"),
+    (Pattern::NonArray, 2776, 0, "anynonarray"),
+    (Pattern::Compatible, 5077, 0, "anycompatible"),
+    (Pattern::CompatibleArray, 5078, 0, "anycompatiblearray"),
+];
+
+/// A row of `pg_type`. An OID is 0 where there is no such object.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TypeRow {
+    /// Its OID.
+    pub oid: u32,
+    /// Its name in the catalog.
+    pub name: String,
+    /// Its name in SQL.
+    pub sql_name: String,
+    /// `typcategory`.
+    pub category: char,
+    /// The OID of its elements' type.
+    pub element: u32,
+    /// The OID of its array type.
+    pub array: u32,
+    /// The OID of its collation.
+    pub collation: u32,
+    /// How PostgreSQL stores it.
+    pub physical: Physical,
+}
+
+impl TypeRow {
+    fn new(oid: u32, array: u32, name: &str, sql_name: &str, category: char) -> Option<Self> {
+        let (element, collation) = match type_of_oid(oid) {
+            Some(Type::Name) => (Some(Type::Byte), C_COLLATION),
+            _ if category == 'S' => (None, DEFAULT_COLLATION),
+            kind => (kind.as_ref().and_then(vectors::element), 0),
+        };
+        let (element, physical) =
+            (element.as_ref().map_or(0, oid_of), PHYSICAL.iter().find(|it| it.0 == oid)?.1);
+        Some(Self {
+            oid,
+            name: name.into(),
+            sql_name: sql_name.into(),
+            category,
+            element,
+            array,
+            collation,
+            physical,
+        })
+    }
+
+    fn array_row(&self) -> Option<Self> {
+        (self.array != 0).then(|| Self {
+            oid: self.array,
+            name: format!("_{}", self.name),
+            sql_name: format!("{}[]", self.sql_name),
+            category: if self.category == 'P' { 'P' } else { 'A' },
+            element: self.oid,
+            array: 0,
+            collation: self.collation,
+            physical: physical(-1, if self.physical.alignment == 'd' { 'd' } else { 'i' }, 'x', ARRAY_INPUT),
+        })
+    }
+}
+
+static ROWS: LazyLock<BTreeMap<u32, TypeRow>> = LazyLock::new(|| {
+    let real = TYPES.iter().map(|it| TypeRow::new(it.oid, it.array_oid, it.name, it.sql_name, it.category));
+    let pseudo = PSEUDO
+        .iter()
+        .map(|(_, oid, array, name)| TypeRow::new(*oid, *array, name.trim_matches('"'), name, 'P'));
+    let rows = real.chain(pseudo).flatten().flat_map(|row| row.array_row().into_iter().chain([row]));
+    rows.map(|row| (row.oid, row)).collect()
+});
+
+/// All types, with arrays and pseudo-types.
+pub fn all() -> impl Iterator<Item = &'static TypeRow> {
+    ROWS.values()
+}
+
+/// The type that has this OID.
+#[must_use]
+pub fn of_oid(oid: u32) -> Option<&'static TypeRow> {
+    ROWS.get(&oid)
+}
+
+/// The type of a parameter or a result. None if Ebla lacks it.
+pub(super) fn of_pattern(pattern: &Pattern) -> Option<&'static TypeRow> {
+    match pattern {
+        Pattern::Exact(kind) => of_oid(oid_of(kind)),
+        _ => of_oid(PSEUDO.iter().find(|pseudo| pseudo.0 == *pattern)?.1),
+    }
+}
+
+pub(super) fn find(source: &str, context: &Context) -> Result<u32> {
+    if let Ok((None | Some(Namespace::CATALOG), name)) = names::qualified(source)
+        && let Some(pseudo) = all().find(|row| row.category == 'P' && row.name == name)
+    {
+        return Ok(pseudo.oid);
+    }
+    let parse =
+        context.catalog.parse_type.ok_or_else(|| Error::unsupported("a lookup of a type in this place"))?;
+    Ok(oid_of(&parse(source)?))
+}
+
+pub(super) fn functions() -> Vec<Function> {
+    vec![
+        Function::scalar("format_type(oid, int4) text", format_type).called_on_null(),
+        Function::scalar("pg_type_is_visible(oid) bool", |call| {
+            Ok(visible_if(of_oid(call.oid(0)?).is_some()))
+        }),
+    ]
+}
+
+fn format_type(call: &Call<'_>) -> Result<Value> {
+    let Ok(oid) = call.oid(0) else { return Ok(Datum::Null) };
+    let Some(row) = of_oid(oid) else {
+        return refuse_built_in(oid).map(|()| text(if oid == 0 { NO_OBJECT } else { "???" }));
+    };
+    let mut name = row.sql_name.clone();
+    let (Some(kind), Ok(Ok(modifier))) = (type_of_oid(oid), call.integer(1).map(i32::try_from)) else {
+        return Ok(text(name));
+    };
+    match (kind.element(), modifier) {
+        // `character` alone would mean a length of 1.
+        (Type::Char, ..0) => name = name.replace("character", "bpchar"),
+        (_, ..0)
+        | (Type::Char | Type::Varchar, ..=MODIFIER_HEADER)
+        | (Type::Numeric, ..MODIFIER_HEADER)
+        | (Type::Boolean | Type::Smallint | Type::Integer | Type::Bigint | Type::Real | Type::Double, _) => {}
+        _ => {
+            let place = name.find(" with").or_else(|| name.find('[')).unwrap_or(name.len());
+            name.insert_str(place, &kind.modifier_text(modifier));
+        }
+    }
+    Ok(text(name))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_type_has_a_row() {
+        for entry in super::TYPES {
+            assert!(super::of_oid(entry.oid).is_some(), "{}", entry.name);
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Input, output and casts of `oid` and its alias types.
+
+use super::names::{self, Namespace};
+use super::{refuse_built_in, routines, types, vectors};
+use crate::{Call, Context, Error, Function, Result, Value, numbers};
+use ebla_schema::{Datum, Type};
+use std::borrow::Cow;
+use std::num::IntErrorKind;
+
+/// How an alias type writes the OID 0.
+pub(super) const NO_OBJECT: &str = "-";
+
+pub(super) fn functions() -> Vec<Function> {
+    let kinds = ["regclass", "regtype", "regproc", "regnamespace"];
+    kinds.map(|kind| Function::scalar(&format!("to_{kind}(text) {kind}"), find_or_null)).into()
+}
+
+fn find_or_null(call: &Call<'_>) -> Result<Value> {
+    match find(call.text(0)?, call.result, call.context) {
+        Err(Error { state: "3F000" | "42P01" | "42704" | "42725" | "42883", .. }) => Ok(Datum::Null),
+        oid => Ok(Datum::Integer(oid?.into())),
+    }
+}
+
+/// The OID of the object that has this name.
+fn find(name: &str, kind: &Type, context: &Context) -> Result<u32> {
+    match kind {
+        Type::Regclass => Ok(context.catalog.loaded()?.find(name, context)?.oid),
+        Type::Regtype => types::find(name, context),
+        Type::Regproc => routines::find(name),
+        _ => match &names::parts(name)?[..] {
+            [schema] => Ok(Namespace::named(schema)?.oid),
+            _ => Err(names::invalid()),
+        },
+    }
+}
+
+fn out_of_range() -> Error {
+    Error::new("22003", format!("OID out of range: give 0 to {}", u32::MAX))
+}
+
+/// A negative `integer` stands for the OID that has the same bits.
+fn wrapped(number: i64) -> Result<u32> {
+    i32::try_from(number).map(i32::cast_unsigned).or(number.try_into()).map_err(|_| out_of_range())
+}
+
+fn parse(text: &str) -> Result<u32> {
+    wrapped(text.trim_ascii().parse::<i64>().map_err(|error| match error.kind() {
+        IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => out_of_range(),
+        _ => Error::syntax("22P02", text, &Type::Oid, "a whole number"),
+    })?)
+}
+
+pub(crate) fn input(text: &str, kind: &Type, context: &Context) -> Result<Value> {
+    if let Some(element) = vectors::element(kind) {
+        return vectors::input(text, &element, context);
+    }
+    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let oid = match text {
+        _ if is_number || *kind == Type::Oid => parse(text)?,
+        NO_OBJECT => 0,
+        name => find(name, kind, context)?,
+    };
+    Ok(Datum::Integer(oid.into()))
+}
+
+pub(crate) fn output<'a>(value: &'a Datum<'_>, kind: &Type, context: &Context) -> Result<Cow<'a, str>> {
+    let oid = match value {
+        Datum::Integer(oid) if *kind != Type::Oid => wrapped(*oid)?,
+        _ => return Ok(value.text(kind)),
+    };
+    let name = match kind {
+        _ if oid == 0 => Some(NO_OBJECT.to_owned()),
+        Type::Regclass => context.catalog.loaded()?.name(oid, context),
+        Type::Regtype => types::of_oid(oid).map(|row| row.sql_name.clone()),
+        Type::Regproc => routines::name(oid),
+        _ => Namespace::of_oid(oid).map(|schema| schema.name.to_owned()),
+    };
+    name.map_or_else(|| refuse_built_in(oid).map(|()| oid.to_string()), Ok).map(Cow::Owned)
+}
+
+pub(crate) fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context) -> Result<Value> {
+    let oid = match (value, from) {
+        (Datum::Text(vector), Type::Int2vector | Type::Oidvector) => {
+            return crate::cast(&vectors::array(vector), &vectors::as_array(from), to, context);
+        }
+        (Datum::Text(name), _) => find(name, to, context)?,
+        (Datum::Integer(..0), Type::Bigint) => return Err(out_of_range()),
+        (Datum::Integer(number), _) => wrapped(*number)?,
+        _ => return Err(Error::mistyped()),
+    };
+    Ok(Datum::Integer(if *to == Type::Integer { oid.cast_signed().into() } else { oid.into() }))
+}
+
+pub(crate) fn sort_key(value: &Datum<'_>, kind: &Type, key: &mut Vec<u8>) -> Result<()> {
+    match value {
+        Datum::Text(vector) => crate::sort_key(&vectors::array(vector), &vectors::as_array(kind), key),
+        oid => numbers::sort_key(oid, &Type::Bigint, key),
+    }
+}
