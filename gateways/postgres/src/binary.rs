@@ -95,6 +95,16 @@ fn put_binary(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, context: &Conte
             head.iter().take(if items.is_empty() { 3 } else { 5 }).for_each(|number| out.put_u32(*number));
             items.iter().try_for_each(|item| put_value(out, item, element, true, context))?;
         }
+        (_, Type::Int2vector | Type::Oidvector) => {
+            // An array that has one dimension even if it is empty, and begins at 0.
+            let array = ebla_pgtypes::objects::vectors::as_array(kind);
+            if let Datum::List(items) = cast(value, kind, &array)? {
+                [1, 0, oid_of(array.element()), items.len() as u32, 0]
+                    .into_iter()
+                    .for_each(|number| out.put_u32(number));
+                items.iter().try_for_each(|item| put_value(out, item, array.element(), true, context))?;
+            }
+        }
         (Datum::List(items), Type::Record(fields)) => {
             out.put_u32(items.len() as u32);
             for (item, field) in items.iter().zip(fields.iter()) {

@@ -53,6 +53,8 @@ pub(crate) struct Run {
     pub(crate) relations: BTreeMap<String, Result<Relation>>,
     /// All tables that the caller may know, once a view or the catalog has needed them.
     pub(crate) listed: Option<Vec<v1::TableSummary>>,
+    /// It has relations once a query has needed them.
+    pub(crate) catalog: Arc<ebla_pgtypes::objects::Catalog>,
     pub(crate) parameters: Parameters,
     /// None for a stored query, which must not depend on a session.
     pub(crate) caller: Option<Caller>,
@@ -74,6 +76,7 @@ impl Run {
             ago_ms: 0,
             relations: BTreeMap::new(),
             listed: None,
+            catalog: catalog::load::catalog(None),
             parameters: Parameters::default(),
             caller: None,
         }
@@ -183,6 +186,7 @@ impl Run {
     /// Finds everything that a query reads, also through views.
     async fn resolve(&mut self, query: &Query) -> Result<()> {
         let (mut open, mut names) = (references(query)?, 0);
+        let mut needs_relations = self.parameters.types.iter().any(catalog::load::names_relations);
         while let Some(reference) = open.pop() {
             names += 1;
             if names > RELATIONS_MAX {
@@ -190,7 +194,7 @@ impl Run {
             }
             let name = reference.table();
             if catalog::has(&reference) {
-                self.listed().await?;
+                needs_relations |= catalog::lists_relations(&reference);
             } else {
                 match self.relation(name).await {
                     Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
@@ -198,6 +202,11 @@ impl Run {
                     Ok(Relation::Table(_) | Relation::Materialized(_)) | Err(_) => {}
                 }
             }
+        }
+        needs_relations |=
+            self.tables().flat_map(|table| &table.columns).any(|it| catalog::load::names_relations(&it.kind));
+        if needs_relations && self.catalog.relations.is_none() {
+            self.catalog = catalog::load::catalog(Some(self.listed().await?));
         }
         Ok(())
     }
@@ -306,14 +315,15 @@ impl Run {
         let at = self.reading.at();
         let ms = if at == Hlc::MIN { wall_ms().saturating_sub(self.ago_ms) } else { at.ms() };
         let us = ms.cast_signed() * 1_000;
-        Arc::new(match &self.caller {
+        let context = match &self.caller {
             Some(caller) => caller.context(&self.reading.settings, us),
             None => ebla_pgtypes::Context {
                 transaction_us: Some(us),
                 statement_us: Some(us),
                 ..Default::default()
             },
-        })
+        };
+        Arc::new(ebla_pgtypes::Context { catalog: Arc::clone(&self.catalog), ..context })
     }
 
     /// The engine's state, in which `now()` is the timestamp.
@@ -391,6 +401,6 @@ impl Run {
 
 pub(crate) fn references(query: &Query) -> Result<Vec<TableReference>> {
     let mut references = references::tables(query)?;
-    references.extend(catalog::tools::is_implied(query).then(|| TableReference::bare("pg_class")));
+    references.extend(catalog::load::is_implied(query).then(|| TableReference::bare("pg_class")));
     Ok(references)
 }

@@ -184,6 +184,8 @@ impl Binder<'_> {
         array: Typed,
         is_all: bool,
     ) -> Result<Expr> {
+        let kind = ebla_pgtypes::objects::vectors::as_array(&array.kind);
+        let array = self.typer.cast(array, &kind, Coercion::Implicit)?;
         let sample = match &array.kind {
             Type::Array(element) => Typed::constant(Datum::Null, element_type(element).clone())?,
             Type::Unknown => nodes::null(),

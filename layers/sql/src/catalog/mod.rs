@@ -3,43 +3,78 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `tables.txt` | the tables and their columns; those without `pg_` are in `information_schema` |
-//! | `rows.rs`, `types.rs` | their rows; the numbers and names of types |
-//! | `tools.rs` | finds functions and casts that read the catalog |
+//! | `tables.txt` | the tables, their OIDs and columns; those without `pg_` are in `information_schema` |
+//! | `load.rs` | finds the queries that need the relations, and makes them from a master's list |
+//! | `facts.rs` | named values, from which a table takes its columns |
+//! | `built_in.rs` | rows about types, functions, schemas and the like |
+//! | `relations.rs`, `columns.rs` | rows about tables, views and indexes; about their columns |
+//! | `types.rs` | the modifiers of types; reads their names |
 
-mod rows;
-pub(crate) mod tools;
+mod built_in;
+mod columns;
+mod facts;
+pub(crate) mod load;
+mod relations;
 pub(crate) mod types;
 
-use crate::table::{Content, Table, declared};
+use crate::table::{Content, Table};
 use datafusion::common::TableReference;
-use ebla_client::v1;
-use ebla_schema::{Column, Datum, Type};
+use ebla_pgtypes::objects::names::Namespace;
+use ebla_pgtypes::objects::relations::{Kind, Relation, Relations};
+use ebla_pgtypes::types::named;
+use ebla_schema::Column;
+use std::sync::LazyLock;
 
-fn declaration(reference: &TableReference) -> Option<&'static str> {
-    let name = reference.table();
-    let schema = if name.starts_with("pg_") { "pg_catalog" } else { "information_schema" };
-    let columns =
-        include_str!("tables.txt").lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-    columns.filter(|_| reference.schema().unwrap_or("pg_catalog") == schema)
+static TABLES: LazyLock<Vec<Relation>> = LazyLock::new(|| {
+    include_str!("tables.txt")
+        .lines()
+        .map(|line| declare(line).expect("our own declarations are valid"))
+        .collect()
+});
+
+fn declare(line: &str) -> Option<Relation> {
+    let (head, columns) = line.split_once(": ")?;
+    let (name, oid) = head.split_once(' ')?;
+    let column =
+        |text: &str| text.split_once(' ').and_then(|(name, kind)| Some(Column::new(name, named(kind)?)));
+    Some(Relation {
+        oid: oid.parse().ok()?,
+        schema: if name.starts_with("pg_") { Namespace::CATALOG } else { Namespace::INFORMATION },
+        name: name.to_owned(),
+        columns: columns.split(", ").map(column).collect::<Option<_>>()?,
+        kind: Kind::System,
+    })
+}
+
+fn declaration(reference: &TableReference) -> Option<&'static Relation> {
+    let schema = reference.schema().unwrap_or(Namespace::CATALOG.name);
+    TABLES.iter().find(|table| table.name == reference.table() && table.schema.name == schema)
 }
 
 pub(crate) fn has(reference: &TableReference) -> bool {
     declaration(reference).is_some()
 }
 
-pub(crate) fn table(reference: &TableReference, tables: &[v1::TableSummary]) -> Option<Table> {
-    let (name, columns) = (reference.table().to_owned(), declared(declaration(reference)?));
-    let value = |row: &serde_json::Value, column: &Column| match (row.get(&column.name), &column.kind) {
-        (Some(value), kind) => Datum::from_json(&value.to_string(), kind).unwrap_or_default().into_owned(),
-        (None, Type::Boolean) => Datum::Boolean(false),
-        (None, Type::Integer) if name.starts_with("pg_") => Datum::Integer(0),
-        (None, _) => Datum::Null,
-    };
-    let rows: Vec<_> = rows::of(&name, tables)
-        .unwrap_or_default()
-        .iter()
-        .map(|row| columns.iter().map(|column| value(row, column)).collect())
-        .collect();
-    Some(Table { rows_estimate: Some(rows.len()), ..Table::computed(name, columns, Content::Listed(rows)) })
+/// Whether PostgreSQL may have a catalog table of this name.
+pub(crate) fn is_reserved(reference: &TableReference) -> bool {
+    let schema = reference.schema().unwrap_or(Namespace::CATALOG.name);
+    schema == Namespace::INFORMATION.name
+        || (schema == Namespace::CATALOG.name && reference.table().starts_with("pg_"))
+}
+
+/// Whether the rows of a catalog table come from the masters.
+pub(crate) fn lists_relations(reference: &TableReference) -> bool {
+    relations::rows(reference.table(), &Relations::default()).is_some()
+}
+
+pub(crate) fn table(reference: &TableReference, tables: &[ebla_client::v1::TableSummary]) -> Option<Table> {
+    let (catalog, settings) = (load::catalog(Some(tables)), crate::settings::Settings::default());
+    let table @ Relation { name, columns, .. } = declaration(reference)?;
+    let listed = catalog.relations.as_ref().and_then(|all| relations::rows(name, all));
+    let facts = listed.unwrap_or_else(|| built_in::rows(name, &settings));
+    let rows: Vec<_> = facts.map(|facts| facts.row_of(table)).collect();
+    Some(Table {
+        rows_estimate: Some(rows.len()),
+        ..Table::computed(name.clone(), columns.clone(), Content::Listed(rows))
+    })
 }

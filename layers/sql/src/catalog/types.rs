@@ -1,9 +1,10 @@
 //! Our types as PostgreSQL numbers and names them.
 
-pub(super) use ebla_pgtypes::types::TYPES;
-use ebla_pgtypes::types::sql_name;
+use crate::error::{Result, bad_query, sqlstate};
+use crate::syntax::type_of;
+use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement};
 pub use ebla_pgtypes::types::{oid_of, type_of_oid};
-use ebla_schema::{Datum, Type};
+use ebla_schema::Type;
 
 /// The digits of a decimal, as `atttypmod` has them.
 #[must_use]
@@ -15,15 +16,25 @@ pub fn modifier(kind: &Type) -> i64 {
     }
 }
 
-pub(crate) fn format_type(oid: &Datum<'_>, modifier: &Datum<'_>) -> String {
-    let kind = if let Datum::Integer(oid) = *oid { oid.try_into().ok().and_then(type_of_oid) } else { None };
-    let Some(kind) = kind else { return "???".to_owned() };
-    let mut name = sql_name(&kind);
-    if let Datum::Integer(modifier) = *modifier
-        && let Ok(modifier @ 0..) = modifier.try_into()
+/// The type that the input of `regtype` names.
+pub(super) fn parse_type(name: &str) -> ebla_pgtypes::Result<Type> {
+    target_of_cast(name).map_err(|failure| {
+        let known = ["42601", "42704", "3F000", "22023", "22P02"];
+        let state = known.into_iter().find(|state| *state == sqlstate(&failure.0));
+        ebla_pgtypes::Error::new(state.unwrap_or("0A000"), failure.0.message())
+    })
+}
+
+/// The name is parsed within a statement, so that it has the grammar and the limits of one.
+fn target_of_cast(name: &str) -> Result<Type> {
+    if let [statement] = &crate::parse(&format!("SELECT CAST(NULL AS {name}\n)"))?[..]
+        && let Statement::Query(query) = &*statement.tree
+        && let Some(select) = query.body.as_select()
+        && let [SelectItem::UnnamedExpr(Expr::Cast { data_type, .. })] = &select.projection[..]
+        // A type has at most one list of modifiers, and must not close the cast.
+        && name.split_once(')').is_none_or(|(before, after)| before.contains('(') && !after.contains(')'))
     {
-        let place = name.find(" with").or_else(|| name.find('[')).unwrap_or(name.len());
-        name.insert_str(place, &kind.modifier_text(modifier));
+        return Ok(type_of(data_type)?.0);
     }
-    name
+    Err(bad_query("42601", "invalid type name: give one type, as in a cast"))
 }

@@ -27,6 +27,7 @@ fn column_type(data_type: &DataType) -> Result<(Type, Option<i32>)> {
 /// A column, and whether it is the primary key.
 pub(super) fn column(definition: &ColumnDef) -> Result<(Column, bool)> {
     let (kind, modifier) = column_type(&definition.data_type)?;
+    refuse_if(matches!(kind.element(), Type::Int2vector | Type::Oidvector), "a column of this type")?;
     if *kind.element() == Type::Unknown {
         return Err(invalid("a column cannot have the type unknown: use text"));
     }

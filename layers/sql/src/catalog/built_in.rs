@@ -1,0 +1,119 @@
+//! The rows about objects that every cluster has.
+
+use super::facts::{Facts, Objects, facts};
+use crate::settings::Settings;
+use ebla_pgtypes::objects::names::Namespace;
+use ebla_pgtypes::objects::routines::{self, Routine};
+use ebla_pgtypes::objects::types::{self, C_COLLATION, DEFAULT_COLLATION, TypeRow};
+use ebla_pgtypes::objects::{DATABASE, ROLE, UTF8};
+use ebla_pgtypes::session::NAME;
+use ebla_pgtypes::types::{TYPES, is_preferred, type_of_oid};
+use ebla_pgtypes::{Body, Coercion, Volatility, declared_coercion};
+
+/// OIDs as in PostgreSQL.
+pub(super) const BTREE: u32 = 403;
+const CATALOG: u32 = Namespace::CATALOG.oid;
+const INTERNAL: u32 = 12;
+const TABLESPACE: u32 = 1_663;
+const FIRST_CAST: u32 = 10_000;
+
+/// A table that is not named here is empty, because Ebla has no such objects.
+pub(super) fn rows<'a>(table: &str, settings: &'a Settings) -> Objects<'a> {
+    let one = |facts: Facts| Box::new(std::iter::once(facts));
+    let is_operator = |routine: &Routine| routine.function.signature.is_operator();
+    match table {
+        "pg_am" => one(facts! { oid: BTREE, amname: "btree", amtype: 'i' }),
+        "pg_language" => one(facts! { oid: INTERNAL, lanname: "internal", lanowner: ROLE }),
+        "pg_tablespace" => one(facts! { oid: TABLESPACE, spcname: "pg_default", spcowner: ROLE }),
+        "pg_database" => one(facts! {
+            oid: DATABASE, datname: NAME, datdba: ROLE, encoding: UTF8, datlocprovider: 'c', datallowconn: true,
+            datconnlimit: -1, dattablespace: TABLESPACE, datcollate: "C", datctype: "C.UTF-8",
+        }),
+        "pg_roles" | "pg_user" => one(facts! {
+            oid: ROLE, rolname: NAME, rolinherit: true, rolcanlogin: true, rolconnlimit: -1,
+            usesysid: ROLE, usename: NAME,
+        }),
+        "pg_namespace" | "schemata" => Box::new(Namespace::ALL.into_iter().map(schema)),
+        "pg_collation" => Box::new(collations()),
+        "pg_settings" => Box::new(settings.all().map(|(name, value)| facts! { name: name, setting: value })),
+        "pg_type" => Box::new(types::all().map(data_type)),
+        "pg_proc" => Box::new(routines::all().iter().filter(move |it| !is_operator(it)).map(function)),
+        "pg_operator" => Box::new(routines::all().iter().filter(move |it| is_operator(it)).map(operator)),
+        "pg_cast" => Box::new(casts()),
+        _ => Box::new(std::iter::empty()),
+    }
+}
+
+fn schema(Namespace { oid, name }: Namespace) -> Facts {
+    facts! { oid: oid, nspname: name, nspowner: ROLE, catalog_name: NAME, schema_name: name, schema_owner: NAME }
+}
+
+fn collations() -> impl Iterator<Item = Facts> {
+    let all = [
+        facts! { oid: DEFAULT_COLLATION, collname: "default", collprovider: 'd' },
+        facts! { oid: C_COLLATION, collname: "C", collprovider: 'c', collcollate: "C", collctype: "C" },
+    ];
+    all.into_iter().map(|own| {
+        own.and(
+            facts! { collnamespace: CATALOG, collowner: ROLE, collisdeterministic: true, collencoding: -1 },
+        )
+    })
+}
+
+fn data_type(row: &TypeRow) -> Facts {
+    let (physical, is_pseudo) = (row.physical, matches!(row.category, 'P' | 'X'));
+    facts! {
+        oid: row.oid, typname: row.name, typnamespace: CATALOG, typowner: ROLE, typisdefined: true,
+        typtype: if is_pseudo { 'p' } else { 'b' }, typcategory: row.category,
+        typispreferred: type_of_oid(row.oid).is_some_and(|kind| is_preferred(&kind)),
+        typdelim: ',', typelem: row.element, typarray: row.array, typtypmod: -1, typcollation: row.collation,
+        typlen: physical.length, typbyval: physical.is_by_value(), typalign: physical.alignment,
+        typstorage: physical.storage, typinput: physical.input.0,
+    }
+}
+
+fn function(routine: &Routine) -> Facts {
+    let (function, parameters) = (routine.function, &routine.function.signature.parameters);
+    let kind = match function.body {
+        Body::Aggregate => 'a',
+        Body::Window => 'w',
+        Body::Scalar(_) | Body::Set(_) | Body::Refused => 'f',
+    };
+    let (volatility, parallel) = match function.volatility {
+        Volatility::Immutable => ('i', 's'),
+        Volatility::Stable => ('s', 's'),
+        Volatility::Volatile => ('v', 'r'),
+    };
+    let names: Option<Vec<_>> = parameters.iter().map(|parameter| parameter.name.as_ref()).collect();
+    facts! {
+        oid: routine.oid, proname: function.signature.name, pronamespace: CATALOG, proowner: ROLE,
+        prolang: INTERNAL, prosrc: function.signature.text, prokind: kind, provolatile: volatility,
+        proparallel: parallel, proisstrict: function.is_strict && kind == 'f',
+        proretset: matches!(function.body, Body::Set(_)), prorettype: routine.result.oid,
+        pronargs: parameters.len(), provariadic: routine.variadic,
+        pronargdefaults: parameters.iter().filter(|parameter| parameter.default.is_some()).count(),
+        proargtypes: routine.parameters.iter().map(|kind| kind.oid).collect::<Vec<_>>(),
+        proargnames: names.filter(|names| !names.is_empty()),
+    }
+}
+
+fn operator(routine: &Routine) -> Facts {
+    let (kind, left) = if let [left, _] = routine.parameters[..] { ('b', left.oid) } else { ('l', 0) };
+    facts! {
+        oid: routine.oid, oprname: routine.function.signature.name, oprnamespace: CATALOG, oprowner: ROLE,
+        oprkind: kind, oprleft: left, oprright: routine.parameters.last().map(|right| right.oid),
+        oprresult: routine.result.oid,
+    }
+}
+
+fn casts() -> impl Iterator<Item = Facts> {
+    let pairs = TYPES.iter().flat_map(|from| TYPES.iter().map(move |to| (from, to)));
+    pairs.filter(|(from, to)| from.oid != to.oid).zip(FIRST_CAST..).filter_map(|((from, to), oid)| {
+        let context = match declared_coercion(&from.kind, &to.kind)? {
+            Coercion::Implicit => 'i',
+            Coercion::Assignment => 'a',
+            Coercion::Explicit => 'e',
+        };
+        Some(facts! { oid: oid, castsource: from.oid, casttarget: to.oid, castcontext: context, castmethod: 'f' })
+    })
+}

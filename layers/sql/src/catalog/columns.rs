@@ -1,0 +1,96 @@
+//! The rows about columns.
+
+use super::facts::{Facts, facts};
+use ebla_pgtypes::objects::names::Namespace;
+use ebla_pgtypes::objects::relations::{Kind, Relation};
+use ebla_pgtypes::objects::types::{self, MODIFIER_HEADER, TypeRow};
+use ebla_pgtypes::session::NAME;
+use ebla_pgtypes::types::oid_of;
+use ebla_schema::{Column, Type};
+
+/// The digits of a second, unless a modifier has fewer.
+const SECOND_DIGITS: i64 = 6;
+/// The longest character of UTF-8.
+const CHARACTER_BYTES: i64 = 4;
+/// What PostgreSQL reports for a string of any length.
+const STRING_BYTES: i64 = 1 << 30;
+/// The part of a modifier that holds a scale, or the precision of an interval.
+const LOW_HALF: i64 = 0xffff;
+
+/// The columns with their numbers and types.
+pub(super) fn typed(relation: &Relation) -> impl Iterator<Item = (usize, &Column, &'static TypeRow)> {
+    (1..)
+        .zip(&relation.columns)
+        .filter_map(|(number, column)| Some((number, column, types::of_oid(oid_of(&column.kind))?)))
+}
+
+fn modifier(column: &Column) -> i64 {
+    column.modifier.map_or(super::types::modifier(&column.kind), i64::from)
+}
+
+fn is_table(relation: &Relation) -> bool {
+    matches!(relation.kind, Kind::Table { .. })
+}
+
+/// The rows of `pg_attribute`.
+pub(super) fn attributes(relation: &Relation) -> impl Iterator<Item = Facts> {
+    typed(relation).map(|(number, column, kind)| {
+        facts! {
+            attrelid: relation.oid, attname: column.name, attnum: number, atttypid: kind.oid,
+            atttypmod: modifier(column), attnotnull: column.not_null && is_table(relation),
+            attndims: i32::from(kind.category == 'A' && is_table(relation)), attcollation: kind.collation,
+            attlen: kind.physical.length, attbyval: kind.physical.is_by_value(), attalign: kind.physical.alignment,
+            attstorage: kind.physical.storage, attstattarget: -1, attislocal: true,
+        }
+    })
+}
+
+/// The rows of `information_schema.columns`.
+pub(super) fn standard(relation: &Relation) -> impl Iterator<Item = Facts> {
+    typed(relation).map(|(number, column, kind)| {
+        sizes(column).and(facts! {
+            table_catalog: NAME, table_schema: relation.schema.name, table_name: relation.name,
+            column_name: column.name, ordinal_position: number, dtd_identifier: number.to_string(),
+            data_type: if kind.category == 'A' { "ARRAY" } else { &kind.sql_name },
+            udt_catalog: NAME, udt_schema: Namespace::CATALOG.name, udt_name: kind.name,
+            is_nullable: !(column.not_null && is_table(relation)), is_updatable: is_table(relation),
+            is_self_referencing: false, is_identity: false, identity_cycle: false, is_generated: "NEVER",
+        })
+    })
+}
+
+/// The length, precision and scale of a column's type.
+fn sizes(column: &Column) -> Facts {
+    let modifier = Some(modifier(column)).filter(|modifier| *modifier >= 0);
+    let size = modifier.map(|modifier| modifier - i64::from(MODIFIER_HEADER));
+    let binary = |bits: u32, scale: Option<u32>| {
+        facts! { numeric_precision: bits, numeric_precision_radix: 2, numeric_scale: scale }
+    };
+    match column.kind {
+        Type::Smallint => binary(i16::BITS, Some(0)),
+        Type::Integer => binary(i32::BITS, Some(0)),
+        Type::Bigint => binary(i64::BITS, Some(0)),
+        Type::Real => binary(f32::MANTISSA_DIGITS, None),
+        Type::Double => binary(f64::MANTISSA_DIGITS, None),
+        Type::Numeric | Type::Decimal(..) => facts! {
+            numeric_precision: size.map(|size| size >> u16::BITS), numeric_precision_radix: 10,
+            numeric_scale: size.map(|size| size & LOW_HALF),
+        },
+        Type::Text | Type::Varchar | Type::Char => facts! {
+            character_maximum_length: size,
+            character_octet_length: size.map_or(STRING_BYTES, |size| size * CHARACTER_BYTES),
+        },
+        Type::Date => facts! { datetime_precision: 0 },
+        Type::Time | Type::Timestamp | Type::Timestamptz => {
+            facts! { datetime_precision: modifier.unwrap_or(SECOND_DIGITS) }
+        }
+        Type::Interval => {
+            let fields = column.modifier.map(|modifier| column.kind.modifier_text(modifier).to_uppercase());
+            facts! {
+                datetime_precision: modifier.map_or(SECOND_DIGITS, |it| (it & LOW_HALF).min(SECOND_DIGITS)),
+                interval_type: fields.as_ref().and_then(|fields| fields.strip_prefix(' ')),
+            }
+        }
+        _ => facts! {},
+    }
+}

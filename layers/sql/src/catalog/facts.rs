@@ -1,0 +1,67 @@
+//! Named values about one object. Each table that describes the object takes those that are its columns.
+
+use crate::arrays::Row;
+use ebla_pgtypes::Value;
+use ebla_pgtypes::objects::names::{Namespace, truncated};
+use ebla_pgtypes::objects::relations::Relation;
+use ebla_schema::{Datum, Type};
+use serde_json::Value as Json;
+
+pub(super) struct Facts(pub(super) Vec<(&'static str, Json)>);
+
+/// The objects of a table.
+pub(super) type Objects<'a> = Box<dyn Iterator<Item = Facts> + 'a>;
+
+/// `facts! { column: value, ... }`.
+macro_rules! facts {
+    ($($column:ident: $value:expr),* $(,)?) => {
+        $crate::catalog::facts::Facts(vec![$((stringify!($column), serde_json::json!($value))),*])
+    };
+}
+pub(super) use facts;
+
+impl Facts {
+    pub(super) fn and(mut self, more: Self) -> Self {
+        self.0.extend(more.0);
+        self
+    }
+
+    pub(super) fn row_of(&self, table: &Relation) -> Row {
+        let values =
+            table.columns.iter().map(|column| match self.0.iter().find(|fact| fact.0 == column.name) {
+                Some((_, fact)) => value(fact, &column.kind),
+                None if table.schema == Namespace::CATALOG => absent(&column.kind),
+                None => Datum::Null,
+            });
+        values.collect()
+    }
+}
+
+/// What `pg_catalog` holds for a feature that an object does not use.
+fn absent(kind: &Type) -> Value {
+    match kind {
+        Type::Boolean => Datum::Boolean(false),
+        Type::Smallint | Type::Integer | Type::Oid | Type::Regproc => Datum::Integer(0),
+        Type::Byte => Datum::Text("".into()),
+        _ => Datum::Null,
+    }
+}
+
+fn value(fact: &Json, kind: &Type) -> Value {
+    let text = |text: &str| Datum::Text(text.to_owned().into());
+    match (fact, kind) {
+        (Json::Null | Json::Object(_), _) => Datum::Null,
+        (Json::Bool(is_true), Type::Boolean) => Datum::Boolean(*is_true),
+        (Json::Bool(is_true), _) => text(if *is_true { "YES" } else { "NO" }),
+        (Json::Number(number), Type::Real) => {
+            number.as_f64().map_or(Datum::Null, |it| Datum::Double((it as f32).into()))
+        }
+        (Json::Number(number), _) => number.as_i64().map_or(Datum::Null, Datum::Integer),
+        (Json::String(name), Type::Name) => text(truncated(name)),
+        (Json::String(string), _) => text(string),
+        (Json::Array(items), Type::Array(element)) => {
+            Datum::List(items.iter().map(|item| value(item, element)).collect())
+        }
+        (Json::Array(vector), _) => text(&vector.iter().map(Json::to_string).collect::<Vec<_>>().join(" ")),
+    }
+}
