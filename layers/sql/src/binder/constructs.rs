@@ -46,6 +46,17 @@ impl Binder<'_> {
     }
 }
 
+/// The construct with this name and these types, if a leader may run it.
+pub(crate) fn at_leader(name: &str, types: &[Type], result: &Type) -> Option<&'static Function> {
+    let fitting: &[&'static Construct] = match (types, result) {
+        ([_, Type::Array(_), Type::Text], Type::Boolean) => &[&ANY, &ALL],
+        ([Type::Array(element), Type::Integer], _) if **element == *result => &[&SUBSCRIPT],
+        _ if types.iter().all(|kind| kind == result) => &[&GREATEST, &LEAST],
+        _ => &[],
+    };
+    fitting.iter().copied().map(LazyLock::force).find(|function| function.signature.name == name)
+}
+
 fn strict(name: &str, body: fn(&Call<'_>) -> Computed) -> Function {
     Function::scalar(&format!("{name}(variadic any) any"), body)
 }

@@ -19,7 +19,7 @@
 
 mod calls;
 mod conditionals;
-mod constructs;
+pub(crate) mod constructs;
 mod containers;
 mod expressions;
 mod extensions;

@@ -1,5 +1,7 @@
 //! A listed function, a cast or a sort key within a fragment. A leader checks its types again.
 
+use super::Term;
+use crate::binder::constructs;
 use crate::typed::routine::{Action, Routine};
 use ebla_pgtypes::types::category;
 use ebla_pgtypes::{Body, Context, Style, Volatility, coercion, resolve};
@@ -48,6 +50,11 @@ impl WireRoutine {
             return None;
         }
         let (action, transaction_us) = match (&self.action, &self.types[..]) {
+            (WireAction::Call(name), types)
+                if let Some(function) = constructs::at_leader(name, types, &self.result) =>
+            {
+                (Action::Call(function), None)
+            }
             (WireAction::Call(name), types) => {
                 let function = resolve(name, types, &[])
                     .ok()
@@ -65,6 +72,15 @@ impl WireRoutine {
         };
         let context = Arc::new(Context { transaction_us, ..Context::default() });
         Some(Routine::new(action, self.types.clone(), self.result.clone(), context))
+    }
+
+    /// `ANY` and `ALL` take the signature of an operator. A leader runs only comparisons, because others may be costly.
+    pub(super) fn accepts(&self, arguments: &[Term]) -> bool {
+        let is_comparison = |signature: &str| {
+            matches!(signature.split_once('('), Some(("=" | "<>" | "<" | "<=" | ">" | ">=", _)))
+        };
+        !matches!(&self.action, WireAction::Call(name) if name == "any_of" || name == "all_of")
+            || matches!(arguments, [_, _, Term::Literal(_, Some(signature))] if is_comparison(signature))
     }
 
     /// Whether it matches a pattern. That takes the product of both lengths.

@@ -50,8 +50,9 @@ impl Term {
     /// None unless a fragment can contain the expression.
     pub(crate) fn of(expr: &Expr) -> Option<Self> {
         if let Some((routine, args)) = Routine::of(expr) {
-            let args = args.iter().map(Self::of).collect::<Option<_>>()?;
-            return Some(Self::Routine(Box::new(WireRoutine::of(routine)?), args));
+            let args: Vec<_> = args.iter().map(Self::of).collect::<Option<_>>()?;
+            let wire = WireRoutine::of(routine).filter(|wire| wire.accepts(&args))?;
+            return Some(Self::Routine(Box::new(wire), args));
         }
         let call = |name: &str, args: Vec<&Expr>| {
             Some(Self::Call(name.to_owned(), args.into_iter().map(Self::of).collect::<Option<_>>()?))
@@ -80,6 +81,9 @@ impl Term {
             Expr::IsNull(inner) => call("is null", vec![inner]),
             Expr::IsNotNull(inner) => not_if(true, call("is null", vec![inner])?),
             Expr::IsTrue(inner) => call("is true", vec![inner]),
+            Expr::IsNotTrue(inner) => not_if(true, call("is true", vec![inner])?),
+            Expr::IsFalse(inner) => call("is true", vec![&Expr::Not(inner.clone())]),
+            Expr::IsNotFalse(inner) => not_if(true, Self::of(&Expr::IsFalse(inner.clone()))?),
             Expr::Like(Like { negated, expr, pattern, escape_char: None, case_insensitive }) => {
                 not_if(*negated, call(if *case_insensitive { "ilike" } else { "like" }, vec![expr, pattern])?)
             }
@@ -106,6 +110,7 @@ impl Term {
         let (name, args) = match self {
             Self::Column(name) => return Some(ident(name)),
             Self::Cast(to, inner) => return Some(cast(inner.expr()?, flat_type(to)?)),
+            Self::Routine(wire, args) if !wire.accepts(args) => return None,
             Self::Routine(wire, args) => {
                 return Some(
                     wire.routine(args.len())?.call(args.iter().map(Self::expr).collect::<Option<_>>()?),

@@ -12,6 +12,8 @@ use ebla_pgtypes::types::sql_name;
 use ebla_pgtypes::{Coercion, Pattern, cast, common_type, is_ordered};
 use ebla_schema::{Datum, Type};
 
+const DAY_US: i64 = 86_400_000_000;
+
 impl Typer {
     /// An expression that Arrow sorts, groups and compares as PostgreSQL does the value. It may be the value itself.
     pub(crate) fn key(&self, value: Typed) -> Result<Expr> {
@@ -83,11 +85,25 @@ impl Typer {
         let (column, constant) = if left.expr.as_literal().is_some() { (right, left) } else { (left, right) };
         let value = constant.value().filter(|value| matches!(value, Datum::Date(_) | Datum::Timestamp(_)))?;
         // Where clocks change, local times do not have the order of their instants.
-        if constant.kind == Type::Timestamptz && !self.context.style.time.has_fixed_offset() {
+        if constant.kind == Type::Timestamptz && !self.has_steady_offset(&value) {
             return None;
         }
         let converted = cast(&value, &constant.kind, &column.kind, &self.context).ok()?;
         (cast(&converted, &column.kind, &constant.kind, &self.context).ok()? == value)
             .then(|| column.kind.clone())
+    }
+
+    /// Whether the clocks do not change within two days of an instant. No time zone changes them twice in a day.
+    fn has_steady_offset(&self, instant: &Datum<'_>) -> bool {
+        let Datum::Timestamp(us) = *instant else { return false };
+        let offset = |days: i64| {
+            let us = us.checked_add(days * DAY_US)?;
+            match cast(&Datum::Timestamp(us), &Type::Timestamptz, &Type::Timestamp, &self.context) {
+                Ok(Datum::Timestamp(local)) => local.checked_sub(us),
+                _ => None,
+            }
+        };
+        self.context.style.time.has_fixed_offset()
+            || offset(0).is_some_and(|own| (-2..=2).all(|days| offset(days) == Some(own)))
     }
 }

@@ -23,6 +23,12 @@ impl Typer {
             let like = if name == "~~" { text.like(pattern) } else { text.not_like(pattern) };
             return Ok(Some(Typed::new(like, Type::Boolean)));
         }
+        if let ("~" | "!~", Type::Text, Some(Datum::Text(pattern))) = (name, &left.kind, right.value())
+            && let Some(pattern) = as_like(&pattern)
+        {
+            let pattern = Typed::constant(Datum::Text(pattern.into()), Type::Text)?;
+            return self.call(if name == "~" { "~~" } else { "!~~" }, vec![left.clone(), pattern]).map(Some);
+        }
         let kernel = match name {
             "+" => "add",
             "-" => "subtract",
@@ -49,6 +55,14 @@ impl Typer {
 /// Whether Arrow matches a pattern of `LIKE` in linear time.
 fn is_simple(pattern: &str) -> bool {
     !pattern.trim_matches('%').contains(['%', '_', '\\']) && !pattern.contains("%%")
+}
+
+/// The `LIKE` pattern of a regular expression that has only anchors and ordinary characters. Leaders can match that.
+fn as_like(regex: &str) -> Option<String> {
+    let (start, text) = regex.strip_prefix('^').map_or(("%", regex), |rest| ("", rest));
+    let (text, end) = text.strip_suffix('$').map_or((text, "%"), |rest| (rest, ""));
+    let is_ordinary = !text.contains(|c| r"\.+*?()[]{}|^$".contains(c));
+    is_ordinary.then(|| format!("{start}{}{end}", text.replace('%', r"\%").replace('_', r"\_")))
 }
 
 /// Whether every result of decimals with these digits before and after the point is a `Decimal`.
