@@ -3,16 +3,20 @@
 
 use crate::aggregates::Partial;
 use crate::fragment::{Order, Term};
+use crate::optimizer::effects::lazy_condition;
 use crate::read::ranges::key_order;
-use crate::read::{Scan, Source};
+use crate::read::{Scan, Source, Top};
+use crate::subqueries::has_parameter;
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
 use datafusion::common::{Column, Result};
 use datafusion::datasource::provider_as_source;
 use datafusion::functions_aggregate::sum::sum_udaf;
+use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::{
     Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScan, cast, ident, lit, when,
 };
+use datafusion::physical_expr::create_physical_expr;
 use std::sync::Arc;
 
 /// Nodes between an operator and its scan. Each projection can multiply the size of an expression.
@@ -31,22 +35,25 @@ pub(crate) fn push_down(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// The scan whose rows `plan` only renames and computes on, and `exprs` in terms of its columns.
-fn over_scan(mut plan: &LogicalPlan, mut exprs: Vec<Expr>) -> Option<(Scan, Vec<Expr>)> {
+fn over_scan(plan: &LogicalPlan, exprs: Vec<Expr>) -> Option<(Scan, Vec<Expr>)> {
+    let (input, exprs) = below_projections(plan, exprs)?;
+    Some((scan_of(input).filter(|scan| scan.table.runs_fragments())?, exprs))
+}
+
+fn scan_of(plan: &LogicalPlan) -> Option<Scan> {
+    let LogicalPlan::TableScan(node @ TableScan { fetch: None, skip: None, .. }) = plan else { return None };
+    Source::of(node)?.plain_scan(node.projection.as_deref(), &node.filters, None).ok()
+}
+
+/// The first node that does more than rename and compute, and `exprs` in terms of its columns.
+fn below_projections(mut plan: &LogicalPlan, mut exprs: Vec<Expr>) -> Option<(&LogicalPlan, Vec<Expr>)> {
     for _ in 0..STEPS_MAX {
         let (input, definitions) = match plan {
-            LogicalPlan::TableScan(node @ TableScan { fetch: None, skip: None, .. }) => {
-                return Some((
-                    Source::undecided(node)?
-                        .plain_scan(node.projection.as_deref(), &node.filters, None)
-                        .ok()?,
-                    exprs,
-                ));
-            }
             LogicalPlan::Projection(node) => (&node.input, node.expr.clone()),
             LogicalPlan::SubqueryAlias(node) => {
                 (&node.input, node.input.schema().columns().into_iter().map(Expr::Column).collect())
             }
-            _ => return None,
+            _ => return Some((plan, exprs)),
         };
         let inline = |expr: Expr| match &expr {
             Expr::Column(column) => {
@@ -68,20 +75,23 @@ pub(crate) fn sorted_scan(sort: &Sort) -> Option<(Scan, Vec<SortExpr>)> {
 
 /// The leaders send only candidates. The sort stays, and chooses among them.
 fn top(sort: &Sort) -> Option<LogicalPlan> {
-    let (limit, (mut scan, order)) = (sort.fetch?, sorted_scan(sort)?);
-    scan.fragment.limit = Some(limit);
-    // Only ordinary rows are read in reverse.
-    match key_order(&scan.table, &scan.conditions, &order)
-        .filter(|is_reverse| !is_reverse || scan.table.has_rows())
-    {
-        Some(is_reverse) => scan.is_reverse = is_reverse,
-        None => {
-            let key = |key: &SortExpr| {
-                Some(Order { by: Term::of(&key.expr)?, descending: !key.asc, nulls_first: key.nulls_first })
-            };
-            scan.fragment.order = order.iter().map(key).collect::<Option<_>>()?;
+    let rows = sort.fetch.filter(|rows| *rows > 0)?;
+    let (input, exprs) =
+        below_projections(&sort.input, sort.expr.iter().map(|key| key.expr.clone()).collect())?;
+    let order = sort.expr.iter().zip(exprs).map(|(key, expr)| key.with_expr(expr)).collect();
+    let scan = match input {
+        LogicalPlan::Filter(node) if !node.predicate.is_volatile() && !has_parameter(&node.predicate) => {
+            let (scan, filter) = (scan_of(&node.input)?, lazy_condition(node.predicate.clone()).ok()?);
+            let filter = create_physical_expr(
+                &filter,
+                node.input.schema(),
+                &ExecutionProps::new(),
+                &Default::default(),
+            );
+            Scan { top: Some(Top { order, rows, filter: Some(filter.ok()?) }), ..scan }
         }
-    }
+        _ => limited(scan_of(input)?, Top { order, rows, filter: None }),
+    };
     let decide = |node| match node {
         LogicalPlan::TableScan(node) => {
             let source = provider_as_source(Arc::new(Source {
@@ -93,6 +103,26 @@ fn top(sort: &Sort) -> Option<LogicalPlan> {
         other => Ok(Transformed::no(other)),
     };
     LogicalPlan::Sort(sort.clone()).transform_up(decide).data().ok()
+}
+
+/// Lets the leaders apply the limit, if they can.
+fn limited(mut scan: Scan, top: Top) -> Scan {
+    // Only ordinary rows are read in reverse.
+    if let Some(is_reverse) = key_order(&scan.table, &scan.conditions, &top.order)
+        .filter(|is_reverse| !is_reverse || scan.table.has_rows())
+    {
+        scan.fragment.limit = Some(top.rows);
+        return Scan { is_reverse, ..scan };
+    }
+    let key = |key: &SortExpr| {
+        Some(Order { by: Term::of(&key.expr)?, descending: !key.asc, nulls_first: key.nulls_first })
+    };
+    if scan.table.runs_fragments()
+        && let Some(order) = top.order.iter().map(key).collect()
+    {
+        (scan.fragment.order, scan.fragment.limit) = (order, Some(top.rows));
+    }
+    Scan { top: Some(top), ..scan }
 }
 
 fn decided(scan: Scan) -> Source {

@@ -1,7 +1,9 @@
 //! The rows of a materialized view, and those of `search()`.
 
-use super::ranges::seeks;
-use super::{Scan, scan_of};
+use super::operands::sorted_column;
+use super::rows::listed;
+use super::seeks::seeks;
+use super::{Scan, Top, scan_of};
 use crate::arrays::Row;
 use crate::derived::materialized::Stamp;
 use crate::derived::totals::{Total, row_of};
@@ -97,12 +99,16 @@ pub(super) async fn groups(
 
 /// The hits of a search, best first.
 pub(super) fn hits(scan: &Arc<Scan>, search: &v1::SearchRequest) -> Rows {
-    let page_size = scan.fragment.limit.unwrap_or(BATCH_ROWS).clamp(1, BATCH_ROWS) as u32;
+    let is_by_score =
+        |top: &Top| top.order.first().is_some_and(|key| !key.asc && sorted_column(&key.expr) == Some(SCORE));
+    let best = scan.top.clone().filter(is_by_score).map(|top| Best { top, found: 0, score: None });
+    let page_size = best.as_ref().map(|best| best.top.rows).or(scan.fragment.limit);
+    let page_size = page_size.unwrap_or(BATCH_ROWS).clamp(1, BATCH_ROWS) as u32;
     let (first, scan) = (
         v1::SearchRequest { page_size, fresh: scan.reading.settings.is_on(FRESH), ..search.clone() },
         Arc::clone(scan),
     );
-    let next = |(request, scan): (Option<v1::SearchRequest>, Arc<Scan>)| async move {
+    let next = |(request, scan, mut best): (Option<v1::SearchRequest>, Arc<Scan>, Option<Best>)| async move {
         let Some(request) = request else { return Ok::<_, Failure>(None) };
         let page = scan.reading.client.search(request.clone()).await?;
         if ebla_client::Hlc(page.indexed_ts).ms() > scan.reading.at().ms() + 1_000 {
@@ -110,13 +116,35 @@ pub(super) fn hits(scan: &Arc<Scan>, search: &v1::SearchRequest) -> Rows {
                 "search() has read the current rows, not those at the timestamp of the statement".to_owned(),
             );
         }
-        let rows = page.hits.iter().map(|hit| hit_row(&scan, hit)).collect();
-        Ok(Some((
-            rows,
-            ((!page.next.is_empty()).then(|| v1::SearchRequest { page: page.next, ..request }), scan),
-        )))
+        let rows: Vec<_> = page.hits.iter().map(|hit| hit_row(&scan, hit)).collect();
+        let is_done = best.as_mut().map_or(Ok(false), |best| best.add(&scan, &rows))? || page.next.is_empty();
+        let page_size = (2 * request.page_size).min(BATCH_ROWS as u32);
+        let next = (!is_done).then(|| v1::SearchRequest { page: page.next, page_size, ..request });
+        Ok(Some((rows, (next, scan, best))))
     };
-    stream::try_unfold((Some(first), scan), next).boxed()
+    stream::try_unfold((Some(first), scan, best), next).boxed()
+}
+
+/// Counts the hits for a sort that begins with the highest score.
+struct Best {
+    top: Top,
+    found: usize,
+    /// The score at which enough were found.
+    score: Option<Datum<'static>>,
+}
+
+impl Best {
+    /// Takes the next hits, and tells whether the sort needs no more. Further sort keys need all ties.
+    fn add(&mut self, scan: &Scan, rows: &[Row]) -> Result<bool> {
+        for batch in listed(scan, rows)? {
+            self.found += self.top.kept(batch)?.num_rows();
+        }
+        // The score is the last column.
+        let lowest = rows.last().and_then(|row| row.last()).filter(|_| self.found >= self.top.rows);
+        Ok(lowest.is_some_and(|lowest| {
+            self.top.order.len() == 1 || self.score.get_or_insert_with(|| lowest.clone()) != lowest
+        }))
+    }
 }
 
 fn hit_row(Scan { table, .. }: &Scan, hit: &v1::SearchHit) -> Row {

@@ -4,9 +4,13 @@
 //! has, and then the log of its tablet names it. The scan reads both kinds at its own timestamp, and applies the
 //! conditions. So no query waits for the feed, and surplus entries are harmless.
 
-use super::Scan;
-use super::ranges::{Seek, key_ranges, seeks};
+use super::ordered::{Walk, open_keys};
+use super::piece::{Job, Outputs};
+use super::ranges::key_ranges;
+use super::seeks::{Seek, seeks};
+use super::{Scan, Top};
 use crate::derived::index::Index;
+use crate::error::Failure;
 use crate::limits::{
     INDEX_CANDIDATES, INDEX_CANDIDATES_OF_PREFIX, INDEX_KEY_RANGES_MAX, INDEX_LAG_MS, INDEX_SHARE,
     INDEX_TIMEOUT, INDEX_WRITTEN_MAX, PIECES_AGGREGATING,
@@ -14,23 +18,40 @@ use crate::limits::{
 use crate::settings::INDEX_SCAN;
 use crate::table::Content;
 use bytes::Bytes;
-use ebla_client::{Error, Hlc};
+use ebla_client::{Client, Error, Hlc, ScanStream};
 use ebla_feed::{Feed, Generation, Layout, Part};
 use ebla_kernel::range::KeyRange;
+use ebla_schema::Column;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Instant;
 
-/// The index that suits a scan best.
-pub(super) struct Choice {
+/// An index that suits a scan.
+pub(super) struct Choice<'a> {
     pub feed: Feed,
+    columns: Vec<&'a Column>,
     seeks: Vec<Seek>,
+    /// How much the seeks narrow.
+    merit: usize,
+    /// Set if the index has its order.
+    top: Option<&'a Top>,
     /// What the scan would read without it.
     ranges: Vec<KeyRange>,
 }
 
 /// Why a scan does without its index. It tells nothing of rows outside of the scan's ranges.
-struct Unused(&'static str);
+pub(super) struct Unused(&'static str);
+
+pub(super) const TOO_MANY: Unused = Unused("so many rows match that a scan is faster");
+
+impl From<Failure> for Unused {
+    fn from(_: Failure) -> Self {
+        Self("the rows that it names cannot be read now")
+    }
+}
 
 impl From<Error> for Unused {
     fn from(_: Error) -> Self {
@@ -38,12 +59,18 @@ impl From<Error> for Unused {
     }
 }
 
-pub(super) fn choose(Scan { table, conditions, reading, .. }: &Scan) -> Option<Choice> {
-    if conditions.is_empty()
+/// The indexes to try, best first.
+pub(super) fn choices(Scan { table, conditions, reading, top, .. }: &Scan) -> Vec<Choice<'_>> {
+    if (conditions.is_empty() && top.is_none())
         || !matches!(table.content, Content::Tablets)
         || !reading.settings.is_on(INDEX_SCAN)
+        || Index::all(table).next().is_none()
     {
-        return None;
+        return Vec::new();
+    }
+    let (ranges, has_order) = (key_ranges(table, conditions), !table.is_encrypted());
+    if ranges.len() > INDEX_KEY_RANGES_MAX || ranges.iter().all(|range| range.only_key().is_some()) {
+        return Vec::new();
     }
     let (parts, _) = reading.feeds.recent_parts();
     let usable = Index::all(table).filter_map(|(feed, index)| {
@@ -52,29 +79,46 @@ pub(super) fn choose(Scan { table, conditions, reading, .. }: &Scan) -> Option<C
             .iter()
             .map(|name| table.columns.iter().find(|column| column.name == *name))
             .collect::<Option<_>>()?;
-        let seeks = seeks(&columns, conditions, !table.is_encrypted());
-        let merit = seeks.iter().map(Seek::merit).min().filter(|merit| *merit > 0)?;
-        Some(((!feed.spec.paused && Generation::serving(&feed, &parts).is_some(), merit), feed, seeks))
+        let seeks = seeks(&columns, conditions, has_order);
+        let merit = seeks.iter().map(|seek| seek.merit(&columns)).min()?;
+        let top = top.as_ref().filter(|_| has_order && seeks.len() <= INDEX_KEY_RANGES_MAX);
+        let served =
+            top.and_then(|top| seeks.iter().map(|seek| open_keys(top, &columns, seek).1).max()).unwrap_or(0);
+        let is_ready = !feed.spec.paused && Generation::serving(&feed, &parts).is_some();
+        let choice =
+            Choice { feed, columns, seeks, merit, top: top.filter(|_| served > 0), ranges: ranges.clone() };
+        (merit + served > 0).then_some(((is_ready, merit, served), choice))
     });
-    let ((_, feed, seeks), ranges) =
-        (usable.max_by_key(|(merit, ..)| *merit)?, key_ranges(table, conditions));
-    (ranges.len() <= INDEX_KEY_RANGES_MAX && ranges.iter().any(|range| range.only_key().is_none()))
-        .then_some(Choice { feed, seeks, ranges })
+    let mut usable: Vec<_> = usable.collect();
+    usable.sort_by_key(|(rank, _)| Reverse(*rank));
+    let mut usable = usable.into_iter().map(|(_, choice)| choice);
+    let Some(best) = usable.next() else { return Vec::new() };
+    // Where many rows match, an order finds the first ones soon. Where an order finds none, few may match.
+    let second = usable.min_by_key(|choice| choice.top.is_some() == best.top.is_some());
+    [best].into_iter().chain(second).collect()
 }
 
-/// Keys among which are all rows of the scan; none if it has to read its ranges.
-pub(super) async fn candidates(scan: &Scan) -> Option<BTreeSet<Bytes>> {
-    let choice = choose(scan)?;
-    // The scan reports a missing right.
-    if choice.is_short(scan).await.ok()? {
-        return None;
-    }
-    let note =
-        |Unused(why)| scan.reading.note(format!("the index {} was not used: {why}", choice.feed.name()));
-    choice.look_up(scan).await.map_err(note).ok()
+/// The stored rows of a scan; none if it has to read its ranges.
+pub(super) fn read<'a>(scan: &'a Scan, job: &'a Arc<Job>) -> BoxFuture<'a, Option<Outputs>> {
+    Box::pin(async move {
+        let choices = choices(scan);
+        // The scan reports a missing right.
+        if choices.first()?.is_short(scan).await.ok()? {
+            return None;
+        }
+        for choice in choices {
+            match choice.look_up(scan, Arc::clone(job)).await {
+                Ok(outputs) => return Some(outputs),
+                Err(Unused(why)) => {
+                    scan.reading.note(format!("the index {} was not used: {why}", choice.feed.name()))
+                }
+            }
+        }
+        None
+    })
 }
 
-impl Choice {
+impl Choice<'_> {
     /// Checks the caller's rights. Tells whether the conditions on keys leave few rows anyway.
     async fn is_short(&self, Scan { table, reading, .. }: &Scan) -> Result<bool, Error> {
         let (mut is_short, few) = (self.ranges != [KeyRange::all()], *INDEX_CANDIDATES.start() as u64);
@@ -94,7 +138,7 @@ impl Choice {
         Ok(is_short)
     }
 
-    async fn look_up(&self, scan: &Scan) -> Result<BTreeSet<Bytes>, Unused> {
+    async fn look_up(&self, scan: &Scan, job: Arc<Job>) -> Result<Outputs, Unused> {
         let (at, slow) = (scan.reading.at(), |_| Unused("its feed does not answer"));
         let (parts, mut read_at) =
             tokio::time::timeout(INDEX_TIMEOUT, self.parts(scan)).await.map_err(slow)??;
@@ -114,9 +158,25 @@ impl Choice {
         }
         let written =
             async { tokio::time::timeout(INDEX_TIMEOUT, self.written(scan, behind)).await.map_err(slow)? };
-        let (mut keys, written) = tokio::try_join!(self.entries(scan, serving, read_at), written)?;
-        keys.extend(written.into_iter().filter(|_| !ebla_schema::is_seeded("RecentWritesMissed")));
-        Ok(keys)
+        let mut entries = self.entries(scan, serving, read_at).await?;
+        let Some(top) = self.top.filter(|top| top.rows <= entries.most) else {
+            if self.merit == 0 {
+                return Err(TOO_MANY);
+            }
+            let (mut keys, written) = tokio::try_join!(entries.keys(&self.seeks), written)?;
+            keys.extend(written.into_iter().filter(|_| !ebla_schema::is_seeded("RecentWritesMissed")));
+            return Ok(job.read_keys(keys.into_iter().collect()));
+        };
+        let written = written.await?;
+        if self.merit == 0 && written.len() > entries.most {
+            return Err(Unused("its feed is paused or behind"));
+        }
+        let mut walk = Walk::new(scan, job, top, &self.columns, entries)?;
+        for seek in &self.seeks {
+            walk.follow(seek.clone()).await?;
+        }
+        walk.fetch(written).await?;
+        Ok(stream::iter([Ok(walk.output)]).boxed())
     }
 
     /// A state of the feed whose checkpoints are not after the scan's timestamp, and when it was read.
@@ -138,7 +198,7 @@ impl Choice {
         Scan { table, reading, fragment, .. }: &Scan,
         serving: Generation<'_>,
         at: Hlc,
-    ) -> Result<BTreeSet<Bytes>, Unused> {
+    ) -> Result<Entries<'_>, Unused> {
         let layout = Layout::new(serving.first().id, reading.feeds.key(&self.feed).await?)?;
         let (client, rows) = (
             reading.feeds.client().await?.with_timeout(INDEX_TIMEOUT),
@@ -156,24 +216,8 @@ impl Choice {
         } else {
             INDEX_CANDIDATES_OF_PREFIX
         };
-        let (began, mut examined) = (std::time::Instant::now(), 0);
-        let ranges: Vec<_> = self.seeks.iter().map(|seek| layout.range(&seek.equal, &seek.next)).collect();
-        let scans =
-            stream::iter(ranges).map(move |range| client.scan(&layout.table, super::scan_of(&range, at)));
-        let (mut entries, mut keys) =
-            (scans.try_flatten_unordered(PIECES_AGGREGATING).boxed(), BTreeSet::new());
-        while let Some(entry) = entries.try_next().await? {
-            keys.extend(
-                Some(entry.value.into_bytes())
-                    .filter(|key| self.ranges.iter().any(|range| range.contains(key)))
-                    .map(|key| Bytes::copy_from_slice(&key)),
-            );
-            examined += 1;
-            if keys.len() > most || (examined > most && (sees_all || began.elapsed() > INDEX_TIMEOUT)) {
-                return Err(Unused("so many rows match that a scan is faster"));
-            }
-        }
-        Ok(keys)
+        let (ranges, began) = (&self.ranges[..], Instant::now());
+        Ok(Entries { layout, client, at, ranges, most, sees_all, began, examined: 0, taken: 0 })
     }
 
     /// The keys that were written after the checkpoints of these parts.
@@ -193,5 +237,71 @@ impl Choice {
             }
         }
         Ok(keys)
+    }
+}
+
+/// Reads the entries of the rows in some ranges, until a scan would be faster.
+pub(super) struct Entries<'a> {
+    pub(super) layout: Layout,
+    client: Client,
+    at: Hlc,
+    ranges: &'a [KeyRange],
+    /// The entries that are worth reading.
+    most: usize,
+    /// Whether the caller may read the whole table.
+    sees_all: bool,
+    began: Instant,
+    examined: usize,
+    taken: usize,
+}
+
+impl Entries<'_> {
+    pub(super) fn scan(&self, seek: &Seek, reverse: bool) -> Result<ScanStream, Error> {
+        let scan = super::scan_of(&self.layout.range(&seek.equal, &seek.next), self.at);
+        self.client.scan(&self.layout.table, ebla_client::Scan { reverse, ..scan })
+    }
+
+    /// Whether entries have only the start of these values. Those with the same start are in no order.
+    pub(super) fn truncates(&self, values: &[Vec<u8>]) -> bool {
+        self.layout.range(values, &KeyRange::all()).start().get(1..) != Some(&values.concat()[..])
+    }
+
+    /// The next entries, each with the key of its row. There are fewer only at the end.
+    pub(super) async fn take(
+        &mut self,
+        entries: &mut ScanStream,
+        count: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, Unused> {
+        let mut taken = Vec::new();
+        while taken.len() < count
+            && let Some(entry) = entries.try_next().await?
+        {
+            taken.extend(self.admit(&entry.value.into_bytes())?.map(|row| (entry.key, row)));
+        }
+        Ok(taken)
+    }
+
+    /// The keys of all rows of these seeks.
+    pub(super) async fn keys(&mut self, seeks: &[Seek]) -> Result<BTreeSet<Bytes>, Unused> {
+        let scans: Vec<_> = seeks.iter().map(|seek| self.scan(seek, false)).collect();
+        let (mut entries, mut keys) =
+            (stream::iter(scans).try_flatten_unordered(PIECES_AGGREGATING).boxed(), BTreeSet::new());
+        while let Some(entry) = entries.try_next().await? {
+            keys.extend(self.admit(&entry.value.into_bytes())?);
+        }
+        Ok(keys)
+    }
+
+    /// Counts the entry of a row. Returns the key if it lies in the ranges.
+    fn admit(&mut self, key: &[u8]) -> Result<Option<Bytes>, Unused> {
+        let is_wanted = self.ranges.iter().any(|range| range.contains(key));
+        self.examined += 1;
+        self.taken += usize::from(is_wanted);
+        if self.taken > self.most
+            || (self.examined > self.most && (self.sees_all || self.began.elapsed() > INDEX_TIMEOUT))
+        {
+            return Err(TOO_MANY);
+        }
+        Ok(is_wanted.then(|| Bytes::copy_from_slice(key)))
     }
 }

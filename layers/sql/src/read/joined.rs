@@ -4,6 +4,7 @@
 //! row, so any part of such a filter may be ignored.
 
 use super::Scan;
+use super::operands::sorted_column;
 use super::ranges::key_ranges;
 use crate::fragment::Term;
 use crate::limits::{JOINED_LIST_VALUES_MAX, JOINED_RANGES_MIN, JOINED_VALUE_BYTES_MAX, ROWS_PER_RANGE};
@@ -78,8 +79,12 @@ fn bound(scan: &Scan, part: &Arc<dyn PhysicalExpr>) -> Option<Expr> {
     Some(binary_expr(column, *bound.op(), lit(value.cast_to(kind).ok().filter(|value| !value.is_null())?)))
 }
 
-/// A column of the table whose equal values have equal bytes. The join may have widened an integer.
+/// A column of the table whose equal values have equal bytes, or its sort key. The join may have widened an integer.
 fn column<'a>(scan: &'a Scan, expr: &Arc<dyn PhysicalExpr>) -> Option<(Expr, &'a DataType)> {
+    if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
+        let key = call.fun().call(vec![column(scan, call.args().first()?)?.0]);
+        return sorted_column(&key).is_some().then_some((key, &DataType::Binary));
+    }
     let widened = expr.downcast_ref::<CastExpr>().filter(|cast| *cast.cast_type() == DataType::Int64);
     let place = widened.map_or(expr, |cast| cast.expr()).downcast_ref::<Column>()?.index();
     let (Term::Column(name), kind) =

@@ -3,30 +3,41 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `source.rs` | a table and its scan as DataFusion sees them |
+//! | `conditions.rs`, `operands.rs` | what conditions say about single columns; through sort keys and casts |
 //! | `ranges.rs` | conditions as ranges of keys, and orders that keys have |
-//! | `indexed.rs`, `computed.rs` | the keys that an index names; materialized views and searches |
+//! | `seeks.rs` | conditions as ranges of an index |
+//! | `indexed.rs`, `ordered.rs` | the rows that an index names; the first rows in its order |
+//! | `computed.rs` | materialized views and searches |
 //! | `joined.rs` | conditions from the other side of a join |
 //! | `shapes.rs` | the pieces of tablets that a scan reads |
 //! | `piece.rs`, `rows.rs` | runs a fragment over one piece; over all of them |
 
 mod computed;
+mod conditions;
 mod indexed;
 mod joined;
+mod operands;
+mod ordered;
 mod piece;
 pub(crate) mod ranges;
 mod rows;
+mod seeks;
 mod shapes;
 mod source;
 
 pub(crate) use piece::wire_row;
 pub(crate) use source::{Source, guard_limits};
 
+use crate::error::Result;
 use crate::fragment::Fragment;
 use crate::settings::{PUSHDOWN, Settings};
 use crate::table::Table;
 use crate::write::changes::Changes;
+use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, SortExpr};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::filter::batch_filter;
 use ebla_client::{Client, Hlc, v1};
 use ebla_feed::Feeds;
 use ebla_kernel::range::KeyRange;
@@ -105,5 +116,23 @@ pub(crate) struct Scan {
     pub(crate) conditions: Vec<Expr>,
     pub(crate) fragment: Fragment,
     pub(crate) is_reverse: bool,
+    pub(crate) top: Option<Top>,
     pub(crate) output: SchemaRef,
+}
+
+/// The plan above a scan keeps only the first rows of an order. An index or a search may leave out the others.
+#[derive(Clone, Debug)]
+pub(crate) struct Top {
+    pub(crate) order: Vec<SortExpr>,
+    /// At least one.
+    pub(crate) rows: usize,
+    /// What the plan applies to the output of the scan before it sorts.
+    pub(crate) filter: Option<Arc<dyn PhysicalExpr>>,
+}
+
+impl Top {
+    /// The rows that reach the sort.
+    fn kept(&self, rows: RecordBatch) -> Result<RecordBatch> {
+        Ok(self.filter.iter().try_fold(rows, |rows, filter| batch_filter(&rows, filter))?)
+    }
 }

@@ -99,11 +99,21 @@ impl Job {
 
     /// The outputs of the rows that have these sorted keys, in the order of the scan.
     pub(super) fn read_keys(self: Arc<Self>, mut keys: Vec<Bytes>) -> Outputs {
-        let Scan { table, reading, is_reverse, .. } = &*self.scan;
-        keys.retain(|key| reading.uncommitted.get(&table.name, key).is_none());
-        if *is_reverse {
+        if self.scan.is_reverse {
             keys.reverse();
         }
+        let batches = Arc::clone(&self).get(keys);
+        let run = move |rows: Vec<v1::Row>| {
+            let job = Arc::clone(&self);
+            async move { job.run_on(&rows).await }
+        };
+        batches.and_then(run).boxed()
+    }
+
+    /// The stored rows that have these keys, without those that the transaction has changed.
+    pub(super) fn get(self: Arc<Self>, mut keys: Vec<Bytes>) -> BoxStream<'static, Result<Vec<v1::Row>>> {
+        let Scan { table, reading, .. } = &*self.scan;
+        keys.retain(|key| reading.uncommitted.get(&table.name, key).is_none());
         let read = |(job, mut keys, count): (Arc<Self>, std::vec::IntoIter<Bytes>, usize)| async move {
             if keys.len() == 0 {
                 return Ok(None);
@@ -111,7 +121,7 @@ impl Job {
             let gets: Vec<_> = keys.by_ref().take(count).map(|key| job.row(key)).collect();
             let rows: Vec<_> = futures::future::try_join_all(gets).await?.into_iter().flatten().collect();
             let fit = rows.iter().map(|row| INDEX_GETS_BYTES / row.value.len().max(1)).min().unwrap_or(count);
-            Ok(Some((job.run_on(&rows).await?, (job, keys, fit.clamp(1, GETS_AT_ONCE)))))
+            Ok(Some((rows, (job, keys, fit.clamp(1, GETS_AT_ONCE)))))
         };
         stream::try_unfold((self, keys.into_iter(), INDEX_GETS_FIRST), read).boxed()
     }

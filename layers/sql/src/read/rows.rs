@@ -39,13 +39,10 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
         Content::Tablets => Job::new(&scan)?,
     };
     let uncommitted = stream::iter([job.run_on(&reading.uncommitted.rows_of(&table.name)).await]);
-    if let Some(keys) = Box::pin(indexed::candidates(&scan)).await {
-        return Ok(first_rows(
-            job.read_keys(keys.into_iter().collect()),
-            fragment.first_rows().unwrap_or(usize::MAX),
-        )
-        .chain(uncommitted)
-        .boxed());
+    if let Some(stored) = indexed::read(&scan, &job).await {
+        return Ok(first_rows(stored, fragment.first_rows().unwrap_or(usize::MAX))
+            .chain(uncommitted)
+            .boxed());
     }
     let mut pieces = shapes::pieces(&scan).await?;
     if scan.is_reverse {
@@ -89,7 +86,7 @@ fn of_rows(scan: &Arc<Scan>, rows: computed::Rows) -> Outputs {
     .boxed()
 }
 
-fn listed(Scan { table, output, .. }: &Scan, rows: &[Row]) -> Result<Output> {
+pub(super) fn listed(Scan { table, output, .. }: &Scan, rows: &[Row]) -> Result<Output> {
     let columns = output.fields().iter().map(|field| {
         let place = table.columns.iter().position(|column| column.name == *field.name());
         let place = place.expect("the output has columns of the table");

@@ -1,8 +1,9 @@
 //! The pieces of tablets that a scan reads, for each shape. Conditions on keys, topics, names and times narrow them.
 
 use super::Scan;
+use super::conditions::alternatives;
 use super::piece::Piece;
-use super::ranges::{alternatives, key_ranges};
+use super::ranges::key_ranges;
 use crate::arrays::bytes;
 use crate::error::Result;
 use crate::fragment::layout::Layout;
@@ -107,7 +108,7 @@ async fn series_pieces(scan: &Scan) -> Result<Vec<Piece>> {
 
 /// The value of `op` on the first column in each alternative, if each has one.
 fn compared(scan: &Scan, op: Operator) -> Option<BTreeSet<Bytes>> {
-    let alternatives = alternatives(&scan.conditions, &|name| name == scan.table.columns[0].name);
+    let alternatives = alternatives(&scan.conditions, &[&scan.table.columns[0]]);
     alternatives.iter().map(|all| bytes(&all.iter().find(|comparison| comparison.op == op)?.value)).collect()
 }
 
@@ -126,7 +127,7 @@ fn prefix(scan: &Scan) -> Bytes {
 /// The microseconds that the conditions allow in a column.
 fn times(scan: &Scan, column: usize) -> Range<u64> {
     let mut times = 0..u64::MAX;
-    let [only] = &alternatives(&scan.conditions, &|name| name == scan.table.columns[column].name)[..] else {
+    let [only] = &alternatives(&scan.conditions, &[&scan.table.columns[column]])[..] else {
         return times;
     };
     for comparison in only {

@@ -61,11 +61,13 @@ impl Source {
 
     /// The source of a node that can still take a fragment.
     pub(crate) fn undecided(node: &TableScan) -> Option<Arc<Self>> {
+        Self::of(node).filter(|source| source.table.runs_fragments())
+    }
+
+    /// The source of a node whose scan is not decided yet.
+    pub(crate) fn of(node: &TableScan) -> Option<Arc<Self>> {
         let provider: Arc<dyn Any + Send + Sync> = source_as_provider(&node.source).ok()?;
-        provider
-            .downcast::<Self>()
-            .ok()
-            .filter(|source| source.table.runs_fragments() && source.decided.is_none())
+        provider.downcast::<Self>().ok().filter(|source| source.decided.is_none())
     }
 
     /// The rows of its table, roughly.
@@ -101,7 +103,7 @@ impl Source {
         };
         let (table, reading) = (Arc::clone(&self.table), Arc::clone(&self.reading));
         let conditions = if reading.pushes_down { conditions.to_vec() } else { Vec::new() };
-        Ok(Scan { table, reading, conditions, fragment, is_reverse: false, output })
+        Ok(Scan { table, reading, conditions, fragment, is_reverse: false, top: None, output })
     }
 }
 
@@ -207,8 +209,9 @@ impl DisplayAs for ScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Scan { table, conditions, fragment, is_reverse, .. } = &*self.scan;
         write!(f, "TabletScan: table={}{}", table.name, if *is_reverse { ", reverse" } else { "" })?;
-        super::indexed::choose(&self.scan)
+        super::indexed::choices(&self.scan)
             .iter()
+            .take(1)
             .try_for_each(|index| write!(f, ", index={}", index.feed.name()))?;
         f.write_str(if self.joined.is_empty() { "" } else { ", narrowed by join" })?;
         let text = |term: &Term| term.expr().map(|expr| expr.human_display().to_string()).unwrap_or_default();
@@ -270,6 +273,7 @@ impl ExecutionPlan for ScanExec {
             && reading.pushes_down
             && table.runs_fragments()
             && fragment.limit.is_none()
+            && self.scan.top.is_none()
         {
             result.updated_node = Some(Arc::new(Self { joined, ..self.clone() }) as _);
         }
