@@ -45,6 +45,7 @@ pub(super) fn bind(
     let returned = function.return_field(&wanted).map_err(mismatch)?;
     let kind = match given.first() {
         Some(first) if SELECTORS.contains(&name.as_str()) => first.kind.clone(),
+        _ if name == "string_agg" => Type::Text,
         _ => kind_of(returned.data_type()),
     };
     let arguments = given.into_iter().zip(&wanted);

@@ -117,6 +117,17 @@ pub(crate) fn bind(typer: &Typer, mut call: AggregateCall) -> Result<Typed> {
     }
 }
 
+/// The same in a stored query, which may use an overload of DataFusion that release 0.3.0 accepted.
+pub(crate) fn bind_stored(typer: &Typer, mut call: AggregateCall) -> Result<Typed> {
+    match (bind(typer, call.clone()), foreign::named(&call.name)) {
+        (Err(failure), Some(function)) if failure.is("42883") || failure.is("42809") => {
+            let over = call.over.take().map(|window| Over::new(typer, window)).transpose()?;
+            foreign::bind(typer, function, call, over.as_ref()).or(Err(failure))
+        }
+        (result, _) => result,
+    }
+}
+
 /// One value of a group whose values are all equal, as a scalar expression over `Expr::AggregateFunction`s.
 pub(crate) fn representative(typer: &Typer, value: Typed) -> Result<Typed> {
     let function = Function::closed(ANY_VALUE, &value.kind, &typer.context)?;
