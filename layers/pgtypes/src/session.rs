@@ -47,7 +47,7 @@ pub(crate) fn functions() -> Vec<Function> {
             Ok(session(call)?.schemas().first().copied().map_or(Datum::Null, text))
         }),
         Function::scalar("current_schemas(bool) name[]", current_schemas),
-        Function::scalar("version() text", |_| Ok(text(VERSION))),
+        Function::scalar("version() text", |call| session(call).map(|_| text(VERSION))),
         Function::scalar("pg_backend_pid() int4", |call| Ok(Datum::Integer(session(call)?.id().into()))),
     ];
     let set = Function::scalar("set_config(text, text, bool) text", set_config).called_on_null().volatile();
