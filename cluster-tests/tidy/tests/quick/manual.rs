@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 123] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 125] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -162,6 +162,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 123] = [
     ("OPLOG_GROUP_BYTES_MAX", ""),
     ("OUTBOX_BYTES_MAX", "outbox"),
     ("PAGE_ROWS_MAX", "rows of a page, or of a result over HTTP"),
+    ("PARAMETER_BYTES_MAX", "the parameters of a portal, as text"),
     ("PART_BYTES_MIN", "a request at the S3 port"),
     ("PATH_BYTES_MAX", "path of a file"),
     ("PATTERN_BYTES_MAX", "a filter"),
@@ -194,6 +195,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 123] = [
     ("SERIES_NAME_BYTES_BEFORE_THIRD_MAX", "name of a series"),
     ("SERIES_NAME_BYTES_MAX", "name of a series"),
     ("SERVER_TEXT_BYTES_MAX", "address and zone of a server"),
+    ("SETTINGS_BYTES_MAX", "all settings of a session"),
     ("SILENCE_MAX", "silence of a sender or reader"),
     ("SOCKET_ROOMS_MAX", "rooms of a [WebSocket](http.md#rooms)"),
     ("SPLIT_CHILDREN_MAX", "tablets that one split makes"),
