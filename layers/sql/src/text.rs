@@ -42,46 +42,22 @@ pub fn array(items: impl IntoIterator<Item = Option<impl AsRef<str>>>) -> String
     format!("{{{}}}", items.collect::<Vec<_>>().join(","))
 }
 
-/// The elements of an array of one dimension, in PostgreSQL's form or as JSON.
-pub(crate) fn elements(text: &str) -> Option<Vec<Option<String>>> {
-    if let Ok(items) = serde_json::from_str::<Vec<&serde_json::value::RawValue>>(text) {
-        return Some(items.iter().map(|item| unquoted(item.get())).collect());
-    }
-    let (mut rest, mut items) = (text.trim().strip_prefix('{')?.strip_suffix('}')?.trim(), Vec::new());
-    while !rest.is_empty() {
-        if !items.is_empty() {
-            rest = rest.strip_prefix(',')?.trim_start();
-        }
-        if let Some(quoted) = rest.strip_prefix('"') {
-            let (mut chars, mut item) = (quoted.chars(), String::new());
-            loop {
-                match chars.next()? {
-                    '"' => break,
-                    '\\' => item.push(chars.next()?),
-                    c => item.push(c),
-                }
-            }
-            items.push(Some(item));
-            rest = chars.as_str().trim_start();
-        } else {
-            let (item, after) = rest.split_at(rest.find([',', '{', '}', '"', '\\']).unwrap_or(rest.len()));
-            let item = Some(item.trim()).filter(|item| !item.is_empty())?;
-            items.push((!item.eq_ignore_ascii_case("null")).then(|| item.to_owned()));
-            rest = after;
-        }
-    }
-    Some(items)
-}
-
 /// JSON as text: a string loses its quotes, and `null` is none.
 #[must_use]
 pub fn unquoted(json: &str) -> Option<String> {
     serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()))
 }
 
-/// Reads a string literal or a parameter.
-pub(crate) fn input(text: &str, kind: &Type) -> Result<Datum<'static>> {
-    Ok(ebla_pgtypes::input(text, kind, &DEFAULTS)?)
+/// Writes a UUID, or those of an array, in lower case with hyphens. Other text stays.
+#[must_use]
+pub fn canonical_uuids(text: &str) -> String {
+    const SEPARATORS: [char; 5] = ['{', '}', ',', '"', ' '];
+    let canonical = |part: &str| {
+        let word = part.trim_end_matches(SEPARATORS);
+        uuid::Uuid::try_parse(word)
+            .map_or_else(|_| part.to_owned(), |id| format!("{id}{}", &part[word.len()..]))
+    };
+    text.split_inclusive(SEPARATORS).map(canonical).collect()
 }
 
 /// Converts a value as an assignment or a cast does. Numbers are rounded.
@@ -97,14 +73,9 @@ mod tests {
     proptest! {
         #[test]
         fn an_array_reads_back(items in prop::collection::vec(prop::option::of("[a{},\"\\\\ é]{0,4}|null"), 0..4)) {
-            prop_assert_eq!(elements(&array(items.clone())), Some(items));
-        }
-
-        #[test]
-        fn what_reads_as_an_array_has_one_text(text in "\\{[a1{},\"\\\\ é]{0,8}\\}") {
-            if let Some(items) = elements(&text) {
-                prop_assert_eq!(elements(&array(items.clone())), Some(items));
-            }
+            let read = ebla_pgtypes::input(&array(items.clone()), &"text[]".parse().unwrap(), &DEFAULTS);
+            let items = items.into_iter().map(|item| item.map_or(Datum::Null, |text| Datum::Text(text.into())));
+            prop_assert_eq!(read, Ok(Datum::List(items.collect())));
         }
     }
 }
