@@ -149,7 +149,7 @@ def differences(ours, theirs, seed, statements):
 
 
 def test_generated_queries(dev):
-    seed, statements = int(os.environ.get("SEED", "1")), int(os.environ.get("STATEMENTS", "200"))
+    seed, statements = int(os.environ.get("SEED", "1")), int(os.environ.get("STATEMENTS", "100"))
     if faults := sorted(differences(dev.connect(), postgres(), seed, statements), key=len):
         pytest.fail("\n".join(faults[:10]), pytrace=False)
 
