@@ -8,7 +8,8 @@ use crate::limits::COPIED_NODES_MAX;
 use crate::typed::routine::{Action, Routine};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, binary_expr, case, lit, when};
+use datafusion::logical_expr::utils::split_binary_owned;
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, binary_expr, case, lit};
 use ebla_pgtypes::{Coercion, coercion};
 
 /// Functions and operators that accept all arguments, unless their result overflows.
@@ -49,13 +50,16 @@ pub(super) fn short_circuit(node: LogicalPlan) -> Result<Transformed<LogicalPlan
 
 /// An expression that is true for the same rows, and evaluates only the operands that it needs.
 pub(crate) fn lazy_condition(expr: Expr) -> Result<Expr> {
-    match (is_eager(&expr), expr) {
-        (true, Expr::BinaryExpr(BinaryExpr { left, op, right })) => {
-            let (left, right) = (lazy_condition(*left)?, lazy_condition(*right)?);
-            if op == Operator::And { when(left, right).end() } else { when(left, lit(true)).otherwise(right) }
-        }
-        (_, expr) => lazy_value(expr),
+    let op = match &expr {
+        Expr::BinaryExpr(both) if is_eager(&expr) => both.op,
+        _ => return lazy_value(expr),
+    };
+    let (decides, mut branches) = (op == Operator::Or, Vec::new());
+    for operand in split_binary_owned(expr, op) {
+        let holds = lazy_condition(operand)?;
+        branches.push((Box::new(if decides { holds } else { holds.is_not_true() }), Box::new(lit(decides))));
     }
+    Ok(Expr::Case(Case::new(None, branches, Some(Box::new(lit(!decides))))))
 }
 
 /// The same for an expression whose value counts.

@@ -21,10 +21,11 @@ pub(super) struct Dependencies {
 
 impl Dependencies {
     pub(super) fn of(plan: &LogicalPlan) -> Self {
+        use MaterializedCtePlan::{Cte, Scan};
         let reads_cte = any_node(plan, |node| match node {
-            LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan)) => !any_node(
+            LogicalPlan::MaterializedCte(Scan(scan)) => !any_node(
                 plan,
-                |other| matches!(other, LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(cte)) if cte.id == scan.id),
+                |other| matches!(other, LogicalPlan::MaterializedCte(Cte(cte)) if cte.id == scan.id),
             ),
             LogicalPlan::TableScan(scan) => source_as_provider(&scan.source).is_ok_and(|provider| {
                 (&*provider as &dyn Any).downcast_ref::<CteWorkTable>().is_some_and(|table| {
