@@ -6,7 +6,7 @@ use crate::session::Session;
 use crate::time::TimeStyle;
 use crate::{Error, Result};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 
 /// The settings that change how values are read, printed and converted.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -19,14 +19,53 @@ pub struct Style {
     pub escapes_bytea: bool,
 }
 
+/// Decides about the CPU and the memory of functions. It is called on their thread.
+pub trait Supervisor: std::fmt::Debug + Sync {
+    /// Called at each check during an alert. It may block, or raise the interrupt.
+    fn attend(&self);
+
+    /// Called before a result grows to `bytes`.
+    ///
+    /// # Errors
+    /// 53200 if there is not enough memory.
+    fn reserve(&self, bytes: usize) -> Result<()>;
+}
+
 /// Tells the work of a statement to stop. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub struct Interrupt(Arc<AtomicBool>);
+pub struct Interrupt {
+    flags: Arc<AtomicU8>,
+    supervisor: Option<&'static dyn Supervisor>,
+}
 
 impl Interrupt {
+    const RAISED: u8 = 1;
+    const ALERT: u8 = 2;
+
+    /// One whose checks reach a supervisor.
+    #[must_use]
+    pub fn supervised(supervisor: &'static dyn Supervisor) -> Self {
+        Self { flags: Arc::default(), supervisor: Some(supervisor) }
+    }
+
     /// Makes every later check fail.
     pub fn raise(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.flags.fetch_or(Self::RAISED, Ordering::Relaxed);
+    }
+
+    /// Whether checks fail.
+    #[must_use]
+    pub fn is_raised(&self) -> bool {
+        self.flags.load(Ordering::Relaxed) & Self::RAISED != 0
+    }
+
+    /// Sets whether checks call [`Supervisor::attend`].
+    pub fn set_alert(&self, is_alert: bool) {
+        if is_alert {
+            self.flags.fetch_or(Self::ALERT, Ordering::Relaxed);
+        } else {
+            self.flags.fetch_and(!Self::ALERT, Ordering::Relaxed);
+        }
     }
 
     /// Every loop that can take more than linear time calls this.
@@ -35,10 +74,15 @@ impl Interrupt {
     /// 57014 once it is raised.
     #[inline]
     pub fn check(&self) -> Result<()> {
-        if self.0.load(Ordering::Relaxed) {
-            return Err(Error::new("57014", "the statement was cancelled"));
+        if self.flags.load(Ordering::Relaxed) == 0 { Ok(()) } else { self.attend() }
+    }
+
+    #[cold]
+    fn attend(&self) -> Result<()> {
+        if let Some(supervisor) = self.supervisor {
+            supervisor.attend();
         }
-        Ok(())
+        if self.is_raised() { Err(Error::new("57014", "the statement was cancelled")) } else { Ok(()) }
     }
 }
 
@@ -63,12 +107,13 @@ impl Context {
     /// A function calls this before its result grows far beyond its arguments.
     ///
     /// # Errors
-    /// 54000 for a value that is too large, and 57014 after an interrupt.
+    /// 54000 for a value that is too large, 53200 without the memory for it, and 57014 after an interrupt.
     pub fn check_size(&self, bytes: usize) -> Result<()> {
         if bytes > VALUE_BYTES_MAX {
             let limit = VALUE_BYTES_MAX >> 20;
             return Err(Error::new("54000", format!("a value has at most {limit} MiB: compute it in parts")));
         }
-        self.interrupt.check()
+        self.interrupt.check()?;
+        self.interrupt.supervisor.map_or(Ok(()), |supervisor| supervisor.reserve(bytes))
     }
 }

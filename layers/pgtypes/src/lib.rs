@@ -48,7 +48,7 @@ mod values;
 
 pub use call::Call;
 pub use casts::{Coercion, cast, coercion, common_type, declared_coercion, modify};
-pub use context::{Context, Interrupt, Style};
+pub use context::{Context, Interrupt, Style, Supervisor};
 use ebla_schema::Datum;
 pub use error::{Error, Result};
 pub use list::{Body, Function, Rows, Volatility, functions, overloads};
