@@ -141,6 +141,7 @@ impl Worker {
 
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         runtime.enable_all().thread_name("sql").thread_stack_size(ebla_sql::limits::STACK_BYTES);
+        runtime.max_blocking_threads(ebla_sql::limits::THREADS_MAX);
         let threads = Threads(Some(
             runtime.on_thread_start(|| _ = rustix::process::setpriority_process(None, NICENESS)).build()?,
         ));
@@ -188,6 +189,8 @@ impl Worker {
     pub async fn announce(&self, leaves: bool) -> Result<(), Error> {
         let worker = v1::Worker { queries: self.engine.running() as u32, ..self.about.clone() };
         metrics::gauge!("ebla_sql_running").set(worker.queries);
+        metrics::gauge!("ebla_sql_queued").set(self.engine.queued() as f64);
+        metrics::gauge!("ebla_sql_memory_bytes").set(self.engine.memory_bytes() as f64);
         self.feeds
             .client()
             .await?

@@ -234,9 +234,12 @@ impl Connection<'_> {
                     "only one statement can be prepared at once: send them one by one",
                 ));
             }
-            Some(statement) => {
-                Some(self.session.prepare(statement, types).await.map_err(|error| placed(error, sql))?)
-            }
+            Some(statement) => Some(
+                self.wire
+                    .attend(self.session.prepare(statement, types))
+                    .await
+                    .map_err(|error| placed(error, sql))?,
+            ),
             None => None,
         };
         let oid = |(place, kind)| {
@@ -359,12 +362,14 @@ async fn send_rows(
     let (mut sent, columns) = (0, Arc::clone(&answer.columns));
     while let Some(row) = wire.attend(answer.next_row()).await? {
         let context = session.context_of(answer);
-        wire.try_send(b'D', |out| {
-            out.put_u16(row.len() as u16);
-            for (place, (value, column)) in row.iter().zip(&*columns).enumerate() {
-                put_value(out, value, &column.kind, formats.is_binary(place), context)?;
-            }
-            Ok(())
+        Answer::printing(&row, || {
+            wire.try_send(b'D', |out| {
+                out.put_u16(row.len() as u16);
+                for (place, (value, column)) in row.iter().zip(&*columns).enumerate() {
+                    put_value(out, value, &column.kind, formats.is_binary(place), context)?;
+                }
+                Ok(())
+            })
         })?;
         sent += 1;
         if sent == u64::from(rows_max) {

@@ -109,7 +109,9 @@ async fn next_response(unsent: Unsent) -> Result<Option<(v1::SqlResponse, Unsent
             .iter()
             .zip(&*answer.columns)
             .map(|(value, column)| (!value.is_null()).then(|| json_forms::text(value, column)));
-        let row = v1::QueryRow { values: texts.map(|text| v1::QueryValue { text }).collect() };
+        let row = v1::QueryRow {
+            values: Answer::printing(&row, || texts.map(|text| v1::QueryValue { text }).collect()),
+        };
         bytes += size_of_val(&row) + row.encoded_len();
         response.rows.push(row);
     }

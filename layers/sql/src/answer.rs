@@ -1,18 +1,21 @@
 //! The result of a statement.
 
 use crate::arrays::{Row, rows};
-use crate::error::{Failure, Result, panicked};
-use crate::limits::BATCH_ROWS;
+use crate::error::{Failure, Result};
+use crate::governor::statement::{Idle, Running};
+use crate::governor::threads::blocking_if;
+use crate::governor::{memory, sizes};
+use crate::limits::{BATCH_ROWS, INLINE_VALUE_BYTES};
+use crate::memory::Charge;
 use crate::read::Reading;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::common::runtime::SpawnedTask;
 use datafusion::execution::SendableRecordBatchStream;
 use ebla_client::{Error, v1};
-use ebla_pgtypes::Context;
+use ebla_pgtypes::{Context, Interrupt};
 use ebla_schema::Column;
 use futures::TryStreamExt as _;
 use std::sync::Arc;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// The result of a statement. Dropping it stops the statement and its fragments.
 #[derive(Default)]
@@ -29,6 +32,9 @@ pub struct Answer {
     pub warning: Option<Error>,
     ready: std::vec::IntoIter<Row>,
     rest: Rest,
+    producer: Option<Running<()>>,
+    /// That of the rows that are ready.
+    memory: Option<Arc<Charge>>,
     reading: Option<Arc<Reading>>,
 }
 
@@ -37,7 +43,8 @@ enum Rest {
     #[default]
     None,
     Planned(SendableRecordBatchStream),
-    Running(mpsc::Receiver<RecordBatch>, SpawnedTask<Result<()>>),
+    /// Slices of batches, each with the memory of its whole batch.
+    Running(mpsc::Receiver<(RecordBatch, Arc<Charge>)>),
 }
 
 impl Answer {
@@ -65,26 +72,41 @@ impl Answer {
         Self { reading: Some(Arc::clone(reading)), ..self }
     }
 
-    /// Runs the plan in a task until `interruption`. So a caller that does not read holds nothing beyond that.
-    pub(crate) fn start(mut self, interruption: impl Future<Output = Failure> + Send + 'static) -> Self {
-        let Rest::Planned(mut batches) = std::mem::take(&mut self.rest) else { return self };
+    /// Sends the answer to its caller, and then its rows.
+    pub(crate) async fn deliver(mut self, caller: oneshot::Sender<Self>, idle: Idle) -> Result<()> {
+        // The last rows are printed after the statement has ended.
+        Arc::make_mut(&mut self.context).interrupt = Interrupt::default();
+        let Rest::Planned(mut batches) = std::mem::take(&mut self.rest) else {
+            _ = caller.send(self);
+            return Ok(());
+        };
+        // Without a receiver, the statement is stopped.
         let (sender, receiver) = mpsc::channel(1);
-        let produce = async move {
-            while let Some(batch) = batches.try_next().await? {
-                for start in (0..batch.num_rows()).step_by(BATCH_ROWS) {
-                    // Without a receiver, this task is cancelled.
-                    let _ = sender.send(batch.slice(start, BATCH_ROWS.min(batch.num_rows() - start))).await;
+        _ = caller.send(Self { rest: Rest::Running(receiver), ..self });
+        while let Some(batch) = batches.try_next().await? {
+            let (count, bytes) = (batch.num_rows(), sizes::of_rows(batch.columns(), 0..batch.num_rows()));
+            let charge = Arc::new(Charge::of(bytes, &memory())?);
+            let step = (INLINE_VALUE_BYTES * count / bytes.max(1)).clamp(1, BATCH_ROWS);
+            for start in (0..count).step_by(step) {
+                if let Err(full) =
+                    sender.try_send((batch.slice(start, step.min(count - start)), Arc::clone(&charge)))
+                {
+                    idle.send_replace(true);
+                    _ = sender.send(full.into_inner()).await;
+                    idle.send_replace(false);
                 }
             }
-            Ok(())
-        };
-        let task = SpawnedTask::spawn(async {
-            tokio::select! {
-                ended = produce => ended,
-                failure = interruption => Err(failure),
-            }
-        });
-        Self { rest: Rest::Running(receiver, task), ..self }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn produced_by(self, producer: Running<()>) -> Self {
+        Self { producer: Some(producer), ..self }
+    }
+
+    /// Runs `print` on a row. Other tasks do not wait for a large one.
+    pub fn printing<T>(row: &Row, print: impl FnOnce() -> T) -> T {
+        blocking_if(sizes::of_values(row) > INLINE_VALUE_BYTES, print)
     }
 
     /// The next row.
@@ -93,12 +115,18 @@ impl Answer {
     /// When the statement fails while it runs.
     pub async fn next_row(&mut self) -> Result<Option<Row>, Error> {
         if self.ready.len() == 0
-            && let Rest::Running(batches, _) = &mut self.rest
+            && let Rest::Running(batches) = &mut self.rest
         {
-            if let Some(batch) = batches.recv().await {
-                self.ready = rows(batch.columns(), batch.num_rows())?.into_iter();
-            } else if let Rest::Running(_, task) = std::mem::take(&mut self.rest) {
-                task.join().await.map_err(|_| panicked())??;
+            if self.memory.take().is_some() && !batches.is_empty() {
+                tokio::task::yield_now().await;
+            }
+            if let Some((batch, charge)) = batches.recv().await {
+                let (columns, count) = (batch.columns(), batch.num_rows());
+                let is_large = sizes::of_rows(columns, 0..count) > 2 * INLINE_VALUE_BYTES;
+                self.ready = blocking_if(is_large, || rows(columns, count))?.into_iter();
+                self.memory = Some(charge);
+            } else if let Some(mut producer) = self.producer.take() {
+                producer.end().await?;
             }
         }
         Ok(self.ready.next())

@@ -1,19 +1,19 @@
 //! What all statements of a worker share: DataFusion's settings, memory, and the limit of concurrent statements.
 
 use crate::arrays::UTC;
-use crate::error::{Result, failure};
-use crate::limits::{JOINED_VALUES_MAX, QUERIES_MAX, SPILL_BYTES_MAX};
-use crate::memory::StatementPool;
+use crate::error::Result;
+use crate::governor::slots::Slots;
+use crate::governor::{self, checkpoints, threads};
+use crate::limits::{JOINED_VALUES_MAX, SPILL_BYTES_MAX};
+use crate::memory::{Account, StatementPool};
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults, TaskContext};
 use datafusion::prelude::SessionConfig;
-use ebla_client::Reason;
 use ebla_feed::Feeds;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Each partition of a plan should have this much of a statement's memory, to sort and merge.
 const PARTITION_BYTES: usize = 64 << 20;
@@ -22,14 +22,16 @@ const PARTITION_BYTES: usize = 64 << 20;
 /// rows are several times larger than the rows.
 const RUN_SHARE: usize = 4;
 
-/// The SQL engine of a worker. Its threads need a stack of [`crate::limits::STACK_BYTES`].
+/// The SQL engine of a worker. Its runtime needs stacks of [`crate::limits::STACK_BYTES`], and
+/// [`crate::limits::THREADS_MAX`] blocking threads.
 #[derive(Debug)]
 pub struct Engine {
     pub(crate) feeds: Arc<Feeds>,
     memory: Arc<GreedyMemoryPool>,
-    query_bytes: usize,
+    account: Arc<Account>,
+    pub(crate) query_bytes: usize,
     spill_dir: PathBuf,
-    slots: Arc<Semaphore>,
+    pub(crate) slots: Slots,
     /// For serial and for parallel plans. The first statement builds them.
     states: [OnceLock<SessionState>; 2],
 }
@@ -38,9 +40,10 @@ impl Engine {
     /// An engine whose operators take at most `memory_bytes`, and those of one statement `query_bytes`.
     #[must_use]
     pub fn new(memory_bytes: usize, query_bytes: usize, spill_dir: PathBuf, feeds: Arc<Feeds>) -> Arc<Self> {
-        let (memory, slots) =
-            (Arc::new(GreedyMemoryPool::new(memory_bytes)), Arc::new(Semaphore::new(QUERIES_MAX)));
-        Arc::new(Self { feeds, memory, query_bytes, spill_dir, slots, states: Default::default() })
+        threads::adopt_spawned_tasks();
+        let (memory, account, slots) =
+            (Arc::new(GreedyMemoryPool::new(memory_bytes)), Account::new(memory_bytes, None), Slots::new());
+        Arc::new(Self { feeds, memory, account, query_bytes, spill_dir, slots, states: Default::default() })
     }
 
     /// Whether statements make folders of this name in the spill directory.
@@ -58,12 +61,23 @@ impl Engine {
     /// Statements that are running.
     #[must_use]
     pub fn running(&self) -> usize {
-        QUERIES_MAX - self.slots.available_permits()
+        self.slots.running()
     }
 
-    pub(crate) fn slot(&self) -> Result<OwnedSemaphorePermit> {
-        let hint = format!("the worker runs {QUERIES_MAX} statements already: try again, or add a worker");
-        Arc::clone(&self.slots).try_acquire_owned().map_err(|_| failure(Reason::Overloaded, "53000", hint))
+    /// Statements that wait for their turn to run.
+    #[must_use]
+    pub fn queued(&self) -> usize {
+        self.slots.queued()
+    }
+
+    /// The memory that its statements hold.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.account.used()
+    }
+
+    pub(crate) fn statement_memory(&self) -> Arc<Account> {
+        Account::new(self.query_bytes, Some(Arc::clone(&self.account)))
     }
 
     pub(crate) fn state(&self, is_parallel: bool) -> &SessionState {
@@ -87,7 +101,7 @@ impl Engine {
             };
             SessionStateBuilder::new()
                 .with_config(config.with_target_partitions(partitions.max(1)))
-                .with_optimizer_rules(crate::optimizer::logical_rules())
+                .with_optimizer_rules(checkpoints::in_rules(crate::optimizer::logical_rules()))
                 .with_physical_optimizer_rules(crate::optimizer::physical_rules())
                 .with_query_planner(Arc::new(crate::extensions::Extensions))
                 .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
@@ -108,10 +122,22 @@ impl Engine {
         let pool = Arc::new(StatementPool {
             own: FairSpillPool::new(self.query_bytes),
             worker: Arc::clone(&self.memory),
+            account: governor::memory(),
             run_bytes: may_spill.then(|| self.query_bytes / state.config().target_partitions() / RUN_SHARE),
         });
         let runtime =
             RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(disk).build_arc()?;
-        Ok(Arc::new(TaskContext::from(state).with_runtime(runtime)))
+        // A plan holds its functions, so the task needs no copy of the registry.
+        let (id, scalars, higher_order, aggregates, windows) = Default::default();
+        Ok(Arc::new(TaskContext::new(
+            None,
+            id,
+            state.config().clone(),
+            scalars,
+            higher_order,
+            aggregates,
+            windows,
+            runtime,
+        )))
     }
 }

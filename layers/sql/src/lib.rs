@@ -11,6 +11,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `engine.rs`, `memory.rs` | what all statements of a worker share; their memory |
+//! | `governor/` | stops, pauses and queues statements; measures their batches |
 //! | `session.rs`, `transaction.rs`, `settings/` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
 //! | `prepared.rs`, `parameters.rs`, `lookup.rs` | types before execution; parameters; a read by key as a get |
 //! | `answer.rs`, `error.rs` | the rows of a statement; its errors |
@@ -37,6 +38,7 @@ mod error;
 mod extensions;
 mod fragment;
 mod functions;
+mod governor;
 pub mod json_forms;
 pub mod limits;
 mod lookup;

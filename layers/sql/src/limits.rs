@@ -11,7 +11,7 @@ pub(crate) const LEVELS_MAX: usize = 50;
 /// Tokens of an expression, with those of the expressions around it. A chain of operators is a tree of that depth.
 pub(crate) const CHAIN_TOKENS_MAX: usize = 2_000;
 
-/// Joins, set operations and tables in a statement. Planning cannot be cancelled, and its time grows faster.
+/// Joins, set operations and tables in a statement. The time of planning grows faster than their number.
 pub(crate) const RELATIONS_MAX: usize = 200;
 
 /// Nodes of a plan in which each use of a view or a common table expression is expanded.
@@ -44,14 +44,57 @@ pub const STACK_BYTES: usize = 256 << 20;
 /// Statements that a worker runs at once.
 pub(crate) const QUERIES_MAX: usize = 64;
 
+/// Statements that wait for one of those to end. Each holds its syntax tree.
+pub(crate) const QUEUED_MAX: usize = 1_024;
+
+/// How long a statement works without a slot, or keeps its slot while its caller does not read.
+pub(crate) const SLOT_GRACE: Duration = Duration::from_millis(250);
+
+/// Threads of statements. A paused statement keeps one for each partition of its plan. They start on demand.
+pub const THREADS_MAX: usize = 8_192;
+
+/// How long a statement computes before another may take its place. It is also the precision of deadlines.
+pub(crate) const TURN: Duration = Duration::from_millis(10);
+
+/// The first turns of a statement, for which it never waits.
+pub(crate) const TURNS_FREE: u32 = 3;
+
+/// Threads of long statements that compute at once. With only one, a core would idle when it blocks.
+pub(crate) const THREADS_PER_CORE: usize = 2;
+
+/// The text that is parsed, and the values that are printed, on a thread of the runtime: about a millisecond of work.
+pub(crate) const INLINE_TEXT_BYTES: usize = 4 << 10;
+pub(crate) const INLINE_VALUE_BYTES: usize = 256 << 10;
+
 /// The time of a statement, including the time that its caller takes to read the rows.
 pub(crate) const TIMEOUT_DEFAULT: &str = "1min";
 
 /// Temporary files of one statement.
 pub(crate) const SPILL_BYTES_MAX: u64 = 10 << 30;
 
-/// Output of a function such as `repeat` for one batch of rows. The memory pool does not see it.
-pub(crate) const GROWTH_BYTES_MAX: usize = 64 << 20;
+/// Memory for batches, constants and the results of functions, beyond the pool of a statement or a worker. It holds the
+/// largest value twice. A fragment or a feed has only this.
+pub(crate) const WORKING_BYTES: usize = 128 << 20;
+
+/// An allocation up to this size is never refused, so small statements run on a full worker.
+pub(crate) const UNCOUNTED_BYTES: usize = 128 << 10;
+
+/// The logical and the physical plan each hold a constant.
+pub(crate) const CONSTANT_COPIES: usize = 2;
+
+/// Rows of a batch between operators, and the bytes beyond which it should have fewer.
+pub(crate) const PLAN_BATCH_ROWS: usize = 8_192;
+pub(crate) const PLAN_BATCH_BYTES: std::ops::RangeInclusive<usize> = 16 << 20..=32 << 20;
+
+/// Comparisons of one of DataFusion's functions between checkpoints, and the most for one row: about half a second.
+pub(crate) const FUNCTION_STEPS: usize = 1_000_000;
+pub(crate) const FUNCTION_STEPS_MAX: usize = 200_000_000;
+
+/// Checkpoints of a feed's expressions for one row. A limit of time would give one row different results.
+pub(crate) const FEED_STEPS_MAX: u64 = 20_000_000;
+
+/// The time of a leader for the expressions of one page. Beyond that, the worker takes over.
+pub(crate) const FRAGMENT_PAGE_TIME: Duration = Duration::from_millis(700);
 
 /// Rows of a page.
 pub const PAGE_ROWS_MAX: usize = 10_000;

@@ -6,6 +6,8 @@ use crate::catalog;
 use crate::derived::index::Index;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, too_complex};
+use crate::governor::batching::Batching;
+use crate::governor::guard::guarded;
 use crate::limits::{ESTIMATE_TIMEOUT, INDEX_LAG_MS, RELATIONS_MAX};
 use crate::parameters::Parameters;
 use crate::pushdown::{push_down, sees_order};
@@ -22,14 +24,15 @@ use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Client, Hlc, Reason, v1};
 use ebla_feed::{Feed, Generation, Kind};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::clock::wall_ms;
-use futures::TryStreamExt as _;
 use futures::future::{BoxFuture, try_join_all};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -41,8 +44,12 @@ pub(crate) enum Relation {
     Materialized(Box<Feed>),
 }
 
-/// A physical plan, and its memory and temporary files.
-type Executable = (Arc<dyn ExecutionPlan>, Arc<TaskContext>);
+/// A physical plan, with its memory and temporary files.
+struct Executable {
+    plan: Arc<dyn ExecutionPlan>,
+    task: Arc<TaskContext>,
+    batching: Arc<Batching>,
+}
 
 pub(crate) struct Run {
     pub(crate) engine: Arc<Engine>,
@@ -320,6 +327,7 @@ impl Run {
             None => ebla_pgtypes::Context {
                 transaction_us: Some(us),
                 statement_us: Some(us),
+                interrupt: crate::governor::interrupt(),
                 ..Default::default()
             },
         };
@@ -340,9 +348,13 @@ impl Run {
         Ok(self.state(false).optimize(&crate::subqueries::plan(plan.clone())?)?)
     }
 
-    fn physical(&self, plan: LogicalPlan) -> BoxFuture<'_, Result<Executable>> {
+    fn physical<'a>(
+        &'a self,
+        plan: &'a LogicalPlan,
+        batching: Option<Arc<Batching>>,
+    ) -> BoxFuture<'a, Result<Executable>> {
         Box::pin(async move {
-            let plan = self.optimize(&plan)?;
+            let plan = self.optimize(plan)?;
             let plan = if self.reading.pushes_down { push_down(plan)? } else { plan };
             let plan = crate::optimizer::finish(plan)?;
             // A serial plan keeps the order of the keys.
@@ -353,26 +365,48 @@ impl Run {
                 || plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(sort) if sort.fetch.is_none())))?;
             let is_parallel = is_parallel && !crate::optimizer::must_be_serial(&plan);
             let mut state = self.state(is_parallel);
+            let batching = batching.map_or_else(|| Batching::of(&plan, self.engine.query_bytes), Ok)?;
+            if batching.rows != state.config().batch_size() {
+                *state.config_mut() = state.config().clone().with_batch_size(batching.rows);
+            }
             if is_parallel && !plan.exists(|node| Ok(sees_order(node)))? {
                 state.config_mut().set_extension(Arc::new(AnyOrder));
             }
             let is_encrypted = self.tables().any(|table| table.is_encrypted())
                 || self.views().iter().any(|view| view.table.spec.is_some_and(|spec| spec.encrypted));
             let task = self.engine.task(&state, holds_rows && !is_encrypted)?;
-            Ok((guard_limits(state.query_planner().create_physical_plan(&plan, &state).await?)?, task))
+            let plan = guard_limits(state.query_planner().create_physical_plan(&plan, &state).await?)?;
+            Ok(Executable { plan: guarded(plan, &batching)?, task, batching })
         })
     }
 
+    /// Runs a plan up to its first batch. It starts again if it needs shorter batches.
+    async fn start(&self, plan: LogicalPlan) -> Result<(Executable, SendableRecordBatchStream)> {
+        let mut batching = None;
+        loop {
+            let attempt = self.physical(&plan, batching).await?;
+            let batches = execute_stream(Arc::clone(&attempt.plan), Arc::clone(&attempt.task))?;
+            let (schema, mut batches) = (
+                batches.schema(),
+                batches.try_filter(|batch| std::future::ready(batch.num_rows() > 0)).fuse(),
+            );
+            let first = batches.next().await;
+            batching = attempt.batching.retry();
+            if batching.is_none() {
+                let batches = RecordBatchStreamAdapter::new(schema, stream::iter(first).chain(batches));
+                return Ok((attempt, Box::pin(batches)));
+            }
+        }
+    }
+
     pub(crate) async fn stream(&self, plan: LogicalPlan) -> Result<SendableRecordBatchStream> {
-        let (plan, task) = self.physical(plan).await?;
-        Ok(execute_stream(plan, task)?)
+        Ok(self.start(plan).await?.1)
     }
 
     /// All rows of a plan. They count against the statement's memory.
     pub(crate) async fn collect(&self, plan: LogicalPlan) -> Result<Vec<Row>> {
-        let (plan, task) = self.physical(plan).await?;
+        let (Executable { task, .. }, mut batches) = self.start(plan).await?;
         let (memory, mut all) = (MemoryConsumer::new("result").register(task.memory_pool()), Vec::new());
-        let mut batches = execute_stream(plan, task)?;
         while let Some(batch) = batches.try_next().await? {
             for column in batch.columns() {
                 memory.try_grow(column.to_data().get_slice_memory_size()?)?;
@@ -384,11 +418,11 @@ impl Run {
 
     /// The text of `EXPLAIN`.
     pub(crate) async fn explain(&self, plan: LogicalPlan, analyzes: bool) -> Result<String> {
-        let (plan, task) = self.physical(plan).await?;
         if !analyzes {
+            let plan = self.physical(&plan, None).await?.plan;
             return Ok(DisplayableExecutionPlan::new(&*plan).indent(false).to_string());
         }
-        let mut batches = execute_stream(Arc::clone(&plan), task)?;
+        let (Executable { plan, .. }, mut batches) = self.start(plan).await?;
         while batches.try_next().await?.is_some() {}
         let v1::QuerySummary { rows_read, rows_sent, notes, .. } = self.reading.summary().clone();
         let notes: String = notes.iter().flat_map(|note| ["\nNote: ", note]).collect();

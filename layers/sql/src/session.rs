@@ -4,6 +4,8 @@ use crate::answer::Answer;
 use crate::binder::Purpose;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, failure, panicked, refuse_if, unsupported};
+use crate::governor::scratch;
+use crate::governor::statement::{Terms, is_probe};
 use crate::limits::RETRY_PAUSE_MAX;
 use crate::pages::Page;
 use crate::parameters::{Parameters, from_json_forms};
@@ -25,10 +27,9 @@ use ebla_pgtypes::session::Session as _;
 use ebla_schema::{Datum, Type};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify, oneshot};
 
 /// The settings and the transaction of one caller.
 pub struct Session {
@@ -180,10 +181,13 @@ impl Session {
         Box::pin(async move {
             self.state.admit(&statement.tree)?;
             let (start, caller) = (statement.start, Some(self.state.caller.describing()));
-            let prepared = AssertUnwindSafe(Prepared::new(Run { caller, ..self.begin() }, statement, types))
-                .catch_unwind()
-                .await;
-            Ok(prepared.map_err(|_| panicked())?.map_err(|failure| failure.at(start.line, start.column))?)
+            let work = Prepared::new(Run { caller, ..self.begin() }, statement, types).boxed();
+            Ok(self
+                .terms(true)
+                .start(|_| work)
+                .end()
+                .await
+                .map_err(|failure| failure.at(start.line, start.column))?)
         })
     }
 
@@ -222,8 +226,35 @@ impl Session {
             return Ok(None);
         };
         let context = Context { style: settings.style().clone(), ..Context::default() };
-        let rows = lookup.get(&self.client, &prepared.parameters, values, &context).await?;
+        let rows = self
+            .terms(true)
+            .wait_for(lookup.get(&self.client, &prepared.parameters, values, &context))
+            .await?;
         Ok(rows.map(|rows| Answer::of("SELECT", Arc::clone(&prepared.columns), rows)))
+    }
+
+    fn terms(&self, skips_queue: bool) -> Terms {
+        let (timeout, cancelled) = (self.state.settings().timeout(), self.canceller().notified_owned());
+        Terms { engine: Arc::clone(&self.engine), timeout, cancelled, skips_queue }
+    }
+
+    /// The copy in which a statement runs. The transaction counts as failed until the copy's state comes back.
+    fn fork(&mut self, parameters: Parameters) -> Self {
+        let state = self.state.clone();
+        if let Some(open) = &mut self.state.transaction {
+            (open.changes, open.has_failed) = (Arc::default(), true);
+        }
+        Self {
+            engine: Arc::clone(&self.engine),
+            client: self.client.clone(),
+            state,
+            reported: None,
+            cancel: self.canceller(),
+            progress: Progress::default(),
+            page: self.page.take(),
+            ago_ms: self.ago_ms,
+            parameters,
+        }
     }
 
     fn until_interrupted<'a>(
@@ -232,27 +263,34 @@ impl Session {
         values: &'a [Option<String>],
     ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
-            let (slot, cancelled, timeout) =
-                (self.engine.slot()?, self.canceller().notified_owned(), self.state.settings().timeout());
-            let passed = tokio::time::sleep(timeout);
-            let mut interruption = Box::pin(async move {
-                let _slot = slot;
-                let why = tokio::select! {
-                    () = cancelled => "the statement was cancelled".to_owned(),
-                    () = passed => format!("the statement took longer than {timeout:?}: raise --timeout or statement_timeout"),
-                };
-                failure(Reason::TimedOut, "57014", why)
+            let Statement { tree, start } = &prepared.statement;
+            let parameters = Parameters { types: prepared.parameters.clone(), values: values.into() };
+            let (columns, statement) = (Arc::clone(&prepared.columns), prepared.statement.clone());
+            let copy = Prepared { parameters: Vec::new(), columns, statement, lookup: None };
+            let (terms, fork) = (self.terms(is_probe(tree)), Arc::new(Mutex::new(self.fork(parameters))));
+            let (mut session, (sender, mut answered)) =
+                (Arc::clone(&fork).lock_owned().await, oneshot::channel());
+            let mut running = terms.start(|idle| {
+                Box::pin(async move {
+                    let answer = session.run(&copy).await?;
+                    drop((session, copy));
+                    answer.deliver(sender, idle).await
+                })
             });
-            let Statement { tree, start } = prepared.statement.clone();
-            self.parameters = Parameters { types: prepared.parameters.clone(), values: values.into() };
-            self.progress = Progress::default();
             let ended = tokio::select! {
-                ended = AssertUnwindSafe(self.run(*tree, prepared)).catch_unwind() => ended.unwrap_or_else(|_| Err(panicked())),
-                failure = &mut interruption => Err(failure),
+                biased;
+                Ok(answer) = &mut answered => Ok(answer.produced_by(running)),
+                ended = running.end() => match ended {
+                    Err(failure) if matches!(**tree, ast::Statement::Query(_) | ast::Statement::Explain { .. }) => {
+                        return Err(failure.at(start.line, start.column));
+                    }
+                    // The caller must learn what an interrupted write has changed, so it waits for its end.
+                    ended => answered.await.map_err(|_| ended.err().unwrap_or_else(panicked)),
+                },
             };
-            Ok(ended
-                .map_err(|failure| self.progress.explain(failure.at(start.line, start.column)))?
-                .start(interruption))
+            let mut fork = fork.lock().await;
+            std::mem::swap(&mut self.state, &mut fork.state);
+            ended.map_err(|failure| fork.progress.explain(failure.at(start.line, start.column)))
         })
     }
 
@@ -285,11 +323,12 @@ impl Session {
     }
 
     /// Only these statements run. The engine sees nothing but queries.
-    async fn run(&mut self, statement: ast::Statement, prepared: &Prepared) -> Result<Answer> {
+    async fn run(&mut self, prepared: &Prepared) -> Result<Answer> {
+        let statement = &*prepared.statement.tree;
         if !self.state.settings().searches_public() {
-            search_path::check_qualified(self.begin(), &statement).await?;
+            search_path::check_qualified(self.begin(), statement).await?;
         }
-        if let Some((query, analyzes)) = explained(&statement)? {
+        if let Some((query, analyzes)) = explained(statement)? {
             let mut run = self.begin();
             let plan = run.plan(&query, Purpose::Result).await?.plan;
             let lines = run
@@ -304,10 +343,10 @@ impl Session {
             ast::Statement::Query(query) => prepared.check_columns(self.select(query).await?),
             ast::Statement::Commit { chain, .. } => {
                 self.state.take_changes().commit(&self.client, &mut self.progress).await?;
-                Ok(self.state.finish(true, chain))
+                Ok(self.state.finish(true, *chain))
             }
             ast::Statement::Insert(_) | ast::Statement::Update(_) | ast::Statement::Delete(_) => {
-                self.write(&statement, prepared).await
+                self.write(statement, prepared).await
             }
             ast::Statement::CreateTable(_)
             | ast::Statement::AlterTable(_)
@@ -321,7 +360,7 @@ impl Session {
                 }
                 // A view stores its text, so it can have no parameters.
                 self.parameters = Parameters::default();
-                definitions::run(&mut self.begin(), statement).await
+                definitions::run(&mut self.begin(), statement.clone()).await
             }
             other => {
                 let text = other.to_string();
@@ -336,9 +375,9 @@ impl Session {
         }
     }
 
-    async fn select(&mut self, query: Box<Query>) -> Result<Answer> {
+    async fn select(&mut self, query: &Query) -> Result<Answer> {
         let mut run = self.begin();
-        let planned = run.plan(&query, Purpose::Result).await?;
+        let planned = run.plan(query, Purpose::Result).await?;
         self.keep_time(&run);
         match self.page.take() {
             Some(page) => page.read(&run, planned).await,
@@ -389,6 +428,7 @@ impl Session {
                 }
                 committed => return committed.map(|()| answer.with_statistics(&run.reading)),
             }
+            scratch::remove_constants(usize::MAX);
             pause = RETRY_PAUSE_MAX.min(2 * pause);
         }
     }

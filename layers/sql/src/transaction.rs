@@ -30,7 +30,7 @@ pub enum Status {
     Failed,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Transaction {
     pub(crate) changes: Arc<Changes>,
     pub(crate) has_failed: bool,
@@ -39,6 +39,7 @@ pub(crate) struct Transaction {
     savepoints: Vec<Savepoint>,
 }
 
+#[derive(Clone)]
 struct Savepoint {
     name: String,
     changes: Arc<Changes>,
@@ -65,6 +66,7 @@ impl Caller {
             transaction_us: Some(now),
             statement_us: self.statement_us.filter(|_| !is_past).max(Some(now)),
             session: Some(Arc::clone(&self.settings) as _),
+            interrupt: crate::governor::interrupt(),
             ..Context::default()
         }
     }
@@ -76,7 +78,7 @@ impl Caller {
 }
 
 /// What outlasts a statement.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct State {
     pub(crate) caller: Caller,
     /// None in an implicit transaction.

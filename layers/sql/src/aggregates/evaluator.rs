@@ -5,6 +5,7 @@ use super::frames::Frame;
 use crate::arrays::{borrowed, data_type};
 use crate::builder::Builder;
 use crate::error::{Result, failed};
+use crate::governor::{scratch, sizes};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray as _, Int32Array, new_null_array};
 use datafusion::arrow::compute::interleave;
 use datafusion::arrow::datatypes::{Field, FieldRef, Int32Type};
@@ -108,7 +109,9 @@ fn moving(aggregate: &Aggregate, arguments: &[ArrayRef], frames: Vec<Range<usize
     let mut moving = Moving::new(aggregate, &values);
     let mut results = Builder::new(&data_type(&aggregate.result), frames.len());
     for frame in frames {
-        results.push(&mut moving.result(kept[frame.start]..kept[frame.end])?);
+        let mut result = moving.result(kept[frame.start]..kept[frame.end])?;
+        scratch::add(sizes::of_value(&result))?;
+        results.push(&mut result);
     }
     results.finish()
 }
@@ -149,6 +152,7 @@ fn select(
         arguments[1].as_primitive::<Int32Type>().iter().enumerate().map(source).collect::<Result<_>>()?;
     let nulls = new_null_array(values.data_type(), values.len());
     let arrays: [&dyn Array; 3] = [values, arguments.get(2).unwrap_or(&nulls), &nulls];
+    scratch::add(sources.iter().map(|&(array, row)| sizes::of_slice(arrays[array], row..row + 1)).sum())?;
     Ok(interleave(&arrays, &sources)?)
 }
 

@@ -7,6 +7,7 @@ use super::frames::{Edge, Frame, count_of};
 use super::function::Function;
 use super::{AggregateCall, FrameBound, Window, known};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::governor::windows::metered;
 use crate::typed::{Typed, Typer};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -110,7 +111,8 @@ impl Over {
         function: impl Into<WindowFunctionDefinition>,
         arguments: Vec<Expr>,
     ) -> WindowFunction {
-        let mut call = self.frameless(function, arguments);
+        let is_whole = self.is_running() && (self.frame.end == Edge::Last || self.order.is_empty());
+        let mut call = self.frameless(metered(function.into(), is_whole), arguments);
         if let Some(frame) = self.native_frame() {
             call.params.window_frame = frame;
         }

@@ -4,7 +4,10 @@ use crate::arrays::{Row, kind_of, rows};
 use crate::error::{Result, bad_query, panicked, refuse_if};
 use crate::fragment::decoder::{Counts, Decoder, Records};
 use crate::fragment::layout::HIDDEN;
-use crate::limits::BATCH_ROWS;
+use crate::governor::threads::blocking_if;
+use crate::governor::{Activity, Until};
+use crate::limits::{BATCH_ROWS, FEED_STEPS_MAX};
+use crate::memory::Account;
 use crate::run::Run;
 use crate::table::Table;
 use crate::typed::routine::{Action, Routine};
@@ -87,7 +90,7 @@ impl Evaluator {
         finish: impl Fn(&v1::Row, Row, &[Type]) -> Result<T, String> + Send + Sync + 'static,
     ) -> Derive<T> {
         Box::new(move |stored| {
-            let values = stored.chunks(BATCH_ROWS).flat_map(|some| self.each(some));
+            let values = stored.chunks(BATCH_ROWS).flat_map(|some| blocking_if(true, || self.each(some)));
             stored
                 .iter()
                 .zip(values)
@@ -98,8 +101,14 @@ impl Evaluator {
 
     /// Finds the rows that fail by bisection.
     fn each(&self, stored: &[&v1::Row]) -> Vec<Result<Option<Row>, String>> {
-        match catch_unwind(AssertUnwindSafe(|| self.all(stored))).unwrap_or_else(|_| Err(panicked())) {
+        let activity = Activity::new(Until::Steps(FEED_STEPS_MAX), Account::standalone());
+        match catch_unwind(AssertUnwindSafe(|| activity.enter(|| self.all(stored))))
+            .unwrap_or_else(|_| Err(panicked()))
+        {
             Ok(values) => values.into_iter().map(Ok).collect(),
+            Err(_) if stored.len() == 1 && activity.is_stopped() => {
+                vec![Err(format!("a row takes at most {FEED_STEPS_MAX} steps: simplify the expression"))]
+            }
             Err(failure) if stored.len() == 1 => vec![Err(failure.0.message().to_owned())],
             Err(_) => stored.chunks(stored.len().div_ceil(2)).flat_map(|half| self.each(half)).collect(),
         }

@@ -24,10 +24,12 @@ pub(crate) use term::Term;
 
 use crate::aggregates::Partial;
 use crate::error::{Failure, Result};
+use crate::governor::{Activity, Until};
 use crate::limits::{
     BATCH_ROWS, FRAGMENT_BYTES_MAX, FRAGMENT_HELD_BYTES, FRAGMENT_HELD_BYTES_MAX, FRAGMENT_OPERATIONS_MAX,
-    FRAGMENT_WORK_BYTES_MAX,
+    FRAGMENT_PAGE_TIME, FRAGMENT_WORK_BYTES_MAX,
 };
+use crate::memory::Account;
 use bytes::Bytes;
 use datafusion::arrow::ipc::writer::StreamWriter;
 use decoder::{Counts, Records, points};
@@ -39,6 +41,7 @@ use layout::Layout;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::sync::Arc;
+use std::time::Instant;
 
 /// What a tablet server needs to run fragments.
 pub const FRAGMENTS: OpenFunction = |bytes, check| {
@@ -121,6 +124,24 @@ struct Call {
 }
 
 impl Call {
+    fn add_page(&mut self, input: Input<'_>) -> Result<(), ApiError> {
+        match input {
+            Input::Rows(rows) => self.add(Records::Stored(rows)),
+            Input::Points(runs) => {
+                points(runs, BATCH_ROWS).try_for_each(|points| self.add(Records::Points(&points)))
+            }
+            Input::Answer(page) => {
+                let (rows, next) = ebla_wide::whole_rows(page)?;
+                if next.as_ref().is_some_and(Bytes::is_empty) {
+                    return Err(too_large());
+                }
+                self.next = next.unwrap_or_default();
+                rows.chunks(BATCH_ROWS).try_for_each(|rows| self.add(Records::Wide(rows)))
+            }
+            _ => Err(crate::error::unsupported("this input of a fragment").into()),
+        }
+    }
+
     fn add(&mut self, records: Records<'_>) -> Result<(), ApiError> {
         if self.left == Some(0) {
             return Ok(());
@@ -130,14 +151,19 @@ impl Call {
         {
             return Err(too_large());
         }
-        let mut batch = self.program.compute(records, &mut self.counts)?;
+        let mut batch = self.program.compute(records, &mut self.counts).map_err(at_leader)?;
         if let Some(left) = &mut self.left {
             batch = batch.slice(0, batch.num_rows().min(*left));
             *left -= batch.num_rows();
         }
         self.held_bytes += batch.get_array_memory_size();
-        Ok(self.reducer.push(&self.program.fragment, batch)?)
+        self.reducer.push(&self.program.fragment, batch).map_err(at_leader)
     }
+}
+
+/// Beyond the budget of time or memory, the worker runs the fragment within the limits of its statement.
+fn at_leader(failure: Failure) -> ApiError {
+    if failure.is("57014") || failure.is("53200") { too_large() } else { failure.into() }
 }
 
 fn too_large() -> ApiError {
@@ -155,22 +181,10 @@ impl ScanFunction for Call {
         }
     }
 
+    /// The statement's interrupt does not reach a leader, so each page has a budget of its own.
     fn take(&mut self, input: Input<'_>) -> Result<(), ApiError> {
-        match input {
-            Input::Rows(rows) => self.add(Records::Stored(rows)),
-            Input::Points(runs) => {
-                points(runs, BATCH_ROWS).try_for_each(|points| self.add(Records::Points(&points)))
-            }
-            Input::Answer(page) => {
-                let (rows, next) = ebla_wide::whole_rows(page)?;
-                if next.as_ref().is_some_and(Bytes::is_empty) {
-                    return Err(too_large());
-                }
-                self.next = next.unwrap_or_default();
-                rows.chunks(BATCH_ROWS).try_for_each(|rows| self.add(Records::Wide(rows)))
-            }
-            _ => Err(crate::error::unsupported("this input of a fragment").into()),
-        }
+        let deadline = Until::Deadline(Instant::now() + FRAGMENT_PAGE_TIME);
+        Activity::new(deadline, Account::standalone()).enter(|| self.add_page(input))
     }
 
     fn finish(self: Box<Self>) -> Result<v1::RunResponse, ApiError> {

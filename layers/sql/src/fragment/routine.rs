@@ -9,6 +9,9 @@ use ebla_schema::Type;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+/// Costly operators that filter rows, or shrink them. They check the interrupt, and their recursion is bounded.
+const COSTLY_AT_LEADERS: [&str; 8] = ["~", "~*", "!~", "!~*", "@>", "<@", "#>", "#>>"];
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum WireAction {
@@ -60,7 +63,8 @@ impl WireRoutine {
                     .ok()
                     .filter(|it| it.result == self.result && it.arguments.len() == arguments)?
                     .function;
-                let is_plain = function.volatility == Volatility::Immutable && !function.is_costly;
+                let is_plain = function.volatility == Volatility::Immutable
+                    && (!function.is_costly || COSTLY_AT_LEADERS.contains(&name.as_str()));
                 (is_plain && matches!(function.body, Body::Scalar(_)))
                     .then_some((Action::Call(function), None))?
             }

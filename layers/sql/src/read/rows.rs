@@ -5,7 +5,9 @@ use super::{Scan, computed, indexed, shapes};
 use crate::arrays::{Row, batch};
 use crate::builder::array;
 use crate::error::Result;
-use crate::limits::{PIECES_AGGREGATING, PIECES_AHEAD};
+use crate::governor::{memory, sizes};
+use crate::limits::{FRAGMENT_HELD_BYTES, PIECES_AGGREGATING, PIECES_AHEAD};
+use crate::memory::Charge;
 use crate::table::Content;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::runtime::SpawnedTask;
@@ -49,7 +51,7 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
         pieces.reverse();
     }
     let reduces = fragment.aggregates.is_some() || !fragment.order.is_empty();
-    let at_once = if reduces { PIECES_AGGREGATING } else { PIECES_AHEAD };
+    let at_once = if reduces { PIECES_AGGREGATING } else { pieces_ahead() };
     let (parts_max, pieces) = (at_once / pieces.len().max(1), stream::iter(pieces));
     let stored = match fragment.first_rows() {
         Some(limit) => first_rows(pieces.flat_map(move |piece| job.read(piece)).boxed(), limit),
@@ -62,6 +64,17 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
             .boxed(),
     };
     Ok(stored.chain(uncommitted).boxed())
+}
+
+/// A scan reads ahead with at most a quarter of the worker's free memory.
+fn pieces_ahead() -> usize {
+    (memory().of_worker().free() / 4 / FRAGMENT_HELD_BYTES).clamp(1, PIECES_AHEAD)
+}
+
+/// An output that waits to be read counts against the worker's memory.
+fn charged(output: Output) -> Result<(Output, Charge)> {
+    let bytes = output.iter().map(|batch| sizes::of_rows(batch.columns(), 0..batch.num_rows())).sum();
+    Ok((output, Charge::of(bytes, &memory().of_worker())?))
 }
 
 /// Reads a piece on several cores. Its leader answers the first call with keys that cut the rest.
@@ -114,12 +127,12 @@ fn ahead(mut outputs: Outputs) -> Outputs {
         while let Ok(place) = sender.reserve().await
             && let Some(output) = outputs.next().await
         {
-            place.send(output);
+            place.send(output.and_then(charged));
         }
     });
-    let next = |(mut receiver, task): (mpsc::Receiver<Result<Vec<RecordBatch>>>, SpawnedTask<()>)| async move {
+    let next = |(mut receiver, task): (mpsc::Receiver<Result<(Output, Charge)>>, SpawnedTask<()>)| async move {
         match receiver.recv().await {
-            Some(output) => Ok(Some((output?, (receiver, task)))),
+            Some(output) => Ok(Some((output?.0, (receiver, task)))),
             None => task.join().await.map(|()| None).map_err(|_| crate::error::panicked()),
         }
     };

@@ -3,7 +3,9 @@
 use super::ProjectSet;
 use crate::arrays::{Row, batch, data_type, rows};
 use crate::builder::Builder;
+use crate::governor::{memory, sizes};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS};
+use crate::memory::Charge;
 use crate::typed::routine::Routine;
 use datafusion::arrow::array::{Int64Array, RecordBatch, UInt64Array};
 use datafusion::arrow::compute::take_arrays;
@@ -115,14 +117,18 @@ struct Expansion {
     ordinal: i64,
     /// Each result repeats the current row.
     row_bytes: usize,
+    /// That of the arguments.
+    _memory: Charge,
 }
 
 impl Expansion {
     fn new(plan: Arc<ProjectSetExec>, input: RecordBatch) -> crate::error::Result<Self> {
         let arguments =
             plan.arguments.iter().map(|argument| argument.evaluate(&input)?.into_array(input.num_rows()));
-        let pending = rows(&arguments.collect::<Result<Vec<_>>>()?, input.num_rows())?.into_iter();
-        Ok(Self { plan, input, pending, results: Vec::new(), ordinal: 0, row_bytes: 0 })
+        let arguments = arguments.collect::<Result<Vec<_>>>()?;
+        let _memory = Charge::of(sizes::of_rows(&arguments, 0..input.num_rows()), &memory())?;
+        let pending = rows(&arguments, input.num_rows())?.into_iter();
+        Ok(Self { plan, input, pending, results: Vec::new(), ordinal: 0, row_bytes: 0, _memory })
     }
 
     fn row(&self) -> usize {
@@ -137,12 +143,8 @@ impl Expansion {
             self.results.push(routine.rows(own)?.fuse());
             arguments = rest;
         }
-        let sizes = self
-            .input
-            .columns()
-            .iter()
-            .map(|column| column.slice(self.row(), 1).to_data().get_slice_memory_size());
-        (self.ordinal, self.row_bytes) = (0, sizes.sum::<Result<_, _>>()?);
+        (self.ordinal, self.row_bytes) =
+            (0, sizes::of_rows(self.input.columns(), self.row()..self.row() + 1));
         Ok(())
     }
 
@@ -170,10 +172,10 @@ impl Expansion {
         let (mut values, mut sources, mut ordinals, mut bytes) =
             (vec![Datum::Null; builders.len()], Vec::new(), Vec::new(), 0);
         while sources.len() < BATCH_ROWS && bytes < BATCH_BYTES && self.advance(&mut values)? {
+            bytes += self.row_bytes + sizes::of_values(&values);
             builders.iter_mut().zip(&mut values).for_each(|(builder, value)| builder.push(value));
             sources.push(self.row() as u64);
             ordinals.push(self.ordinal);
-            bytes += self.row_bytes;
         }
         let (count, schema) = (sources.len(), self.plan.schema());
         let mut columns = take_arrays(self.input.columns(), &UInt64Array::from(sources), None)?;

@@ -17,7 +17,8 @@ pub(crate) mod walk;
 pub(crate) use types::type_of;
 
 use crate::error::{Failure, Result, bad_query, refuse_if, too_complex};
-use crate::limits::{CHAIN_TOKENS_MAX, LEVELS_MAX, RELATIONS_MAX, STATEMENT_BYTES_MAX};
+use crate::governor::threads::blocking_if;
+use crate::limits::{CHAIN_TOKENS_MAX, INLINE_TEXT_BYTES, LEVELS_MAX, RELATIONS_MAX, STATEMENT_BYTES_MAX};
 use datafusion::sql::sqlparser::ast::{
     self, Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableWithJoins, Value,
 };
@@ -40,6 +41,10 @@ pub struct Statement {
 /// # Errors
 /// `BAD_QUERY` with the place of a syntax error; `BAD_REQUEST` if the text is too long or too deep.
 pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
+    blocking_if(sql.len() > INLINE_TEXT_BYTES, || parse_all(sql))
+}
+
+fn parse_all(sql: &str) -> Result<Vec<Statement>, Error> {
     if sql.len() > STATEMENT_BYTES_MAX {
         return Err(too_complex(format!("{STATEMENT_BYTES_MAX} bytes")).into());
     }

@@ -21,6 +21,7 @@ pub(crate) use calls::Bound;
 use crate::arrays::{data_type, datums};
 use crate::builder::array;
 use crate::error::Result;
+use crate::governor::{scratch, sizes};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, lit};
@@ -50,6 +51,7 @@ impl Typed {
             (Datum::Text(text), _) if matches!(kind, Type::Unknown | Type::Text) => text.into_owned().into(),
             (value, to) => ScalarValue::try_from_array(&array(vec![value], &to)?, 0)?,
         };
+        scratch::add_constant(sizes::of_scalar(&scalar))?;
         Ok(Self::new(lit::<ScalarValue>(scalar), kind))
     }
 

@@ -4,6 +4,8 @@ use super::{Typed, Typer};
 use crate::arrays::{borrowed, data_type};
 use crate::builder::Builder;
 use crate::error::Result;
+use crate::governor::{self, batching, scratch, sizes};
+use crate::limits::UNCOUNTED_BYTES;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, ScalarValue};
 use datafusion::logical_expr::{
@@ -72,9 +74,11 @@ impl Typer {
             is_constant.then(|| arguments.iter().map(Typed::value).collect()).flatten();
         let (exprs, types): (Vec<_>, Vec<_>) = arguments.into_iter().map(|it| (it.expr, it.kind)).unzip();
         if let Some(arguments) = &values
-            && let Ok(value) =
+            && let Ok(value) = scratch::scope(|| {
                 action.run(&Call { arguments, types: &types, result: &result, context: &self.context })
+            })
         {
+            scratch::remove_constants(exprs.iter().filter_map(Expr::as_literal).map(sizes::of_scalar).sum());
             return Typed::constant(value, result);
         }
         self.context.interrupt.check()?;
@@ -128,25 +132,42 @@ impl Routine {
     fn evaluate(&self, arguments: &[ColumnarValue], rows: usize) -> Result<ColumnarValue> {
         let is_scalar = |argument: &ColumnarValue| matches!(argument, ColumnarValue::Scalar(_));
         let is_constant = rows > 0 && !self.action.is_volatile() && arguments.iter().all(is_scalar);
-        let rows = if is_constant { 1 } else { rows };
+        let count = if is_constant { 1 } else { rows };
+        // The expressions of fragments and feeds are planned in one activity, and run in others.
+        let context = &Context { interrupt: governor::interrupt(), ..Context::clone(&self.context) };
         let arrays = arguments.iter().map(|argument| argument.to_array(1)).collect::<Result<Vec<_>, _>>()?;
         let mut columns =
             arrays.iter().map(|array| Ok(borrowed(array)?.into_iter())).collect::<Result<Vec<_>>>()?;
         let (mut row, mut results) =
-            (vec![Datum::Null; arrays.len()], Builder::new(&data_type(&self.result), rows));
-        for _ in 0..rows {
-            self.context.interrupt.check()?;
+            (vec![Datum::Null; arrays.len()], Builder::new(&data_type(&self.result), count));
+        let (mut bytes, mut counted) = (0, 0);
+        for done in 1..=count {
+            context.interrupt.check()?;
             // A constant has one value, which stays in the row.
             for (value, column) in row.iter_mut().zip(&mut columns) {
                 if let Some(next) = column.next() {
                     value.set(next);
                 }
             }
-            let call =
-                Call { arguments: &row, types: &self.types, result: &self.result, context: &self.context };
-            results.push(&mut self.action.run(&call)?);
+            let mut result = self.action.run(&Call {
+                arguments: &row,
+                types: &self.types,
+                result: &self.result,
+                context,
+            })?;
+            bytes += sizes::of_value(&result);
+            if bytes > counted + UNCOUNTED_BYTES {
+                scratch::grow(bytes, done)?;
+                counted = bytes;
+            }
+            results.push(&mut result);
         }
         let results = results.finish()?;
+        scratch::keep(&results)?;
+        if is_constant {
+            // The operator may repeat it for each row.
+            batching::check(bytes * rows, rows)?;
+        }
         Ok(if is_constant { ScalarValue::try_from_array(&results, 0)?.into() } else { results.into() })
     }
 }

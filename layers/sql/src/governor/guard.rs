@@ -1,0 +1,242 @@
+//! Wraps each operator of a finished plan. Every batch passes a checkpoint, is measured, and is split if it is too long.
+
+use super::batching::{BATCHING, Batching};
+use super::{checkpoint, checkpoints, lock, memory, scratch, sizes};
+use crate::arrays::batch;
+use crate::memory::Charge;
+use datafusion::arrow::array::{RecordBatch, UInt64Array};
+use datafusion::arrow::compute::take_arrays;
+use datafusion::common::Result;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::metrics::MetricsSet;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use futures::{StreamExt as _, stream};
+use std::any::Any;
+use std::fmt;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
+
+/// A window concatenates its input, and so holds it twice.
+const WINDOW_COPIES: usize = 2;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// The rows that a window has read and not yet returned, for each partition of the plan.
+type Backlog = Arc<[AtomicUsize]>;
+
+/// The operator that reads a guard's batches, if it takes memory that DataFusion does not count.
+#[derive(Clone, Debug)]
+enum Reader {
+    /// It repeats the rows of each side. Without keys, it does so for every row of the other side.
+    Join {
+        sides: Arc<Mutex<[Side; 2]>>,
+        side: usize,
+        has_keys: bool,
+    },
+    /// It may repeat a value of the outer row for each row of a subplan.
+    Subplan,
+    Window(Backlog),
+    Other,
+}
+
+/// What a join has read of one input.
+#[derive(Clone, Copy, Default, Debug)]
+struct Side {
+    rows: usize,
+    widest: usize,
+}
+
+/// It takes the place of its operator, so `EXPLAIN` does not show it.
+#[derive(Clone, Debug)]
+struct Guard {
+    operator: Plan,
+    batching: Arc<Batching>,
+    reader: Reader,
+    /// If the operator is a window.
+    backlog: Option<Backlog>,
+}
+
+pub(crate) fn guarded(plan: Plan, batching: &Arc<Batching>) -> Result<Plan> {
+    wrap(plan, batching, Reader::Other)
+}
+
+fn wrap(plan: Plan, batching: &Arc<Batching>, reader: Reader) -> Result<Plan> {
+    checkpoint()?;
+    let plan = checkpoints::in_join(plan)?;
+    let (inputs, sides, has_keys) = (plan.children(), Arc::default(), plan.is::<HashJoinExec>());
+    let backlog: Option<Backlog> =
+        (plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>()).then(|| {
+            (0..plan.properties().partitioning.partition_count()).map(|_| AtomicUsize::new(0)).collect()
+        });
+    let reader_of = |side| match &backlog {
+        Some(backlog) => Reader::Window(Arc::clone(backlog)),
+        None if has_keys || plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>() => {
+            Reader::Join { sides: Arc::clone(&sides), side, has_keys }
+        }
+        None if side == 0 && inputs.len() == 2 && !plan.is::<UnionExec>() => Reader::Subplan,
+        None => Reader::Other,
+    };
+    let inputs =
+        inputs.iter().enumerate().map(|(side, input)| wrap(Arc::clone(input), batching, reader_of(side)));
+    let operator = replace_children_if_necessary(Arc::clone(&plan), inputs.collect::<Result<_>>()?)?;
+    Ok(Arc::new(Guard { operator, batching: Arc::clone(batching), reader, backlog }))
+}
+
+impl Guard {
+    fn around(&self, operator: Plan) -> Plan {
+        Arc::new(Self { operator, ..self.clone() })
+    }
+}
+
+impl DisplayAs for Guard {
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.operator.fmt_as(format, f)
+    }
+}
+
+impl ExecutionPlan for Guard {
+    fn name(&self) -> &str {
+        self.operator.name()
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.operator.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        self.operator.children()
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        self.operator.metrics()
+    }
+
+    fn apply_expressions(
+        &self,
+        visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.operator.apply_expressions(visit)
+    }
+
+    fn with_new_children(self: Arc<Self>, inputs: Vec<Plan>) -> Result<Plan> {
+        Ok(self.around(replace_children_if_necessary(Arc::clone(&self.operator), inputs)?))
+    }
+
+    fn reset_state(self: Arc<Self>) -> Result<Plan> {
+        Ok(self.around(Arc::clone(&self.operator).reset_state()?))
+    }
+
+    fn with_new_state(&self, state: Arc<dyn Any + Send + Sync>) -> Option<Plan> {
+        Some(self.around(self.operator.with_new_state(state)?))
+    }
+
+    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        if let Some(backlog) = &self.backlog {
+            backlog[partition].store(0, Relaxed);
+        }
+        let batches = self.operator.execute(partition, task)?;
+        let (schema, charge) = (batches.schema(), Charge::to(&memory()));
+        let (rest, total, recent) = Default::default();
+        let mut output = Output { guard: self.clone(), partition, batches, rest, total, recent, charge };
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::poll_fn(move |cx| output.poll(cx)))))
+    }
+}
+
+#[derive(Default)]
+struct Volume {
+    rows: usize,
+    bytes: usize,
+}
+
+/// The batches of one partition of an operator.
+struct Output {
+    guard: Guard,
+    partition: usize,
+    batches: SendableRecordBatchStream,
+    /// What is left of a batch that was too long.
+    rest: Option<RecordBatch>,
+    total: Volume,
+    /// The last batches, which the reader may combine into one.
+    recent: Volume,
+    charge: Charge,
+}
+
+impl Output {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
+        scratch::release();
+        let next = match self.rest.take() {
+            Some(rest) => Some(self.split(&rest)?),
+            None => {
+                let batching = Arc::clone(&self.guard.batching);
+                match ready!(BATCHING.sync_scope(batching, || self.batches.poll_next_unpin(cx))?) {
+                    Some(long) if long.num_rows() > self.guard.batching.rows => Some(self.split(&long)?),
+                    other => other,
+                }
+            }
+        };
+        scratch::release();
+        checkpoint().map_err(datafusion::common::DataFusionError::from)?;
+        Poll::Ready(next.map(|rows| Ok(self.measure(&rows).map(|()| rows)?)))
+    }
+
+    /// Copies the first rows. Operators would count a slice at the size of the whole batch.
+    fn split(&mut self, long: &RecordBatch) -> Result<RecordBatch> {
+        let count = long.num_rows().min(self.guard.batching.rows);
+        self.rest = (count < long.num_rows()).then(|| long.slice(count, long.num_rows() - count));
+        let columns = take_arrays(long.columns(), &UInt64Array::from_iter_values(0..count as u64), None)?;
+        Ok(batch(long.schema_ref(), columns, count)?)
+    }
+
+    fn measure(&mut self, batch: &RecordBatch) -> crate::error::Result<()> {
+        let (Guard { batching, reader, backlog, .. }, rows) = (&self.guard, batch.num_rows());
+        let bytes = sizes::of_rows(batch.columns(), 0..rows);
+        if self.recent.rows >= batching.rows {
+            self.recent = Volume::default();
+        }
+        for volume in [&mut self.total, &mut self.recent] {
+            volume.rows += rows;
+            volume.bytes += bytes;
+        }
+        batching.check(self.recent.bytes, self.recent.rows)?;
+        if let Some(backlog) = backlog {
+            _ = backlog[self.partition]
+                .fetch_update(Relaxed, Relaxed, |held| Some(held.saturating_sub(rows)));
+        }
+        // Two rows of this width fit a batch however often they are repeated.
+        let narrow = batching.bytes / batching.rows / 2;
+        let widest =
+            || Some(sizes::widest(batch.columns(), 0..rows, narrow)).filter(|it| *it > narrow).unwrap_or(0);
+        match reader {
+            Reader::Window(backlog) => {
+                let held = backlog[self.partition].fetch_add(rows, Relaxed) + rows;
+                return Ok(self
+                    .charge
+                    .resize(WINDOW_COPIES * held * (self.total.bytes / self.total.rows.max(1)))?);
+            }
+            Reader::Join { sides, side, has_keys } => {
+                let (widest, mut sides) = (widest(), lock(sides));
+                let own = &mut sides[*side];
+                *own = Side { rows: own.rows.max(self.total.rows), widest: own.widest.max(widest) };
+                let [left, right] = *sides;
+                let pairs = left.rows.saturating_mul(right.rows).min(batching.rows);
+                batching.check(pairs * (left.widest + right.widest), pairs)?;
+                if !has_keys {
+                    self.charge
+                        .check(left.widest * right.rows.min(pairs) + right.widest * left.rows.min(pairs))?;
+                }
+            }
+            Reader::Subplan => batching.check(batching.rows * widest(), batching.rows)?,
+            Reader::Other => {}
+        }
+        Ok(self.charge.check(bytes)?)
+    }
+}

@@ -1,0 +1,153 @@
+//! Bounds the time, the CPU share and the memory of statements, fragments and feeds.
+//!
+//! A statement never computes on a thread of the async runtime, so timers, connections and cancel requests are always
+//! served. Its threads know it as their current [`Activity`]. At a [`checkpoint`] they pause or fail.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `statement.rs`, `slots.rs` | runs a statement until it ends or is interrupted; the queue of statements |
+//! | `threads.rs`, `watchdog.rs` | polls futures outside of the runtime; enforces deadlines and shares the cores |
+//! | `guard.rs`, `checkpoints.rs`, `windows.rs` | checks between operators; within joins and the optimizer; within windows |
+//! | `batching.rs`, `scratch.rs`, `sizes.rs` | shorter batches for wide rows; the memory of functions; sizes of values |
+
+pub(crate) mod batching;
+pub(crate) mod checkpoints;
+pub(crate) mod guard;
+pub(crate) mod scratch;
+pub(crate) mod sizes;
+pub(crate) mod slots;
+pub(crate) mod statement;
+pub(crate) mod threads;
+mod watchdog;
+pub(crate) mod windows;
+
+use crate::error::Result;
+use crate::memory::{Account, Charge};
+use ebla_pgtypes::{Interrupt, Supervisor};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+tokio::task_local! {
+    static CURRENT: Arc<Activity>;
+}
+
+/// When an activity is interrupted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Until {
+    Deadline(Instant),
+    /// After so many checkpoints. Unlike a deadline, this does not depend on the load.
+    Steps(u64),
+}
+
+/// A statement, or one batch of a fragment or a feed.
+#[derive(Debug)]
+pub(crate) struct Activity {
+    interrupt: Interrupt,
+    until: Until,
+    steps: AtomicU64,
+    memory: Arc<Account>,
+    /// The large constants of its plan.
+    constants: Mutex<Charge>,
+    /// Threads that are working for it, or are paused.
+    threads: AtomicUsize,
+    /// Whether it has begun, and now waits for a slot.
+    is_queued: AtomicBool,
+    is_paused: Mutex<bool>,
+    resumed: Condvar,
+}
+
+impl Activity {
+    pub(crate) fn new(until: Until, memory: Arc<Account>) -> Arc<Self> {
+        let activity = Arc::new(Self {
+            interrupt: Interrupt::supervised(&Current),
+            until,
+            steps: AtomicU64::new(0),
+            constants: Mutex::new(Charge::to(&memory)),
+            memory,
+            threads: AtomicUsize::new(0),
+            is_queued: AtomicBool::new(false),
+            is_paused: Mutex::new(false),
+            resumed: Condvar::new(),
+        });
+        match until {
+            Until::Deadline(deadline) => watchdog::watch(&activity, deadline),
+            Until::Steps(_) => activity.interrupt.set_alert(true),
+        }
+        activity
+    }
+
+    fn current() -> Option<Arc<Self>> {
+        CURRENT.try_with(Arc::clone).ok()
+    }
+
+    /// Runs `work` as a part of this activity.
+    pub(crate) fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
+        CURRENT.sync_scope(Arc::clone(self), || scratch::scope(work))
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.interrupt.is_raised()
+    }
+
+    fn stop(&self) {
+        self.interrupt.raise();
+        self.set_paused(false);
+    }
+
+    fn set_paused(&self, pauses: bool) {
+        let mut is_paused = lock(&self.is_paused);
+        if *is_paused != pauses {
+            *is_paused = pauses;
+            self.interrupt.set_alert(pauses);
+            self.resumed.notify_all();
+        }
+    }
+
+    fn attend(&self) {
+        match self.until {
+            Until::Steps(most) if self.steps.fetch_add(1, Relaxed) >= most => self.interrupt.raise(),
+            Until::Steps(_) => {}
+            Until::Deadline(_) => {
+                drop(
+                    self.resumed
+                        .wait_while(lock(&self.is_paused), |is_paused| *is_paused && !self.is_stopped()),
+                );
+            }
+        }
+    }
+}
+
+/// Passes the checks of functions on to the activity of their thread.
+#[derive(Debug)]
+struct Current;
+
+impl Supervisor for Current {
+    fn attend(&self) {
+        _ = CURRENT.try_with(|activity| activity.attend());
+    }
+
+    fn reserve(&self, bytes: usize) -> ebla_pgtypes::Result<()> {
+        scratch::reserve(bytes)
+    }
+}
+
+/// Waits while the current activity is paused, and fails once it is interrupted.
+pub(crate) fn checkpoint() -> Result<()> {
+    Ok(CURRENT.try_with(|activity| activity.interrupt.check()).unwrap_or(Ok(()))?)
+}
+
+/// The interrupt of the current activity.
+pub(crate) fn interrupt() -> Interrupt {
+    CURRENT.try_with(|activity| activity.interrupt.clone()).unwrap_or_default()
+}
+
+/// The memory of the current activity.
+pub(crate) fn memory() -> Arc<Account> {
+    CURRENT.try_with(|activity| Arc::clone(&activity.memory)).unwrap_or_else(|_| Account::standalone())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

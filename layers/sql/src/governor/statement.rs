@@ -1,0 +1,130 @@
+//! Runs a statement until it ends, times out, is cancelled or loses its caller.
+
+use super::slots::Slots;
+use super::threads::offload;
+use super::{Activity, Until};
+use crate::engine::Engine;
+use crate::error::{Failure, Result, failure, panicked};
+use crate::limits::SLOT_GRACE;
+use datafusion::sql::sqlparser::ast::{self, SetExpr};
+use ebla_client::Reason;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+use tokio::sync::futures::OwnedNotified;
+use tokio::sync::{SemaphorePermit, watch};
+use tokio::task::JoinHandle;
+
+/// The conditions under which a statement runs.
+pub(crate) struct Terms {
+    pub(crate) engine: Arc<Engine>,
+    pub(crate) timeout: Duration,
+    pub(crate) cancelled: OwnedNotified,
+    /// Whether it begins without a slot. It needs one after [`SLOT_GRACE`].
+    pub(crate) skips_queue: bool,
+}
+
+/// Whether a statement is a query without `FROM`. Pools and health checks send those.
+pub(crate) fn is_probe(statement: &ast::Statement) -> bool {
+    matches!(statement, ast::Statement::Query(query)
+        if matches!(&*query.body, SetExpr::Select(select) if select.from.is_empty()))
+}
+
+/// A statement sets it while it waits for its caller to read rows.
+pub(crate) type Idle = watch::Sender<bool>;
+
+/// A statement that is queued or running. Dropping it stops the statement.
+pub(crate) struct Running<T>(JoinHandle<Result<T>>);
+
+impl<T> Running<T> {
+    /// After an interrupt it returns at once. The work ends at its next checkpoint.
+    pub(crate) async fn end(&mut self) -> Result<T> {
+        (&mut self.0).await.map_err(|_| panicked())?
+    }
+}
+
+impl<T> Drop for Running<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Even a statement that succeeds can leave tasks behind, such as those below a `LIMIT`.
+struct StopOnDrop(Arc<Activity>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+impl Terms {
+    pub(crate) fn start<T: Send + 'static>(
+        self,
+        work: impl FnOnce(Idle) -> BoxFuture<'static, Result<T>>,
+    ) -> Running<T> {
+        let idle = Idle::new(false);
+        Running(tokio::spawn(self.supervise(work(idle.clone()), idle)))
+    }
+
+    async fn supervise<T: Send + 'static>(
+        self,
+        work: BoxFuture<'static, Result<T>>,
+        idle: Idle,
+    ) -> Result<T> {
+        let (engine, skips_queue, timeout) = (Arc::clone(&self.engine), self.skips_queue, self.timeout);
+        let deadline = Instant::now() + timeout;
+        let run = async {
+            let slot = if skips_queue { None } else { Some(engine.slots.acquire().await?) };
+            let activity = Activity::new(Until::Deadline(deadline), engine.statement_memory());
+            let _stop = StopOnDrop(Arc::clone(&activity));
+            tokio::select! {
+                biased;
+                ended = offload(Arc::clone(&activity), work) => {
+                    ended.map_err(|failure| if activity.is_stopped() { late(timeout) } else { failure })
+                }
+                refusal = hold_slot(&engine.slots, slot, &activity, &idle) => Err(refusal),
+            }
+        };
+        self.wait_for(run).await
+    }
+
+    /// Applies only the timeout and the cancellation. That is enough for work that does not compute.
+    pub(crate) async fn wait_for<T>(self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        tokio::select! {
+            biased;
+            ended = work => ended,
+            () = self.cancelled => Err(failure(Reason::TimedOut, "57014", "the statement was cancelled")),
+            () = tokio::time::sleep(self.timeout) => Err(late(self.timeout)),
+        }
+    }
+}
+
+fn late(timeout: Duration) -> Failure {
+    let hint = format!("the statement took longer than {timeout:?}: raise --timeout or statement_timeout");
+    failure(Reason::TimedOut, "57014", hint)
+}
+
+/// Holds a slot while the statement works, and none while it is idle. Ends only if the queue is full.
+async fn hold_slot<'a>(
+    slots: &'a Slots,
+    mut slot: Option<SemaphorePermit<'a>>,
+    activity: &Activity,
+    idle: &Idle,
+) -> Failure {
+    let mut idle = idle.subscribe();
+    loop {
+        let has_slot = slot.is_some();
+        _ = idle.wait_for(|is_idle| *is_idle == has_slot).await;
+        let has_lasted = tokio::time::timeout(SLOT_GRACE, idle.changed()).await.is_err();
+        if has_lasted && slot.take().is_none() {
+            activity.is_queued.store(true, Relaxed);
+            match slots.acquire().await {
+                Ok(acquired) => slot = Some(acquired),
+                Err(refusal) => return refusal,
+            }
+            activity.is_queued.store(false, Relaxed);
+        }
+    }
+}
