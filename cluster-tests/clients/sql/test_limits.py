@@ -1,0 +1,148 @@
+"""Timeouts, cancellation, memory and the queue. Time is the server's CPU time, so a busy machine fails no test."""
+
+import contextlib
+import json
+import os
+import re
+import time
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+
+from harness import Dev, end, shared, spawn, wait
+
+from .oracle import Failure, outcome
+
+SLOTS = 64
+JOIN = "SELECT count(*) FROM generate_series(1, 400000) a, generate_series(1, 400000) b WHERE a + b < 0"
+WIDE = "(SELECT string_agg('0123456789', '') AS pad FROM generate_series(1, 10000)) wide"
+FOLDED = "SELECT repeat('a', 1000000) LIKE '%' || repeat('a_', 100000) || 'b%'"
+ENDLESS = {
+    "join": JOIN,
+    "folding": FOLDED,
+    "recursion": "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r",
+    "subplan": "SELECT sum((SELECT count(*) FROM generate_series(1, n))) FROM generate_series(1, 1000000) n",
+    "function": "SELECT levenshtein(repeat('a', 300000), repeat('b', 300000))",
+    "write": f"INSERT INTO notes (id) {JOIN}",
+}
+
+
+def small():
+    dev = Dev("--query-memory", "64MiB")
+    dev.ebla("sql", "CREATE TABLE notes (id int PRIMARY KEY, body text)")
+    dev.ebla("sql", "INSERT INTO notes SELECT n, 'note ' || n FROM generate_series(1, 100) n")
+    return dev
+
+
+@pytest.fixture
+def dev():
+    return shared(small)
+
+
+def cpu_s(dev):
+    fields = Path(f"/proc/{dev.process.pid}/stat").read_text().split()
+    return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+
+def peak_mb(dev):
+    return int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{dev.process.pid}/status").read_text())[0]) >> 10
+
+
+def is_computing(dev):
+    """Whether a thread of statements wants a core at each of several moments."""
+    for _ in range(5):
+        with contextlib.suppress(OSError):
+            if not any("(sql) R" in stat.read_text() for stat in Path(f"/proc/{dev.process.pid}").glob("task/*/stat")):
+                return False
+        time.sleep(0.01)
+    return True
+
+
+@pytest.mark.parametrize("name", ENDLESS)
+def test_a_timeout_ends_the_work(dev, name):
+    with dev.connect(options="-c statement_timeout=200") as db:
+        before = cpu_s(dev)
+        assert outcome(db, ENDLESS[name]) == Failure("57014")
+        wait(lambda: not is_computing(dev))
+        assert cpu_s(dev) - before < 1.2 * os.cpu_count()
+
+
+def test_a_cancel_request_ends_the_preparation_of_a_statement(dev):
+    with dev.connect(options="-c statement_timeout=0") as db:
+        db.pgconn.send_prepare(b"", FOLDED.encode())
+        wait(lambda: is_computing(dev))
+        db.cancel()
+        assert b"cancelled" in db.pgconn.get_result().error_message
+        db.pgconn.get_result()
+        wait(lambda: not is_computing(dev))
+
+
+def test_the_work_ends_when_its_caller_leaves(dev):
+    def until(leave):
+        wait(lambda: is_computing(dev))
+        leave()
+        wait(lambda: not is_computing(dev))
+
+    db = dev.connect(options="-c statement_timeout=0")
+    db.pgconn.send_query(JOIN.encode())
+    until(db.close)
+    web = HTTPConnection(dev.web)
+    web.request("POST", "/v1/sql", json.dumps({"sql": JOIN, "timeout": "1h"}), {"content-type": "application/json"})
+    until(web.close)
+    shell = spawn(dev.line("sql", JOIN, "--timeout", "1h"), f"{dev.place}/shell.log")
+    until(lambda: end(shell))
+
+
+def test_statements_beyond_the_limit_wait_and_a_probe_does_not(dev):
+    with contextlib.ExitStack() as stack:
+        db, *others = [stack.enter_context(contextlib.closing(dev.connect())) for _ in range(SLOTS + 1)]
+        for other in others:
+            other.pgconn.send_query(ENDLESS["recursion"].encode())
+        wait(lambda: dev.ebla("worker", "list")[0]["queries"] == SLOTS)
+        assert outcome(db, "SET statement_timeout = 200; SELECT count(*) FROM notes") == Failure("57014")
+        assert outcome(db, "RESET statement_timeout; SELECT 1").rows == [["1"]]
+        db.pgconn.send_query(b"SELECT count(*) FROM notes")
+        others[0].cancel()
+        assert db.pgconn.get_result().get_value(0, 0) == b"100"
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "SELECT count(repeat('x', 100000 + n)) FROM generate_series(1, 8000) n",
+        "SELECT count(CASE WHEN n > 0 THEN repeat('x', 100000) END) FROM generate_series(1, 8000) n",
+        f"SELECT count(*) FROM generate_series(1, 8000) n, {WIDE} WHERE n::text <> pad",
+        f"SELECT count(pad) FROM generate_series(1, 8000) n JOIN {WIDE} ON n * 0 = length(pad) * 0",
+    ],
+)
+def test_wide_rows_run_in_short_batches(dev, sql):
+    with dev.connect() as db:
+        assert outcome(db, sql).rows == [["8000"]]
+    assert peak_mb(dev) < 800
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "SELECT " + ", ".join(f"repeat('x', {20_000_000 + n})" for n in range(50)),
+        "SELECT repeat('x', 100000 + n), count(*) OVER () FROM generate_series(1, 10000) n",
+        "SELECT array_agg(repeat('x', 100000 + n)) FROM generate_series(1, 10000) n GROUP BY ()",
+    ],
+    ids=["constants", "window", "aggregate"],
+)
+def test_a_statement_is_refused_beyond_its_memory(dev, sql):
+    with dev.connect() as db:
+        assert outcome(db, sql) in (Failure("53200"), Failure("54000"))
+    assert peak_mb(dev) < 800
+
+
+def test_a_leader_matches_patterns_within_a_budget(dev):
+    answer = dev.ebla("sql", "SELECT id FROM notes WHERE body ~ 'e 7$'")
+    assert (len(answer["rows"]), answer["stats"]["rows_sent"]) == (1, 1)
+    doubled = "quote_literal(" * 40 + "body" + ")" * 40
+    with dev.connect(options="-c statement_timeout=300") as db:
+        assert isinstance(outcome(db, f"SELECT id FROM notes WHERE {doubled} = ''"), Failure)
+    threads = Path(f"/proc/{dev.process.pid}/task")
+    wait(lambda: all(name.read_text() != "fragment\n" for name in threads.glob("*/comm")))
+    assert peak_mb(dev) < 800
