@@ -53,6 +53,10 @@ class Port(unittest.TestCase):
             (r"\dn", "public|ebla"),
             (r"\di", "books_pkey|index"),
             (r"\df", "(0 rows)"),
+            (r"\df lpad", "pg_catalog|lpad|text|text, integer, text|func"),
+            (r"\do #>>", "pg_catalog|#>>|jsonb|text[]|text"),
+            (r"\d books_pkey", "id|bigint|yes|id"),
+            *[(command, "(0 rows)") for command in [r"\dd", r"\dO", r"\dT", r"\dx", r"\dX"]],
             ("SELECT 1,\n  nope FROM books", "LINE 2:   nope FROM books\n          ^"),
         ]:
             with self.subTest(command):

@@ -2,6 +2,7 @@
 
 use super::scan::quote;
 use super::{datum, invalid, printed};
+use crate::objects::vectors;
 use crate::types::{Family, family};
 use crate::{Call, Context, Error, Function, Result, Value, output, time};
 use ebla_schema::{Datum, Type};
@@ -104,6 +105,9 @@ impl<'c> Writer<'c> {
                         writer.value((value, &field.kind), COMPACT)
                     },
                 )?;
+            }
+            (Datum::Text(vector), kind @ (Type::Int2vector | Type::Oidvector)) => {
+                self.value((&vectors::array(vector), &vectors::as_array(kind)), separator)?;
             }
             (_, kind) => {
                 let text = self.scalar_text(operand)?;

@@ -2,7 +2,7 @@
 
 use super::names::Namespace;
 use super::types::{C_COLLATION, DEFAULT_COLLATION};
-use super::{DATABASE, ROLE, UTF8, text, visible_if};
+use super::{DATABASE, ROLE, TABLESPACE, UTF8, text, visible_if};
 use crate::session::NAME;
 use crate::{Call, Error, Function, Result, Value};
 use ebla_schema::Datum;
@@ -11,7 +11,7 @@ use ebla_schema::Datum;
 const ENCODING_COUNT: i64 = 42;
 
 /// These give NULL for an object that does not exist, and Ebla has no such objects.
-const OF_MISSING_OBJECTS: [&str; 11] = [
+const OF_MISSING_OBJECTS: [&str; 14] = [
     "obj_description(oid) text",
     "obj_description(oid, name) text",
     "col_description(oid, int4) text",
@@ -23,6 +23,9 @@ const OF_MISSING_OBJECTS: [&str; 11] = [
     "pg_get_statisticsobjdef_columns(oid) text",
     "pg_get_triggerdef(oid) text",
     "pg_get_triggerdef(oid, bool) text",
+    "pg_opclass_is_visible(oid) bool",
+    "pg_opfamily_is_visible(oid) bool",
+    "pg_statistics_obj_is_visible(oid) bool",
 ];
 
 pub(super) fn functions() -> Vec<Function> {
@@ -39,9 +42,20 @@ pub(super) fn functions() -> Vec<Function> {
             ROLE => Ok(text(NAME)),
             oid => Ok(text(format!("unknown (OID={oid})"))),
         }),
+        Function::scalar("pg_tablespace_location(oid) text", |call| match call.oid(0)? {
+            0 | TABLESPACE => Ok(text("")),
+            _ => Err(Error::unsupported("a tablespace other than pg_default")),
+        }),
+        Function::scalar("getdatabaseencoding() name", |_| Ok(text("UTF8"))),
+        Function::scalar("pg_char_to_encoding(name) int4", |call| {
+            call.text(0)?
+                .eq_ignore_ascii_case("UTF8")
+                .then_some(Datum::Integer(UTF8))
+                .ok_or_else(other_encoding)
+        }),
         Function::scalar("pg_encoding_to_char(int4) name", |call| match call.integer(0)? {
             UTF8 => Ok(text("UTF8")),
-            0..ENCODING_COUNT => Err(Error::unsupported("an encoding other than UTF8")),
+            0..ENCODING_COUNT => Err(other_encoding()),
             _ => Ok(text("")),
         }),
     ];
@@ -61,6 +75,10 @@ pub(super) fn functions() -> Vec<Function> {
         }));
     }
     all
+}
+
+fn other_encoding() -> Error {
+    Error::unsupported("an encoding other than UTF8")
 }
 
 fn is_oid(value: &Datum<'_>, oid: u32) -> bool {

@@ -26,6 +26,8 @@ pub(crate) use values::{cast, input, output, sort_key};
 pub const ROLE: u32 = 10;
 /// The OID of the only database.
 pub const DATABASE: u32 = 1;
+/// The OID of the only tablespace.
+pub const TABLESPACE: u32 = 1_663;
 /// PostgreSQL's number for the encoding.
 pub const UTF8: i64 = 6;
 /// Lower OIDs belong to built-in objects.

@@ -2,12 +2,13 @@
 
 use super::text;
 use crate::types::array_of;
-use crate::{Call, Context, Error, Function, Resolved, Result, Rows, Value};
+use crate::{Call, Context, Error, Function, Pattern, Resolved, Result, Rows, Value};
 use ebla_schema::{Datum, Type};
 use std::sync::LazyLock;
 
 /// The array functions whose results do not depend on the first subscript.
-const WITHOUT_SUBSCRIPTS: &str = "count unnest _pg_expandarray cardinality array_length array_ndims array_to_string to_json to_jsonb @> <@ &&";
+const WITHOUT_SUBSCRIPTS: &str =
+    "unnest _pg_expandarray cardinality array_length array_ndims array_to_string to_json to_jsonb @> <@ &&";
 
 /// Replacements for the array functions that return subscripts.
 static ZERO_BASED: LazyLock<[Function; 4]> = LazyLock::new(|| {
@@ -64,7 +65,7 @@ pub fn as_array(kind: &Type) -> Type {
     element(kind).map_or_else(|| kind.clone(), array_of)
 }
 
-pub(super) fn array(vector: &str) -> Value {
+pub(crate) fn array(vector: &str) -> Value {
     Datum::List(vector.split(' ').flat_map(str::parse).map(Datum::Integer).collect())
 }
 
@@ -88,6 +89,10 @@ pub(crate) fn resolve(name: &str, types: &[Type], names: &[String]) -> Result<Re
         ("array_position", [_, Type::Smallint | Type::Integer | Type::Oid]) => call.function = position,
         ("=" | "<>", [left, right]) if left == right || *right == Type::Unknown => {
             call.arguments.iter_mut().for_each(|(_, kind)| kind.clone_from(left));
+        }
+        _ if call.function.signature.parameters.last().is_some_and(|it| it.pattern == Pattern::Any) => {
+            let vectors = call.arguments.iter_mut().zip(types).filter(|(_, given)| element(given).is_some());
+            vectors.for_each(|((_, kind), given)| kind.clone_from(given));
         }
         _ if WITHOUT_SUBSCRIPTS.split(' ').any(|known| known == name) => {}
         _ => return Err(Error::unsupported(format!("{name} of an int2vector or oidvector"))),

@@ -140,12 +140,17 @@ impl Binder<'_> {
         if self.counts.relations > RELATIONS_MAX {
             return Err(too_complex(format!("{RELATIONS_MAX} tables")));
         }
-        if let Some(table) = catalog::table(&reference, self.run.listed.as_deref().unwrap_or_default()) {
+        if let Some(table) = catalog::table(&reference, self.run) {
             range.schema = Some(reference.schema().unwrap_or("pg_catalog").to_owned());
             return self.scan(Arc::new(table), range, alias);
         }
         let schema = range.schema.insert(reference.schema().unwrap_or("public").to_owned());
         let found = self.run.relations.get(&range.name).filter(|_| schema == "public");
+        if catalog::is_reserved(&reference)
+            && found.is_none_or(|it| it.as_ref().is_err_and(|why| why.is("42P01")))
+        {
+            return Err(unsupported(format!("the catalog table {reference}")));
+        }
         let rows = match found.cloned().ok_or_else(|| no_relation(&reference))?? {
             Relation::Table(table) => return self.scan(table, range, alias),
             Relation::View(view) => self.view(&view)?,
@@ -193,7 +198,7 @@ impl Binder<'_> {
                 item.value.kind = family.clone();
             }
             range.key.extend(key.contains(&column.name.as_str()).then(|| item.value.expr.clone()));
-            if HIDDEN.contains(&column.name.as_str()) {
+            if HIDDEN.contains(&column.name.as_str()) || catalog::is_system_column(&table, column) {
                 range.hidden.push(item)
             } else {
                 range.items.push(item)

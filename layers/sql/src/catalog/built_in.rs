@@ -5,7 +5,7 @@ use crate::settings::Settings;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::routines::{self, Routine};
 use ebla_pgtypes::objects::types::{self, C_COLLATION, DEFAULT_COLLATION, TypeRow};
-use ebla_pgtypes::objects::{DATABASE, ROLE, UTF8};
+use ebla_pgtypes::objects::{DATABASE, ROLE, TABLESPACE, UTF8};
 use ebla_pgtypes::session::NAME;
 use ebla_pgtypes::types::{TYPES, is_preferred, type_of_oid};
 use ebla_pgtypes::{Body, Coercion, Volatility, declared_coercion};
@@ -14,7 +14,6 @@ use ebla_pgtypes::{Body, Coercion, Volatility, declared_coercion};
 pub(super) const BTREE: u32 = 403;
 const CATALOG: u32 = Namespace::CATALOG.oid;
 const INTERNAL: u32 = 12;
-const TABLESPACE: u32 = 1_663;
 const FIRST_CAST: u32 = 10_000;
 
 /// A table that is not named here is empty, because Ebla has no such objects.

@@ -1,6 +1,5 @@
 //! Named values about one object. Each table that describes the object takes those that are its columns.
 
-use crate::arrays::Row;
 use ebla_pgtypes::Value;
 use ebla_pgtypes::objects::names::{Namespace, truncated};
 use ebla_pgtypes::objects::relations::Relation;
@@ -26,14 +25,12 @@ impl Facts {
         self
     }
 
-    pub(super) fn row_of(&self, table: &Relation) -> Row {
-        let values =
-            table.columns.iter().map(|column| match self.0.iter().find(|fact| fact.0 == column.name) {
-                Some((_, fact)) => value(fact, &column.kind),
-                None if table.schema == Namespace::CATALOG => absent(&column.kind),
-                None => Datum::Null,
-            });
-        values.collect()
+    pub(super) fn values_of(&self, table: &Relation) -> impl Iterator<Item = Value> {
+        table.columns.iter().map(|column| match self.0.iter().find(|fact| fact.0 == column.name) {
+            Some((_, fact)) => value(fact, &column.kind),
+            None if table.schema == Namespace::CATALOG => absent(&column.kind),
+            None => Datum::Null,
+        })
     }
 }
 

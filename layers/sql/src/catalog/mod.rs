@@ -17,13 +17,16 @@ pub(crate) mod load;
 mod relations;
 pub(crate) mod types;
 
+use crate::run::Run;
 use crate::table::{Content, Table};
 use datafusion::common::TableReference;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Kind, Relation, Relations};
 use ebla_pgtypes::types::named;
-use ebla_schema::Column;
+use ebla_schema::{Column, Datum, Type};
 use std::sync::LazyLock;
+
+const TABLE_OID: &str = "tableoid";
 
 static TABLES: LazyLock<Vec<Relation>> = LazyLock::new(|| {
     include_str!("tables.txt")
@@ -67,14 +70,21 @@ pub(crate) fn lists_relations(reference: &TableReference) -> bool {
     relations::rows(reference.table(), &Relations::default()).is_some()
 }
 
-pub(crate) fn table(reference: &TableReference, tables: &[ebla_client::v1::TableSummary]) -> Option<Table> {
-    let (catalog, settings) = (load::catalog(Some(tables)), crate::settings::Settings::default());
+pub(crate) fn table(reference: &TableReference, run: &Run) -> Option<Table> {
     let table @ Relation { name, columns, .. } = declaration(reference)?;
-    let listed = catalog.relations.as_ref().and_then(|all| relations::rows(name, all));
-    let facts = listed.unwrap_or_else(|| built_in::rows(name, &settings));
-    let rows: Vec<_> = facts.map(|facts| facts.row_of(table)).collect();
+    let listed = run.catalog.relations.as_ref().and_then(|all| relations::rows(name, all));
+    let facts = listed.unwrap_or_else(|| built_in::rows(name, &run.reading.settings));
+    let rows: Vec<_> = facts
+        .map(|facts| facts.values_of(table).chain([Datum::Integer(table.oid.into())]).collect())
+        .collect();
+    let columns = columns.iter().cloned().chain([Column::new(TABLE_OID, Type::Oid)]).collect();
     Some(Table {
         rows_estimate: Some(rows.len()),
-        ..Table::computed(name.clone(), columns.clone(), Content::Listed(rows))
+        ..Table::computed(name.clone(), columns, Content::Listed(rows))
     })
+}
+
+/// Whether a column is the one that `*` leaves out of a catalog table.
+pub(crate) fn is_system_column(table: &Table, column: &Column) -> bool {
+    matches!(table.content, Content::Listed(_)) && column.name == TABLE_OID
 }

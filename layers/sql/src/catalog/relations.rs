@@ -23,7 +23,7 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations) -> Option<Objects<
         "pg_views" | "views" => Box::new(of_kinds("v").map(summary)),
         "pg_matviews" => Box::new(of_kinds("m").map(summary)),
         "tables" => Box::new(of_kinds("rv").map(summary)),
-        "columns" => Box::new(of_kinds("rvm").flat_map(columns::standard)),
+        "columns" => Box::new(of_kinds("rv").flat_map(columns::standard)),
         "pg_index" | "pg_indexes" => Box::new(indexes().map(index)),
         "pg_constraint" | "table_constraints" => Box::new(keys().map(constraint)),
         "key_column_usage" | "constraint_column_usage" => Box::new(keys().flat_map(|key| {
