@@ -103,11 +103,6 @@ class Writes(unittest.TestCase):
 
     def test_an_upsert_in_a_snapshot_loses_no_update(self):
         self.db.execute("CREATE TABLE upsert (id int PRIMARY KEY, n int)")
-        self.assertRaises(
-            errors.FeatureNotSupported,
-            self.db.execute,
-            "DELETE FROM upsert WHERE EXISTS (SELECT 1 FROM upsert a NATURAL JOIN upsert b)",
-        )
         self.db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM upsert")
         self.ebla.ebla("sql", "INSERT INTO upsert VALUES (1, 100)")
         self.assertRaises(

@@ -11,7 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     ObjectName,
 };
 use ebla_pgtypes::types::named;
-use ebla_pgtypes::{Body, Coercion, coercion};
+use ebla_pgtypes::{Body, Coercion, coercion, overloads};
 use ebla_schema::{Datum, Type};
 
 /// The digits of a second that times have.

@@ -171,6 +171,7 @@ impl Binder<'_> {
             }
             _ => self.expr(root)?,
         };
+        let name = self.level().subquery_name.clone();
         for steps in
             chain.chunk_by(|a, b| matches!((a, b), (AccessExpr::Subscript(_), AccessExpr::Subscript(_))))
         {
@@ -182,6 +183,7 @@ impl Binder<'_> {
                 _ => self.subscripts(value, steps)?,
             };
         }
+        self.level().subquery_name = name;
         Ok(value)
     }
 

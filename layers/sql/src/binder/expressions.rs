@@ -14,9 +14,18 @@ use datafusion::sql::sqlparser::ast::{
     FunctionArguments, Ident, ObjectName, UnaryOperator,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
-use ebla_pgtypes::Coercion;
 use ebla_pgtypes::types::{category, sql_name};
+use ebla_pgtypes::{Coercion, Error, Function};
 use ebla_schema::Type;
+use std::sync::LazyLock;
+
+/// The collation "C" has no letters beyond ASCII, and the listed functions have Unicode's.
+static ONLY_ASCII: LazyLock<Function> = LazyLock::new(|| {
+    Function::scalar("only_ascii(any) any", |call| match &call.arguments[0] {
+        value if value.text(call.result).is_ascii() => Ok(value.clone().into_owned()),
+        _ => Err(Error::unsupported("the case of letters beyond ASCII with COLLATE")),
+    })
+});
 
 impl Binder<'_> {
     pub(super) fn expr(&mut self, expr: &Syntax) -> Result<Typed> {
@@ -25,7 +34,11 @@ impl Binder<'_> {
         if self.counts.expressions > EXPRESSIONS_MAX {
             return Err(too_complex(format!("{EXPRESSIONS_MAX} expressions")));
         }
-        self.value(expr).map_err(|failure| failure.near(start_of(expr)))
+        let outer = self.level().reads_letters;
+        self.level().reads_letters |= reads_letters(expr);
+        let value = self.value(expr);
+        self.level().reads_letters = outer;
+        value.map_err(|failure| failure.near(start_of(expr)))
     }
 
     pub(super) fn exprs<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Syntax>) -> Result<Vec<Typed>> {
@@ -201,7 +214,12 @@ impl Binder<'_> {
             !matches!(&*unqualified(collation), "default" | "C" | "POSIX"),
             "a collation other than \"C\"",
         )?;
-        Ok(value)
+        if !self.level().reads_letters || unqualified(collation) == "default" {
+            return Ok(value);
+        }
+        let value = self.known(value)?;
+        let kind = value.kind.clone();
+        self.construct(&ONLY_ASCII, vec![value], kind)
     }
 
     /// The arguments of the function that [`function_of`] names.
@@ -248,6 +266,18 @@ impl Binder<'_> {
             ),
             _ => Err(unsupported("this form of call")),
         }
+    }
+}
+
+/// Whether a collation changes how it treats the case of letters.
+fn reads_letters(expr: &Syntax) -> bool {
+    use BinaryOperator::{PGILikeMatch, PGNotILikeMatch, PGRegexIMatch, PGRegexNotIMatch};
+    match expr {
+        Syntax::Function(call) => matches!(&*unqualified(&call.name), "lower" | "upper" | "initcap"),
+        Syntax::BinaryOp { op, .. } => {
+            matches!(op, PGILikeMatch | PGNotILikeMatch | PGRegexIMatch | PGRegexNotIMatch)
+        }
+        _ => matches!(expr, Syntax::ILike { .. }),
     }
 }
 

@@ -25,11 +25,13 @@ pub(super) struct Grouping {
     values: Vec<Typed>,
     /// Empty unless there are several.
     sets: Vec<Set>,
+    /// The value of each result column that is grouped. Equal columns may be in different sets.
+    outputs: BTreeMap<usize, usize>,
 }
 
 impl Grouping {
     pub(super) fn by(values: Vec<Typed>) -> Self {
-        Self { values, sets: Vec::new() }
+        Self { values, ..Self::default() }
     }
 
     fn place(&self, expr: &Expr) -> Option<usize> {
@@ -116,7 +118,7 @@ impl Binder<'_> {
         let lists = match bare(expr) {
             ast::Expr::GroupingSets(lists) | ast::Expr::Rollup(lists) | ast::Expr::Cube(lists) => lists,
             ast::Expr::Tuple(exprs) => return self.grouping_list(exprs, grouping, targets),
-            expr => return Ok(vec![[grouping.add(self.grouped_value(expr, targets)?)].into()]),
+            expr => return Ok(vec![[self.grouped_value(expr, grouping, targets)?].into()]),
         };
         let mut parts = Vec::new();
         for list in lists {
@@ -134,9 +136,15 @@ impl Binder<'_> {
     }
 
     /// Unlike `ORDER BY`, it prefers an input column to a result column of that name.
-    fn grouped_value(&mut self, expr: &ast::Expr, targets: &mut Targets<'_>) -> Result<Typed> {
+    fn grouped_value(
+        &mut self,
+        expr: &ast::Expr,
+        grouping: &mut Grouping,
+        targets: &mut Targets<'_>,
+    ) -> Result<usize> {
         let is_input = matches!(expr, ast::Expr::Identifier(name) if find(&self.level().scope.items, &folded(name))?.is_some());
-        let value = match if is_input { None } else { targets.find(expr)? } {
+        let output = if is_input { None } else { targets.find(expr)? };
+        let value = match output {
             Some(place) => &mut targets.items[place].value,
             None => &mut self.expr(expr)?,
         };
@@ -147,10 +155,18 @@ impl Binder<'_> {
         if nodes::has_window(&value.expr) {
             return Err(bad_query("42P20", "GROUP BY cannot contain a window function: use a subquery"));
         }
-        Ok(value.clone())
+        let value = value.clone();
+        let Some(output) = output.or_else(|| targets.items.iter().position(|item| item.value == value))
+        else {
+            return Ok(grouping.add(value));
+        };
+        Ok(*grouping.outputs.entry(output).or_insert_with(|| {
+            grouping.values.push(value);
+            grouping.values.len() - 1
+        }))
     }
 
-    /// Groups the rows, and rewrites `exprs` to read the groups.
+    /// Groups the rows, and rewrites `exprs` to read the groups. They begin with the targets.
     pub(super) fn aggregate(
         &mut self,
         mut plan: LogicalPlan,
@@ -179,9 +195,9 @@ impl Binder<'_> {
         let (calls, restored) = Default::default();
         let mut groups =
             Groups { binder: self, scope, input, grouping, inputs, keys, is_own_key, calls, restored };
-        for expr in exprs {
-            *expr = match groups.grouping.place(expr) {
-                Some(place) => groups.value(place)?,
+        for (index, expr) in exprs.into_iter().enumerate() {
+            *expr = match groups.grouping.outputs.get(&index) {
+                Some(&place) => groups.value(place)?,
                 None => groups.rewrite(std::mem::take(expr))?,
             };
         }
@@ -269,6 +285,10 @@ impl Groups<'_, '_> {
 
     /// A column that is not grouped. That is valid if the primary key of its table is.
     fn dependent(&mut self, column: &Column) -> Result<Expr> {
+        let defines = |expr: &&Expr| matches!(expr, Expr::Alias(alias) if alias.name == column.name);
+        if let Some(definition) = self.scope.merged.iter().find(defines) {
+            return self.rewrite(definition.clone().unalias());
+        }
         let is_grouped =
             |expr| self.grouping.place(expr).is_some_and(|place| self.grouping.is_in_all_sets(place));
         let ranges = self

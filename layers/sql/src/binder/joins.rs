@@ -19,7 +19,7 @@ struct Merged {
     computed: Vec<Expr>,
 }
 
-fn join_type(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint)> {
+fn join_type(operator: &JoinOperator, is_stored: bool) -> Result<(JoinType, &JoinConstraint)> {
     let (kind, constraint) = match operator {
         JoinOperator::CrossJoin(on @ JoinConstraint::None) => return Ok((JoinType::Inner, on)),
         JoinOperator::Join(on) | JoinOperator::Inner(on) => (JoinType::Inner, on),
@@ -30,7 +30,7 @@ fn join_type(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint)> {
         JoinOperator::LeftAnti(on) => (JoinType::LeftAnti, on),
         _ => return Err(unsupported("this kind of join")),
     };
-    if *constraint == JoinConstraint::None {
+    if *constraint == JoinConstraint::None && !is_stored {
         return Err(bad_query("42601", "a join has no condition: add ON or USING, or write CROSS JOIN"));
     }
     Ok((kind, constraint))
@@ -50,7 +50,7 @@ impl Binder<'_> {
     pub(super) fn joined(&mut self, tables: &TableWithJoins, before: &Scope) -> Result<Input> {
         tables.joins.iter().try_fold(self.factor(&tables.relation, before)?, |left, join| {
             refuse_if(join.global, "GLOBAL JOIN")?;
-            let (kind, constraint) = join_type(&join.join_operator)?;
+            let (kind, constraint) = join_type(&join.join_operator, self.is_stored)?;
             let right = self.factor(&join.relation, &before.clone().and(&left.scope))?;
             self.join(left, right, kind, constraint)
         })
@@ -96,6 +96,7 @@ impl Binder<'_> {
         let mut scope = if is_filter { left.scope } else { left.scope.and(&right.scope) };
         scope.items.retain(|item| items.iter().all(|merged| merged.name != item.name));
         scope.items.splice(..0, items);
+        scope.merged.extend_from_slice(&computed);
         let condition =
             (kind != JoinType::Inner || !conditions.is_empty()).then(|| nodes::connect(conditions, true));
         Ok(Input::new(nodes::extend(self.join_node(left.plan, right, kind, condition)?, computed)?, scope))
@@ -159,6 +160,10 @@ impl Binder<'_> {
             merged.conditions.push(self.typer.call("=", pair)?.expr);
             let mut value = match kind {
                 JoinType::Full => self.coalesce(unified)?,
+                // Both are equal, so it takes the one that needs no cast.
+                JoinType::Inner => unified.swap_remove(usize::from(
+                    unified[0].expr.try_as_col().is_none() && unified[1].expr.try_as_col().is_some(),
+                )),
                 _ => unified.swap_remove(usize::from(kind == JoinType::Right)),
             };
             if value.expr.try_as_col().is_none() {

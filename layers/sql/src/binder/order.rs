@@ -8,10 +8,11 @@ use super::{Binder, Item, Rows, nodes};
 use crate::aggregates::Order;
 use crate::error::{Result, bad_query, refuse_if};
 use crate::syntax::{bare, folded, unqualified};
-use crate::typed::Typed;
+use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort, ident, lit};
 use datafusion::sql::sqlparser::ast::{self, Distinct, OrderByExpr, OrderBySort, Value};
 use ebla_schema::Type;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// An item of `ORDER BY`, by its place among the targets.
@@ -106,18 +107,6 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// Adds a last sort key, and returns the name of the `bigint` column that it reads.
-    pub(super) fn sort_by_ordinality(
-        &mut self,
-        keys: &mut Vec<SortKey>,
-        targets: &mut Targets<'_>,
-    ) -> String {
-        let name = self.fresh("ordinality");
-        let place = targets.add(Typed::new(ident(&name), Type::Bigint));
-        keys.push(SortKey { place, is_descending: false, nulls_first: false });
-        name
-    }
-
     pub(super) fn uniqueness<'q>(
         &mut self,
         clause: Option<&'q Distinct>,
@@ -167,7 +156,7 @@ impl Binder<'_> {
     }
 
     /// Computes the targets, removes duplicates and sorts.
-    pub(super) fn arrange(
+    fn arrange(
         &mut self,
         plan: LogicalPlan,
         targets: Targets<'_>,
@@ -192,21 +181,62 @@ impl Binder<'_> {
             .filter(|item| is_typed(item))
             .zip(typed.items)
             .for_each(|(item, column)| *item = column);
-        let (mut plan, value) = (typed.plan, |place: usize| rows.items[place].value.clone());
-        let order: Vec<_> = keys
-            .iter()
-            .map(|&SortKey { place, is_descending, nulls_first }| Order {
-                value: value(place),
-                is_descending,
-                nulls_first,
-            })
-            .collect();
-        if let Some(Uniqueness::On(places)) = unique {
-            plan = self.first_of_each(plan, places.into_iter().map(value).collect(), order.clone())?;
+        self.sorted(Rows::new(typed.plan, rows.items), targets.width, keys, unique)
+    }
+
+    /// As in PostgreSQL, set-returning calls run after the sort unless a key needs one of them.
+    pub(super) fn expand_and_arrange(
+        &mut self,
+        plan: LogicalPlan,
+        sets: Vec<(String, Bound)>,
+        mut targets: Targets<'_>,
+        keys: &[SortKey],
+        unique: Option<Uniqueness>,
+    ) -> Result<Rows> {
+        let mut places: BTreeSet<_> = keys.iter().map(|key| key.place).collect();
+        match &unique {
+            None => {}
+            Some(Uniqueness::Rows) => places.extend(0..targets.width),
+            Some(Uniqueness::On(compared)) => places.extend(compared),
         }
-        rows.items.truncate(targets.width);
-        let plan = self.sort(plan, &order)?;
-        Ok(Rows { order, ..Rows::new(plan, rows.items) })
+        let results: Vec<_> = sets.iter().map(|(name, _)| ident(name)).collect();
+        let needs_results =
+            |place: &usize| nodes::has(&targets.items[*place].value.expr, &|node| results.contains(node));
+        if sets.is_empty() || keys.is_empty() || places.iter().any(needs_results) {
+            let plan = self.expand_sets(plan, sets)?;
+            return self.arrange(plan, targets, keys, unique);
+        }
+        let computed = places
+            .into_iter()
+            .map(|place| self.define("key", &mut targets.items[place].value.expr))
+            .collect();
+        let rows = self.sorted(
+            Rows::new(nodes::extend(plan, computed)?, targets.items),
+            targets.width,
+            keys,
+            unique,
+        )?;
+        Ok(Rows { plan: self.expand_sets(rows.plan, sets)?, ..rows })
+    }
+
+    /// Applies `DISTINCT ON` and `ORDER BY`, whose keys are computed, and keeps `width` items.
+    fn sorted(
+        &mut self,
+        mut rows: Rows,
+        width: usize,
+        keys: &[SortKey],
+        unique: Option<Uniqueness>,
+    ) -> Result<Rows> {
+        let value = |place: usize| rows.items[place].value.clone();
+        for &SortKey { place, is_descending, nulls_first } in keys {
+            rows.order.push(Order { value: value(place), is_descending, nulls_first });
+        }
+        if let Some(Uniqueness::On(places)) = unique {
+            rows.plan =
+                self.first_of_each(rows.plan, places.into_iter().map(value).collect(), rows.order.clone())?;
+        }
+        rows.items.truncate(width);
+        Ok(Rows { plan: self.sort(rows.plan, &rows.order)?, ..rows })
     }
 
     pub(super) fn first_of_each(
@@ -221,9 +251,9 @@ impl Binder<'_> {
 
     /// Keeps one of each group of equal rows, if the group meets a condition on aggregates.
     pub(super) fn distinct(&mut self, rows: Rows, mut having: Option<Expr>) -> Result<Rows> {
-        refuse_if(rows.items.is_empty(), "a comparison of rows without columns")?;
         let mut rows = if having.is_none() { self.project(rows)? } else { rows };
-        let grouping = Grouping::by(rows.values());
+        let grouping =
+            Grouping::by(if rows.items.is_empty() { vec![nodes::integer(0)] } else { rows.values() });
         let exprs = rows.items.iter_mut().map(|item| &mut item.value.expr).chain(&mut having).collect();
         let plan = self.aggregate(rows.plan, grouping, &Scope::default(), exprs)?;
         Ok(Rows::new(nodes::filter(plan, having)?, rows.items))

@@ -235,6 +235,9 @@ impl Binder<'_> {
             Some(fetch) => self.row_count(fetch.quantity.as_ref(), &rows)?,
         };
         if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) {
+            if count.as_ref().and_then(Expr::as_literal).is_some_and(|count| count.is_null()) {
+                return Err(bad_query("2201W", "FETCH with ties has no count: give a number"));
+            }
             let number = |expr: &Option<Expr>| match self
                 .evaluate(Typed::new(expr.clone().unwrap_or(lit(0_i64)), Type::Bigint), "FETCH with ties")
             {

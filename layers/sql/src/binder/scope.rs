@@ -3,7 +3,7 @@
 use super::{Binder, Item, nodes};
 use crate::aggregates::Window;
 use crate::arrays::field;
-use crate::error::{Failure, Result, bad_query};
+use crate::error::{Failure, Result, bad_query, refuse_if};
 use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::Expr;
 use ebla_schema::{Column, Type};
@@ -31,16 +31,19 @@ pub(super) struct Scope {
     pub(super) ranges: Vec<Range>,
     /// What `*` stands for.
     pub(super) items: Vec<Item>,
+    /// The definitions of the columns that `USING` has computed.
+    pub(super) merged: Vec<Expr>,
 }
 
 impl Scope {
     pub(super) fn of(range: Range) -> Self {
-        Self { items: range.items.clone(), ranges: vec![range] }
+        Self { items: range.items.clone(), ranges: vec![range], merged: Vec::new() }
     }
 
     pub(super) fn and(mut self, other: &Self) -> Self {
         self.ranges.extend_from_slice(&other.ranges);
         self.items.extend_from_slice(&other.items);
+        self.merged.extend_from_slice(&other.merged);
         self
     }
 }
@@ -67,6 +70,10 @@ pub(super) struct Level {
     /// The set-returning calls so far, with the names of their columns.
     pub(super) sets: Vec<(String, Bound)>,
     pub(super) has_aggregates: bool,
+    /// The definitions of its aggregates that stand in subqueries.
+    pub(super) lifted: Vec<Expr>,
+    /// Whether the current expression is within one that knows letters and their case.
+    pub(super) reads_letters: bool,
     /// The name of the column of the last scalar subquery.
     pub(super) subquery_name: String,
 }
@@ -121,6 +128,21 @@ impl Binder<'_> {
         let bound = bind(self);
         self.levels.pop();
         bound
+    }
+
+    /// Binds an aggregate for the enclosing query, and refers to its result.
+    pub(super) fn lift(&mut self, bind: impl FnOnce(&mut Self) -> Result<Typed>) -> Result<Typed> {
+        refuse_if(self.levels.len() < 2, "this aggregate of a subquery")?;
+        let inner = self.levels.pop();
+        let lifted = bind(self).map(|mut value| {
+            if nodes::has_aggregate(&value.expr) {
+                let definition = self.define("aggregate", &mut value.expr);
+                self.level().lifted.push(definition);
+            }
+            seen(&value, 1)
+        });
+        self.levels.extend(inner);
+        lifted
     }
 
     /// Binds something that may contain no calls beyond `most`.

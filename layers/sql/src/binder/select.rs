@@ -40,27 +40,23 @@ impl Binder<'_> {
             }
             let mut having = binder.clause(select.having.as_ref(), Allows::Aggregates)?;
             let mut qualify = binder.clause(select.qualify.as_ref(), Allows::Windows)?;
-            let mut keys = binder.sort_keys(order, &mut targets)?;
+            let keys = binder.sort_keys(order, &mut targets)?;
             let grouping = binder.grouping(&select.group_by, &mut targets)?;
             let unique = binder.uniqueness(select.distinct.as_ref(), &keys, &mut targets)?;
 
-            let Level { scope, mut sets, has_aggregates, .. } = std::mem::take(binder.level());
+            let Level { scope, mut sets, mut lifted, has_aggregates, .. } = std::mem::take(binder.level());
             let mut plan = nodes::filter(input.plan, condition)?;
             if grouping.is_some() || has_aggregates || having.is_some() {
                 let grouping = grouping.unwrap_or_default();
-                plan = binder.expand_sets(plan, grouping.take_sets(&mut sets), None)?;
+                plan = binder.expand_sets(plan, grouping.take_sets(&mut sets))?;
                 let exprs = computed(&mut targets, &mut sets).chain(&mut having).chain(&mut qualify);
-                plan = binder.aggregate(plan, grouping, &scope, exprs.collect())?;
-                plan = nodes::filter(plan, having)?;
+                plan = binder.aggregate(plan, grouping, &scope, exprs.chain(&mut lifted).collect())?;
+                plan = nodes::filter(nodes::extend(plan, lifted)?, having)?;
             }
             plan = binder
                 .compute_windows(plan, computed(&mut targets, &mut sets).chain(&mut qualify).collect())?;
             plan = nodes::filter(plan, qualify)?;
-            // The results of one call keep their order within the sorted rows.
-            let is_numbered = !sets.is_empty() && !keys.is_empty() && select.distinct.is_none();
-            let ordinality = is_numbered.then(|| binder.sort_by_ordinality(&mut keys, &mut targets));
-            plan = binder.expand_sets(plan, sets, ordinality)?;
-            Ok(Rows { scope, ..binder.arrange(plan, targets, &keys, unique)? })
+            Ok(Rows { scope, ..binder.expand_and_arrange(plan, sets, targets, &keys, unique)? })
         })
     }
 

@@ -158,14 +158,12 @@ impl Binder<'_> {
         &mut self,
         mut plan: LogicalPlan,
         mut waiting: Vec<(String, Bound)>,
-        mut ordinality: Option<String>,
     ) -> Result<LogicalPlan> {
         while !waiting.is_empty() {
             let missing: Vec<_> = waiting.iter().map(|(name, _)| ident(name)).collect();
             let waits = |argument: &Typed| nodes::has(&argument.expr, &|node| missing.contains(node));
             let calls = waiting.extract_if(.., |(_, call)| !call.arguments.iter().any(waits)).collect();
-            plan =
-                self.expand(plan, Expansion { calls, ordinality: ordinality.take(), fields: Vec::new() })?;
+            plan = self.expand(plan, Expansion { calls, ..Expansion::default() })?;
         }
         Ok(plan)
     }

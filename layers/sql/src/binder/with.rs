@@ -16,9 +16,10 @@ use datafusion::logical_expr::{
     MaterializedCteScan, RecursiveQuery,
 };
 use datafusion::sql::sqlparser::ast::{Cte, Query, SetExpr, SetOperator, With};
+use ebla_pgtypes::containers::element_type;
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, Volatility};
-use ebla_schema::Column;
+use ebla_schema::{Column, Type};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -96,7 +97,7 @@ impl Binder<'_> {
         };
         let table = &mut self.common_tables[index];
         match std::mem::replace(&mut table.state, State::Idle) {
-            State::Idle => self.instance(index).map(Some),
+            State::Idle => self.further_instance(index).map(Some),
             State::Ready(rows) => Ok(Some(*rows)),
             State::Recursing(rows) => {
                 table.state = State::Open;
@@ -114,6 +115,17 @@ impl Binder<'_> {
             }
             State::Open => Err(invalid_recursion(name)),
         }
+    }
+
+    /// A use before the definition, or a second one. It cannot read the work table of another query.
+    fn further_instance(&mut self, index: usize) -> Result<Rows> {
+        let unread = |tables: &[CommonTable]| {
+            tables.iter().filter(|table| matches!(table.state, State::Recursing(_))).count()
+        };
+        let (before, rows) = (unread(&self.common_tables), self.instance(index));
+        let is_indirect =
+            unread(&self.common_tables) != before || rows.as_ref().is_err_and(|failure| failure.is("42P19"));
+        refuse_if(is_indirect, "this recursion through another common table expression").and(rows)
     }
 
     /// Binds a common table in the scope of its definition.
@@ -180,10 +192,22 @@ impl Binder<'_> {
         if !reads(&step.plan, &name) {
             return Err(invalid_recursion(&shown));
         }
+        let is_declared =
+            |item: &Item| item.value.modifier.is_some_and(|modifier| modifier >= 0) && !self.is_stored;
+        let changes_modifier = first
+            .items
+            .iter()
+            .zip(&step.items)
+            .any(|(a, b)| is_declared(a) && a.value.modifier != b.value.modifier);
         let mut sides = [start, step];
         self.match_columns(&mut sides, "UNION")?;
         let [start, step] = sides;
-        if start.items.iter().zip(&items).any(|(overall, first)| overall.value.kind != first.value.kind) {
+        if start
+            .items
+            .iter()
+            .zip(&items)
+            .any(|(overall, first)| overall.value.kind != first.value.kind || changes_modifier)
+        {
             return Err(bad_query(
                 "42804",
                 format!("a column of {shown:?} changes its type: cast it in the first term"),
@@ -195,7 +219,15 @@ impl Binder<'_> {
             renamed(step, &items)?.into(),
             !is_all,
         )?;
-        Ok(Rows::new(LogicalPlan::RecursiveQuery(query), items))
+        // DataFusion finds only identical rows, and these types have several forms of one value.
+        let has_forms = |item: &Item| {
+            matches!(
+                element_type(&item.value.kind),
+                Type::Numeric | Type::Char | Type::Interval | Type::Jsonb
+            )
+        };
+        let rows = Rows::new(LogicalPlan::RecursiveQuery(query), items);
+        if is_all || !rows.items.iter().any(has_forms) { Ok(rows) } else { self.distinct(rows, None) }
     }
 
     /// The rows of the previous step.

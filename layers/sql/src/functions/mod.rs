@@ -17,9 +17,11 @@ use crate::text::convert;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DataFusionError;
+use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::SessionStateDefaults;
+use datafusion::logical_expr::expr::schema_name_from_exprs;
 use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use ebla_schema::{Datum, Type};
 use std::collections::HashMap;
@@ -49,6 +51,14 @@ fn to_text() -> Function {
     Function::new("to_text", 1, TEXT, |args, to| {
         by_row(args, to, |row, kind| convert(row[0].clone(), kind, &Type::Text))
     })
+}
+
+/// Whether a call leaves its arguments out of its name. DataFusion names each node of an expression whenever it asks for a
+/// type, so long chains would take minutes. The binder gives every column an alias.
+pub(crate) fn is_abbreviated(arguments: &[Expr]) -> bool {
+    const NAMED_NODES: usize = 16;
+    let mut numbers = 0..NAMED_NODES;
+    arguments.iter().any(|argument| matches!(argument.exists(|_| Ok(numbers.next().is_none())), Ok(true)))
 }
 
 type Returns = fn(&[Type]) -> Result<Type>;
@@ -108,6 +118,11 @@ impl Hash for Function {
 impl ScalarUDFImpl for Function {
     fn name(&self) -> &str {
         self.name
+    }
+
+    fn schema_name(&self, arguments: &[Expr]) -> Result<String, DataFusionError> {
+        let shown = if is_abbreviated(arguments) { &[] } else { arguments };
+        Ok(format!("{}({})", self.name, schema_name_from_exprs(shown)?))
     }
 
     fn signature(&self) -> &Signature {

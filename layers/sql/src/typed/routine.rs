@@ -193,8 +193,9 @@ impl ScalarUDFImpl for Routine {
 
     /// DataFusion tells the columns of a plan apart by this name, and several of our types share an Arrow type.
     fn schema_name(&self, arguments: &[Expr]) -> Result<String, DataFusionError> {
+        let shown = if crate::functions::is_abbreviated(arguments) { &[] } else { arguments };
         let arguments =
-            arguments.iter().zip(&self.types).map(|(expr, kind)| format!("{} {kind}", expr.schema_name()));
+            shown.iter().zip(&self.types).map(|(expr, kind)| format!("{} {kind}", expr.schema_name()));
         Ok(format!("{}({}) {}", self.name, arguments.collect::<Vec<_>>().join(", "), self.result))
     }
 

@@ -58,6 +58,26 @@ fn and(a: Option<Expr>, b: Option<Expr>) -> Option<Expr> {
 
 impl Write {
     pub(crate) async fn new(run: &mut Run, statement: Statement) -> Result<Self> {
+        let write = Self::of_statement(run, statement).await?;
+        write.check_returning(run).await.map(|()| write)
+    }
+
+    /// `RETURNING` reads the written rows alone, where PostgreSQL's also sees the joined tables.
+    async fn check_returning(&self, run: &mut Run) -> Result<()> {
+        let (Some(items), 2..) = (&self.items, self.from.len()) else { return Ok(()) };
+        let own = self.describe(run).await;
+        let joined =
+            run.describe(&select(items.clone(), self.from.clone(), None), Purpose::Change(&[])).await?;
+        // An error of the other clauses is the statement's own.
+        run.describe(&self.matching(None), Purpose::Change(self.assigned())).await?;
+        refuse_if(own.ok() != Some(joined.columns), "a column of a joined table in RETURNING")
+    }
+
+    fn assigned(&self) -> &[Column] {
+        self.set().map_or(&[], |set| &set.columns)
+    }
+
+    async fn of_statement(run: &mut Run, statement: Statement) -> Result<Self> {
         match statement {
             Statement::Insert(insert) => Self::insert(run, insert).await,
             Statement::Update(ast::Update {
@@ -69,8 +89,9 @@ impl Write {
                 limit: None,
                 or: None,
                 output: None,
+                order_by,
                 ..
-            }) => {
+            }) if order_by.is_empty() => {
                 let joined = from
                     .map(|(UpdateTableFromKind::BeforeSet(from) | UpdateTableFromKind::AfterSet(from))| from);
                 let write = Self::of_tables(run, [vec![table], joined.unwrap_or_default()].concat()).await?;
@@ -89,8 +110,9 @@ impl Write {
                 returning,
                 limit: None,
                 output: None,
+                order_by,
                 ..
-            }) if tables.is_empty() && from.len() == 1 => Ok(Self {
+            }) if tables.is_empty() && order_by.is_empty() && from.len() == 1 => Ok(Self {
                 condition: selection,
                 items: returning,
                 ..Self::of_tables(run, [from, using.unwrap_or_default()].concat()).await?
@@ -137,6 +159,8 @@ impl Write {
             ignore: false,
             overwrite: false,
             replace_into: false,
+            partitioned: None,
+            output: None,
             ..
         } = insert
         else {
@@ -298,8 +322,7 @@ impl Write {
             insert.describe(run).await?;
             self.check_conflict_action(run).await?;
         } else {
-            let assigned = self.set().map_or(&[][..], |set| &set.columns);
-            run.describe(&self.matching(None), Purpose::Change(assigned)).await?;
+            run.describe(&self.matching(None), Purpose::Change(self.assigned())).await?;
         }
         let Some(query) = self.returning(run, Vec::new()) else { return Ok(Vec::new()) };
         Ok(run.describe(&query, Purpose::Change(&[])).await?.columns)
