@@ -11,11 +11,11 @@ use datafusion::sql::sqlparser::ast::{
     ObjectName,
 };
 use ebla_pgtypes::types::named;
-use ebla_pgtypes::{Body, Coercion, coercion, overloads};
+use ebla_pgtypes::{Body, Coercion, coercion};
 use ebla_schema::{Datum, Type};
 
 /// The digits of a second that times have.
-const PRECISION_MAX: i64 = 6;
+const SECOND_DIGITS: i64 = 6;
 
 pub(super) enum Called {
     Value(Typed),
@@ -152,6 +152,12 @@ impl Binder<'_> {
             (_, 1)
                 if let Some(kind) = named(name).filter(|kind| coercion(&values[0].kind, kind).is_some()) =>
             {
+                // For a parameter, PostgreSQL would choose among the functions of its casts.
+                let is_open = values[0].kind == Type::Unknown && values[0].value().is_none();
+                refuse_if(
+                    is_open && kind != Type::Text,
+                    "a cast of an untyped parameter in the form of a call",
+                )?;
                 self.convert(values.remove(0), &kind, None, Coercion::Explicit)
             }
             _ => return self.listed(name, values, names),
@@ -175,7 +181,7 @@ impl Binder<'_> {
     fn current(&self, kind: &Type, precision: Option<Typed>) -> Result<Typed> {
         let modifier = match precision.map(|precision| precision.value()) {
             None => None,
-            Some(Some(Datum::Integer(digits @ 0..))) => i32::try_from(digits.min(PRECISION_MAX)).ok(),
+            Some(Some(Datum::Integer(digits @ 0..))) => i32::try_from(digits.min(SECOND_DIGITS)).ok(),
             Some(_) => return Err(bad_query("42601", "the precision of a time is a constant: give 0 to 6")),
         };
         self.convert(self.typer.call("now", Vec::new())?, kind, modifier, Coercion::Explicit)
