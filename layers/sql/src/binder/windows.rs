@@ -42,16 +42,16 @@ impl Binder<'_> {
         let (is_window, allows) = (call.over.is_some(), self.level().allows);
         let is_nested =
             inputs(&call).any(|expr| nodes::has_window(expr) || (!is_window && nodes::has_aggregate(expr)));
-        refuse_if(
-            !is_window && self.reads_only_outer(&call),
-            "an aggregate of the columns of an outer query",
-        )?;
+        if !is_window && self.reads_only_outer(&call) {
+            return self.lift(|binder| binder.aggregate_call(call.name, syntax, list));
+        }
         let value = if call.name == "grouping" {
             refuse_if(has_aggregate_clauses(syntax) || call.arguments.is_empty(), "this form of grouping()")?;
             Typed::new(grouping_udaf().call(inputs(&call).cloned().collect()), Type::Integer)
         } else {
             let gives_numbers = crate::json_forms::gives_numbers(&call.name, &call.arguments);
-            aggregates::bind(self.typer, call)?.number_if(gives_numbers)
+            let bind = if self.is_stored { aggregates::bind_stored } else { aggregates::bind };
+            bind(self.typer, call)?.number_if(gives_numbers)
         };
         if is_window && (is_nested || allows < Allows::Windows) {
             return Err(bad_query(
@@ -71,6 +71,9 @@ impl Binder<'_> {
 
     /// Such an aggregate belongs to the outer query.
     fn reads_only_outer(&mut self, call: &AggregateCall) -> bool {
+        // The arguments before `WITHIN GROUP` are not aggregated.
+        let aggregated =
+            || inputs(call).skip(if call.within_group.is_empty() { 0 } else { call.arguments.len() });
         let ranges = &self.level().scope.ranges;
         let is_own = |reference: &Expr| {
             ranges
@@ -79,14 +82,14 @@ impl Binder<'_> {
                 .any(|item| item.value.expr.try_as_col() == nodes::outer_column(reference))
         };
         let passes = |test: &dyn Fn(&Expr) -> bool| {
-            inputs(call).any(|expr| {
+            aggregated().any(|expr| {
                 nodes::has(expr, &|node| {
                     nodes::subquery_of(node).is_some_and(|it| it.outer_ref_columns.iter().any(test))
                 })
             })
         };
-        (inputs(call).any(Expr::contains_outer) || passes(&|_| true))
-            && !inputs(call).any(Expr::any_column_refs)
+        (aggregated().any(Expr::contains_outer) || passes(&|_| true))
+            && !aggregated().any(Expr::any_column_refs)
             && !passes(&is_own)
     }
 
