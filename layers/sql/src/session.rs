@@ -381,6 +381,12 @@ impl Session {
         self.keep_time(&run);
         match self.page.take() {
             Some(page) => page.read(&run, planned).await,
+            // Constants need no optimizer.
+            None if let Some(rows) = planned.constant_rows() => {
+                Ok(Answer::of("SELECT", planned.columns, rows)
+                    .with_context(run.context())
+                    .with_statistics(&run.reading))
+            }
             None => Ok(Answer::streaming(planned.columns, run.stream(planned.plan).await?)
                 .with_context(run.context())
                 .with_statistics(&run.reading)),

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 125] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 128] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -118,6 +118,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 125] = [
     ("EDIT_BYTES_MAX", "one write to a wide row"),
     ("ELEMENTS_MAX", "a typed value"),
     ("EPOCHS_PER_REPLICA_MAX", ""),
+    ("EXPRESSIONS_MAX", "a statement with its views expanded"),
     ("FAMILIES_MAX", "families"),
     ("FAMILY_NAME_BYTES_MAX", "families"),
     ("FIELDS_MAX", "a schema"),
@@ -128,6 +129,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 125] = [
     ("FRAME_BYTES_MAX", "a request at the S3 port"),
     ("GRANTS_BYTES_MAX", "rights of an access token"),
     ("GRANTS_PER_TOKEN_MAX", "rights of an access token"),
+    ("GROUPING_SETS_MAX", "a statement with its views expanded"),
     ("GROWTH_BYTES_MAX", "output of `repeat`, `replace` or a padding function"),
     ("HEADERS_BYTES_MAX", "a request at the S3 port"),
     ("HEADER_END_MAX", "header of a file for `ebla load`"),
@@ -160,6 +162,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 125] = [
     ("NAMED_MAX", "prepared statements, and portals, of a connection"),
     ("OPERATION_BYTES_MAX", "keys and values of a write to a `crdt` table"),
     ("OPLOG_GROUP_BYTES_MAX", ""),
+    ("ORDERED_FIELDS_MAX", "a statement with its views expanded"),
     ("OUTBOX_BYTES_MAX", "outbox"),
     ("PAGE_ROWS_MAX", "rows of a page, or of a result over HTTP"),
     ("PARAMETER_BYTES_MAX", "the parameters of a portal, as text"),

@@ -28,7 +28,7 @@ impl Binder<'_> {
             let mut results = binder.exprs(branches.iter().map(|branch| &branch.result))?;
             // `ELSE` has the most weight for the type.
             results.insert(0, otherwise.map_or(Ok(nodes::null()), |otherwise| binder.expr(otherwise))?);
-            let mut results = binder.unify(results, "CASE")?;
+            let mut results = binder.unify_results(results, "CASE")?;
             let last = results.remove(0);
             let branches = tests.into_iter().zip(results.into_iter().map(|result| result.expr));
             Ok(Typed { expr: nodes::case(operand, branches, Some(last.expr)), ..last })
@@ -52,7 +52,7 @@ impl Binder<'_> {
 
     /// There is at least one value.
     pub(super) fn coalesce(&self, values: Vec<Typed>) -> Result<Typed> {
-        let mut values = self.unify(values, "COALESCE")?;
+        let mut values = self.unify_results(values, "COALESCE")?;
         if values.iter().all(|value| value.expr.as_literal().is_some()) {
             let first = values.iter().position(|value| value.value() != Some(Datum::Null));
             return Ok(values.swap_remove(first.unwrap_or(0)));
@@ -89,7 +89,7 @@ impl Binder<'_> {
     pub(super) fn extreme(&self, values: Vec<Typed>, is_greatest: bool) -> Result<Typed> {
         let (name, function) =
             if is_greatest { ("GREATEST", &constructs::GREATEST) } else { ("LEAST", &constructs::LEAST) };
-        let values = self.unify(values, name)?;
+        let values = self.unify_results(values, name)?;
         let (kind, modifier) = (values[0].kind.clone(), values[0].modifier);
         // A type without an order has no key.
         self.typer.key(values[0].clone())?;

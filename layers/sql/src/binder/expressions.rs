@@ -177,6 +177,9 @@ impl Binder<'_> {
             {
                 self.member(left, right, symbol == "->>")
             }
+            ("||", _) if let Some(operands) = self.as_merged([&left, &right])? => {
+                self.typer.call(symbol, operands)
+            }
             _ if self.is_stored => self.stored_operator(left, symbol, right),
             _ => self.typer.call(symbol, vec![left, right]),
         }

@@ -1,6 +1,6 @@
 //! What Ebla offers beyond PostgreSQL: DataFusion's other functions, and `->` on text.
 
-use super::{Binder, nodes};
+use super::{Binder, constructs, nodes};
 use crate::arrays::{data_type, kind_of};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::functions::FUNCTIONS;
@@ -9,6 +9,7 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{self, Expr, ReturnFieldArgs, ScalarUDF, cast, lit};
+use ebla_pgtypes::types::{base, category};
 use ebla_pgtypes::{Coercion, Volatility, overloads};
 use ebla_schema::Type;
 use std::collections::HashSet;
@@ -34,6 +35,13 @@ impl Binder<'_> {
             return Ok(None);
         }
         refuse_if(!self.is_stored && IN_POSTGRES.contains(name), &format!("the function {name}"))?;
+        // In release 0.3.0, these took any value as JSON.
+        if let ("json_typeof" | "jsonb_typeof" | "json_array_length" | "jsonb_array_length", [value]) =
+            (name, values)
+        {
+            let json = self.construct(&constructs::TRY_CAST, vec![value.clone()], Type::Json)?;
+            return self.typer.call(name, vec![json]).map(Some);
+        }
         let Some(function) = FUNCTIONS.get(name).filter(|_| names.is_empty()) else { return Ok(None) };
         if let ("nvl" | "ifnull", [_, _]) = (name, values) {
             return self.coalesce(values.to_vec()).map(Some);
@@ -98,6 +106,26 @@ impl Binder<'_> {
     pub(super) fn member(&self, value: Typed, key: Typed, as_text: bool) -> Result<Typed> {
         let (name, kind) = if as_text { ("json_get_text", Type::Text) } else { ("json_get", Type::Json) };
         Ok(Typed::new(FUNCTIONS[name].call(vec![value.expr, self.known(key)?.expr]), kind))
+    }
+
+    /// The operands of `||` as `jsonb`, if one may come from a `jsonb` column of release 0.3.0. As `json`, their texts
+    /// would be concatenated.
+    pub(super) fn as_merged(&self, operands: [&Typed; 2]) -> Result<Option<Vec<Typed>>> {
+        let mut columns = self.run.tables().flat_map(|table| &table.columns);
+        let applies = operands.iter().all(|value| matches!(value.kind, Type::Json | Type::Unknown))
+            && columns.any(|column| column.kind == Type::Json && !column.is_verbatim);
+        if applies { self.typer.as_declared(&operands.map(Typed::clone)) } else { Ok(None) }
+    }
+
+    /// The results of a conditional in their common type. In release 0.3.0, text took the type of the others.
+    pub(super) fn unify_results(&self, mut values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
+        let other = values.iter().map(|value| &value.kind).find(|kind| category(kind) == 'N');
+        if let Some(kind) = other.filter(|_| self.is_stored).map(base) {
+            for value in values.iter_mut().filter(|value| value.kind == Type::Text) {
+                *value = self.typer.cast(value.clone(), &kind, Coercion::Explicit)?;
+            }
+        }
+        self.unify(values, construct)
     }
 
     /// Release 0.3.0 compared text with any type, and had more operators for `double` and `bigint`.

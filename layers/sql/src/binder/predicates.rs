@@ -132,6 +132,10 @@ impl Binder<'_> {
                 .into_iter()
                 .map(|item| self.typer.cast(item, &common, Coercion::Implicit))
                 .collect::<Result<_>>()?,
+            Err(_) if self.is_stored => {
+                others.extend(constants);
+                Vec::new()
+            }
             _ => constants,
         };
         let (literals, computed): (Vec<_>, Vec<_>) =
