@@ -6,12 +6,16 @@ use datafusion::sql::sqlparser::ast::{Query, Statement};
 use ebla_client::{Client, v1};
 use ebla_schema::Column;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The kind of its definition.
 const VIEW: &str = "view";
 
 /// In a source of release 0.3.0, this character and a place in the select list can follow the name.
 const MARK: char = '\u{2063}';
+
+/// The names of the columns of some tables and views.
+pub(crate) type Inputs = BTreeMap<String, Vec<String>>;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct View {
@@ -20,6 +24,9 @@ pub(crate) struct View {
     pub(crate) sources: Vec<String>,
     /// Their names and types in the view.
     pub(crate) columns: Vec<Column>,
+    /// What the query could see when the view was created. Release 0.3.0 did not store it.
+    #[serde(default)]
+    pub(crate) inputs: Inputs,
     #[serde(skip)]
     pub(crate) name: String,
     /// The table that holds it. A copy that is restored under another name has no views.

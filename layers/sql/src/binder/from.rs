@@ -116,7 +116,19 @@ impl Binder<'_> {
 
     fn derived(&mut self, rows: Rows, range: Range, alias: Option<&TableAlias>) -> Result<Input> {
         let Rows { plan, items, .. } = self.project(rows)?;
-        Input::named(plan, Range { items, ..range }, alias)
+        Input::named(plan, self.as_created(Range { items, ..range }), alias)
+    }
+
+    /// Within a view, a relation has the columns that it had when the view was created.
+    fn as_created(&self, mut range: Range) -> Range {
+        if range.schema.as_deref() == Some("public")
+            && let Some(names) = self.inputs.get(&range.name)
+        {
+            let item = |name: &String| range.items.iter().find(|item| item.name == *name).cloned();
+            range.items =
+                names.iter().map(|name| item(name).unwrap_or_else(|| Item::dropped(name))).collect();
+        }
+        range
     }
 
     fn relation(&mut self, name: &ObjectName, alias: Option<&TableAlias>) -> Result<Input> {
@@ -204,7 +216,7 @@ impl Binder<'_> {
                 range.items.push(item)
             }
         }
-        Input::named(plan, range, alias)
+        Input::named(plan, self.as_created(range), alias)
     }
 
     /// A view sees no names of the statement. Its columns keep the types that it was stored with.
@@ -214,7 +226,9 @@ impl Binder<'_> {
         let outer =
             (std::mem::take(&mut self.levels), std::mem::take(&mut self.common_tables), self.is_stored);
         self.is_stored = true;
+        let inputs = std::mem::replace(&mut self.inputs, view.inputs.clone());
         let rows = self.query(&query);
+        self.inputs = inputs;
         (self.levels, self.common_tables, self.is_stored) = outer;
         let rows = rows?;
         let names: Vec<_> = rows.items.iter().map(|item| item.name.as_str()).collect();

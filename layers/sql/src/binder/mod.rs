@@ -46,6 +46,7 @@ use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
 use crate::run::Run;
 use crate::syntax::{growth, references};
 use crate::typed::{Typed, Typer};
+use crate::view::Inputs;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
 use datafusion::sql::sqlparser::ast::{Query, SetExpr};
@@ -91,6 +92,7 @@ pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Pla
         mentioned: references::identifiers(query),
         qualifiers: HashSet::new(),
         is_stored: matches!(purpose, Purpose::Stored(_)),
+        inputs: Inputs::new(),
         counts: Counts::default(),
     };
     let rows = binder.statement(query, purpose)?;
@@ -156,6 +158,19 @@ impl Item {
         }
     }
 
+    /// A column that was dropped after a view was created. It keeps its name and its place, and has no value.
+    fn dropped(name: &str) -> Self {
+        Self::of(&Column::new(name, Type::Unknown), ident(""))
+    }
+
+    /// Fails if it was dropped.
+    fn present(&self) -> Result<&Self> {
+        match &self.value.expr {
+            Expr::Column(column) if column.name.is_empty() => Err(scope::no_column(&self.name)),
+            _ => Ok(self),
+        }
+    }
+
     fn column(&self) -> Column {
         let mut column = Column::new(&self.name, self.value.kind.clone());
         column.modifier = self.value.modifier;
@@ -197,6 +212,8 @@ struct Binder<'a> {
     qualifiers: HashSet<String>,
     /// Whether the text is a view's or a feed's. It may then use what release 0.3.0 accepted and PostgreSQL does not.
     is_stored: bool,
+    /// Those of the view whose query is being bound.
+    inputs: Inputs,
     counts: Counts,
 }
 

@@ -82,7 +82,7 @@ pub(super) struct Level {
 pub(super) fn find<'a>(items: impl IntoIterator<Item = &'a Item>, name: &str) -> Result<Option<&'a Item>> {
     let mut found = items.into_iter().filter(|item| item.name == name);
     match (found.next(), found.next()) {
-        (first, None) => Ok(first),
+        (first, None) => first.map(Item::present).transpose(),
         _ => Err(ambiguous(name)),
     }
 }
@@ -211,6 +211,7 @@ impl Binder<'_> {
     /// What `t.*` stands for.
     pub(super) fn items_of(&self, names: &[String]) -> Result<Vec<Item>> {
         let (range, depth) = self.range(names).ok_or_else(|| no_range(names))?;
+        range.items.iter().try_for_each(|item| item.present().map(drop))?;
         Ok(range
             .items
             .iter()

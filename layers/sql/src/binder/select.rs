@@ -97,7 +97,7 @@ impl Binder<'_> {
                 Scope { ranges, .. } if ranges.is_empty() => {
                     Err(bad_query("42601", "SELECT * has no table: add FROM"))
                 }
-                scope => Ok(scope.items.clone()),
+                scope => scope.items.iter().map(|item| item.present().cloned()).collect(),
             },
             SelectItem::QualifiedWildcard(of, options) if is_plain(options) => match of {
                 SelectItemQualifiedWildcardKind::ObjectName(name) => self.items_of(&parts(name)),

@@ -6,7 +6,7 @@ use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::run::{Relation, Run};
 use crate::syntax::{folded, quote, table_name};
 use crate::table::Table;
-use crate::view::View;
+use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{CreateTableOptions, CreateView, SqlOption, ViewColumnDef};
 use ebla_pgtypes::types::base;
 use ebla_schema::Column;
@@ -58,6 +58,17 @@ async fn check_replacement(run: &Run, old: &View, new: &[Column]) -> Result<()> 
     Ok(())
 }
 
+/// The columns of the tables and views that a query has found. Those of a materialized view never change.
+fn inputs(run: &Run) -> Inputs {
+    let name_of = |column: &Column| column.name.clone();
+    let input = |relation: &Relation| match relation {
+        Relation::Table(table) => Some((table.name.clone(), table.visible().map(name_of).collect())),
+        Relation::View(view) => Some((view.name.clone(), view.columns.iter().map(name_of).collect())),
+        Relation::Materialized(_) => None,
+    };
+    run.relations.values().flatten().filter_map(input).collect()
+}
+
 fn check_clauses(create: &CreateView) -> Result<()> {
     refuse_if(create.temporary, "a temporary view")?;
     refuse_if(
@@ -88,6 +99,7 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     }
     view.columns = run.describe(&create.query, Purpose::Result).await?.columns;
     view.sources = view.columns.iter().map(|column| column.name.clone()).collect();
+    view.inputs = inputs(run);
     rename_columns(&mut view.columns, &create.columns)?;
     if let Some(old) = &old {
         check_replacement(run, old, &view.columns).await?;
