@@ -108,7 +108,7 @@ async fn next_response(unsent: Unsent) -> Result<Option<(v1::SqlResponse, Unsent
         let texts = row
             .iter()
             .zip(&*answer.columns)
-            .map(|(value, column)| (!value.is_null()).then(|| json_forms::text(value, column)));
+            .map(|(value, column)| (!value.is_null()).then(|| json_forms::text(value, column, &answer)));
         let row = v1::QueryRow {
             values: Answer::printing(&row, || texts.map(|text| v1::QueryValue { text }).collect()),
         };

@@ -4,8 +4,10 @@
 //! `numeric` in PostgreSQL. Their results have the type modifier [`NUMBER`], and so does what is computed from them.
 //! Like any modifier, it passes through subqueries and views, and a cast removes it.
 
+use crate::Answer;
 use crate::typed::Typed;
 use ebla_pgtypes::containers::{dimension_count, with_dimensions};
+use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::types::base;
 use ebla_schema::{Column, Datum, Type};
 
@@ -63,20 +65,36 @@ impl Typed {
     }
 }
 
+/// An alias of `oid` is shown as the name of its object, and a vector as an array.
+fn shown_as(kind: &Type) -> Option<Type> {
+    match kind.element() {
+        Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
+            Some(with_dimensions(Type::Text, dimension_count(kind)))
+        }
+        Type::Int2vector | Type::Oidvector => Some(vectors::as_array(kind)),
+        _ => None,
+    }
+}
+
 /// The name of a column's type. It is one that released clients can decode.
 #[must_use]
 pub fn type_name(column: &Column) -> String {
     match column.modifier {
         Some(NUMBER) => with_dimensions(Type::Double, dimension_count(&column.kind)).name(),
-        _ => column.kind.basic().name(),
+        _ => shown_as(&column.kind).as_ref().unwrap_or(&column.kind).basic().name(),
     }
 }
 
 /// The text of a value that is not NULL.
 #[must_use]
-pub fn text(value: &Datum<'_>, column: &Column) -> String {
+pub fn text(value: &Datum<'_>, column: &Column, answer: &Answer) -> String {
     match column.modifier {
         Some(NUMBER) => number_json(value).trim_matches('"').to_owned(),
+        _ if let Some(kind) = shown_as(&column.kind)
+            && let Ok(shown) = ebla_pgtypes::cast(value, &column.kind, &kind, &answer.context) =>
+        {
+            shown.text(&kind).into_owned()
+        }
         _ => value.text(&column.kind).into_owned(),
     }
 }
