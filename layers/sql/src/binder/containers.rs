@@ -2,7 +2,7 @@
 
 use super::scope::{ambiguous, no_column};
 use super::{Binder, Item, constructs, nodes};
-use crate::error::{Failure, Result, bad_query, unsupported};
+use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::functions::FUNCTIONS;
 use crate::syntax::{bare, folded, parts};
 use crate::typed::Typed;
@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use ebla_pgtypes::Coercion;
 use ebla_pgtypes::containers::{dimension_count, element_type, with_dimensions};
+use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::types::{array_of, sql_name};
 use ebla_schema::{Column, Datum, Type};
 
@@ -188,6 +189,7 @@ impl Binder<'_> {
     }
 
     fn slice(&mut self, array: Typed, lower: Option<&ast::Expr>, upper: Option<&ast::Expr>) -> Result<Typed> {
+        refuse_if(vectors::element(&array.kind).is_some(), "a slice of an int2vector or oidvector")?;
         let kind @ Type::Array(_) = array.kind.clone() else { return Err(no_subscript(&array.kind)) };
         let mut bound = |given: Option<&ast::Expr>, default| match given {
             Some(given) => self.typer.cast(self.expr(given)?, &Type::Integer, Coercion::Assignment),
@@ -209,6 +211,11 @@ impl Binder<'_> {
             let index = self.expr(index)?;
             value = match value.kind.clone() {
                 Type::Array(element) => self.element(value, index, *element)?,
+                ref kind if let Some(element) = vectors::element(kind) => {
+                    let array = self.typer.cast(value, &vectors::as_array(kind), Coercion::Implicit)?;
+                    let index = self.typer.cast(index, &Type::Integer, Coercion::Assignment)?;
+                    self.element(array, self.typer.call("+", vec![index, nodes::integer(1)])?, element)?
+                }
                 Type::Struct(_) if let Some(Datum::Text(name)) = index.value() => self.field(value, &name)?,
                 // The array has fewer dimensions.
                 kind if is_array => Typed::constant(Datum::Null, kind)?,

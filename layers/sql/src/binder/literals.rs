@@ -14,6 +14,7 @@ use datafusion::sql::sqlparser::ast::{
     self, DataType, DateTimeField, IntervalFields, TypedString, UnaryOperator, Value,
 };
 use ebla_pgtypes::containers::{dimension_count, with_dimensions};
+use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::time::interval_input;
 use ebla_pgtypes::{Coercion, coercion, input};
 use ebla_schema::{Column, Datum, Type};
@@ -131,6 +132,12 @@ impl Binder<'_> {
             (ast::Expr::Array(array), Type::Array(element)) => self.array(array, Some(element))?,
             _ => self.expr(expr)?,
         };
+        // The array would begin at subscript 0, which only a vector can.
+        if let (Some(own), Type::Array(element)) = (vectors::element(&value.kind), &kind)
+            && own == **element
+        {
+            return Ok(value);
+        }
         let kind = match (&kind, dimension_count(&value.kind)) {
             (Type::Array(element), dimensions @ 2..) => with_dimensions((**element).clone(), dimensions),
             _ => kind,
