@@ -59,8 +59,12 @@ pub(super) fn compared<'a>(
         Expr::Column(_) => return Some(vec![Comparison { column: &column(operand)?.name, op, value }]),
         _ if value.is_null() => return None,
         Expr::Cast(cast) => {
-            let (from, to) = (&column(&cast.expr)?.kind, kind_of(cast.field.data_type()));
-            return converted(&cast.expr, (from, &to, &Context::default()), op, &value, columns);
+            let from = match &*cast.expr {
+                Expr::Cast(inner) => kind_of(inner.field.data_type()),
+                other => column(other)?.kind.clone(),
+            };
+            let to = kind_of(cast.field.data_type());
+            return converted(&cast.expr, (&from, &to, &Context::default()), op, &value, columns);
         }
         _ => Routine::of(operand)?,
     };
