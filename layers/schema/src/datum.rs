@@ -17,6 +17,9 @@ pub(crate) const DAY_US: i64 = 86_400 * SECOND_US;
 /// The latest date or timestamp. The earliest has a minus sign.
 pub(crate) const INFINITY: &str = "infinity";
 
+/// The latest time. It is no part of a timestamp.
+pub(crate) const END_OF_DAY: &str = "24:00:00";
+
 /// The calendar repeats after 400 years, which have this many days.
 const CYCLE_DAYS: i64 = 146_097;
 
@@ -262,7 +265,7 @@ fn time(text: &str) -> Option<i64> {
     {
         return Some((3_600 * hour + 60 * minute + second) * SECOND_US + us);
     }
-    if text == "24:00:00" {
+    if text == END_OF_DAY {
         return Some(DAY_US);
     }
     (text.parse::<NaiveTime>().ok()? - NaiveTime::MIN).num_microseconds()
@@ -286,7 +289,8 @@ fn timestamp(text: &str) -> Option<i64> {
         _ => return None,
     };
     let offset = if zone.starts_with('-') { minutes } else { -minutes } * 60 * SECOND_US;
-    midnight.checked_add(time(clock.trim_end())? + offset)
+    let clock = Some(clock.trim_end()).filter(|clock| *clock != END_OF_DAY)?;
+    midnight.checked_add(time(clock)? + offset)
 }
 
 /// Each part has its own sign, as in `1 year -2 mons +3 days -100:00:00.5`.

@@ -4,6 +4,7 @@ use crate::column::{Column, Fields, Type};
 use crate::datum::Datum;
 use crate::misfit::{Findings, Misfit};
 use crate::modifier::fitted;
+use crate::upgrade::is_extended_time;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _};
 use serde_json::value::RawValue;
@@ -191,7 +192,11 @@ fn fitting<'a>(
         | Type::Bytea
         | Type::Uuid
         | Type::Name
-        | Type::Byte => Datum::parse(&string(json)?, kind).map(Datum::into_owned),
+        | Type::Byte => {
+            let text = string(json)?;
+            findings.has_extended_time |= is_extended_time(&text, kind);
+            Datum::parse(&text, kind).map(Datum::into_owned)
+        }
         Type::Array(element) => {
             let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
             findings.admits(items.len() * element.width()).then(|| {

@@ -3,6 +3,7 @@
 //! A stored column names its basic type too, so that release can read most schemas and all views.
 
 use crate::column::{Column, Fields, Type};
+use crate::datum::END_OF_DAY;
 use crate::limits::DIGITS_MAX;
 use crate::schema::Schema;
 use ebla_client::{Client, Error, Reason};
@@ -135,7 +136,18 @@ impl Schema {
     }
 }
 
-fn needs_version(what: &str) -> String {
+/// Whether a valid text is infinite, has a year outside of 1 to 9999, or is the end of a day.
+pub(crate) fn is_extended_time(text: &str, kind: &Type) -> bool {
+    match kind {
+        Type::Date | Type::Timestamp | Type::Timestamptz => {
+            !text.starts_with(|first: char| first.is_ascii_digit()) || text.starts_with("0000")
+        }
+        Type::Time => text == END_OF_DAY,
+        _ => false,
+    }
+}
+
+pub(crate) fn needs_version(what: &str) -> String {
     format!("{what} needs cluster version 4: see `ebla upgrade status` and `ebla upgrade finalize`")
 }
 
