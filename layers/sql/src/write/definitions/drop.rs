@@ -4,6 +4,7 @@ use super::{Object, object};
 use crate::error::{Result, bad_query};
 use crate::run::{Run, no_relation, references};
 use crate::view::View;
+use datafusion::sql::sqlparser::ast::DropBehavior;
 use ebla_client::Client;
 use ebla_feed::{Feed, Kind, control};
 use std::collections::BTreeSet;
@@ -69,7 +70,7 @@ pub(super) async fn all(
     names: Vec<String>,
     kind: Object,
     if_exists: bool,
-    cascade: bool,
+    behavior: Option<DropBehavior>,
 ) -> Result<()> {
     let mut named = BTreeSet::new();
     for name in names {
@@ -104,15 +105,21 @@ pub(super) async fn all(
             || (kind != Object::Table && named.iter().any(|name| feed.is_called(name)))
     };
     let mut dependents = Dependents {
-        views: View::all(listed).filter(|view| named.contains(&view.name)).collect(),
+        views: View::all(listed)
+            .filter(|view| named.contains(if kind == Object::Table { &view.table } else { &view.name }))
+            .collect(),
         feeds: Feed::listed(listed).into_iter().filter(is_concerned).collect(),
     };
-    dependents.complete(run, &named, cascade).await?;
+    // Only an explicit `RESTRICT` protects the views that a table stores.
+    let implied = dependents.names().filter(|_| behavior != Some(DropBehavior::Restrict));
+    let allowed = implied.chain(named.iter().cloned()).collect();
+    dependents.complete(run, &allowed, behavior == Some(DropBehavior::Cascade)).await?;
     // Tables go first, so that a protected one keeps its views. Each takes along what is stored with it.
     if kind == Object::Table {
         for name in &named {
             run.reading.client.admin().drop_table(name).await?;
         }
+        dependents.names().for_each(|name| run.reading.note(format!("the view {name} is dropped too")));
         dependents.views.retain(|view| !named.contains(&view.table));
         dependents.feeds.clear();
     }

@@ -11,6 +11,7 @@ mod drop;
 mod tables;
 mod views;
 
+pub(crate) use tables::is_finalized;
 pub(crate) use views::rename_columns;
 
 use crate::answer::Answer;
@@ -18,7 +19,7 @@ use crate::derived::statements;
 use crate::error::{Failure, Result, bad_query, failure, unsupported};
 use crate::run::{Relation, Run};
 use crate::syntax::table_name;
-use datafusion::sql::sqlparser::ast::{ObjectType, Statement};
+use datafusion::sql::sqlparser::ast::{DropBehavior, ObjectType, Statement};
 use ebla_client::Reason;
 use ebla_feed::{Feed, Kind};
 use ebla_schema::Column;
@@ -43,6 +44,7 @@ pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<A
                 if_exists,
                 names,
                 cascade,
+                restrict,
                 purge: false,
                 temporary: false,
                 table: None,
@@ -60,7 +62,9 @@ pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<A
                     .map(table_name)
                     .filter(|name| name.is_ok() || !if_exists)
                     .collect::<Result<_>>()?;
-                drop::all(run, names, kind, if_exists, cascade).await.map(|()| kind.drop_command())
+                let behavior =
+                    cascade.then_some(DropBehavior::Cascade).or(restrict.then_some(DropBehavior::Restrict));
+                drop::all(run, names, kind, if_exists, behavior).await.map(|()| kind.drop_command())
             }
             _ => Err(unsupported("this form of DROP")),
         };

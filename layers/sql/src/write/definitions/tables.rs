@@ -116,7 +116,7 @@ pub(super) fn schema(columns: Vec<Column>, key: Option<&str>) -> Result<Schema> 
 }
 
 /// The worker asks, because its caller may lack the right.
-async fn is_finalized(run: &Run) -> Result<bool> {
+pub(crate) async fn is_finalized(run: &Run) -> Result<bool> {
     Ok(has_exact_types(run.engine.feeds.client().await?).await?)
 }
 
