@@ -82,6 +82,12 @@ pub trait Opener: Send + Sync {
     /// Whether it opens this kind.
     fn opens(&self, sink: Kind) -> bool;
 
+    /// Whether a feed is left to workers of the previous release until the upgrade is finalized. Readers of this
+    /// release must not need its sink meanwhile. It is asked once for each feed.
+    fn defers(&self, _: &Client, _: &Feed) -> bool {
+        false
+    }
+
     /// Opens the sink of a part.
     async fn open(&self, opening: Opening) -> Result<Arc<dyn Sink>>;
 

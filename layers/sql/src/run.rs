@@ -4,6 +4,7 @@ use crate::arrays::{Row, rows};
 use crate::binder::{Planned, Purpose, bind};
 use crate::catalog;
 use crate::derived::index::Index;
+use crate::derived::materialized::Materialized;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::governor::batching::Batching;
@@ -257,6 +258,10 @@ impl Run {
     async fn time_of_views(&self) -> Result<Option<Hlc>> {
         let (Reading { client, feeds, settings, .. }, mut latest) = (&*self.reading, None);
         for view in self.views() {
+            if Materialized::is_deferred(self, view) {
+                latest = latest.max(Some(feeds.client().await?.now(&view.table.name).await?));
+                continue;
+            }
             let (_, read_at) = if settings.is_on(FRESH) {
                 // It ends before the statement does, and says why.
                 feeds

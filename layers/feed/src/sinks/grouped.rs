@@ -62,7 +62,7 @@ impl Group {
     }
 
     /// Adds `other`, or with a negative `sign` subtracts it. The minimums then remain to be checked.
-    fn add(&mut self, other: &Self, sign: i64) {
+    pub fn add(&mut self, other: &Self, sign: i64) {
         self.values.clone_from(&other.values);
         self.rows += sign * other.rows;
         self.sums.resize(self.sums.len().max(other.sums.len()), 0);

@@ -57,8 +57,9 @@ impl Feeds {
         let is_done = |parts: &[Part], now| {
             let lags =
                 |copy: &Part| copy.is_held(now) && copy.progress.is_live && copy.progress.checkpoint < ts;
-            Generation::newest(&feed, parts)
-                .is_some_and(|newest| newest.has_reached(ts) && !newest.copies().iter().any(lags))
+            self.is_suspended(&feed)
+                || Generation::newest(&feed, parts)
+                    .is_some_and(|newest| newest.has_reached(ts) && !newest.copies().iter().any(lags))
         };
         self.news.notify_waiters();
         self.wait_until(caller, &feed, (ts, patience), is_done).await?;
@@ -205,6 +206,9 @@ impl Feeds {
         caller.check_read(&feed.table.name, &KeyRange::all(), false).await?;
         if !feed.spec.paused {
             self.wait(caller, &request.feed, crate::control::FOREVER).await?;
+        }
+        if self.is_suspended(&feed) {
+            return Ok(v1::VerifyResponse::default());
         }
         let ((parts, now), mut report) = (self.parts_at(&feed, None).await?, v1::VerifyResponse::default());
         let answers = |copy: &&Part| copy.is_held(now) && copy.progress.is_live;

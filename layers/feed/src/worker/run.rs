@@ -12,7 +12,7 @@ use ebla_client::{Error, Hlc, Reason};
 use ebla_kernel::meta::FEEDS_TABLE;
 use futures::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -69,8 +69,12 @@ impl Feeds {
         let began = *claiming.began.get_or_insert(now);
         let (mut unwanted, mut kept, mut lags) = (lock(&self.held).clone(), Vec::new(), BTreeMap::new());
         for feed in catalog.feeds.iter() {
-            lags.insert(feed.name(), describe(feed, &parts, now).lag_ms);
+            let lag_ms = if self.is_suspended(feed) { 0 } else { describe(feed, &parts, now).lag_ms };
+            lags.insert(feed.name(), lag_ms);
             let Some(opener) = openers.iter().find(|opener| opener.opens(feed.spec.sink)) else { continue };
+            if !catalog.is_finalized && self.is_deferred(&**opener, feed).await? {
+                continue;
+            }
             let placement =
                 Placement { me: &self.address, workers: &catalog.workers, sink: feed.spec.sink, now };
             let generations = parts_of(feed, &parts).chunk_by(|a, b| a.id.generation == b.id.generation);
@@ -116,6 +120,13 @@ impl Feeds {
         claiming.publish(lags);
         claiming.keep_files(openers, kept).await;
         Ok(())
+    }
+
+    async fn is_deferred(&self, opener: &dyn Opener, feed: &Feed) -> Result<bool> {
+        let client = self.client().await?;
+        // The opening of the sink reports a panic.
+        let ask = || catch_unwind(AssertUnwindSafe(|| opener.defers(client, feed))).unwrap_or(false);
+        Ok(*lock(&self.deferred).entry(feed.spec.id).or_insert_with(ask))
     }
 
     /// The task of one part.

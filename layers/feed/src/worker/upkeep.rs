@@ -11,7 +11,7 @@ use crate::{Result, lock};
 use bytes::Bytes;
 use ebla_client::{Client, Hlc, Reason, Scan, v1};
 use ebla_kernel::definition::{Definition, HOLD, TABLE};
-use ebla_kernel::meta::FEEDS_TABLE;
+use ebla_kernel::meta::{ClusterVersion, FEEDS_TABLE};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::definition::{definitions, to_wire};
@@ -54,12 +54,16 @@ impl Feeds {
             (Arc::clone(&known.tables), Arc::clone(&known.feeds))
         };
         let workers = if feeds.is_empty() { Vec::new() } else { client.workers().await? };
-        let catalog = Arc::new(Catalog { version, tables, feeds, workers });
+        let is_finalized = known.is_finalized
+            || (!feeds.is_empty()
+                && (must || version != known.version)
+                && client.admin().status().await?.cluster_version >= ClusterVersion::NEWEST.0);
+        let catalog = Arc::new(Catalog { version, tables, feeds, workers, is_finalized });
         *lock(&self.catalog) = Arc::clone(&catalog);
         Ok(catalog)
     }
 
-    fn is_mixed(&self) -> bool {
+    pub(super) fn is_mixed(&self) -> bool {
         self.catalog().workers.iter().any(is_outdated)
     }
 

@@ -25,7 +25,7 @@ use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, ident};
 use ebla_client::v1;
-use ebla_feed::{Feed, Grouped, Kind, Layout};
+use ebla_feed::{Contribution, Derive, Feed, Kind};
 use ebla_pgtypes::{Coercion, Context, Style};
 use ebla_schema::Column;
 use serde::{Deserialize, Serialize};
@@ -55,11 +55,14 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
+    pub(super) fn is_portable(&self) -> bool {
+        self.revision == PORTABLE
+    }
+
     /// Whether a generation with these settings has such groups. Those of release 0.3.0 have revision 1.
     pub(crate) fn fits(&self, settings: &str) -> bool {
-        super::settings(settings).is_ok_and(|view: Materialized| {
-            view.stamp.map_or(self.revision == PORTABLE, |stored| stored == *self)
-        })
+        super::settings(settings)
+            .is_ok_and(|view: Materialized| view.stamp.map_or(self.is_portable(), |stored| stored == *self))
     }
 }
 
@@ -91,7 +94,7 @@ impl Materialized {
     /// Its stored form. Release 0.3.0 ignores stamps, so a view that it would misread lacks a field that it needs.
     pub(super) fn settings(&self) -> serde_json::Value {
         let mut settings = serde_json::json!(self);
-        if self.stamp.as_ref().is_some_and(|stamp| stamp.revision != PORTABLE)
+        if self.stamp.as_ref().is_some_and(|stamp| !stamp.is_portable())
             && let Some(columns) = settings.as_object_mut().and_then(|fields| fields.remove("columns"))
         {
             settings["outputs"] = columns;
@@ -254,14 +257,11 @@ impl Parts {
         Stamp { revision: self.revision, plan: format!("{:016x}", xxh3_64(plan.as_bytes())) }
     }
 
-    pub(super) fn sink(self, run: &Run, table: &Table, layout: Arc<Layout>) -> Result<Grouped> {
+    pub(super) fn derive(self, run: &Run, table: &Table) -> Result<Derive<Contribution>> {
         let (evaluator, totals) = (self.evaluator(run, table)?, self.totals);
-        Ok(Grouped::new(
-            layout,
-            evaluator.derive(move |_, values, kinds| {
-                contribution(&totals, &values, kinds).map_err(|error| error.message)
-            }),
-        ))
+        Ok(evaluator.derive(move |_, values, kinds| {
+            contribution(&totals, &values, kinds).map_err(|error| error.message)
+        }))
     }
 
     fn evaluator(&self, run: &Run, table: &Table) -> Result<Evaluator> {

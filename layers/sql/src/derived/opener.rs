@@ -8,7 +8,7 @@ use crate::engine::Engine;
 use crate::run::Run;
 use crate::table::Table;
 use ebla_client::{Client, Error, Reason};
-use ebla_feed::{Feed, Kind, Layout, Opener, Opening, Part, Sink, control};
+use ebla_feed::{Feed, Grouped, Kind, Layout, Opener, Opening, Part, Sink, control};
 use ebla_kernel::range::KeyRange;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -20,6 +20,10 @@ pub struct Sinks(pub Arc<Engine>);
 impl Opener for Sinks {
     fn opens(&self, sink: Kind) -> bool {
         matches!(sink, Kind::Index | Kind::View | Kind::Migration)
+    }
+
+    fn defers(&self, client: &Client, feed: &Feed) -> bool {
+        Materialized::is_deferred(&Run::new(&self.0, client.clone(), Default::default()), feed)
     }
 
     fn open<'a: 'f, 'f>(
@@ -36,7 +40,7 @@ impl Opener for Sinks {
                     let view: Materialized = settings(&part.settings)?;
                     let parts = view.parts(&run, &table, &feed.spec.fields)?;
                     check_stamp(&run.reading.client, (&feed, &part), view, parts.stamp()).await?;
-                    Arc::new(parts.sink(&run, &table, layout)?)
+                    Arc::new(Grouped::new(layout, parts.derive(&run, &table)?))
                 }
                 _ => {
                     let migration: Migration = settings(&part.settings)?;

@@ -8,7 +8,7 @@ use crate::limits::INDEX_COLUMNS_MAX;
 use crate::run::{Relation, Run};
 use crate::syntax::{folded, table_name};
 use crate::table::Table;
-use crate::write::definitions::{no_column, rename_columns};
+use crate::write::definitions::{is_finalized, no_column, rename_columns};
 use datafusion::sql::sqlparser::ast::{CreateIndex, CreateTableOptions, CreateView, Expr, IndexType};
 use ebla_client::Reason;
 use ebla_feed::{Kind, Spec, control};
@@ -86,6 +86,9 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
     let options = if let CreateTableOptions::With(options) = &create.options { &options[..] } else { &[] };
     check_source(&table, Kind::View, options.iter().map(ToString::to_string))?;
     let fields = view.bind(run, &table)?;
+    if view.stamp.as_ref().is_some_and(|stamp| !stamp.is_portable()) && !is_finalized(run).await? {
+        view.stamp = None;
+    }
     let spec = Spec::new(Kind::View, &view.settings(), fields);
     build(run, &table, &table_name(&create.name)?, spec, create.if_not_exists).await
 }
@@ -124,6 +127,7 @@ async fn build(run: &mut Run, table: &Table, name: &str, spec: Spec, if_not_exis
     match control::create(&client, stored, name, spec).await {
         Err(error) if if_not_exists && error.reason() == Reason::TableExists => Ok(()),
         Err(error) => Err(error.into()),
+        Ok(feed) if Materialized::is_deferred(run, &feed) => Ok(()),
         Ok(_) => Ok(feeds.wait(&client, name, control::FOREVER).await.map(drop)?),
     }
 }

@@ -5,12 +5,13 @@ use super::rows::listed;
 use super::seeks::seeks;
 use super::{Scan, Top, scan_of};
 use crate::arrays::Row;
+use crate::derived::deferred;
 use crate::derived::materialized::Stamp;
 use crate::derived::totals::{Total, row_of};
 use crate::error::{Failure, Result, failure};
 use crate::limits::BATCH_ROWS;
 use crate::settings::FRESH;
-use crate::table::SCORE;
+use crate::table::{SCORE, Table};
 use ebla_client::{Reason, v1};
 use ebla_feed::limits::LAG_WARNED_MS;
 use ebla_feed::{Feed, Feeds, Generation, Group, Layout};
@@ -35,6 +36,10 @@ pub(super) async fn groups(
         }
     };
     let (key, (parts, at)) = tokio::try_join!(feeds.key(feed), parts)?;
+    if deferred::reads_table(stamp, feed, &parts) {
+        reading.note_view(reading.at());
+        return Ok(rows_of(deferred::groups(reading, feed, reading.at()).await?, table, totals));
+    }
     let part = match Generation::serving(feed, &parts) {
         Some(serving) => serving.first(),
         None if parts.is_empty() => {
@@ -78,23 +83,27 @@ pub(super) async fn groups(
     let ranges = super::ranges::disjoint(
         seeks(&keys, conditions, true).iter().map(|seek| layout.range(&seek.equal, &seek.next)).collect(),
     );
-    let (hidden, has_keys) = (layout.table.clone(), !keys.is_empty());
+    let hidden = layout.table.clone();
     let stored =
         stream::iter(ranges).map(move |range| client.scan(&hidden, scan_of(&range, at))).try_flatten();
     let groups =
         stored.map(move |row| row.and_then(|row| layout.open::<Group>(&row.key, row.value.into_bytes())));
+    Ok(rows_of(groups.map_err(Failure).boxed(), table, totals))
+}
+
+fn rows_of(groups: BoxStream<'static, Result<Group>>, table: &Arc<Table>, totals: &[Total]) -> Rows {
     // An aggregate without keys has one row, also of an empty table.
-    let groups = if has_keys {
-        groups.boxed()
+    let groups = if totals.contains(&Total::Key) {
+        groups
     } else {
         groups.chain(stream::iter([Ok(Group::default())])).take(1).boxed()
     };
     let (table, totals) = (Arc::clone(table), totals.to_vec());
-    Ok(groups
+    groups
         .map(move |group| row_of(group?, &totals, &table.columns))
         .ready_chunks(BATCH_ROWS)
         .map(|rows| rows.into_iter().collect())
-        .boxed())
+        .boxed()
 }
 
 /// The hits of a search, best first.
