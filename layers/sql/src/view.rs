@@ -51,7 +51,7 @@ impl View {
     }
 
     pub(crate) fn query(&self) -> Result<Box<Query>> {
-        match crate::parse(&self.sql)?.pop().map(|statement| *statement.tree) {
+        match crate::syntax::parse_stored(&self.sql)? {
             Some(Statement::Query(query)) => Ok(query),
             _ => Err(bad_query("42P17", format!("view {:?} holds no query: create it again", self.name))),
         }

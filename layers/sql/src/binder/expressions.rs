@@ -6,7 +6,7 @@ use super::names::function_of;
 use super::nodes::{self, boolean, not_if};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::limits::EXPRESSIONS_MAX;
-use crate::syntax::{folded, is_default, parts, unqualified};
+use crate::syntax::{SYMMETRIC, folded, is_default, parts, unqualified};
 use crate::typed::Typed;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
@@ -122,13 +122,7 @@ impl Binder<'_> {
             Syntax::IsNotNull(expr) => self.null_test(expr, false)?,
             Syntax::IsDistinctFrom(left, right) => self.distinct_test(left, right, false)?,
             Syntax::IsNotDistinctFrom(left, right) => self.distinct_test(left, right, true)?,
-            // PostgreSQL evaluates the operand twice, too.
-            Syntax::Between { expr, negated: false, low, high } => {
-                self.binary(expr, ">=", low)?.expr.and(self.binary(expr, "<=", high)?.expr)
-            }
-            Syntax::Between { expr, negated: true, low, high } => {
-                self.binary(expr, "<", low)?.expr.or(self.binary(expr, ">", high)?.expr)
-            }
+            Syntax::Between { expr, negated, low, high } => self.between(expr, low, high, *negated)?,
             Syntax::InList { expr, list, negated } => self.in_list(expr, list, *negated)?,
             Syntax::InSubquery { expr, subquery, negated } => {
                 self.quantified_subquery(expr, if *negated { "<>" } else { "=" }, subquery, *negated)?
@@ -157,6 +151,19 @@ impl Binder<'_> {
                 .expr
             }
             _ => return Err(unsupported("this kind of expression")),
+        })
+    }
+
+    /// PostgreSQL evaluates the operands repeatedly, too.
+    fn between(&mut self, expr: &Syntax, low: &Syntax, high: &Syntax, negated: bool) -> Result<Expr> {
+        Ok(match low {
+            Syntax::Prefixed { prefix, value: low } if prefix.value == SYMMETRIC => {
+                let (up, down) =
+                    (self.between(expr, low, high, negated)?, self.between(expr, high, low, negated)?);
+                if negated { up.and(down) } else { up.or(down) }
+            }
+            _ if negated => self.binary(expr, "<", low)?.expr.or(self.binary(expr, ">", high)?.expr),
+            _ => self.binary(expr, ">=", low)?.expr.and(self.binary(expr, "<=", high)?.expr),
         })
     }
 
@@ -274,11 +281,12 @@ impl Binder<'_> {
 
 /// Whether a collation changes how it treats the case of letters.
 fn reads_letters(expr: &Syntax) -> bool {
-    use BinaryOperator::{PGILikeMatch, PGNotILikeMatch, PGRegexIMatch, PGRegexNotIMatch};
     match expr {
         Syntax::Function(call) => matches!(&*unqualified(&call.name), "lower" | "upper" | "initcap"),
-        Syntax::BinaryOp { op, .. } => {
-            matches!(op, PGILikeMatch | PGNotILikeMatch | PGRegexIMatch | PGRegexNotIMatch)
+        Syntax::BinaryOp { op, .. }
+        | Syntax::AnyOp { compare_op: op, .. }
+        | Syntax::AllOp { compare_op: op, .. } => {
+            symbol(op).is_ok_and(|symbol| matches!(&*symbol, "~*" | "!~*" | "~~*" | "!~~*"))
         }
         _ => matches!(expr, Syntax::ILike { .. }),
     }
@@ -294,7 +302,7 @@ fn symbol(operator: &BinaryOperator) -> Result<String> {
     }
 }
 
-/// The parser reads `ALL (x)` and `SOME (x)` after `LIKE` as calls. Gives `x`, and whether all must match.
+/// In old views, sqlparser reads `ALL (x)` and `SOME (x)` after `LIKE` as calls. Gives `x`, and whether all must match.
 fn quantifier(pattern: &Syntax) -> Option<(&Syntax, bool)> {
     let Syntax::Function(call) = pattern else { return None };
     let FunctionArguments::List(list) = &call.args else { return None };

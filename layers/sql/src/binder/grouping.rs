@@ -6,7 +6,7 @@ use super::{Binder, nodes};
 use crate::aggregates::representative;
 use crate::error::{Result, bad_query, too_complex, unsupported};
 use crate::limits::GROUPING_SETS_MAX;
-use crate::syntax::{bare, folded};
+use crate::syntax::{DISTINCT, bare, folded};
 use crate::typed::{Bound, Typed};
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef};
@@ -88,7 +88,14 @@ impl Binder<'_> {
             }
             GroupByExpr::Expressions(exprs, _) if exprs.is_empty() => return Ok(None),
             GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => {
-                let sets = self.grouping_list(exprs, &mut grouping, targets)?;
+                let sets = match &exprs[..] {
+                    [ast::Expr::Prefixed { prefix, value }, rest @ ..] if prefix.value == DISTINCT => {
+                        let first = self.grouping_sets(value, &mut grouping, targets)?;
+                        let sets = product(&first, &self.grouping_list(rest, &mut grouping, targets)?)?;
+                        BTreeSet::from_iter(sets).into_iter().collect()
+                    }
+                    _ => self.grouping_list(exprs, &mut grouping, targets)?,
+                };
                 grouping.sets = if sets.len() > 1 { sets } else { Vec::new() };
             }
             GroupByExpr::All(_) | GroupByExpr::Expressions(..) => {

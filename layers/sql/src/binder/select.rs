@@ -70,7 +70,13 @@ impl Binder<'_> {
     fn targets<'q>(&mut self, list: &'q [SelectItem]) -> Result<Targets<'q>> {
         let mut targets = Targets::default();
         for item in list {
-            if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
+            if let SelectItem::UnnamedExpr(ast::Expr::CompoundFieldAccess { root, access_chain }) = item
+                && let [ast::AccessExpr::Dot(ast::Expr::Wildcard(_))] = access_chain[..]
+            {
+                self.counts.wildcards += 1;
+                let row = self.expr(root)?;
+                targets.items.extend(self.all_fields(&row)?);
+            } else if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
                 let value = self.expr(expr)?;
                 let name = match item {
                     SelectItem::ExprWithAlias { alias, .. } => folded(alias),
@@ -99,13 +105,11 @@ impl Binder<'_> {
                 }
                 scope => scope.items.iter().map(|item| item.present().cloned()).collect(),
             },
-            SelectItem::QualifiedWildcard(of, options) if is_plain(options) => match of {
-                SelectItemQualifiedWildcardKind::ObjectName(name) => self.items_of(&parts(name)),
-                SelectItemQualifiedWildcardKind::Expr(row) => {
-                    let row = self.expr(row)?;
-                    self.all_fields(&row)
-                }
-            },
+            SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options)
+                if is_plain(options) =>
+            {
+                self.items_of(&parts(name))
+            }
             _ => Err(unsupported("this form of select list")),
         }
     }

@@ -2,32 +2,50 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `spellings.rs` | tokens that the parser would misread |
+//! | `lexer.rs` | tokens |
+//! | `escapes.rs` | escapes in strings |
+//! | `keywords.rs` | reserved words |
+//! | `spellings.rs` | clauses that sqlparser lacks |
+//! | `dialect.rs` | joins our expressions to sqlparser's statements |
+//! | `operators.rs` | operators and their precedence |
+//! | `operands.rs` | constants, names, calls and subqueries |
+//! | `arguments.rs` | argument lists with keywords |
 //! | `references.rs` | the tables and names that a query uses |
 //! | `growth.rs` | bounds what planning expands |
 //! | `types.rs` | the names of types |
 //! | `walk.rs` | walks over expressions |
 
+mod arguments;
+mod dialect;
+mod escapes;
 pub(crate) mod growth;
+mod keywords;
+mod lexer;
+mod operands;
+mod operators;
 pub(crate) mod references;
 mod spellings;
 mod types;
 pub(crate) mod walk;
 
+pub(crate) use operators::{DISTINCT, SYMMETRIC};
 pub(crate) use types::type_of;
 
-use crate::error::{Failure, Result, bad_query, refuse_if, too_complex};
+use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::governor::threads::blocking_if;
 use crate::limits::{CHAIN_TOKENS_MAX, INLINE_TEXT_BYTES, LEVELS_MAX, RELATIONS_MAX, STATEMENT_BYTES_MAX};
 use datafusion::sql::sqlparser::ast::{
     self, Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableWithJoins, Value,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS};
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 use ebla_client::Error;
 use std::ops::ControlFlow;
+
+/// The parser recurses several times for each level of parentheses.
+const RECURSION_MAX: usize = 4 * LEVELS_MAX;
 
 /// A parsed statement.
 #[derive(Clone, Debug)]
@@ -48,31 +66,42 @@ fn parse_all(sql: &str) -> Result<Vec<Statement>, Error> {
     if sql.len() > STATEMENT_BYTES_MAX {
         return Err(too_complex(format!("{STATEMENT_BYTES_MAX} bytes")).into());
     }
-    let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql)
-        .tokenize_with_location()
-        .map_err(|error| Failure::from(ParserError::from(error)))?;
-    let tokens: Vec<_> = tokens.into_iter().flat_map(spellings::split_sign).collect();
     let statement = |tokens: &[TokenWithSpan]| {
         check_depth(tokens)?;
-        let mut parser = Parser::new(&PostgreSqlDialect {})
-            .with_recursion_limit(4 * LEVELS_MAX)
-            .with_tokens_with_locations(spellings::complete_option(tokens));
-        let (start, end) = (parser.peek_token().span.start, tokens[tokens.len() - 1].span.end);
-        refuse_if(
-            parser.peek_keyword(Keyword::REFRESH),
-            "materialized views update continuously, so REFRESH",
-        )?;
-        let tree = parser
-            .parse_statement()
-            .and_then(|tree| parser.expect_token(&Token::EOF).map(|_| Box::new(tree)));
-        let tree = tree.map_err(|error| Failure::from(error).at(end.line, end.column))?;
+        let (start, end) = (tokens[0].span.start, tokens[tokens.len() - 1].span.end);
+        let tree = parse_tree(tokens).map_err(|failure| {
+            spellings::refusal(tokens).unwrap_or_else(|| failure.at(end.line, end.column))
+        })?;
         Ok(Statement { tree, start })
     };
+    let tokens = lexer::tokenize(sql)?;
     tokens
         .split(|token| token.token == Token::SemiColon)
-        .filter(|tokens| !tokens.iter().all(is_blank))
+        .filter(|tokens| !tokens.is_empty())
         .map(statement)
         .collect()
+}
+
+fn parse_tree(tokens: &[TokenWithSpan]) -> Result<Box<ast::Statement>> {
+    let grammar = dialect::Grammar::default();
+    let mut parser = Parser::new(&grammar)
+        .with_recursion_limit(RECURSION_MAX)
+        .with_tokens_with_locations(spellings::respell(tokens)?);
+    let tree = parser.parse_statement()?;
+    parser.expect_token(&Token::EOF)?;
+    Ok(Box::new(tree))
+}
+
+/// Parses the text of a view. Release 0.3.0 stored whatever sqlparser accepts, which is more than PostgreSQL does.
+pub(crate) fn parse_stored(sql: &str) -> Result<Option<ast::Statement>> {
+    if let Ok(mut statements) = parse(sql) {
+        return Ok(statements.pop().map(|statement| *statement.tree));
+    }
+    let tokens =
+        Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize_with_location().map_err(ParserError::from)?;
+    check_depth(&tokens)?;
+    let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(RECURSION_MAX);
+    Ok(parser.with_tokens_with_locations(tokens).parse_statements()?.pop())
 }
 
 fn is_blank(token: &TokenWithSpan) -> bool {
@@ -86,11 +115,7 @@ pub fn split(script: &str) -> (Vec<&str>, Option<&str>) {
     let is_open =
         Tokenizer::new(&PostgreSqlDialect {}, script).tokenize_with_location_into_buf(&mut tokens).is_err();
     let mut places = script.char_indices().scan(Location::new(1, 1), |next, (offset, c)| {
-        let after = if c == '\n' {
-            Location::new(next.line + 1, 1)
-        } else {
-            Location::new(next.line, next.column + 1)
-        };
+        let after = lexer::advanced(*next, c);
         Some((offset, std::mem::replace(next, after)))
     });
     let (mut statements, mut start, mut has_words) = (Vec::new(), 0, false);
@@ -197,8 +222,11 @@ pub(crate) fn table_name(name: &ObjectName) -> Result<String> {
 pub(crate) fn quote(name: &str) -> String {
     let is_plain = name.starts_with(|c: char| !c.is_ascii_digit())
         && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
-    let is_reserved = matches!(Token::make_word(name, None), Token::Word(word) if RESERVED_FOR_COLUMN_ALIAS.contains(&word.keyword));
-    if is_plain && !is_reserved { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+    if is_plain && keywords::is_name(&Token::make_word(name, None)) {
+        name.to_owned()
+    } else {
+        format!("\"{}\"", name.replace('"', "\"\""))
+    }
 }
 
 /// All parts of a name.
@@ -233,6 +261,62 @@ fn ended(flow: ControlFlow<Failure>) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    /// Each `_` is an operand.
+    const FORMS: &str = "- _;@ _;NOT _;(_);_ + _;_ ^ _;_ || _;_ < _;_ AND _;_ ISNULL;_ IS DISTINCT FROM _;_::int;\
+        _ NOT LIKE ALL (_);_ LIKE _ ESCAPE _;_ BETWEEN SYMMETRIC _ AND _;_ IN (_, _);_ = ANY (SELECT _);\
+        _ AT TIME ZONE _;(_).f[_:_];(_).*;trim(LEADING FROM _, _);substring(_ FOR _ FROM _);f(a := _);\
+        ((SELECT _) UNION TABLE t);sum(_) OVER (RANGE _ PRECEDING);GROUPING SETS ((), ROLLUP (_, (_, _)))";
+
+    fn expressions() -> impl Strategy<Value = String> {
+        let atoms = select(vec!["1.e2", "t.top", "$1", "int4 '1'", "interval '1' day", "interval(2) '1'"]);
+        prop_oneof![atoms.prop_map(str::to_owned), r"\$\$['\\a\n]{0,4}\$\$"].prop_recursive(
+            4,
+            24,
+            3,
+            |operand| {
+                (select(FORMS.split(';').collect::<Vec<_>>()), prop::collection::vec(operand, 3)).prop_map(
+                    |(form, operands)| {
+                        operands.iter().fold(form.to_owned(), |text, operand| text.replacen('_', operand, 1))
+                    },
+                )
+            },
+        )
+    }
+
+    proptest! {
+        #[test]
+        fn a_printed_tree_parses_to_itself(expr in expressions()) {
+            let parsed = parse(&format!("SELECT {expr}"));
+            prop_assume!(parsed.is_ok());
+            let tree = &parsed.unwrap()[0].tree;
+            prop_assert_eq!(&parse(&tree.to_string()).unwrap()[0].tree, tree);
+        }
+
+        #[test]
+        fn any_text_parses_or_has_an_sqlstate(text in r#"(E'|U&'|[-+*/<@$'"\\.,:()\[\] \n01euxé]){0,16}"#) {
+            if let Err(error) = parse(&format!("SELECT {text}")) {
+                prop_assert!(error.fact(crate::error::SQLSTATE).is_some());
+            }
+        }
+    }
+
+    #[test]
+    fn a_stored_view_keeps_the_grammar_of_its_release() {
+        let sql = "SELECT a < b = true, f(a)[1], X'00', INTERVAL 1 DAY FROM t";
+        assert!(parse(sql).is_err());
+        assert_eq!(parse_stored(sql).ok().flatten().unwrap().to_string(), sql);
+    }
+
+    #[test]
+    fn an_error_in_nested_constructs_takes_no_exponential_time() {
+        for opening in ["position(", "cast(", "1 IN ((SELECT ", "f(a => ", "* FROM ((SELECT "] {
+            let depth = (LEVELS_MAX - 1) / opening.matches('(').count();
+            assert!(Failure(parse(&format!("SELECT {},", opening.repeat(depth))).unwrap_err()).is("42601"));
+        }
+    }
 
     #[test]
     fn a_script_is_split_only_at_semicolons_between_tokens() {

@@ -1,41 +1,160 @@
-//! Spellings that PostgreSQL accepts, and that the parser would refuse or misread.
+//! Clauses of PostgreSQL that sqlparser lacks. Some have a synonym that it knows, and the others are refused.
+//!
+//! A pattern lists tokens, with `|` between alternatives. `NAME` is a word that is not reserved, `STRING` is a
+//! string, and `EDGE` is the start or the end of the statement.
 
+use super::keywords::{is_among, is_name, unquoted};
+use super::lexer::{malformed, tokenize};
+use crate::error::{Failure, Result, unsupported};
+use crate::limits::CHAIN_TOKENS_MAX;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// The tokenizer takes `>-` in `a>-1` for one operator.
-pub(super) fn split_sign(whole: TokenWithSpan) -> impl Iterator<Item = TokenWithSpan> {
-    let split = || {
-        let Token::CustomBinaryOperator(text) = &whole.token else { return None };
-        let comparison = match text.strip_suffix(['-', '+'])? {
-            ">" => Token::Gt,
-            ">=" => Token::GtEq,
-            "<>" => Token::Neq,
-            _ => return None,
-        };
-        let sign = if text.ends_with('-') { Token::Minus } else { Token::Plus };
-        Some((TokenWithSpan::new(comparison, whole.span), Some(TokenWithSpan::new(sign, whole.span))))
-    };
-    let (first, sign) = split().unwrap_or((whole, None));
-    std::iter::once(first).chain(sign)
+/// What precedes, the words to replace, what follows, and the synonym.
+const SYNONYMS: &[(&str, &str, &str, &str)] = &[
+    ("EDGE", "abort", "", "ROLLBACK"),
+    ("EDGE reset", "time zone", "", "timezone"),
+    ("EDGE reset", "transaction isolation level", "", "transaction_isolation"),
+    ("set|session|local", "schema", "STRING", "search_path TO"),
+    ("explain|(|,", "analyse", "", "ANALYZE"),
+    ("EDGE|(|)|as|explain|union|intersect|except|all|distinct", "table", "NAME|only", "SELECT * FROM"),
+    ("insert into NAME", "table", "NAME|only", "SELECT * FROM"),
+    ("from|join|update|using|table|(|,", "only", "NAME", ""),
+    (
+        "EDGE|(|union|intersect|except|all",
+        "select",
+        "EDGE|)|where|union|intersect|except|limit",
+        "SELECT FROM (SELECT 1) AS one_row",
+    ),
+    ("group by", "all", "NAME|(", ""),
+    ("row|preceding|following", "exclude no others", ")", ""),
+    ("", "fetch first|next", "(", "LIMIT"),
+    (")", "row only", "", ""),
+    (")", "rows only", "", ""),
+    ("for", "no key", "update", ""),
+    ("for", "key", "share", ""),
+    ("", "for read only", "EDGE|)", ""),
+    ("", "national", "character|char", ""),
+    ("", "nchar", "varying", "CHAR"),
+    ("with (", "reveal_equal", ")", "reveal_equal = TRUE"),
+];
+
+/// Patterns that mark a feature, and its name.
+const UNSUPPORTED: &[(&str, &str)] = &[
+    ("EDGE refresh", "materialized views update continuously, so REFRESH"),
+    (
+        "EDGE analyse|analyze|call|checkpoint|cluster|comment|copy|declare|do|fetch|grant|import|load|lock|merge|move|\
+      reassign|reindex|revoke|security|truncate|vacuum",
+        "this statement",
+    ),
+    (
+        "EDGE create|alter|drop access|aggregate|cast|collation|constraint|conversion|database|default|domain|event|\
+      extension|foreign|function|group|language|large|operator|owned|policy|procedure|publication|recursive|role|\
+      routine|rule|schema|sequence|server|statistics|subscription|system|tablespace|text|transform|trigger|type|\
+      unlogged|user",
+        "this statement",
+    ),
+    ("EDGE create or replace aggregate|function|procedure|recursive|rule|trigger", "this statement"),
+    ("EDGE alter index|materialized|view", "this statement"),
+    ("EDGE alter table NAME attach|cluster|detach|inherit|no|not|of|reset|set", "this form of ALTER TABLE"),
+    ("NAME set compression|statistics|storage", "this form of ALTER TABLE"),
+    ("EDGE set constraints", "SET CONSTRAINTS"),
+    ("EDGE prepare|commit|rollback transaction|prepared STRING", "two-phase commit"),
+    ("EDGE drop index concurrently", "DROP INDEX CONCURRENTLY"),
+    ("like NAME including|excluding", "CREATE TABLE with LIKE"),
+    ("with|no data EDGE", "WITH [NO] DATA"),
+    ("check option EDGE", "WITH CHECK OPTION"),
+    ("overriding system|user value", "OVERRIDING"),
+    ("where current of", "WHERE CURRENT OF"),
+    ("set NAME [", "an assignment to an element"),
+    ("on conflict ( NAME ) where", "a condition in a conflict target"),
+    ("row|preceding|following exclude current|group|ties", "EXCLUDE in a window frame"),
+    (") search depth|breadth first", "SEARCH"),
+    (") cycle NAME set|,", "CYCLE"),
+    ("join NAME cross|natural", "this nested join without parentheses"),
+    ("join NAME NAME cross|natural", "this nested join without parentheses"),
+    ("rows from (", "ROWS FROM"),
+    (") as ( NAME NAME", "a column definition list without an alias"),
+    ("using ( NAME ) as", "an alias for USING"),
+    (") row|rows with ties", "WITH TIES after an expression"),
+    ("(|, variadic", "VARIADIC"),
+    ("collation for (", "COLLATION FOR"),
+    ("is|not document", "XML"),
+    ("xmlelement|xmlexists|xmlforest|xmlparse|xmlpi|xmlroot|xmlserialize|xmltable (", "XML"),
+];
+
+fn fits(token: Option<&TokenWithSpan>, alternatives: &str) -> bool {
+    alternatives.split('|').any(|wanted| match (wanted, token.map(|token| &token.token)) {
+        ("EDGE", token) => token.is_none(),
+        ("NAME", Some(token)) => is_name(token),
+        ("STRING", token) => matches!(token, Some(Token::SingleQuotedString(_))),
+        ("(", Some(Token::LParen))
+        | (")", Some(Token::RParen))
+        | ("[", Some(Token::LBracket))
+        | (",", Some(Token::Comma)) => true,
+        (_, token) => token.is_some_and(|token| unquoted(token).eq_ignore_ascii_case(wanted)),
+    })
 }
 
-/// `WITH (reveal_equal)` becomes `WITH (reveal_equal = true)`: for a view, the parser wants a value.
-pub(super) fn complete_option(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
-    let is = |token: &Token, wanted: &str| matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted));
-    let words: Vec<_> = tokens
-        .iter()
-        .map(|token| &token.token)
-        .enumerate()
-        .filter(|(_, token)| !matches!(token, Token::Whitespace(_)))
-        .collect();
-    let end = words.windows(4).find_map(|four| match four {
-        [(_, with), (_, Token::LParen), (_, option), (end, Token::RParen)]
-            if is(with, "with") && is(option, "reveal_equal") =>
-        {
-            Some(*end)
+fn starts_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
+    pattern.split_terminator(' ').enumerate().all(|(place, wanted)| fits(tokens.get(place), wanted))
+}
+
+fn ends_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
+    let mut tokens = tokens.iter();
+    pattern.rsplit_terminator(' ').all(|wanted| fits(tokens.next_back(), wanted))
+}
+
+/// The number of tokens to replace at the start of `rest`, and their synonym.
+fn synonym(passed: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize, &'static str)> {
+    let initial = unquoted(&rest.first()?.token).bytes().next()?.to_ascii_lowercase();
+    let mut candidates =
+        SYNONYMS.iter().filter(|(_, words, ..)| words.as_bytes()[0] == initial && starts_with(rest, words));
+    candidates.find_map(|(before, words, after, synonym)| {
+        let count = words.split(' ').count();
+        (ends_with(passed, before) && starts_with(&rest[count..], after)).then_some((count, *synonym))
+    })
+}
+
+/// The tokens of a statement, as sqlparser needs them.
+pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
+    let (mut result, mut place) = (Vec::<TokenWithSpan>::with_capacity(tokens.len()), 0);
+    let has_modes = starts_with(tokens, "begin|start|set");
+    while let (passed, rest @ [first, ..]) = tokens.split_at(place) {
+        let follows = |words| passed.last().is_some_and(|last| is_among(&last.token, words));
+        let placed = |token| TokenWithSpan::new(token, first.span);
+        place += 1;
+        match &first.token {
+            Token::SingleQuotedString(_) if follows("as") => {
+                return Err(malformed("a string is no name: use double quotes").near(Some(first.span)));
+            }
+            // At the start of a frame's offset, sqlparser takes a plain string for an interval.
+            Token::SingleQuotedString(text) if follows("rows|range|groups|between|and") => {
+                result.push(placed(Token::EscapedStringLiteral(text.clone())));
+            }
+            // A transaction that only reads never has a conflict, so this mode changes nothing.
+            word if has_modes && is_among(word, "deferrable") => {
+                result.pop_if(|last| is_among(&last.token, "not"));
+                if result.pop_if(|last| last.token == Token::Comma).is_none() && fits(rest.get(1), ",") {
+                    place += 1;
+                }
+            }
+            _ if let Some((count, synonym)) = synonym(passed, rest) => {
+                result.extend(tokenize(synonym)?.into_iter().map(|new| placed(new.token)));
+                place += count - 1;
+            }
+            _ => result.push(first.clone()),
         }
-        _ => None,
-    });
-    let value = [Token::Eq, Token::make_keyword("TRUE")].map(TokenWithSpan::wrap);
-    end.map_or_else(|| tokens.to_vec(), |end| [&tokens[..end], &value, &tokens[end..]].concat())
+    }
+    Ok(result)
+}
+
+/// The refusal for a statement that did not parse, if it has a feature that the parser lacks.
+/// The search cannot be cancelled, so it covers only the start of a long statement.
+pub(super) fn refusal(tokens: &[TokenWithSpan]) -> Option<Failure> {
+    let searched = tokens.len().min(CHAIN_TOKENS_MAX);
+    let occurs = |pattern: &str| match pattern.strip_prefix("EDGE ") {
+        Some(pattern) => starts_with(tokens, pattern),
+        None => (0..searched).any(|start| starts_with(&tokens[start..], pattern)),
+    };
+    UNSUPPORTED.iter().find(|(pattern, _)| occurs(pattern)).map(|(_, feature)| unsupported(feature))
 }
