@@ -56,6 +56,8 @@ def same(dev, request):
     server, name = shared(postgres), request.node.name[:60]
     server.execute(f'CREATE DATABASE "{name}"')
     with dev.connect() as ours, psycopg.connect(server.info.dsn, dbname=name, autocommit=True) as theirs:
+        # Its own indexes miss a local time that a change of the clocks skips.
+        theirs.execute("SET enable_indexscan = off; SET enable_bitmapscan = off")
 
         def run(sql):
             expected = outcome(theirs, sql)
