@@ -243,7 +243,10 @@ impl Binder<'_> {
             .zip(nodes::columns(&plan))
             .map(|(item, expr)| Item::of(&item.column(), expr))
             .collect();
-        Ok(Rows::new(plan, items))
+        // Its batches have the schema of the whole query. A projection gives them the one that joins expect.
+        let rows = Rows::new(plan, items);
+        let items = self.new_columns(&rows.items);
+        Ok(Rows::new(renamed(rows, &items)?, items))
     }
 }
 
