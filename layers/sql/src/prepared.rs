@@ -7,7 +7,7 @@ use crate::lookup::Lookup;
 use crate::parameters::{self, Parameters};
 use crate::run::Run;
 use crate::syntax::{Statement, folded};
-use crate::write::Write;
+use crate::write::{Write, is_write};
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::Error;
 use ebla_pgtypes::types::base;
@@ -66,10 +66,8 @@ impl Prepared {
         let types = types.iter().map(|kind| kind.as_ref().map_or(Type::Unknown, base)).collect();
         run.parameters = Parameters { types, ..Parameters::default() };
         let columns = match &*statement.tree {
+            tree if is_write(tree) => Write::new(&mut run, tree.clone()).await?.describe(&mut run).await?,
             ast::Statement::Query(query) => run.describe(query, Purpose::Result).await?.columns,
-            ast::Statement::Insert(_) | ast::Statement::Update(_) | ast::Statement::Delete(_) => {
-                Write::new(&mut run, (*statement.tree).clone()).await?.describe(&mut run).await?
-            }
             ast::Statement::ShowVariable { variable } => {
                 run.caller.clone().unwrap_or_default().settings.show(variable)?.columns.to_vec()
             }

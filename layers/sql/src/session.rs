@@ -19,7 +19,7 @@ use crate::settings::{
 use crate::syntax::{Statement, parse};
 use crate::transaction::{State, Status};
 use crate::write::changes::{CONFLICT, Progress};
-use crate::write::{Write, definitions};
+use crate::write::{Write, definitions, is_write};
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_pgtypes::Context;
@@ -277,13 +277,16 @@ impl Session {
                     answer.deliver(sender, idle).await
                 })
             });
+            let only_reads = matches!(**tree, ast::Statement::Query(_) | ast::Statement::Explain { .. })
+                && !is_write(tree);
             let ended = tokio::select! {
                 biased;
                 Ok(answer) = &mut answered => Ok(answer.produced_by(running)),
                 ended = running.end() => match ended {
-                    Err(failure) if matches!(**tree, ast::Statement::Query(_) | ast::Statement::Explain { .. }) => {
+                    Err(failure) if only_reads => {
                         return Err(failure.at(start.line, start.column));
                     }
+                    ended if answered.is_terminated() => Err(ended.err().unwrap_or_else(panicked)),
                     // The caller must learn what an interrupted write has changed, so it waits for its end.
                     ended => answered.await.map_err(|_| ended.err().unwrap_or_else(panicked)),
                 },
@@ -340,13 +343,11 @@ impl Session {
             return Ok(Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading));
         }
         match statement {
+            _ if is_write(statement) => self.write(statement, prepared).await,
             ast::Statement::Query(query) => prepared.check_columns(self.select(query).await?),
             ast::Statement::Commit { chain, .. } => {
                 self.state.take_changes().commit(&self.client, &mut self.progress).await?;
                 Ok(self.state.finish(true, *chain))
-            }
-            ast::Statement::Insert(_) | ast::Statement::Update(_) | ast::Statement::Delete(_) => {
-                self.write(statement, prepared).await
             }
             ast::Statement::CreateTable(_)
             | ast::Statement::AlterTable(_)

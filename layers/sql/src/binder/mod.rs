@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `query.rs`, `with.rs` | set operations, `VALUES` and `LIMIT`; common table expressions |
 //! | `select.rs`, `order.rs`, `grouping.rs` | the select list; `ORDER BY` and `DISTINCT`; `GROUP BY` |
+//! | `changes.rs` | the query of an `UPDATE` or `DELETE` |
 //! | `from.rs`, `joins.rs`, `table_functions.rs` | tables and views; joins; set-returning functions |
 //! | `scope.rs`, `names.rs` | what a name refers to; the names of result columns |
 //! | `expressions.rs`, `literals.rs` | operators and special syntax; constants, parameters, casts and assignments |
@@ -18,6 +19,7 @@
 //! | `nodes.rs` | builds and inspects DataFusion's nodes |
 
 mod calls;
+mod changes;
 mod conditionals;
 pub(crate) mod constructs;
 mod containers;
@@ -75,8 +77,10 @@ pub(crate) enum Purpose<'a> {
     Stored(&'a Arc<Context>),
     /// They fill the first of these columns.
     Insert(&'a [Column]),
-    /// Each stands for one written row. Its last values are assigned to these columns.
+    /// Each stands for one changed row, and has new values for these columns.
     Change(&'a [Column]),
+    /// Each is what `RETURNING` gives for one written row.
+    Returning,
 }
 
 /// Binds a query whose tables `run` has found.
@@ -229,22 +233,16 @@ struct Counts {
 
 impl Binder<'_> {
     fn statement(&mut self, query: &Query, purpose: Purpose<'_>) -> Result<Rows> {
-        let (mut rows, columns) = match (purpose, &*query.body) {
-            (Purpose::Result | Purpose::Stored(_), _) => return self.query(query),
+        match (purpose, &*query.body) {
             (Purpose::Change(columns), SetExpr::Select(select)) => {
-                (self.select(select, &[], Allows::Scalars)?, columns)
+                self.within(query, |binder| binder.change(select, columns))
             }
-            (Purpose::Insert(columns) | Purpose::Change(columns), _) => {
-                let rows = self.query_into(query, Some(columns))?;
-                let filled = filled(columns, rows.items.len())?;
-                (rows, filled)
+            (Purpose::Returning, SetExpr::Select(select)) => {
+                self.within(query, |binder| binder.select(select, &[], Allows::Scalars))
             }
-        };
-        let first = rows.items.len().saturating_sub(columns.len());
-        for (item, column) in rows.items[first..].iter_mut().zip(columns) {
-            item.value = self.assign(item.value.clone(), column)?;
+            (Purpose::Insert(columns), _) => self.query_into(query, Some(columns)),
+            _ => self.query(query),
         }
-        Ok(rows)
     }
 
     /// A name that nothing else in the statement has.

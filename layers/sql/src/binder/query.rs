@@ -46,7 +46,13 @@ impl Binder<'_> {
                     binder.order_result(rows, order, matches!(body, SetExpr::Values(_)))?
                 }
             };
-            binder.limit(rows, query)
+            let mut rows = binder.limit(rows, query)?;
+            if let Some(columns) = into {
+                for (column, item) in filled(columns, rows.items.len())?.iter().zip(&mut rows.items) {
+                    item.value = binder.assign(item.value.clone(), column)?;
+                }
+            }
+            Ok(rows)
         })
     }
 
@@ -96,7 +102,7 @@ impl Binder<'_> {
             }
             SetExpr::Table(_) => Err(unsupported("TABLE as a query")),
             SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
-                Err(unsupported("a write within a query or after WITH"))
+                Err(unsupported("a write within a query"))
             }
         }
     }

@@ -17,7 +17,7 @@ use ebla_kernel::key::successor;
 use ebla_schema::Column;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 pub(super) struct Insert {
     pub(super) columns: Vec<Column>,
@@ -69,7 +69,7 @@ impl Write {
     ) -> Result<Vec<Edit>> {
         let mut repeated = None;
         edits.retain(|edit| {
-            let key = &edit.leaves.as_ref().unwrap_or(&edit.change).row.key;
+            let key = edit.key();
             let is_new = seen.insert(key.clone());
             repeated = repeated.take().or_else(|| (!is_new).then(|| key.clone()));
             is_new
@@ -88,6 +88,7 @@ impl Write {
             .map(|edit| newest(&run.reading, &self.target.0.name, edit.change.row.key.clone()))
             .collect();
         let found: Vec<_> = stream::iter(reads).buffered(GETS_AT_ONCE).try_collect().await?;
+        let places: HashMap<_, usize> = edits.iter().map(|edit| edit.key().clone()).zip(0..).collect();
         let (mut resolved, mut existing, mut excluded) = (Vec::new(), Vec::new(), Vec::new());
         for (mut edit, found) in edits.into_iter().zip(found) {
             match (found, on_conflict) {
@@ -115,6 +116,8 @@ impl Write {
             for row in assigned(run, query, &set.columns).await?.try_concat().await? {
                 resolved.push(self.target.updated(&set.columns, row)?);
             }
+            // Applications match the rows of `RETURNING` with those of `VALUES` by position.
+            resolved.sort_by_key(|edit| places.get(edit.key()));
         }
         Ok(resolved)
     }

@@ -17,12 +17,14 @@ mod insert;
 mod statement;
 mod target;
 
-pub(crate) use statement::Write;
+pub(crate) use statement::{Write, is_write};
+pub(crate) use target::STORED;
 
 use crate::answer::Answer;
 use crate::arrays::{Row, rows};
 use crate::binder::Purpose;
 use crate::error::{Result, refuse_if};
+use crate::governor::sizes;
 use crate::limits::BATCH_ROWS;
 use crate::read::Reading;
 use crate::run::Run;
@@ -51,7 +53,7 @@ async fn batches(run: &Run, plan: LogicalPlan) -> Result<BoxStream<'static, Resu
         .boxed())
 }
 
-/// The rows of a query, whose last columns are converted for the columns `into`.
+/// The rows of a query, which has new values for the columns `into`.
 async fn assigned(
     run: &mut Run,
     query: Box<Query>,
@@ -92,7 +94,10 @@ impl Write {
                 (Vec::new(), HashSet::new(), 0, self.edits(run, None).await?);
             while let Some(edits) = chunks.try_next().await? {
                 let edits = self.resolve(run, edits, &mut seen, is_in_transaction).await?;
-                bytes += edits.iter().map(|edit| edit.change.row.value.len()).sum::<usize>();
+                bytes += edits
+                    .iter()
+                    .map(|edit| edit.change.row.value.len() + sizes::of_values(&edit.returned))
+                    .sum::<usize>();
                 all.extend(edits);
                 if all.len() > BATCH_OPS_MAX || bytes > BATCH_BYTES_MAX {
                     return Err(too_large());
@@ -113,8 +118,16 @@ impl Write {
                 changes.add(table, change.clone())?;
             }
             let (count, mut answer) = (all.len(), Answer::done(self.command()));
-            if let Some(query) = self.returning(run, all.into_iter().map(|edit| edit.change.row).collect()) {
-                let planned = run.plan(&query, Purpose::Change(&[])).await?;
+            if let Some(columns) = &self.joined_columns {
+                answer = Answer::of(
+                    self.command(),
+                    columns.clone(),
+                    all.into_iter().map(|edit| edit.returned).collect(),
+                );
+            } else if let Some(query) =
+                self.returning(run, all.into_iter().map(|edit| edit.change.row).collect())
+            {
+                let planned = run.plan(&query, Purpose::Returning).await?;
                 answer = Answer::of(self.command(), planned.columns, run.collect(planned.plan).await?);
             }
             answer.changed = Some(count as u64);

@@ -6,13 +6,13 @@ use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::run::{Relation, Run};
-use crate::syntax::{folded, is_default, own, select, table_name, unqualified};
+use crate::syntax::{folded, is_default, own, references, select, table_name, unqualified};
 use crate::table::{Content, Table};
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{
     self, Assignment, AssignmentTarget, BinaryOperator, ConflictTarget, Expr, FromTable, Ident, ObjectName,
-    OnConflictAction, OnInsert, Query, SelectItem, Statement, TableFactor, TableObject, TableWithJoins,
-    UpdateTableFromKind, Value,
+    OnConflictAction, OnInsert, Query, SelectItem, SetExpr, Statement, TableFactor, TableObject,
+    TableWithJoins, UpdateTableFromKind, Value, With,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_client::v1;
@@ -28,8 +28,11 @@ pub(crate) struct Write {
     /// That table, and those that it joins.
     pub(super) from: Vec<TableWithJoins>,
     condition: Option<Expr>,
+    with: Option<With>,
     /// Those of `RETURNING`.
     pub(super) items: Option<Vec<SelectItem>>,
+    /// The columns of a `RETURNING` that reads joined tables. The query that finds the rows computes them.
+    pub(super) joined_columns: Option<Vec<Column>>,
 }
 
 pub(super) enum Kind {
@@ -40,7 +43,17 @@ pub(super) enum Kind {
 
 pub(super) struct Assignments {
     pub(super) columns: Vec<Column>,
-    values: Vec<Expr>,
+    values: Vec<SelectItem>,
+}
+
+/// Whether it is an `INSERT`, `UPDATE` or `DELETE`. The parser takes one that follows `WITH` for a query.
+pub(crate) fn is_write(statement: &Statement) -> bool {
+    match statement {
+        Statement::Query(query) => {
+            matches!(*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_))
+        }
+        _ => matches!(statement, Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)),
+    }
 }
 
 /// No column has a default other than NULL.
@@ -58,19 +71,73 @@ fn and(a: Option<Expr>, b: Option<Expr>) -> Option<Expr> {
 
 impl Write {
     pub(crate) async fn new(run: &mut Run, statement: Statement) -> Result<Self> {
-        let write = Self::of_statement(run, statement).await?;
-        write.check_returning(run).await.map(|()| write)
+        let mut write = match statement {
+            Statement::Query(query) => Self::after_with(run, *query).await?,
+            statement => Self::of_statement(run, statement).await?,
+        };
+        write.joined_columns = write.describe_joined(run).await?;
+        write.check_common_tables().map(|()| write)
     }
 
-    /// `RETURNING` reads the written rows alone, where PostgreSQL's also sees the joined tables.
-    async fn check_returning(&self, run: &mut Run) -> Result<()> {
-        let (Some(items), 2..) = (&self.items, self.from.len()) else { return Ok(()) };
+    async fn after_with(run: &mut Run, mut query: Query) -> Result<Self> {
+        let has_clauses = query.order_by.is_some()
+            || query.limit_clause.is_some()
+            || query.fetch.is_some()
+            || !query.locks.is_empty();
+        let (
+            SetExpr::Insert(statement) | SetExpr::Update(statement) | SetExpr::Delete(statement),
+            Some(_),
+            false,
+        ) = (&*query.body, &query.with, has_clauses)
+        else {
+            return Err(unsupported("a write within a query"));
+        };
+        let mut write =
+            Self { with: query.with.clone(), ..Self::of_statement(run, statement.clone()).await? };
+        if let Kind::Insert(insert) = &mut write.kind {
+            *query.body = SetExpr::Query(insert.source.clone());
+            *insert.source = query;
+        } else if let TableFactor::Table { name, .. } = &mut write.from[0].relation {
+            // A common table does not hide the target.
+            *name = vec![Ident::new("public"), Ident::with_quote('"', &write.target.0.name)].into();
+        }
+        Ok(write)
+    }
+
+    /// `ON CONFLICT` and `RETURNING` run as separate queries, which would evaluate a common table again.
+    fn check_common_tables(&self) -> Result<()> {
+        let (Some(with), None) = (&self.with, &self.joined_columns) else { return Ok(()) };
+        let (mut items, mut condition) = (self.items.clone().unwrap_or_default(), None);
+        if let (Kind::Insert(_), Some(set)) = (&self.kind, self.set()) {
+            items.extend_from_slice(&set.values);
+            condition.clone_from(&self.condition);
+        }
+        let is_common = |name: &str| with.cte_tables.iter().any(|table| folded(&table.alias.name) == name);
+        let read = references::tables(&select(items, Vec::new(), condition))?;
+        refuse_if(
+            read.iter().any(|name| is_common(name.table())),
+            "a common table in a subquery of ON CONFLICT or RETURNING",
+        )
+    }
+
+    /// The columns of `RETURNING`, if the written rows alone do not give them.
+    async fn describe_joined(&self, run: &mut Run) -> Result<Option<Vec<Column>>> {
+        let (Some(items), 2..) = (&self.items, self.from.len()) else { return Ok(None) };
         let own = self.describe(run).await;
-        let joined =
-            run.describe(&select(items.clone(), self.from.clone(), None), Purpose::Change(&[])).await?;
-        // An error of the other clauses is the statement's own.
-        run.describe(&self.matching(None), Purpose::Change(self.assigned())).await?;
-        refuse_if(own.ok() != Some(joined.columns), "a column of a joined table in RETURNING")
+        let query = Query { with: self.with.clone(), ..*select(items.clone(), self.from.clone(), None) };
+        let columns = run.describe(&query, Purpose::Returning).await?.columns;
+        if own.is_ok_and(|own| own == columns) {
+            return Ok(None);
+        }
+        // Only the written row has their new values.
+        let (table, names) =
+            (&self.target.0, references::identifiers(&select(items.clone(), Vec::new(), None)));
+        let is_hidden = |column: &Column| table.visible().all(|visible| visible != column);
+        refuse_if(
+            table.columns.iter().any(|column| names.contains(&column.name) && is_hidden(column)),
+            "RETURNING with both hidden columns and those of a joined table",
+        )?;
+        Ok(Some(columns))
     }
 
     fn assigned(&self) -> &[Column] {
@@ -144,6 +211,8 @@ impl Write {
             from: Vec::new(),
             condition: None,
             items: None,
+            with: None,
+            joined_columns: None,
         })
     }
 
@@ -199,9 +268,22 @@ impl Write {
         let table = &self.target.0;
         let is_key = match target {
             None => true,
-            Some(ConflictTarget::OnConstraint(name)) => unqualified(&name) == format!("{}_pkey", table.name),
+            Some(ConflictTarget::OnConstraint(name))
+                if unqualified(&name) == format!("{}_pkey", table.name) =>
+            {
+                true
+            }
+            Some(ConflictTarget::OnConstraint(name)) => {
+                return Err(bad_query(
+                    "42704",
+                    format!("there is no constraint {name}: use {}_pkey", table.name),
+                ));
+            }
             Some(ConflictTarget::Columns(names)) => {
                 let names: BTreeSet<_> = names.iter().map(folded).collect();
+                self.target.columns(
+                    names.iter().filter(|name| table.columns.iter().all(|it| it.name != **name)).cloned(),
+                )?;
                 names == table.key_columns().into_iter().map(str::to_owned).collect()
                     || names.iter().all(|name| table.is_key(name))
             }
@@ -216,22 +298,25 @@ impl Write {
     fn assignments(&self, assignments: Vec<Assignment>) -> Result<Assignments> {
         let (mut names, mut values) = (Vec::new(), Vec::new());
         for Assignment { target, value } in assignments {
-            let (targets, sources) = match (target, value) {
-                (AssignmentTarget::ColumnName(name), value) => (vec![name], vec![value]),
-                (AssignmentTarget::Tuple(names), Expr::Tuple(values)) => (names, values),
-                (AssignmentTarget::Tuple(_), _) => {
-                    return Err(unsupported("an assignment to several columns from anything but a list"));
+            let (targets, item) = match target {
+                AssignmentTarget::ColumnName(name) => {
+                    (vec![name], SelectItem::UnnamedExpr(without_default(value)))
+                }
+                AssignmentTarget::Tuple(targets) => {
+                    let expr = match value {
+                        Expr::Tuple(fields) => Expr::Tuple(fields.into_iter().map(without_default).collect()),
+                        row => row,
+                    };
+                    let aliases = targets.iter().map(unqualified).map(Ident::new).collect();
+                    (targets, SelectItem::ExprWithAliases { expr, aliases })
                 }
             };
-            if targets.len() != sources.len() {
-                return Err(bad_query(
-                    "42601",
-                    "the columns and the values of SET differ in number: give one value for each",
-                ));
-            }
             refuse_if(targets.iter().any(|name| name.0.len() > 1), "an assignment to a part of a column")?;
             names.extend(targets.iter().map(unqualified));
-            values.extend(sources.into_iter().map(without_default));
+            values.push(item);
+        }
+        if names.iter().collect::<BTreeSet<_>>().len() < names.len() {
+            return Err(bad_query("42601", "SET assigns a column twice: remove one assignment"));
         }
         Ok(Assignments { columns: self.target.columns(names)?, values })
     }
@@ -258,13 +343,15 @@ impl Write {
         Expr::CompoundIdentifier(vec![self.alias.clone(), name.into()])
     }
 
-    /// Selects the [`STORED`] columns and the new values.
+    /// Selects the [`STORED`] columns, the new values, and a `RETURNING` that reads joined tables.
     fn select(&self, from: Vec<TableWithJoins>, also: Option<Expr>) -> Box<Query> {
         let is_needed = |name| name != "_value" || self.set().is_some() || self.items.is_some();
         let stored =
             STORED.map(|name| if is_needed(name) { self.column(name) } else { Expr::value(Value::Null) });
-        let items = stored.into_iter().chain(self.set().into_iter().flat_map(|set| set.values.clone()));
-        select(items.map(SelectItem::UnnamedExpr).collect(), from, and(self.condition.clone(), also))
+        let assigned = self.set().map_or(&[][..], |set| &set.values);
+        let returned = self.items.as_deref().filter(|_| self.joined_columns.is_some()).unwrap_or_default();
+        let items = [&stored.map(SelectItem::UnnamedExpr)[..], assigned, returned].concat();
+        select(items, from, and(self.condition.clone(), also))
     }
 
     /// The rows that an `UPDATE` or `DELETE` changes, among all or among some `keys`.
@@ -272,10 +359,12 @@ impl Write {
         let list = keys.map(|keys| {
             keys.iter().map(|key| Expr::value(Value::HexStringLiteral(hex::encode(key)))).collect()
         });
-        self.select(
+        let mut query = self.select(
             self.from.clone(),
             list.map(|list| Expr::InList { expr: Box::new(self.column(KEY_BYTES)), list, negated: false }),
-        )
+        );
+        query.with.clone_from(&self.with);
+        query
     }
 
     /// The rows that `ON CONFLICT DO UPDATE` changes.
@@ -324,8 +413,11 @@ impl Write {
         } else {
             run.describe(&self.matching(None), Purpose::Change(self.assigned())).await?;
         }
+        if let Some(columns) = &self.joined_columns {
+            return Ok(columns.clone());
+        }
         let Some(query) = self.returning(run, Vec::new()) else { return Ok(Vec::new()) };
-        Ok(run.describe(&query, Purpose::Change(&[])).await?.columns)
+        Ok(run.describe(&query, Purpose::Returning).await?.columns)
     }
 
     /// A wrong `DO UPDATE` is an error even if no row conflicts.

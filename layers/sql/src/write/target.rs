@@ -11,7 +11,7 @@ use ebla_schema::{Column, Datum, Misfit, Schema, Type};
 use std::sync::Arc;
 
 /// The columns with which a query tells a stored row.
-pub(super) const STORED: [&str; 4] = [KEY_BYTES, "_value", "_ts", "_expires"];
+pub(crate) const STORED: [&str; 4] = [KEY_BYTES, "_value", "_ts", "_expires"];
 
 /// What a statement does to one row.
 #[derive(Clone)]
@@ -19,6 +19,15 @@ pub(super) struct Edit {
     pub(super) change: Change,
     /// The deletion of its former key, if that changes.
     pub(super) leaves: Option<Change>,
+    /// The values of a `RETURNING` that reads joined tables.
+    pub(super) returned: Row,
+}
+
+impl Edit {
+    /// The key that the row had, or that an `INSERT` proposes.
+    pub(super) fn key(&self) -> &Bytes {
+        &self.leaves.as_ref().unwrap_or(&self.change).row.key
+    }
 }
 
 pub(super) struct Target(pub(super) Arc<Table>);
@@ -49,7 +58,7 @@ fn deletion(row: v1::Row) -> Change {
 }
 
 pub(super) fn deleted(mut row: Row) -> Edit {
-    Edit { change: deletion(take_stored(&mut row)), leaves: None }
+    Edit { change: deletion(take_stored(&mut row)), leaves: None, returned: row }
 }
 
 impl Target {
@@ -98,10 +107,11 @@ impl Target {
                 deletes: false,
             },
             leaves: None,
+            returned: Row::new(),
         })
     }
 
-    /// `row` has the [`STORED`] columns, and then the new values.
+    /// `row` has the [`STORED`] columns, the new values, and the returned ones.
     pub(super) fn updated(&self, columns: &[Column], mut row: Row) -> Result<Edit> {
         let old = deletion(take_stored(&mut row));
         if old.row.counter {
@@ -110,10 +120,11 @@ impl Target {
                 "UPDATE cannot change a counter: use `ebla add`, or exclude it with `counter IS NULL`",
             ));
         }
+        let returned = row.split_off(columns.len());
         let row = self.row(Some(&old.row), columns, row)?;
         let (expected, leaves) =
             if row.key == old.row.key { (old.expected, None) } else { (Expected::Unique, Some(old)) };
-        Ok(Edit { change: Change { expected, row, deletes: false }, leaves })
+        Ok(Edit { change: Change { expected, row, deletes: false }, leaves, returned })
     }
 
     fn row(&self, old: Option<&v1::Row>, columns: &[Column], values: Row) -> Result<v1::Row> {

@@ -1,0 +1,94 @@
+//! The query of an `UPDATE` or `DELETE`.
+//!
+//! Its select list has the stored row, then the assignments, and then any items of `RETURNING`. `SET (a, b) = row` is
+//! one item with two aliases.
+
+use super::scope::Allows;
+use super::{Binder, Item, Rows, nodes};
+use crate::error::{Result, bad_query, unsupported};
+use crate::syntax::{bare, parts};
+use crate::typed::Typed;
+use crate::write::STORED;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::{self, Select, SelectItem, SelectItemQualifiedWildcardKind};
+use ebla_schema::Column;
+
+impl Binder<'_> {
+    /// `WHERE` is bound first, so it decides the types of parameters.
+    pub(super) fn change(&mut self, select: &Select, columns: &[Column]) -> Result<Rows> {
+        let input = self.from(&select.from)?;
+        self.nested(input.scope, |binder| {
+            let condition = binder.clause(select.selection.as_ref(), Allows::Scalars)?;
+            let mut plan = nodes::filter(input.plan, condition)?;
+            let (mut list, mut values) = (select.projection.iter(), Vec::new());
+            while values.len() < STORED.len() + columns.len()
+                && let Some(item) = list.next()
+            {
+                values.extend(binder.values_of(item)?);
+            }
+            for (value, column) in values.iter_mut().skip(STORED.len()).zip(columns) {
+                *value = binder.assign(value.clone(), column)?;
+            }
+            if list.len() > 0 {
+                let assigned = values.iter_mut().skip(STORED.len()).zip(columns);
+                plan = nodes::extend(
+                    plan,
+                    assigned.map(|(value, column)| binder.replace(column, value)).collect(),
+                )?;
+            }
+            for item in list {
+                values.extend(binder.values_of(item)?);
+            }
+            Ok(Rows::new(
+                plan,
+                values.into_iter().map(|value| Item { name: "value".to_owned(), value }).collect(),
+            ))
+        })
+    }
+
+    fn values_of(&mut self, item: &SelectItem) -> Result<Vec<Typed>> {
+        let items = match item {
+            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => {
+                return Ok(vec![self.expr(expr)?]);
+            }
+            SelectItem::ExprWithAliases { expr, aliases } => return self.assigned_row(expr, aliases.len()),
+            SelectItem::Wildcard(_) => self.level().scope.items.clone(),
+            SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
+                self.items_of(&parts(name))?
+            }
+            SelectItem::QualifiedWildcard(..) => return Err(unsupported("this form of RETURNING")),
+        };
+        Ok(items.into_iter().map(|item| item.value).collect())
+    }
+
+    /// The values of `SET (a, b) = row`.
+    fn assigned_row(&mut self, row: &ast::Expr, width: usize) -> Result<Vec<Typed>> {
+        let values = match bare(row) {
+            ast::Expr::Subquery(query) => self.row_subquery(query)?,
+            _ => self.row_fields(row)?.ok_or_else(|| {
+                unsupported("an assignment to several columns from anything but a row or a subquery")
+            })?,
+        };
+        if values.len() != width {
+            return Err(bad_query(
+                "42601",
+                "the columns and the values of SET differ in number: give one value for each",
+            ));
+        }
+        Ok(values)
+    }
+
+    /// Makes the name of an assigned column refer to its new value. Returns the definition of that value.
+    fn replace(&mut self, column: &Column, value: &mut Typed) -> Expr {
+        let definition = self.define(&column.name, &mut value.expr);
+        // The target is the first table of `FROM`.
+        let scope = &mut self.level().scope;
+        if let Some(target) = scope.ranges.first_mut() {
+            let unqualified = scope.items.iter_mut().take(target.items.len());
+            for item in unqualified.chain(&mut target.items).filter(|item| item.name == column.name) {
+                item.value.expr = value.expr.clone();
+            }
+        }
+        definition
+    }
+}
