@@ -16,10 +16,12 @@ from .oracle import Failure, outcome
 
 SLOTS = 64
 JOIN = "SELECT count(*) FROM generate_series(1, 400000) a, generate_series(1, 400000) b WHERE a + b < 0"
-WIDE = "(SELECT string_agg('0123456789', '') AS pad FROM generate_series(1, 10000)) wide"
+WIDE = "(SELECT string_agg('0123456789', '') AS pad FROM generate_series(1, 5000)) wide"
 FOLDED = "SELECT repeat('a', 1000000) LIKE '%' || repeat('a_', 100000) || 'b%'"
 ENDLESS = {
     "join": JOIN,
+    "semi-join": """SELECT count(*) FROM generate_series(1, 100000) a
+        WHERE EXISTS (SELECT FROM generate_series(1, 100000) b WHERE a * 0 = b * 0)""",
     "folding": FOLDED,
     "recursion": "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r",
     "subplan": "SELECT sum((SELECT count(*) FROM generate_series(1, n))) FROM generate_series(1, 1000000) n",
@@ -45,8 +47,15 @@ def cpu_s(dev):
     return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
-def peak_mb(dev):
-    return int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{dev.process.pid}/status").read_text())[0]) >> 10
+@contextlib.contextmanager
+def bounded_memory(dev):
+    def peak_mb():
+        return int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{dev.process.pid}/status").read_text())[0]) >> 10
+
+    Path(f"/proc/{dev.process.pid}/clear_refs").write_text("5")
+    before = peak_mb()
+    yield
+    assert peak_mb() - before < 350
 
 
 def is_computing(dev):
@@ -110,16 +119,15 @@ def test_statements_beyond_the_limit_wait_and_a_probe_does_not(dev):
 @pytest.mark.parametrize(
     "sql",
     [
-        "SELECT count(repeat('x', 100000 + n)) FROM generate_series(1, 8000) n",
-        "SELECT count(CASE WHEN n > 0 THEN repeat('x', 100000) END) FROM generate_series(1, 8000) n",
+        "SELECT count(repeat('x', 50000 + n)) FROM generate_series(1, 8000) n",
+        "SELECT count(CASE WHEN n > 0 THEN repeat('x', 50000) END) FROM generate_series(1, 8000) n",
         f"SELECT count(*) FROM generate_series(1, 8000) n, {WIDE} WHERE n::text <> pad",
         f"SELECT count(pad) FROM generate_series(1, 8000) n JOIN {WIDE} ON n * 0 = length(pad) * 0",
     ],
 )
 def test_wide_rows_run_in_short_batches(dev, sql):
-    with dev.connect() as db:
+    with dev.connect() as db, bounded_memory(dev):
         assert outcome(db, sql).rows == [["8000"]]
-    assert peak_mb(dev) < 800
 
 
 @pytest.mark.parametrize(
@@ -127,22 +135,20 @@ def test_wide_rows_run_in_short_batches(dev, sql):
     [
         "SELECT " + ", ".join(f"repeat('x', {20_000_000 + n})" for n in range(50)),
         "SELECT repeat('x', 100000 + n), count(*) OVER () FROM generate_series(1, 10000) n",
-        "SELECT array_agg(repeat('x', 100000 + n)) FROM generate_series(1, 10000) n GROUP BY ()",
+        "SELECT array_agg(repeat('x', 100000 + n)) FROM generate_series(1, 10000) n",
     ],
     ids=["constants", "window", "aggregate"],
 )
 def test_a_statement_is_refused_beyond_its_memory(dev, sql):
-    with dev.connect() as db:
+    with dev.connect() as db, bounded_memory(dev):
         assert outcome(db, sql) in (Failure("53200"), Failure("54000"))
-    assert peak_mb(dev) < 800
 
 
 def test_a_leader_matches_patterns_within_a_budget(dev):
     answer = dev.ebla("sql", "SELECT id FROM notes WHERE body ~ 'e 7$'")
     assert (len(answer["rows"]), answer["stats"]["rows_sent"]) == (1, 1)
     doubled = "quote_literal(" * 40 + "body" + ")" * 40
-    with dev.connect(options="-c statement_timeout=300") as db:
+    with dev.connect(options="-c statement_timeout=300") as db, bounded_memory(dev):
         assert isinstance(outcome(db, f"SELECT id FROM notes WHERE {doubled} = ''"), Failure)
     threads = Path(f"/proc/{dev.process.pid}/task")
     wait(lambda: all(name.read_text() != "fragment\n" for name in threads.glob("*/comm")))
-    assert peak_mb(dev) < 800

@@ -38,13 +38,15 @@ pub struct Answer {
     reading: Option<Arc<Reading>>,
 }
 
+/// Some rows of a batch, and the memory of the whole batch.
+type Slice = (RecordBatch, Arc<Charge>);
+
 #[derive(Default)]
 enum Rest {
     #[default]
     None,
     Planned(SendableRecordBatchStream),
-    /// Slices of batches, each with the memory of its whole batch.
-    Running(mpsc::Receiver<(RecordBatch, Arc<Charge>)>),
+    Running(mpsc::Receiver<Slice>),
 }
 
 impl Answer {
@@ -115,21 +117,31 @@ impl Answer {
     /// When the statement fails while it runs.
     pub async fn next_row(&mut self) -> Result<Option<Row>, Error> {
         if self.ready.len() == 0
-            && let Rest::Running(batches) = &mut self.rest
+            && let Some((batch, charge)) = self.next_slice().await?
         {
-            if self.memory.take().is_some() && !batches.is_empty() {
-                tokio::task::yield_now().await;
-            }
-            if let Some((batch, charge)) = batches.recv().await {
-                let (columns, count) = (batch.columns(), batch.num_rows());
-                let is_large = sizes::of_rows(columns, 0..count) > 2 * INLINE_VALUE_BYTES;
-                self.ready = blocking_if(is_large, || rows(columns, count))?.into_iter();
-                self.memory = Some(charge);
-            } else if let Some(mut producer) = self.producer.take() {
-                producer.end().await?;
-            }
+            let (columns, count) = (batch.columns(), batch.num_rows());
+            let is_large = sizes::of_rows(columns, 0..count) > 2 * INLINE_VALUE_BYTES;
+            self.ready = blocking_if(is_large, || rows(columns, count))?.into_iter();
+            self.memory = Some(charge);
         }
         Ok(self.ready.next())
+    }
+
+    async fn next_slice(&mut self) -> Result<Option<Slice>> {
+        let Rest::Running(slices) = &mut self.rest else { return Ok(None) };
+        if self.memory.take().is_some() && !slices.is_empty() {
+            tokio::task::yield_now().await;
+        }
+        if let Some(producer) = &mut self.producer {
+            let ended = tokio::select! {
+                biased;
+                Some(slice) = slices.recv() => return Ok(Some(slice)),
+                ended = producer.end() => ended,
+            };
+            self.producer = None;
+            ended?;
+        }
+        Ok(slices.try_recv().ok())
     }
 
     /// The timestamp, the token of the next page and the statistics. They are complete after the last row.

@@ -57,7 +57,10 @@ pub const THREADS_MAX: usize = 8_192;
 pub(crate) const TURN: Duration = Duration::from_millis(10);
 
 /// The first turns of a statement, for which it never waits.
-pub(crate) const TURNS_FREE: u32 = 3;
+pub(crate) const TURNS_FREE: u64 = 4;
+
+/// Turns that a statement can take without a slot. Time alone would send `SELECT 1` to the queue of a busy machine.
+pub(crate) const TURNS_WITHOUT_SLOT: u64 = 20;
 
 /// Threads of long statements that compute at once. With only one, a core would idle when it blocks.
 pub(crate) const THREADS_PER_CORE: usize = 2;

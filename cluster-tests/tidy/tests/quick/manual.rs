@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 128] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 131] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -121,12 +121,14 @@ const LIMITS_IN_ERRORS: [(&str, &str); 128] = [
     ("EXPRESSIONS_MAX", "a statement with its views expanded"),
     ("FAMILIES_MAX", "families"),
     ("FAMILY_NAME_BYTES_MAX", "families"),
+    ("FEED_STEPS_MAX", "expressions of a materialized view or a migration"),
     ("FIELDS_MAX", "a schema"),
     ("FILE_BYTES_MAX", "a file in a bucket"),
     ("FILE_PARTS_MAX", "a file in a bucket"),
     ("FILTER_BYTES_MAX", "a filter"),
     ("FILTER_PARTS_MAX", "a filter"),
     ("FRAME_BYTES_MAX", "a request at the S3 port"),
+    ("FUNCTION_STEPS_MAX", "pairs of elements in `array_has_all` or `array_has_any`"),
     ("GRANTS_BYTES_MAX", "rights of an access token"),
     ("GRANTS_PER_TOKEN_MAX", "rights of an access token"),
     ("GROUPING_SETS_MAX", "a statement with its views expanded"),
@@ -178,6 +180,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 128] = [
     ("PRE_SPLIT_TABLETS_MAX", "tablets of a new table"),
     ("QUALIFIER_BYTES_MAX", "row key, qualifier and value of a cell"),
     ("QUERIES_MAX", "concurrent statements"),
+    ("QUEUED_MAX", "waiting statements"),
     ("RANGE_TOMBSTONES_PER_TABLET_MAX", "range deletes of more than 1,000 rows each"),
     ("READ_POINTS_MAX", "samples in an answer to Prometheus"),
     ("REGION_BYTES_MAX", "a request at the S3 port"),

@@ -5,11 +5,13 @@ use crate::builder::array;
 use crate::error::{self, failure};
 use crate::governor::{checkpoint, scratch, sizes};
 use crate::limits::{FUNCTION_STEPS, FUNCTION_STEPS_MAX};
-use datafusion::arrow::array::{Array, ArrayRef};
+use datafusion::arrow::array::{Array, ArrayRef, new_empty_array};
 use datafusion::arrow::compute::concat;
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result;
-use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature};
+use datafusion::logical_expr::{
+    ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+};
 use ebla_client::Reason;
 use ebla_schema::Datum;
 use std::ops::Range;
@@ -146,9 +148,13 @@ impl ScalarUDFImpl for Bounded {
         self.0.return_type(args)
     }
 
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        self.0.return_field_from_args(args)
+    }
+
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         if call.number_rows == 0 {
-            return Ok(datafusion::arrow::array::new_empty_array(call.return_type()).into());
+            return Ok(new_empty_array(call.return_type()).into());
         }
         let results = self.evaluate(&call)?;
         scratch::keep(&results)?;

@@ -1,13 +1,14 @@
-//! Checkpoints within DataFusion's long loops: those of the optimizer, and of joins that find no match.
+//! Checkpoints within DataFusion's long loops: those of the optimizer, and of joins that return few rows.
 
 use super::checkpoint;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
-use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
+use datafusion::common::{JoinType, Result};
 use datafusion::logical_expr::{ColumnarValue, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
@@ -26,21 +27,29 @@ pub(crate) fn in_rules(rules: Vec<Rule>) -> Vec<Rule> {
 
 /// Adds a checkpoint to the condition of a join. Any other operator stays as it is.
 pub(super) fn in_join(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let checked = |filter: &JoinFilter| {
-        let condition = Arc::new(Checked(Arc::clone(filter.expression())));
-        Some(JoinFilter::new(condition, filter.column_indices().to_vec(), Arc::clone(filter.schema())))
-    };
     if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>()
-        && let Some(filter) = join.filter()
+        && let filter @ Some(_) = checked(join.filter(), *join.join_type())
     {
-        return Ok(Arc::new(NestedLoopJoinExecBuilder::from(join).with_filter(checked(filter)).build()?));
+        return Ok(Arc::new(NestedLoopJoinExecBuilder::from(join).with_filter(filter).build()?));
     }
     if let Some(join) = plan.downcast_ref::<HashJoinExec>()
-        && let Some(filter) = join.filter()
+        && let filter @ Some(_) = checked(join.filter(), *join.join_type())
     {
-        return join.builder().with_filter(checked(filter)).build_exec();
+        return join.builder().with_filter(filter).build_exec();
     }
     Ok(plan)
+}
+
+/// None if the join returns each pair of rows that it visits. Its batches then pass enough checkpoints.
+fn checked(filter: Option<&JoinFilter>, kind: JoinType) -> Option<JoinFilter> {
+    let (condition, columns, schema) = match filter {
+        Some(filter) => {
+            (Arc::clone(filter.expression()), filter.column_indices().to_vec(), Arc::clone(filter.schema()))
+        }
+        None if kind == JoinType::Inner || kind.is_outer() => return None,
+        None => (lit(true), Vec::new(), Arc::new(Schema::empty())),
+    };
+    Some(JoinFilter::new(Arc::new(Checked(condition)), columns, schema))
 }
 
 impl OptimizerRule for Checked<Rule> {

@@ -46,6 +46,7 @@ pub(crate) enum Until {
 pub(crate) struct Activity {
     interrupt: Interrupt,
     until: Until,
+    /// The alerts that it has met. With a deadline, these are the turns in which it really got a core.
     steps: AtomicU64,
     memory: Arc<Account>,
     /// The large constants of its plan.
@@ -96,25 +97,24 @@ impl Activity {
         self.set_paused(false);
     }
 
+    /// Begins a turn, or a pause.
     fn set_paused(&self, pauses: bool) {
         let mut is_paused = lock(&self.is_paused);
-        if *is_paused != pauses {
-            *is_paused = pauses;
-            self.interrupt.set_alert(pauses);
+        self.interrupt.set_alert(true);
+        if std::mem::replace(&mut *is_paused, pauses) && !pauses {
             self.resumed.notify_all();
         }
     }
 
     fn attend(&self) {
-        match self.until {
-            Until::Steps(most) if self.steps.fetch_add(1, Relaxed) >= most => self.interrupt.raise(),
-            Until::Steps(_) => {}
-            Until::Deadline(_) => {
-                drop(
-                    self.resumed
-                        .wait_while(lock(&self.is_paused), |is_paused| *is_paused && !self.is_stopped()),
-                );
-            }
+        if let Until::Deadline(_) = self.until {
+            let _running =
+                self.resumed.wait_while(lock(&self.is_paused), |is_paused| *is_paused && !self.is_stopped());
+            self.interrupt.set_alert(false);
+        }
+        let steps = self.steps.fetch_add(1, Relaxed);
+        if matches!(self.until, Until::Steps(most) if steps >= most) {
+            self.interrupt.raise();
         }
     }
 }

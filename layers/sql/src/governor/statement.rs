@@ -5,7 +5,7 @@ use super::threads::offload;
 use super::{Activity, Until};
 use crate::engine::Engine;
 use crate::error::{Failure, Result, failure, panicked};
-use crate::limits::SLOT_GRACE;
+use crate::limits::{SLOT_GRACE, TURNS_WITHOUT_SLOT};
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use ebla_client::Reason;
 use futures::future::BoxFuture;
@@ -21,7 +21,7 @@ pub(crate) struct Terms {
     pub(crate) engine: Arc<Engine>,
     pub(crate) timeout: Duration,
     pub(crate) cancelled: OwnedNotified,
-    /// Whether it begins without a slot. It needs one after [`SLOT_GRACE`].
+    /// Whether it begins without a slot. It needs one after [`TURNS_WITHOUT_SLOT`].
     pub(crate) skips_queue: bool,
 }
 
@@ -118,7 +118,7 @@ async fn hold_slot<'a>(
         let has_slot = slot.is_some();
         _ = idle.wait_for(|is_idle| *is_idle == has_slot).await;
         let has_lasted = tokio::time::timeout(SLOT_GRACE, idle.changed()).await.is_err();
-        if has_lasted && slot.take().is_none() {
+        if has_lasted && slot.take().is_none() && activity.steps.load(Relaxed) >= TURNS_WITHOUT_SLOT {
             activity.is_queued.store(true, Relaxed);
             match slots.acquire().await {
                 Ok(acquired) => slot = Some(acquired),

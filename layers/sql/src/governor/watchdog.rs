@@ -23,14 +23,13 @@ static WATCHDOG: LazyLock<Option<Thread>> = LazyLock::new(|| {
 struct Watched {
     activity: Weak<Activity>,
     deadline: Instant,
-    turns: u32,
     /// Its recent turns. The lowest runs first.
     usage: f64,
 }
 
 pub(super) fn watch(activity: &Arc<Activity>, deadline: Instant) {
     if let Some(watchdog) = &*WATCHDOG {
-        lock(&ARRIVED).push(Watched { activity: Arc::downgrade(activity), deadline, turns: 0, usage: 0.0 });
+        lock(&ARRIVED).push(Watched { activity: Arc::downgrade(activity), deadline, usage: 0.0 });
         watchdog.unpark();
     }
 }
@@ -58,17 +57,13 @@ impl Watched {
             activity.stop();
             return false;
         }
-        let (threads, is_long) = (activity.threads.load(Relaxed), self.turns >= TURNS_FREE);
+        let (threads, is_long) = (activity.threads.load(Relaxed), activity.steps.load(Relaxed) >= TURNS_FREE);
         let pauses = activity.is_queued.load(Relaxed) || is_long && *free == 0;
         activity.set_paused(pauses);
         self.usage *= DECAY;
-        if threads > 0 && !pauses {
+        if is_long && threads > 0 && !pauses {
+            *free = free.saturating_sub(threads);
             self.usage += 1.0;
-            if is_long {
-                *free = free.saturating_sub(threads);
-            } else {
-                self.turns += 1;
-            }
         }
         true
     }
