@@ -55,3 +55,10 @@ def outcome(connection, sql, values=(), oids=None, *, ordered=None, binary=False
 
 def is_refusal(ours):
     return isinstance(ours, Failure) and ours.state in REFUSALS
+
+
+def allowed_difference(ours, theirs):
+    """The line of "Allowed differences" in docs/sql.md that explains two different outcomes, if one does."""
+    if theirs == Failure("42P18") and ours != Failure("XX000"):
+        return "untyped parameter"
+    return None

@@ -5,15 +5,16 @@ STATEMENTS=1000000 makes a long run, and SEED another one.
 
 import os
 import random
+import re
 from collections import Counter
 
 import pytest
 
-from harness import postgres
+from harness import ROOT, postgres
 
 from .edges import ZONES
 from .generator import ROWS, Generator, templates
-from .oracle import Answer, is_refusal, outcome
+from .oracle import Answer, allowed_difference, is_refusal, outcome
 
 BOOLEAN_OID = 16
 CALLS_PER_TABLE = 200
@@ -28,7 +29,10 @@ class Comparison:
         got = outcome(self.ours, sql, values)
         # What is too large for Ebla would keep PostgreSQL busy.
         expected = None if is_refusal(got) and got.state != "0A000" else outcome(self.theirs, sql, values)
-        verdict = "same" if got == expected else "refused" if is_refusal(got) else "wrong"
+        if got == expected:
+            verdict = "same"
+        else:
+            verdict = "refused" if is_refusal(got) else allowed_difference(got, expected) or "wrong"
         self.counts[verdict] += 1
         if verdict == "wrong":
             self.faults.append(f"{sql} {values or ''}\n  got {got}\n  expected {expected}")
@@ -65,3 +69,14 @@ def test_generated_calls(dev):
     if comparison.faults:
         pytest.fail("\n".join(comparison.faults[:50]), pytrace=False)
     assert comparison.counts["refused"] < 0.02 * comparison.counts.total()
+
+
+def test_the_examples_of_allowed_differences_differ(dev):
+    ours, theirs = dev.connect(), postgres()
+    listed = (ROOT / "docs/sql.md").read_text().partition("### Allowed differences")[2]
+    examples = re.findall(r"\| `(SELECT .*)` \|", listed)
+    assert examples
+    for sql in examples:
+        values = ["1"] * sql.count("$")
+        assert isinstance(got := outcome(ours, sql, values), Answer), sql
+        assert got != outcome(theirs, sql, values), sql

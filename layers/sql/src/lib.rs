@@ -1,7 +1,7 @@
-//! SQL on Ebla's tables. DataFusion plans and runs queries. This crate gives it tables and PostgreSQL's semantics.
+//! SQL on Ebla's tables. DataFusion optimizes and runs queries. This crate gives it tables and PostgreSQL's semantics.
 //!
 //! ```text
-//!   text ─ syntax/ ─▶ binder/ ────▶ pushdown.rs ─▶ read/ ══ fragments ══▶ leaders: fragment/
+//!   text ─ syntax/ ─▶ binder/ ─▶ optimizer/ ─▶ pushdown.rs ─▶ read/ ══ fragments ══▶ leaders: fragment/
 //!                         └─▶ write/ ══ one conditional batch ══▶ a leader
 //! ```
 //!
@@ -15,7 +15,9 @@
 //! | `session.rs`, `transaction.rs`, `settings/` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
 //! | `prepared.rs`, `parameters.rs`, `lookup.rs` | types before execution; parameters; a read by key as a get |
 //! | `answer.rs`, `error.rs` | the rows of a statement; its errors |
-//! | `syntax/`, `functions/` | parses statements; our functions |
+//! | `syntax/` | parses statements |
+//! | `typed/`, `functions/` | expressions with PostgreSQL's types; vectorized kernels and DataFusion's functions |
+//! | `aggregates/`, `sets/`, `extensions.rs` | aggregate and window functions; set-returning functions; plans our operators |
 //! | `run.rs`, `binder/` | the tables and timestamp of a statement; its logical plan |
 //! | `subqueries/`, `optimizer/` | subqueries as operators; the rules that rewrite a plan |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
