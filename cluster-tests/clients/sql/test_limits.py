@@ -144,6 +144,12 @@ def test_a_statement_is_refused_beyond_its_memory(dev, sql):
         assert outcome(db, sql) in (Failure("53200"), Failure("54000"))
 
 
+def test_a_long_chain_of_operators_is_planned_in_time(dev):
+    sql = f"SELECT 0{' + id - 1' * 150}, body{' || id' * 60} FROM notes WHERE id = 3"
+    with dev.connect() as db:
+        assert outcome(db, sql).rows == [["300", "note 3" + "3" * 60]]
+
+
 def test_a_leader_matches_patterns_within_a_budget(dev):
     answer = dev.ebla("sql", "SELECT id FROM notes WHERE body ~ 'e 7$'")
     assert (len(answer["rows"]), answer["stats"]["rows_sent"]) == (1, 1)

@@ -10,6 +10,7 @@ use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults, TaskContext};
+use datafusion::optimizer::Analyzer;
 use datafusion::prelude::SessionConfig;
 use ebla_feed::Feeds;
 use std::path::PathBuf;
@@ -99,7 +100,10 @@ impl Engine {
             } else {
                 1
             };
+            let mut analyzer = Analyzer::new();
+            analyzer.rules.insert(0, Arc::new(crate::functions::FlattenChains));
             SessionStateBuilder::new()
+                .with_analyzer_rules(analyzer.rules)
                 .with_config(config.with_target_partitions(partitions.max(1)))
                 .with_optimizer_rules(checkpoints::in_rules(crate::optimizer::logical_rules()))
                 .with_physical_optimizer_rules(crate::optimizer::physical_rules())

@@ -32,6 +32,9 @@ pub(crate) const GROUPING_SETS_MAX: usize = 4_096;
 /// Nested expressions whose operands the engine copies.
 pub(crate) const DOUBLINGS_MAX: usize = 8;
 
+/// Calls that are nested in their first argument. A longer chain becomes one call, which runs at the worker.
+pub(crate) const NESTED_CALLS: usize = 48;
+
 /// Columns of a result, as in PostgreSQL.
 pub(crate) const COLUMNS_MAX: usize = 1_664;
 

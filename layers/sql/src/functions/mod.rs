@@ -4,15 +4,20 @@
 //! |---|---|
 //! | `arithmetic.rs` | operators and sums that fail on overflow |
 //! | `json.rs` | `->` and `->>` on text, structs and maps |
+//! | `chains.rs` | a long chain of calls as one call |
 //! | `growing.rs` | bounds for functions whose output can be far larger than their input |
 
 mod arithmetic;
+mod chains;
 mod growing;
 mod json;
+
+pub(crate) use chains::FlattenChains;
 
 use crate::arrays::{data_type, kind_of, rows};
 use crate::builder::array;
 use crate::error::Result;
+use crate::governor::checkpoint;
 use crate::text::convert;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
@@ -130,6 +135,8 @@ impl ScalarUDFImpl for Function {
     }
 
     fn return_type(&self, args: &[DataType]) -> Result<DataType, DataFusionError> {
+        // Each pass of the planner asks for types.
+        checkpoint()?;
         Ok(match (self.returns)(&args.iter().map(argument_kind).collect::<Vec<_>>())? {
             Type::Decimal(digits @ 39.., scale) => DataType::Decimal256(digits, scale.cast_signed()),
             kind => data_type(&kind),

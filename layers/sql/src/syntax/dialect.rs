@@ -5,6 +5,7 @@
 
 use super::keywords::{is_among, is_bare_label, is_name};
 use super::operators::Level;
+use crate::governor::checkpoint;
 use datafusion::sql::sqlparser::ast::Expr;
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect};
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -106,6 +107,10 @@ impl Dialect for Grammar {
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Parsed> {
+        if checkpoint().is_err() {
+            // After any other error, the parser would try alternatives.
+            return Some(Err(ParserError::RecursionLimitExceeded));
+        }
         Some(Reader { parser, extent: self.next.take(), grammar: self }.expression())
     }
 

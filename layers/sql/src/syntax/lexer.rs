@@ -2,6 +2,7 @@
 
 use super::escapes;
 use crate::error::{Failure, Result, bad_query, unsupported};
+use crate::governor::checkpoint;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
 
@@ -14,6 +15,7 @@ const OTHER_OPERATOR_PARTS: &str = "~!@#%^&|`?";
 pub(super) fn tokenize(sql: &str) -> Result<Vec<TokenWithSpan>> {
     let (mut lexer, mut tokens, mut start) = (Lexer { rest: sql, signs: 0 }, Vec::new(), Location::new(1, 1));
     while let Some(first) = lexer.rest.chars().next() {
+        checkpoint()?;
         let before = lexer.rest;
         let token = lexer.blank().and_then(|is_blank| (!is_blank).then(|| lexer.token(first)).transpose());
         let token = token.map_err(|failure| failure.at(start.line, start.column))?;

@@ -208,6 +208,8 @@ impl ScalarUDFImpl for Routine {
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType, DataFusionError> {
+        // Each pass of the planner asks for types.
+        governor::checkpoint()?;
         Ok(data_type(&self.result))
     }
 
