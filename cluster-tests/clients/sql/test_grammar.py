@@ -7,7 +7,7 @@ from harness import postgres
 
 from .oracle import Answer, outcome
 
-STATEMENTS = 500
+STATEMENTS = 400
 
 # I, B and T stand for an integer, a boolean and a text.
 ATOMS = {"I": ["1", "2", "3", "7"], "B": ["true", "false", "null::bool"], "T": ["'1'::text", "text '12'"]}

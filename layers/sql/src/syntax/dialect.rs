@@ -27,7 +27,7 @@ pub(super) struct Extent {
 
 impl Extent {
     pub(super) const RESTRICTED: Self = Self { above: Level::Lowest, is_restricted: true };
-    pub(super) const OPERAND: Self = Self { above: Level::Cast, is_restricted: true };
+    pub(super) const OPERAND: Self = Self { above: Level::Cast, is_restricted: false };
 }
 
 #[derive(Debug, Default)]

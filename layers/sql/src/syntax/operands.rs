@@ -14,10 +14,7 @@ impl Reader<'_, '_> {
         let root = match self.peek(0) {
             Token::Word(_) => return self.word(),
             Token::LBracket => return self.skip(1).parser.parse_array_expr(false),
-            Token::Number(..)
-            | Token::SingleQuotedString(_)
-            | Token::EscapedStringLiteral(_)
-            | Token::NationalStringLiteral(_) => {
+            Token::Number(..) | Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_) => {
                 return self.constant().map(Expr::Value);
             }
             Token::Placeholder(_) => self.constant().map(Expr::Value),

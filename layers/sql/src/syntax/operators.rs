@@ -59,8 +59,10 @@ impl Reader<'_, '_> {
         while let Some(level) = self.next_level().filter(|level| *level > self.extent.above) {
             expr = self.infix(Box::new(expr), level)?;
         }
-        // The parser would take these for an alias, a subscript and a field.
-        if matches!(self.peek(0), Token::SingleQuotedString(_) | Token::LBracket | Token::Period) {
+        // The parser would take these for an alias, a subscript, a field and a collation.
+        if matches!(self.peek(0), Token::SingleQuotedString(_) | Token::LBracket | Token::Period)
+            || self.extent.is_restricted && is_among(self.peek(0), "collate")
+        {
             return self.expected("an operator");
         }
         Ok(expr)

@@ -1,13 +1,14 @@
 //! Clauses of PostgreSQL that sqlparser lacks. Some have a synonym that it knows, and the others are refused.
 //!
 //! A pattern lists tokens, with `|` between alternatives. `NAME` is a word that is not reserved, `STRING` is a
-//! string, and `EDGE` is the start or the end of the statement.
+//! string, and `EDGE` is the start or the end of the statement. In a refusal, `NAMES` is a list with commas.
 
 use super::keywords::{is_among, is_name, unquoted};
 use super::lexer::{malformed, tokenize};
 use crate::error::{Failure, Result, unsupported};
 use crate::limits::CHAIN_TOKENS_MAX;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 /// What precedes, the words to replace, what follows, and the synonym.
 const SYNONYMS: &[(&str, &str, &str, &str)] = &[
@@ -18,7 +19,7 @@ const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("explain|(|,", "analyse", "", "ANALYZE"),
     ("EDGE|(|)|as|explain|union|intersect|except|all|distinct", "table", "NAME|only", "SELECT * FROM"),
     ("insert into NAME", "table", "NAME|only", "SELECT * FROM"),
-    ("from|join|update|using|table|(|,", "only", "NAME", ""),
+    ("from|join|update|using|table|on|(|,", "only", "NAME", ""),
     (
         "EDGE|(|union|intersect|except|all",
         "select",
@@ -35,6 +36,8 @@ const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("", "for read only", "EDGE|)", ""),
     ("", "national", "character|char", ""),
     ("", "nchar", "varying", "CHAR"),
+    ("with (", "security_barrier", ")", "security_barrier = TRUE"),
+    ("with (", "security_invoker", ")", "security_invoker = TRUE"),
     ("with (", "reveal_equal", ")", "reveal_equal = TRUE"),
 ];
 
@@ -56,7 +59,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("EDGE create or replace aggregate|function|procedure|recursive|rule|trigger", "this statement"),
     ("EDGE alter index|materialized|view", "this statement"),
     ("EDGE alter table NAME attach|cluster|detach|inherit|no|not|of|reset|set", "this form of ALTER TABLE"),
-    ("NAME set compression|statistics|storage", "this form of ALTER TABLE"),
+    ("NAME set compression|schema|statistics|storage", "this form of ALTER TABLE"),
     ("EDGE set constraints", "SET CONSTRAINTS"),
     ("EDGE prepare|commit|rollback transaction|prepared STRING", "two-phase commit"),
     ("EDGE drop index concurrently", "DROP INDEX CONCURRENTLY"),
@@ -66,7 +69,9 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("overriding system|user value", "OVERRIDING"),
     ("where current of", "WHERE CURRENT OF"),
     ("set NAME [", "an assignment to an element"),
-    ("on conflict ( NAME ) where", "a condition in a conflict target"),
+    ("into NAME ( NAMES [", "an assignment to an element"),
+    ("on conflict ( NAMES (|NAME|collate", "an expression in a conflict target"),
+    ("on conflict ( NAMES ) where", "a condition in a conflict target"),
     ("row|preceding|following exclude current|group|ties", "EXCLUDE in a window frame"),
     (") search depth|breadth first", "SEARCH"),
     (") cycle NAME set|,", "CYCLE"),
@@ -74,7 +79,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("join NAME NAME cross|natural", "this nested join without parentheses"),
     ("rows from (", "ROWS FROM"),
     (") as ( NAME NAME", "a column definition list without an alias"),
-    ("using ( NAME ) as", "an alias for USING"),
+    ("using ( NAMES ) as", "an alias for USING"),
     (") row|rows with ties", "WITH TIES after an expression"),
     ("(|, variadic", "VARIADIC"),
     ("collation for (", "COLLATION FOR"),
@@ -85,7 +90,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
 fn fits(token: Option<&TokenWithSpan>, alternatives: &str) -> bool {
     alternatives.split('|').any(|wanted| match (wanted, token.map(|token| &token.token)) {
         ("EDGE", token) => token.is_none(),
-        ("NAME", Some(token)) => is_name(token),
+        ("NAME" | "NAMES", Some(token)) => is_name(token),
         ("STRING", token) => matches!(token, Some(Token::SingleQuotedString(_))),
         ("(", Some(Token::LParen))
         | (")", Some(Token::RParen))
@@ -96,7 +101,13 @@ fn fits(token: Option<&TokenWithSpan>, alternatives: &str) -> bool {
 }
 
 fn starts_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
-    pattern.split_terminator(' ').enumerate().all(|(place, wanted)| fits(tokens.get(place), wanted))
+    let mut tokens = tokens.iter();
+    pattern.split_terminator(' ').all(|wanted| {
+        while wanted == "NAMES" && starts_with(tokens.as_slice(), "NAME ,") {
+            tokens.nth(1);
+        }
+        fits(tokens.next(), wanted)
+    })
 }
 
 fn ends_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
@@ -130,6 +141,18 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
             // At the start of a frame's offset, sqlparser takes a plain string for an interval.
             Token::SingleQuotedString(text) if follows("rows|range|groups|between|and") => {
                 result.push(placed(Token::EscapedStringLiteral(text.clone())));
+            }
+            Token::NationalStringLiteral(text) => {
+                result.extend(
+                    [Token::make_keyword("CHAR"), Token::SingleQuotedString(text.clone())].map(placed),
+                );
+            }
+            // sqlparser takes none of its keywords for the name of a window.
+            Token::Word(word)
+                if ends_with(passed, "over (")
+                    && !is_among(&first.token, "partition|order|rows|range|groups") =>
+            {
+                result.push(placed(Token::Word(Word { keyword: Keyword::NoKeyword, ..word.clone() })));
             }
             // A transaction that only reads never has a conflict, so this mode changes nothing.
             word if has_modes && is_among(word, "deferrable") => {
