@@ -87,6 +87,9 @@ pub(crate) const SKIPPED_MAX: u64 = 100_000;
 /// How often a worker reads the parts of all feeds.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// How often a worker asks whether an upgrade has been finalized. The masters compute a whole status for it.
+pub(crate) const VERSION_EVERY: Duration = Duration::from_secs(2);
+
 /// The least time from one step to the next, however many readers wait.
 pub(crate) const STEP_EVERY_MIN: Duration = Duration::from_millis(50);
 

@@ -14,6 +14,7 @@ use ebla_keys::{Key, KeySource, Wrapped};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Instant;
 use tokio::sync::{Notify, OnceCell};
 
 /// The feeds of a worker. It reads and writes with the worker's own rights.
@@ -49,6 +50,7 @@ pub(super) struct Catalog {
     pub workers: Vec<v1::Worker>,
     /// Whether the cluster has the newest version. It is not asked while there is no feed.
     pub is_finalized: bool,
+    pub version_asked: Option<Instant>,
 }
 
 /// A part that has a task here.

@@ -5,7 +5,7 @@ use super::feeds::{Catalog, Feeds};
 use crate::cluster::{self, Cluster as _};
 use crate::control::is_outdated;
 use crate::definition::{Feed, Kind};
-use crate::limits::{LOOK_EVERY, RETENTION_MS};
+use crate::limits::{LOOK_EVERY, RETENTION_MS, VERSION_EVERY};
 use crate::pure::{Chore, Part, PartId, chores, parts_wanted, sink_spec};
 use crate::{Result, lock};
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use ebla_proto::definition::{definitions, to_wire};
 use futures::TryStreamExt as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Instant;
 
 impl Feeds {
     pub(super) async fn keep_up(&self) {
@@ -54,11 +55,13 @@ impl Feeds {
             (Arc::clone(&known.tables), Arc::clone(&known.feeds))
         };
         let workers = if feeds.is_empty() { Vec::new() } else { client.workers().await? };
-        let is_finalized = known.is_finalized
-            || (!feeds.is_empty()
-                && (must || version != known.version)
-                && client.admin().status().await?.cluster_version >= ClusterVersion::NEWEST.0);
-        let catalog = Arc::new(Catalog { version, tables, feeds, workers, is_finalized });
+        let (mut is_finalized, mut version_asked) = (known.is_finalized, known.version_asked);
+        if !is_finalized && !feeds.is_empty() && version_asked.is_none_or(|at| at.elapsed() >= VERSION_EVERY)
+        {
+            is_finalized = client.admin().status().await?.cluster_version >= ClusterVersion::NEWEST.0;
+            version_asked = Some(Instant::now());
+        }
+        let catalog = Arc::new(Catalog { version, tables, feeds, workers, is_finalized, version_asked });
         *lock(&self.catalog) = Arc::clone(&catalog);
         Ok(catalog)
     }
