@@ -2,11 +2,11 @@
 //! dropped with that table, and only tokens that may know the table see it.
 
 use crate::error::{Result, bad_query};
-use datafusion::sql::sqlparser::ast::{Query, Statement};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, Statement};
 use ebla_client::{Client, v1};
 use ebla_schema::Column;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 /// The kind of its definition.
 const VIEW: &str = "view";
@@ -75,6 +75,37 @@ impl View {
         }
     }
 
+    /// Lets release 0.3.0 find the sources of a new view. It has other default names, and marks those that repeat.
+    pub(crate) fn name_items(&mut self) -> Result<()> {
+        let mut query = self.query()?;
+        let Some(items) = first_items(&mut query.body) else { return Ok(()) };
+        let is_wildcard =
+            |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
+        let wildcards = items.iter().position(is_wildcard).zip(items.iter().rposition(is_wildcard));
+        let (added, mut taken) = (self.sources.len().saturating_sub(items.len()), HashSet::new());
+        for (place, item) in items.iter_mut().enumerate() {
+            let index = match wildcards {
+                Some((_, last)) if place > last => place + added,
+                Some((first, _)) if place >= first => continue,
+                _ => place,
+            };
+            let Some(source) = self.sources.get_mut(index) else { break };
+            if let SelectItem::UnnamedExpr(expr) = item
+                && (wildcards.is_some() || !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)))
+            {
+                *item = SelectItem::ExprWithAlias {
+                    expr: expr.clone(),
+                    alias: Ident::with_quote('"', source.clone()),
+                };
+            }
+            if !taken.insert(source.clone()) {
+                *source = format!("{source}{MARK}{place}");
+            }
+        }
+        self.sql = query.to_string();
+        Ok(())
+    }
+
     pub(crate) async fn store(&self, client: &Client) -> Result<()> {
         self.define(client, false).await
     }
@@ -93,5 +124,15 @@ impl View {
         });
         client.admin().define(v1::DefineRequest { table: self.table.clone(), definition, remove }).await?;
         Ok(())
+    }
+}
+
+/// The select list that names the columns of a query.
+fn first_items(body: &mut SetExpr) -> Option<&mut Vec<SelectItem>> {
+    match body {
+        SetExpr::Select(select) => Some(&mut select.projection),
+        SetExpr::Query(query) => first_items(&mut query.body),
+        SetExpr::SetOperation { left, .. } => first_items(left),
+        _ => None,
     }
 }

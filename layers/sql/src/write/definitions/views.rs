@@ -1,7 +1,9 @@
 //! `CREATE VIEW`, and the columns that a view reads.
 
-use super::{check_distinct, exists, invalid};
+use super::{check_distinct, exists, invalid, is_finalized};
 use crate::binder::Purpose;
+use crate::derived::materialized::Materialized;
+use crate::derived::settings;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::run::{Relation, Run};
 use crate::syntax::{folded, quote, table_name};
@@ -64,7 +66,10 @@ fn inputs(run: &Run) -> Inputs {
     let input = |relation: &Relation| match relation {
         Relation::Table(table) => Some((table.name.clone(), table.visible().map(name_of).collect())),
         Relation::View(view) => Some((view.name.clone(), view.columns.iter().map(name_of).collect())),
-        Relation::Materialized(_) => None,
+        Relation::Materialized(feed) => {
+            let view: Materialized = settings(&feed.spec.settings).ok()?;
+            Some((feed.name(), view.columns.iter().map(name_of).collect()))
+        }
     };
     run.relations.values().flatten().filter_map(input).collect()
 }
@@ -100,6 +105,9 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     view.columns = run.describe(&create.query, Purpose::Result).await?.columns;
     view.sources = view.columns.iter().map(|column| column.name.clone()).collect();
     view.inputs = inputs(run);
+    if !is_finalized(run).await? {
+        view.name_items()?;
+    }
     rename_columns(&mut view.columns, &create.columns)?;
     if let Some(old) = &old {
         check_replacement(run, old, &view.columns).await?;
