@@ -5,6 +5,7 @@ use crate::limits::PARAMETERS_MAX;
 use crate::syntax::walk::visit_expressions;
 use crate::text::{array, output, unquoted};
 use datafusion::sql::sqlparser::ast::{Expr, Statement, Value};
+use ebla_pgtypes::containers::{dimension_count, with_dimensions};
 use ebla_schema::{Datum, Type};
 use serde_json::value::RawValue;
 use std::ops::ControlFlow;
@@ -47,6 +48,23 @@ pub(crate) fn count(statement: &Statement) -> Result<usize> {
         ControlFlow::Continue(())
     });
     malformed.break_value().map_or(Ok(count), |message| Err(bad_query("42P02", message)))
+}
+
+/// The type for a value in JSON that is too wide or too deep for the type which the statement implies.
+pub(crate) fn widened(implied: &Type, text: &str) -> Option<Type> {
+    match implied {
+        Type::Smallint | Type::Integer if Datum::parse(text, implied).is_none() => {
+            Datum::parse(text, &Type::Bigint).map(|_| Type::Bigint)
+        }
+        Type::Array(element)
+            if !element.is_json() && !element.is_string() && dimension_count(implied) == 1 =>
+        {
+            let json: serde_json::Value = serde_json::from_str(text).ok()?;
+            let depth = std::iter::successors(json.as_array(), |items| items.first()?.as_array()).count();
+            (depth > 1).then(|| with_dimensions((**element).clone(), depth))
+        }
+        _ => None,
+    }
 }
 
 /// Converts values from the form that JSON results have to PostgreSQL's. They differ for `bytea` and arrays.

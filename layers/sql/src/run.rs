@@ -91,21 +91,12 @@ impl Run {
     }
 
     /// Plans the stored query of a feed. Its table may have been restored under another name.
-    pub(crate) fn plan_on(
-        &self,
-        table: &Arc<Table>,
-        query: Query,
-        context: &Arc<ebla_pgtypes::Context>,
-    ) -> Result<Planned> {
+    pub(crate) fn plan_on(&self, table: &Arc<Table>, query: Query, purpose: Purpose<'_>) -> Result<Planned> {
         let relations = references(&query)?
             .iter()
             .map(|name| (name.table().to_owned(), Ok(Relation::Table(Arc::clone(table)))))
             .collect();
-        bind(
-            &Self { relations, ..Self::of(&self.engine, Arc::clone(&self.reading)) },
-            &query,
-            Purpose::Stored(context),
-        )
+        bind(&Self { relations, ..Self::of(&self.engine, Arc::clone(&self.reading)) }, &query, purpose)
     }
 
     /// The feed of this name, also if the caller may not know its table.

@@ -8,13 +8,13 @@ use crate::governor::scratch;
 use crate::governor::statement::{Terms, is_probe};
 use crate::limits::RETRY_PAUSE_MAX;
 use crate::pages::Page;
-use crate::parameters::{Parameters, from_json_forms};
+use crate::parameters::{Parameters, from_json_forms, widened};
 use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::Reading;
 use crate::run::Run;
 use crate::settings::{
-    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, PARTIAL, READ_ONLY, Settings, TIMEOUT,
-    search_path,
+    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, READ_ONLY, Settings,
+    TIMEOUT, search_path,
 };
 use crate::syntax::{Statement, parse};
 use crate::transaction::{State, Status};
@@ -80,6 +80,7 @@ impl Session {
         let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
         for (name, value) in [
             (AT, at),
+            (LENIENT, 1),
             (TIMEOUT, request.timeout_ms.min(i32::MAX as u64)),
             (PARTIAL, request.partial.into()),
             (FRESH, request.fresh.into()),
@@ -94,7 +95,13 @@ impl Session {
         let prepared = if values.is_empty() {
             Prepared::direct(statement)?
         } else {
-            Prepared { lookup: None, columns: Arc::default(), ..self.prepare(statement, Vec::new()).await? }
+            let mut prepared = self.prepare(statement, Vec::new()).await?;
+            for (kind, value) in prepared.parameters.iter_mut().zip(&values) {
+                if let Some(wider) = value.as_ref().and_then(|text| widened(kind, text)) {
+                    *kind = wider;
+                }
+            }
+            Prepared { lookup: None, columns: Arc::default(), ..prepared }
         };
         from_json_forms(&prepared.parameters, &mut values)?;
         self.execute(&prepared, &values).await

@@ -54,7 +54,8 @@ impl Binder<'_> {
             return self.number(&digits);
         }
         if let Some(name) = function_of(expr) {
-            let call = self.typer.call(name, self.special_arguments(expr)?)?;
+            let values = self.special_arguments(expr)?;
+            let call = self.scalar_call(name, values, &[])?;
             return Ok(Typed {
                 expr: not_if(matches!(expr, Syntax::IsNormalized { negated: true, .. }), call.expr),
                 ..call

@@ -10,8 +10,8 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{self, Expr, ReturnFieldArgs, ScalarUDF, cast, lit};
 use ebla_pgtypes::types::{base, category};
-use ebla_pgtypes::{Coercion, Volatility, overloads};
-use ebla_schema::Type;
+use ebla_pgtypes::{Coercion, Volatility, common_type, overloads};
+use ebla_schema::{Column, Type};
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
 
@@ -21,6 +21,20 @@ static IN_POSTGRES: LazyLock<HashSet<&str>> =
 
 fn types_of(values: &[Typed]) -> Vec<Type> {
     values.iter().map(|value| value.kind.clone()).collect()
+}
+
+/// As [`kind_of`], but a map stays one.
+fn result_type(result: &DataType) -> Type {
+    match result {
+        DataType::Map(entries, _) if let Type::Struct(pair) = result_type(entries.data_type()) => {
+            Type::Map(Box::new(pair[0].kind.clone()), Box::new(pair[1].kind.clone()))
+        }
+        DataType::List(item) => Type::Array(Box::new(result_type(item.data_type()))),
+        DataType::Struct(fields) => Type::Struct(Box::new(
+            fields.iter().map(|field| Column::new(field.name(), result_type(field.data_type()))).collect(),
+        )),
+        other => kind_of(other),
+    }
 }
 
 fn cast_if_needed(expr: Expr, from: &DataType, to: &DataType) -> Expr {
@@ -77,12 +91,7 @@ impl Binder<'_> {
             logical_expr::Volatility::Volatile => Volatility::Volatile,
         };
         self.typer.volatility.update(|highest| highest.max(volatility));
-        let kind = match result.data_type() {
-            DataType::Map(entries, _) if let Type::Struct(pair) = kind_of(entries.data_type()) => {
-                Type::Map(Box::new(pair[0].kind.clone()), Box::new(pair[1].kind.clone()))
-            }
-            other => kind_of(other),
-        };
+        let kind = result_type(result.data_type());
         Ok(Typed::new(cast_if_needed(function.call(arguments), result.data_type(), &data_type(&kind)), kind))
     }
 
@@ -130,12 +139,27 @@ impl Binder<'_> {
 
     /// Release 0.3.0 compared text with any type, and had more operators for `double` and `bigint`.
     pub(super) fn stored_operator(&self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
-        let operands = vec![left, right];
+        let mut operands = vec![left, right];
+        // Its integer literals were `bigint`, so its views may rely on products beyond 32 bits.
+        if self.is_inherited
+            && symbol == "*"
+            && operands.iter().all(|value| value.kind == Type::Integer)
+            && let Some(factor) = operands.iter_mut().find(|value| value.expr.as_literal().is_some())
+        {
+            *factor = self.typer.cast(factor.clone(), &Type::Bigint, Coercion::Implicit)?;
+        }
         self.typer.call(symbol, operands.clone()).or_else(|failure| {
             let types = match (symbol, &types_of(&operands)[..]) {
                 ("%", _) => [Type::Numeric, Type::Numeric],
                 ("||" | "~~" | "!~~" | "~~*" | "!~~*", _) => [Type::Text, Type::Text],
-                (_, [Type::Text, other] | [other, Type::Text]) => [other.clone(), other.clone()],
+                (_, [Type::Text | Type::Varchar, other] | [other, Type::Text | Type::Varchar]) => {
+                    [other.clone(), other.clone()]
+                }
+                (_, arrays @ [Type::Array(_), Type::Array(_)])
+                    if let Ok(common) = common_type(arrays, symbol) =>
+                {
+                    [common.clone(), common]
+                }
                 (_, [left, Type::Bigint]) => [left.clone(), Type::Integer],
                 _ => return Err(failure),
             };

@@ -227,8 +227,9 @@ impl Binder<'_> {
             (std::mem::take(&mut self.levels), std::mem::take(&mut self.common_tables), self.is_stored);
         self.is_stored = true;
         let inputs = std::mem::replace(&mut self.inputs, view.inputs.clone());
+        let was_inherited = std::mem::replace(&mut self.is_inherited, view.inputs.is_empty());
         let rows = self.query(&query);
-        self.inputs = inputs;
+        (self.inputs, self.is_inherited) = (inputs, was_inherited);
         (self.levels, self.common_tables, self.is_stored) = outer;
         let rows = rows?;
         let names: Vec<_> = rows.items.iter().map(|item| item.name.as_str()).collect();

@@ -142,6 +142,9 @@ impl Binder<'_> {
             (Type::Array(element), dimensions @ 2..) => with_dimensions((**element).clone(), dimensions),
             _ => kind,
         };
+        if self.is_stored && (&value.kind, &kind) == (&Type::Bigint, &Type::Boolean) {
+            return self.typer.call("<>", vec![value, nodes::integer(0)]);
+        }
         self.convert(value, &kind, modifier, Coercion::Explicit).map(Typed::with_declared_digits)
     }
 
@@ -172,6 +175,9 @@ impl Binder<'_> {
     pub(super) fn assign(&self, value: Typed, column: &Column) -> Result<Typed> {
         let assigned = if is_nested(&column.kind) {
             self.as_stored(value, &column.kind)
+        } else if self.is_stored && value.kind.is_string() {
+            self.as_stored(value, &column.kind)
+                .and_then(|value| self.typer.modify(value, column.modifier, false))
         } else {
             self.convert(value, &column.kind, column.modifier, Coercion::Assignment)
         };

@@ -46,6 +46,7 @@ use crate::arrays::Row;
 use crate::error::{Result, bad_query, refuse_if, too_complex};
 use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
 use crate::run::Run;
+use crate::settings::LENIENT;
 use crate::syntax::{growth, references};
 use crate::typed::{Typed, Typer};
 use crate::view::Inputs;
@@ -75,6 +76,8 @@ pub(crate) enum Purpose<'a> {
     Result,
     /// The query of a feed, which an earlier release may have accepted. It has a context of its own.
     Stored(&'a Arc<Context>),
+    /// The same for a view that release 0.3.0 created.
+    Inherited(&'a Arc<Context>),
     /// They fill the first of these columns.
     Insert(&'a [Column]),
     /// Each stands for one changed row, and has new values for these columns.
@@ -86,7 +89,21 @@ pub(crate) enum Purpose<'a> {
 /// Binds a query whose tables `run` has found.
 pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
     growth::check(query)?;
-    let context = if let Purpose::Stored(context) = purpose { Arc::clone(context) } else { run.context() };
+    let is_stored = matches!(purpose, Purpose::Stored(_) | Purpose::Inherited(_));
+    match bind_as(run, query, purpose, is_stored) {
+        Err(failure) if !is_stored && run.reading.settings.is_on(LENIENT) => {
+            bind_as(run, query, purpose, true).or(Err(failure))
+        }
+        planned => planned,
+    }
+}
+
+fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> Result<Planned> {
+    let context = if let Purpose::Stored(context) | Purpose::Inherited(context) = purpose {
+        Arc::clone(context)
+    } else {
+        run.context()
+    };
     let typer = Typer::new(context, run.parameters.types.clone());
     let mut binder = Binder {
         run,
@@ -95,7 +112,8 @@ pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Pla
         common_tables: Vec::new(),
         mentioned: references::identifiers(query),
         qualifiers: HashSet::new(),
-        is_stored: matches!(purpose, Purpose::Stored(_)),
+        is_stored,
+        is_inherited: matches!(purpose, Purpose::Inherited(_)),
         inputs: Inputs::new(),
         counts: Counts::default(),
     };
@@ -215,7 +233,10 @@ struct Binder<'a> {
     /// Those that scans have taken.
     qualifiers: HashSet<String>,
     /// Whether the text is a view's or a feed's. It may then use what release 0.3.0 accepted and PostgreSQL does not.
+    /// [`LENIENT`] grants the same to any statement.
     is_stored: bool,
+    /// Whether that release created the view.
+    is_inherited: bool,
     /// Those of the view whose query is being bound.
     inputs: Inputs,
     counts: Counts,

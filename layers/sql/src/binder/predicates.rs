@@ -190,6 +190,13 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let kind = ebla_pgtypes::objects::vectors::as_array(&array.kind);
         let array = self.typer.cast(array, &kind, Coercion::Implicit)?;
+        // Release 0.3.0 stored `uuid[]` as `text[]`.
+        let value = match (&value.kind, array.kind.element()) {
+            (Type::Uuid, Type::Text) if array.expr.as_literal().is_none() => {
+                self.typer.cast(value, &Type::Text, Coercion::Explicit)?
+            }
+            _ => value,
+        };
         let sample = match &array.kind {
             Type::Array(element) => Typed::constant(Datum::Null, element_type(element).clone())?,
             Type::Unknown => nodes::null(),

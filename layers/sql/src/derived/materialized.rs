@@ -10,7 +10,7 @@ use super::evaluator::Evaluator;
 use super::portable::is_portable;
 use super::totals::{Total, contribution};
 use crate::arrays::kind_of;
-use crate::binder::Planned;
+use crate::binder::{Planned, Purpose};
 use crate::error::{Result, refuse_if, unsupported};
 use crate::fragment::layout::HIDDEN;
 use crate::fragment::may_read_style;
@@ -149,7 +149,9 @@ impl Materialized {
 
     fn parts_on(&self, run: &Run, table: &Arc<Table>, context: &Arc<Context>) -> Result<Parts> {
         let query = self.as_view().query()?;
-        let Planned { plan, columns, .. } = run.plan_on(table, *query.clone(), context)?;
+        let purpose =
+            if self.sources.is_some() { Purpose::Stored(context) } else { Purpose::Inherited(context) };
+        let Planned { plan, columns, .. } = run.plan_on(table, *query.clone(), purpose)?;
         let (mut lowest, mut leaves) = (None, 0);
         plan.apply_with_subqueries(|node| {
             leaves += usize::from(node.inputs().is_empty());

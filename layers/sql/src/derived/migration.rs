@@ -9,6 +9,7 @@ use super::conversion::{Computed, Conversion};
 use super::evaluator::Evaluator;
 use super::left_out::left_out;
 use super::rekey::Rekey;
+use crate::binder::Purpose;
 use crate::engine::Engine;
 use crate::error::{Result, bad_query, panicked, unsupported};
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
@@ -374,7 +375,7 @@ impl Migration {
                 ..View::default()
             }
             .query()?;
-            let planned = run.plan_on(source, *query, &run.context())?;
+            let planned = run.plan_on(source, *query, Purpose::Stored(&run.context()))?;
             planned.check_immutable()?;
             let (LogicalPlan::Projection(projection), [LogicalPlan::TableScan(_)]) =
                 (&planned.plan, &planned.plan.inputs()[..])

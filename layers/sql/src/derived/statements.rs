@@ -74,8 +74,12 @@ async fn free_name(run: &mut Run, stem: &str) -> Result<String> {
 pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
     refuse_if(create.or_replace || create.temporary, "OR REPLACE or TEMPORARY for a materialized view")?;
     let planned = run.describe(&create.query, Purpose::Result).await?;
-    let mut view =
-        Materialized { sql: create.query.to_string(), columns: planned.columns, sources: None, stamp: None };
+    let mut view = Materialized {
+        sql: create.query.to_string(),
+        columns: planned.columns,
+        sources: Some(Vec::new()),
+        stamp: None,
+    };
     refuse_if(
         view.as_view().query().ok().as_ref() != Some(&create.query),
         "a view whose text does not read back the same",

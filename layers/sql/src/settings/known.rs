@@ -2,7 +2,7 @@
 
 use super::{
     AT, BOUNDED, BYTEA_OUTPUT, DEFERRABLE, FLOAT_DIGITS, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT,
-    INDEX_SCAN, ISOLATION, PARTIAL, PUSHDOWN, READ_ONLY, SEARCH_PATH, TIMEOUT, numbers, search_path,
+    INDEX_SCAN, ISOLATION, LENIENT, PARTIAL, PUSHDOWN, READ_ONLY, SEARCH_PATH, TIMEOUT, numbers, search_path,
 };
 use crate::limits::TIMEOUT_DEFAULT;
 use ebla_pgtypes::strings::parse_boolean;
@@ -37,6 +37,7 @@ pub(super) const KNOWN: &[Setting] = &[
     (AT, "now", Kind::Timestamp),
     (BOUNDED, "off", Kind::Switch),
     (FRESH, "off", Kind::Switch),
+    (LENIENT, "off", Kind::Switch),
     (PARTIAL, "off", Kind::Switch),
     (PUSHDOWN, "on", Kind::Switch),
     (INDEX_SCAN, "on", Kind::Switch),

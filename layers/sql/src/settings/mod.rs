@@ -27,6 +27,8 @@ pub(crate) const PARTIAL: &str = "ebla.partial";
 pub(crate) const PUSHDOWN: &str = "ebla.pushdown";
 pub(crate) const FRESH: &str = "ebla.fresh";
 pub(crate) const BOUNDED: &str = "ebla.bounded";
+/// Accepts the casts and overloads of release 0.3.0 in a statement that PostgreSQL rejects.
+pub(crate) const LENIENT: &str = "ebla.lenient";
 pub(crate) const INDEX_SCAN: &str = "enable_indexscan";
 pub(crate) const AT: &str = "ebla.at";
 pub(crate) const TIMEOUT: &str = "statement_timeout";
