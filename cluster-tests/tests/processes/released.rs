@@ -18,10 +18,12 @@ mod set;
 use anyhow::{Context as _, Result, ensure};
 use contents::{compare_answers, compare_crdt, compare_rows, compare_tokens, consume};
 use ebla_cluster_tests::cli::{Cli, exit};
+use ebla_cluster_tests::cluster::eventually;
 use set::{Opened, Release, releases, text};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 /// Commands, each with the cluster version that it needs.
 const FEATURES: [(u64, &[&str]); 3] = [
@@ -178,6 +180,37 @@ fn a_cluster_of_every_release_restores_its_backup_before_finalize() -> Result<()
         finalize(cli)?;
         compare(release, &cluster, "backup").context("after finalize")
     })
+}
+
+#[test]
+fn sql_keeps_the_formats_of_the_third_release_until_finalize() -> Result<()> {
+    const PATIENCE: Duration = Duration::from_secs(30);
+    const THIRDS: &str = "SELECT sum(id / 3) AS n FROM sales";
+    const ENDLESS: [&str; 2] = ["sql", "INSERT INTO sales VALUES ('eu', 300, 'Lamp', 1, 'infinity')"];
+    let release =
+        releases()?.into_iter().find(|it| it.folder.ends_with("0.3.0")).context("no release 0.3.0")?;
+    let cluster = release.open("stopped")?;
+    let cli = &cluster.cli;
+    let check_view = || {
+        let _ = cli.run(&["feed", "wait", "thirds"]).expect(exit::OK);
+        assert_eq!(
+            cli.json(&["sql", "--fresh", "SELECT n FROM thirds"])["rows"],
+            cli.json(&["sql", THIRDS])["rows"]
+        );
+        cli.json(&["feed", "describe", "thirds"])
+    };
+    let _ = cli.run(&["sql", &format!("CREATE MATERIALIZED VIEW thirds AS {THIRDS}")]).expect(exit::OK);
+    let _ = cli.run(&["sql", "INSERT INTO sales VALUES ('eu', 30, 'Lamp', 1, NULL)"]).expect(exit::OK);
+    let _ = cli.run(&ENDLESS).expect(exit::FAILED).saying(&["ebla upgrade finalize"]);
+    let feed = check_view();
+    ensure!(feed["state"] == "building" && feed["settings"]["columns"].is_array(), "{feed}");
+
+    finalize(cli)?;
+    eventually("the servers know the version", PATIENCE, || cli.run(&ENDLESS).code == exit::OK)?;
+    eventually("the view is rebuilt", PATIENCE, || check_view()["state"] == "live")?;
+    let feed = check_view();
+    ensure!(feed["generation"] == 2 && feed["settings"]["stamp"]["revision"] == 2, "{feed}");
+    Ok(())
 }
 
 #[test]

@@ -28,6 +28,21 @@ async fn a_statement_takes_parameters_and_returns_pages() -> Result<()> {
 }
 
 #[test]
+fn requests_keep_the_overloads_and_parameters_of_earlier_releases() -> Result<()> {
+    let dev = Dev::with_servers(1)?;
+    for (sql, parameter, wanted) in [
+        ("SELECT round($1::float8, 1)", "1.26", json!(1.3)),
+        ("SELECT substr('abc', $1::bigint)", "3", json!("c")),
+        ("SELECT array_replace_all(ARRAY[1, 1], 1, $1::int)", "2", json!([2, 2])),
+        ("SELECT $1 + 1", "5000000000", json!(5_000_000_001_i64)),
+        ("SELECT $1::int[][]", "[[1],[2]]", json!([[1], [2]])),
+    ] {
+        assert_eq!(dev.cli().json(&["sql", sql, "--param", parameter])["rows"], json!([[wanted]]), "{sql}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_backup_has_the_schema_and_the_views() -> Result<()> {
     let dev = Dev::with_servers(1)?;
     let (cli, target) = (dev.cli(), ebla_cluster_tests::backups::url(&dev.place.path().join("backups")));
