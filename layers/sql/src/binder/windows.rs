@@ -38,7 +38,12 @@ impl Binder<'_> {
         syntax: &Function,
         list: &FunctionArgumentList,
     ) -> Result<Typed> {
-        let call = self.restricted(Allows::Windows, |binder| binder.call_parts(name, syntax, list))?;
+        // Within a sum, literals had the type `integer` in release 0.3.0 too.
+        let was_inherited = self.is_inherited;
+        self.is_inherited &= name != "sum";
+        let call = self.restricted(Allows::Windows, |binder| binder.call_parts(name, syntax, list));
+        self.is_inherited = was_inherited;
+        let call = call?;
         let (is_window, allows) = (call.over.is_some(), self.level().allows);
         let is_nested =
             inputs(&call).any(|expr| nodes::has_window(expr) || (!is_window && nodes::has_aggregate(expr)));
