@@ -6,6 +6,7 @@ use super::query::{keeps_duplicates, renamed};
 use super::{Binder, Item, Rows, nodes};
 use crate::arrays::field;
 use crate::error::{Failure, Result, bad_query, refuse_if};
+use crate::subqueries::unique_terms;
 use crate::syntax::folded;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::TableReference;
@@ -213,21 +214,14 @@ impl Binder<'_> {
                 format!("a column of {shown:?} changes its type: cast it in the first term"),
             ));
         }
-        let query = RecursiveQuery::try_new(
-            name,
-            renamed(start, &items)?.into(),
-            renamed(step, &items)?.into(),
-            !is_all,
-        )?;
-        // DataFusion finds only identical rows, and these types have several forms of one value.
-        let has_forms = |item: &Item| {
-            matches!(
-                element_type(&item.value.kind),
-                Type::Numeric | Type::Char | Type::Interval | Type::Jsonb
-            )
-        };
-        let rows = Rows::new(LogicalPlan::RecursiveQuery(query), items);
-        if is_all || !rows.items.iter().any(has_forms) { Ok(rows) } else { self.distinct(rows, None) }
+        let mut terms = [renamed(start, &items)?, renamed(step, &items)?];
+        let needs_keys = !is_all && items.iter().any(|item| has_forms(&item.value.kind));
+        if needs_keys {
+            terms = unique_terms(terms, &self.typer.key(self.record(items.clone())?)?)?;
+        }
+        let [start, step] = terms.map(Arc::new);
+        let query = RecursiveQuery::try_new(name, start, step, !is_all && !needs_keys)?;
+        Ok(Rows::new(LogicalPlan::RecursiveQuery(query), items))
     }
 
     /// The rows of the previous step.
@@ -248,6 +242,20 @@ impl Binder<'_> {
         let items = self.new_columns(&rows.items);
         Ok(Rows::new(renamed(rows, &items)?, items))
     }
+}
+
+/// Whether equal values of a type can differ, as 1.0 and 1.00 do.
+fn has_forms(kind: &Type) -> bool {
+    matches!(
+        element_type(kind),
+        Type::Real
+            | Type::Double
+            | Type::Numeric
+            | Type::Char
+            | Type::Interval
+            | Type::Jsonb
+            | Type::Record(_)
+    )
 }
 
 /// Whether a plan reads a work table in a place where recursion is valid.

@@ -49,6 +49,8 @@ pub(crate) fn add_caches(plan: LogicalPlan) -> Result<LogicalPlan> {
 fn visit(plan: LogicalPlan, repeats: bool) -> Result<LogicalPlan> {
     match &plan {
         LogicalPlan::EmptyRelation(_) | LogicalPlan::Values(_) => return Ok(plan),
+        // It must see the rows of every run.
+        _ if matches!(Node::of(&plan), Some(Node { step: Step::Unique { .. }, .. })) => {}
         _ if repeats && is_fixed(&plan) => return cache(plan, Vec::new()),
         LogicalPlan::Filter(node) if repeats && is_fixed(&node.input) => {
             let is_key = |expr: &Expr| expr.any_column_refs() && !has_parameter(expr);

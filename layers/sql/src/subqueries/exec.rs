@@ -153,6 +153,7 @@ impl ExecutionPlan for NodeExec {
             Step::Lateral { is_outer } => lateral(running, is_outer)?,
             Step::Slice => slice(running),
             Step::Cache { .. } => cached(running),
+            Step::Unique { ref seen, is_first } => seen.clone().filter(running, is_first)?,
         };
         Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches))))
     }

@@ -11,6 +11,7 @@
 //! | `node.rs`, `exec.rs` | the operators in a logical and in a physical plan |
 //! | `apply.rs`, `lateral.rs` | runs a subplan for a value; for rows |
 //! | `caching.rs`, `cache.rs` | finds the parts of a subplan that never change; keeps their rows |
+//! | `recursion.rs` | drops the repeated rows of a recursive `UNION` |
 
 mod apply;
 mod cache;
@@ -22,10 +23,12 @@ mod lifting;
 mod lowering;
 mod node;
 mod parameter;
+mod recursion;
 
 pub(crate) use caching::add_caches;
 pub(crate) use node::Node;
 pub(crate) use parameter::has_parameter;
+pub(crate) use recursion::unique_terms;
 
 use crate::error::Result;
 use datafusion::logical_expr::LogicalPlan;

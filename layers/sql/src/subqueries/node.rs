@@ -1,6 +1,7 @@
 //! The operators of subqueries in a logical plan.
 
 use super::parameter::Parameter;
+use super::recursion::Seen;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{DFSchema, DFSchemaRef, Result};
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, TableScan, UserDefinedLogicalNodeCore};
@@ -28,6 +29,8 @@ pub(super) enum Step {
     /// Keeps the rows of its input. The expressions are pairs of a key and the value to look up. `scan` is the input
     /// with its conditions on parameters, if it is a scan.
     Cache { scan: Option<Box<TableScan>> },
+    /// Drops the rows that a term of a recursive query repeats. The expression is their key.
+    Unique { seen: Seen, is_first: bool },
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -112,6 +115,7 @@ impl UserDefinedLogicalNodeCore for Node {
             Step::Lateral { .. } => "LateralJoin",
             Step::Slice => "Slice",
             Step::Cache { .. } => "Cache",
+            Step::Unique { .. } => "Unique",
         }
     }
 
@@ -141,6 +145,9 @@ impl UserDefinedLogicalNodeCore for Node {
     }
 
     fn necessary_children_exprs(&self, needed: &[usize]) -> Option<Vec<Vec<usize>>> {
+        if let Step::Unique { .. } = self.step {
+            return Some(vec![needed.to_vec()]);
+        }
         let [outer, subplan] = &self.inputs[..] else { return None };
         let width = outer.schema().fields().len();
         let of_subplan = match self.step {
