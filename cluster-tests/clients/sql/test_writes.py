@@ -76,6 +76,15 @@ class Writes(unittest.TestCase):
             self.db.cursor().executemany("INSERT INTO piped VALUES (%s)", [[1], [2], [1]])
         self.assertRaisesRegex(errors.UniqueViolation, "^duplicate", self.db.execute, "INSERT INTO piped VALUES (1)")
 
+    def test_where_decides_the_type_of_a_parameter_before_set(self):
+        self.db.execute("CREATE TABLE named (name varchar(9)); INSERT INTO named VALUES ('a')")
+        self.assertEqual(self.db.execute("UPDATE named SET name = %(v)s WHERE name = %(v)s", {"v": "a"}).rowcount, 1)
+
+    def test_a_write_that_fails_keeps_its_connection(self):
+        self.db.execute("CREATE TABLE taken (id int PRIMARY KEY); INSERT INTO taken VALUES (1)")
+        for _ in range(100):
+            self.assertRaises(errors.UniqueViolation, self.db.execute, "INSERT INTO taken VALUES (1)")
+
     def test_concurrent_increments_are_all_counted(self):
         self.db.execute("CREATE TABLE hits (id int PRIMARY KEY, n int)")
 

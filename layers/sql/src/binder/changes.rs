@@ -3,14 +3,15 @@
 //! Its select list has the stored row, then the assignments, and then any items of `RETURNING`. `SET (a, b) = row` is
 //! one item with two aliases.
 
+use super::containers::{RowPart, row_syntax};
 use super::scope::Allows;
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, unsupported};
-use crate::syntax::{bare, parts};
+use crate::syntax::{bare, is_default, parts};
 use crate::typed::Typed;
 use crate::write::STORED;
 use datafusion::logical_expr::Expr;
-use datafusion::sql::sqlparser::ast::{self, Select, SelectItem, SelectItemQualifiedWildcardKind};
+use datafusion::sql::sqlparser::ast::{self, Select, SelectItem};
 use ebla_schema::Column;
 
 impl Binder<'_> {
@@ -36,9 +37,7 @@ impl Binder<'_> {
                     assigned.map(|(value, column)| binder.replace(column, value)).collect(),
                 )?;
             }
-            for item in list {
-                values.extend(binder.values_of(item)?);
-            }
+            values.extend(binder.targets(list.as_slice())?.items.into_iter().map(|item| item.value));
             Ok(Rows::new(
                 plan,
                 values.into_iter().map(|value| Item { name: "value".to_owned(), value }).collect(),
@@ -47,28 +46,35 @@ impl Binder<'_> {
     }
 
     fn values_of(&mut self, item: &SelectItem) -> Result<Vec<Typed>> {
-        let items = match item {
-            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => {
-                return Ok(vec![self.expr(expr)?]);
-            }
-            SelectItem::ExprWithAliases { expr, aliases } => return self.assigned_row(expr, aliases.len()),
-            SelectItem::Wildcard(_) => self.level().scope.items.clone(),
-            SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
-                self.items_of(&parts(name))?
-            }
-            SelectItem::QualifiedWildcard(..) => return Err(unsupported("this form of RETURNING")),
-        };
-        Ok(items.into_iter().map(|item| item.value).collect())
+        match item {
+            SelectItem::UnnamedExpr(expr) => Ok(vec![self.value_or_default(expr)?]),
+            SelectItem::ExprWithAliases { expr, aliases } => self.assigned_row(expr, aliases.len()),
+            _ => Err(unsupported("this form of SET")),
+        }
+    }
+
+    /// No column has a default other than NULL.
+    fn value_or_default(&mut self, expr: &ast::Expr) -> Result<Typed> {
+        if is_default(expr) { Ok(nodes::null()) } else { self.expr(expr) }
     }
 
     /// The values of `SET (a, b) = row`.
     fn assigned_row(&mut self, row: &ast::Expr, width: usize) -> Result<Vec<Typed>> {
-        let values = match bare(row) {
-            ast::Expr::Subquery(query) => self.row_subquery(query)?,
-            _ => self.row_fields(row)?.ok_or_else(|| {
-                unsupported("an assignment to several columns from anything but a row or a subquery")
-            })?,
-        };
+        let mut values = Vec::new();
+        match (bare(row), row_syntax(row)) {
+            (ast::Expr::Subquery(query), _) => values = self.row_subquery(query)?,
+            (_, Some(row)) => {
+                for part in row {
+                    match part {
+                        RowPart::Field(field) => values.push(self.value_or_default(field)?),
+                        RowPart::All(name) => {
+                            values.extend(self.items_of(&parts(name))?.into_iter().map(|item| item.value))
+                        }
+                    }
+                }
+            }
+            (_, None) => return Err(unsupported("SET of several columns without a row or a subquery")),
+        }
         if values.len() != width {
             return Err(bad_query(
                 "42601",

@@ -3,10 +3,13 @@
 use super::{Binder, Item, nodes};
 use crate::aggregates::Window;
 use crate::arrays::field;
-use crate::error::{Failure, Result, bad_query, refuse_if};
+use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::Expr;
 use ebla_schema::{Column, Type};
+
+/// PostgreSQL's tables have these columns, and ours do not.
+const SYSTEM_COLUMNS: [&str; 5] = ["ctid", "xmin", "xmax", "cmin", "cmax"];
 
 /// An item of `FROM` that has a name. All its values are columns of the plan.
 #[derive(Clone, Default)]
@@ -92,6 +95,9 @@ pub(super) fn ambiguous(name: &str) -> Failure {
 }
 
 pub(super) fn no_column(name: &str) -> Failure {
+    if name.rsplit('.').next().is_some_and(|last| SYSTEM_COLUMNS.contains(&last)) {
+        return unsupported(format!("the system column {name}"));
+    }
     bad_query(
         "42703",
         format!("column {name:?} does not exist: check the name, and quote it if it has capitals"),

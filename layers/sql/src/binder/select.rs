@@ -67,7 +67,7 @@ impl Binder<'_> {
             .transpose()
     }
 
-    fn targets<'q>(&mut self, list: &'q [SelectItem]) -> Result<Targets<'q>> {
+    pub(super) fn targets<'q>(&mut self, list: &'q [SelectItem]) -> Result<Targets<'q>> {
         let mut targets = Targets::default();
         for item in list {
             if let SelectItem::UnnamedExpr(ast::Expr::CompoundFieldAccess { root, access_chain }) = item

@@ -6,7 +6,7 @@ use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::run::{Relation, Run};
-use crate::syntax::{folded, is_default, own, references, select, table_name, unqualified};
+use crate::syntax::{folded, own, references, select, table_name, unqualified};
 use crate::table::{Content, Table};
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{
@@ -54,11 +54,6 @@ pub(crate) fn is_write(statement: &Statement) -> bool {
         }
         _ => matches!(statement, Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)),
     }
-}
-
-/// No column has a default other than NULL.
-fn without_default(value: Expr) -> Expr {
-    if is_default(&value) { Expr::value(Value::Null) } else { value }
 }
 
 fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
@@ -299,16 +294,10 @@ impl Write {
         let (mut names, mut values) = (Vec::new(), Vec::new());
         for Assignment { target, value } in assignments {
             let (targets, item) = match target {
-                AssignmentTarget::ColumnName(name) => {
-                    (vec![name], SelectItem::UnnamedExpr(without_default(value)))
-                }
+                AssignmentTarget::ColumnName(name) => (vec![name], SelectItem::UnnamedExpr(value)),
                 AssignmentTarget::Tuple(targets) => {
-                    let expr = match value {
-                        Expr::Tuple(fields) => Expr::Tuple(fields.into_iter().map(without_default).collect()),
-                        row => row,
-                    };
                     let aliases = targets.iter().map(unqualified).map(Ident::new).collect();
-                    (targets, SelectItem::ExprWithAliases { expr, aliases })
+                    (targets, SelectItem::ExprWithAliases { expr: value, aliases })
                 }
             };
             refuse_if(targets.iter().any(|name| name.0.len() > 1), "an assignment to a part of a column")?;
