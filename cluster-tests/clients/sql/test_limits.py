@@ -133,8 +133,8 @@ def test_wide_rows_run_in_short_batches(dev, sql):
 @pytest.mark.parametrize(
     "sql",
     [
-        "SELECT " + ", ".join(f"repeat('x', {20_000_000 + n})" for n in range(50)),
-        "SELECT repeat('x', 100000 + n), count(*) OVER () FROM generate_series(1, 10000) n",
+        "SELECT " + ", ".join(f"repeat('x', {5_000_000 + n})" for n in range(100)),
+        "SELECT max(repeat('x', 100000 / n)) OVER () FROM generate_series(1, 10000) n",
         "SELECT array_agg(repeat('x', 100000 + n)) FROM generate_series(1, 10000) n",
     ],
     ids=["constants", "window", "aggregate"],

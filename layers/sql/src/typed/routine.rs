@@ -6,6 +6,7 @@ use crate::builder::Builder;
 use crate::error::Result;
 use crate::governor::{self, batching, scratch, sizes};
 use crate::limits::UNCOUNTED_BYTES;
+use crate::memory::Charge;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, ScalarValue};
 use datafusion::logical_expr::{
@@ -14,7 +15,7 @@ use datafusion::logical_expr::{
 use ebla_pgtypes::{Call, Context, Function, Rows, Value, Volatility};
 use ebla_schema::{ColumnSink as _, Datum, Type};
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// What a routine does with each row.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +64,8 @@ pub(crate) struct Routine {
     /// As plans show it.
     name: String,
     signature: Signature,
+    /// Its last large result for constant arguments. The optimizer or an operator keeps that.
+    constant: Mutex<Option<Charge>>,
 }
 
 impl Typer {
@@ -109,7 +112,7 @@ impl Routine {
         } else {
             Signature::any(types.len(), volatility)
         };
-        Self { action, types, result, context, name, signature }
+        Self { action, types, result, context, name, signature, constant: Mutex::default() }
     }
 
     pub(crate) fn call(self, arguments: Vec<Expr>) -> Expr {
@@ -164,11 +167,17 @@ impl Routine {
         }
         let results = results.finish()?;
         scratch::keep(&results)?;
-        if is_constant {
-            // The operator may repeat it for each row.
-            batching::check(bytes * rows, rows)?;
+        if !is_constant {
+            return Ok(results.into());
         }
-        Ok(if is_constant { ScalarValue::try_from_array(&results, 0)?.into() } else { results.into() })
+        // The operator may repeat it for each row.
+        batching::check(bytes * rows, rows)?;
+        if bytes > UNCOUNTED_BYTES {
+            let mut constant = self.constant.lock().unwrap_or_else(PoisonError::into_inner);
+            drop(constant.take());
+            *constant = Some(Charge::of(bytes, &governor::memory())?);
+        }
+        Ok(ScalarValue::try_from_array(&results, 0)?.into())
     }
 }
 
