@@ -14,6 +14,9 @@ use std::sync::Arc;
 /// The OID by which a client leaves a type open, as 0 does.
 const UNKNOWN: u32 = 705;
 
+/// PostgreSQL truncates longer names.
+const NAME_BYTES_MAX: usize = 63;
+
 struct Parsed {
     /// None for an empty statement.
     prepared: Option<Prepared>,
@@ -183,7 +186,8 @@ impl Connection<'_> {
 
     async fn simple(&mut self, body: &mut Body<'_>) -> Result<(), Error> {
         let sql = body.text()?;
-        let statements = ebla_sql::parse(sql).map_err(|error| placed(error, sql))?;
+        let statements =
+            self.wire.attend(self.session.parse(sql)).await.map_err(|error| placed(error, sql))?;
         if statements.is_empty() {
             self.wire.send(b'I', |_| {});
         }
@@ -222,7 +226,8 @@ impl Connection<'_> {
         let (name, sql, given) = (body.text()?, body.text()?, body.list(Body::u32)?);
         check_new(&self.statements, name, "42P05")?;
         self.statements.remove(name);
-        let mut statements = ebla_sql::parse(sql).map_err(|error| placed(error, sql))?;
+        let mut statements =
+            self.wire.attend(self.session.parse(sql)).await.map_err(|error| placed(error, sql))?;
         let (_memory, types) = (
             self.wire.reserve(name.len() + TREE_BYTES_PER_BYTE * (sql.len() + given.len()))?,
             given.iter().copied().map(type_of_oid).collect(),
@@ -340,7 +345,7 @@ fn describe_rows(wire: &mut Wire, columns: Option<&[Column]>, formats: &Formats)
     wire.send(b'T', |out| {
         out.put_u16(columns.len() as u16);
         for (place, column) in columns.iter().enumerate() {
-            put_text(out, &column.name);
+            put_text(out, &column.name[..column.name.floor_char_boundary(NAME_BYTES_MAX)]);
             // No table and column of origin.
             out.put_bytes(0, 6);
             out.put_u32(oid_of(&column.kind));

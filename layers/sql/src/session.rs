@@ -6,7 +6,7 @@ use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, failure, panicked, refuse_if, unsupported};
 use crate::governor::scratch;
 use crate::governor::statement::{Terms, is_probe};
-use crate::limits::RETRY_PAUSE_MAX;
+use crate::limits::{INLINE_TEXT_BYTES, RETRY_PAUSE_MAX};
 use crate::pages::Page;
 use crate::parameters::{Parameters, from_json_forms, widened};
 use crate::prepared::{Prepared, explained, plan_column};
@@ -70,9 +70,10 @@ impl Session {
     /// # Errors
     /// As `docs/sql.md` lists them.
     pub async fn query(mut self, request: v1::SqlRequest) -> Result<Answer, Error> {
-        let [statement] = parse(&request.sql)?
-            .try_into()
-            .map_err(|_| bad_query("42601", "a request has exactly one statement: send them one by one"))?;
+        let [statement] =
+            self.parse(&request.sql).await?.try_into().map_err(|_| {
+                bad_query("42601", "a request has exactly one statement: send them one by one")
+            })?;
         let is_control =
             State::default().control(&statement.tree)?.is_some_and(|answer| answer.columns.is_empty());
         refuse_if(is_control, "a transaction or setting outside of the Postgres port")?;
@@ -174,6 +175,18 @@ impl Session {
             Arc::make_mut(&mut answer.context).style.clone_from(settings.style());
         }
         &answer.context
+    }
+
+    /// Parses statements within the session's timeout. A cancel request applies too.
+    ///
+    /// # Errors
+    /// Those of [`parse`], and `TIMED_OUT`.
+    pub async fn parse(&self, sql: &str) -> Result<Vec<Statement>, Error> {
+        if sql.len() <= INLINE_TEXT_BYTES {
+            return parse(sql);
+        }
+        let sql = sql.to_owned();
+        Ok(self.terms(true).start(|_| async move { parse(&sql).map_err(Failure) }.boxed()).end().await?)
     }
 
     /// Finds the types of a statement's columns, and of the parameters that `types` leaves open.
