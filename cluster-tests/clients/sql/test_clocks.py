@@ -28,7 +28,8 @@ class WrongClock(unittest.TestCase):
             with mock.patch.dict(os.environ, LD_PRELOAD=library, CLOCK_SHIFT_FILE=str(shift)):
                 ebla.start_worker(ebla.workers[0], "--postgres", ebla.postgres)
             with wait(ebla.connect) as session:
-                session.execute(f"INSERT INTO t (id, n, _expires) VALUES ({hours}, 0, now() + interval '1 hour')")
+                with session.transaction():
+                    session.execute(f"INSERT INTO t (id, n, _expires) VALUES ({hours}, 0, now() + interval '1 hour')")
                 for partial in "off", "on":
                     session.execute(f"SET ebla.partial = {partial}")
                     session.execute(f"UPDATE t SET n = n + 1 WHERE id = {hours}")

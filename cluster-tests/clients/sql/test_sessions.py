@@ -65,7 +65,7 @@ SCRIPTS = {
         | WITH path AS (SELECT 1) SELECT * FROM path, generate_series(1, 2) | SET search_path = nope, public
         | SELECT current_schema(), current_schemas(false) | DROP VIEW on_path | DROP TABLE path""",
     "clock": """CREATE TABLE clock (n int PRIMARY KEY, at timestamptz) | BEGIN | INSERT INTO clock VALUES (1, now())
-        | SELECT at = now(), statement_timestamp() > at FROM clock | COMMIT | SELECT at < now() FROM clock
+        | SELECT at = now(), statement_timestamp() > at FROM clock | COMMIT | SELECT at <= now() FROM clock
         | UPDATE clock SET at = now(); SELECT at = now() FROM clock | SELECT now() = statement_timestamp()""",
 }
 

@@ -313,12 +313,15 @@ impl Run {
         })
     }
 
-    /// What functions know of the session and the statement. Its timestamp must have been chosen.
+    /// What functions know of the session and the statement. The time is provisional until its tables have a timestamp.
     pub(crate) fn context(&self) -> Arc<ebla_pgtypes::Context> {
         let at = self.reading.at();
         let ms = if at == Hlc::MIN { wall_ms().saturating_sub(self.ago_ms) } else { at.ms() };
         let us = ms.cast_signed() * 1_000;
         let context = match &self.caller {
+            Some(caller) if at == Hlc::MIN && self.tables().next().is_some() => {
+                caller.describing().context(&self.reading.settings, us)
+            }
             Some(caller) => caller.context(&self.reading.settings, us),
             None => ebla_pgtypes::Context {
                 transaction_us: Some(us),

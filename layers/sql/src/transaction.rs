@@ -15,8 +15,8 @@ use crate::write::changes::Changes;
 use datafusion::sql::sqlparser::ast::{CloseCursor, DiscardObject, Ident, Statement};
 use ebla_client::Reason;
 use ebla_pgtypes::Context;
-use ebla_proto::clock::wall_ms;
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 /// Whether a session is in a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,21 +50,26 @@ struct Savepoint {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
     pub(crate) settings: Arc<Shared>,
-    /// What `now()` returns: the time of `BEGIN`, or else the timestamp of the first statement.
+    /// What `now()` returns: the time of `BEGIN`, or else of the first statement. It is derived from that statement's
+    /// timestamp, because the worker's wall clock may be wrong.
     transaction_us: Arc<OnceLock<i64>>,
-    /// When the statement began, unless the transaction began with it.
-    statement_us: Option<i64>,
+    /// The time from the start of the transaction to that of the statement.
+    age: Duration,
 }
 
 impl Caller {
     /// The context of a statement that began with these settings, and reads at this time.
     pub(crate) fn context(&self, settings: &Settings, read_us: i64) -> Context {
-        let is_past = settings.at() > 0;
-        let now = if is_past { read_us } else { *self.transaction_us.get_or_init(|| read_us) };
+        // Timestamps have whole milliseconds. With a fraction, it could precede the last transaction.
+        let began = || read_us - self.age.as_millis() as i64 * 1_000;
+        let (now, age_us) = match settings.at() {
+            0 => (*self.transaction_us.get_or_init(began), self.age.as_micros() as i64),
+            _ => (read_us, 0),
+        };
         Context {
             style: settings.style().clone(),
             transaction_us: Some(now),
-            statement_us: self.statement_us.filter(|_| !is_past).max(Some(now)),
+            statement_us: Some(now + age_us),
             session: Some(Arc::clone(&self.settings) as _),
             interrupt: crate::governor::interrupt(),
             ..Context::default()
@@ -73,7 +78,7 @@ impl Caller {
 
     /// For a statement that is only described. It does not fix the time of the transaction.
     pub(crate) fn describing(&self) -> Self {
-        Self { transaction_us: Arc::default(), ..self.clone() }
+        Self { transaction_us: Arc::new(OnceLock::clone(&self.transaction_us)), ..self.clone() }
     }
 }
 
@@ -83,6 +88,8 @@ pub(crate) struct State {
     pub(crate) caller: Caller,
     /// None in an implicit transaction.
     pub(crate) transaction: Option<Transaction>,
+    /// When the transaction began, whether it is implicit or not.
+    began: Option<Instant>,
 }
 
 impl State {
@@ -103,15 +110,15 @@ impl State {
 
     /// Notes that a statement begins which reads or writes.
     pub(crate) fn note_query(&mut self) {
-        self.caller.statement_us =
-            self.caller.transaction_us.get().map(|_| chrono::Utc::now().timestamp_micros());
+        let now = Instant::now();
+        self.caller.age = now - *self.began.get_or_insert(now);
         if self.transaction.is_some() {
             self.caller.settings.note_query();
         }
     }
 
     fn begin(&mut self) {
-        self.caller.transaction_us.get_or_init(|| wall_ms().cast_signed() * 1_000);
+        self.began.get_or_insert_with(Instant::now);
         self.transaction.get_or_insert_default();
     }
 
@@ -123,7 +130,7 @@ impl State {
     /// Ends the transaction, whether it is implicit or not.
     pub(crate) fn end(&mut self, commits: bool) {
         self.caller.settings.end(commits);
-        (self.transaction, self.caller.transaction_us) = Default::default();
+        (self.transaction, self.began, self.caller.transaction_us) = Default::default();
     }
 
     /// Completes `COMMIT` or `ROLLBACK`. `AND CHAIN` begins a transaction with the same modes.
