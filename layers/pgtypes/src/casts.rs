@@ -181,7 +181,8 @@ fn common_record(types: &[&Type], construct: &str) -> Option<Result<Type>> {
     let first = records.first().filter(|first| records.iter().all(|fields| fields.len() == first.len()))?;
     let fields = first.iter().enumerate().map(|(index, field)| {
         let types: Vec<_> = records.iter().map(|fields| fields[index].kind.clone()).collect();
-        Ok(Column::new(&field.name, common_type(&types, construct)?))
+        let differing = |_| Error::unsupported(format!("{construct} of rows whose fields differ in type"));
+        Ok(Column::new(&field.name, common_type(&types, construct).map_err(differing)?))
     });
     Some(fields.collect::<Result<_>>().map(|fields| Type::Record(Box::new(fields))))
 }

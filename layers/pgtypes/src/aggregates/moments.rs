@@ -4,7 +4,7 @@
 use super::{State, first};
 use crate::numbers::{Numeric, out_of_range};
 use crate::types::array_of;
-use crate::{Call, Result, Value};
+use crate::{Call, Error, Result, Value};
 use ebla_schema::{Datum, Type};
 
 /// A measure of one variable.
@@ -67,7 +67,9 @@ impl Exact {
 impl State for Exact {
     fn add(&mut self, call: &Call<'_>) -> Result<()> {
         let Some(value) = first(call).map(Numeric::of).transpose()? else { return Ok(()) };
-        let square = value.multiply(&value)?;
+        let exact = value.multiply(&value).ok().filter(|square| square.scale() == 2 * value.scale());
+        let square = exact
+            .ok_or_else(|| Error::unsupported("the variance of a number whose square exceeds numeric"))?;
         self.increase([1.into(), value, square])
     }
 

@@ -46,6 +46,7 @@ pub fn functions() -> Vec<Function> {
         scalar("to_timestamp(float8) timestamptz", |call| from_epoch(call.float(0)?).map(Datum::Timestamp)),
         scalar("timestamp(date, time) timestamp", combine),
         scalar("timestamptz(date, time) timestamptz", combine),
+        Function::new("timestamptz(date, timetz) timestamptz", Body::Refused),
     ];
     for zone in ["text", "interval"] {
         all.extend([
@@ -160,7 +161,10 @@ fn at_time_zone(call: &Call<'_>) -> Result<Value> {
             Zone::fixed(i32::try_from(us / SECOND).map_err(|_| wraps())?.into())
         }
         _ => {
-            return Err(Error::new("22023", "a time zone cannot have months or days: give hours and minutes"));
+            return Err(Error::new(
+                "22023",
+                "a time zone cannot have months or days: give hours and minutes",
+            ));
         }
     };
     let (from, to) = if matches!(call.result, Type::Timestamptz) { (&UTC, &zone) } else { (&zone, &UTC) };

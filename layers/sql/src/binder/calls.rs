@@ -4,7 +4,7 @@ use super::scope::Allows;
 use super::{Binder, constructs, nodes};
 use crate::aggregates;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::syntax::{folded, parts};
+use crate::syntax::{folded, is_lacking_type, parts};
 use crate::typed::{Bound, Typed};
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments,
@@ -160,6 +160,7 @@ impl Binder<'_> {
                 )?;
                 self.convert(values.remove(0), &kind, None, Coercion::Explicit)
             }
+            (_, 1) if is_lacking_type(name) => Err(unsupported(format!("the type {name}"))),
             _ => return self.listed(name, values, names),
         };
         value.map(Called::Value)

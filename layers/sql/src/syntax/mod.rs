@@ -29,7 +29,7 @@ mod types;
 pub(crate) mod walk;
 
 pub(crate) use operators::{DISTINCT, SYMMETRIC};
-pub(crate) use types::type_of;
+pub(crate) use types::{is_lacking_type, type_of};
 
 use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::governor::threads::blocking_if;

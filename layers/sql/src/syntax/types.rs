@@ -71,6 +71,11 @@ pub(crate) fn type_of(data_type: &DataType) -> Result<Modified> {
     modified(kind, &arguments)
 }
 
+/// Whether only PostgreSQL has a type of this name.
+pub(crate) fn is_lacking_type(name: &str) -> bool {
+    LACKING.split(' ').any(|it| it == name)
+}
+
 fn undefined<T>(name: impl std::fmt::Display) -> Result<T> {
     Err(bad_query("42704", format!("type \"{name}\" does not exist: see the types in docs/sql.md")))
 }
@@ -140,7 +145,7 @@ fn custom(path: &ObjectName, arguments: &[String]) -> Result<Modified> {
     let element = name.strip_prefix('_').unwrap_or(name);
     let kind = match named(element) {
         Some(kind) if !matches!(kind, Type::Array(_)) => kind,
-        _ if LACKING.split(' ').any(|it| it == element) => {
+        _ if is_lacking_type(element) => {
             return Err(unsupported(format!("the type {name}")));
         }
         _ => return undefined(name),
