@@ -110,3 +110,4 @@ SELECT id FROM people WHERE (boss, id) IN ((1, 2), (NULL, 1))
 SELECT id, day + qty * interval '1 day' FROM orders
 SELECT substring('abc' FROM 'b.')
 WITH r AS (SELECT random() AS x) SELECT a.x = b.x FROM r a, r b
+SELECT ARRAY[[1, NULL, 3], [4, 5, 6]], '{{{a}},{{b}}}'::text[], (ARRAY[[1.5]])[2:]

@@ -5,8 +5,9 @@ use crate::numeric;
 use crate::wire::{Body, invalid_binary, malformed, put_sized, refusal, utf8};
 use bytes::BufMut as _;
 use ebla_client::Error;
+use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::{Context, Value};
-use ebla_schema::{Datum, Type};
+use ebla_schema::{Column, Datum, Type};
 use ebla_sql::text::{array, output, output_in};
 use ebla_sql::{oid_of, type_of_oid};
 use uuid::Uuid;
@@ -34,8 +35,26 @@ pub(crate) fn size_of_type(kind: &Type) -> i16 {
     }
 }
 
-/// Writes a value behind its length.
-pub(crate) fn put_value(
+/// Writes the value of a result column behind its length.
+pub(crate) fn put_column(
+    out: &mut Vec<u8>,
+    value: &Datum<'_>,
+    column: &Column,
+    is_binary: bool,
+    context: &Context,
+) -> Result<(), Error> {
+    match value {
+        Datum::List(items) if column.is_rectangular && is_binary => put_sized(out, 0, |out| {
+            put_array(out, items, column.kind.element(), dimension_count(&column.kind), context)
+        }),
+        Datum::List(_) if column.is_rectangular => ebla_pgtypes::output(value, &column.kind, context)
+            .map(|text| put_sized(out, 0, |out| out.extend(text.as_bytes())))
+            .map_err(|error| refusal(error.state, error.message)),
+        _ => put_value(out, value, &column.kind, is_binary, context),
+    }
+}
+
+fn put_value(
     out: &mut Vec<u8>,
     value: &Datum<'_>,
     kind: &Type,
@@ -84,16 +103,7 @@ fn put_binary(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, context: &Conte
         }
         (Datum::Bytes(bytes), _) => out.extend(&**bytes),
         (Datum::List(items), Type::Array(element)) if !matches!(**element, Type::Array(_)) => {
-            // Dimensions, whether it has NULLs, the type, and for each dimension its length and first index.
-            let head = [
-                (!items.is_empty()).into(),
-                items.iter().any(Datum::is_null).into(),
-                oid_of(element),
-                items.len() as u32,
-                1,
-            ];
-            head.iter().take(if items.is_empty() { 3 } else { 5 }).for_each(|number| out.put_u32(*number));
-            items.iter().try_for_each(|item| put_value(out, item, element, true, context))?;
+            put_array(out, items, element, 1, context)?;
         }
         (_, Type::Int2vector | Type::Oidvector) => {
             // An array that has one dimension even if it is empty, and begins at 0.
@@ -115,6 +125,30 @@ fn put_binary(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, context: &Conte
         _ => out.extend(text()?.as_bytes()),
     }
     Ok(())
+}
+
+fn put_array(
+    out: &mut Vec<u8>,
+    items: &[Datum<'_>],
+    element: &Type,
+    dimensions: usize,
+    context: &Context,
+) -> Result<(), Error> {
+    let (mut lists, mut lengths) = (vec![items], vec![items.len()]);
+    for _ in 1..dimensions {
+        let parts = lists.into_iter().flatten();
+        lists = parts.map(|part| if let Datum::List(items) = part { &items[..] } else { &[] }).collect();
+        lengths.push(lists.first().map_or(0, |list| list.len()));
+    }
+    if lengths.contains(&0) {
+        lengths.clear();
+    }
+    let mut elements = lists.iter().copied().flatten();
+    // Dimensions, whether it has NULLs, the type, and for each dimension its length and first index.
+    let head = [lengths.len() as u32, elements.clone().any(Datum::is_null).into(), oid_of(element)];
+    let bounds = lengths.iter().flat_map(|length| [*length as u32, 1]);
+    head.into_iter().chain(bounds).for_each(|number| out.put_u32(number));
+    elements.try_for_each(|item| put_value(out, item, element, true, context))
 }
 
 fn cast(value: &Datum<'_>, from: &Type, to: &Type) -> Result<Value, Error> {

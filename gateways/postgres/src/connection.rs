@@ -1,11 +1,12 @@
 //! Simple and extended queries of one connection.
 
-use crate::binary::{Room, put_value, size_of_type, text_of};
+use crate::binary::{Room, put_column, size_of_type, text_of};
 use crate::limits::{MESSAGE_BYTES_MAX, NAMED_MAX, TREE_BYTES_PER_BYTE};
 use crate::wire::{Body, Wire, malformed, put_text, refusal, utf8};
 use bytes::BufMut as _;
 use ebla_client::Error;
 use ebla_gateway::{Reservation, StopSignal};
+use ebla_pgtypes::types::column_oid;
 use ebla_schema::Column;
 use ebla_sql::{Answer, Prepared, Session, Status, oid_of, sqlstate, type_of_oid};
 use std::collections::HashMap;
@@ -348,7 +349,7 @@ fn describe_rows(wire: &mut Wire, columns: Option<&[Column]>, formats: &Formats)
             put_text(out, &column.name[..column.name.floor_char_boundary(NAME_BYTES_MAX)]);
             // No table and column of origin.
             out.put_bytes(0, 6);
-            out.put_u32(oid_of(&column.kind));
+            out.put_u32(column_oid(column));
             out.put_i16(size_of_type(&column.kind));
             out.put_i32(column.modifier.unwrap_or(-1));
             out.put_u16(formats.is_binary(place).into());
@@ -371,7 +372,7 @@ async fn send_rows(
             wire.try_send(b'D', |out| {
                 out.put_u16(row.len() as u16);
                 for (place, (value, column)) in row.iter().zip(&*columns).enumerate() {
-                    put_value(out, value, &column.kind, formats.is_binary(place), context)?;
+                    put_column(out, value, column, formats.is_binary(place), context)?;
                 }
                 Ok(())
             })

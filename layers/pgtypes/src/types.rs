@@ -1,6 +1,6 @@
 //! Types as PostgreSQL names, numbers and groups them.
 
-use ebla_schema::Type;
+use ebla_schema::{Column, Type};
 
 /// A row of `pg_type`.
 #[derive(Debug)]
@@ -139,6 +139,18 @@ pub fn oid_of(kind: &Type) -> u32 {
         Type::Array(element) if !matches!(**element, Type::Array(_)) => oids(element)[1],
         _ => oids(kind)[0],
     }
+}
+
+/// The OID of a type in PostgreSQL, whose array types have any number of dimensions.
+#[must_use]
+pub fn rectangular_oid(kind: &Type) -> u32 {
+    if let Type::Array(_) = kind { oid_of(&array_of(kind.element().clone())) } else { oid_of(kind) }
+}
+
+/// The OID that drivers see for a result column.
+#[must_use]
+pub fn column_oid(column: &Column) -> u32 {
+    if column.is_rectangular { rectangular_oid(&column.kind) } else { oid_of(&column.kind) }
 }
 
 /// The type that has this OID.

@@ -95,12 +95,21 @@ pub struct Column {
     pub modifier: Option<i32>,
     /// Whether its `json` keeps the white space around it, and `null` is a value.
     pub is_verbatim: bool,
+    /// Whether its nested arrays are never ragged. Only a result column knows this: it is not stored.
+    pub is_rectangular: bool,
 }
 
 impl Column {
     /// A column that may be null.
     pub fn new(name: impl Into<String>, kind: Type) -> Self {
-        Self { name: name.into(), kind, not_null: false, modifier: None, is_verbatim: false }
+        Self {
+            name: name.into(),
+            kind,
+            not_null: false,
+            modifier: None,
+            is_verbatim: false,
+            is_rectangular: false,
+        }
     }
 
     /// Whether JSON's `null` is one of its values. Only an absent field is NULL then.

@@ -49,6 +49,7 @@ fn fields_of(path: &[MessageDescriptor], left: &mut usize) -> Option<Fields> {
         let kind = if field.is_list() { Type::Array(Box::new(kind)) } else { kind };
         Some(Column {
             is_verbatim: false,
+            is_rectangular: false,
             modifier: None,
             name: field.name().to_owned(),
             kind,

@@ -28,7 +28,7 @@ pub(crate) struct StoredColumn {
 }
 
 impl From<Column> for StoredColumn {
-    fn from(Column { name, kind, not_null, modifier, is_verbatim }: Column) -> Self {
+    fn from(Column { name, kind, not_null, modifier, is_verbatim, is_rectangular: _ }: Column) -> Self {
         let basic = kind.basic();
         Self {
             name,
@@ -43,7 +43,14 @@ impl From<Column> for StoredColumn {
 
 impl From<StoredColumn> for Column {
     fn from(StoredColumn { name, basic, not_null, exact, modifier, verbatim }: StoredColumn) -> Self {
-        Self { name, kind: exact.unwrap_or(basic), not_null, modifier, is_verbatim: verbatim }
+        Self {
+            name,
+            kind: exact.unwrap_or(basic),
+            not_null,
+            modifier,
+            is_verbatim: verbatim,
+            is_rectangular: false,
+        }
     }
 }
 

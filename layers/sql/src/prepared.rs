@@ -50,7 +50,7 @@ impl Prepared {
 
     /// A driver decodes rows by the types that it was told. Drivers know this message, and prepare again.
     pub(crate) fn check_columns(&self, answer: Answer) -> Result<Answer> {
-        let oid = |column: &Column| crate::oid_of(&column.kind);
+        let oid = ebla_pgtypes::types::column_oid;
         if self.columns.is_empty() || self.columns.iter().map(oid).eq(answer.columns.iter().map(oid)) {
             return Ok(answer);
         }

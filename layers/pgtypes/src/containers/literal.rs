@@ -22,6 +22,13 @@ pub(super) fn read_array(text: &str, kind: &Type, context: &Context) -> Result<V
     if lengths == [0] || lengths.len() == dimension_count(kind) { Ok(array) } else { Err(other_dimensions()) }
 }
 
+/// The number of dimensions in the text of an array, judged by its first braces.
+#[must_use]
+pub fn literal_dimensions(text: &str) -> usize {
+    let start = text.chars().skip_while(|c| *c != '{').filter(|c| !SPACES.contains(c));
+    start.take_while(|c| *c == '{').take(ARRAY_DIMENSIONS_MAX).count()
+}
+
 struct Reader<'a> {
     text: &'a str,
     rest: &'a str,

@@ -18,6 +18,7 @@ use crate::{Call, Context, Error, Function, Result, Value};
 use array::Array;
 pub use array::{dimension_count, element_type, with_dimensions};
 use ebla_schema::{Datum, Type};
+pub use literal::literal_dimensions;
 use std::borrow::Cow;
 
 /// What comes next in a sort key.
@@ -101,7 +102,7 @@ fn member_key(value: &Datum<'_>, kind: &Type, key: &mut Vec<u8>) -> Result<()> {
 }
 
 /// The memory that a copy of a value allocates.
-fn heap_bytes(value: &Datum<'_>) -> usize {
+pub(crate) fn heap_bytes(value: &Datum<'_>) -> usize {
     match value {
         Datum::Text(text) => text.len(),
         Datum::Bytes(bytes) => bytes.len(),

@@ -67,7 +67,7 @@ fn document<'a>(call: &Call<'a>) -> Result<&'a str> {
 }
 
 /// A part of the first argument, as JSON or as text.
-fn part(call: &Call<'_>, json: Option<&str>, result: &Type) -> Result<Value> {
+pub(super) fn part(call: &Call<'_>, json: Option<&str>, result: &Type) -> Result<Value> {
     let Some(json) = json else { return Ok(Datum::Null) };
     match (Kind::of(json), result) {
         (Kind::Null, Type::Text) => Ok(Datum::Null),
@@ -76,7 +76,7 @@ fn part(call: &Call<'_>, json: Option<&str>, result: &Type) -> Result<Value> {
     }
 }
 
-fn values_of<'a>(json: &'a str, key: &str) -> impl Iterator<Item = &'a str> {
+pub(super) fn values_of<'a>(json: &'a str, key: &str) -> impl Iterator<Item = &'a str> {
     members(json).filter(move |(own, _)| unquote(own).is_ok_and(|own| own == key)).map(|(_, value)| value)
 }
 
@@ -135,7 +135,7 @@ fn has_all_keys(call: &Call<'_>) -> Result<Value> {
 }
 
 /// The first argument, which must be of one kind.
-fn container<'a>(call: &Call<'a>, wanted: Kind, decodes_strings: bool) -> Result<&'a str> {
+pub(super) fn container<'a>(call: &Call<'a>, wanted: Kind, decodes_strings: bool) -> Result<&'a str> {
     let found = Kind::of(call.text(0)?);
     let json = if decodes_strings && (found == wanted || found.is_scalar()) {
         document(call)?
@@ -155,7 +155,7 @@ fn array_length(call: &Call<'_>) -> Result<Value> {
     Ok(Datum::Integer(elements(container(call, Kind::Array, false)?).count() as i64))
 }
 
-fn rows(call: &Call<'_>, values: impl Iterator<Item = Result<Value>>) -> Result<Rows> {
+pub(super) fn rows(call: &Call<'_>, values: impl Iterator<Item = Result<Value>>) -> Result<Rows> {
     let mut rows = Vec::new();
     for value in values {
         call.context.check_size(size_of_val(&rows[..]))?;

@@ -7,10 +7,12 @@
 //! | `extract.rs` | functions that read parts of a value, without building its tree |
 //! | `edit.rs` | functions that change a value |
 //! | `build.rs` | makes JSON from SQL values |
+//! | `records.rs` | makes records from JSON objects |
 
 mod build;
 mod edit;
 mod extract;
+mod records;
 mod scan;
 mod tree;
 
@@ -34,7 +36,9 @@ pub(crate) fn functions() -> Vec<Function> {
         .costly(),
     ];
     all.extend(
-        [build::functions(), edit::functions(), extract::functions(), refused()].into_iter().flatten(),
+        [build::functions(), edit::functions(), extract::functions(), records::functions(), refused()]
+            .into_iter()
+            .flatten(),
     );
     all
 }
@@ -55,7 +59,6 @@ fn refused() -> Vec<Function> {
     for json in ["json", "jsonb"] {
         for rows in ["record", "recordset"] {
             signatures.push(format!("{json}_populate_{rows}(anyelement, {json}) anyelement"));
-            signatures.push(format!("{json}_to_{rows}({json}) record"));
         }
     }
     signatures.iter().map(|signature| Function::new(signature, Body::Refused)).collect()

@@ -5,7 +5,7 @@ use crate::error::Result;
 use crate::typed::Typed;
 use crate::typed::routine::Action;
 use ebla_pgtypes::containers::{dimension_count, element_type};
-use ebla_pgtypes::types::oid_of;
+use ebla_pgtypes::types::rectangular_oid;
 use ebla_pgtypes::{Call, Error, Function, Value, cast, compare, overloads};
 use ebla_schema::{Datum, Type};
 use std::cmp::Ordering;
@@ -32,7 +32,7 @@ pub(super) static GREATEST: Construct =
 pub(super) static LEAST: Construct = LazyLock::new(|| lax("least_of", |call| extreme(call, Ordering::Less)));
 pub(super) static IDENTITY: Construct = LazyLock::new(|| lax("identity", |call| Ok(first(call))));
 pub(super) static TYPE_OF: Construct =
-    LazyLock::new(|| lax("type_of", |call| Ok(Datum::Integer(oid_of(&call.types[0]).into()))));
+    LazyLock::new(|| lax("type_of", |call| Ok(Datum::Integer(rectangular_oid(&call.types[0]).into()))));
 pub(super) static TRY_CAST: Construct = LazyLock::new(|| strict("try_cast", try_cast));
 
 impl Binder<'_> {
@@ -97,9 +97,18 @@ fn subscript(call: &Call<'_>) -> Computed {
 }
 
 fn slice(call: &Call<'_>) -> Computed {
-    let items = call.list(0)?;
-    let clamped = |place: i64| usize::try_from(place).unwrap_or(0).min(items.len());
-    Ok(list(items.get(clamped(call.integer(1)? - 1)..clamped(call.integer(2)?)).unwrap_or_default()))
+    Ok(within(&call.arguments[0], &call.arguments[1..]).unwrap_or_else(|| list(&[])))
+}
+
+/// The part of an array within a pair of bounds for each of its first dimensions. None if it is empty.
+fn within(array: &Datum<'_>, bounds: &[Datum<'_>]) -> Option<Value> {
+    let [Datum::Integer(lower), Datum::Integer(upper), inner @ ..] = bounds else {
+        return Some(array.clone().into_owned());
+    };
+    let clamped = |place: i64| usize::try_from(place).unwrap_or(0).min(items(array).len());
+    let part = items(array).get(clamped(lower - 1)..clamped(*upper))?;
+    let part: Vec<_> = part.iter().filter_map(|item| within(item, inner)).collect();
+    (!part.is_empty()).then_some(Datum::List(part))
 }
 
 fn fields_are_null(call: &Call<'_>) -> Computed {

@@ -104,6 +104,7 @@ impl Binder<'_> {
             self.array_of(values, element.map(|kind| with_dimensions(kind.clone(), dimensions)).as_ref())?;
         // Without the keyword it is DataFusion's list, whose lists may differ in length.
         if dimensions == 0 || !array.named || self.is_stored {
+            self.typer.note_lists(&list.kind);
             return Ok(list);
         }
         let kind = list.kind.clone();
@@ -161,8 +162,9 @@ impl Binder<'_> {
 
     /// A chain of fields and subscripts. Its first names may qualify a column.
     pub(super) fn access(&mut self, root: &ast::Expr, mut chain: &[AccessExpr]) -> Result<Typed> {
-        let mut value = match root {
-            ast::Expr::Identifier(first) => {
+        let mut value = match bare(root) {
+            // `(t).a` means `t.a`, so it sees the names of an alias.
+            ast::Expr::Identifier(first) if bare(root) == root || self.is_whole_row(&folded(first)) => {
                 let mut names = vec![folded(first)];
                 while let [AccessExpr::Dot(ast::Expr::Identifier(name)), rest @ ..] = chain {
                     names.push(folded(name));
@@ -178,8 +180,11 @@ impl Binder<'_> {
         {
             value = match steps {
                 [AccessExpr::Dot(ast::Expr::Identifier(name))] => self.field(value, &folded(name))?,
-                [AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None })] => {
-                    self.slice(value, lower_bound.as_ref(), upper_bound.as_ref())?
+                _ if steps
+                    .iter()
+                    .any(|step| matches!(step, AccessExpr::Subscript(Subscript::Slice { .. }))) =>
+                {
+                    self.slice(value, steps)?
                 }
                 _ => self.subscripts(value, steps)?,
             };
@@ -188,21 +193,32 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    fn slice(&mut self, array: Typed, lower: Option<&ast::Expr>, upper: Option<&ast::Expr>) -> Result<Typed> {
+    fn slice(&mut self, array: Typed, steps: &[AccessExpr]) -> Result<Typed> {
         refuse_if(vectors::element(&array.kind).is_some(), "a slice of an int2vector or oidvector")?;
         let kind @ Type::Array(_) = array.kind.clone() else { return Err(no_subscript(&array.kind)) };
         let mut bound = |given: Option<&ast::Expr>, default| match given {
             Some(given) => self.typer.cast(self.expr(given)?, &Type::Integer, Coercion::Assignment),
             None => Ok(nodes::integer(default)),
         };
-        let arguments = vec![array, bound(lower, 1)?, bound(upper, i32::MAX)?];
+        let mut arguments = vec![array];
+        for step in steps {
+            let (lower, upper) = match step {
+                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
+                    (lower_bound.as_ref(), upper_bound.as_ref())
+                }
+                AccessExpr::Subscript(Subscript::Index { index }) => (None, Some(index)),
+                AccessExpr::Subscript(_) | AccessExpr::Dot(_) => {
+                    return Err(unsupported("this form of subscript"));
+                }
+            };
+            arguments.extend([bound(lower, 1)?, bound(upper, i32::MAX)?]);
+        }
         self.construct(&constructs::SLICE, arguments, kind)
     }
 
     fn subscripts(&mut self, mut value: Typed, steps: &[AccessExpr]) -> Result<Typed> {
         // A stored list of lists has lists as its elements. An array of several dimensions has none.
-        let is_list =
-            self.is_stored || value.expr.column_refs().iter().any(|column| column.relation.is_some());
+        let is_list = self.is_stored || self.typer.has_lists.get();
         let is_array = matches!(value.kind, Type::Array(_));
         for step in steps {
             let AccessExpr::Subscript(Subscript::Index { index }) = step else {

@@ -36,6 +36,9 @@ impl Input {
 
     pub(super) fn named(plan: LogicalPlan, mut range: Range, alias: Option<&TableAlias>) -> Result<Self> {
         if let Some(alias) = alias {
+            if range.schema.is_some() && !alias.columns.is_empty() {
+                range.field_names = range.items.iter().map(|item| item.name.clone()).collect();
+            }
             (range.name, range.schema) = (folded(&alias.name), None);
             rename(&mut range.items, alias)?;
         }
@@ -177,6 +180,7 @@ impl Binder<'_> {
                 Rows::new(plan, items)
             }
         };
+        rows.items.iter().for_each(|item| self.typer.note_lists(&item.value.kind));
         self.derived(rows, range, alias)
     }
 
@@ -194,6 +198,7 @@ impl Binder<'_> {
         mut range: Range,
         alias: Option<&TableAlias>,
     ) -> Result<Input> {
+        table.columns.iter().for_each(|column| self.typer.note_lists(&column.kind));
         let shows_hidden = HIDDEN.iter().any(|name| self.mentioned.contains(*name));
         let source = Source::new(Arc::clone(&table), Arc::clone(&self.run.reading), shows_hidden);
         let qualifier =

@@ -13,7 +13,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::sql::sqlparser::ast::{
     self, DataType, DateTimeField, IntervalFields, TypedString, UnaryOperator, Value,
 };
-use ebla_pgtypes::containers::{dimension_count, with_dimensions};
+use ebla_pgtypes::containers::with_dimensions;
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::time::interval_input;
 use ebla_pgtypes::{Coercion, coercion, input};
@@ -138,8 +138,8 @@ impl Binder<'_> {
         {
             return Ok(value);
         }
-        let kind = match (&kind, dimension_count(&value.kind)) {
-            (Type::Array(element), dimensions @ 2..) => with_dimensions((**element).clone(), dimensions),
+        let kind = match kind {
+            Type::Array(element) => with_dimensions(*element, value.dimensions_as_array()),
             _ => kind,
         };
         if self.is_stored && (&value.kind, &kind) == (&Type::Bigint, &Type::Boolean) {

@@ -120,7 +120,11 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
     let rows = binder.statement(query, purpose)?;
     let Rows { plan, items, .. } = binder.project(rows)?;
     check_size(&plan)?;
-    let columns = items.iter().map(Item::column).collect();
+    let mut columns: Vec<_> = items.iter().map(Item::column).collect();
+    for column in &mut columns {
+        column.is_rectangular =
+            matches!(purpose, Purpose::Result | Purpose::Change(_)) && typer.is_rectangular(&column.kind);
+    }
     Ok(Planned { plan, columns, volatility: typer.volatility.get(), parameters: typer.parameters.take() })
 }
 

@@ -8,7 +8,7 @@ use crate::syntax::bare;
 use crate::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
-use ebla_pgtypes::containers::{dimension_count, element_type, with_dimensions};
+use ebla_pgtypes::containers::{element_type, with_dimensions};
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, common_type};
 use ebla_schema::{Datum, Type};
@@ -209,7 +209,7 @@ impl Binder<'_> {
                 format!("operator {symbol} gives no boolean: use a comparison with ANY and ALL"),
             ));
         }
-        let dimensions = dimension_count(&array.kind).max(1);
+        let dimensions = array.dimensions_as_array();
         let (element, value) = (call.arguments.remove(1).kind, call.arguments.remove(0));
         let array =
             self.typer.cast(array, &with_dimensions(element.clone(), dimensions), Coercion::Explicit)?;

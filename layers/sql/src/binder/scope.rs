@@ -18,6 +18,8 @@ pub(super) struct Range {
     /// The schema of a table or view that has no alias.
     pub(super) schema: Option<String>,
     pub(super) items: Vec<Item>,
+    /// The names in its row type, if an alias has renamed the columns of a table or view.
+    pub(super) field_names: Vec<String>,
     /// The columns that `*` leaves out.
     pub(super) hidden: Vec<Item>,
     /// The columns of its primary key.
@@ -188,6 +190,12 @@ impl Binder<'_> {
         }
     }
 
+    /// Whether a name stands for the whole row of a table.
+    pub(super) fn is_whole_row(&self, name: &String) -> bool {
+        matches!(self.unqualified(name), Ok(None))
+            && self.range(std::slice::from_ref(name)).is_some_and(|(range, _)| !range.is_scalar)
+    }
+
     fn fields(&self, value: Typed, names: &[String]) -> Result<Typed> {
         names.iter().try_fold(value, |value, name| self.field(value, name))
     }
@@ -230,7 +238,9 @@ impl Binder<'_> {
         if let (true, [only]) = (range.is_scalar, &range.items[..]) {
             return Ok(seen(&only.value, depth));
         }
-        let row = self.record(self.items_of(names)?)?;
+        let mut items = self.items_of(names)?;
+        items.iter_mut().zip(&range.field_names).for_each(|(item, name)| item.name.clone_from(name));
+        let row = self.record(items)?;
         let Some(presence) = range.presence.clone() else { return Ok(row) };
         let is_present = seen(&nodes::boolean(presence), depth).expr;
         Ok(Typed::new(nodes::case(None, [(is_present, row.expr)], None), row.kind))

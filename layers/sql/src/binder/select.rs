@@ -6,7 +6,7 @@ use super::subqueries::as_filter;
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::limits::COLUMNS_MAX;
-use crate::syntax::{folded, parts};
+use crate::syntax::{bare, folded, parts};
 use crate::typed::Bound;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
@@ -74,8 +74,12 @@ impl Binder<'_> {
                 && let [ast::AccessExpr::Dot(ast::Expr::Wildcard(_))] = access_chain[..]
             {
                 self.counts.wildcards += 1;
-                let row = self.expr(root)?;
-                targets.items.extend(self.all_fields(&row)?);
+                targets.items.extend(match bare(root) {
+                    ast::Expr::Identifier(name) if self.is_whole_row(&folded(name)) => {
+                        self.items_of(&[folded(name)])?
+                    }
+                    _ => self.expr(root).and_then(|row| self.all_fields(&row))?,
+                });
             } else if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
                 let value = self.expr(expr)?;
                 let name = match item {

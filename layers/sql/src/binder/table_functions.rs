@@ -7,14 +7,15 @@ use super::{Binder, Item, constructs, nodes};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::run::Relation;
 use crate::sets;
-use crate::syntax::folded;
 use crate::syntax::references::SEARCH;
+use crate::syntax::{folded, type_of};
 use crate::typed::{Bound, Typed};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
 use datafusion::sql::sqlparser::ast::{self, FunctionArg, ObjectName, TableAlias};
-use ebla_pgtypes::Coercion;
-use ebla_schema::{Datum, Type};
+use ebla_pgtypes::{Coercion, Pattern, overloads};
+use ebla_schema::{Column, Datum, Type};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Calls that advance together.
@@ -25,6 +26,24 @@ pub(super) struct Expansion {
     ordinality: Option<String>,
     /// The definitions of the columns that records are split into.
     fields: Vec<Expr>,
+}
+
+/// The record that an alias such as `t(a int, b text)` defines. Only the names stay in the alias.
+fn take_definitions(alias: Option<&mut TableAlias>) -> Result<Type> {
+    let missing = || {
+        bad_query("42601", "this function needs column definitions: write AS t(a int, b text) right after it")
+    };
+    let (mut columns, mut names) = (Vec::new(), HashSet::new());
+    for definition in &mut alias.filter(|alias| !alias.columns.is_empty()).ok_or_else(missing)?.columns {
+        let (kind, modifier) = type_of(&definition.data_type.take().ok_or_else(missing)?)?;
+        let mut column = Column::new(folded(&definition.name), kind);
+        if !names.insert(column.name.clone()) {
+            return Err(bad_query("42701", format!("column {:?} is defined twice: rename one", column.name)));
+        }
+        column.modifier = modifier;
+        columns.push(column);
+    }
+    Ok(Type::Record(Box::new(columns.into_iter().collect())))
 }
 
 impl Binder<'_> {
@@ -43,6 +62,12 @@ impl Binder<'_> {
     ) -> Result<Input> {
         let name = function_name(name)?;
         let (values, names) = self.lateral(before, |binder| binder.arguments(arguments))?;
+        if matches!(overloads(&name), [only] if only.signature.result == Pattern::Record) {
+            let call = self.typer.bind(&name, values, &names)?;
+            let mut alias = alias.filter(|_| !is_numbered).cloned();
+            let call = Bound { result: take_definitions(alias.as_mut())?, ..call };
+            return self.function_rows(name, vec![call], false, alias.as_ref());
+        }
         let calls = match name.as_str() {
             SEARCH => {
                 refuse_if(is_numbered || !names.is_empty(), "search() with ordinality or named arguments")?;

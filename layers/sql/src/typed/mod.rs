@@ -25,6 +25,7 @@ use crate::governor::{scratch, sizes};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, lit};
+use ebla_pgtypes::containers::{dimension_count, literal_dimensions};
 use ebla_pgtypes::{Context, Value, Volatility};
 use ebla_schema::{Datum, Type};
 use std::cell::{Cell, RefCell};
@@ -61,6 +62,15 @@ impl Typed {
         Self { modifier: self.modifier.or(digits), ..self }
     }
 
+    /// The number of dimensions that it has after a cast to an array type.
+    pub(crate) fn dimensions_as_array(&self) -> usize {
+        let count = match self.expr.as_literal() {
+            Some(ScalarValue::Utf8(Some(text))) => literal_dimensions(text),
+            _ => dimension_count(&self.kind),
+        };
+        count.max(1)
+    }
+
     /// Its value, if it is a constant.
     pub(crate) fn value(&self) -> Option<Value> {
         match self.expr.as_literal()? {
@@ -78,11 +88,33 @@ pub(crate) struct Typer {
     pub(crate) parameters: RefCell<Vec<Type>>,
     /// The highest of all calls so far, folded ones too.
     pub(crate) volatility: Cell<Volatility>,
+    /// Whether nested arrays may be ragged. Otherwise they are PostgreSQL's multidimensional arrays.
+    pub(crate) has_lists: Cell<bool>,
 }
 
 impl Typer {
     pub(crate) fn new(context: Arc<Context>, parameters: Vec<Type>) -> Self {
-        Self { context, parameters: parameters.into(), volatility: Cell::default() }
+        Self {
+            context,
+            parameters: parameters.into(),
+            volatility: Cell::default(),
+            has_lists: Cell::default(),
+        }
+    }
+
+    /// Notes a value whose shape is unchecked: a stored one, or one that DataFusion builds.
+    pub(crate) fn note_lists(&self, kind: &Type) {
+        match kind {
+            _ if dimension_count(kind) > 1 => self.has_lists.set(true),
+            Type::Array(inner) | Type::Map(_, inner) => self.note_lists(inner),
+            Type::Struct(fields) => fields.iter().for_each(|field| self.note_lists(&field.kind)),
+            _ => {}
+        }
+    }
+
+    /// Whether this is a multidimensional array, and no list of lists.
+    pub(crate) fn is_rectangular(&self, kind: &Type) -> bool {
+        dimension_count(kind) > 1 && !self.has_lists.get()
     }
 
     /// A parameter of a statement that is only described. `$1` has the index 0.
