@@ -34,6 +34,10 @@ fn requests_keep_the_overloads_and_parameters_of_earlier_releases() -> Result<()
         ("SELECT round($1::float8, 1)", "1.26", json!(1.3)),
         ("SELECT substr('abc', $1::bigint)", "3", json!("c")),
         ("SELECT array_replace_all(ARRAY[1, 1], 1, $1::int)", "2", json!([2, 2])),
+        ("SELECT string_to_array($1, ',')[2]", "a,b", json!("b")),
+        ("SELECT $1::float8 % 2", "3.5", json!(1.5)),
+        ("SELECT x'61' = $1", "YQ==", json!(true)),
+        ("SELECT $1 == 1", "1", json!(true)),
         ("SELECT $1 + 1", "5000000000", json!(5_000_000_001_i64)),
         ("SELECT $1::int[][]", "[[1],[2]]", json!([[1], [2]])),
     ] {

@@ -16,7 +16,7 @@ use crate::settings::{
     AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, READ_ONLY, Settings,
     TIMEOUT, search_path,
 };
-use crate::syntax::{Statement, parse};
+use crate::syntax::{Statement, parse, parse_lenient};
 use crate::transaction::{State, Status};
 use crate::write::changes::{CONFLICT, Progress};
 use crate::write::{Write, definitions, is_write};
@@ -70,6 +70,7 @@ impl Session {
     /// # Errors
     /// As `docs/sql.md` lists them.
     pub async fn query(mut self, request: v1::SqlRequest) -> Result<Answer, Error> {
+        self.set(LENIENT, "on")?;
         let [statement] =
             self.parse(&request.sql).await?.try_into().map_err(|_| {
                 bad_query("42601", "a request has exactly one statement: send them one by one")
@@ -81,7 +82,6 @@ impl Session {
         let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
         for (name, value) in [
             (AT, at),
-            (LENIENT, 1),
             (TIMEOUT, request.timeout_ms.min(i32::MAX as u64)),
             (PARTIAL, request.partial.into()),
             (FRESH, request.fresh.into()),
@@ -182,6 +182,7 @@ impl Session {
     /// # Errors
     /// Those of [`parse`], and `TIMED_OUT`.
     pub async fn parse(&self, sql: &str) -> Result<Vec<Statement>, Error> {
+        let parse = if self.state.settings().is_on(LENIENT) { parse_lenient } else { parse };
         if sql.len() <= INLINE_TEXT_BYTES {
             return parse(sql);
         }

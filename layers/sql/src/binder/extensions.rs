@@ -140,7 +140,7 @@ impl Binder<'_> {
 
     /// Release 0.3.0 compared text with any type, and had more operators for `double` and `bigint`.
     pub(super) fn stored_operator(&self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
-        let mut operands = vec![left, right];
+        let (symbol, mut operands) = (if symbol == "==" { "=" } else { symbol }, vec![left, right]);
         // Its integer literals were `bigint`, so its views may rely on products beyond 32 bits.
         if self.is_inherited
             && symbol == "*"
@@ -171,6 +171,7 @@ impl Binder<'_> {
             converted
                 .collect::<Result<_>>()
                 .and_then(|operands| self.typer.call(symbol, operands))
+                .map(|value| value.number_if(symbol == "%"))
                 .map_err(|_| failure)
         })
     }

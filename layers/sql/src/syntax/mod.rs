@@ -97,11 +97,32 @@ pub(crate) fn parse_stored(sql: &str) -> Result<Option<ast::Statement>> {
     if let Ok(mut statements) = parse(sql) {
         return Ok(statements.pop().map(|statement| *statement.tree));
     }
+    Ok(parse_released(sql)?.pop())
+}
+
+/// As [`parse`], but it also takes the syntax of release 0.3.0, such as `f(x)[1]` and `x'ff'`.
+pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
+    // Other refusals are of clauses that sqlparser may misread.
+    let may_be_released =
+        |state: &str| state == "42601" || (state == "0A000" && lexer::tokenize(sql).is_err());
+    match parse(sql) {
+        Err(error) if may_be_released(crate::error::sqlstate(&error)) => {
+            let trees = blocking_if(true, || parse_released(sql)).or(Err(error))?;
+            Ok(trees
+                .into_iter()
+                .map(|tree| Statement { tree: Box::new(tree), start: Location::new(1, 1) })
+                .collect())
+        }
+        parsed => parsed,
+    }
+}
+
+fn parse_released(sql: &str) -> Result<Vec<ast::Statement>> {
     let tokens =
         Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize_with_location().map_err(ParserError::from)?;
     check_depth(&tokens)?;
     let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(RECURSION_MAX);
-    Ok(parser.with_tokens_with_locations(tokens).parse_statements()?.pop())
+    Ok(parser.with_tokens_with_locations(tokens).parse_statements()?)
 }
 
 fn is_blank(token: &TokenWithSpan) -> bool {
