@@ -94,8 +94,13 @@ impl Binder<'_> {
 
     /// `element` is the type that a cast around the constructor asks for.
     pub(super) fn array(&mut self, array: &ast::Array, element: Option<&Type>) -> Result<Typed> {
-        let values = array.elem.iter().map(|item| match bare(item) {
-            ast::Expr::Array(inner) => self.array(inner, element),
+        self.subarray(&array.elem, element, array.named)
+    }
+
+    /// The keyword `ARRAY` also applies to the brackets within.
+    fn subarray(&mut self, items: &[ast::Expr], element: Option<&Type>, has_keyword: bool) -> Result<Typed> {
+        let values = items.iter().map(|item| match bare(item) {
+            ast::Expr::Array(inner) => self.subarray(&inner.elem, element, has_keyword || inner.named),
             _ => self.expr(item),
         });
         let values: Vec<_> = values.collect::<Result<_>>()?;
@@ -103,7 +108,7 @@ impl Binder<'_> {
         let list =
             self.array_of(values, element.map(|kind| with_dimensions(kind.clone(), dimensions)).as_ref())?;
         // Without the keyword it is DataFusion's list, whose lists may differ in length.
-        if dimensions == 0 || !array.named || self.is_stored {
+        if dimensions == 0 || !has_keyword || self.is_stored {
             self.typer.note_lists(&list.kind);
             return Ok(list);
         }

@@ -123,7 +123,7 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
     let mut columns: Vec<_> = items.iter().map(Item::column).collect();
     for column in &mut columns {
         column.is_rectangular =
-            matches!(purpose, Purpose::Result | Purpose::Change(_)) && typer.is_rectangular(&column.kind);
+            matches!(purpose, Purpose::Result | Purpose::Returning) && typer.is_rectangular(&column.kind);
     }
     Ok(Planned { plan, columns, volatility: typer.volatility.get(), parameters: typer.parameters.take() })
 }
