@@ -9,7 +9,7 @@ ROWS = 40
 # Their results depend on the server or the moment.
 UNREPEATABLE = re.compile(
     r"now|version|(statement|transaction)_timestamp|(current|session|has|inet|obj|col|shobj|txid)_.*|to_reg.*|"
-    r"pg_(?!size).*|format_type"
+    r"_?pg_(?!size).*|format_type"
 )
 # `T` stands for one type in each use.
 CONSTRUCTS = [

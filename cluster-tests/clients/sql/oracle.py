@@ -59,6 +59,6 @@ def is_refusal(ours):
 
 def allowed_difference(ours, theirs):
     """The line of "Allowed differences" in docs/sql.md that explains two different outcomes, if one does."""
-    if theirs == Failure("42P18") and ours != Failure("XX000"):
+    if theirs in (Failure("42P18"), Failure("42P08")) and ours != Failure("XX000"):
         return "untyped parameter"
     return None

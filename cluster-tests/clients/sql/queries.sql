@@ -25,14 +25,14 @@ SELECT id, count(*) FROM orders
 SELECT 2.5::int, -2.5::int, 2.5::float8::int, 3.7::float8::bigint, 1.005::numeric(5, 2), ' 12 '::int, true::int
 SELECT round(2.5), round(-2.345, 2), ceil(1.2), floor(-1.2), trunc(1.99), abs(-1.5), mod(7, 3), sign(-3), power(2, 3), power(2, -1), log(100), round(2.5::float8)
 SELECT sum(9223372036854775807) FROM orders
-SELECT sum(qty) / 7, sum(id) / 7, sum(qty * 2) / 7, avg(qty), avg(total), avg(weight), sum(total * total * total) FROM orders
+SELECT sum(qty) / 7, sum(id) / 7, sum(qty * 2) / 7, avg(qty), avg(total), avg(weight ORDER BY id), sum(total * total * total) FROM orders
 SELECT count(*), count(qty), sum(qty), avg(qty), min(note), max(day) FROM orders WHERE id > 100000
 SELECT region, count(DISTINCT qty), sum(DISTINCT qty), avg(DISTINCT qty), count(*) FILTER (WHERE paid) FROM orders GROUP BY 1
 SELECT region, sum(total) FILTER (WHERE qty > 2), count(*) FROM orders GROUP BY region HAVING sum(total) > 0 ORDER BY sum(total) DESC
 SELECT region, count(*) FROM orders GROUP BY 1 ORDER BY count DESC, 1
 SELECT region, sum(total) AS total FROM orders GROUP BY 1 HAVING sum(total) > 0 ORDER BY total
 SELECT region, paid, count(*) FROM orders GROUP BY ROLLUP (region, paid)
-SELECT region, string_agg(note, ',' ORDER BY id), array_agg(qty ORDER BY id), bool_or(paid), stddev(weight) FROM orders GROUP BY 1
+SELECT region, string_agg(note, ',' ORDER BY id), array_agg(qty ORDER BY id), bool_or(paid), stddev(weight ORDER BY id) FROM orders GROUP BY 1
 SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY qty) FROM orders
 SELECT qty + 1, qty::text, count(*) FROM orders GROUP BY qty + 1, qty
 SELECT DISTINCT qty % 3, paid FROM orders
