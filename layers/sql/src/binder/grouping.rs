@@ -45,6 +45,13 @@ impl Grouping {
         })
     }
 
+    /// Whether two values differ only in their types. An expression cannot tell which of them it reads.
+    fn has_relabeled_value(&self) -> bool {
+        self.values
+            .iter()
+            .any(|value| self.place(&value.expr).is_some_and(|first| self.values[first].kind != value.kind))
+    }
+
     fn is_in_all_sets(&self, place: usize) -> bool {
         self.sets.iter().all(|set| set.contains(&place))
     }
@@ -97,6 +104,9 @@ impl Binder<'_> {
                     _ => self.grouping_list(exprs, &mut grouping, targets)?,
                 };
                 grouping.sets = if sets.len() > 1 { sets } else { Vec::new() };
+                if !grouping.sets.is_empty() && grouping.has_relabeled_value() {
+                    return Err(unsupported("a grouping set with both a value and its cast"));
+                }
             }
             GroupByExpr::All(_) | GroupByExpr::Expressions(..) => {
                 return Err(unsupported("this form of GROUP BY"));
