@@ -10,7 +10,14 @@ from harness import Cluster, postgres, shared
 
 from .oracle import Failure, outcome
 
-REPORTED = "TimeZone DateStyle IntervalStyle application_name client_encoding default_transaction_read_only".split()
+REPORTED = [
+    "TimeZone",
+    "DateStyle",
+    "IntervalStyle",
+    "application_name",
+    "client_encoding",
+    "default_transaction_read_only",
+]
 STYLED = r"""SELECT timestamptz '2024-07-01 12:00Z', date '01/02/2003', interval '-1 day 2 hours', pi(), bytea '\x0041',
     ARRAY[timestamptz '2024-01-01'], timestamptz '2024-07-01 23:00Z'::date::text"""
 STYLES = (
