@@ -335,7 +335,9 @@ mod tests {
     fn an_error_in_nested_constructs_takes_no_exponential_time() {
         for opening in ["position(", "cast(", "1 IN ((SELECT ", "f(a => ", "* FROM ((SELECT "] {
             let depth = (LEVELS_MAX - 1) / opening.matches('(').count();
-            assert!(Failure(parse(&format!("SELECT {},", opening.repeat(depth))).unwrap_err()).is("42601"));
+            let worker = std::thread::Builder::new().stack_size(crate::limits::STACK_BYTES);
+            let parsed = worker.spawn(move || parse(&format!("SELECT {},", opening.repeat(depth)))).unwrap();
+            assert!(Failure(parsed.join().unwrap().unwrap_err()).is("42601"));
         }
     }
 
