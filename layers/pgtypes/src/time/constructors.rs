@@ -56,6 +56,10 @@ pub fn functions() -> Vec<Function> {
             Function::new(&format!("timezone({zone}, time) time"), Body::Refused),
         ]);
     }
+    // PostgreSQL applies type modifiers with these.
+    for kind in ["time", "timestamp", "timestamptz", "interval"] {
+        all.push(Function::new(&format!("{kind}({kind}, int4) {kind}"), Body::Refused));
+    }
     for (to, sources) in CASTS {
         all.extend(sources.iter().map(|from| scalar(&format!("{to}({from}) {to}"), convert)));
     }
