@@ -76,13 +76,19 @@ impl Typer {
         let values: Option<Vec<_>> =
             is_constant.then(|| arguments.iter().map(Typed::value).collect()).flatten();
         let (exprs, types): (Vec<_>, Vec<_>) = arguments.into_iter().map(|it| (it.expr, it.kind)).unzip();
-        if let Some(arguments) = &values
-            && let Ok(value) = scratch::scope(|| {
-                action.run(&Call { arguments, types: &types, result: &result, context: &self.context })
-            })
-        {
-            scratch::remove_constants(exprs.iter().filter_map(Expr::as_literal).map(sizes::of_scalar).sum());
-            return Typed::constant(value, result);
+        if let Some(arguments) = &values {
+            let call = Call { arguments, types: &types, result: &result, context: &self.context };
+            match scratch::scope(|| action.run(&call)) {
+                Ok(value) => {
+                    scratch::remove_constants(
+                        exprs.iter().filter_map(Expr::as_literal).map(sizes::of_scalar).sum(),
+                    );
+                    return Typed::constant(value, result);
+                }
+                // The optimizer would fold it again, and not count the constant.
+                Err(error) if error == crate::memory::exhausted() => return Err(error.into()),
+                Err(_) => {}
+            }
         }
         self.context.interrupt.check()?;
         Ok(Typed::new(
