@@ -1,7 +1,7 @@
 //! Results as gRPC, HTTP and `ebla sql` have them.
 //!
 //! A decimal is a string in JSON. But functions such as `sqrt` and `extract` gave numbers in release 0.3.0, and are
-//! `numeric` in PostgreSQL. Their results have the type modifier [`NUMBER`], and so does what is computed from them.
+//! `numeric` in PostgreSQL. Their results have the type modifier `NUMBER`, and so does what is computed from them.
 //! Like any modifier, it passes through subqueries and views, and a cast removes it.
 
 use crate::Answer;

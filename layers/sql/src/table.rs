@@ -137,7 +137,3 @@ impl Table {
         self.stored.as_ref().and_then(|stored| stored.spec.as_ref()).is_some_and(|spec| spec.encrypted)
     }
 }
-
-pub(crate) fn declared(columns: &str) -> Vec<Column> {
-    columns.parse::<ebla_schema::Fields>().expect("our own declarations are valid").to_vec()
-}
