@@ -39,11 +39,11 @@ def outcome(connection, sql, values=(), oids=None, *, ordered=None, binary=False
     if result.status == ExecStatus.FATAL_ERROR:
         state = result.error_field(DiagnosticField.SQLSTATE)
         assert state, f"the connection broke at {sql}"
-        return Failure(state.decode(), result.error_field(DiagnosticField.MESSAGE_PRIMARY).decode())
+        return Failure(state.decode(), result.error_field(DiagnosticField.MESSAGE_PRIMARY).decode(errors="replace"))
 
     def cell(row, column):
         value = result.get_value(row, column)
-        return value if value is None or binary else value.decode()
+        return value if value is None or binary else value.decode(errors="surrogateescape")
 
     places = range(result.nfields)
     rows = [[cell(row, column) for column in places] for row in range(result.ntuples)]
