@@ -12,7 +12,9 @@ pub(super) fn functions() -> Vec<Function> {
     let both = ["json", "jsonb"].map(|json| {
         [
             Function::scalar(&format!("{json}_to_record({json}) record"), to_record).costly(),
-            Function::set(&format!("{json}_to_recordset({json}) record"), to_recordset).costly(),
+            Function::set(&format!("{json}_to_recordset({json}) record"), to_recordset)
+                .called_on_null()
+                .costly(),
         ]
     });
     both.into_iter().flatten().collect()
@@ -31,6 +33,9 @@ fn to_record(call: &Call<'_>) -> Result<Value> {
 
 fn to_recordset(call: &Call<'_>) -> Result<Rows> {
     let (columns, mut bytes) = (columns(call)?, 0);
+    if call.arguments[0].is_null() {
+        return Ok(Box::new(std::iter::empty()));
+    }
     rows(
         call,
         elements(container(call, Kind::Array, true)?).map(|item| record(call, columns, item, &mut bytes)),
