@@ -70,7 +70,10 @@ impl QueryService for Services {
         client.authenticate().await.map_err(status)?;
         let token_end =
             self.accounts.of(bearer_token(request.metadata())).token_end().await.map_err(status)?;
-        let answer = Session::new(engine, client).query(request.into_inner()).await.map_err(status)?;
+        let answer = Session::new(engine, client)
+            .query(request.into_inner(), Box::pin(token_end.clone()))
+            .await
+            .map_err(status)?;
         let columns = answer
             .columns
             .iter()

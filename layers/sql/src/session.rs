@@ -65,11 +65,15 @@ impl Session {
         }
     }
 
-    /// Runs the one statement of a request.
+    /// Runs the one statement of a request. A query fails if `token_end` comes before its first rows.
     ///
     /// # Errors
     /// As `docs/sql.md` lists them.
-    pub async fn query(mut self, request: v1::SqlRequest) -> Result<Answer, Error> {
+    pub async fn query(
+        mut self,
+        request: v1::SqlRequest,
+        token_end: BoxFuture<'_, Error>,
+    ) -> Result<Answer, Error> {
         self.set(LENIENT, "on")?;
         let [statement] =
             self.parse(&request.sql).await?.try_into().map_err(|_| {
@@ -105,7 +109,11 @@ impl Session {
             Prepared { lookup: None, columns: Arc::default(), ..prepared }
         };
         from_json_forms(&prepared.parameters, &mut values)?;
-        self.execute(&prepared, &values).await
+        tokio::select! {
+            answer = self.execute(&prepared, &values) => answer,
+            // The caller of a write must learn its outcome.
+            refusal = token_end, if only_reads(&prepared.statement.tree) => Err(refusal),
+        }
     }
 
     /// Whether it is in a transaction.
@@ -298,13 +306,11 @@ impl Session {
                     answer.deliver(sender, idle).await
                 })
             });
-            let only_reads = matches!(**tree, ast::Statement::Query(_) | ast::Statement::Explain { .. })
-                && !is_write(tree);
             let ended = tokio::select! {
                 biased;
                 Ok(answer) = &mut answered => Ok(answer.produced_by(running)),
                 ended = running.end() => match ended {
-                    Err(failure) if only_reads => {
+                    Err(failure) if only_reads(tree) => {
                         return Err(failure.at(start.line, start.column));
                     }
                     ended if answered.is_terminated() => Err(ended.err().unwrap_or_else(panicked)),
@@ -460,4 +466,8 @@ impl Session {
             pause = RETRY_PAUSE_MAX.min(2 * pause);
         }
     }
+}
+
+fn only_reads(statement: &ast::Statement) -> bool {
+    matches!(statement, ast::Statement::Query(_) | ast::Statement::Explain { .. }) && !is_write(statement)
 }
