@@ -24,6 +24,9 @@ impl Binder<'_> {
 
     /// `into` are the columns of the `INSERT` whose source it is.
     pub(super) fn query_into(&mut self, query: &Query, into: Option<&[Column]>) -> Result<Rows> {
+        if let Some(query) = with_inner_offset(query) {
+            return self.query_into(&query, into);
+        }
         self.within(query, |binder| {
             let order = match &query.order_by {
                 None => &[][..],
@@ -270,6 +273,32 @@ impl Binder<'_> {
             return Err(bad_query("42P10", "LIMIT and OFFSET cannot read a column: give a constant"));
         }
         Ok(Some(self.typer.cast(count, &Type::Bigint, Coercion::Assignment)?.expr))
+    }
+}
+
+/// Rewrites `(... LIMIT n) OFFSET m` to `(... LIMIT n OFFSET m)`. The offset applies first in both.
+fn with_inner_offset(query: &Query) -> Option<Query> {
+    let Some(LimitClause::LimitOffset { limit: None, offset: Some(offset), limit_by }) = &query.limit_clause
+    else {
+        return None;
+    };
+    if !matches!(*query.body, SetExpr::Query(_)) || query.fetch.is_some() || !limit_by.is_empty() {
+        return None;
+    }
+    let mut moved = Query { limit_clause: None, ..query.clone() };
+    add_offset(&mut moved, offset.clone()).then_some(moved)
+}
+
+/// Sets the offset of the outermost `LIMIT` or `FETCH`. Returns false if there is none, or if it had an offset.
+fn add_offset(query: &mut Query, added: ast::Offset) -> bool {
+    if query.limit_clause.is_none() && query.fetch.is_none() {
+        let SetExpr::Query(inner) = &mut *query.body else { return false };
+        return add_offset(inner, added);
+    }
+    let empty = LimitClause::LimitOffset { limit: None, offset: None, limit_by: Vec::new() };
+    match query.limit_clause.get_or_insert(empty) {
+        LimitClause::LimitOffset { offset, .. } => offset.replace(added).is_none(),
+        LimitClause::OffsetCommaLimit { .. } => false,
     }
 }
 
