@@ -72,6 +72,8 @@ pub(super) struct Level {
     pub(super) outputs: Vec<Item>,
     /// Those of the `WINDOW` clause.
     pub(super) windows: Vec<(String, Window)>,
+    /// The definitions of the volatile keys of its windows.
+    pub(super) window_keys: Vec<Expr>,
     /// The set-returning calls so far, with the names of their columns.
     pub(super) sets: Vec<(String, Bound)>,
     pub(super) has_aggregates: bool,

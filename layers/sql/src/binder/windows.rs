@@ -175,6 +175,9 @@ impl Binder<'_> {
         let (mut partition, mut order) = self.restricted(Allows::Aggregates, |binder| {
             Ok((binder.exprs(partition_by)?, binder.orders(order_by)?))
         })?;
+        for key in partition.iter_mut().chain(order.iter_mut().map(|key| &mut key.value)) {
+            self.evaluate_once(&mut key.expr);
+        }
         if let Some(name) = window_name {
             let base = self.named_window(name)?;
             if !partition.is_empty() || base.frame.is_some() || !(order.is_empty() || base.order.is_empty()) {
@@ -198,6 +201,20 @@ impl Binder<'_> {
             order,
             frame: Some((units, self.frame_bound(&frame.start_bound)?, self.frame_bound(end)?)),
         })
+    }
+
+    /// Replaces a volatile key by a column, so that the sort and the window see the same values.
+    fn evaluate_once(&mut self, key: &mut Expr) {
+        let known = self.level().window_keys.iter().find_map(|definition| match definition {
+            Expr::Alias(alias) if *alias.expr == *key => Some(ident(&alias.name)),
+            _ => None,
+        });
+        if let Some(column) = known {
+            *key = column;
+        } else if key.is_volatile() {
+            let definition = self.define("key", key);
+            self.level().window_keys.push(definition);
+        }
     }
 
     fn frame_bound(&mut self, bound: &WindowFrameBound) -> Result<FrameBound> {
