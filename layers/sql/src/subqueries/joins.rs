@@ -243,7 +243,7 @@ impl Lowering {
             return Ok(None);
         };
         let keys = split.keys(outer);
-        let is_bound = |total: &Expr| total.contains_outer() || may_fail(total);
+        let is_bound = |total: &Expr| total.contains_outer() || total.is_volatile() || may_fail(total);
         if keys.is_empty() || keys.len() < split.on.len() || totals.iter().any(is_bound) {
             return Ok(None);
         }
