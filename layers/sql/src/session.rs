@@ -320,6 +320,10 @@ impl Session {
             };
             let mut fork = fork.lock().await;
             std::mem::swap(&mut self.state, &mut fork.state);
+            // A `COMMIT` that fails in the queue ends its transaction too.
+            if ended.is_err() && matches!(**tree, ast::Statement::Commit { .. }) {
+                self.state.end(false);
+            }
             ended.map_err(|failure| fork.progress.explain(failure.at(start.line, start.column)))
         })
     }
