@@ -122,7 +122,7 @@ impl Page {
             run.reading.summary().next = next.encode();
         }
         rows.iter_mut().for_each(|row| row.truncate(columns.len()));
-        Ok(Answer::of("SELECT", columns, rows).with_statistics(&run.reading))
+        Ok(Answer::of("SELECT", columns, rows).with_context(run.context()).with_statistics(&run.reading))
     }
 
     /// The plan from the last key on, if it reads one table in key order.
