@@ -66,6 +66,8 @@ pub(crate) struct Run {
     pub(crate) parameters: Parameters,
     /// None for a stored query, which must not depend on a session.
     pub(crate) caller: Option<Caller>,
+    /// While it is set, inputs such as `'now'` fail.
+    pub(crate) hides_time: bool,
 }
 
 pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
@@ -87,6 +89,7 @@ impl Run {
             catalog: catalog::load::catalog(None),
             parameters: Parameters::default(),
             caller: None,
+            hides_time: false,
         }
     }
 
@@ -330,7 +333,8 @@ impl Run {
                 ..Default::default()
             },
         };
-        Arc::new(ebla_pgtypes::Context { catalog: Arc::clone(&self.catalog), ..context })
+        let transaction_us = context.transaction_us.filter(|_| !self.hides_time);
+        Arc::new(ebla_pgtypes::Context { catalog: Arc::clone(&self.catalog), transaction_us, ..context })
     }
 
     /// The engine's state, in which `now()` is the timestamp.
