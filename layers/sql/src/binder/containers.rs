@@ -108,7 +108,7 @@ impl Binder<'_> {
         let list =
             self.array_of(values, element.map(|kind| with_dimensions(kind.clone(), dimensions)).as_ref())?;
         // Without the keyword it is DataFusion's list, whose lists may differ in length.
-        if dimensions == 0 || !has_keyword || self.is_stored {
+        if dimensions == 0 || !has_keyword || self.is_inherited {
             self.typer.note_lists(&list.kind);
             return Ok(list);
         }
@@ -223,7 +223,7 @@ impl Binder<'_> {
 
     fn subscripts(&mut self, mut value: Typed, steps: &[AccessExpr]) -> Result<Typed> {
         // A stored list of lists has lists as its elements. An array of several dimensions has none.
-        let is_list = self.is_stored || self.typer.has_lists.get();
+        let is_list = self.is_inherited || self.typer.has_lists.get();
         let is_array = matches!(value.kind, Type::Array(_));
         for step in steps {
             let AccessExpr::Subscript(Subscript::Index { index }) = step else {
