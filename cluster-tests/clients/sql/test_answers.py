@@ -158,6 +158,7 @@ class Answers(unittest.TestCase):
             ("SELECT id FROM orders WHERE region = 'eu' ORDER BY id DESC LIMIT 2", 2, 2),
             ("SELECT id FROM orders WHERE region = 'eu' AND id BETWEEN 45 AND 54", 10, 10),
             ("SELECT * FROM orders LIMIT 3", 3, 3),
+            ("SELECT name FROM people WHERE id IN (SELECT 2)", 1, 1),
             ("SELECT o.id FROM orders o JOIN people p ON p.boss = o.id WHERE p.id = 9", 171, 2),
             ("SELECT b.name FROM people b JOIN people p ON p.boss = b.id WHERE p.id = 9", 2, 2),
         ]:

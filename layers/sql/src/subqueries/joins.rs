@@ -153,6 +153,10 @@ pub(super) fn anti_join(outer: &LogicalPlan, condition: &Expr) -> Result<Option<
 pub(super) fn semi_join(outer: &LogicalPlan, condition: &Expr) -> Result<Option<LogicalPlan>> {
     let Some((plan, is_negated, operand)) = test_of(condition) else { return Ok(None) };
     let (mut values, mut body) = peel(plan)?;
+    // A constant must stay a column to be the key of a join.
+    if operand.is_some() && !is_correlated(plan) && !values.iter().any(Expr::any_column_refs) {
+        (values, body) = (columns(plan.schema()), plan);
+    }
     if let (None, LogicalPlan::Limit(limit)) = (operand, body)
         && body.skip()?.is_none()
         && body.fetch()? != Some(0)
