@@ -120,6 +120,11 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
     let rows = binder.statement(query, purpose)?;
     let Rows { plan, items, .. } = binder.project(rows)?;
     check_size(&plan)?;
+    // Each call runs for a whole batch, so a row would not see the change of the row before it.
+    if typer.reads_setting.get() && typer.changes_setting.get() {
+        let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == nodes::one_row());
+        refuse_if(!is_one_row, "set_config together with current_setting in a query with FROM")?;
+    }
     let mut columns: Vec<_> = items.iter().map(Item::column).collect();
     for column in &mut columns {
         column.is_rectangular =

@@ -5,7 +5,7 @@ use super::{Typed, Typer};
 use crate::error::{Result, bad_query};
 use crate::json_forms::gives_numbers;
 use ebla_pgtypes::session::CHANGING_SETTING;
-use ebla_pgtypes::{Argument, Body, Coercion, Function, Pattern, Volatility, input, resolve};
+use ebla_pgtypes::{Argument, Body, Coercion, Function, Pattern, input, resolve};
 use ebla_schema::Type;
 
 /// An overload with its arguments, which have the types and the order of its parameters.
@@ -52,6 +52,8 @@ impl Typer {
             );
         }
         self.volatility.update(|highest| highest.max(function.volatility));
+        self.reads_setting.update(|reads| reads || name == "current_setting");
+        self.changes_setting.update(|changes| changes || name == "set_config");
         Ok(Bound { function, arguments, result: resolved.result, gives_numbers })
     }
 
@@ -69,9 +71,8 @@ impl Typer {
                 return Ok(vectorized.number_if(call.gives_numbers));
             }
         }
-        // An earlier call may be `set_config`.
-        let may_change = self.volatility.get() == Volatility::Volatile
-            && call.function.signature.name == CHANGING_SETTING.signature.name;
+        let may_change =
+            self.changes_setting.get() && call.function.signature.name == CHANGING_SETTING.signature.name;
         let function = if may_change { &CHANGING_SETTING } else { call.function };
         Ok(self.apply(Action::Call(function), call.arguments, call.result)?.number_if(call.gives_numbers))
     }

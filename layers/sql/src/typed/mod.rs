@@ -90,6 +90,9 @@ pub(crate) struct Typer {
     pub(crate) volatility: Cell<Volatility>,
     /// Whether nested arrays may be ragged. Otherwise they are PostgreSQL's multidimensional arrays.
     pub(crate) has_lists: Cell<bool>,
+    /// Whether it has bound `current_setting`, and `set_config`.
+    pub(crate) reads_setting: Cell<bool>,
+    pub(crate) changes_setting: Cell<bool>,
 }
 
 impl Typer {
@@ -99,6 +102,8 @@ impl Typer {
             parameters: parameters.into(),
             volatility: Cell::default(),
             has_lists: Cell::default(),
+            reads_setting: Cell::default(),
+            changes_setting: Cell::default(),
         }
     }
 
