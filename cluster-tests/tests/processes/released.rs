@@ -199,7 +199,11 @@ fn sql_keeps_the_formats_of_the_third_release_until_finalize() -> Result<()> {
         );
         cli.json(&["feed", "describe", "thirds"])
     };
+    let before = cli.json(&["sql", THIRDS])["ts"].to_string();
     let _ = cli.run(&["sql", &format!("CREATE MATERIALIZED VIEW thirds AS {THIRDS}")]).expect(exit::OK);
+    let _ = cli
+        .run(&["sql", "--at", before.trim_matches('"'), "SELECT n FROM thirds"])
+        .saying(&["was not built"]);
     let _ = cli.run(&["sql", "INSERT INTO sales VALUES ('eu', 30, 'Lamp', 1, NULL)"]).expect(exit::OK);
     let _ = cli.run(&ENDLESS).expect(exit::FAILED).saying(&["ebla upgrade finalize"]);
     let feed = check_view();

@@ -75,7 +75,7 @@ pub struct Spec {
     /// The name that its table had when it was created.
     pub(crate) table: String,
     /// When the newest generation was asked for.
-    pub(crate) asked_ms: u64,
+    pub asked_ms: u64,
 }
 
 impl Spec {

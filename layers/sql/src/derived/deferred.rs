@@ -39,10 +39,12 @@ impl Materialized {
 }
 
 /// Whether a reader with this stamp derives the groups itself.
-pub(crate) fn reads_table(stamp: &Stamp, feed: &Feed, parts: &[Part]) -> bool {
+pub(crate) fn reads_table(stamp: &Stamp, feed: &Feed, parts: &[Part], at: Hlc) -> bool {
     !stamp.is_portable()
         && match Generation::serving(feed, parts) {
             Some(serving) => lacks_stamp(&serving.first().settings),
+            // A right to the view does not cover the table's earlier states.
+            None if at.ms() < feed.spec.asked_ms => false,
             // No worker may have built the first generation.
             None => lacks_stamp(&feed.spec.settings) || feed.spec.generation > 1,
         }

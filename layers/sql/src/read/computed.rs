@@ -36,7 +36,7 @@ pub(super) async fn groups(
         }
     };
     let (key, (parts, at)) = tokio::try_join!(feeds.key(feed), parts)?;
-    if deferred::reads_table(stamp, feed, &parts) {
+    if deferred::reads_table(stamp, feed, &parts, reading.at()) {
         reading.note_view(reading.at());
         return Ok(rows_of(deferred::groups(reading, feed, reading.at()).await?, table, totals));
     }
