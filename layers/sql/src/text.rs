@@ -48,18 +48,6 @@ pub fn unquoted(json: &str) -> Option<String> {
     serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()))
 }
 
-/// Writes a UUID, or those of an array, in lower case with hyphens. Other text stays.
-#[must_use]
-pub fn canonical_uuids(text: &str) -> String {
-    const SEPARATORS: [char; 5] = ['{', '}', ',', '"', ' '];
-    let canonical = |part: &str| {
-        let word = part.trim_end_matches(SEPARATORS);
-        uuid::Uuid::try_parse(word)
-            .map_or_else(|_| part.to_owned(), |id| format!("{id}{}", &part[word.len()..]))
-    };
-    text.split_inclusive(SEPARATORS).map(canonical).collect()
-}
-
 /// Converts a value as an assignment or a cast does. Numbers are rounded.
 pub(crate) fn convert(value: Datum<'static>, from: &Type, to: &Type) -> Result<Datum<'static>> {
     if from == to { Ok(value) } else { Ok(ebla_pgtypes::cast(&value, from, to, &DEFAULTS)?) }
