@@ -9,7 +9,7 @@
 //! | `Decimal` | `Decimal`. It is a `numeric` whose values all have one scale, and passes for one as an argument |
 //! | `Numeric` | `Text`, as PostgreSQL prints it |
 //! | strings, `uuid`, `Unknown` | `Text`. A UUID has lower case and hyphens |
-//! | `json`, `jsonb` | `Text`, any valid JSON. Whatever reads a `jsonb` normalizes it |
+//! | `json`, `jsonb` | `Text`, any valid JSON. Each function normalizes the `jsonb` that it reads |
 //! | dates, timestamps | `Date`, `Timestamp`. The smallest and the largest number are the infinities |
 //! | arrays, records, structs | `List` |
 //!

@@ -60,7 +60,7 @@ impl<'a> Array<'a> {
         matches!(self.item_type, Type::Array(_))
     }
 
-    /// An empty array has no dimensions, whatever its type.
+    /// An empty array of any type has no dimensions.
     pub fn is_multidimensional(self) -> bool {
         self.is_nested() && !self.is_empty()
     }

@@ -73,7 +73,7 @@ fn is_numeric(node: Node) -> bool {
 /// Reads one field.
 struct Reader<'a, 'b> {
     text: &'a mut Scanner<'b>,
-    /// Whether a number ends with its digits, whatever its width.
+    /// Whether a number ends at its last digit, and not at a fixed width.
     is_delimited: bool,
     /// Whether a minus sign was skipped as a separator.
     follows_minus: bool,

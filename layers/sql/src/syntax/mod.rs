@@ -92,7 +92,7 @@ fn parse_tree(tokens: &[TokenWithSpan]) -> Result<Box<ast::Statement>> {
     Ok(Box::new(tree))
 }
 
-/// Parses the text of a view. Release 0.3.0 stored whatever sqlparser accepts, which is more than PostgreSQL does.
+/// Parses the text of a view. A view of release 0.3.0 may use syntax that only sqlparser accepts.
 pub(crate) fn parse_stored(sql: &str) -> Result<Option<ast::Statement>> {
     if let Ok(mut statements) = parse(sql) {
         return Ok(statements.pop().map(|statement| *statement.tree));
