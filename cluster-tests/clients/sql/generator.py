@@ -1,4 +1,7 @@
-"""Crosses functions, operators and casts with edge values, and gives each value in five ways."""
+"""Crosses functions, operators and casts with edge values, and gives each value in five ways.
+
+The result of one call can be an argument of the next, so calls are also nested.
+"""
 
 import re
 from dataclasses import dataclass
@@ -6,6 +9,8 @@ from dataclasses import dataclass
 from .edges import VALUES, WORDS
 
 ROWS = 40
+CALLS_PER_ROW = 25
+RESULT_CHARACTERS_MAX = 400
 # Their results depend on the server or the moment.
 UNREPEATABLE = re.compile(
     r"now|version|(statement|transaction)_timestamp|(current|session|has|inet|obj|col|shobj|txid)_.*|to_reg.*|"
@@ -32,7 +37,7 @@ CONSTRUCTS = [
 ]
 # An argument sometimes has a neighbour of its parameter's type, so that overload resolution has work.
 NEIGHBOURS = [
-    ["int2", "int4", "int8", "numeric", "numeric(12,2)", "float4", "float8"],
+    ["int2", "int4", "int8", "numeric", "numeric(12,2)", "numeric(38,18)", "float4", "float8"],
     ["text", "varchar(12)", "bpchar(4)"],
     ["date", "timestamp", "timestamptz"],
 ]
@@ -61,7 +66,7 @@ class Template:
 class Argument:
     kind: str
     value: str | None
-    # Where the table has this value.
+    # A column that has this value, or a call on columns.
     column: str | None
 
     def literal(self):
@@ -76,10 +81,13 @@ class Argument:
         return self.value if is_number else self.literal()
 
 
+def type_names(theirs):
+    return dict(theirs.execute(r"SELECT oid, regexp_replace(typname, '^_(.*)', '\1[]') FROM pg_type").fetchall())
+
+
 def templates(theirs, names):
     """All of PostgreSQL's overloads of these names for our types, and the casts and constructs."""
-    types = dict(theirs.execute(r"SELECT oid, regexp_replace(typname, '^_(.*)', '\1[]') FROM pg_type").fetchall())
-    known = {kind.partition("(")[0] for kind in VALUES} | POLYMORPHIC
+    types, known = type_names(theirs), {kind.partition("(")[0] for kind in VALUES} | POLYMORPHIC
     names = [name for name in names if not UNREPEATABLE.fullmatch(name)]
     for name, is_aggregate, is_set, oids in theirs.execute(OVERLOADS, {"names": names}):
         parameters, holes = [types[oid] for oid in oids], ["{}"] * len(oids)
@@ -103,6 +111,8 @@ class Generator:
             {column: Argument(kind, rng.choice([*VALUES[kind], None]), column) for kind, column in self.columns()}
             for _ in range(ROWS)
         ]
+        # The current row, the last call on it, and the results that stand in for some of its columns.
+        self.id, self.stored, self.results = 0, None, {}
 
     @staticmethod
     def columns():
@@ -134,9 +144,13 @@ class Generator:
 
     def statements(self, template):
         """Statements with the values of their parameters."""
-        id = self.rng.randrange(ROWS)
-        arguments = [*self.arguments(template, self.rows[id])]
+        if self.rng.randrange(CALLS_PER_ROW) == 0:
+            self.id, self.results = self.rng.randrange(ROWS), {}
+        is_nested = not template.is_aggregate and self.rng.random() < 0.5
+        id = self.id if is_nested else self.rng.randrange(ROWS)
+        arguments = [*self.arguments(template, self.rows[id] | (self.results if is_nested else {}))]
         stored = template.text.format(*(each.column or each.typed() for each in arguments))
+        self.stored = stored if is_nested and not template.is_set else None
         if template.is_aggregate:
             rows = f"FROM {self.table} WHERE id BETWEEN {id} AND {id + self.rng.randrange(-1, 4)}"
             yield f"SELECT {stored} {rows}", ()
@@ -157,6 +171,11 @@ class Generator:
         else:
             inner = ", ".join(f"{each.typed()} AS v{n}" for n, each in enumerate(arguments))
             yield select((f"v{n}" for n in range(len(arguments))), f" FROM (SELECT {inner}) AS s"), ()
+
+    def keep(self, kind, value):
+        """Offers the result of the last call to later ones."""
+        if self.stored and kind in COLUMNS and len(f"{self.stored}{value}") <= RESULT_CHARACTERS_MAX:
+            self.results[self.rng.choice(COLUMNS[kind])] = Argument(kind, value, f"({self.stored})")
 
     def partition(self, template):
         """Three queries that must share the rows of the table among them, if the template is a predicate."""

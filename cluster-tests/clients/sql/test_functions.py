@@ -13,16 +13,15 @@ import pytest
 from harness import ROOT, postgres
 
 from .edges import ZONES
-from .generator import ROWS, Generator, templates
+from .generator import ROWS, Generator, templates, type_names
 from .oracle import Answer, allowed_difference, is_refusal, outcome
 
-BOOLEAN_OID = 16
 CALLS_PER_TABLE = 200
 
 
 class Comparison:
     def __init__(self, ours, theirs):
-        self.ours, self.theirs = ours, theirs
+        self.ours, self.theirs, self.types = ours, theirs, type_names(theirs)
         self.counts, self.faults = Counter(), []
 
     def compare(self, sql, values=()):
@@ -40,7 +39,11 @@ class Comparison:
 
     def call(self, generator, template):
         first, *_ = [self.compare(*statement) for statement in generator.statements(template)]
-        if isinstance(first, Answer) and first.columns[0][1] == BOOLEAN_OID and not template.is_aggregate:
+        if not isinstance(first, Answer) or not first.rows or template.is_aggregate:
+            return
+        kind = self.types[first.columns[0][1]]
+        generator.keep(kind, first.rows[0][0])
+        if kind == "bool":
             queries = generator.partition(template)
             parts = [*map(self.compare, queries)]
             if all(isinstance(part, Answer) for part in parts):
