@@ -52,9 +52,26 @@ impl<'a> Moving<'a> {
             Some((last, result)) if last == frame => result,
             _ => self.compute(frame.clone())?,
         };
+        self.last = Some((frame, result.clone()));
+        self.counted(result)
+    }
+
+    /// The result for a frame of several parts. It reads all their rows, as PostgreSQL does.
+    ///
+    /// # Errors
+    /// Those of [`Self::result`].
+    pub fn result_with_gaps(&mut self, parts: impl IntoIterator<Item = Range<usize>>) -> Result<Value> {
+        let (aggregate, mut state) = (self.aggregate, self.aggregate.start());
+        for arguments in parts.into_iter().flat_map(|part| self.rows(part)) {
+            aggregate.context.interrupt.check()?;
+            state.add(&aggregate.call(arguments))?;
+        }
+        self.counted(state.result(&aggregate.call(&[]))?)
+    }
+
+    fn counted(&mut self, result: Value) -> Result<Value> {
         self.excess_bytes += bytes_of(&result).saturating_sub(FRAME_RESULT_BYTES);
         self.aggregate.context.check_size(self.excess_bytes)?;
-        self.last = Some((frame, result.clone()));
         Ok(result)
     }
 

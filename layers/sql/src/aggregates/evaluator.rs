@@ -1,7 +1,7 @@
 //! Computes a window function for all rows of a partition.
 
 use super::accumulators::passes;
-use super::frames::Frame;
+use super::frames::{Frame, Parts, contiguous};
 use crate::arrays::{borrowed, data_type};
 use crate::builder::Builder;
 use crate::error::{Result, failed};
@@ -16,7 +16,6 @@ use ebla_pgtypes::Context;
 use ebla_pgtypes::aggregates::{Aggregate, Moving};
 use ebla_schema::{ColumnSink as _, Type};
 use std::hash::{Hash, Hasher};
-use std::ops::Range;
 use std::sync::Arc;
 
 /// What is computed, and from which arguments.
@@ -32,7 +31,7 @@ pub(super) enum Work {
     Nth { is_backward: bool, ignores_nulls: bool },
 }
 
-/// A window function. The columns of [`Frame::ranges`] follow its own arguments.
+/// A window function. The columns of [`Frame::parts`] follow its own arguments.
 #[derive(Clone, Debug)]
 pub(super) struct Evaluator {
     work: Work,
@@ -55,7 +54,8 @@ impl Evaluator {
     ) -> Self {
         let name =
             if let Work::Aggregate(aggregate) = &work { aggregate.to_string() } else { format!("{work:?}") };
-        let name = format!("{name} {} {:?} to {:?}", frame.units, frame.start, frame.end);
+        let exclusion = frame.exclusion.map(|rows| format!(" without {rows:?}")).unwrap_or_default();
+        let name = format!("{name} {} {:?} to {:?}{exclusion}", frame.units, frame.start, frame.end);
         Self {
             work,
             arguments,
@@ -70,7 +70,7 @@ impl Evaluator {
     fn partition(&self, columns: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
         self.context.interrupt.check()?;
         let (arguments, frame) = columns.split_at(self.arguments);
-        let frames = || self.frame.ranges(frame, rows, &self.context);
+        let frames = || self.frame.parts(frame, rows, &self.context);
         match self.work {
             Work::Aggregate(ref aggregate) => moving(aggregate, arguments, frames()?),
             Work::Buckets => buckets(arguments[0].as_primitive()),
@@ -79,15 +79,19 @@ impl Evaluator {
                     let (is_backward, count) =
                         (is_backward != (distance < 0), distance.unsigned_abs() as usize);
                     Ok(match count {
-                        0 => (row..row + 1, 0, false),
-                        _ => (if is_backward { 0..row } else { row + 1..rows }, count - 1, is_backward),
+                        0 => (contiguous(row..row + 1), 0, false),
+                        _ => (
+                            contiguous(if is_backward { 0..row } else { row + 1..rows }),
+                            count - 1,
+                            is_backward,
+                        ),
                     })
                 })
             }
             Work::Nth { is_backward, ignores_nulls } => {
                 let frames = frames()?;
                 select(arguments, ignores_nulls, |row, position| match usize::try_from(position) {
-                    Ok(position @ 1..) => Ok((frames[row].clone(), position - 1, is_backward)),
+                    Ok(position @ 1..) => Ok((frames(row), position - 1, is_backward)),
                     _ => Err(failed("22016", "nth_value counts from 1: give a positive position")),
                 })
             }
@@ -95,11 +99,16 @@ impl Evaluator {
     }
 }
 
-fn moving(aggregate: &Aggregate, arguments: &[ArrayRef], frames: Vec<Range<usize>>) -> Result<ArrayRef> {
+fn moving(
+    aggregate: &Aggregate,
+    arguments: &[ArrayRef],
+    frames: impl Fn(usize) -> Parts,
+) -> Result<ArrayRef> {
+    let rows = arguments[0].len();
     let mut columns = arguments[1..].iter().map(|column| borrowed(column)).collect::<Result<Vec<_>>>()?;
     // `kept[row]` rows before `row` pass the filter.
     let (mut values, mut kept) = (Vec::new(), vec![0]);
-    for row in 0..frames.len() {
+    for row in 0..rows {
         if passes(Some(arguments[0].as_boolean()), row) {
             values.extend(columns.iter_mut().map(|column| std::mem::take(&mut column[row])));
         }
@@ -107,9 +116,12 @@ fn moving(aggregate: &Aggregate, arguments: &[ArrayRef], frames: Vec<Range<usize
     }
     drop(columns);
     let mut moving = Moving::new(aggregate, &values);
-    let mut results = Builder::new(&data_type(&aggregate.result), frames.len());
-    for frame in frames {
-        let mut result = moving.result(kept[frame.start]..kept[frame.end])?;
+    let mut results = Builder::new(&data_type(&aggregate.result), rows);
+    for row in 0..rows {
+        let mut result = match frames(row).map(|part| kept[part.start]..kept[part.end]) {
+            [frame, rest @ ..] if rest.iter().all(|part| part.is_empty()) => moving.result(frame)?,
+            parts => moving.result_with_gaps(parts)?,
+        };
         scratch::add(sizes::of_value(&result))?;
         results.push(&mut result);
     }
@@ -132,7 +144,7 @@ fn buckets(counts: &Int32Array) -> Result<ArrayRef> {
 fn select(
     arguments: &[ArrayRef],
     ignores_nulls: bool,
-    locate: impl Fn(usize, i32) -> Result<(Range<usize>, usize, bool)>,
+    locate: impl Fn(usize, i32) -> Result<(Parts, usize, bool)>,
 ) -> Result<ArrayRef> {
     const VALUE: usize = 0;
     const DEFAULT: usize = 1;
@@ -143,8 +155,9 @@ fn select(
     let before = |row| if ignores_nulls { candidates.partition_point(|other| *other < row) } else { row };
     let source = |(row, number): (usize, Option<i32>)| {
         let Some(number) = number else { return Ok((NULL, row)) };
-        let (rows, skipped, is_backward) = locate(row, number)?;
-        let mut rows = candidates[before(rows.start)..before(rows.end)].iter();
+        let (parts, skipped, is_backward) = locate(row, number)?;
+        let [earlier, own, later] = parts.map(|part| &candidates[before(part.start)..before(part.end)]);
+        let mut rows = earlier.iter().chain(own).chain(later);
         let found = if is_backward { rows.nth_back(skipped) } else { rows.nth(skipped) };
         Ok(found.map_or((DEFAULT, row), |found| (VALUE, *found)))
     };

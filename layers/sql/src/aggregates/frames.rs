@@ -2,6 +2,7 @@
 
 use crate::arrays::{borrowed, datums};
 use crate::error::{Result, failed};
+use crate::syntax::Exclusion;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::partition;
 use datafusion::logical_expr::WindowFrameUnits;
@@ -26,8 +27,17 @@ pub(super) struct Frame {
     pub(super) units: WindowFrameUnits,
     pub(super) start: Edge,
     pub(super) end: Edge,
+    pub(super) exclusion: Option<Exclusion>,
     /// For `RANGE` with an offset: the type of the sorted values, and whether they descend.
     pub(super) range: Option<(Type, bool)>,
+}
+
+/// The rows of one frame, in order. Without an exclusion, the first part has them all.
+pub(super) type Parts = [Range<usize>; 3];
+
+/// The parts of a frame without gaps.
+pub(super) fn contiguous(rows: Range<usize>) -> Parts {
+    [rows, 0..0, 0..0]
 }
 
 /// An offset of `ROWS` or `GROUPS`.
@@ -39,19 +49,41 @@ pub(super) fn count_of(offset: &Datum<'_>) -> Result<usize> {
 }
 
 impl Frame {
-    /// `columns` are the two offsets, the sorted values if `self.range` is set, and the sort keys. Neither end of
-    /// the frames ever moves back.
-    pub(super) fn ranges(
+    /// Gives the frame of a row. `columns` are the two offsets, the sorted values if `self.range` is set, and the
+    /// sort keys.
+    pub(super) fn parts(
         &self,
         columns: &[ArrayRef],
         rows: usize,
         context: &Context,
-    ) -> Result<Vec<Range<usize>>> {
+    ) -> Result<impl Fn(usize) -> Parts> {
+        let frames = self.ranges(columns, rows, context)?;
+        let groups = if self.exclusion.is_some() { self.peers(columns, rows)? } else { Vec::new() };
+        Ok(move |row: usize| {
+            let Range { start, end } = frames[row];
+            let peers = || groups[groups.partition_point(|peers| peers.end <= row)].clone();
+            let (gap, kept) = match self.exclusion {
+                None => return contiguous(start..end),
+                Some(Exclusion::CurrentRow) => (row..row + 1, 0..0),
+                Some(Exclusion::Group) => (peers(), 0..0),
+                Some(Exclusion::Ties) => (peers(), row..row + 1),
+            };
+            [0..gap.start, kept, gap.end..rows]
+                .map(|part| part.start.clamp(start, end)..part.end.clamp(start, end))
+        })
+    }
+
+    /// The groups of rows with equal sort keys.
+    fn peers(&self, columns: &[ArrayRef], rows: usize) -> Result<Vec<Range<usize>>> {
         let keys = &columns[2 + usize::from(self.range.is_some())..];
+        Ok(if keys.is_empty() { std::iter::once(0..rows).collect() } else { partition(keys)?.ranges() })
+    }
+
+    /// The bounds of each frame. Neither ever moves back.
+    fn ranges(&self, columns: &[ArrayRef], rows: usize, context: &Context) -> Result<Vec<Range<usize>>> {
         let peers = match self.units {
             WindowFrameUnits::Rows => (0..rows).map(|row| row..row + 1).collect(),
-            _ if keys.is_empty() => std::iter::once(0..rows).collect(),
-            WindowFrameUnits::Range | WindowFrameUnits::Groups => partition(keys)?.ranges(),
+            WindowFrameUnits::Range | WindowFrameUnits::Groups => self.peers(columns, rows)?,
         };
         let positions = |edge, is_end: bool| {
             let offset = datums(&columns[usize::from(is_end)].slice(0, 1))?.pop().unwrap_or_default();

@@ -25,6 +25,7 @@ pub(crate) use function::own_aggregate;
 pub(crate) use partial::Partial;
 
 use crate::error::{Result, bad_query, refuse_if};
+use crate::syntax::Exclusion;
 use crate::typed::routine::Action;
 use crate::typed::{Typed, Typer};
 use datafusion::logical_expr::{Expr, SortExpr, WindowFrameUnits, lit};
@@ -55,7 +56,7 @@ pub(crate) enum FrameBound {
 pub(crate) struct Window {
     pub(crate) partition: Vec<Typed>,
     pub(crate) order: Vec<Order>,
-    pub(crate) frame: Option<(WindowFrameUnits, FrameBound, FrameBound)>,
+    pub(crate) frame: Option<(WindowFrameUnits, FrameBound, FrameBound, Option<Exclusion>)>,
 }
 
 /// A call as it is written. Nothing in it is resolved, cast or checked yet.

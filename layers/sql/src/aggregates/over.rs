@@ -37,8 +37,12 @@ pub(super) struct Over {
 
 impl Over {
     pub(super) fn new(typer: &Typer, Window { partition, order, frame }: Window) -> Result<Self> {
-        let (units, start, end) =
-            frame.unwrap_or((WindowFrameUnits::Range, FrameBound::Preceding(None), FrameBound::CurrentRow));
+        let (units, start, end, exclusion) = frame.unwrap_or((
+            WindowFrameUnits::Range,
+            FrameBound::Preceding(None),
+            FrameBound::CurrentRow,
+            None,
+        ));
         let ((start, start_offset), (end, end_offset)) = (split(start), split(end));
         if start == Edge::Last || end == Edge::First || start > end {
             return Err(bad_query("42P20", "the frame starts after its end: change its bounds"));
@@ -46,7 +50,7 @@ impl Over {
         if units == WindowFrameUnits::Groups && order.is_empty() {
             return Err(bad_query("42P20", "GROUPS needs an order: add ORDER BY"));
         }
-        let (mut frame, mut base) = (Frame { units, start, end, range: None }, None);
+        let (mut frame, mut base) = (Frame { units, start, end, exclusion, range: None }, None);
         let mut offset_type = None;
         if units == WindowFrameUnits::Range && (start_offset.is_some() || end_offset.is_some()) {
             let [item] = &order[..] else {
@@ -74,7 +78,9 @@ impl Over {
     }
 
     fn is_running(&self) -> bool {
-        self.frame.start == Edge::First && matches!(self.frame.end, Edge::Current | Edge::Last)
+        self.frame.start == Edge::First
+            && matches!(self.frame.end, Edge::Current | Edge::Last)
+            && self.frame.exclusion.is_none()
     }
 
     /// Whether DataFusion's aggregates are right on the frame: it is never empty, and needs no arithmetic on values.
@@ -84,9 +90,9 @@ impl Over {
         self.is_running() || (is_sliding && !is_distinct && self.native_frame().is_some())
     }
 
-    /// The frame as DataFusion's, if its offsets are constant and cannot overflow a position.
+    /// The frame as DataFusion's, if it excludes no rows, and its offsets are constant and cannot overflow a position.
     pub(super) fn native_frame(&self) -> Option<WindowFrame> {
-        let Frame { units, start, end, .. } = self.frame;
+        let Frame { units, start, end, exclusion: None, .. } = self.frame else { return None };
         if units == WindowFrameUnits::Range && self.order.is_empty() {
             return Some(WindowFrame::new(None));
         }

@@ -4,14 +4,14 @@ use super::scope::Allows;
 use super::{Binder, constructs, nodes};
 use crate::aggregates;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::syntax::{folded, is_lacking_type, parts};
+use crate::syntax::{VARIADIC, folded, is_lacking_type, parts};
 use crate::typed::{Bound, Typed};
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments,
     ObjectName,
 };
-use ebla_pgtypes::types::named;
-use ebla_pgtypes::{Body, Coercion, coercion};
+use ebla_pgtypes::types::{array_of, named};
+use ebla_pgtypes::{Body, Coercion, Pattern, coercion, overloads};
 use ebla_schema::{Datum, Type};
 
 /// The digits of a second that times have.
@@ -60,6 +60,15 @@ impl Binder<'_> {
         };
         let (values, names) = match (name.as_str(), arguments) {
             ("coalesce", _) => self.restricted(Allows::Windows, |binder| binder.arguments(arguments))?,
+            (
+                _,
+                [
+                    others @ ..,
+                    FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Prefixed { prefix, value })),
+                ],
+            ) if prefix.value == VARIADIC && !has_aggregate_clauses(call) => {
+                return self.variadic_call(&name, others, value);
+            }
             // The form is a keyword.
             (
                 "normalize",
@@ -75,6 +84,41 @@ impl Binder<'_> {
             ));
         }
         Ok(value)
+    }
+
+    /// A call whose last arguments are the elements of an array.
+    fn variadic_call(&mut self, name: &str, others: &[FunctionArg], array: &ast::Expr) -> Result<Typed> {
+        let ((mut values, names), array) = (self.arguments(others)?, self.expr(array)?);
+        // `jsonb_delete` would take an array of one NULL for a NULL key.
+        refuse_if(
+            !names.is_empty()
+                || name == "jsonb_delete"
+                || !overloads(name).iter().any(|it| it.signature.is_variadic),
+            "VARIADIC in this call",
+        )?;
+        let place = values.len();
+        values.push(nodes::null());
+        let Bound { function, mut arguments, result, .. } = self.typer.bind(name, values, &[])?;
+        arguments[place] = match (function.signature.parameters.get(place..), &array.kind) {
+            (Some([last]), _)
+                if function.signature.is_variadic
+                    && let Pattern::Exact(kind) = &last.pattern =>
+            {
+                self.typer.cast(array, &array_of(kind.clone()), Coercion::Implicit)?
+            }
+            (Some([last]), Type::Array(_)) if last.pattern == Pattern::Any => array,
+            (Some([last]), _) if last.pattern == Pattern::Any => {
+                return Err(bad_query("42804", "the VARIADIC argument is no array: add a cast"));
+            }
+            _ => {
+                return Err(bad_query(
+                    "42883",
+                    format!("this parameter of {name} is not variadic: remove VARIADIC"),
+                ));
+            }
+        };
+        arguments.push(nodes::text(&function.signature.text));
+        self.construct(&constructs::SPREAD, arguments, result)
     }
 
     /// The values, and the names of the last ones.

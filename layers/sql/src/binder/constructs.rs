@@ -27,6 +27,8 @@ pub(super) static FIELDS_ARE_NULL: Construct = LazyLock::new(|| lax("fields_are_
 pub(super) static ANY: Construct = LazyLock::new(|| lax("any_of", |call| quantified(call, false)));
 pub(super) static ALL: Construct = LazyLock::new(|| lax("all_of", |call| quantified(call, true)));
 pub(super) static NULL_IF: Construct = LazyLock::new(|| lax("null_if", null_if));
+/// A call with `VARIADIC`. It takes the other arguments, the array and the signature of the function.
+pub(super) static SPREAD: Construct = LazyLock::new(|| lax("spread", spread).costly());
 pub(super) static GREATEST: Construct =
     LazyLock::new(|| lax("greatest_of", |call| extreme(call, Ordering::Greater)));
 pub(super) static LEAST: Construct = LazyLock::new(|| lax("least_of", |call| extreme(call, Ordering::Less)));
@@ -91,6 +93,11 @@ fn items<'a>(list: &'a Datum<'a>) -> &'a [Datum<'a>] {
     if let Datum::List(items) = list { items } else { &[] }
 }
 
+/// Those of all dimensions.
+fn elements<'a>(array: &'a Datum<'a>, kind: &Type) -> Vec<&'a Datum<'a>> {
+    (0..dimension_count(kind)).fold(vec![array], |lists, _| lists.into_iter().flat_map(items).collect())
+}
+
 fn subscript(call: &Call<'_>) -> Computed {
     let (items, index) = (call.list(0)?, usize::try_from(call.integer(1)? - 1).ok());
     Ok(index.and_then(|index| items.get(index)).cloned().unwrap_or_default().into_owned())
@@ -117,9 +124,9 @@ fn fields_are_null(call: &Call<'_>) -> Computed {
     Ok(Datum::Boolean(fields.iter().all(|field| field.is_null() == wanted)))
 }
 
-/// The operator whose signature is the third argument.
-fn operator(call: &Call<'_>) -> ebla_pgtypes::Result<&'static Function> {
-    let signature = call.text(2)?;
+/// The function or operator whose signature is the last argument.
+fn callee(call: &Call<'_>) -> ebla_pgtypes::Result<&'static Function> {
+    let signature = call.text(call.arguments.len() - 1)?;
     let (name, _) = signature.split_once('(').unwrap_or_default();
     overloads(name).iter().find(|function| function.signature.text == signature).ok_or_else(Error::mistyped)
 }
@@ -128,11 +135,9 @@ fn quantified(call: &Call<'_>, is_all: bool) -> Computed {
     let ([value, array @ Datum::List(_), _], [kind, of_array, _]) = (call.arguments, call.types) else {
         return Ok(Datum::Null);
     };
-    let (operator, types) = (operator(call)?, [kind.clone(), element_type(of_array).clone()]);
+    let (operator, types) = (callee(call)?, [kind.clone(), element_type(of_array).clone()]);
     let (mut operands, mut result) = ([value.clone(), Datum::Null], Datum::Boolean(is_all));
-    for item in (0..dimension_count(of_array))
-        .fold(vec![array], |lists, _| lists.into_iter().flat_map(items).collect())
-    {
+    for item in elements(array, of_array) {
         call.context.interrupt.check()?;
         operands[1] = item.clone();
         match operator.value(&Call { arguments: &operands, types: &types, ..*call })? {
@@ -144,10 +149,25 @@ fn quantified(call: &Call<'_>, is_all: bool) -> Computed {
     Ok(result)
 }
 
+fn spread(call: &Call<'_>) -> Computed {
+    let ([others @ .., array, _], [types @ .., of_array, _]) = (call.arguments, call.types) else {
+        return Err(Error::mistyped());
+    };
+    let function = callee(call)?;
+    // Only `format` takes NULL for an empty array.
+    if array.is_null() && function.signature.name != "format" {
+        return Ok(Datum::Null);
+    }
+    let arguments: Vec<_> = others.iter().chain(elements(array, of_array)).cloned().collect();
+    let mut types = types.to_vec();
+    types.resize(arguments.len(), element_type(of_array).clone());
+    function.value(&Call { arguments: &arguments, types: &types, ..*call })
+}
+
 fn null_if(call: &Call<'_>) -> Computed {
     let comparison =
         Call { arguments: &call.arguments[..2], types: &call.types[..2], result: &Type::Boolean, ..*call };
-    Ok(if operator(call)?.value(&comparison)? == Datum::Boolean(true) { Datum::Null } else { first(call) })
+    Ok(if callee(call)?.value(&comparison)? == Datum::Boolean(true) { Datum::Null } else { first(call) })
 }
 
 /// Of equal values the first one counts.

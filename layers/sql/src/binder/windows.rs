@@ -6,7 +6,7 @@ use super::scope::Allows;
 use super::{Binder, nodes};
 use crate::aggregates::{self, AggregateCall, FrameBound, Order, Window};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::syntax::folded;
+use crate::syntax::{Exclusion, folded};
 use crate::typed::Typed;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::functions_aggregate::grouping::grouping_udaf;
@@ -172,6 +172,7 @@ impl Binder<'_> {
         &mut self,
         WindowSpec { window_name, partition_by, order_by, window_frame }: &WindowSpec,
     ) -> Result<Window> {
+        let (exclusion, partition_by) = Exclusion::split(partition_by);
         let (mut partition, mut order) = self.restricted(Allows::Aggregates, |binder| {
             Ok((binder.exprs(partition_by)?, binder.orders(order_by)?))
         })?;
@@ -199,7 +200,7 @@ impl Binder<'_> {
         Ok(Window {
             partition,
             order,
-            frame: Some((units, self.frame_bound(&frame.start_bound)?, self.frame_bound(end)?)),
+            frame: Some((units, self.frame_bound(&frame.start_bound)?, self.frame_bound(end)?, exclusion)),
         })
     }
 

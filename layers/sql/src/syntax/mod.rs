@@ -6,6 +6,7 @@
 //! | `escapes.rs` | escapes in strings |
 //! | `keywords.rs` | reserved words |
 //! | `spellings.rs` | clauses that sqlparser lacks |
+//! | `exclusions.rs` | `EXCLUDE` in a window frame |
 //! | `dialect.rs` | joins our expressions to sqlparser's statements |
 //! | `operators.rs` | operators and their precedence |
 //! | `operands.rs` | constants, names, calls and subqueries |
@@ -18,6 +19,7 @@
 mod arguments;
 mod dialect;
 mod escapes;
+mod exclusions;
 pub(crate) mod growth;
 mod keywords;
 mod lexer;
@@ -28,7 +30,8 @@ mod spellings;
 mod types;
 pub(crate) mod walk;
 
-pub(crate) use operators::{DISTINCT, SYMMETRIC};
+pub(crate) use exclusions::Exclusion;
+pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
 pub(crate) use types::{is_lacking_type, type_of};
 
 use crate::error::{Failure, Result, bad_query, too_complex};

@@ -12,6 +12,9 @@ pub(crate) const SYMMETRIC: &str = "SYMMETRIC";
 /// Likewise, the word of `GROUP BY DISTINCT` is a prefix of the first element.
 pub(crate) const DISTINCT: &str = "DISTINCT";
 
+/// And this word is a prefix of the last argument of a call.
+pub(crate) const VARIADIC: &str = "VARIADIC";
+
 /// Precedence. Later levels bind more tightly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd)]
 pub(super) enum Level {
@@ -121,6 +124,11 @@ impl Reader<'_, '_> {
                 && is_among(&self.parser.get_previous_token().token, "group") =>
             {
                 Ok(Expr::Prefixed { prefix: Ident::new(DISTINCT), value: self.skip(1).right(Level::Lowest)? })
+            }
+            word if is_among(word, VARIADIC)
+                && matches!(self.parser.get_current_token().token, Token::LParen | Token::Comma) =>
+            {
+                Ok(Expr::Prefixed { prefix: Ident::new(VARIADIC), value: self.skip(1).right(Level::Lowest)? })
             }
             _ => self.operand(),
         }

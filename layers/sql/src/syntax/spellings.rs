@@ -3,6 +3,7 @@
 //! A pattern lists tokens, with `|` between alternatives. `NAME` is a word that is not reserved, `STRING` is a
 //! string, and `EDGE` is the start or the end of the statement. In a refusal, `NAMES` is a list with commas.
 
+use super::exclusions::{self, WINDOW_PARTS};
 use super::keywords::{is_among, is_name, unquoted};
 use super::lexer::{malformed, tokenize};
 use crate::error::{Failure, Result, unsupported};
@@ -72,7 +73,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("into NAME ( NAMES [", "an assignment to an element"),
     ("on conflict ( NAMES (|NAME|collate", "an expression in a conflict target"),
     ("on conflict ( NAMES ) where", "a condition in a conflict target"),
-    ("row|preceding|following exclude current|group|ties", "EXCLUDE in a window frame"),
     (") search depth|breadth first", "SEARCH"),
     (") cycle NAME set|,", "CYCLE"),
     ("join NAME cross|natural", "this nested join without parentheses"),
@@ -81,7 +81,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     (") as ( NAME NAME", "a column definition list without an alias"),
     ("using ( NAMES ) as", "an alias for USING"),
     (") row|rows with ties", "WITH TIES after an expression"),
-    ("(|, variadic", "VARIADIC"),
     ("collation for (", "COLLATION FOR"),
     ("is|not document", "XML"),
     ("xmlelement|xmlexists|xmlforest|xmlparse|xmlpi|xmlroot|xmlserialize|xmltable (", "XML"),
@@ -148,10 +147,7 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
                 );
             }
             // sqlparser takes none of its keywords for the name of a window.
-            Token::Word(word)
-                if ends_with(passed, "over (")
-                    && !is_among(&first.token, "partition|order|rows|range|groups") =>
-            {
+            Token::Word(word) if ends_with(passed, "over (") && !is_among(&first.token, WINDOW_PARTS) => {
                 result.push(placed(Token::Word(Word { keyword: Keyword::NoKeyword, ..word.clone() })));
             }
             // A transaction that only reads never has a conflict, so this mode changes nothing.
@@ -160,6 +156,15 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
                 if result.pop_if(|last| last.token == Token::Comma).is_none() && fits(rest.get(1), ",") {
                     place += 1;
                 }
+            }
+            _ if follows("row|preceding|following")
+                && let Some((clause, _)) = exclusions::CLAUSES
+                    .iter()
+                    .find(|(clause, _)| starts_with(rest, &format!("{clause} )"))) =>
+            {
+                exclusions::insert(&mut result, clause)
+                    .ok_or_else(|| malformed("EXCLUDE follows no window frame: remove it"))?;
+                place += clause.matches(' ').count();
             }
             _ if let Some((count, synonym)) = synonym(passed, rest) => {
                 result.extend(tokenize(synonym)?.into_iter().map(|new| placed(new.token)));
