@@ -1,5 +1,6 @@
 //! Input, output, casts, type modifiers and sort keys of all numbers.
 
+use super::numeric_text::Numeral;
 use super::{Numeric, float_text, is_space, malformed, out_of_range, split_digits, split_sign};
 use crate::types::sql_name;
 use crate::{Context, Error, Result, Value};
@@ -14,7 +15,8 @@ const MODIFIER_SCALE_BITS: u32 = 11;
 pub(crate) fn input(text: &str, kind: &Type, _: &Context) -> Result<Value> {
     match kind {
         Type::Real | Type::Double => float_text::parse(text, kind).map(Datum::Double),
-        Type::Numeric | Type::Decimal(..) => Numeric::parse(text)?.cast(kind),
+        Type::Numeric => Ok(Datum::Text(Numeral::parse(text)?.text().into())),
+        Type::Decimal(..) => Numeric::parse(text)?.cast(kind),
         _ => parse_integer(text, kind),
     }
 }
@@ -125,7 +127,10 @@ pub(crate) fn modify(value: &Datum<'_>, kind: &Type, modifier: i32) -> Result<Va
 
 pub(crate) fn sort_key(value: &Datum<'_>, kind: &Type, key: &mut Vec<u8>) -> Result<()> {
     let ordinal = match (value, kind) {
-        (_, Type::Numeric | Type::Decimal(..)) => return Numeric::of(value).map(|value| value.sort_key(key)),
+        (Datum::Text(text), _) => return Numeral::parse(text).map(|numeral| numeral.sort_key(key)),
+        (_, Type::Numeric | Type::Decimal(..)) => {
+            return sort_key(&Numeric::of(value)?.into_value(), kind, key);
+        }
         (Datum::Integer(value), _) => *value,
         (Datum::Double(value), _) if value.is_nan() => i64::MAX,
         (Datum::Double(value), _) => value.abs().to_bits() as i64 * value.signum() as i64,

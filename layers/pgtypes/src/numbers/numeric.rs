@@ -285,7 +285,7 @@ impl Numeric {
         if !self.is_finite() {
             return Ok(self.clone());
         }
-        Self::big(self.units_at(2 * (scale + 1)).sqrt(), scale + 1).round(scale)
+        Self::big(square_root(&self.units_at(2 * (scale + 1))), scale + 1).round(scale)
     }
 
     /// Rounds half away from zero, or appends zeros. A negative scale rounds before the point.
@@ -330,12 +330,26 @@ fn shorten<T: Integer + Signed + Clone>(units: &T, divisor: &T, rounds: bool) ->
     if rounds && rest.abs() >= divisor.clone() - rest.abs() { quotient + rest.signum() } else { quotient }
 }
 
+/// The integer square root, by one step of Newton's method from that of the upper half of the bits. The library takes
+/// all its steps at full length.
+pub(super) fn square_root(value: &BigInt) -> BigInt {
+    const DIRECT_BITS: u64 = 1_000;
+    if value.bits() <= DIRECT_BITS {
+        return value.sqrt();
+    }
+    let shift = value.bits() / 4 - 1;
+    let guess = square_root(&(value >> (2 * shift))) << shift;
+    let root: BigInt = (value / &guess + guess) >> 1;
+    if &root * &root > *value { root - 1 } else { root }
+}
+
 fn small_power(exponent: i32) -> Option<i128> {
     10_i128.checked_pow(u32::try_from(exponent).ok()?)
 }
 
 pub(super) fn power_of_ten(exponent: i32) -> BigInt {
-    small_power(exponent).map_or_else(|| BigInt::from(10).pow(exponent.unsigned_abs()), BigInt::from)
+    small_power(exponent)
+        .map_or_else(|| BigInt::from(5).pow(exponent.unsigned_abs()) << exponent.unsigned_abs(), BigInt::from)
 }
 
 /// The scale of an inexact result near `10^exponent`.

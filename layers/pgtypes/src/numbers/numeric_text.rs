@@ -1,6 +1,6 @@
 //! The decimal digits of a `numeric`: its text, its sort key, and conversion to and from floats.
 
-use super::numeric::{FRACTION_DIGITS, Numeric, Units, WHOLE_DIGITS};
+use super::numeric::{FRACTION_DIGITS, Numeric, Units, WHOLE_DIGITS, power_of_ten};
 use super::{float_text, is_space, malformed, out_of_range, split_digits, split_sign};
 use crate::Result;
 use ebla_schema::Type;
@@ -22,12 +22,17 @@ enum Rank {
     NaN,
 }
 
-impl Numeric {
-    /// The input function.
-    ///
-    /// # Errors
-    /// 22P02 for malformed text, and 22003 for too many digits.
-    pub fn parse(text: &str) -> Result<Self> {
+/// The text of a `numeric`, checked and split. Converting digits to binary and back takes more than linear time, so
+/// input and sort keys do without it.
+pub(super) enum Numeral<'a> {
+    /// NaN or an infinity.
+    Special(f64),
+    /// The digits have no leading zeros. A negative scale appends zeros.
+    Finite { is_negative: bool, digits: [&'a str; 2], scale: i32 },
+}
+
+impl<'a> Numeral<'a> {
+    pub(super) fn parse(text: &'a str) -> Result<Self> {
         let malformed = || malformed(text, &Type::Numeric);
         let trimmed = text.trim_matches(is_space);
         let (is_negative, rest) = split_sign(trimmed);
@@ -35,7 +40,7 @@ impl Numeric {
         let (fraction, rest) = rest.strip_prefix('.').map_or(("", rest), split_digits);
         if whole.is_empty() && fraction.is_empty() {
             let word = trimmed.parse().ok().filter(|value: &f64| !value.is_nan() || rest == trimmed);
-            return word.map(Self::special).ok_or_else(malformed);
+            return word.map(Self::Special).ok_or_else(malformed);
         }
         let (exponent, rest) = split_exponent(rest);
         if exponent.abs() >= HUGE_EXPONENT {
@@ -44,29 +49,62 @@ impl Numeric {
         if !rest.is_empty() {
             return Err(malformed());
         }
-        let value =
-            Self::from_digits(whole, fraction, exponent).ok_or_else(|| out_of_range(&Type::Numeric))?;
-        Ok(if is_negative { value.negate() } else { value })
+        let digits = match whole.trim_start_matches('0') {
+            "" => ["", fraction.trim_start_matches('0')],
+            whole => [whole, fraction],
+        };
+        let (count, scale) = ((digits[0].len() + digits[1].len()) as i64, fraction.len() as i64 - exponent);
+        let scale = if count == 0 { scale.max(0) } else { scale };
+        if scale > FRACTION_DIGITS.into() || count - scale > WHOLE_DIGITS.into() {
+            return Err(out_of_range(&Type::Numeric));
+        }
+        Ok(Self::Finite { is_negative: is_negative && count > 0, digits, scale: scale as i32 })
     }
 
-    fn from_digits(whole: &str, fraction: &str, exponent: i64) -> Option<Self> {
-        let scale =
-            i32::try_from(fraction.len() as i64 - exponent).ok().filter(|scale| *scale <= FRACTION_DIGITS)?;
-        let digits = whole.bytes().chain(fraction.bytes());
-        if whole.len() + fraction.len() <= SMALL_DIGITS && scale >= 0 {
-            return Some(Self::small(
-                digits.fold(0, |units, digit| units * 10 + i128::from(digit - b'0')),
-                scale,
-            ));
+    pub(super) fn text(&self) -> String {
+        match *self {
+            Self::Special(value) => float_text::word(value).to_owned(),
+            Self::Finite { digits: ["", ""], scale, .. } => place_point("0".to_owned(), scale, false),
+            Self::Finite { is_negative, digits, scale } => place_point(digits.concat(), scale, is_negative),
         }
-        let digits: Vec<_> = digits.skip_while(|digit| *digit == b'0').collect();
-        if digits.is_empty() {
-            return Some(Self::small(0, scale.max(0)));
+    }
+
+    /// Appends bytes that compare as the value does.
+    pub(super) fn sort_key(&self, key: &mut Vec<u8>) {
+        match *self {
+            Self::Special(f64::NEG_INFINITY) => key.push(Rank::NegativeInfinity as u8),
+            Self::Special(f64::INFINITY) => key.push(Rank::Infinity as u8),
+            Self::Special(_) => key.push(Rank::NaN as u8),
+            Self::Finite { digits: ["", ""], .. } => key.push(Rank::Zero as u8),
+            Self::Finite { is_negative, digits, scale } => {
+                let (rank, mask) = if is_negative { (Rank::Negative, u8::MAX) } else { (Rank::Positive, 0) };
+                let digits = digits.concat();
+                let exponent = ((digits.len() as i32 - scale) ^ i32::MIN).to_be_bytes();
+                let bytes = exponent.into_iter().chain(digits.trim_end_matches('0').bytes()).chain([0]);
+                key.push(rank as u8);
+                key.extend(bytes.map(|byte| byte ^ mask));
+            }
         }
-        if digits.len() as i64 - i64::from(scale) > i64::from(WHOLE_DIGITS) {
-            return None;
-        }
-        Some(Self::big(BigInt::parse_bytes(&digits, 10)?, scale))
+    }
+}
+
+impl Numeric {
+    /// The input function.
+    ///
+    /// # Errors
+    /// 22P02 for malformed text, and 22003 for too many digits.
+    pub fn parse(text: &str) -> Result<Self> {
+        let (is_negative, [whole, fraction], scale) = match Numeral::parse(text)? {
+            Numeral::Special(value) => return Ok(Self::special(value)),
+            Numeral::Finite { is_negative, digits, scale } => (is_negative, digits, scale),
+        };
+        let value = if whole.len() + fraction.len() <= SMALL_DIGITS && scale >= 0 {
+            let digits = whole.bytes().chain(fraction.bytes());
+            Self::small(digits.fold(0, |units, digit| units * 10 + i128::from(digit - b'0')), scale)
+        } else {
+            Self::big(big_integer([whole, fraction].concat().as_bytes()), scale)
+        };
+        Ok(if is_negative { value.negate() } else { value })
     }
 
     /// The cast from `double precision`, which keeps 15 digits.
@@ -111,32 +149,22 @@ impl Numeric {
             _ => place_point(self.digits(), self.scale, self.is_negative()),
         }
     }
-
-    /// Appends bytes that compare as the value does.
-    pub fn sort_key(&self, key: &mut Vec<u8>) {
-        let rank = match (self.is_finite(), self.is_negative()) {
-            _ if self.is_nan() => Rank::NaN,
-            _ if self.is_zero() => Rank::Zero,
-            (false, true) => Rank::NegativeInfinity,
-            (true, true) => Rank::Negative,
-            (true, false) => Rank::Positive,
-            (false, false) => Rank::Infinity,
-        };
-        key.push(rank as u8);
-        if self.is_finite() && !self.is_zero() {
-            let digits = self.digits();
-            let exponent = ((digits.len() as i32 - self.scale) ^ i32::MIN).to_be_bytes();
-            let mask = if self.is_negative() { u8::MAX } else { 0 };
-            let bytes = exponent.into_iter().chain(digits.trim_end_matches('0').bytes()).chain([0]);
-            key.extend(bytes.map(|byte| byte ^ mask));
-        }
-    }
 }
 
 impl Display for Numeric {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text())
     }
+}
+
+/// Converts long digits by halves. The library takes quadratic time.
+fn big_integer(digits: &[u8]) -> BigInt {
+    const DIRECT_DIGITS: usize = 10_000;
+    if digits.len() <= DIRECT_DIGITS {
+        return BigInt::parse_bytes(digits, 10).unwrap_or_default();
+    }
+    let (high, low) = digits.split_at(digits.len() / 2);
+    big_integer(high) * power_of_ten(low.len() as i32) + big_integer(low)
 }
 
 /// The decimal number that text begins with, and the rest.

@@ -3,7 +3,7 @@
 //! The scale of a result follows from an estimate of its size. The estimates and the scales of intermediate results
 //! match PostgreSQL's, because they decide the last digit.
 
-use super::numeric::{GROUP_DIGITS, INEXACT_SCALE, WHOLE_DIGITS, inexact_scale, power_of_ten};
+use super::numeric::{GROUP_DIGITS, INEXACT_SCALE, WHOLE_DIGITS, inexact_scale, power_of_ten, square_root};
 use super::numeric_functions::{binary, unary};
 use super::{Numeric, check_logarithm, check_power, out_of_range};
 use crate::{Call, Function, Interrupt, Result, Value};
@@ -191,7 +191,7 @@ fn ln_at(x: &Numeric, scale: i32, interrupt: &Interrupt) -> Result<Numeric> {
         if units < divisor { ((divisor << bits) / units, -2_i64) } else { ((units << bits) / divisor, 2) };
     while (&reduced - &one).bits() > bits - REDUCED_BITS {
         interrupt.check()?;
-        reduced = (reduced << bits).sqrt();
+        reduced = square_root(&(reduced << bits));
         factor *= 2;
     }
     let mut term = ((&reduced - &one) << bits) / (reduced + one);
