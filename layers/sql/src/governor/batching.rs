@@ -7,8 +7,10 @@ use super::{lock, sizes};
 use crate::error::Result;
 use crate::limits::{PLAN_BATCH_BYTES, PLAN_BATCH_ROWS};
 use crate::memory::exhausted;
+use datafusion::arrow::array::RecordBatch;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 /// A batch may take this fraction of a statement's memory, within [`PLAN_BATCH_BYTES`].
@@ -62,6 +64,12 @@ impl Batching {
             State::Tentative | State::Final => return Ok(()),
         }
         Err(exhausted().into())
+    }
+
+    /// The bytes of the widest of some rows, or 0 if they are narrow. A batch of pairs of narrow rows always fits.
+    pub(super) fn wide_bytes(&self, batch: &RecordBatch, rows: Range<usize>) -> usize {
+        let narrow = self.bytes / self.rows / 2;
+        Some(sizes::widest(batch.columns(), rows, narrow)).filter(|bytes| *bytes > narrow).unwrap_or(0)
     }
 
     /// The next attempt, if this one was abandoned. Otherwise this one becomes final.

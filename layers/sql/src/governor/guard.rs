@@ -1,6 +1,7 @@
 //! Wraps each operator of a finished plan. Every batch passes a checkpoint, is measured, and is split if it is too long.
 
 use super::batching::{BATCHING, Batching};
+use super::joins::{BUILD, Forecast};
 use super::{checkpoint, checkpoints, lock, memory, scratch, sizes};
 use crate::arrays::batch;
 use crate::memory::Charge;
@@ -11,8 +12,9 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::metrics::MetricsSet;
+use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
@@ -30,29 +32,50 @@ const WINDOW_COPIES: usize = 2;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The rows that a window has read and not yet returned, for each partition of the plan.
+/// What an operator has read and not yet returned, for each partition of the plan.
 type Backlog = Arc<[AtomicUsize]>;
 
-/// The operator that reads a guard's batches, if it takes memory that DataFusion does not count.
+/// How an operator takes memory for its input that DataFusion does not count.
 #[derive(Clone, Debug)]
 enum Reader {
-    /// It repeats the rows of each side. Without keys, it does so for every row of the other side.
-    Join {
-        sides: Arc<Mutex<[Side; 2]>>,
-        side: usize,
-        has_keys: bool,
-    },
+    /// It repeats the rows of each side, and collects a full batch. The backlog is in bytes.
+    Join(Arc<Mutex<Forecast>>, Backlog),
     /// It may repeat a value of the outer row for each row of a subplan.
     Subplan,
+    /// The backlog is in rows.
     Window(Backlog),
+    /// It collects a full batch for each partition.
+    Repartition,
     Other,
 }
 
-/// What a join has read of one input.
-#[derive(Clone, Copy, Default, Debug)]
-struct Side {
-    rows: usize,
-    widest: usize,
+impl Reader {
+    fn of(plan: &dyn ExecutionPlan) -> Self {
+        let backlog =
+            || (0..plan.properties().partitioning.partition_count()).map(|_| AtomicUsize::new(0)).collect();
+        if let Some(forecast) = Forecast::of(plan) {
+            Self::Join(Arc::new(Mutex::new(forecast)), backlog())
+        } else if plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>() {
+            Self::Window(backlog())
+        } else if plan.is::<RepartitionExec>() {
+            Self::Repartition
+        } else if plan.children().len() == 2 && !plan.is::<UnionExec>() {
+            Self::Subplan
+        } else {
+            Self::Other
+        }
+    }
+
+    /// Notes that the operator has returned a batch of so many rows.
+    fn release(&self, partition: usize, rows: usize) {
+        match self {
+            Self::Join(_, backlog) => backlog[partition].store(0, Relaxed),
+            Self::Window(backlog) => {
+                _ = backlog[partition].fetch_update(Relaxed, Relaxed, |held| Some(held.saturating_sub(rows)));
+            }
+            Self::Subplan | Self::Repartition | Self::Other => {}
+        }
+    }
 }
 
 /// It takes the place of its operator, so `EXPLAIN` does not show it.
@@ -60,35 +83,29 @@ struct Side {
 struct Guard {
     operator: Plan,
     batching: Arc<Batching>,
+    /// The operator itself, as a reader of its inputs.
+    own: Reader,
+    /// The operator above, and which of its inputs this is.
     reader: Reader,
-    /// If the operator is a window.
-    backlog: Option<Backlog>,
+    side: usize,
 }
 
 pub(crate) fn guarded(plan: Plan, batching: &Arc<Batching>) -> Result<Plan> {
-    wrap(plan, batching, Reader::Other)
+    wrap(plan, batching, Reader::Other, 0)
 }
 
-fn wrap(plan: Plan, batching: &Arc<Batching>, reader: Reader) -> Result<Plan> {
+fn wrap(plan: Plan, batching: &Arc<Batching>, reader: Reader, side: usize) -> Result<Plan> {
     checkpoint()?;
-    let plan = checkpoints::in_join(plan)?;
-    let (inputs, sides, has_keys) = (plan.children(), Arc::default(), plan.is::<HashJoinExec>());
-    let backlog: Option<Backlog> =
-        (plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>()).then(|| {
-            (0..plan.properties().partitioning.partition_count()).map(|_| AtomicUsize::new(0)).collect()
-        });
-    let reader_of = |side| match &backlog {
-        Some(backlog) => Reader::Window(Arc::clone(backlog)),
-        None if has_keys || plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>() => {
-            Reader::Join { sides: Arc::clone(&sides), side, has_keys }
-        }
-        None if side == 0 && inputs.len() == 2 && !plan.is::<UnionExec>() => Reader::Subplan,
-        None => Reader::Other,
+    let plan = match plan.downcast_ref::<FilterExec>() {
+        // It then returns what passes of each batch, and collects no rows.
+        Some(filter) => Arc::new(filter.with_batch_size(1)?),
+        None => checkpoints::in_join(plan)?,
     };
-    let inputs =
-        inputs.iter().enumerate().map(|(side, input)| wrap(Arc::clone(input), batching, reader_of(side)));
+    let own = Reader::of(&*plan);
+    let inputs = (plan.children().into_iter().enumerate())
+        .map(|(side, input)| wrap(Arc::clone(input), batching, own.clone(), side));
     let operator = replace_children_if_necessary(Arc::clone(&plan), inputs.collect::<Result<_>>()?)?;
-    Ok(Arc::new(Guard { operator, batching: Arc::clone(batching), reader, backlog }))
+    Ok(Arc::new(Guard { operator, batching: Arc::clone(batching), own, reader, side }))
 }
 
 impl Guard {
@@ -140,8 +157,9 @@ impl ExecutionPlan for Guard {
     }
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        if let Some(backlog) = &self.backlog {
-            backlog[partition].store(0, Relaxed);
+        self.own.release(partition, usize::MAX);
+        if let (Reader::Join(forecast, _), BUILD, 0) = (&self.reader, self.side, partition) {
+            lock(forecast).restart();
         }
         let batches = self.operator.execute(partition, task)?;
         let (schema, charge) = (batches.schema(), Charge::to(&memory()));
@@ -197,7 +215,7 @@ impl Output {
     }
 
     fn measure(&mut self, batch: &RecordBatch) -> crate::error::Result<()> {
-        let (Guard { batching, reader, backlog, .. }, rows) = (&self.guard, batch.num_rows());
+        let (Guard { batching, own, reader, side, .. }, rows) = (&self.guard, batch.num_rows());
         let bytes = sizes::of_rows(batch.columns(), 0..rows);
         if self.recent.rows >= batching.rows {
             self.recent = Volume::default();
@@ -207,35 +225,24 @@ impl Output {
             volume.bytes += bytes;
         }
         batching.check(self.recent.bytes, self.recent.rows)?;
-        if let Some(backlog) = backlog {
-            _ = backlog[self.partition]
-                .fetch_update(Relaxed, Relaxed, |held| Some(held.saturating_sub(rows)));
-        }
-        // Two rows of this width fit a batch however often they are repeated.
-        let narrow = batching.bytes / batching.rows / 2;
-        let widest =
-            || Some(sizes::widest(batch.columns(), 0..rows, narrow)).filter(|it| *it > narrow).unwrap_or(0);
+        own.release(self.partition, rows);
+        let hold = |backlog: &Backlog, more| backlog[self.partition].fetch_add(more, Relaxed) + more;
         match reader {
             Reader::Window(backlog) => {
-                let held = backlog[self.partition].fetch_add(rows, Relaxed) + rows;
-                return Ok(self
-                    .charge
-                    .resize(WINDOW_COPIES * held * (self.total.bytes / self.total.rows.max(1)))?);
+                let row_bytes = self.total.bytes / self.total.rows.max(1);
+                self.charge.resize(WINDOW_COPIES * hold(backlog, rows) * row_bytes)?;
             }
-            Reader::Join { sides, side, has_keys } => {
-                let (widest, mut sides) = (widest(), lock(sides));
-                let own = &mut sides[*side];
-                *own = Side { rows: own.rows.max(self.total.rows), widest: own.widest.max(widest) };
-                let [left, right] = *sides;
-                let pairs = left.rows.saturating_mul(right.rows).min(batching.rows);
-                batching.check(pairs * (left.widest + right.widest), pairs)?;
-                if !has_keys {
-                    self.charge
-                        .check(left.widest * right.rows.min(pairs) + right.widest * left.rows.min(pairs))?;
+            Reader::Join(forecast, backlog) => {
+                let more = lock(forecast).read(*side, batch, self.total.rows, batching)?;
+                if *side != BUILD {
+                    self.charge.resize(hold(backlog, more))?;
                 }
             }
-            Reader::Subplan => batching.check(batching.rows * widest(), batching.rows)?,
-            Reader::Other => {}
+            Reader::Subplan if *side == 0 => {
+                batching.check(batching.rows * batching.wide_bytes(batch, 0..rows), batching.rows)?;
+            }
+            Reader::Repartition => self.charge.resize(self.recent.bytes)?,
+            Reader::Subplan | Reader::Other => {}
         }
         Ok(self.charge.check(bytes)?)
     }

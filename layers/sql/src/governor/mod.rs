@@ -8,11 +8,13 @@
 //! | `statement.rs`, `slots.rs` | runs a statement until it ends or is interrupted; the queue of statements |
 //! | `threads.rs`, `watchdog.rs` | polls futures outside of the runtime; enforces deadlines and shares the cores |
 //! | `guard.rs`, `checkpoints.rs`, `windows.rs` | checks between operators; within joins and the optimizer; within windows |
-//! | `batching.rs`, `scratch.rs`, `sizes.rs` | shorter batches for wide rows; the memory of functions; sizes of values |
+//! | `batching.rs`, `joins.rs` | shorter batches for wide rows; predicts the batches of joins |
+//! | `scratch.rs`, `sizes.rs` | the memory of functions; sizes of values |
 
 pub(crate) mod batching;
 pub(crate) mod checkpoints;
 pub(crate) mod guard;
+mod joins;
 pub(crate) mod scratch;
 pub(crate) mod sizes;
 pub(crate) mod slots;
@@ -46,6 +48,8 @@ pub(crate) enum Until {
 pub(crate) struct Activity {
     interrupt: Interrupt,
     until: Until,
+    /// The statement that runs this batch of a feed, if any. Both pause and stop together.
+    parent: Option<Arc<Self>>,
     /// The alerts that it has met. With a deadline, these are the turns in which it really got a core.
     steps: AtomicU64,
     memory: Arc<Account>,
@@ -64,6 +68,7 @@ impl Activity {
         let activity = Arc::new(Self {
             interrupt: Interrupt::supervised(&Current),
             until,
+            parent: Self::current(),
             steps: AtomicU64::new(0),
             constants: Mutex::new(Charge::to(&memory)),
             memory,
@@ -113,7 +118,10 @@ impl Activity {
             self.interrupt.set_alert(false);
         }
         let steps = self.steps.fetch_add(1, Relaxed);
-        if matches!(self.until, Until::Steps(most) if steps >= most) {
+        let has_stopped = |parent| CURRENT.sync_scope(parent, checkpoint).is_err();
+        if matches!(self.until, Until::Steps(most) if steps >= most)
+            || self.parent.clone().is_some_and(has_stopped)
+        {
             self.interrupt.raise();
         }
     }
