@@ -7,14 +7,15 @@ use super::materialized::{Materialized, Parts, Stamp};
 use super::settings;
 use crate::engine::Engine;
 use crate::error::Result;
-use crate::governor::memory;
+use crate::governor::{checkpoint, memory};
 use crate::limits::BATCH_ROWS;
 use crate::memory::Charge;
 use crate::read::{Reading, wire_row};
 use crate::run::Run;
 use crate::table::Table;
-use ebla_client::{Hlc, Scan};
+use ebla_client::{Hlc, Reason, Scan};
 use ebla_feed::{Feed, Generation, Group, Kind, Part};
+use ebla_kernel::range::KeyRange;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ pub(crate) fn reads_table(stamp: &Stamp, feed: &Feed, parts: &[Part], at: Hlc) -
         }
 }
 
-/// The groups that a feed would have at a timestamp. It reads with the worker's rights, and skips rows, as a feed does.
+/// The groups that a feed would have at a timestamp. It skips rows, as a feed does.
 pub(crate) async fn groups(
     reading: &Arc<Reading>,
     feed: &Feed,
@@ -61,7 +62,13 @@ pub(crate) async fn groups(
         plan(&run, feed).and_then(|(parts, table)| parts.derive(&run, &table))?
     };
     let scan = Scan { at: Some(at), ..Scan::all() };
-    let mut batches = reading.feeds.client().await?.scan(&feed.table.name, scan)?.ready_chunks(BATCH_ROWS);
+    // The bytes count towards the caller's limits, unless it has a right only to the view.
+    let client = match reading.client.check_read(&feed.table.name, &KeyRange::all(), false).await {
+        Ok(()) => &reading.client,
+        Err(error) if error.reason() == Reason::PermissionDenied => reading.feeds.client().await?,
+        Err(error) => return Err(error.into()),
+    };
+    let mut batches = client.scan(&feed.table.name, scan)?.ready_chunks(BATCH_ROWS);
     let (mut groups, mut charge, mut skipped) =
         (BTreeMap::<Vec<Vec<u8>>, Group>::new(), Charge::to(&memory()), 0_u64);
     while let Some(batch) = batches.next().await {
@@ -69,6 +76,7 @@ pub(crate) async fn groups(
             batch.into_iter().map(|row| row.map(|row| wire_row(row.key, row.value, row.ts, row.expires_ms)));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
         for derived in derive(&Vec::from_iter(&rows)) {
+            checkpoint()?;
             skipped += u64::from(derived.is_err());
             let Ok(Some(row)) = derived else { continue };
             let before = groups.get(&row.values).map_or(0, size);
