@@ -1,4 +1,4 @@
-//! What all statements of a worker share: DataFusion's settings, memory, and the limit of concurrent statements.
+//! What all statements of a worker share: DataFusion's settings, memory, temporary files, and the limit of concurrent statements.
 
 use crate::arrays::UTC;
 use crate::error::Result;
@@ -6,9 +6,9 @@ use crate::governor::slots::Slots;
 use crate::governor::{self, checkpoints, threads};
 use crate::limits::{JOINED_VALUES_MAX, SPILL_BYTES_MAX};
 use crate::memory::{Account, StatementPool};
-use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::disk_manager::{DiskManager, DiskManagerMode};
 use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool};
-use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults, TaskContext};
 use datafusion::optimizer::Analyzer;
 use datafusion::prelude::SessionConfig;
@@ -31,7 +31,7 @@ pub struct Engine {
     memory: Arc<GreedyMemoryPool>,
     account: Arc<Account>,
     pub(crate) query_bytes: usize,
-    spill_dir: PathBuf,
+    disk: Arc<DiskManager>,
     pub(crate) slots: Slots,
     /// For serial and for parallel plans. The first statement builds them.
     states: [OnceLock<SessionState>; 2],
@@ -44,7 +44,11 @@ impl Engine {
         threads::adopt_spawned_tasks();
         let (memory, account, slots) =
             (Arc::new(GreedyMemoryPool::new(memory_bytes)), Account::new(memory_bytes, None), Slots::new());
-        Arc::new(Self { feeds, memory, account, query_bytes, spill_dir, slots, states: Default::default() })
+        let disk = DiskManager::builder()
+            .with_mode(DiskManagerMode::Directories(vec![spill_dir]))
+            .with_max_temp_directory_size(SPILL_BYTES_MAX);
+        let disk = Arc::new(disk.build().expect("it creates its folder only with the first file"));
+        Arc::new(Self { feeds, memory, account, query_bytes, disk, slots, states: Default::default() })
     }
 
     /// Whether statements make folders of this name in the spill directory.
@@ -116,21 +120,19 @@ impl Engine {
 
     /// The memory and the temporary files of one plan.
     pub(crate) fn task(&self, state: &SessionState, may_spill: bool) -> Result<Arc<TaskContext>> {
-        let mode = if may_spill {
-            DiskManagerMode::Directories(vec![self.spill_dir.clone()])
-        } else {
-            DiskManagerMode::Disabled
-        };
-        let disk =
-            DiskManagerBuilder::default().with_mode(mode).with_max_temp_directory_size(SPILL_BYTES_MAX);
-        let pool = Arc::new(StatementPool {
+        let memory_pool = Arc::new(StatementPool {
             own: FairSpillPool::new(self.query_bytes),
             worker: Arc::clone(&self.memory),
             account: governor::memory(),
             run_bytes: may_spill.then(|| self.query_bytes / state.config().target_partitions() / RUN_SHARE),
         });
+        let disk_manager = if may_spill {
+            Arc::clone(&self.disk)
+        } else {
+            Arc::new(DiskManager::builder().with_mode(DiskManagerMode::Disabled).build()?)
+        };
         let runtime =
-            RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(disk).build_arc()?;
+            Arc::new(RuntimeEnv { memory_pool, disk_manager, ..RuntimeEnv::clone(state.runtime_env()) });
         // A plan holds its functions, so the task needs no copy of the registry.
         let (id, scalars, higher_order, aggregates, windows) = Default::default();
         Ok(Arc::new(TaskContext::new(

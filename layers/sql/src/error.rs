@@ -170,6 +170,12 @@ impl From<DataFusionError> for Failure {
 /// Characters of an engine's message that are shown. Some contain a whole plan.
 const MESSAGE_CHARS: usize = 400;
 
+/// Temporary files are the engine's only I/O.
+fn cannot_spill(cause: &str) -> Failure {
+    let hint = format!("the worker has no room for temporary files ({cause}): sort fewer rows, or try again");
+    failure(Reason::LimitReached, "53100", hint)
+}
+
 fn classify(error: &DataFusionError) -> Failure {
     let root = error.find_root();
     let text: String =
@@ -185,7 +191,9 @@ fn classify(error: &DataFusionError) -> Failure {
                         columns, or raise --query-memory";
             failure(Reason::LimitReached, "53200", hint)
         }
+        DataFusionError::IoError(_) => cannot_spill(&text),
         DataFusionError::ArrowError(error, _) => match **error {
+            ArrowError::IoError(..) => cannot_spill(&text),
             ArrowError::DivideByZero => division_by_zero(),
             ArrowError::ArithmeticOverflow(_) => overflow(),
             ArrowError::CastError(_) | ArrowError::ParseError(_) => failed("22P02", text),

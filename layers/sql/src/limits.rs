@@ -38,6 +38,9 @@ pub(crate) const NESTED_CALLS: usize = 48;
 /// Columns of a result, as in PostgreSQL.
 pub(crate) const COLUMNS_MAX: usize = 1_664;
 
+/// Fields of a record, with those of the records in it. Each subquery could double them.
+pub(crate) const NESTED_FIELDS_MAX: usize = 10_000;
+
 /// Parameters of a statement, as in PostgreSQL.
 pub(crate) const PARAMETERS_MAX: usize = 65_535;
 
@@ -75,8 +78,8 @@ pub(crate) const INLINE_VALUE_BYTES: usize = 256 << 10;
 /// The time of a statement, including the time that its caller takes to read the rows.
 pub(crate) const TIMEOUT_DEFAULT: &str = "1min";
 
-/// Temporary files of one statement.
-pub(crate) const SPILL_BYTES_MAX: u64 = 10 << 30;
+/// Temporary files of all statements of a worker. Idle portals keep theirs, so the slots do not bound them.
+pub(crate) const SPILL_BYTES_MAX: u64 = 20 << 30;
 
 /// Memory for batches, constants and the results of functions, beyond the pool of a statement or a worker. It holds the
 /// largest value twice. A fragment or a feed has only this.
