@@ -1,6 +1,7 @@
 //! Percentiles, `mode` and hypothetical ranks, as scalar functions of an array of the group's values.
 
 use super::Scalar;
+use crate::containers::map_elements;
 use crate::{Call, Error, Function, Result, Value, sort_key};
 use ebla_schema::{Datum, Type};
 use std::cmp::Ordering;
@@ -97,7 +98,7 @@ fn percentiles(call: &Call<'_>, percentile: Percentile) -> Result<Value> {
     };
     match call.arguments.get(2).ok_or_else(Error::mistyped)? {
         Datum::List(fractions) if !values.is_empty() => {
-            fractions.iter().map(at).collect::<Result<_>>().map(Datum::List)
+            map_elements(fractions, call.context, at).map(Datum::List)
         }
         fraction => at(fraction),
     }

@@ -66,7 +66,7 @@ pub(crate) fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context)
             Array::new(value, from)?.is_empty().then(Vec::new).ok_or_else(array::other_dimensions)
         }
         (Datum::List(items), Type::Array(from), Type::Array(to)) => {
-            items.iter().map(|item| crate::cast(item, from, to, context)).collect()
+            map_elements(items, context, |item| crate::cast(item, from, to, context))
         }
         (
             Datum::List(values),
@@ -99,6 +99,21 @@ fn member_key(value: &Datum<'_>, kind: &Type, key: &mut Vec<u8>) -> Result<()> {
     }
     key.push(Marker::Value as u8);
     crate::sort_key(value, kind, key)
+}
+
+/// Computes an element from each item. They may be far larger than the items.
+pub(crate) fn map_elements(
+    items: &[Datum<'_>],
+    context: &Context,
+    compute: impl Fn(&Datum<'_>) -> Result<Value>,
+) -> Result<Vec<Value>> {
+    let mut bytes = 0;
+    let counted = |item| {
+        let element = compute(item)?;
+        bytes += heap_bytes(&element);
+        context.check_size(bytes).map(|()| element)
+    };
+    items.iter().map(counted).collect()
 }
 
 /// The memory that a copy of a value allocates.

@@ -1,6 +1,6 @@
 //! Counts the memory of expressions: constants, and the results of functions until their operator returns a batch.
 
-use super::{CURRENT, batching, lock, memory};
+use super::{CURRENT, batching, lock, memory, sizes};
 use crate::error::Result;
 use crate::limits::{CONSTANT_COPIES, UNCOUNTED_BYTES};
 use crate::memory::Charge;
@@ -52,6 +52,19 @@ pub(super) fn reserve(bytes: usize) -> ebla_pgtypes::Result<()> {
 pub(crate) fn grow(bytes: usize, rows: usize) -> Result<()> {
     batching::check(bytes, rows)?;
     Ok(reserve(bytes)?)
+}
+
+/// Ends a set-returning function, and returns what it has reserved for its rows.
+pub(crate) fn take() -> Option<Charge> {
+    SCRATCH.try_with(|scratch| scratch.borrow_mut().pending.take()).ok()?
+}
+
+/// Fails unless a function could copy its arguments. They may all be the same wide column.
+pub(crate) fn check_copies(arguments: &[ArrayRef], rows: usize) -> Result<()> {
+    let columns = arguments.iter().filter(|argument| argument.len() == rows);
+    let bytes = columns.map(|column| sizes::of_slice(column, 0..rows)).sum();
+    batching::check(bytes, rows)?;
+    Ok(Charge::to(&memory()).check(bytes)?)
 }
 
 /// Counts results of a window function.

@@ -3,7 +3,9 @@
 use datafusion::arrow::array::{Array, ArrayRef, AsArray as _};
 use datafusion::arrow::datatypes::{ArrowNativeType, DataType};
 use datafusion::common::ScalarValue;
-use ebla_schema::Datum;
+use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::logical_expr::Expr;
+use ebla_schema::{Datum, Type};
 use std::ops::Range;
 
 /// The bytes that a value holds on the heap.
@@ -29,6 +31,25 @@ pub(crate) fn of_scalar(value: &ScalarValue) -> usize {
         ScalarValue::Struct(record) => of_slice(&**record, 0..1),
         ScalarValue::Map(map) => of_slice(&**map, 0..1),
         _ => value.size() - size_of_val(value),
+    }
+}
+
+/// The bytes that a copy of an expression takes.
+pub(crate) fn of_expr(expr: &Expr) -> usize {
+    let mut bytes = 0;
+    _ = expr.apply(|node| {
+        bytes += size_of_val(node) + node.as_literal().map_or(0, of_scalar);
+        Ok(TreeNodeRecursion::Continue)
+    });
+    bytes
+}
+
+/// The fields of a type, at any depth.
+pub(crate) fn fields(kind: &Type) -> usize {
+    match kind {
+        Type::Array(inner) | Type::Map(_, inner) => fields(inner),
+        Type::Record(all) | Type::Struct(all) => all.iter().map(|field| 1 + fields(&field.kind)).sum(),
+        _ => 0,
     }
 }
 

@@ -3,6 +3,7 @@
 use super::effects::{has_call, may_fail};
 use super::simplify::{never_holds, simplified};
 use super::trees::{columns, contains, filter, is_on, size, substitute};
+use crate::governor::{checkpoint, scratch, sizes};
 use crate::limits::COPIED_NODES_MAX;
 use crate::subqueries::{Node, has_parameter};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
@@ -28,6 +29,7 @@ pub(super) fn push(plan: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPl
         node => {
             let (mut kept, mut moved) = (Vec::new(), vec![Vec::new(); node.inputs().len()]);
             for condition in conditions {
+                checkpoint()?;
                 match on_inputs(&node, &condition) {
                     Some(parts) => moved.iter_mut().zip(parts).for_each(|(all, part)| all.extend(part)),
                     None => kept.push(condition),
@@ -49,6 +51,7 @@ fn on_inputs(node: &LogicalPlan, condition: &Expr) -> Option<Vec<Option<Expr>>> 
     match node {
         LogicalPlan::Projection(node) => Some(vec![Some(inlined(&node.expr)?)]),
         LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
+            scratch::add_constant((node.inputs().len() - 1) * sizes::of_expr(condition)).ok()?;
             node.inputs().iter().map(|input| inlined(&columns(input.schema())).map(Some)).collect()
         }
         // Without groups, and for an empty grouping set, an aggregate has a row even if its input has none.

@@ -4,6 +4,7 @@ use super::estimates::{SELECTIVITY, base_rows, key_values, rows};
 use super::filters::arranged;
 use super::joins::equal_to;
 use super::trees::{equality, is_on, join};
+use crate::governor::checkpoint;
 use datafusion::common::{JoinType, Result, internal_err};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use std::collections::{BTreeMap, HashMap};
@@ -14,9 +15,10 @@ type Edges = BTreeMap<(usize, usize), f64>;
 
 /// Joins all inputs. Each condition is on several of them.
 pub(super) fn ordered(inputs: Vec<LogicalPlan>, mut conditions: Vec<Expr>) -> Result<LogicalPlan> {
-    let (mut edges, mut sizes) = (edges(&inputs, &conditions), inputs.iter().map(rows).collect::<Vec<_>>());
+    let (mut edges, mut sizes) = (edges(&inputs, &conditions)?, inputs.iter().map(rows).collect::<Vec<_>>());
     let mut plans: BTreeMap<_, _> = inputs.into_iter().enumerate().collect();
     while plans.len() > 1 {
+        checkpoint()?;
         let connected = edges.iter().map(|(&(a, b), share)| (a, b, sizes[a] * sizes[b] * share));
         let (a, b, size) = connected.min_by(|x, y| x.2.total_cmp(&y.2)).unwrap_or_else(|| {
             let mut places: Vec<_> = plans.keys().copied().collect();
@@ -56,7 +58,7 @@ pub(super) fn joined(
     if swaps { join(right, left, kind.swap(), on) } else { join(left, right, kind, on) }
 }
 
-fn edges(inputs: &[LogicalPlan], conditions: &[Expr]) -> Edges {
+fn edges(inputs: &[LogicalPlan], conditions: &[Expr]) -> Result<Edges> {
     let owners: HashMap<_, _> = (inputs.iter().enumerate())
         .flat_map(|(place, input)| input.schema().columns().into_iter().map(move |column| (column, place)))
         .collect();
@@ -78,6 +80,7 @@ fn edges(inputs: &[LogicalPlan], conditions: &[Expr]) -> Edges {
     };
     let mut edges = Edges::new();
     for condition in conditions {
+        checkpoint()?;
         let [a, b] = places(condition)[..] else { continue };
         let share = equality(condition, is_key, is_key).map_or(SELECTIVITY, |(key, _)| values(key).recip());
         // Several conditions mostly stand for one foreign key.
@@ -85,5 +88,5 @@ fn edges(inputs: &[LogicalPlan], conditions: &[Expr]) -> Edges {
         let known = edges.entry((a, b)).or_insert(1.0);
         *known = (*known * share).max(known.min(share).min(of_foreign_key));
     }
-    edges
+    Ok(edges)
 }

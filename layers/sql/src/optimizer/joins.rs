@@ -6,6 +6,7 @@ use super::filters::{self, arranged, settle};
 use super::join_order::{joined, ordered};
 use super::simplify::rejects_nulls;
 use super::trees::{columns, conditions, equality, is_on, project, replace, size};
+use crate::governor::checkpoint;
 use crate::limits::{COPIED_NODES_MAX, DERIVED_CONDITIONS_MAX};
 use datafusion::common::{DFSchema, JoinType, Result};
 use datafusion::logical_expr::utils::{conjunction, disjunction, split_binary, split_conjunction};
@@ -124,10 +125,12 @@ fn derived(known: &[Expr], equalities: &[Expr]) -> Vec<Expr> {
     known.iter().filter(is_simple).flat_map(copies).take(DERIVED_CONDITIONS_MAX).collect()
 }
 
-/// An expression, and then all that are equal to it by a chain of these equalities.
+/// An expression, and then all that are equal to it by a chain of these equalities. An interrupt ends the search.
 pub(super) fn equal_to<'a>(first: &'a Expr, pairs: &[(&'a Expr, &'a Expr)]) -> Vec<&'a Expr> {
     let (mut class, mut done) = (vec![first], 0);
-    while let Some(&member) = class.get(done) {
+    while let Some(&member) = class.get(done)
+        && checkpoint().is_ok()
+    {
         for (a, b) in pairs.iter().flat_map(|&(a, b)| [(a, b), (b, a)]) {
             if a == member && !class.contains(&b) {
                 class.push(b);

@@ -1,6 +1,7 @@
 //! Simplifies conditions.
 
 use super::trees::replace;
+use crate::governor::checkpoint;
 use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, lit};
@@ -8,6 +9,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use std::sync::Arc;
 
 pub(crate) fn simplified(expr: Expr, schema: &DFSchemaRef) -> Result<Expr> {
+    checkpoint()?;
     ExprSimplifier::new(SimplifyContext::builder().with_schema(Arc::clone(schema)).build()).simplify(expr)
 }
 

@@ -1,5 +1,6 @@
 //! Searches, rewrites and builds expressions and logical plans.
 
+use crate::governor::{checkpoint, scratch, sizes};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{DFSchema, JoinConstraint, JoinType, NullEquality, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -67,10 +68,15 @@ pub(crate) fn replace(expr: Expr, mut by: impl FnMut(&Expr) -> Option<Expr>) -> 
     expr.transform_up(|part| Ok(by(&part).map_or(Transformed::no(part), Transformed::yes)))
 }
 
-/// Replaces the columns of a schema by their values.
+/// Replaces the columns of a schema by their values. The copies count as memory of the statement.
 pub(crate) fn substitute(expr: Expr, schema: &DFSchema, values: &[Expr]) -> Result<Expr> {
-    replace(expr, |part| {
-        Some(values.get(schema.maybe_index_of_column(part.try_as_col()?)?)?.clone().unalias())
+    let value_of = |part: &Expr| values.get(schema.maybe_index_of_column(part.try_as_col()?)?);
+    expr.transform_up(|part| {
+        let Some(value) = value_of(&part) else { return Ok(Transformed::no(part)) };
+        let value = value.clone().unalias();
+        checkpoint()?;
+        scratch::add_constant(sizes::of_expr(&value) - sizes::of_expr(&part))?;
+        Ok(Transformed::yes(value))
     })
     .data()
 }

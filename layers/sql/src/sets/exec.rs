@@ -3,7 +3,7 @@
 use super::ProjectSet;
 use crate::arrays::{Row, batch, data_type, rows};
 use crate::builder::Builder;
-use crate::governor::{memory, sizes};
+use crate::governor::{checkpoint, memory, scratch, sizes};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS};
 use crate::memory::Charge;
 use crate::typed::routine::Routine;
@@ -112,8 +112,8 @@ struct Expansion {
     input: RecordBatch,
     /// The arguments of the rows that have not begun.
     pending: std::vec::IntoIter<Row>,
-    /// The remaining results of the current row, for each routine.
-    results: Vec<Fuse<Rows>>,
+    /// The remaining results of the current row and their memory, for each routine.
+    results: Vec<(Fuse<Rows>, Option<Charge>)>,
     ordinal: i64,
     /// Each result repeats the current row.
     row_bytes: usize,
@@ -140,7 +140,7 @@ impl Expansion {
         self.results.clear();
         for routine in &*self.plan.routines {
             let (own, rest) = arguments.split_at(routine.types.len());
-            self.results.push(routine.rows(own)?.fuse());
+            self.results.push((routine.rows(own)?.fuse(), scratch::take()));
             arguments = rest;
         }
         (self.ordinal, self.row_bytes) =
@@ -151,8 +151,9 @@ impl Expansion {
     /// Writes the next result of each routine to `values`. False at the end of the input.
     fn advance(&mut self, values: &mut Row) -> crate::error::Result<bool> {
         loop {
+            checkpoint()?;
             let mut has_result = false;
-            for (value, results) in values.iter_mut().zip(&mut self.results) {
+            for (value, (results, _)) in values.iter_mut().zip(&mut self.results) {
                 let next = results.next().transpose()?;
                 has_result |= next.is_some();
                 value.set(next.unwrap_or_default());

@@ -3,9 +3,9 @@
 use super::{Typed, Typer};
 use crate::arrays::{borrowed, data_type};
 use crate::builder::Builder;
-use crate::error::Result;
+use crate::error::{Result, too_complex};
 use crate::governor::{self, batching, scratch, sizes};
-use crate::limits::UNCOUNTED_BYTES;
+use crate::limits::{NESTED_FIELDS_MAX, UNCOUNTED_BYTES};
 use crate::memory::Charge;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, ScalarValue};
@@ -71,6 +71,9 @@ pub(crate) struct Routine {
 impl Typer {
     /// Applies an action to arguments as they are.
     pub(crate) fn apply(&self, action: Action, arguments: Vec<Typed>, result: Type) -> Result<Typed> {
+        if sizes::fields(&result) > NESTED_FIELDS_MAX {
+            return Err(too_complex(format!("{NESTED_FIELDS_MAX} fields in a record")));
+        }
         let is_constant =
             !action.is_volatile() && arguments.iter().all(|argument| argument.expr.as_literal().is_some());
         let values: Option<Vec<_>> =
@@ -145,6 +148,7 @@ impl Routine {
         // The expressions of fragments and feeds are planned in one activity, and run in others.
         let context = &Context { interrupt: governor::interrupt(), ..Context::clone(&self.context) };
         let arrays = arguments.iter().map(|argument| argument.to_array(1)).collect::<Result<Vec<_>, _>>()?;
+        scratch::check_copies(&arrays, count)?;
         let mut columns =
             arrays.iter().map(|array| Ok(borrowed(array)?.into_iter())).collect::<Result<Vec<_>>>()?;
         let (mut row, mut results) =
