@@ -22,7 +22,8 @@ use datafusion::functions_aggregate::expr_fn::{count, first_value};
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
-    Aggregate, ColumnarValue, Expr, LogicalPlan, Volatility, create_udf, ident, lit, not_exists, when,
+    Aggregate, ColumnarValue, Expr, LogicalPlan, Sort, SortExpr, Volatility, create_udf, ident, lit,
+    not_exists, when,
 };
 use datafusion::physical_expr::aggregate::AggregateExprBuilder;
 use datafusion::physical_expr::create_physical_expr;
@@ -37,9 +38,12 @@ struct Split {
 
 impl Split {
     fn of(plan: &LogicalPlan, outer: &LogicalPlan) -> Option<Self> {
+        Self::in_any_order(plan, outer).filter(|_| !is_sorted(outer))
+    }
+
+    fn in_any_order(plan: &LogicalPlan, outer: &LogicalPlan) -> Option<Self> {
         // A join loses the order of both sides. It gains nothing without `FROM`.
-        if is_sorted(outer)
-            || outer.schema().fields().is_empty()
+        if outer.schema().fields().is_empty()
             || (is_sorted(plan) && is_correlated(plan))
             || any_node(plan, |node| has_expr(node, Expr::is_volatile))
         {
@@ -76,9 +80,7 @@ impl Split {
             }
             LogicalPlan::Projection(node) => {
                 let Self { rows, on } = Self::pull_up(&node.input)?;
-                let needed: BTreeSet<_> = on.iter().flat_map(Expr::column_refs).cloned().collect();
-                let missing = needed.into_iter().map(Expr::Column).filter(|it| !node.expr.contains(it));
-                (project(rows, node.expr.iter().cloned().chain(missing).collect()), on)
+                (project(rows, with_columns_of(&on, &node.expr)), on)
             }
             other => {
                 let node = Node::of(other).filter(|node| !node.repeats())?;
@@ -98,6 +100,29 @@ impl Split {
 
     fn hash_join(self, outer: &LogicalPlan, kind: JoinType) -> Result<Option<LogicalPlan>> {
         (!self.keys(outer).is_empty()).then(|| join(outer.clone(), self.rows, kind, self.on)).transpose()
+    }
+}
+
+/// The items of a projection, and the other columns that some later expressions read.
+fn with_columns_of<'a>(readers: impl IntoIterator<Item = &'a Expr>, items: &[Expr]) -> Vec<Expr> {
+    let needed: BTreeSet<_> = readers.into_iter().flat_map(Expr::column_refs).cloned().collect();
+    let missing = needed.into_iter().map(Expr::Column).filter(|column| !items.contains(column));
+    items.iter().cloned().chain(missing).collect()
+}
+
+/// A sorted plan with the columns of its sort keys, and those keys.
+fn with_sort_keys(plan: &LogicalPlan) -> Option<(LogicalPlan, Vec<SortExpr>)> {
+    match plan {
+        LogicalPlan::Sort(node) => Some((plan.clone(), node.expr.clone())),
+        LogicalPlan::Projection(node) => {
+            let (rows, keys) = with_sort_keys(&node.input)?;
+            Some((project(rows, with_columns_of(keys.iter().map(|key| &key.expr), &node.expr)).ok()?, keys))
+        }
+        LogicalPlan::Filter(_) | LogicalPlan::Limit(_) => {
+            let (rows, keys) = with_sort_keys(plan.inputs().first()?)?;
+            Some((plan.with_new_exprs(plan.expressions(), vec![rows]).ok()?, keys))
+        }
+        _ => None,
     }
 }
 
@@ -149,8 +174,18 @@ pub(super) fn anti_join(outer: &LogicalPlan, condition: &Expr) -> Result<Option<
     Ok(split.hash_join(outer, JoinType::LeftAnti)?.map(|joined| (joined, checks)))
 }
 
-/// The rows of `outer` for which a condition holds.
+/// The rows of `outer` for which a condition holds. Sorted rows are sorted again: unlike a subplan, a join reads
+/// only the matching keys, and a token may have no right to the others.
 pub(super) fn semi_join(outer: &LogicalPlan, condition: &Expr) -> Result<Option<LogicalPlan>> {
+    if !is_sorted(outer) {
+        return unsorted_semi_join(outer, condition);
+    }
+    let Some((rows, expr)) = with_sort_keys(outer) else { return Ok(None) };
+    let sorted = |joined| LogicalPlan::Sort(Sort { expr, input: Arc::new(joined), fetch: None });
+    Ok(unsorted_semi_join(&rows, condition)?.map(sorted))
+}
+
+fn unsorted_semi_join(outer: &LogicalPlan, condition: &Expr) -> Result<Option<LogicalPlan>> {
     let Some((plan, is_negated, operand)) = test_of(condition) else { return Ok(None) };
     let (mut values, mut body) = peel(plan)?;
     // A constant must stay a column to be the key of a join.
@@ -163,7 +198,7 @@ pub(super) fn semi_join(outer: &LogicalPlan, condition: &Expr) -> Result<Option<
     {
         body = peel(&limit.input)?.1;
     }
-    let Some(mut split) = Split::of(body, outer) else { return Ok(None) };
+    let Some(mut split) = Split::in_any_order(body, outer) else { return Ok(None) };
     if let Some((operand, value)) = operand.zip(values.pop()) {
         let is_equal = Expr::clone(operand).eq(localized(value, outer.schema())?);
         split.on.push(if is_negated { is_equal.is_not_false() } else { is_equal });
