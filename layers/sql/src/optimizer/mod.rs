@@ -34,6 +34,7 @@ pub(crate) mod trees;
 
 pub(crate) use sequence::must_be_serial;
 
+use crate::functions::is_abbreviated;
 use crate::subqueries::{Node, add_caches};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
@@ -79,7 +80,19 @@ pub(crate) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
 /// The last steps before the physical plan. They would hide conditions from any other.
 pub(crate) fn finish(plan: LogicalPlan) -> Result<LogicalPlan> {
     let plan = if repeats(&plan) { add_caches(plan)? } else { plan };
-    plan.transform_up(effects::short_circuit).data()
+    plan.transform_up(|node| Ok(effects::short_circuit(node)?.update_data(name_long_keys))).data()
+}
+
+/// DataFusion finds the computed keys of a join by their names, and abbreviated names can be equal.
+fn name_long_keys(mut plan: LogicalPlan) -> LogicalPlan {
+    if let LogicalPlan::Join(join) = &mut plan {
+        for (number, key) in join.on.iter_mut().flat_map(|(left, right)| [left, right]).enumerate() {
+            if is_abbreviated(std::slice::from_ref(key)) {
+                *key = std::mem::take(key).alias(format!("__key_{number}"));
+            }
+        }
+    }
+    plan
 }
 
 /// A name, and a rewrite of the whole plan.
