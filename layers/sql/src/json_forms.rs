@@ -3,19 +3,20 @@
 //! A decimal is a string in JSON. But functions such as `sqrt` and `extract` gave numbers in release 0.3.0, and are
 //! `numeric` in PostgreSQL. Their results have the type modifier `NUMBER`, and so does what is computed from them.
 //! Like any modifier, it passes through subqueries and views, and a cast removes it.
+//! A `regtype` that was looked up by its name has it too, and is shown as an OID.
 
 use crate::Answer;
 use crate::typed::Typed;
 use ebla_pgtypes::containers::{dimension_count, with_dimensions};
 use ebla_pgtypes::objects::vectors;
-use ebla_pgtypes::types::base;
+use ebla_pgtypes::types::{array_of, base};
 use ebla_schema::{Column, Datum, Type};
 
 /// To PostgreSQL's drivers, this modifier means none.
 pub(crate) const NUMBER: i32 = -1;
 
 /// Their results are numbers for all arguments.
-const NUMBER_FUNCTIONS: [&str; 17] = [
+const NUMBER_FUNCTIONS: [&str; 18] = [
     "^",
     "exp",
     "extract",
@@ -30,6 +31,7 @@ const NUMBER_FUNCTIONS: [&str; 17] = [
     "stddev",
     "stddev_pop",
     "stddev_samp",
+    "to_regtype",
     "var_pop",
     "var_samp",
     "variance",
@@ -39,8 +41,8 @@ fn is_decimal(kind: &Type) -> bool {
     base(kind.element()) == Type::Numeric
 }
 
-fn is_number(value: &Typed) -> bool {
-    value.modifier == Some(NUMBER)
+pub(crate) fn is_number(value: &Typed) -> bool {
+    value.modifier == Some(NUMBER) && is_decimal(&value.kind)
 }
 
 fn is_string(value: &Typed) -> bool {
@@ -61,25 +63,37 @@ pub(crate) fn are_numbers(values: &[Typed]) -> bool {
 
 impl Typed {
     pub(crate) fn number_if(self, is_number: bool) -> Self {
-        if is_number && is_decimal(&self.kind) { Self { modifier: Some(NUMBER), ..self } } else { self }
+        let has_two_forms = is_decimal(&self.kind) || self.kind == Type::Regtype;
+        if is_number && has_two_forms { Self { modifier: Some(NUMBER), ..self } } else { self }
     }
 }
 
-/// An alias of `oid` is shown as the name of its object, and a vector as an array.
+/// A type or a function is shown by its name, and a vector as an array. A `regclass` stays a number.
 fn shown_as(kind: &Type) -> Option<Type> {
-    match kind.element() {
-        Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
-            Some(with_dimensions(Type::Text, dimension_count(kind)))
-        }
+    match kind {
+        Type::Regtype | Type::Regproc => Some(Type::Text),
         Type::Int2vector | Type::Oidvector => Some(vectors::as_array(kind)),
+        Type::Array(element) => shown_as(element).map(array_of),
+        Type::Record(fields) => Some(shown_record(fields)),
         _ => None,
     }
+}
+
+/// The fields of a row constructor are `f1`, `f2` and so on in SQL, and `c0`, `c1` and so on here.
+fn shown_record(fields: &[Column]) -> Type {
+    let is_anonymous = (1..).zip(fields).all(|(number, field)| field.name == format!("f{number}"));
+    let shown = fields.iter().enumerate().map(|(place, field)| {
+        let name = if is_anonymous { format!("c{place}") } else { field.name.clone() };
+        Column::new(name, shown_as(&field.kind).unwrap_or_else(|| field.kind.clone()))
+    });
+    Type::Record(Box::new(shown.collect()))
 }
 
 /// The name of a column's type. It is one that released clients can decode.
 #[must_use]
 pub fn type_name(column: &Column) -> String {
     match column.modifier {
+        Some(NUMBER) if column.kind == Type::Regtype => Type::Integer.name(),
         Some(NUMBER) => with_dimensions(Type::Double, dimension_count(&column.kind)).name(),
         _ => shown_as(&column.kind).as_ref().unwrap_or(&column.kind).basic().name(),
     }
