@@ -2,7 +2,7 @@
 
 use super::information::check_database;
 use super::names::{self, Namespace};
-use super::{DATABASE, text};
+use super::{DATABASE, TABLESPACE, text};
 use crate::strings::quote_ident;
 use crate::{Body, Call, Context, Error, Function, Result, Value};
 use ebla_schema::{Column, Datum};
@@ -181,6 +181,11 @@ pub(super) fn functions() -> Vec<Function> {
         Function::scalar("pg_total_relation_size(regclass) int8", size),
         Function::scalar("pg_database_size(name) int8", database_size),
         Function::scalar("pg_database_size(oid) int8", database_size),
+        Function::scalar("pg_tablespace_size(oid) int8", |call| match call.oid(0)? {
+            TABLESPACE => total_size(call),
+            _ => Ok(Datum::Null),
+        }),
+        Function::new("pg_tablespace_size(name) int8", Body::Refused),
     ]
 }
 
@@ -236,5 +241,9 @@ fn database_size(call: &Call<'_>) -> Result<Value> {
         Err(_) if call.oid(0)? == DATABASE => {}
         Err(_) => return Ok(Datum::Null),
     }
+    total_size(call)
+}
+
+fn total_size(call: &Call<'_>) -> Result<Value> {
     Ok(Datum::Integer(call.context.catalog.loaded()?.all().map(Relation::bytes).sum()))
 }

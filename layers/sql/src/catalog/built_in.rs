@@ -89,7 +89,7 @@ fn function(routine: &Routine) -> Facts {
         prolang: INTERNAL, prosrc: function.signature.text, prokind: kind, provolatile: volatility,
         proparallel: parallel, proisstrict: function.is_strict && kind == 'f',
         proretset: matches!(function.body, Body::Set(_)), prorettype: routine.result.oid,
-        pronargs: parameters.len(), provariadic: routine.variadic,
+        pronargs: parameters.len(), provariadic: routine.variadic, procost: 1, prorows: 0,
         pronargdefaults: parameters.iter().filter(|parameter| parameter.default.is_some()).count(),
         proargtypes: routine.parameters.iter().map(|kind| kind.oid).collect::<Vec<_>>(),
         proargnames: names.filter(|names| !names.is_empty()),
