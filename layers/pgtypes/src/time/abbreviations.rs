@@ -2,7 +2,6 @@
 
 use super::zone::{Names, Zone};
 use crate::Result;
-use chrono_tz::Tz;
 use std::sync::LazyLock;
 
 /// Standard times, by minutes east of Greenwich.
@@ -72,47 +71,47 @@ const DAYLIGHT: &[(i64, &str)] = &[
 ];
 
 /// Abbreviations whose offset has changed. Each follows a zone.
-const CHANGING: &[(Tz, &str)] = &[
-    (Tz::Pacific__Niue, "NUT"),
-    (Tz::Pacific__Rarotonga, "CKT"),
-    (Tz::Pacific__Easter, "EASST EAST"),
-    (Tz::America__Guyana, "GYT"),
-    (Tz::America__Caracas, "VET"),
-    (Tz::America__Argentina__Buenos_Aires, "ARST ART"),
-    (Tz::America__Santiago, "CLT"),
-    (Tz::Atlantic__Stanley, "FKST FKT"),
-    (Tz::America__Asuncion, "PYT"),
-    (Tz::Europe__Volgograd, "VOLT"),
-    (Tz::Asia__Yerevan, "AMST"),
-    (Tz::Asia__Baku, "AZST AZT"),
-    (Tz::Asia__Tbilisi, "GEST GET"),
-    (Tz::Antarctica__Mawson, "MAWT"),
-    (Tz::Asia__Ashgabat, "TMT"),
-    (Tz::Asia__Yekaterinburg, "YEKT"),
-    (Tz::Asia__Colombo, "LKT"),
-    (Tz::Indian__Chagos, "IOT"),
-    (Tz::Asia__Bishkek, "KGT"),
-    (Tz::Asia__Omsk, "OMSST OMST"),
-    (Tz::Antarctica__Davis, "DAVT"),
-    (Tz::Asia__Krasnoyarsk, "KRAST KRAT"),
-    (Tz::Asia__Novosibirsk, "NOVST NOVT"),
-    (Tz::Asia__Irkutsk, "IRKST IRKT"),
-    (Tz::Asia__Singapore, "SGT"),
-    (Tz::Asia__Ulaanbaatar, "ULAT"),
-    (Tz::Asia__Yakutsk, "YAKST YAKT"),
-    (Tz::Asia__Vladivostok, "VLAST VLAT"),
-    (Tz::Pacific__Kosrae, "KOST"),
-    (Tz::Australia__Lord_Howe, "LHDT"),
-    (Tz::Asia__Magadan, "MAGST MAGT"),
-    (Tz::Asia__Anadyr, "ANAST ANAT"),
-    (Tz::Asia__Kamchatka, "PETST PETT"),
-    (Tz::Pacific__Fakaofo, "TKT"),
-    (Tz::Pacific__Kiritimati, "LINT"),
+const CHANGING: &[(&str, &str)] = &[
+    ("Pacific/Niue", "NUT"),
+    ("Pacific/Rarotonga", "CKT"),
+    ("Pacific/Easter", "EASST EAST"),
+    ("America/Guyana", "GYT"),
+    ("America/Caracas", "VET"),
+    ("America/Argentina/Buenos_Aires", "ARST ART"),
+    ("America/Santiago", "CLT"),
+    ("Atlantic/Stanley", "FKST FKT"),
+    ("America/Asuncion", "PYT"),
+    ("Europe/Volgograd", "VOLT"),
+    ("Asia/Yerevan", "AMST"),
+    ("Asia/Baku", "AZST AZT"),
+    ("Asia/Tbilisi", "GEST GET"),
+    ("Antarctica/Mawson", "MAWT"),
+    ("Asia/Ashgabat", "TMT"),
+    ("Asia/Yekaterinburg", "YEKT"),
+    ("Asia/Colombo", "LKT"),
+    ("Indian/Chagos", "IOT"),
+    ("Asia/Bishkek", "KGT"),
+    ("Asia/Omsk", "OMSST OMST"),
+    ("Antarctica/Davis", "DAVT"),
+    ("Asia/Krasnoyarsk", "KRAST KRAT"),
+    ("Asia/Novosibirsk", "NOVST NOVT"),
+    ("Asia/Irkutsk", "IRKST IRKT"),
+    ("Asia/Singapore", "SGT"),
+    ("Asia/Ulaanbaatar", "ULAT"),
+    ("Asia/Yakutsk", "YAKST YAKT"),
+    ("Asia/Vladivostok", "VLAST VLAT"),
+    ("Pacific/Kosrae", "KOST"),
+    ("Australia/Lord_Howe", "LHDT"),
+    ("Asia/Magadan", "MAGST MAGT"),
+    ("Asia/Anadyr", "ANAST ANAT"),
+    ("Asia/Kamchatka", "PETST PETT"),
+    ("Pacific/Fakaofo", "TKT"),
+    ("Pacific/Kiritimati", "LINT"),
 ];
 
 static ZONES: LazyLock<Names<Zone>> = LazyLock::new(|| {
     let fixed = STANDARD.iter().chain(DAYLIGHT).map(|&(minutes, names)| (Zone::fixed(minutes * 60), names));
-    let changing = CHANGING.iter().map(|&(zone, names)| (Zone::Named(zone), names));
+    let changing = CHANGING.iter().filter_map(|&(zone, names)| Some((Zone::named(zone).ok()?, names)));
     let all = fixed.chain(changing).chain([(Zone::MoscowStandard, "MSK")]);
     Names::new(all.flat_map(|(zone, names)| names.split(' ').map(move |name| (name, zone.clone()))))
 });

@@ -1,22 +1,23 @@
 //! Time zones. An offset is a number of seconds east of Greenwich.
 
-use super::calendar::{DAY_SECONDS, Local, SECOND, civil, days_of, weekday};
+use super::calendar::{DAY_SECONDS, Local, SECOND};
 use super::posix::{self, Seasons};
 use crate::{Error, Result};
-use chrono::{DateTime, NaiveDateTime, Offset, TimeZone};
-use chrono_tz::{OffsetName, TZ_VARIANTS, Tz, TzOffset};
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::ops::Range;
 use std::sync::{Arc, LazyLock};
+use tz::{LocalTimeType, TimeZoneRef};
+use tzdb_data::{TZ_NAMES, find_tz, time_zone};
 
-/// The last years that `chrono-tz` lists. They follow only perpetual rules, and March begins on every weekday.
-const LAST_YEARS: Range<i64> = 2088..2099;
+static MOSCOW: History = History { name: "Europe/Moscow", rules: &time_zone::europe::MOSCOW };
 const MOSCOW_OFFSET: i64 = 3 * 3600;
 
 pub static UTC: Zone = Zone::Fixed(0, Cow::Borrowed("UTC"));
-static ZONES: LazyLock<Names<Tz>> =
-    LazyLock::new(|| Names::new(TZ_VARIANTS.iter().map(|zone| (zone.name(), *zone))));
+static ZONES: LazyLock<Names<History>> = LazyLock::new(|| {
+    Names::new(
+        TZ_NAMES.iter().filter_map(|&name| Some((name, History { name, rules: find_tz(name.as_bytes())? }))),
+    )
+});
 
 /// A map that ignores case and does not allocate in lookups.
 pub struct Names<T>(Vec<(&'static str, T)>);
@@ -38,12 +39,31 @@ impl<T> Names<T> {
     }
 }
 
+/// A zone of the IANA database, with the data of its file `backzone`.
+#[derive(Clone, Copy, Debug)]
+pub struct History {
+    name: &'static str,
+    rules: &'static TimeZoneRef<'static>,
+}
+
+impl History {
+    /// The lookup fails only for a year beyond 32 bits, which no value has.
+    fn at(self, second: i64) -> &'static LocalTimeType {
+        self.rules.find_local_time_type(second).unwrap_or(const { &LocalTimeType::utc() })
+    }
+}
+
+impl PartialEq for History {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
 #[derive(Clone, PartialEq, Debug)]
 pub enum Zone {
     /// An offset and its abbreviation.
     Fixed(i64, Cow<'static, str>),
-    /// A zone of the IANA database.
-    Named(Tz),
+    Named(History),
     /// A POSIX specification with daylight-saving time.
     Seasonal(Arc<Seasons>),
     /// `MSK`. Its offset has changed, but it ignores Moscow's summer time.
@@ -71,25 +91,20 @@ impl Zone {
                 )
             });
         };
-        // The history of every place begins with local mean time, or with "-00" while it was uninhabited.
-        let first = lookup(zone, i64::MIN);
-        Ok(match first.abbreviation() {
-            Some("UTC") => Self::default(),
-            name if name == Some("GMT") || zone.name().starts_with("Etc/") => {
-                Self::Fixed(seconds(first), first.to_string().into())
-            }
+        Ok(match zone.rules.local_time_types() {
+            [only] => Self::Fixed(only.ut_offset().into(), only.time_zone_designation().into()),
             _ => Self::Named(zone),
         })
     }
 
     /// The spelling of a name in `SHOW`.
     pub fn canonical(name: &str) -> String {
-        ZONES.get(name).map_or_else(|| name.to_ascii_uppercase(), |zone| zone.name().to_owned())
+        ZONES.get(name).map_or_else(|| name.to_ascii_uppercase(), |zone| zone.name.to_owned())
     }
 
     /// The zone that an abbreviation belongs to, with its summer time.
     pub fn place(self) -> Self {
-        if self == Self::MoscowStandard { Self::Named(Tz::Europe__Moscow) } else { self }
+        if self == Self::MoscowStandard { Self::Named(MOSCOW) } else { self }
     }
 
     pub fn is_fixed(&self) -> bool {
@@ -100,11 +115,11 @@ impl Zone {
     fn offset_at_second(&self, second: i64) -> i64 {
         match self {
             Self::Fixed(offset, _) => *offset,
-            Self::Named(zone) => seconds(lookup(*zone, second)),
+            Self::Named(zone) => zone.at(second).ut_offset().into(),
             Self::Seasonal(seasons) => seasons.at(second).offset,
             Self::MoscowStandard => {
-                let found = lookup(Tz::Europe__Moscow, second);
-                if found.abbreviation() == Some("MSK") { seconds(found) } else { MOSCOW_OFFSET }
+                let found = MOSCOW.at(second);
+                if found.time_zone_designation() == "MSK" { found.ut_offset().into() } else { MOSCOW_OFFSET }
             }
         }
     }
@@ -117,7 +132,7 @@ impl Zone {
         let second = timestamp.div_euclid(SECOND);
         match self {
             Self::Fixed(_, name) => Cow::Borrowed(name),
-            Self::Named(zone) => lookup(*zone, second).to_string().into(),
+            Self::Named(zone) => zone.at(second).time_zone_designation().into(),
             Self::Seasonal(seasons) => Cow::Borrowed(&seasons.at(second).name),
             Self::MoscowStandard => "MSK".into(),
         }
@@ -140,20 +155,4 @@ impl Zone {
             offset
         })
     }
-}
-
-fn seconds(offset: TzOffset) -> i64 {
-    offset.fix().local_minus_utc().into()
-}
-
-/// A year after the listed ones has the transitions of a listed year with the same weekdays.
-fn lookup(zone: Tz, mut second: i64) -> TzOffset {
-    if second >= days_of(LAST_YEARS.end, 1, 1) * DAY_SECONDS {
-        let march = days_of(civil(second / DAY_SECONDS).0, 3, 1);
-        let listed = LAST_YEARS.map(|year| days_of(year, 3, 1)).find(|day| weekday(*day) == weekday(march));
-        second -= listed.map_or(0, |listed| (march - listed) * DAY_SECONDS);
-    }
-    zone.offset_from_utc_datetime(
-        &DateTime::from_timestamp(second, 0).map_or(NaiveDateTime::MIN, |at| at.naive_utc()),
-    )
 }
