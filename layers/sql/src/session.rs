@@ -2,6 +2,7 @@
 
 use crate::answer::Answer;
 use crate::binder::Purpose;
+use crate::catalog::long_names;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, failure, panicked, refuse_if, unsupported};
 use crate::governor::scratch;
@@ -190,12 +191,18 @@ impl Session {
     /// # Errors
     /// Those of [`parse`], and `TIMED_OUT`.
     pub async fn parse(&self, sql: &str) -> Result<Vec<Statement>, Error> {
-        let parse = if self.state.settings().is_on(LENIENT) { parse_lenient } else { parse };
-        if sql.len() <= INLINE_TEXT_BYTES {
-            return parse(sql);
+        let is_lenient = self.state.settings().is_on(LENIENT);
+        let parse = if is_lenient { parse_lenient } else { parse };
+        let mut statements = if sql.len() <= INLINE_TEXT_BYTES {
+            parse(sql)?
+        } else {
+            let sql = sql.to_owned();
+            self.terms(true).start(|_| async move { parse(&sql).map_err(Failure) }.boxed()).end().await?
+        };
+        if !is_lenient {
+            self.terms(true).wait_for(long_names::truncate(&mut statements, &self.client).boxed()).await?;
         }
-        let sql = sql.to_owned();
-        Ok(self.terms(true).start(|_| async move { parse(&sql).map_err(Failure) }.boxed()).end().await?)
+        Ok(statements)
     }
 
     /// Finds the types of a statement's columns, and of the parameters that `types` leaves open.

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `tables.txt` | the tables, their OIDs and columns; those without `pg_` are in `information_schema` |
 //! | `load.rs` | finds the queries that need the relations, and makes them from a master's list |
+//! | `long_names.rs` | truncates the long identifiers that name no object |
 //! | `facts.rs` | named values, from which a table takes its columns |
 //! | `built_in.rs` | rows about types, functions, schemas and the like |
 //! | `relations.rs`, `columns.rs` | rows about tables, views and indexes; about their columns |
@@ -14,6 +15,7 @@ mod built_in;
 mod columns;
 mod facts;
 pub(crate) mod load;
+pub(crate) mod long_names;
 mod relations;
 pub(crate) mod types;
 

@@ -1,0 +1,65 @@
+//! Truncates identifiers to 63 bytes. Other interfaces can create longer names, so one that exists stays whole.
+
+use super::load::catalog;
+use crate::error::Result;
+use crate::syntax::{Statement, folded};
+use datafusion::sql::sqlparser::ast::{Ident, VisitMut as _, VisitorMut};
+use ebla_client::Client;
+use ebla_pgtypes::objects::names::truncated;
+use ebla_pgtypes::objects::relations::Relations;
+use ebla_schema::{Column, Type};
+use std::collections::HashSet;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+
+/// It asks a master only if there is a long identifier.
+pub(crate) async fn truncate(statements: &mut [Statement], client: &Client) -> Result<()> {
+    let mut unknown = HashSet::new();
+    LongNames(&mut |name| unknown.extend([folded(name)])).visit_all(statements);
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let tables = client.admin().list_tables().await?;
+    for relation in catalog(Some(&tables)).relations.iter().flat_map(Relations::all) {
+        unknown.remove(&relation.name);
+        remove_columns(&mut unknown, &relation.columns);
+    }
+    let mut shorten = |name: &mut Ident| {
+        if unknown.contains(&folded(name)) {
+            name.value.truncate(truncated(&name.value).len());
+        }
+    };
+    LongNames(&mut shorten).visit_all(statements);
+    Ok(())
+}
+
+fn remove_columns(names: &mut HashSet<String>, columns: &[Column]) {
+    for column in columns {
+        names.remove(&column.name);
+        if let Type::Struct(fields) = column.kind.element() {
+            remove_columns(names, fields);
+        }
+    }
+}
+
+/// Calls a function on each long identifier.
+struct LongNames<'a>(&'a mut dyn FnMut(&mut Ident));
+
+impl LongNames<'_> {
+    fn visit_all(mut self, statements: &mut [Statement]) {
+        for statement in statements {
+            let ControlFlow::Continue(()) = statement.tree.visit(&mut self);
+        }
+    }
+}
+
+impl VisitorMut for LongNames<'_> {
+    type Break = Infallible;
+
+    fn pre_visit_ident(&mut self, name: &mut Ident) -> ControlFlow<Infallible> {
+        if truncated(&name.value) != name.value {
+            self.0(name);
+        }
+        ControlFlow::Continue(())
+    }
+}
