@@ -2,10 +2,12 @@
 
 use crate::limits::PARAMETER_BYTES_MAX;
 use crate::numeric;
-use crate::wire::{Body, invalid_binary, malformed, put_sized, refusal, utf8};
+use crate::wire::{Body, invalid_binary, put_sized, refusal, utf8};
 use bytes::BufMut as _;
 use ebla_client::Error;
 use ebla_pgtypes::containers::dimension_count;
+use ebla_pgtypes::limits::ARRAY_DIMENSIONS_MAX;
+use ebla_pgtypes::types::column_oid;
 use ebla_pgtypes::{Context, Value};
 use ebla_schema::{Column, Datum, Type};
 use ebla_sql::text::{array, output, output_in};
@@ -118,8 +120,10 @@ fn put_binary(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, context: &Conte
         (Datum::List(items), Type::Record(fields)) => {
             out.put_u32(items.len() as u32);
             for (item, field) in items.iter().zip(fields.iter()) {
-                out.put_u32(oid_of(&field.kind));
-                put_value(out, item, &field.kind, true, context)?;
+                let mut field = field.clone();
+                field.is_rectangular = dimension_count(&field.kind) > 1;
+                out.put_u32(column_oid(&field));
+                put_column(out, item, &field, true, context)?;
             }
         }
         _ => out.extend(text()?.as_bytes()),
@@ -138,6 +142,10 @@ fn put_array(
     for _ in 1..dimensions {
         let parts = lists.into_iter().flatten();
         lists = parts.map(|part| if let Datum::List(items) = part { &items[..] } else { &[] }).collect();
+        // Only SQL checks the shape when it writes.
+        if lists.windows(2).any(|pair| pair[0].len() != pair[1].len()) {
+            return Err(refusal("0A000", "the parts of an array differ in length: read it with to_json"));
+        }
         lengths.push(lists.first().map_or(0, |list| list.len()));
     }
     if lengths.contains(&0) {
@@ -158,11 +166,14 @@ fn cast(value: &Datum<'_>, from: &Type, to: &Type) -> Result<Value, Error> {
 
 /// The text of a parameter that has this OID.
 pub(crate) fn text_of(bytes: &[u8], oid: u32) -> Result<String, Error> {
-    let kind = type_of_oid(oid)
-        .ok_or_else(|| refusal("0A000", format!("type {oid} has no binary format here: send it as text")))?;
+    let kind = type_of_oid(oid).ok_or_else(|| no_binary(oid))?;
     let mut body = Body(bytes);
     let text = read_text(&mut body, &kind)?;
     if body.0.is_empty() { Ok(text) } else { Err(invalid_binary()) }
+}
+
+fn no_binary(oid: u32) -> Error {
+    refusal("0A000", format!("type {oid} has no binary format here: send it as text"))
 }
 
 fn read_text(body: &mut Body<'_>, kind: &Type) -> Result<String, Error> {
@@ -216,7 +227,7 @@ fn read_value<'a>(body: &mut Body<'a>, kind: &Type) -> Result<Datum<'a>, Error> 
             infinite @ (i64::MIN | i64::MAX) => Some(Datum::Timestamp(infinite)),
             us => (us < i64::MAX - EPOCH_US).then(|| Datum::Timestamp(us + EPOCH_US)),
         },
-        _ => return Err(malformed()),
+        _ => return Err(no_binary(oid_of(kind))),
     };
     value.ok_or_else(|| refusal("22008", format!("a parameter is out of range for {kind}: check its value")))
 }
@@ -229,12 +240,37 @@ fn read_array(body: &mut Body<'_>, element: u32) -> Result<String, Error> {
     if given != element {
         return Err(refusal("42804", format!("an array has elements of type {given}: send type {element}")));
     }
-    let (length, first) = if dimensions == 0 { (0, 1) } else { (body.u32()?, body.u32()?) };
-    if dimensions > 1 || length > 0 && first != 1 {
-        let hint = "an array parameter has one dimension, which starts at 1: send nested arrays as JSON";
-        return Err(refusal("0A000", hint));
+    if dimensions as usize > ARRAY_DIMENSIONS_MAX {
+        return Err(refusal(
+            "54000",
+            format!("an array has at most {ARRAY_DIMENSIONS_MAX} dimensions: send JSON"),
+        ));
     }
-    let mut room = Room::default();
+    let (lengths, firsts): (Vec<_>, Vec<_>) =
+        (0..dimensions).map(|_| Ok((body.u32()?, body.u32()?))).collect::<Result<_, Error>>()?;
+    match &lengths[..] {
+        [length, inner @ ..] if !lengths.contains(&0) => {
+            if firsts.iter().any(|first| *first != 1) {
+                return Err(refusal("0A000", "an array does not start at 1: send one that does"));
+            }
+            read_dimension(body, *length, inner, element, &mut Room::default())
+        }
+        _ => Ok("{}".to_owned()),
+    }
+}
+
+/// `inner` has the lengths of the dimensions within.
+fn read_dimension(
+    body: &mut Body<'_>,
+    length: u32,
+    inner: &[u32],
+    element: u32,
+    room: &mut Room,
+) -> Result<String, Error> {
+    if let [next, inner @ ..] = inner {
+        let parts = (0..length).map(|_| read_dimension(body, *next, inner, element, room));
+        return Ok(format!("{{{}}}", parts.collect::<Result<Vec<_>, _>>()?.join(",")));
+    }
     let items =
         (0..length).map(|_| body.value()?.map(|bytes| room.admit(text_of(bytes, element)?)).transpose());
     Ok(array(items.collect::<Result<Vec<_>, _>>()?))
