@@ -1,6 +1,6 @@
 //! Which casts exist and where they apply, as in `pg_cast`. The families of types convert the values.
 
-use crate::containers::element_type;
+use crate::containers::{dimension_count, element_type, with_dimensions};
 use crate::types::{Family, array_of, base, category, family, is_preferred, sql_name};
 use crate::{
     Context, Error, Result, Value, containers, input, json, numbers, objects, output, strings, time,
@@ -166,7 +166,8 @@ pub fn common_type(types: &[Type], construct: &str) -> Result<Type> {
         }
         _ => None,
     });
-    Ok(widest.unwrap_or_else(|| base(chosen)))
+    let dimensions = types.iter().map(dimension_count).max().unwrap_or(0);
+    Ok(widest.unwrap_or_else(|| with_dimensions(base(element_type(chosen)), dimensions)))
 }
 
 /// Records, and arrays of them, are matched field by field.

@@ -6,11 +6,12 @@ use crate::error::{Result, refuse_if, unsupported};
 use crate::lookup::Lookup;
 use crate::parameters::{self, Parameters};
 use crate::run::Run;
+use crate::settings::LENIENT;
 use crate::syntax::{Statement, folded};
 use crate::write::{Write, is_write};
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::Error;
-use ebla_pgtypes::types::base;
+use ebla_pgtypes::types::{array_of, base};
 use ebla_schema::{Column, Type};
 use std::sync::Arc;
 
@@ -78,8 +79,14 @@ impl Prepared {
                 None => Vec::new(),
             },
         };
-        let or_text = |kind: &Type| if *kind == Type::Unknown { Type::Text } else { kind.clone() };
-        let parameters = run.parameters.types.iter().map(or_text).collect();
+        let takes_json = run.reading.settings.is_on(LENIENT) || run.tables().any(|table| table.has_lists());
+        let described = |kind: &Type| match kind {
+            Type::Unknown => Type::Text,
+            // Its value decides the dimensions.
+            Type::Array(_) if !takes_json => array_of(kind.element().clone()),
+            _ => kind.clone(),
+        };
+        let parameters = run.parameters.types.iter().map(described).collect();
         Ok(Self { lookup: Lookup::of(&statement.tree, &run), parameters, columns: columns.into(), statement })
     }
 }

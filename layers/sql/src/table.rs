@@ -5,8 +5,10 @@ use crate::derived::materialized::Stamp;
 use crate::derived::totals::Total;
 use crate::error::Result;
 use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
+use crate::typed::lists::has_nested_array;
 use ebla_client::{Shape, v1};
 use ebla_feed::Feed;
+use ebla_pgtypes::containers::dimension_count;
 use ebla_schema::{Column, KeyPattern, Schema, Type};
 use ebla_wide::Families;
 use std::sync::Arc;
@@ -41,6 +43,12 @@ pub(crate) struct Table {
     pub(crate) rows_estimate: Option<usize>,
 }
 
+/// `CREATE TABLE` marks a multidimensional array as verbatim. Any other nested array is a list of lists.
+fn with_shape(mut column: Column) -> Column {
+    column.is_rectangular = column.is_verbatim && dimension_count(&column.kind) > 1;
+    column
+}
+
 impl Table {
     pub(crate) fn of(stored: Arc<v1::Table>) -> Result<Self> {
         let schema = Schema::of(&stored)?.map(Arc::new);
@@ -63,7 +71,11 @@ impl Table {
         Ok(Self {
             name: stored.name.clone(),
             content: Content::Tablets,
-            columns: layout.columns(schema.as_deref()).into_iter().map(|(column, _)| column).collect(),
+            columns: layout
+                .columns(schema.as_deref())
+                .into_iter()
+                .map(|(column, _)| with_shape(column))
+                .collect(),
             layout,
             schema,
             stored: Some(stored),
@@ -95,6 +107,11 @@ impl Table {
 
     pub(crate) fn visible(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| !HIDDEN.contains(&column.name.as_str()))
+    }
+
+    /// Whether a column holds lists of lists.
+    pub(crate) fn has_lists(&self) -> bool {
+        self.columns.iter().any(|column| has_nested_array(&column.kind) && !column.is_rectangular)
     }
 
     pub(crate) fn key_pattern(&self) -> Option<&KeyPattern> {

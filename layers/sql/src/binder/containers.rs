@@ -109,7 +109,7 @@ impl Binder<'_> {
             self.array_of(values, element.map(|kind| with_dimensions(kind.clone(), dimensions)).as_ref())?;
         // Without the keyword it is DataFusion's list, whose lists may differ in length.
         if dimensions == 0 || !has_keyword || self.is_inherited {
-            self.typer.note_lists(&list.kind);
+            self.typer.lists.note(&list);
             return Ok(list);
         }
         let kind = list.kind.clone();
@@ -202,10 +202,10 @@ impl Binder<'_> {
         refuse_if(vectors::element(&array.kind).is_some(), "a slice of an int2vector or oidvector")?;
         let kind @ Type::Array(_) = array.kind.clone() else { return Err(no_subscript(&array.kind)) };
         let mut bound = |given: Option<&ast::Expr>, default| match given {
-            Some(given) => self.typer.cast(self.expr(given)?, &Type::Integer, Coercion::Assignment),
+            Some(given) => self.expr(given).and_then(|given| self.index(&array, given)),
             None => Ok(nodes::integer(default)),
         };
-        let mut arguments = vec![array];
+        let mut arguments = vec![array.clone()];
         for step in steps {
             let (lower, upper) = match step {
                 AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
@@ -223,7 +223,7 @@ impl Binder<'_> {
 
     fn subscripts(&mut self, mut value: Typed, steps: &[AccessExpr]) -> Result<Typed> {
         // A stored list of lists has lists as its elements. An array of several dimensions has none.
-        let is_list = self.is_inherited || self.typer.has_lists.get();
+        let is_list = self.is_inherited || self.typer.lists.are_source_of(&value);
         let is_array = matches!(value.kind, Type::Array(_));
         for step in steps {
             let AccessExpr::Subscript(Subscript::Index { index }) = step else {
@@ -248,16 +248,32 @@ impl Binder<'_> {
             };
         }
         match &value.kind {
-            Type::Array(kind) if is_array && !is_list => {
+            _ if is_list || !is_array => Ok(value),
+            Type::Array(kind) if self.typer.lists.is_empty() => {
                 Typed::constant(Datum::Null, element_type(kind).clone())
+            }
+            Type::Array(_) if !self.is_stored => {
+                Err(unsupported("an array with too few subscripts in a query that also has lists of lists"))
             }
             _ => Ok(value),
         }
     }
 
-    fn element(&self, array: Typed, index: Typed, kind: Type) -> Result<Typed> {
-        let (index, modifier) =
-            (self.typer.cast(index, &Type::Integer, Coercion::Assignment)?, array.modifier);
+    /// A subscript or a bound. One that can fail is not evaluated for a NULL array.
+    fn index(&mut self, array: &Typed, index: Typed) -> Result<Typed> {
+        let index = self.typer.cast(index, &Type::Integer, Coercion::Assignment)?;
+        if nodes::is_closed(&index.expr)
+            || index.expr.try_as_col().is_some()
+            || nodes::is_volatile(&array.expr)
+        {
+            return Ok(index);
+        }
+        let has_array = self.copy(array)?.expr.is_not_null();
+        Ok(Typed { expr: nodes::case(None, [(has_array, index.expr)], None), ..index })
+    }
+
+    fn element(&mut self, array: Typed, index: Typed, kind: Type) -> Result<Typed> {
+        let (index, modifier) = (self.index(&array, index)?, array.modifier);
         match index.value() {
             // Leaders can compute this form. It would count a negative index from the end.
             Some(Datum::Integer(number @ 1..)) if array.expr.try_as_col().is_some() => Ok(Typed {

@@ -92,8 +92,10 @@ impl Binder<'_> {
         };
         self.typer.volatility.update(|highest| highest.max(volatility));
         let kind = result_type(result.data_type());
-        self.typer.note_lists(&kind);
-        Ok(Typed::new(cast_if_needed(function.call(arguments), result.data_type(), &data_type(&kind)), kind))
+        let value =
+            Typed::new(cast_if_needed(function.call(arguments), result.data_type(), &data_type(&kind)), kind);
+        self.typer.lists.note(&value);
+        Ok(value)
     }
 
     /// DataFusion would take a `numeric` for text, and an untyped NULL or parameter too.

@@ -170,17 +170,20 @@ impl Binder<'_> {
             Relation::Table(table) => return self.scan(table, range, alias),
             Relation::View(view) => self.view(&view)?,
             Relation::Materialized(feed) => {
+                let has_lists = Table::of(Arc::clone(&feed.table))?.has_lists();
                 let (plan, columns) = Materialized::plan(self.run, *feed)?;
                 let plan = LogicalPlanBuilder::from(plan).alias(self.qualifier(&range.name))?.build()?;
-                let items = columns
+                let items: Vec<_> = columns
                     .iter()
                     .zip(nodes::columns(&plan))
                     .map(|(column, expr)| Item::of(column, expr))
                     .collect();
+                if has_lists {
+                    items.iter().for_each(|item| self.typer.lists.note(&item.value));
+                }
                 Rows::new(plan, items)
             }
         };
-        rows.items.iter().for_each(|item| self.typer.note_lists(&item.value.kind));
         self.derived(rows, range, alias)
     }
 
@@ -198,7 +201,6 @@ impl Binder<'_> {
         mut range: Range,
         alias: Option<&TableAlias>,
     ) -> Result<Input> {
-        table.columns.iter().for_each(|column| self.typer.note_lists(&column.kind));
         let shows_hidden = HIDDEN.iter().any(|name| self.mentioned.contains(*name));
         let source = Source::new(Arc::clone(&table), Arc::clone(&self.run.reading), shows_hidden);
         let qualifier =
@@ -213,6 +215,9 @@ impl Binder<'_> {
             item.value = item.value.with_declared_digits();
             if column.kind == Type::Json && *output.1.data_type() == data_type(&family) {
                 item.value.kind = family.clone();
+            }
+            if !column.is_rectangular {
+                self.typer.lists.note(&item.value);
             }
             range.key.extend(key.contains(&column.name.as_str()).then(|| item.value.expr.clone()));
             if HIDDEN.contains(&column.name.as_str()) || catalog::is_system_column(&table, column) {
@@ -233,7 +238,7 @@ impl Binder<'_> {
         self.is_stored = true;
         let inputs = std::mem::replace(&mut self.inputs, view.inputs.clone());
         let was_inherited = std::mem::replace(&mut self.is_inherited, view.inputs.is_empty());
-        let rows = self.query(&query);
+        let rows = self.typer.lists.hidden_from(|| self.query(&query));
         (self.inputs, self.is_inherited) = (inputs, was_inherited);
         (self.levels, self.common_tables, self.is_stored) = outer;
         let rows = rows?;
@@ -248,7 +253,11 @@ impl Binder<'_> {
                 )
             };
             let item = place.and_then(|place| rows.items.get(place)).ok_or_else(lost)?;
-            Ok(Item { name: column.name.clone(), value: self.as_stored(item.value.clone(), &column.kind)? })
+            let value = self.as_stored(item.value.clone(), &column.kind)?;
+            if view.inputs.is_empty() {
+                self.typer.lists.note(&value);
+            }
+            Ok(Item { name: column.name.clone(), value })
         });
         Ok(Rows { items: items.collect::<Result<_>>()?, ..rows })
     }

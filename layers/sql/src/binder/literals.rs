@@ -13,7 +13,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::sql::sqlparser::ast::{
     self, DataType, DateTimeField, IntervalFields, TypedString, UnaryOperator, Value,
 };
-use ebla_pgtypes::containers::with_dimensions;
+use ebla_pgtypes::containers::{literal_dimensions, with_dimensions};
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::time::interval_input;
 use ebla_pgtypes::{Coercion, coercion, input};
@@ -77,7 +77,12 @@ impl Binder<'_> {
         let index = index
             .ok_or_else(|| bad_query("42P02", format!("there is no parameter {name}: write its value")))?;
         let Some(text) = given.values.get(index) else { return Ok(self.typer.placeholder(index)) };
-        let kind = &given.types[index];
+        let kind = &match (&given.types[index], text) {
+            (array @ Type::Array(element), Some(text)) if !is_nested(array) => {
+                with_dimensions((**element).clone(), literal_dimensions(text).max(1))
+            }
+            (kind, _) => kind.clone(),
+        };
         let value = text.as_ref().map_or(Ok(Datum::Null), |text| input(text, kind, &self.typer.context));
         let value = value.map_err(|error| bad_query(error.state, format!("parameter {name}: {error}")))?;
         Typed::constant(value, kind.clone())
@@ -173,7 +178,12 @@ impl Binder<'_> {
 
     /// Converts a value for a column.
     pub(super) fn assign(&self, value: Typed, column: &Column) -> Result<Typed> {
-        let assigned = if is_nested(&column.kind) {
+        let assigned = if column.is_rectangular {
+            let permitted = if self.is_stored { Coercion::Explicit } else { Coercion::Assignment };
+            self.convert(value, &column.kind, None, permitted)
+                .and_then(|value| self.construct(&constructs::RECTANGULAR, vec![value], column.kind.clone()))
+                .and_then(|value| self.typer.modify(value, column.modifier, false))
+        } else if is_nested(&column.kind) {
             self.as_stored(value, &column.kind)
         } else if self.is_stored && value.kind.is_string() {
             self.as_stored(value, &column.kind)

@@ -120,12 +120,9 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
     let rows = binder.statement(query, purpose)?;
     let Rows { plan, items, .. } = binder.project(rows)?;
     check_size(&plan)?;
-    // Each call runs for a whole batch, so a row would not see the change of the row before it.
-    if typer.reads_setting.get() && typer.changes_setting.get() {
-        let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == nodes::one_row());
-        refuse_if(!is_one_row, "set_config together with current_setting in a query with FROM")?;
-    }
     let mut columns: Vec<_> = items.iter().map(Item::column).collect();
+    let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == nodes::one_row());
+    typer.settings.check(&columns, is_one_row)?;
     for column in &mut columns {
         column.is_rectangular =
             matches!(purpose, Purpose::Result | Purpose::Returning) && typer.is_rectangular(&column.kind);
@@ -297,10 +294,14 @@ impl Binder<'_> {
         let (mut exprs, mut passed) = (Vec::new(), HashSet::new());
         for Item { name, value } in &mut items {
             *value = self.known(value.clone())?;
+            let is_list = self.typer.lists.are_source_of(value);
             exprs.push(match &value.expr {
                 Expr::Column(column) if passed.insert(column.clone()) => value.expr.clone(),
                 _ => self.define(name, &mut value.expr),
             });
+            if is_list {
+                self.typer.lists.note(value);
+            }
         }
         Ok(Rows::new(nodes::project(plan, exprs)?, items))
     }

@@ -5,7 +5,7 @@ use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Kind, Relation};
 use ebla_pgtypes::objects::types::{self, MODIFIER_HEADER, TypeRow};
 use ebla_pgtypes::session::NAME;
-use ebla_pgtypes::types::oid_of;
+use ebla_pgtypes::types::column_oid;
 use ebla_schema::{Column, Type};
 
 /// The digits of a second, unless a modifier has fewer.
@@ -21,7 +21,7 @@ const LOW_HALF: i64 = 0xffff;
 pub(super) fn typed(relation: &Relation) -> impl Iterator<Item = (usize, &Column, &'static TypeRow)> {
     (1..)
         .zip(&relation.columns)
-        .filter_map(|(number, column)| Some((number, column, types::of_oid(oid_of(&column.kind))?)))
+        .filter_map(|(number, column)| Some((number, column, types::of_oid(column_oid(column))?)))
 }
 
 fn modifier(column: &Column) -> i64 {

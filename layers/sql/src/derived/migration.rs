@@ -127,10 +127,11 @@ pub async fn start(
 /// The new schema as the cluster can store it, and notes on the types that differ.
 async fn adapted(client: &Client, old: Schema, mut new: Schema) -> Result<(Schema, Vec<String>), Error> {
     if new.message().is_none() {
-        // A declaration cannot say that a `json` column holds JSON's null.
+        // A declaration cannot say that a `json` column holds JSON's null, or that an array is rectangular.
         let columns = new.fields().iter().cloned().map(|mut column| {
             let before = old.fields().place(&column.name).map(|place| &old.fields()[place]);
             column.is_verbatim |= column.kind == Type::Json && before.is_some_and(|it| it.holds_json_null());
+            column.is_verbatim |= before.is_some_and(|it| it.is_verbatim && it.kind == column.kind);
             column
         });
         let mut exact = Schema::json(columns.collect());

@@ -3,7 +3,7 @@
 use super::Term;
 use crate::binder::constructs;
 use crate::typed::routine::{Action, Routine};
-use ebla_pgtypes::types::category;
+use crate::typed::settings::depends_on_style;
 use ebla_pgtypes::{Body, Context, Style, Volatility, coercion, resolve};
 use ebla_schema::Type;
 use serde::{Deserialize, Serialize};
@@ -105,18 +105,6 @@ fn is_portable(kind: &Type) -> bool {
     }
 }
 
-/// The time zone matters for `timestamptz`. The other settings matter where a value meets its text.
 pub(crate) fn may_read_style(routine: &Routine) -> bool {
-    fn has(kind: &Type, is_wanted: fn(&Type) -> bool) -> bool {
-        match kind {
-            Type::Array(element) => has(element, is_wanted),
-            Type::Struct(fields) => fields.iter().any(|field| has(&field.kind, is_wanted)),
-            _ => is_wanted(kind),
-        }
-    }
-    let any = |is_wanted| routine.types.iter().chain([&routine.result]).any(|kind| has(kind, is_wanted));
-    any(|kind| *kind == Type::Timestamptz)
-        || any(|kind| {
-            matches!(category(kind), 'D' | 'T') || matches!(kind, Type::Real | Type::Double | Type::Bytea)
-        }) && any(|kind| category(kind) == 'S' || matches!(kind, Type::Json | Type::Jsonb))
+    depends_on_style(routine.types.iter().chain([&routine.result]))
 }

@@ -52,8 +52,7 @@ impl Typer {
             );
         }
         self.volatility.update(|highest| highest.max(function.volatility));
-        self.reads_setting.update(|reads| reads || name == "current_setting");
-        self.changes_setting.update(|changes| changes || name == "set_config");
+        self.settings.note_call(name, &arguments, &resolved.result);
         Ok(Bound { function, arguments, result: resolved.result, gives_numbers })
     }
 
@@ -72,7 +71,7 @@ impl Typer {
             }
         }
         let may_change =
-            self.changes_setting.get() && call.function.signature.name == CHANGING_SETTING.signature.name;
+            self.settings.changes.get() && call.function.signature.name == CHANGING_SETTING.signature.name;
         let function = if may_change { &CHANGING_SETTING } else { call.function };
         Ok(self.apply(Action::Call(function), call.arguments, call.result)?.number_if(call.gives_numbers))
     }

@@ -48,6 +48,7 @@ impl Typer {
                 to.clone(),
             ));
         }
+        self.settings.note_types([&value.kind, to].into_iter());
         self.apply(Action::Cast, vec![value], to.clone())
     }
 

@@ -9,12 +9,16 @@
 //! | `comparisons.rs` | comparisons, and keys for sorting, grouping and joining |
 //! | `kernels.rs` | the calls that have a vectorized implementation |
 //! | `routine.rs` | runs any other call row by row |
+//! | `lists.rs` | tells lists of lists from multidimensional arrays |
+//! | `settings.rs` | the settings that a statement reads and changes |
 
 mod calls;
 mod casts;
 mod comparisons;
 mod kernels;
+pub(crate) mod lists;
 pub(crate) mod routine;
+pub(crate) mod settings;
 
 pub(crate) use calls::Bound;
 
@@ -28,6 +32,8 @@ use datafusion::logical_expr::{Expr, lit};
 use ebla_pgtypes::containers::{dimension_count, literal_dimensions};
 use ebla_pgtypes::{Context, Value, Volatility};
 use ebla_schema::{Datum, Type};
+use lists::Lists;
+use settings::SettingUses;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
@@ -88,11 +94,8 @@ pub(crate) struct Typer {
     pub(crate) parameters: RefCell<Vec<Type>>,
     /// The highest of all calls so far, folded ones too.
     pub(crate) volatility: Cell<Volatility>,
-    /// Whether nested arrays may be ragged. Otherwise they are PostgreSQL's multidimensional arrays.
-    pub(crate) has_lists: Cell<bool>,
-    /// Whether it has bound `current_setting`, and `set_config`.
-    pub(crate) reads_setting: Cell<bool>,
-    pub(crate) changes_setting: Cell<bool>,
+    pub(crate) lists: Lists,
+    pub(crate) settings: SettingUses,
 }
 
 impl Typer {
@@ -101,25 +104,14 @@ impl Typer {
             context,
             parameters: parameters.into(),
             volatility: Cell::default(),
-            has_lists: Cell::default(),
-            reads_setting: Cell::default(),
-            changes_setting: Cell::default(),
-        }
-    }
-
-    /// Notes a value whose shape is unchecked: a stored one, or one that DataFusion builds.
-    pub(crate) fn note_lists(&self, kind: &Type) {
-        match kind {
-            _ if dimension_count(kind) > 1 => self.has_lists.set(true),
-            Type::Array(inner) | Type::Map(_, inner) => self.note_lists(inner),
-            Type::Struct(fields) => fields.iter().for_each(|field| self.note_lists(&field.kind)),
-            _ => {}
+            lists: Lists::default(),
+            settings: SettingUses::default(),
         }
     }
 
     /// Whether this is a multidimensional array, and no list of lists.
     pub(crate) fn is_rectangular(&self, kind: &Type) -> bool {
-        dimension_count(kind) > 1 && !self.has_lists.get()
+        dimension_count(kind) > 1 && self.lists.is_empty()
     }
 
     /// A parameter of a statement that is only described. `$1` has the index 0.

@@ -196,7 +196,8 @@ fn typed(
 /// Whether JSON does not read back as it was given.
 fn is_altered(column: &Column, given: &Datum<'_>, read: &Datum<'_>) -> bool {
     match (given, read) {
-        _ if *column.kind.element() != Type::Jsonb => column.is_verbatim && given != read,
+        _ if *column.kind.element() == Type::Json => column.is_verbatim && given != read,
+        _ if *column.kind.element() != Type::Jsonb => false,
         (Datum::List(given), Datum::List(read)) => {
             given.iter().zip(read).any(|(given, read)| is_altered(column, given, read))
         }

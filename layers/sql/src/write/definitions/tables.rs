@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
 use ebla_client::{Reason, v1};
 use ebla_kernel::meta::check_table_name;
 use ebla_kernel::shape::row_groups::RowGroups;
+use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::types::{array_of, sql_name};
 use ebla_proto::definition::to_wire;
 use ebla_schema::{Column, Fields, Schema, Type, has_exact_types};
@@ -33,7 +34,8 @@ pub(super) fn column(definition: &ColumnDef) -> Result<(Column, bool)> {
     }
     let (mut column, mut is_key, mut is_nullable) =
         (Column::new(folded(&definition.name), kind), false, false);
-    (column.modifier, column.is_verbatim) = (modifier, *column.kind.element() == Type::Json);
+    column.modifier = modifier;
+    column.is_verbatim = *column.kind.element() == Type::Json || dimension_count(&column.kind) > 1;
     for option in &definition.options {
         match &option.option {
             ColumnOption::Null => is_nullable = true,

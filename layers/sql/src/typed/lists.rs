@@ -1,0 +1,51 @@
+//! Tells lists of lists from multidimensional arrays. Both have the same `Type`.
+//!
+//! A list of lists comes from a schema or from DataFusion. It may be ragged, its elements are lists, and drivers see
+//! it as `json`.
+
+use super::Typed;
+use datafusion::common::tree_node::TreeNode as _;
+use datafusion::logical_expr::Expr;
+use ebla_pgtypes::containers::dimension_count;
+use ebla_schema::Type;
+use std::cell::RefCell;
+
+/// The expressions of a statement that are known to hold lists of lists.
+#[derive(Default)]
+pub(crate) struct Lists(RefCell<Vec<Expr>>);
+
+impl Lists {
+    /// Notes a value whose shape is unchecked.
+    pub(crate) fn note(&self, value: &Typed) {
+        if has_nested_array(&value.kind) {
+            self.0.borrow_mut().push(value.expr.clone());
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
+    }
+
+    /// Whether a nested array is computed from one of them.
+    pub(crate) fn are_source_of(&self, value: &Typed) -> bool {
+        has_nested_array(&value.kind)
+            && matches!(value.expr.exists(|node| Ok(self.0.borrow().contains(node))), Ok(true))
+    }
+
+    /// Binds a part of the statement that cannot see the lists so far.
+    pub(crate) fn hidden_from<T>(&self, bind: impl FnOnce() -> T) -> T {
+        let outer = self.0.take();
+        let bound = bind();
+        self.0.borrow_mut().extend(outer);
+        bound
+    }
+}
+
+pub(crate) fn has_nested_array(kind: &Type) -> bool {
+    match kind {
+        _ if dimension_count(kind) > 1 => true,
+        Type::Array(inner) | Type::Map(_, inner) => has_nested_array(inner),
+        Type::Struct(fields) => fields.iter().any(|field| has_nested_array(&field.kind)),
+        _ => false,
+    }
+}
