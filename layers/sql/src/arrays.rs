@@ -9,13 +9,14 @@ use datafusion::arrow::datatypes::{
     IntervalMonthDayNanoType, IntervalUnit, SchemaRef, Time64MicrosecondType, TimeUnit,
     TimestampMicrosecondType,
 };
+use ebla_pgtypes::time::DAY;
 use ebla_schema::{Column, Datum, Decimal, Type};
 use std::sync::Arc;
 
 /// The values of one row.
 pub type Row = Vec<Datum<'static>>;
 
-/// The only time zone.
+/// The zone of each `timestamptz` in Arrow. That of the session applies only in functions and in output.
 pub(crate) const UTC: &str = "+00:00";
 
 /// Every field may be null, because a misfit reads as NULL.
@@ -105,7 +106,6 @@ pub(crate) fn datums(array: &dyn Array) -> Result<Vec<Datum<'static>>> {
     fn each<T>(values: impl IntoIterator<Item = Option<T>>, datum: impl Fn(T) -> Datum<'static>) -> Row {
         values.into_iter().map(|value| value.map_or(Datum::Null, &datum)).collect()
     }
-    const DAY_US: i64 = 86_400_000_000;
     let (own, kind) = (array.data_type(), kind_of(array.data_type()));
     let usual = data_type(&kind);
     Ok(match own {
@@ -127,7 +127,7 @@ pub(crate) fn datums(array: &dyn Array) -> Result<Vec<Datum<'static>>> {
             .collect::<Result<_>>()?,
         DataType::Duration(_) => {
             let us = cast(&cast(array, &DataType::Duration(TimeUnit::Microsecond))?, &DataType::Int64)?;
-            each(us.as_primitive::<Int64Type>(), |us| Datum::Interval(0, (us / DAY_US) as i32, us % DAY_US))
+            each(us.as_primitive::<Int64Type>(), |us| Datum::Interval(0, (us / DAY) as i32, us % DAY))
         }
         _ if *own != usual => datums(&cast(array, &usual)?)?,
         DataType::Boolean => each(array.as_boolean(), Datum::Boolean),

@@ -6,11 +6,15 @@ use super::out_of_range;
 use crate::{Error, Result};
 use std::ops::Range;
 
-// Lengths in microseconds.
+/// A millisecond in microseconds.
 pub const MILLISECOND: i64 = 1000;
+/// A second in microseconds.
 pub const SECOND: i64 = 1000 * MILLISECOND;
+/// A minute in microseconds.
 pub const MINUTE: i64 = 60 * SECOND;
+/// An hour in microseconds.
 pub const HOUR: i64 = 60 * MINUTE;
+/// A day in microseconds.
 pub const DAY: i64 = 24 * HOUR;
 
 pub const DAY_SECONDS: i64 = DAY / SECOND;

@@ -40,6 +40,7 @@ mod units;
 mod zone;
 
 use crate::{Call, Error, Function, Result};
+pub use calendar::{DAY, HOUR, MINUTE, POSTGRES_EPOCH, SECOND};
 pub(crate) use casts::{cast, modify, sort_key};
 use ebla_schema::{Datum, Type};
 pub(crate) use input::input;

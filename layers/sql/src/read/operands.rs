@@ -4,25 +4,23 @@ use super::conditions::Comparison;
 use crate::arrays::kind_of;
 use crate::typed::routine::{Action, Routine};
 use datafusion::logical_expr::{Expr, Operator};
+use ebla_pgtypes::time::{DAY, HOUR, MINUTE, SECOND};
 use ebla_pgtypes::{Context, Value, cast};
 use ebla_schema::{Column, Datum, Type};
 
-const SECOND_US: i64 = 1_000_000;
-const DAY_US: i64 = 86_400 * SECOND_US;
-
 /// No time zone has moved its clocks further at once.
-const CLOCK_CHANGE_MAX_US: i64 = DAY_US;
+const CLOCK_CHANGE_MAX_US: i64 = DAY;
 
 /// The units of `date_trunc`, with their greatest lengths.
 const UNITS_US: [(&str, i64); 8] = [
-    ("second", SECOND_US),
-    ("minute", 60 * SECOND_US),
-    ("hour", 3_600 * SECOND_US),
-    ("day", DAY_US),
-    ("week", 7 * DAY_US),
-    ("month", 31 * DAY_US),
-    ("quarter", 92 * DAY_US),
-    ("year", 366 * DAY_US),
+    ("second", SECOND),
+    ("minute", MINUTE),
+    ("hour", HOUR),
+    ("day", DAY),
+    ("week", 7 * DAY),
+    ("month", 31 * DAY),
+    ("quarter", 92 * DAY),
+    ("year", 366 * DAY),
 ];
 
 /// Comparisons that all hold. None if nothing is known.
@@ -119,7 +117,7 @@ pub(super) fn converted<'a>(
 ) -> Implied<'a> {
     let is_time = |kind: &Type| matches!(kind, Type::Date | Type::Timestamp | Type::Timestamptz);
     if is_time(from) && is_time(to) {
-        return near(operand, conversion, op, (value, if *to == Type::Date { DAY_US } else { 1 }), columns);
+        return near(operand, conversion, op, (value, if *to == Type::Date { DAY } else { 1 }), columns);
     }
     let restores = match (from, to, value) {
         (Type::Char, Type::Text | Type::Varchar, Datum::Text(text)) => !text.ends_with(' '),
@@ -160,7 +158,7 @@ fn near<'a>(
     let bound = |op, by_us: i64| {
         let moved = match start {
             Datum::Timestamp(us) => Datum::Timestamp(us.checked_add(by_us)?),
-            Datum::Date(days) => Datum::Date(days.checked_add((by_us / DAY_US).try_into().ok()?)?),
+            Datum::Date(days) => Datum::Date(days.checked_add((by_us / DAY).try_into().ok()?)?),
             _ => return None,
         };
         compared(operand, op, moved, columns)

@@ -8,11 +8,10 @@ use super::routine::Action;
 use super::{Bound, Typed, Typer};
 use crate::error::{Result, bad_query};
 use datafusion::logical_expr::{Expr, Operator, binary_expr};
+use ebla_pgtypes::time::DAY;
 use ebla_pgtypes::types::sql_name;
 use ebla_pgtypes::{Coercion, Pattern, cast, common_type, is_ordered};
 use ebla_schema::{Datum, Type};
-
-const DAY_US: i64 = 86_400_000_000;
 
 impl Typer {
     /// An expression that Arrow sorts, groups and compares as PostgreSQL does the value. It may be the value itself.
@@ -97,7 +96,7 @@ impl Typer {
     fn has_steady_offset(&self, instant: &Datum<'_>) -> bool {
         let Datum::Timestamp(us) = *instant else { return false };
         let offset = |days: i64| {
-            let us = us.checked_add(days * DAY_US)?;
+            let us = us.checked_add(days * DAY)?;
             match cast(&Datum::Timestamp(us), &Type::Timestamptz, &Type::Timestamp, &self.context) {
                 Ok(Datum::Timestamp(local)) => local.checked_sub(us),
                 _ => None,
