@@ -7,20 +7,26 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// The key words that PostgreSQL reserves in some position.
-const KEYWORDS: &str = "\
-    all analyse analyze and any array as asc asymmetric authorization between bigint binary bit boolean \
-    both case cast char character check coalesce collate collation column concurrently constraint create \
-    cross current_catalog current_date current_role current_schema current_time current_timestamp \
-    current_user dec decimal default deferrable desc distinct do else end except exists extract false \
-    fetch float for foreign freeze from full grant greatest group grouping having ilike in initially inner \
-    inout int integer intersect interval into is isnull join lateral leading least left like limit \
-    localtime localtimestamp national natural nchar none normalize not notnull null nullif numeric offset \
-    on only or order out outer overlaps overlay placing position precision primary real references \
-    returning right row select session_user setof similar smallint some substring symmetric table \
-    tablesample then time timestamp to trailing treat trim true union unique user using values varchar \
-    variadic verbose when where window with xmlattributes xmlconcat xmlelement xmlexists xmlforest \
-    xmlnamespaces xmlparse xmlpi xmlroot xmlserialize xmltable";
+/// The keywords that name nothing.
+pub const RESERVED_WORDS: &str = "\
+    all analyse analyze and any array as asc asymmetric both case cast check collate column constraint \
+    create current_catalog current_date current_role current_time current_timestamp current_user default \
+    deferrable desc distinct do else end except false fetch for foreign from grant group having in \
+    initially intersect into lateral leading limit localtime localtimestamp not null offset on only or \
+    order placing primary references returning select session_user some symmetric table then to trailing \
+    true union unique user using variadic when where window with";
+
+/// Those that name only functions and types.
+pub const FUNCTION_WORDS: &str = "\
+    authorization binary collation concurrently cross current_schema freeze full ilike inner is isnull \
+    join left like natural notnull outer overlaps right similar tablesample verbose";
+
+/// Those that name anything but functions and types.
+const COLUMN_WORDS: &str = "\
+    between bigint bit boolean char character coalesce dec decimal exists extract float greatest grouping \
+    inout int integer interval least national nchar none normalize nullif numeric out overlay position \
+    precision real row setof smallint substring time timestamp treat trim values varchar xmlattributes \
+    xmlconcat xmlelement xmlexists xmlforest xmlnamespaces xmlparse xmlpi xmlroot xmlserialize xmltable";
 
 pub(super) fn functions() -> Vec<Function> {
     vec![
@@ -43,10 +49,12 @@ pub(super) fn functions() -> Vec<Function> {
 /// An identifier as it is written in SQL. It has quotes only if it needs them.
 #[must_use]
 pub fn quote_ident(name: &str) -> Cow<'_, str> {
-    static RESERVED: LazyLock<HashSet<&str>> = LazyLock::new(|| KEYWORDS.split(' ').collect());
+    static KEYWORDS: LazyLock<HashSet<&str>> = LazyLock::new(|| {
+        [RESERVED_WORDS, FUNCTION_WORDS, COLUMN_WORDS].iter().flat_map(|words| words.split(' ')).collect()
+    });
     let is_plain = name.starts_with(|c: char| !c.is_ascii_digit())
         && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
-        && !RESERVED.contains(name);
+        && !KEYWORDS.contains(name);
     if is_plain { name.into() } else { format!("\"{}\"", name.replace('"', "\"\"")).into() }
 }
 
@@ -90,8 +98,13 @@ pub(crate) fn identifier(source: &str) -> Option<(String, &str)> {
         let name = &source[1..source.len() - rest.len() - 1];
         return (!name.is_empty()).then(|| (name.replace("\"\"", "\""), rest));
     }
-    let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
     let rest = source.strip_prefix(is_letter)?;
     let rest = rest.trim_start_matches(|c: char| is_letter(c) || c.is_ascii_digit() || c == '$');
     Some((source[..source.len() - rest.len()].to_ascii_lowercase(), rest))
+}
+
+/// Whether an identifier can begin with it.
+#[must_use]
+pub fn is_letter(c: char) -> bool {
+    c.is_ascii_alphabetic() || c == '_' || !c.is_ascii()
 }

@@ -5,7 +5,7 @@ use super::{
     INDEX_SCAN, ISOLATION, LENIENT, PARTIAL, PUSHDOWN, READ_ONLY, SEARCH_PATH, TIMEOUT, numbers, search_path,
 };
 use crate::limits::TIMEOUT_DEFAULT;
-use ebla_pgtypes::strings::parse_boolean;
+use ebla_pgtypes::strings::{is_letter, parse_boolean};
 use ebla_pgtypes::{Error, Result, session};
 
 /// The values that a setting takes.
@@ -150,7 +150,6 @@ pub(super) fn custom(name: &str) -> Result<String> {
     if !name.contains('.') {
         return Err(if is_among(OF_SERVERS, name) { read_only(name) } else { missing(name) });
     }
-    let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
     let is_identifier = |part: &str| {
         part.starts_with(is_letter) && part.chars().all(|c| is_letter(c) || c.is_ascii_digit() || c == '$')
     };

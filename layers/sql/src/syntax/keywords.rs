@@ -1,25 +1,14 @@
 //! The classes of keywords, as `pg_get_keywords()` lists them.
 
 use datafusion::sql::sqlparser::tokenizer::Token;
+use ebla_pgtypes::strings::{FUNCTION_WORDS, RESERVED_WORDS};
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
 type Words = LazyLock<HashSet<&'static str>>;
 
-static RESERVED: Words = LazyLock::new(|| {
-    "all analyse analyze and any array as asc asymmetric both case cast check collate column constraint create \
-    current_catalog current_date current_role current_time current_timestamp current_user default deferrable desc \
-    distinct do else end except false fetch for foreign from grant group having in initially intersect into lateral \
-    leading limit localtime localtimestamp not null offset on only or order placing primary references returning \
-    select session_user some symmetric table then to trailing true union unique user using variadic when where \
-    window with".split(' ').collect()
-});
-
-static ONLY_FOR_FUNCTIONS: Words = LazyLock::new(|| {
-    "authorization binary collation concurrently cross current_schema freeze full ilike inner is isnull join left \
-    like natural notnull outer overlaps right similar tablesample verbose".split(' ').collect()
-});
-
+static RESERVED: Words = LazyLock::new(|| RESERVED_WORDS.split(' ').collect());
+static ONLY_FOR_FUNCTIONS: Words = LazyLock::new(|| FUNCTION_WORDS.split(' ').collect());
 static LABELS_AFTER_AS: Words = LazyLock::new(|| {
     "array as char character create day except fetch filter for from grant group having hour intersect into isnull \
     limit minute month notnull offset on order over overlaps precision returning second to union varying where \

@@ -5,6 +5,7 @@ use crate::error::{Failure, Result, bad_query, unsupported};
 use crate::governor::checkpoint;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
+use ebla_pgtypes::strings::is_letter;
 
 const SPACES: [char; 5] = [' ', '\t', '\n', '\r', '\x0c'];
 const NEWLINES: [char; 2] = ['\n', '\r'];
@@ -33,10 +34,6 @@ pub(super) fn advanced(place: Location, c: char) -> Location {
 
 pub(super) fn malformed(why: &str) -> Failure {
     bad_query("42601", format!("syntax error: {why}"))
-}
-
-fn is_letter(c: char) -> bool {
-    c.is_ascii_alphabetic() || c == '_' || !c.is_ascii()
 }
 
 fn is_digit(c: char) -> bool {
