@@ -7,7 +7,7 @@
 //! | `lossless.rs`, `rekey.rs`, `left_out.rs` | the values and the keys of migrated rows; the fields that they lose |
 //! | `totals.rs`, `portable.rs` | how a materialized view stores its aggregates; which views release 0.3.0 stores alike |
 //! | `deferred.rs` | reads the other views of that release until they are rebuilt |
-//! | `statements.rs` | `CREATE` and `DROP` of indexes and materialized views |
+//! | `statements.rs` | `CREATE` of indexes and materialized views |
 //! | `opener.rs` | opens the sinks in a worker |
 
 mod conversion;

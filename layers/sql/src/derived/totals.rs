@@ -8,23 +8,20 @@
 use crate::aggregates::own_aggregate;
 use crate::arrays::{Row, kind_of};
 use crate::error::{Result, overflow, refuse_if, unsupported};
+use crate::text::DEFAULTS;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, cast, lit, when};
 use ebla_feed::Group;
 use ebla_pgtypes::aggregates::{ANY_VALUE, Input};
 use ebla_pgtypes::numbers::Numeric;
-use ebla_pgtypes::{Context, Error, Value, input, output, sort_key};
+use ebla_pgtypes::{Error, Value, input, output, sort_key};
 use ebla_schema::{Column, Datum, Decimal, Type};
-use std::sync::LazyLock;
 
 /// Decimal digits of a limb. The sum of 10^14 limbs fits 128 bits.
 const LIMB_DIGITS: usize = 24;
 
 /// The `numeric` values that have no digits.
 const SPECIAL: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
-
-/// Stored text does not depend on a session.
-static CONTEXT: LazyLock<Context> = LazyLock::new(Context::default);
 
 /// A column of the aggregate, and what a [`Group`] keeps for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -134,7 +131,7 @@ pub(super) fn contribution(totals: &[Total], values: &Row, kinds: &[Type]) -> Re
             (Total::Extreme { .. } | Total::KeyedExtreme { .. }, Datum::Null) => group.minimums.push(None),
             (Total::Extreme { is_max }, _) => group.minimums.push(Some(turned(*is_max, value.ordered(kind)))),
             (Total::KeyedExtreme { is_max, kind }, _) => {
-                let (mut key, text) = (Vec::new(), output(value, kind, &CONTEXT)?);
+                let (mut key, text) = (Vec::new(), output(value, kind, &DEFAULTS)?);
                 sort_key(value, kind, &mut key)?;
                 let length = (text.len() as u32).to_be_bytes();
                 group.minimums.push(Some([&turned(*is_max, key), text.as_bytes(), &length].concat()));
@@ -228,7 +225,7 @@ pub(crate) fn row_of(group: Group, totals: &[Total], columns: &[Column]) -> Resu
         }
         Total::Extreme { is_max } => Ok(Datum::from_ordered(&turned(*is_max, minimum()), kind)),
         Total::KeyedExtreme { kind, .. } => {
-            text_of_extreme(&minimum()).map_or(Ok(Datum::Null), |text| Ok(input(text, kind, &CONTEXT)?))
+            text_of_extreme(&minimum()).map_or(Ok(Datum::Null), |text| Ok(input(text, kind, &DEFAULTS)?))
         }
     };
     totals.iter().zip(columns).map(value).collect()
