@@ -1,12 +1,15 @@
 //! Makes the physical plans of our own operators.
 
 use crate::sets::ProjectSet;
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
 use datafusion::common::Result;
 use datafusion::execution::context::QueryPlanner;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{LogicalPlan, UserDefinedLogicalNode};
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_expr::{EquivalenceProperties, LexOrdering};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::{ExecutionPlan, Partitioning, PlanProperties};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 use std::sync::Arc;
 
@@ -45,4 +48,11 @@ impl ExtensionPlanner for Extensions {
         let arguments = node.expressions().into_iter().map(physical).collect::<Result<_>>()?;
         Ok(Some(set.physical(Arc::clone(&inputs[0]), arguments)))
     }
+}
+
+/// The properties of an operator that streams one partition.
+pub(crate) fn one_partition(schema: SchemaRef, order: Option<LexOrdering>) -> Arc<PlanProperties> {
+    let (columns, one) =
+        (EquivalenceProperties::new_with_orderings(schema, order), Partitioning::UnknownPartitioning(1));
+    Arc::new(PlanProperties::new(columns, one, EmissionType::Incremental, Boundedness::Bounded))
 }

@@ -3,19 +3,19 @@
 //! DataFusion drops a sort that no operator requires, and runs the inputs of a union at the same time.
 
 use super::trees::{any_node, reads_table};
+use crate::extensions::one_partition;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalExpr};
+use datafusion::physical_expr::{LexOrdering, OrderingRequirements, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties as _, Partitioning, PlanProperties,
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties as _, PlanProperties,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::fmt;
@@ -79,10 +79,7 @@ struct Sequence {
 
 impl Sequence {
     fn of(input: Plan, order: Option<LexOrdering>) -> Plan {
-        let columns = EquivalenceProperties::new_with_orderings(input.schema(), order.clone());
-        let one = Partitioning::UnknownPartitioning(1);
-        let properties =
-            Arc::new(PlanProperties::new(columns, one, EmissionType::Incremental, Boundedness::Bounded));
+        let properties = one_partition(input.schema(), order.clone());
         Arc::new(Self { input, order, properties })
     }
 }

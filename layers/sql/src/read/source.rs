@@ -3,6 +3,7 @@
 use super::joined::narrowed;
 use super::ranges::key_ranges;
 use super::{AnyOrder, Reading, Scan};
+use crate::extensions::one_partition;
 use crate::fragment::layout::HIDDEN;
 use crate::fragment::{Fragment, Term};
 use crate::table::Table;
@@ -15,15 +16,13 @@ use datafusion::common::{Result, Statistics};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType};
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
-use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter_pushdown::{
     ChildPushdownResult, FilterPushdownPhase, FilterPushdownPropagation,
 };
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, StatisticsArgs,
-    apply_expression_roots,
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, StatisticsArgs, apply_expression_roots,
 };
 use ebla_kernel::range::KeyRange;
 use futures::future::{BoxFuture, lazy, ready};
@@ -133,7 +132,7 @@ impl TableProvider for Source {
             self.decided
                 .clone()
                 .map_or_else(|| self.plain_scan(projection, filters, limit), Ok)
-                .map(ScanExec::of),
+                .map(Scan::into_plan),
         ))
     }
 }
@@ -147,18 +146,10 @@ struct ScanExec {
     joined: Vec<Arc<dyn PhysicalExpr>>,
 }
 
-impl ScanExec {
-    fn of(scan: Scan) -> Arc<dyn ExecutionPlan> {
-        let (columns, one) =
-            (EquivalenceProperties::new(Arc::clone(&scan.output)), Partitioning::UnknownPartitioning(1));
-        let properties =
-            Arc::new(PlanProperties::new(columns, one, EmissionType::Incremental, Boundedness::Bounded));
-        Arc::new(Self {
-            rows_estimate: estimate(&scan),
-            scan: Arc::new(scan),
-            properties,
-            joined: Vec::new(),
-        })
+impl Scan {
+    pub(crate) fn into_plan(self) -> Arc<dyn ExecutionPlan> {
+        let (properties, rows_estimate) = (one_partition(Arc::clone(&self.output), None), estimate(&self));
+        Arc::new(ScanExec { scan: Arc::new(self), properties, rows_estimate, joined: Vec::new() })
     }
 }
 
@@ -197,12 +188,6 @@ fn rows_in_ranges(table: &Table, conditions: &[Expr]) -> Option<usize> {
 fn estimate(Scan { table, conditions, fragment, .. }: &Scan) -> usize {
     let kept = rows(table) / if fragment.filters.is_empty() { 1 } else { SELECTIVITY };
     1 + rows_in_ranges(table, conditions).map_or(kept, |named| named.min(kept))
-}
-
-impl Scan {
-    pub(crate) fn into_plan(self) -> Arc<dyn ExecutionPlan> {
-        ScanExec::of(self)
-    }
 }
 
 impl DisplayAs for ScanExec {

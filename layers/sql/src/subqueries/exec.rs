@@ -5,20 +5,21 @@ use super::cache::{Cache, cached};
 use super::caching::Dependencies;
 use super::lateral::{lateral, slice};
 use super::node::{Node, Step};
+use crate::extensions::one_partition;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, ScalarValue, Statistics};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::UserDefinedLogicalNodeCore as _;
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, create_physical_expr};
+use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::physical_plan::coop::make_cooperative;
-use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, reset_plan_states};
+use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::statistics::ChildStats;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements, Partitioning,
-    PlanProperties, StatisticsArgs, apply_expression_roots, execute_stream,
+    DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements, PlanProperties,
+    StatisticsArgs, apply_expression_roots, execute_stream,
 };
 use futures::stream::BoxStream;
 use std::fmt;
@@ -56,12 +57,7 @@ impl Node {
             dependencies: self.inputs.get(1).map(|subplan| Dependencies::of(subplan)).unwrap_or_default(),
             memo: Arc::default(),
             cache: Arc::default(),
-            properties: Arc::new(PlanProperties::new(
-                EquivalenceProperties::new(Arc::clone(self.schema.inner())),
-                Partitioning::UnknownPartitioning(1),
-                EmissionType::Incremental,
-                Boundedness::Bounded,
-            )),
+            properties: one_partition(Arc::clone(self.schema.inner()), None),
         }))
     }
 }
