@@ -6,6 +6,7 @@ use crate::binder::Planned;
 use crate::error::{Result, bad_query, failure};
 use crate::fragment::layout::KEY_BYTES;
 use crate::limits::PAGE_ROWS_MAX;
+use crate::optimizer::trees::any_node;
 use crate::pushdown::sorted_scan;
 use crate::read::Source;
 use crate::read::ranges::key_order;
@@ -128,7 +129,7 @@ impl Page {
     /// The plan from the last key on, if it reads one table in key order.
     fn seek(&self, run: &Run, plan: &LogicalPlan) -> Option<LogicalPlan> {
         let (mut rows, mut is_reverse) = (with_place(plan)?, false);
-        if plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(_)))).ok()? {
+        if any_node(plan, |node| matches!(node, LogicalPlan::Sort(_))) {
             let optimized = run.optimize(plan).ok()?;
             let mut nodes = std::iter::successors(Some(&optimized), |node| node.inputs().first().copied());
             let (scan, order) = sorted_scan(

@@ -4,6 +4,7 @@
 use crate::aggregates::Partial;
 use crate::fragment::{Order, Term};
 use crate::optimizer::effects::lazy_condition;
+use crate::optimizer::trees::{columns, substitute};
 use crate::read::ranges::key_order;
 use crate::read::{Scan, Source, Top};
 use crate::subqueries::has_parameter;
@@ -50,18 +51,11 @@ fn below_projections(mut plan: &LogicalPlan, mut exprs: Vec<Expr>) -> Option<(&L
     for _ in 0..STEPS_MAX {
         let (input, definitions) = match plan {
             LogicalPlan::Projection(node) => (&node.input, node.expr.clone()),
-            LogicalPlan::SubqueryAlias(node) => {
-                (&node.input, node.input.schema().columns().into_iter().map(Expr::Column).collect())
-            }
+            LogicalPlan::SubqueryAlias(node) => (&node.input, columns(node.input.schema())),
             _ => return Some((plan, exprs)),
         };
-        let inline = |expr: Expr| match &expr {
-            Expr::Column(column) => {
-                Ok(Transformed::yes(definitions[plan.schema().index_of_column(column)?].clone().unalias()))
-            }
-            _ => Ok(Transformed::no(expr)),
-        };
-        exprs = exprs.into_iter().map(|expr| expr.transform_up(inline).data().ok()).collect::<Option<_>>()?;
+        let inline = |expr| substitute(expr, plan.schema(), &definitions).ok();
+        exprs = exprs.into_iter().map(inline).collect::<Option<_>>()?;
         plan = input;
     }
     None
