@@ -4,10 +4,10 @@ use super::known::known;
 use super::{ISOLATION, READ_ONLY, SEARCH_PATH, Shared};
 use crate::answer::Answer;
 use crate::error::{Failure, Result, bad_query, unsupported};
-use crate::syntax::{folded, string_of};
+use crate::syntax::{folded, parts, string_of};
 use datafusion::sql::sqlparser::ast::{
-    ContextModifier, DateTimeField, Expr, Ident, Interval, ObjectName, Reset, Set,
-    SetSessionAuthorizationParamKind, TransactionAccessMode, TransactionMode, UnaryOperator, Value,
+    ContextModifier, DateTimeField, Expr, Ident, Interval, Reset, Set, SetSessionAuthorizationParamKind,
+    TransactionAccessMode, TransactionMode, UnaryOperator, Value,
 };
 use ebla_pgtypes::session::Session as _;
 use ebla_pgtypes::strings::quote_ident;
@@ -21,7 +21,7 @@ impl Shared {
     pub(crate) fn run_set(&self, set: &Set) -> Result<()> {
         match set {
             Set::SingleAssignment { scope, variable, values, hivevar: false } => {
-                let name = dotted(variable);
+                let name = parts(variable).join(".");
                 self.set(&name, joined(&name, values)?.as_deref(), *scope == Some(ContextModifier::Local))?;
             }
             Set::SetTimeZone { local, value } => self.set(ZONE, zone(value)?.as_deref(), *local)?,
@@ -60,7 +60,7 @@ impl Shared {
         match reset {
             Reset::ALL => self.reset_all(),
             Reset::SessionAuthorization => self.set(AUTHORIZATION, None, false)?,
-            Reset::ConfigurationParameter(name) => self.set(&dotted(name), None, false)?,
+            Reset::ConfigurationParameter(name) => self.set(&parts(name).join("."), None, false)?,
         }
         Ok(())
     }
@@ -86,10 +86,6 @@ impl Shared {
         let rows = all.into_iter().map(|(name, value)| vec![text(name), text(value), Datum::Null]).collect();
         Answer::of("SHOW", ["name", "setting", "description"].map(|name| Column::new(name, Type::Text)), rows)
     }
-}
-
-fn dotted(name: &ObjectName) -> String {
-    name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect::<Vec<_>>().join(".")
 }
 
 fn is_keyword(value: &Expr, keyword: &str) -> bool {

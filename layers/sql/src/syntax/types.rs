@@ -1,6 +1,6 @@
 //! The names of types, and their modifiers as PostgreSQL's `atttypmod` encodes them.
 
-use super::folded;
+use super::parts;
 use crate::error::{Result, bad_query, unsupported};
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
@@ -9,9 +9,9 @@ use ebla_pgtypes::types::{array_of, named, sql_name};
 use ebla_schema::Type;
 
 /// PostgreSQL's types that Ebla lacks.
-const LACKING: &str = "aclitem bigserial bit box cid cidr circle cstring datemultirange daterange inet int2vector \
+const LACKING: &str = "aclitem bigserial bit box cid cidr circle cstring datemultirange daterange inet \
     int4multirange int4range int8multirange int8range jsonpath line lseg macaddr macaddr8 money nummultirange numrange \
-    oidvector path pg_lsn pg_node_tree pg_snapshot point polygon record refcursor regcollation regconfig regdictionary \
+    path pg_lsn pg_node_tree pg_snapshot point polygon record refcursor regcollation regconfig regdictionary \
     regoper regoperator regprocedure regrole serial serial2 serial4 serial8 smallserial tid timetz tsmultirange tsquery \
     tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit void xid xid8 xml";
 
@@ -129,7 +129,7 @@ fn interval(fields: &IntervalFields, precision: Option<u64>) -> Result<Modified>
 
 /// A name that is quoted, qualified, or no keyword of the parser.
 fn custom(path: &ObjectName, arguments: &[String]) -> Result<Modified> {
-    let parts: Vec<_> = path.0.iter().filter_map(|part| part.as_ident()).map(folded).collect();
+    let parts = parts(path);
     let name = match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         // The parser takes the names and types of simple fields for modifiers.
         ["struct"] => return Err(unsupported("a struct type outside of `ebla schema set`")),
