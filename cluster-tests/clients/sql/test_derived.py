@@ -322,6 +322,17 @@ class Migrations(unittest.TestCase):
         found = self.migrate("floats", old, message("optional string at = 1; float d = 2; bytes b = 3;"), rows)
         self.assertEqual(found, ([], {"at", "d"}, {"a": {"d": 0.1, "b": "aGk="}}))
 
+    def test_text_is_read_as_an_insert_reads_it(self):
+        kinds = {"d": "date", "t": "time", "at": "timestamp", "b": "boolean", "ns": "decimal(2,1)[]"}
+        good = {"d": "Jan 8, 1999", "t": "1:30 PM", "at": "Jan 8 1999 04:05 PST", "b": "tru", "ns": "{1, 2.5}"}
+        bad = {"d": "Jan 8 1999 04:05", "t": "1:30 PM PST", "at": "now", "ns": "{1.25}"}
+        old, new = ", ".join(f"{name} text" for name in kinds), ", ".join(map(" ".join, kinds.items()))
+        rows = {"a": good} | {name: {name: bad[name]} for name in bad}
+        self.assertEqual(self.migrate("spelled", ("--columns", old), ("--columns", new), rows)[1], {*bad})
+        stored = json.loads(self.ebla.ebla("get", "spelled2", "a")["value"])
+        read = {"d": "1999-01-08", "t": "13:30:00", "at": "1999-01-08T12:05:00Z", "b": True, "ns": ["1.0", "2.5"]}
+        self.assertEqual(stored, read)
+
     def test_a_primary_key_is_widened_and_extended(self):
         ebla, columns = self.ebla, ("--columns", "id bigint, zone text")
         ebla.ebla("sql", "CREATE TABLE narrow (id int PRIMARY KEY, zone text)")

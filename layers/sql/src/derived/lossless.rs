@@ -2,7 +2,8 @@
 //! write would store it. Errors never quote a value.
 
 use crate::text::DEFAULTS;
-use ebla_pgtypes::cast;
+use ebla_pgtypes::types::array_of;
+use ebla_pgtypes::{cast, input};
 use ebla_schema::{Datum, Fields, Schema, Type, members, object};
 use serde_json::value::RawValue;
 
@@ -66,12 +67,33 @@ impl Lossless<'_> {
             {
                 Some(new.into_owned())
             }
+            (Datum::Text(text), _, Type::Array(element))
+                if from.is_string()
+                    && **element != Type::Bytea
+                    && !element.is_json()
+                    && let Some(new) = self.array(text, element) =>
+            {
+                Some(new)
+            }
+            (Datum::Text(text), ..)
+                if from.is_string()
+                    && let Some(new) = whole_input(text, to) =>
+            {
+                Some(new)
+            }
             _ => Datum::parse(value.text(from).trim(), to).map(Datum::into_owned).or_else(reversible),
         };
         new.ok_or_else(|| format!("the value {}, or convert it with --select", to.expectation()))
     }
 
-    /// The same for JSON, which can have more digits and members than its type shows.
+    /// Reads text such as `{1, 2}`, and converts each element.
+    fn array(self, text: &str, element: &Type) -> Option<Datum<'static>> {
+        let Ok(Datum::List(items)) = input(text, &array_of(Type::Text), &DEFAULTS) else { return None };
+        let items = items.into_iter().map(|item| self.datum(item, &Type::Text, element).ok());
+        items.collect::<Option<_>>().map(Datum::List)
+    }
+
+    /// As [`Self::datum`] for JSON, which can have more digits and members than its type shows.
     pub(super) fn json(self, json: &str, from: &Type, to: &Type) -> Result<String, String> {
         match (from, to) {
             _ if json == "null" => Ok(json.to_owned()),
@@ -116,6 +138,20 @@ impl Lossless<'_> {
         });
         Ok(object(kept.into_iter().collect::<Result<Vec<_>, _>>()?))
     }
+}
+
+/// What the input function reads, if that is sure to drop no digit, date, time of day or offset.
+fn whole_input(text: &str, to: &Type) -> Option<Datum<'static>> {
+    let instant = |text: &str| input(text, &Type::Timestamptz, &DEFAULTS).ok();
+    let new = input(text, to, &DEFAULTS).ok().filter(|_| !has_nanoseconds(text))?;
+    let is_whole = match new {
+        Datum::Timestamp(_) => return instant(text),
+        Datum::Date(_) => instant(text)? == cast(&new, to, &Type::Timestamptz, &DEFAULTS).ok()?,
+        Datum::Time(us) => instant(&format!("1970-01-01 {text}"))? == Datum::Timestamp(us),
+        Datum::Interval(..) => !text.contains('.'),
+        _ => matches!(to, Type::Boolean | Type::Uuid | Type::Numeric),
+    };
+    is_whole.then_some(new)
 }
 
 /// The number of type `to` that has the same digits. A cast would round a double to 15 of them.
