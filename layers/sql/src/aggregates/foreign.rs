@@ -4,6 +4,7 @@ use super::over::Over;
 use super::{AggregateCall, known};
 use crate::arrays::{data_type, kind_of};
 use crate::error::{Result, bad_query, refuse_if};
+use crate::json_forms::is_number;
 use crate::typed::{Typed, Typer};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::functions_aggregate::all_default_aggregate_functions;
@@ -11,6 +12,7 @@ use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{AggregateUDF, Expr, cast};
 use ebla_pgtypes::Coercion;
+use ebla_pgtypes::types::array_of;
 use ebla_schema::Type;
 use std::sync::{Arc, LazyLock};
 
@@ -45,6 +47,7 @@ pub(super) fn bind(
     let returned = function.return_field(&wanted).map_err(mismatch)?;
     let kind = match given.first() {
         Some(first) if SELECTORS.contains(&name.as_str()) => first.kind.clone(),
+        Some(first) if name == "array_agg" => array_of(first.kind.clone()),
         _ if name == "string_agg" => Type::Text,
         _ => kind_of(returned.data_type()),
     };
@@ -78,6 +81,7 @@ fn argument(typer: &Typer, name: &str, value: Typed) -> Result<Typed> {
             typer.cast(value, &Type::Bigint, Coercion::Implicit)
         }
         ("approx_distinct", Type::Numeric) => Ok(Typed::new(typer.key(value)?, Type::Bytea)),
+        ("mean" | "median", Type::Numeric) if !is_number(&value) => typer.as_decimal(value),
         (_, Type::Numeric) if !SELECTORS.contains(&name) => {
             typer.cast(value, &Type::Double, Coercion::Implicit)
         }

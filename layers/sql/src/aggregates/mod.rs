@@ -28,6 +28,7 @@ use crate::error::{Result, bad_query, refuse_if};
 use crate::syntax::Exclusion;
 use crate::typed::routine::Action;
 use crate::typed::{Typed, Typer};
+use datafusion::functions_aggregate::array_agg::array_agg_udaf;
 use datafusion::logical_expr::{Expr, SortExpr, WindowFrameUnits, lit};
 use ebla_pgtypes::aggregates::{ANY_VALUE, ROW_KEY};
 use ebla_pgtypes::{Body, Coercion, overloads};
@@ -127,6 +128,11 @@ pub(crate) fn bind_stored(typer: &Typer, mut call: AggregateCall) -> Result<Type
         }
         (result, _) => result,
     }
+}
+
+/// `array_agg` of arrays that may differ in length, or be empty or NULL.
+pub(crate) fn bind_ragged(typer: &Typer, call: AggregateCall) -> Result<Typed> {
+    foreign::bind(typer, array_agg_udaf(), call, None)
 }
 
 /// One value of a group whose values are all equal, as a scalar expression over `Expr::AggregateFunction`s.

@@ -192,6 +192,10 @@ impl Binder<'_> {
             ("current_time", ..2) if self.is_stored => self.current(&Type::Time, values.pop()),
             ("current_time", _) => Err(unsupported("the type time with time zone")),
             ("user" | "current_role", 0) => return self.listed("current_user", values, names),
+            ("unnest", 1) => return self.unnest_call(values.remove(0)).map(Called::Set),
+            ("unnest_outer", 1) if matches!(values[0].kind, Type::Array(_)) => {
+                return self.padded(&values[0]).and_then(|array| self.unnest_call(array)).map(Called::Set);
+            }
             ("current_catalog", 0) => return self.listed("current_database", values, names),
             (_, 1)
                 if let Some(kind) = named(name).filter(|kind| coercion(&values[0].kind, kind).is_some()) =>
@@ -211,6 +215,7 @@ impl Binder<'_> {
     }
 
     fn listed(&self, name: &str, values: Vec<Typed>, names: &[String]) -> Result<Called> {
+        let values = if names.is_empty() { self.lenient_arguments(name, values) } else { values };
         if let Some(value) = self.extension(name, &values, names)? {
             return Ok(Called::Value(value));
         }

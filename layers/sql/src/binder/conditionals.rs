@@ -28,7 +28,7 @@ impl Binder<'_> {
             let mut results = binder.exprs(branches.iter().map(|branch| &branch.result))?;
             // `ELSE` has the most weight for the type.
             results.insert(0, otherwise.map_or(Ok(nodes::null()), |otherwise| binder.expr(otherwise))?);
-            let mut results = binder.unify_results(results, "CASE")?;
+            let mut results = binder.unify(results, "CASE")?;
             let last = results.remove(0);
             let branches = tests.into_iter().zip(results.into_iter().map(|result| result.expr));
             Ok(Typed { expr: nodes::case(operand, branches, Some(last.expr)), ..last })
@@ -38,9 +38,9 @@ impl Binder<'_> {
     /// Fragments know only a `CASE` of conditions. An operand that must be evaluated once stays an operand.
     fn case_tests(&mut self, operand: &Typed, values: Vec<Typed>) -> Result<(Option<Expr>, Vec<Expr>)> {
         if !nodes::is_volatile(&operand.expr) {
-            let tests = values
-                .into_iter()
-                .map(|value| Ok(self.typer.call("=", vec![self.copy(operand)?, value])?.expr));
+            let tests = values.into_iter().map(|value| {
+                Ok(self.copy(operand).and_then(|operand| self.operator(operand, "=", value))?.expr)
+            });
             return Ok((None, tests.collect::<Result<_>>()?));
         }
         let pairs = values.into_iter().map(|value| self.typer.equality_keys(operand.clone(), value));
@@ -52,7 +52,7 @@ impl Binder<'_> {
 
     /// There is at least one value.
     pub(super) fn coalesce(&self, values: Vec<Typed>) -> Result<Typed> {
-        let mut values = self.unify_results(values, "COALESCE")?;
+        let mut values = self.unify(values, "COALESCE")?;
         if values.iter().all(|value| value.expr.as_literal().is_some()) {
             let first = values.iter().position(|value| value.value() != Some(Datum::Null));
             return Ok(values.swap_remove(first.unwrap_or(0)));
@@ -66,8 +66,9 @@ impl Binder<'_> {
     }
 
     /// The result has the type that `=` gives its first operand.
-    pub(super) fn nullif(&mut self, values: Vec<Typed>) -> Result<Typed> {
-        let mut call = self.typer.bind("=", values, &[])?;
+    pub(super) fn nullif(&mut self, mut values: Vec<Typed>) -> Result<Typed> {
+        let bind = |left, right| self.typer.bind("=", vec![left, right], &[]);
+        let mut call = self.with_operands(values.remove(0), "=", values.remove(0), bind)?;
         let first = call.arguments[0].clone();
         // Leaders can compute this form.
         if first.expr.try_as_col().is_some() {
@@ -89,7 +90,7 @@ impl Binder<'_> {
     pub(super) fn extreme(&self, values: Vec<Typed>, is_greatest: bool) -> Result<Typed> {
         let (name, function) =
             if is_greatest { ("GREATEST", &constructs::GREATEST) } else { ("LEAST", &constructs::LEAST) };
-        let values = self.unify_results(values, name)?;
+        let values = self.unify(values, name)?;
         let (kind, modifier) = (values[0].kind.clone(), values[0].modifier);
         // A type without an order has no key.
         self.typer.key(values[0].clone())?;

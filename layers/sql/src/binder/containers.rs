@@ -112,11 +112,14 @@ impl Binder<'_> {
             self.typer.lists.note(&list);
             return Ok(list);
         }
+        if self.is_lenient() {
+            return Ok(list);
+        }
         let kind = list.kind.clone();
         self.construct(&constructs::RECTANGULAR, vec![list], kind)
     }
 
-    fn array_of(&self, values: Vec<Typed>, element: Option<&Type>) -> Result<Typed> {
+    pub(super) fn array_of(&self, values: Vec<Typed>, element: Option<&Type>) -> Result<Typed> {
         let values = match element {
             Some(kind) => values
                 .into_iter()
@@ -124,7 +127,10 @@ impl Binder<'_> {
                 .collect::<Result<_>>()?,
             None => self.unify(values, "ARRAY")?,
         };
-        let kind = element.or(values.first().map(|value| &value.kind)).cloned();
+        let kind = element
+            .or(values.first().map(|value| &value.kind))
+            .or(self.is_stored.then_some(&Type::Text))
+            .cloned();
         let kind =
             kind.ok_or_else(|| bad_query("42P18", "an empty array has no type: write ARRAY[]::integer[]"))?;
         let modifier = values.first().filter(|_| element.is_none()).and_then(|value| value.modifier);
@@ -201,6 +207,17 @@ impl Binder<'_> {
     fn slice(&mut self, array: Typed, steps: &[AccessExpr]) -> Result<Typed> {
         refuse_if(vectors::element(&array.kind).is_some(), "a slice of an int2vector or oidvector")?;
         let kind @ Type::Array(_) = array.kind.clone() else { return Err(no_subscript(&array.kind)) };
+        if let [
+            AccessExpr::Subscript(Subscript::Slice {
+                lower_bound: Some(from),
+                upper_bound: Some(to),
+                stride: Some(by),
+            }),
+        ] = steps
+        {
+            let arguments = [vec![array], self.exprs([from, to, by])?].concat();
+            return self.scalar_call("array_slice", arguments, &[]);
+        }
         let mut bound = |given: Option<&ast::Expr>, default| match given {
             Some(given) => self.expr(given).and_then(|given| self.index(&array, given)),
             None => Ok(nodes::integer(default)),

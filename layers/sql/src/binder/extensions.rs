@@ -9,19 +9,14 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{self, Expr, ReturnFieldArgs, ScalarUDF, cast, lit};
-use ebla_pgtypes::types::{base, category};
-use ebla_pgtypes::{Coercion, Volatility, common_type, overloads};
-use ebla_schema::{Column, Type};
+use ebla_pgtypes::{Coercion, Volatility, overloads};
+use ebla_schema::{Column, Datum, Type};
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
 
 /// The names of the functions of PostgreSQL 15.
 static IN_POSTGRES: LazyLock<HashSet<&str>> =
     LazyLock::new(|| include_str!("pg_proc.txt").split_whitespace().collect());
-
-fn types_of(values: &[Typed]) -> Vec<Type> {
-    values.iter().map(|value| value.kind.clone()).collect()
-}
 
 /// As [`kind_of`], but a map stays one.
 fn result_type(result: &DataType) -> Type {
@@ -37,6 +32,14 @@ fn result_type(result: &DataType) -> Type {
     }
 }
 
+fn has_decimal(kind: &Type) -> bool {
+    match kind.element() {
+        Type::Map(_, values) => has_decimal(values),
+        Type::Struct(fields) => fields.iter().any(|field| has_decimal(&field.kind)),
+        element => matches!(element, Type::Decimal(..)),
+    }
+}
+
 fn cast_if_needed(expr: Expr, from: &DataType, to: &DataType) -> Expr {
     if from == to { expr } else { cast(expr, to.clone()) }
 }
@@ -44,27 +47,57 @@ fn cast_if_needed(expr: Expr, from: &DataType, to: &DataType) -> Expr {
 impl Binder<'_> {
     /// The call of one of DataFusion's functions. None if the list decides about this call.
     pub(super) fn extension(&self, name: &str, values: &[Typed], names: &[String]) -> Result<Option<Typed>> {
+        if self.means_datafusion(name, values) {
+            return self.foreign_call(&FUNCTIONS[name], values).map(Some);
+        }
         let is_listed = !overloads(name).is_empty();
         if is_listed && (!self.is_stored || self.typer.bind(name, values.to_vec(), names).is_ok()) {
             return Ok(None);
         }
         refuse_if(!self.is_stored && IN_POSTGRES.contains(name), &format!("the function {name}"))?;
-        // In release 0.3.0, these took any value as JSON.
-        if let ("json_typeof" | "jsonb_typeof" | "json_array_length" | "jsonb_array_length", [value]) =
-            (name, values)
-        {
-            let json = self.construct(&constructs::TRY_CAST, vec![value.clone()], Type::Json)?;
-            return self.typer.call(name, vec![json]).map(Some);
+        let value = match (name, values) {
+            _ if !names.is_empty() => return Ok(None),
+            // In release 0.3.0, these took any value as JSON.
+            ("json_typeof" | "jsonb_typeof" | "json_array_length" | "jsonb_array_length", [value]) => {
+                let json = self.construct(&constructs::TRY_CAST, vec![value.clone()], Type::Json)?;
+                self.typer.call(&name.replace("jsonb", "json"), vec![json])
+            }
+            ("nvl" | "ifnull", [_, _]) => self.coalesce(values.to_vec()),
+            ("map", [Typed { kind: Type::Array(_), .. }, _]) => self.exact_call(&FUNCTIONS[name], values),
+            ("map" | "make_map", _) if values.len().is_multiple_of(2) => {
+                let side =
+                    |first| self.array_of(values.iter().skip(first).step_by(2).cloned().collect(), None);
+                self.exact_call(&FUNCTIONS["map"], &[side(0)?, side(1)?])
+            }
+            _ if let Some(function) = FUNCTIONS.get(name) => self.exact_call(function, values),
+            _ => return Ok(None),
+        };
+        value.map(Some)
+    }
+
+    /// The argument of `unnest_outer`: an array without elements gets one NULL.
+    pub(super) fn padded(&mut self, array: &Typed) -> Result<Typed> {
+        let count = self.typer.call("cardinality", vec![self.copy(array)?])?.expr;
+        let null = Typed::constant(Datum::List(vec![Datum::Null]), array.kind.clone())?;
+        Ok(Typed {
+            expr: nodes::case(None, [(count.gt(lit(0)), array.expr.clone())], Some(null.expr)),
+            ..null
+        })
+    }
+
+    /// A function that returns decimals gets each `numeric` as a decimal. Any other gets a `double`.
+    fn exact_call(&self, function: &ScalarUDF, values: &[Typed]) -> Result<Typed> {
+        let exact: Vec<_> =
+            values.iter().map(|value| self.typer.as_decimal(value.clone())).collect::<Result<_>>()?;
+        match self.foreign_call(function, &exact) {
+            Ok(value) if exact == values || has_decimal(&value.kind) => Ok(value),
+            _ => self.foreign_call(function, values),
         }
-        let Some(function) = FUNCTIONS.get(name).filter(|_| names.is_empty()) else { return Ok(None) };
-        if let ("nvl" | "ifnull", [_, _]) = (name, values) {
-            return self.coalesce(values.to_vec()).map(Some);
-        }
-        let configured = function.inner().with_updated_config(self.run.engine.state(false).config_options());
-        self.foreign_call(configured.as_ref().unwrap_or(function), values).map(Some)
     }
 
     fn foreign_call(&self, function: &ScalarUDF, values: &[Typed]) -> Result<Typed> {
+        let configured = function.inner().with_updated_config(self.run.engine.state(false).config_options());
+        let function = configured.as_ref().unwrap_or(function);
         let mismatch = |_| {
             bad_query(
                 "42883",
@@ -105,6 +138,7 @@ impl Binder<'_> {
             Type::Unknown if value == nodes::null() || value.expr.as_literal().is_none() => {
                 return Ok((lit(ScalarValue::Null), field(DataType::Null)));
             }
+            Type::Char => self.typer.cast(value, &Type::Text, Coercion::Implicit)?,
             Type::Numeric => self.typer.cast(value, &Type::Double, Coercion::Implicit)?,
             Type::Array(element) if **element == Type::Numeric => {
                 self.typer.cast(value, &Type::Array(Box::new(Type::Double)), Coercion::Implicit)?
@@ -118,63 +152,5 @@ impl Binder<'_> {
     pub(super) fn member(&self, value: Typed, key: Typed, as_text: bool) -> Result<Typed> {
         let (name, kind) = if as_text { ("json_get_text", Type::Text) } else { ("json_get", Type::Json) };
         Ok(Typed::new(FUNCTIONS[name].call(vec![value.expr, self.known(key)?.expr]), kind))
-    }
-
-    /// The operands of `||` as `jsonb`, if one may come from a `jsonb` column of release 0.3.0. As `json`, their texts
-    /// would be concatenated.
-    pub(super) fn as_merged(&self, operands: [&Typed; 2]) -> Result<Option<Vec<Typed>>> {
-        let mut columns = self.run.tables().flat_map(|table| &table.columns);
-        let applies = operands.iter().all(|value| matches!(value.kind, Type::Json | Type::Unknown))
-            && columns.any(|column| column.kind == Type::Json && !column.is_verbatim);
-        if applies { self.typer.as_declared(&operands.map(Typed::clone)) } else { Ok(None) }
-    }
-
-    /// The results of a conditional in their common type. In release 0.3.0, text took the type of the others.
-    pub(super) fn unify_results(&self, mut values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
-        let other = values.iter().map(|value| &value.kind).find(|kind| category(kind) == 'N');
-        if let Some(kind) = other.filter(|_| self.is_stored).map(base) {
-            for value in values.iter_mut().filter(|value| value.kind == Type::Text) {
-                *value = self.typer.cast(value.clone(), &kind, Coercion::Explicit)?;
-            }
-        }
-        self.unify(values, construct)
-    }
-
-    /// Release 0.3.0 compared text with any type, and had more operators for `double` and `bigint`.
-    pub(super) fn stored_operator(&self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
-        let (symbol, mut operands) = (if symbol == "==" { "=" } else { symbol }, vec![left, right]);
-        // Its integer literals were `bigint`, so its views may rely on products beyond 32 bits.
-        if self.is_inherited
-            && symbol == "*"
-            && operands.iter().all(|value| value.kind == Type::Integer)
-            && let Some(factor) = operands.iter_mut().find(|value| value.expr.as_literal().is_some())
-        {
-            *factor = self.typer.cast(factor.clone(), &Type::Bigint, Coercion::Implicit)?;
-        }
-        self.typer.call(symbol, operands.clone()).or_else(|failure| {
-            let types = match (symbol, &types_of(&operands)[..]) {
-                ("%", _) => [Type::Numeric, Type::Numeric],
-                ("||" | "~~" | "!~~" | "~~*" | "!~~*", _) => [Type::Text, Type::Text],
-                (_, [Type::Text | Type::Varchar, other] | [other, Type::Text | Type::Varchar]) => {
-                    [other.clone(), other.clone()]
-                }
-                (_, arrays @ [Type::Array(_), Type::Array(_)])
-                    if let Ok(common) = common_type(arrays, symbol) =>
-                {
-                    [common.clone(), common]
-                }
-                (_, [left, Type::Bigint]) => [left.clone(), Type::Integer],
-                _ => return Err(failure),
-            };
-            let converted = operands
-                .into_iter()
-                .zip(&types)
-                .map(|(value, to)| self.typer.cast(value, to, Coercion::Explicit));
-            converted
-                .collect::<Result<_>>()
-                .and_then(|operands| self.typer.call(symbol, operands))
-                .map(|value| value.number_if(symbol == "%"))
-                .map_err(|_| failure)
-        })
     }
 }

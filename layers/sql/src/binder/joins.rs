@@ -28,6 +28,9 @@ fn join_type(operator: &JoinOperator, is_stored: bool) -> Result<(JoinType, &Joi
         JoinOperator::FullOuter(on) => (JoinType::Full, on),
         JoinOperator::LeftSemi(on) => (JoinType::LeftSemi, on),
         JoinOperator::LeftAnti(on) => (JoinType::LeftAnti, on),
+        JoinOperator::RightSemi(on) => (JoinType::RightSemi, on),
+        JoinOperator::RightAnti(on) => (JoinType::RightAnti, on),
+        JoinOperator::AsOf { constraint, .. } => (JoinType::Left, constraint),
         _ => return Err(unsupported("this kind of join")),
     };
     if *constraint == JoinConstraint::None && !is_stored {
@@ -52,7 +55,18 @@ impl Binder<'_> {
             refuse_if(join.global, "GLOBAL JOIN")?;
             let (kind, constraint) = join_type(&join.join_operator, self.is_stored)?;
             let right = self.factor(&join.relation, &before.clone().and(&left.scope))?;
-            self.join(left, right, kind, constraint)
+            match &join.join_operator {
+                JoinOperator::RightSemi(_) | JoinOperator::RightAnti(_) => {
+                    let references = nodes::subquery(right.plan.clone())?.outer_ref_columns;
+                    refuse_if(!references.is_empty(), "an outer reference in a RIGHT SEMI or ANTI join")?;
+                    self.join(right, left, kind.swap(), constraint)
+                }
+                JoinOperator::AsOf { match_condition, .. } => {
+                    let right = self.closest_row(&left.scope, right, match_condition, constraint)?;
+                    self.join(left, right, kind, constraint)
+                }
+                _ => self.join(left, right, kind, constraint),
+            }
         })
     }
 
@@ -157,7 +171,7 @@ impl Binder<'_> {
                 |side: &Scope| Ok(find(&side.items, &name)?.ok_or_else(|| no_column(&name))?.value.clone());
             let pair: Vec<_> = [left, right].into_iter().map(value).collect::<Result<_>>()?;
             let mut unified = self.unify(pair.clone(), "JOIN/USING")?;
-            merged.conditions.push(self.typer.call("=", pair)?.expr);
+            merged.conditions.push(self.operator(pair[0].clone(), "=", pair[1].clone())?.expr);
             let mut value = match kind {
                 JoinType::Full => self.coalesce(unified)?,
                 // Both are equal, so it takes the one that needs no cast.

@@ -4,7 +4,7 @@ use super::{Binder, constructs, nodes};
 use crate::arrays::{batch, datums};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::parameters;
-use crate::syntax::{bare, string_of, type_of};
+use crate::syntax::{bare, string_of, type_of, unqualified};
 use crate::typed::Typed;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::simplify::SimplifyContext;
@@ -16,13 +16,23 @@ use datafusion::sql::sqlparser::ast::{
 use ebla_pgtypes::containers::{literal_dimensions, with_dimensions};
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::time::interval_input;
-use ebla_pgtypes::{Coercion, coercion, input};
+use ebla_pgtypes::{Coercion, Error, Function, coercion, input};
 use ebla_schema::{Column, Datum, Type};
+use std::sync::LazyLock;
+
+/// Tools cast catalog columns to these aliases of `oid`. That is refused only if there is a value to show.
+const LACKING_ALIASES: [&str; 4] = ["regoper", "regoperator", "regprocedure", "regrole"];
+
+static LACKING_ALIAS: LazyLock<Function> = LazyLock::new(|| {
+    Function::scalar("oid_alias(any) text", |_| Err(Error::unsupported("a value of this alias of oid")))
+});
 
 /// The text of a numeric literal. Its minus signs belong to it, so `-2147483648` is an `integer`.
 pub(super) fn signed_number(expr: &ast::Expr) -> Option<String> {
     match bare(expr) {
-        ast::Expr::Value(value) if let Value::Number(digits, false) = &value.value => Some(digits.clone()),
+        ast::Expr::Value(value) if let Value::Number(digits, false) = &value.value => {
+            Some(digits.replace('_', ""))
+        }
         ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
             let digits = signed_number(expr)?;
             Some(digits.strip_prefix('-').map_or_else(|| format!("-{digits}"), str::to_owned))
@@ -132,6 +142,12 @@ impl Binder<'_> {
     }
 
     pub(super) fn cast(&mut self, expr: &ast::Expr, to: &DataType) -> Result<Typed> {
+        if matches!(to, DataType::Custom(name, _) if LACKING_ALIASES.contains(&&*unqualified(name)))
+            && let oid = self.expr(expr)?
+            && oid.expr.any_column_refs()
+        {
+            return self.construct(&LACKING_ALIAS, vec![oid], Type::Text);
+        }
         let (kind, modifier) = type_of(to)?;
         let value = match (bare(expr), &kind) {
             (ast::Expr::Array(array), Type::Array(element)) => self.array(array, Some(element))?,
@@ -147,10 +163,11 @@ impl Binder<'_> {
             Type::Array(element) => with_dimensions(*element, value.dimensions_as_array()),
             _ => kind,
         };
-        if self.is_stored && (&value.kind, &kind) == (&Type::Bigint, &Type::Boolean) {
-            return self.typer.call("<>", vec![value, nodes::integer(0)]);
-        }
-        self.convert(value, &kind, modifier, Coercion::Explicit).map(Typed::with_declared_digits)
+        let is_lookup = value.kind == Type::Unknown && kind == Type::Regtype;
+        Ok(self
+            .convert(value, &kind, modifier, Coercion::Explicit)?
+            .with_declared_digits()
+            .number_if(is_lookup))
     }
 
     pub(super) fn try_cast(&mut self, expr: &ast::Expr, to: &DataType) -> Result<Typed> {
@@ -171,7 +188,7 @@ impl Binder<'_> {
             (Type::Unknown, Type::Interval) if let Some(Datum::Text(text)) = value.value() => {
                 Typed::constant(interval_input(&text, modifier, &self.typer.context)?, Type::Interval)?
             }
-            _ => self.typer.cast(value, to, permitted)?,
+            _ => self.lenient_cast(value, to, permitted)?,
         };
         self.typer.modify(value, modifier, permitted == Coercion::Explicit)
     }
@@ -185,9 +202,6 @@ impl Binder<'_> {
                 .and_then(|value| self.typer.modify(value, column.modifier, false))
         } else if is_nested(&column.kind) {
             self.as_stored(value, &column.kind)
-        } else if self.is_stored && value.kind.is_string() {
-            self.as_stored(value, &column.kind)
-                .and_then(|value| self.typer.modify(value, column.modifier, false))
         } else {
             self.convert(value, &column.kind, column.modifier, Coercion::Assignment)
         };
@@ -218,7 +232,7 @@ impl Binder<'_> {
     /// Converts values to their common type. They keep a modifier only if all have it.
     pub(super) fn unify(&self, values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
         let are_numbers = crate::json_forms::are_numbers(&values);
-        let mut values = self.typer.unify(values, construct)?;
+        let mut values = self.lenient_unify(values, construct)?;
         if values.windows(2).any(|pair| pair[0].modifier != pair[1].modifier) {
             values.iter_mut().for_each(|value| value.modifier = None);
         }

@@ -15,6 +15,7 @@
 //! | `conditionals.rs`, `containers.rs` | `CASE` and its relatives; arrays, rows, fields and subscripts |
 //! | `calls.rs`, `windows.rs` | calls of functions; aggregate and window calls |
 //! | `extensions.rs`, `pg_proc.txt` | functions that only DataFusion has; the names of PostgreSQL's |
+//! | `released_types.rs`, `released_calls.rs`, `released_clauses.rs` | what release 0.3.0 accepted beyond PostgreSQL |
 //! | `constructs.rs` | computes the constructs that are no listed function |
 //! | `nodes.rs` | builds and inspects DataFusion's nodes |
 
@@ -34,6 +35,9 @@ mod nodes;
 mod order;
 mod predicates;
 mod query;
+mod released_calls;
+mod released_clauses;
+mod released_types;
 mod scope;
 mod select;
 mod subqueries;

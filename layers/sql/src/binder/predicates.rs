@@ -111,7 +111,7 @@ impl Binder<'_> {
                 Ok(nodes::not_if(!is_same, value.expr.is_null()))
             }
             (left, right) => {
-                self.typer.equality_keys(left, right).map(|(left, right)| binary_expr(left, operator, right))
+                self.equality_keys(left, right).map(|(left, right)| binary_expr(left, operator, right))
             }
         });
         Ok(connect(tests.collect::<Result<_>>()?, is_same))
@@ -154,7 +154,7 @@ impl Binder<'_> {
         let mut lists = Vec::<(Expr, Vec<Expr>)>::new();
         for item in items {
             self.typer.context.interrupt.check()?;
-            let (key, item) = self.typer.equality_keys(value.clone(), item)?;
+            let (key, item) = self.equality_keys(value.clone(), item)?;
             match lists.iter_mut().find(|(known, _)| *known == key) {
                 Some((_, list)) => list.push(item),
                 None => lists.push((key, vec![item])),
@@ -202,7 +202,8 @@ impl Binder<'_> {
             Type::Unknown => nodes::null(),
             _ => return Err(bad_query("42809", "ANY and ALL need an array or a subquery: give one")),
         };
-        let mut call = self.typer.bind(symbol, vec![value, sample], &[])?;
+        let bind = |value, element| self.typer.bind(symbol, vec![value, element], &[]);
+        let mut call = self.with_operands(value, symbol, sample, bind)?;
         if call.result != Type::Boolean {
             return Err(bad_query(
                 "42809",
@@ -212,7 +213,7 @@ impl Binder<'_> {
         let dimensions = array.dimensions_as_array();
         let (element, value) = (call.arguments.remove(1).kind, call.arguments.remove(0));
         let array =
-            self.typer.cast(array, &with_dimensions(element.clone(), dimensions), Coercion::Explicit)?;
+            self.lenient_cast(array, &with_dimensions(element.clone(), dimensions), Coercion::Explicit)?;
         if let (("=", false) | ("<>", true), Some(Datum::List(items))) = ((symbol, is_all), array.value())
             && dimensions == 1
             && value.expr.any_column_refs()

@@ -1,5 +1,6 @@
 //! Whole queries: set operations, `VALUES` and `LIMIT`.
 
+use super::released_clauses::match_names;
 use super::scope::{Allows, Scope};
 use super::{Binder, Item, Rows, filled, nodes};
 use crate::arrays::field;
@@ -34,14 +35,14 @@ impl Binder<'_> {
                 Some(_) => return Err(unsupported("this form of ORDER BY")),
             };
             let rows = match &*query.body {
-                SetExpr::Select(select) => binder.select(select, order, Allows::Sets)?,
+                SetExpr::Select(select) => binder.lenient_select(select, order)?,
                 SetExpr::Values(values) if order.is_empty() => binder.values(values, into)?,
                 SetExpr::Query(inner) if order.is_empty() => binder.query_into(inner, into)?,
                 // Parentheses do not make a subquery: the clauses of both levels belong together.
                 SetExpr::Query(inner) if inner.order_by.is_none() => {
                     binder.query(&Query { order_by: query.order_by.clone(), ..(**inner).clone() })?
                 }
-                SetExpr::Query(_) => {
+                SetExpr::Query(_) if !binder.is_stored => {
                     return Err(bad_query("42601", "a query has two ORDER BY clauses: use a subquery"));
                 }
                 body => {
@@ -99,6 +100,16 @@ impl Binder<'_> {
             SetExpr::Select(select) => self.select(select, &[], Allows::Sets),
             SetExpr::Query(query) => self.query(query),
             SetExpr::Values(values) => self.values(values, None),
+            SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right }
+                if matches!(
+                    set_quantifier,
+                    SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName
+                ) =>
+            {
+                let mut sides = [self.body(left)?, self.body(right)?];
+                match_names(&mut sides)?;
+                self.set_operation(sides, SetOperator::Union, *set_quantifier == SetQuantifier::AllByName)
+            }
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
                 let sides = [self.body(left)?, self.body(right)?];
                 self.set_operation(sides, *op, keeps_duplicates(*set_quantifier)?)
@@ -316,7 +327,7 @@ pub(super) fn keeps_duplicates(quantifier: SetQuantifier) -> Result<bool> {
         SetQuantifier::All => Ok(true),
         SetQuantifier::Distinct | SetQuantifier::None => Ok(false),
         SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName => {
-            Err(unsupported("BY NAME"))
+            Err(unsupported("BY NAME outside of a plain UNION"))
         }
     }
 }

@@ -116,7 +116,7 @@ fn no_range(names: &[String]) -> Failure {
 }
 
 /// A column as a query sees it that lies `depth` levels further in.
-fn seen(value: &Typed, depth: usize) -> Typed {
+pub(super) fn seen(value: &Typed, depth: usize) -> Typed {
     match &value.expr {
         Expr::Column(column) if depth > 0 => {
             let field = field(&Column::new(&column.name, value.kind.clone()));

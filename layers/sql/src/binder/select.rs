@@ -84,13 +84,17 @@ impl Binder<'_> {
                     _ => self.expr(root).and_then(|row| self.all_fields(&row))?,
                 });
             } else if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
-                let value = self.expr(expr)?;
-                let name = match item {
-                    SelectItem::ExprWithAlias { alias, .. } => folded(alias),
-                    _ => column_name(expr, &self.level().subquery_name),
-                };
-                targets.sources.push((expr, targets.items.len()));
-                targets.items.push(Item { name, value });
+                match self.expr(expr) {
+                    Ok(value) => {
+                        let name = match item {
+                            SelectItem::ExprWithAlias { alias, .. } => folded(alias),
+                            _ => column_name(expr, &self.level().subquery_name),
+                        };
+                        targets.sources.push((expr, targets.items.len()));
+                        targets.items.push(Item { name, value });
+                    }
+                    Err(failure) => targets.items.extend(self.unnested_fields(expr).ok_or(failure)?),
+                }
             } else {
                 targets.items.extend(self.wildcard(item)?);
             }

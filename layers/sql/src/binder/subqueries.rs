@@ -104,7 +104,7 @@ impl Binder<'_> {
         let mut rows = self.project(rows)?;
         let column = rows.items[0].value.clone();
         if let ("=", false) | ("<>", true) = (symbol, is_all) {
-            let (key, column) = self.typer.equality_keys(value, column)?;
+            let (key, column) = self.equality_keys(value, column)?;
             return Ok(Expr::InSubquery(InSubquery::new(
                 Box::new(key),
                 self.selecting(rows.plan, column)?,

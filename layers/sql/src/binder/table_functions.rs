@@ -101,7 +101,7 @@ impl Binder<'_> {
     }
 
     fn unnest_each(&self, arrays: Vec<Typed>) -> Result<Vec<Bound>> {
-        arrays.into_iter().map(|array| self.typer.bind("unnest", vec![array], &[])).collect()
+        arrays.into_iter().map(|array| self.unnest_call(array)).collect()
     }
 
     fn function_rows(

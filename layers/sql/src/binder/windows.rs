@@ -43,7 +43,7 @@ impl Binder<'_> {
         self.is_inherited &= name != "sum";
         let call = self.restricted(Allows::Windows, |binder| binder.call_parts(name, syntax, list));
         self.is_inherited = was_inherited;
-        let call = call?;
+        let mut call = call?;
         let (is_window, allows) = (call.over.is_some(), self.level().allows);
         let is_nested =
             inputs(&call).any(|expr| nodes::has_window(expr) || (!is_window && nodes::has_aggregate(expr)));
@@ -55,7 +55,16 @@ impl Binder<'_> {
             Typed::new(grouping_udaf().call(inputs(&call).cloned().collect()), Type::Integer)
         } else {
             let gives_numbers = crate::json_forms::gives_numbers(&call.name, &call.arguments);
-            let bind = if self.is_stored { aggregates::bind_stored } else { aggregates::bind };
+            call.arguments = self.lenient_arguments(&call.name, call.arguments);
+            let bind = match (&*call.name, &call.arguments[..]) {
+                ("array_agg", [Typed { kind: Type::Array(_), .. }])
+                    if self.is_lenient() && !is_window && !call.is_distinct =>
+                {
+                    aggregates::bind_ragged
+                }
+                _ if self.is_stored => aggregates::bind_stored,
+                _ => aggregates::bind,
+            };
             bind(self.typer, call)?.number_if(gives_numbers)
         };
         if is_window && (is_nested || allows < Allows::Windows) {

@@ -161,7 +161,8 @@ impl Binder<'_> {
             SetExpr::Query(inner) if is_plain => self.within(query, |binder| binder.recursive(index, inner)),
             SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } if is_plain => self
                 .within(query, |binder| {
-                    binder.recursive_union(index, left, right, keeps_duplicates(*set_quantifier)?)
+                    let first = binder.body(left)?;
+                    binder.recursive_union(index, first, right, keeps_duplicates(*set_quantifier)?)
                 }),
             SetExpr::SetOperation { op: SetOperator::Union, .. } => self.query(query).or_else(|failure| {
                 refuse_if(failure.is("42P19"), "ORDER BY or LIMIT in a recursive query").and(Err(failure))
@@ -170,14 +171,8 @@ impl Binder<'_> {
         }
     }
 
-    fn recursive_union(
-        &mut self,
-        index: usize,
-        first: &SetExpr,
-        step: &SetExpr,
-        is_all: bool,
-    ) -> Result<Rows> {
-        let (first, definition) = (self.body(first)?, Rc::clone(&self.common_tables[index].definition));
+    fn recursive_union(&mut self, index: usize, first: Rows, term: &SetExpr, is_all: bool) -> Result<Rows> {
+        let definition = Rc::clone(&self.common_tables[index].definition);
         let (shown, mut start) = (folded(&definition.alias.name), first.clone());
         rename(&mut start.items, &definition.alias)?;
         for Item { value, .. } in &mut start.items {
@@ -186,7 +181,7 @@ impl Binder<'_> {
         }
         let (name, items) = (self.fresh(&shown), self.new_columns(&start.items));
         self.common_tables[index].state = State::Recursing(Box::new(self.work_table(&name, &items)?));
-        let step = self.body(step)?;
+        let step = self.body(term)?;
         if let State::Recursing(_) = self.common_tables[index].state {
             return self.set_operation([first, step], SetOperator::Union, is_all);
         }
@@ -209,6 +204,13 @@ impl Binder<'_> {
             .zip(&items)
             .any(|(overall, first)| overall.value.kind != first.value.kind || changes_modifier)
         {
+            // Release 0.3.0 had wider types for the literals of the first term.
+            let widens = |(new, old): (&Item, &Item)| {
+                new.value.kind == old.value.kind || old.value.kind.element().is_number()
+            };
+            if self.is_stored && start.items.iter().zip(&items).all(widens) {
+                return self.recursive_union(index, start, term, is_all);
+            }
             return Err(bad_query(
                 "42804",
                 format!("a column of {shown:?} changes its type: cast it in the first term"),

@@ -97,7 +97,9 @@ fn parse_tree(tokens: &[TokenWithSpan]) -> Result<Box<ast::Statement>> {
 
 /// Parses the text of a view. A view of release 0.3.0 may use syntax that only sqlparser accepts.
 pub(crate) fn parse_stored(sql: &str) -> Result<Option<ast::Statement>> {
-    if let Ok(mut statements) = parse(sql) {
+    if let Ok(mut statements) = parse(sql)
+        && !has_released_operator(sql)
+    {
         return Ok(statements.pop().map(|statement| *statement.tree));
     }
     Ok(parse_released(sql)?.pop())
@@ -108,24 +110,43 @@ pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
     // Other refusals are of clauses that sqlparser may misread.
     let may_be_released =
         |state: &str| state == "42601" || (state == "0A000" && lexer::tokenize(sql).is_err());
-    match parse(sql) {
-        Err(error) if may_be_released(crate::error::sqlstate(&error)) => {
-            let trees = blocking_if(true, || parse_released(sql)).or(Err(error))?;
-            Ok(trees
-                .into_iter()
-                .map(|tree| Statement { tree: Box::new(tree), start: Location::new(1, 1) })
-                .collect())
-        }
-        parsed => parsed,
+    let parsed = parse(sql);
+    let needs_other_grammar = match &parsed {
+        Ok(_) => has_released_operator(sql),
+        Err(error) => may_be_released(crate::error::sqlstate(error)),
+    };
+    if needs_other_grammar && let Ok(trees) = blocking_if(true, || parse_released(sql)) {
+        let statement = |tree| Statement { tree: Box::new(tree), start: Location::new(1, 1) };
+        return Ok(trees.into_iter().map(statement).collect());
     }
+    parsed
+}
+
+/// PostgreSQL has none of these operators. Release 0.3.0 gave them another precedence, or split off their sign.
+fn has_released_operator(sql: &str) -> bool {
+    const OPERATORS: [&str; 3] = ["==", "<=>", "!=-"];
+    let is_released = |token: &TokenWithSpan| matches!(&token.token, Token::CustomBinaryOperator(symbol) if OPERATORS.contains(&symbol.as_str()));
+    OPERATORS.iter().any(|symbol| sql.contains(symbol))
+        && lexer::tokenize(sql).is_ok_and(|tokens| tokens.iter().any(is_released))
 }
 
 fn parse_released(sql: &str) -> Result<Vec<ast::Statement>> {
     let tokens =
         Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize_with_location().map_err(ParserError::from)?;
+    let tokens: Vec<_> = tokens.into_iter().flat_map(split_sign).collect();
     check_depth(&tokens)?;
     let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(RECURSION_MAX);
     Ok(parser.with_tokens_with_locations(tokens).parse_statements()?)
+}
+
+/// sqlparser takes `>-` in `a>-1` for one operator.
+fn split_sign(whole: TokenWithSpan) -> Vec<TokenWithSpan> {
+    match &whole.token {
+        Token::CustomBinaryOperator(text) if let Ok(parts) = lexer::tokenize(text) => {
+            parts.into_iter().map(|part| TokenWithSpan::new(part.token, whole.span)).collect()
+        }
+        _ => vec![whole],
+    }
 }
 
 fn is_blank(token: &TokenWithSpan) -> bool {

@@ -5,12 +5,16 @@ use super::{Typed, Typer};
 use crate::arrays::data_type;
 use crate::error::{Result, bad_query};
 use datafusion::logical_expr::{Expr, cast};
+use ebla_pgtypes::containers::{dimension_count, with_dimensions};
 use ebla_pgtypes::types::{array_of, sql_name};
 use ebla_pgtypes::{Coercion, coercion, common_type};
 use ebla_schema::{Datum, Decimal, Type};
 
 /// The digits of a `Decimal`.
 pub(super) const DIGITS_MAX: u8 = 38;
+
+/// The digits after the point that a quotient had in release 0.3.0.
+const QUOTIENT_SCALE: u8 = 16;
 
 impl Typer {
     /// Converts a value if `permitted` allows the cast.
@@ -120,6 +124,16 @@ impl Typer {
         values.iter().cloned().map(convert).collect::<Result<_>>().map(Some)
     }
 
+    /// A `numeric`, or an array of them, with the one scale that DataFusion's functions need.
+    pub(crate) fn as_decimal(&self, value: Typed) -> Result<Typed> {
+        if *value.kind.element() != Type::Numeric || crate::json_forms::is_number(&value) {
+            return Ok(value);
+        }
+        let scale = value.value().map_or(QUOTIENT_SCALE, |constant| largest_scale(&constant));
+        let kind = with_dimensions(Type::Decimal(DIGITS_MAX, scale), dimension_count(&value.kind));
+        self.cast(value, &kind, Coercion::Explicit)
+    }
+
     /// Converts to `numeric`. The result is a `Decimal` if the scale is the same in all rows.
     pub(crate) fn exact(&self, value: Typed) -> Result<Typed> {
         if let Some((whole, scale)) = digits(&value.kind).filter(|_| value.expr.as_literal().is_none()) {
@@ -133,6 +147,14 @@ impl Typer {
             }
             _ => Ok(number),
         }
+    }
+}
+
+fn largest_scale(constant: &Datum<'_>) -> u8 {
+    match constant {
+        Datum::List(items) => items.iter().map(largest_scale).max().unwrap_or(0),
+        Datum::Text(text) => Decimal::parse(text).map_or(QUOTIENT_SCALE, |number| number.1),
+        _ => 0,
     }
 }
 

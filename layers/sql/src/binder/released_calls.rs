@@ -1,0 +1,88 @@
+//! The calls of PostgreSQL's functions that only release 0.3.0 accepted.
+
+use super::released_types::is_textual;
+use super::{Binder, nodes};
+use crate::error::Result;
+use crate::settings::LENIENT;
+use crate::typed::{Bound, Typed};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Expr;
+use ebla_pgtypes::objects::vectors;
+use ebla_pgtypes::{Function, overloads};
+use ebla_schema::{Datum, Type};
+use std::sync::LazyLock;
+
+/// The conversions of `strftime` that give a year.
+const YEARS: [&str; 8] = ["%Y", "%y", "%G", "%F", "%D", "%c", "%s", "%+"];
+
+static LISTS: LazyLock<Function> = LazyLock::new(|| {
+    Function::set("unnest_lists(any) any", |call| {
+        let lists: Vec<_> = call.list(0)?.iter().cloned().map(Datum::into_owned).collect();
+        Ok(Box::new(lists.into_iter().map(Ok)))
+    })
+});
+
+/// The type in which PostgreSQL's function takes an argument.
+fn parameter_type(name: &str, place: usize, given: &Type) -> Type {
+    match (name, place, given) {
+        ("acos" | "asin" | "exp" | "ln" | "log" | "log10" | "pow" | "power", ..) => Type::Double,
+        ("date_part" | "extract" | "timezone", 1, _) if is_textual(given) => Type::Timestamp,
+        ("generate_series", ..) if is_textual(given) || *given == Type::Bigint => Type::Bigint,
+        ("pg_size_pretty", ..) => Type::Bigint,
+        ("ntile", _, Type::Bigint) | (_, 1.., Type::Bigint) => Type::Integer,
+        (.., Type::Json | Type::Jsonb | Type::Uuid | Type::Unknown) => Type::Text,
+        _ => vectors::as_array(given),
+    }
+}
+
+impl Binder<'_> {
+    /// Whether the text was written for that release. This decides where only values, and no types, tell the
+    /// dialects apart.
+    pub(super) fn is_lenient(&self) -> bool {
+        self.is_inherited || self.run.reading.settings.is_on(LENIENT)
+    }
+
+    /// Whether a call has constants that only DataFusion's function of that name understands.
+    pub(super) fn means_datafusion(&self, name: &str, values: &[Typed]) -> bool {
+        match (name, values) {
+            _ if !self.is_stored && !self.is_lenient() => false,
+            // As a template of PostgreSQL, `%Y-%m-%d` would give the first of January.
+            ("to_date" | "to_timestamp", [_, format]) => {
+                matches!(format.value(), Some(Datum::Text(text)) if YEARS.iter().any(|year| text.contains(year)))
+            }
+            ("date_bin", [stride, _, _]) if stride.value().is_some() => {
+                let stride = self.as_stored(stride.clone(), &Type::Interval).map(|stride| stride.expr);
+                matches!(stride, Ok(Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(it)), _)) if it.months > 0)
+            }
+            _ => false,
+        }
+    }
+
+    /// `unnest` gives the lists of a list of lists, and the elements of an array of any dimensions.
+    pub(super) fn unnest_call(&self, array: Typed) -> Result<Bound> {
+        match array.kind.clone() {
+            Type::Array(list)
+                if matches!(*list, Type::Array(_))
+                    && (self.is_inherited || self.typer.lists.are_source_of(&array)) =>
+            {
+                Ok(Bound { function: &LISTS, arguments: vec![array], result: *list, gives_numbers: false })
+            }
+            _ => self.typer.bind("unnest", vec![array], &[]),
+        }
+    }
+
+    /// Converts the arguments of a listed function, if only that makes the call valid.
+    pub(super) fn lenient_arguments(&self, name: &str, values: Vec<Typed>) -> Vec<Typed> {
+        let fits = |values: &Vec<Typed>| self.typer.bind(name, values.clone(), &[]).is_ok();
+        if !self.is_stored || overloads(name).is_empty() || fits(&values) {
+            return values;
+        }
+        let start = (name == "generate_series" && values.len() == 1).then(|| nodes::integer(0));
+        let converted = start.iter().chain(&values).enumerate().map(|(place, value)| match value.expr {
+            // A cast would decide the type of a parameter, even if the call stays invalid.
+            Expr::Placeholder(_) if value.kind == Type::Unknown => Ok(value.clone()),
+            _ => self.as_stored(value.clone(), &parameter_type(name, place, &value.kind)),
+        });
+        converted.collect::<Result<_>>().ok().filter(fits).unwrap_or(values)
+    }
+}
