@@ -1,5 +1,7 @@
 //! The functions that read or change the session.
 
+use crate::objects::names::Namespace;
+use crate::values::text;
 use crate::{Call, Error, Function, Result, Value};
 use ebla_schema::Datum;
 use std::fmt::Debug;
@@ -9,7 +11,7 @@ use std::sync::LazyLock;
 pub const NAME: &str = "ebla";
 
 const VERSION: &str = concat!("PostgreSQL 15.0 (Ebla ", env!("CARGO_PKG_VERSION"), ")");
-const CATALOG: &str = "pg_catalog";
+const CATALOG: &str = Namespace::CATALOG.name;
 
 /// The session that runs a statement.
 pub trait Session: Debug + Send + Sync {
@@ -52,10 +54,6 @@ pub(crate) fn functions() -> Vec<Function> {
     ];
     let set = Function::scalar("set_config(text, text, bool) text", set_config).called_on_null().volatile();
     stable.into_iter().map(Function::stable).chain([set]).collect()
-}
-
-fn text(text: &'static str) -> Value {
-    Datum::Text(text.into())
 }
 
 fn session<'a>(call: &Call<'a>) -> Result<&'a dyn Session> {

@@ -81,3 +81,16 @@ pub fn compare(left: &Datum<'_>, right: &Datum<'_>, kind: &Type) -> Result<Order
         }
     }
 }
+
+/// White space as C's `isspace` defines it.
+pub(crate) fn is_space(c: char) -> bool {
+    matches!(c, ' ' | '\t'..='\r')
+}
+
+pub(crate) fn text(text: impl Into<String>) -> Value {
+    Datum::Text(text.into().into())
+}
+
+pub(crate) fn integer(number: usize) -> Value {
+    Datum::Integer(number as i64)
+}

@@ -2,10 +2,9 @@
 
 use super::array::{Array, dimension_count, element_type, other_bound, other_dimensions};
 use crate::limits::ARRAY_DIMENSIONS_MAX;
+use crate::values::is_space;
 use crate::{Context, Error, Result, Value, input, output};
 use ebla_schema::{Datum, Fields, Type};
-
-const SPACES: [char; 6] = [' ', '\t', '\n', '\r', '\x0b', '\x0c'];
 
 pub(super) fn read_array(text: &str, kind: &Type, context: &Context) -> Result<Value> {
     let mut reader = Reader { text, rest: text, kind, context, bytes: 0 };
@@ -25,7 +24,7 @@ pub(super) fn read_array(text: &str, kind: &Type, context: &Context) -> Result<V
 /// The number of dimensions in the text of an array, judged by its first braces.
 #[must_use]
 pub fn literal_dimensions(text: &str) -> usize {
-    let start = text.chars().skip_while(|c| *c != '{').filter(|c| !SPACES.contains(c));
+    let start = text.chars().skip_while(|c| *c != '{').filter(|c| !is_space(*c));
     start.take_while(|c| *c == '{').take(ARRAY_DIMENSIONS_MAX).count()
 }
 
@@ -50,7 +49,7 @@ impl Reader<'_> {
 
     /// The next character after any white space.
     fn peek(&mut self) -> Option<char> {
-        self.rest = self.rest.trim_start_matches(SPACES);
+        self.rest = self.rest.trim_start_matches(is_space);
         self.rest.chars().next()
     }
 
@@ -131,7 +130,7 @@ impl Reader<'_> {
                 other => text.push(other),
             }
         }
-        text.truncate(text.trim_end_matches(SPACES).len().max(escaped_end));
+        text.truncate(text.trim_end_matches(is_space).len().max(escaped_end));
         if text.is_empty() {
             return Err(self.malformed());
         }
@@ -209,7 +208,7 @@ pub(super) fn print_record(
 }
 
 fn print_member(text: &str, forces_quotes: bool, escaped_quote: &str, out: &mut String) {
-    if forces_quotes || text.is_empty() || text.contains(['"', '\\', ',']) || text.contains(SPACES) {
+    if forces_quotes || text.is_empty() || text.contains(['"', '\\', ',']) || text.contains(is_space) {
         out.extend(["\"", &text.replace('\\', "\\\\").replace('"', escaped_quote), "\""]);
     } else {
         out.push_str(text);

@@ -14,6 +14,7 @@ mod functions;
 mod literal;
 mod search;
 
+use crate::values::integer;
 use crate::{Call, Context, Error, Function, Result, Value};
 use array::Array;
 pub use array::{dimension_count, element_type, with_dimensions};
@@ -133,8 +134,4 @@ fn new_element(call: &Call<'_>, index: usize) -> Result<Value> {
 
 fn owned(value: &Datum<'_>) -> Value {
     value.clone().into_owned()
-}
-
-fn integer(number: usize) -> Value {
-    Datum::Integer(number as i64)
 }

@@ -1,8 +1,9 @@
 //! Input, output, casts, type modifiers and sort keys of all numbers.
 
 use super::numeric_text::Numeral;
-use super::{Numeric, float_text, is_space, malformed, out_of_range, split_digits, split_sign};
+use super::{Numeric, float_text, malformed, out_of_range, split_digits, split_sign};
 use crate::types::sql_name;
+use crate::values::is_space;
 use crate::{Context, Error, Result, Value};
 use ebla_schema::{Datum, Decimal, Type};
 use num_traits::ToPrimitive;

@@ -1,7 +1,8 @@
 //! Reads and prints `real` and `double precision`.
 
 use super::numeric_text::{place_point, split_number};
-use super::{is_space, malformed, out_of_range, split_sign};
+use super::{malformed, out_of_range, split_sign};
+use crate::values::is_space;
 use crate::{Error, Result};
 use ebla_schema::Type;
 use num_traits::Float;

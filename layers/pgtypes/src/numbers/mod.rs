@@ -51,11 +51,6 @@ fn identity(call: &Call<'_>) -> Result<Value> {
     call.arguments.first().cloned().map(Datum::into_owned).ok_or_else(Error::mistyped)
 }
 
-/// White space as C's `isspace` defines it.
-fn is_space(c: char) -> bool {
-    matches!(c, ' ' | '\t'..='\r')
-}
-
 /// Whether text begins with a minus, and what follows its sign.
 fn split_sign(text: &str) -> (bool, &str) {
     (text.starts_with('-'), text.strip_prefix(['-', '+']).unwrap_or(text))
@@ -76,8 +71,7 @@ fn malformed(text: &str, kind: &Type) -> Error {
 }
 
 /// 22003, for an overflow or an underflow.
-#[must_use]
-pub fn out_of_range(kind: &Type) -> Error {
+pub(crate) fn out_of_range(kind: &Type) -> Error {
     let next = if *kind == Type::Numeric { "use fewer digits" } else { "cast to a wider type" };
     Error::new("22003", format!("{} out of range: {next}", sql_name(kind)))
 }

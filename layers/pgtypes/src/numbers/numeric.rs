@@ -242,7 +242,7 @@ impl Numeric {
 
     /// The scale that the operator `/` chooses.
     #[must_use]
-    pub fn quotient_scale(&self, divisor: &Self) -> i32 {
+    fn quotient_scale(&self, divisor: &Self) -> i32 {
         let ((weight, group), (divisor_weight, divisor_group)) = (self.first_group(), divisor.first_group());
         let weight = weight - divisor_weight - i32::from(group <= divisor_group);
         inexact_scale(weight * GROUP_DIGITS, self.scale.max(divisor.scale))

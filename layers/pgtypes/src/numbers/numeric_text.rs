@@ -1,8 +1,9 @@
 //! The decimal digits of a `numeric`: its text, its sort key, and conversion to and from floats.
 
 use super::numeric::{FRACTION_DIGITS, Numeric, Units, WHOLE_DIGITS, power_of_ten};
-use super::{float_text, is_space, malformed, out_of_range, split_digits, split_sign};
+use super::{float_text, malformed, out_of_range, split_digits, split_sign};
 use crate::Result;
+use crate::values::is_space;
 use ebla_schema::Type;
 use num_bigint::BigInt;
 use std::fmt::{self, Display, Write};

@@ -1,7 +1,8 @@
 //! Sizes in bytes with units: `pg_size_pretty` and `pg_size_bytes`.
 
+use super::Numeric;
 use super::numeric_text::split_number;
-use super::{Numeric, is_space};
+use crate::values::is_space;
 use crate::{Call, Error, Function, Result, Value};
 use ebla_schema::Datum;
 

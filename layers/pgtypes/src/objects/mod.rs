@@ -17,6 +17,7 @@ pub mod types;
 mod values;
 pub mod vectors;
 
+use crate::values::text;
 use crate::{Call, Error, Function, Result, Value};
 use ebla_schema::{Datum, Type};
 use relations::Relations;
@@ -64,10 +65,6 @@ impl Call<'_> {
     fn oid(&self, index: usize) -> Result<u32> {
         self.integer(index)?.try_into().map_err(|_| Error::mistyped())
     }
-}
-
-fn text(text: impl Into<String>) -> Value {
-    Datum::Text(text.into().into())
 }
 
 /// The result of `pg_*_is_visible` for an object of `pg_catalog`, which is always in the search path.

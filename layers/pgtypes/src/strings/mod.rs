@@ -11,6 +11,7 @@
 //! | `binary.rs`, `codecs.rs` | bits, hashes and character sets; the text forms of bytes |
 //! | `like.rs` | `LIKE`, `ILIKE` and `SIMILAR TO` |
 //! | `regex/` | regular expressions and their functions |
+//! | `tests.rs` | properties of the functions |
 
 mod binary;
 mod classes;
@@ -26,6 +27,7 @@ mod tests;
 mod unicode;
 mod values;
 
+use crate::values::{integer, text};
 use crate::{Call, Context, Error, Function, Result, Rows, Value};
 use ebla_schema::{Datum, Type};
 pub(crate) use identifiers::identifier;
@@ -54,14 +56,6 @@ pub(crate) fn functions() -> Vec<Function> {
         unicode::functions(),
     ];
     groups.into_iter().flatten().chain(nulls.map(Function::called_on_null)).collect()
-}
-
-fn integer(number: usize) -> Value {
-    Datum::Integer(number as i64)
-}
-
-fn text(text: impl Into<String>) -> Value {
-    Datum::Text(text.into().into())
 }
 
 fn bytes(bytes: impl Into<Vec<u8>>) -> Value {

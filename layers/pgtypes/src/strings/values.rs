@@ -2,6 +2,7 @@
 
 use super::{bytes, codecs, split_chars, text};
 use crate::types::sql_name;
+use crate::values::is_space;
 use crate::{Context, Error, Result, Value};
 use ebla_schema::{Datum, Type};
 use std::borrow::Cow;
@@ -16,7 +17,7 @@ pub(crate) fn input(source: &str, kind: &Type, _: &Context) -> Result<Value> {
     let invalid = |form| Error::syntax("22P02", source, kind, form);
     Ok(match kind {
         Type::Boolean => {
-            let word = source.trim_matches(|c| matches!(c, ' ' | '\t'..='\r'));
+            let word = source.trim_matches(is_space);
             Datum::Boolean(parse_boolean(word).ok_or_else(|| invalid("true or false"))?)
         }
         Type::Uuid => text(parse_uuid(source).ok_or_else(|| invalid("32 hexadecimal digits"))?.to_string()),

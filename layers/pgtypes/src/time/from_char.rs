@@ -5,8 +5,9 @@ use super::calendar::{
     iso_year_start, month_length,
 };
 use super::template::{Field, Node, Nodes, Number, Pattern, ROMAN_MONTHS, is_separator};
-use super::tokens::{Fault, OFFSET_HOURS, Parsed, Scanner, in_range, is_space, require};
+use super::tokens::{Fault, OFFSET_HOURS, Parsed, Scanner, in_range, require};
 use super::{Zone, modify};
+use crate::values::is_space;
 use crate::{Call, Error, Function, Result, Value};
 use ebla_schema::{Datum, Type};
 

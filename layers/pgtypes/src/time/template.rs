@@ -1,6 +1,7 @@
 //! Splits the templates of `to_char`, `to_date` and `to_timestamp` into patterns and literal characters.
 
-use super::tokens::{Scanner, is_space};
+use super::tokens::Scanner;
+use crate::values::is_space;
 
 pub const ROMAN_MONTHS: [&str; 12] =
     ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];

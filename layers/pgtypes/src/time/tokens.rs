@@ -3,6 +3,7 @@
 use super::calendar::{MONTHS, SECOND, WEEKDAYS};
 use super::units::Unit;
 use crate::Error;
+use crate::values::is_space;
 use ebla_schema::Type;
 
 /// PostgreSQL takes no input with more tokens.
@@ -53,10 +54,6 @@ pub fn require(is_well_formed: bool) -> Parsed {
 
 pub fn in_range(fits: bool) -> Parsed {
     if fits { Ok(()) } else { Err(Fault::Range) }
-}
-
-pub fn is_space(c: char) -> bool {
-    matches!(c, ' ' | '\t'..='\r')
 }
 
 /// The unread rest of a text.
