@@ -35,3 +35,6 @@ pub const REGEX_PREFILTER_BYTES: usize = 128 << 10;
 
 /// Bytes of text times states, up to which `regex-automata` searches. It cannot be interrupted.
 pub const REGEX_PREFILTER_STEPS: usize = 4_000_000;
+
+/// Bytes of a `name`, as in PostgreSQL. A longer one is truncated.
+pub const NAME_BYTES_MAX: usize = 63;

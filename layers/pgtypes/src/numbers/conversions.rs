@@ -2,6 +2,7 @@
 
 use super::numeric_text::Numeral;
 use super::{Numeric, float_text, malformed, out_of_range, split_digits, split_sign};
+use crate::objects::types::MODIFIER_HEADER;
 use crate::types::sql_name;
 use crate::values::is_space;
 use crate::{Context, Error, Result, Value};
@@ -9,8 +10,7 @@ use ebla_schema::{Datum, Decimal, Type};
 use num_traits::ToPrimitive;
 use std::borrow::Cow;
 
-/// A modifier of `numeric` is this offset, plus the precision in the upper half, plus a signed scale.
-const MODIFIER_OFFSET: i32 = 4;
+/// A modifier of `numeric` is the header, plus the precision in the upper half, plus a signed scale of so many bits.
 const MODIFIER_SCALE_BITS: u32 = 11;
 
 pub(crate) fn input(text: &str, kind: &Type, _: &Context) -> Result<Value> {
@@ -119,10 +119,10 @@ impl Numeric {
 }
 
 pub(crate) fn modify(value: &Datum<'_>, kind: &Type, modifier: i32) -> Result<Value> {
-    if modifier < MODIFIER_OFFSET {
+    if modifier < MODIFIER_HEADER {
         return Ok(value.clone().into_owned());
     }
-    let (fields, unused) = (modifier - MODIFIER_OFFSET, i32::BITS - MODIFIER_SCALE_BITS);
+    let (fields, unused) = (modifier - MODIFIER_HEADER, i32::BITS - MODIFIER_SCALE_BITS);
     Numeric::of(value)?.fit(fields >> u16::BITS, (fields << unused) >> unused)?.cast(kind)
 }
 

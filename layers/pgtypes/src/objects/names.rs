@@ -1,11 +1,9 @@
 //! Qualified names, schemas and the search path.
 
+use crate::limits::NAME_BYTES_MAX;
 use crate::session::NAME;
 use crate::strings::identifier;
 use crate::{Context, Error, Result};
-
-/// Bytes of a `name`. Longer identifiers are truncated.
-const NAME_BYTES: usize = 63;
 
 /// A schema.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -45,7 +43,7 @@ impl Namespace {
 /// An identifier as the type `name` holds it.
 #[must_use]
 pub fn truncated(name: &str) -> &str {
-    &name[..name.floor_char_boundary(NAME_BYTES)]
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
 pub(super) fn invalid() -> Error {

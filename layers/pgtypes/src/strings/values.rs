@@ -1,17 +1,14 @@
 //! Input, output, casts, modifiers and sort keys. A `"char"` is held as it prints: `a`, `\303`, or nothing for zero.
 
 use super::{bytes, codecs, split_chars, text};
+use crate::objects::names::truncated;
+use crate::objects::types::MODIFIER_HEADER;
 use crate::types::sql_name;
 use crate::values::is_space;
 use crate::{Context, Error, Result, Value};
 use ebla_schema::{Datum, Type};
 use std::borrow::Cow;
 use uuid::Uuid;
-
-/// A longer `name` is truncated.
-const NAME_BYTES: usize = 63;
-/// The type modifier of a string is its length plus this.
-const MODIFIER_OFFSET: i32 = 4;
 
 pub(crate) fn input(source: &str, kind: &Type, _: &Context) -> Result<Value> {
     let invalid = |form| Error::syntax("22P02", source, kind, form);
@@ -25,7 +22,7 @@ pub(crate) fn input(source: &str, kind: &Type, _: &Context) -> Result<Value> {
             Some(digits) => codecs::from_hex(digits)?,
             None => codecs::from_escapes(source)?,
         }),
-        Type::Name => text(name(source)),
+        Type::Name => text(truncated(source)),
         Type::Byte => from_byte(to_byte(source)),
         _ => text(source),
     })
@@ -52,7 +49,7 @@ pub(crate) fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context)
         (Datum::Boolean(value), ..) => text(value.to_string()),
         (Datum::Text(string), _, Type::Integer) => Datum::Integer(to_byte(string).cast_signed().into()),
         (Datum::Text(string), Type::Char, Type::Text | Type::Varchar) => text(unpadded(string)),
-        (Datum::Text(string), Type::Char, Type::Name) => text(unpadded(name(string))),
+        (Datum::Text(string), Type::Char, Type::Name) => text(unpadded(truncated(string))),
         (Datum::Text(string), ..) => input(string, to, context)?,
         _ => return Err(Error::mistyped()),
     })
@@ -60,7 +57,7 @@ pub(crate) fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context)
 
 pub(crate) fn modify(value: &Datum<'_>, kind: &Type, modifier: i32, is_explicit: bool) -> Result<Value> {
     let (Datum::Text(string), Type::Varchar | Type::Char, Ok(length)) =
-        (value, kind, usize::try_from(modifier.saturating_sub(MODIFIER_OFFSET)))
+        (value, kind, usize::try_from(modifier.saturating_sub(MODIFIER_HEADER)))
     else {
         return Ok(value.clone().into_owned());
     };
@@ -115,10 +112,6 @@ fn parse_uuid(source: &str) -> Option<Uuid> {
 /// The significant part of a `character(n)`.
 pub(super) fn unpadded(string: &str) -> &str {
     string.trim_end_matches(' ')
-}
-
-fn name(string: &str) -> &str {
-    &string[..string.floor_char_boundary(NAME_BYTES)]
 }
 
 fn to_byte(string: &str) -> u8 {

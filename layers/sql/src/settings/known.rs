@@ -5,6 +5,7 @@ use super::{
     INDEX_SCAN, ISOLATION, LENIENT, PARTIAL, PUSHDOWN, READ_ONLY, SEARCH_PATH, TIMEOUT, numbers, search_path,
 };
 use crate::limits::TIMEOUT_DEFAULT;
+use ebla_pgtypes::objects::names::truncated;
 use ebla_pgtypes::strings::{is_letter, parse_boolean};
 use ebla_pgtypes::{Error, Result, session};
 
@@ -123,8 +124,6 @@ const MESSAGE_LEVELS: [&str; 11] =
 const ENCODINGS: &str =
     "abc alt big5 euc gb iso8859 johab koi8 latin mskanji mule shiftjis sjis tcvn uhc vscii win";
 
-const LABEL_BYTES: usize = 63;
-
 pub(super) fn known(name: &str) -> Option<Setting> {
     KNOWN.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name)).copied()
 }
@@ -184,7 +183,7 @@ impl Kind {
             Self::Choice(choices) if choices.contains(&folded.as_str()) => Ok(folded),
             Self::Choice(choices) => Err(invalid(&format!("one of {}", choices.join(", ")))),
             Self::Text | Self::Time => Ok(value.to_owned()),
-            Self::Label => Ok(value[..value.floor_char_boundary(LABEL_BYTES)]
+            Self::Label => Ok(truncated(value)
                 .bytes()
                 .map(|byte| if matches!(byte, b' '..=b'~') { byte.into() } else { '?' })
                 .collect()),
