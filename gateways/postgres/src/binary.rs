@@ -6,7 +6,8 @@ use crate::wire::{Body, invalid_binary, put_sized, refusal, utf8};
 use bytes::BufMut as _;
 use ebla_client::Error;
 use ebla_pgtypes::containers::dimension_count;
-use ebla_pgtypes::limits::ARRAY_DIMENSIONS_MAX;
+use ebla_pgtypes::limits::{ARRAY_DIMENSIONS_MAX, NAME_BYTES_MAX};
+use ebla_pgtypes::time::{DAY, POSTGRES_EPOCH};
 use ebla_pgtypes::types::column_oid;
 use ebla_pgtypes::{Context, Value};
 use ebla_schema::{Column, Datum, Type};
@@ -14,14 +15,12 @@ use ebla_sql::text::{array, output, output_in};
 use ebla_sql::{oid_of, type_of_oid};
 use uuid::Uuid;
 
-const DAY_US: i64 = 86_400_000_000;
-
 /// PostgreSQL counts from 2000.
-const EPOCH_DAYS: i32 = 10_957;
-const EPOCH_US: i64 = EPOCH_DAYS as i64 * DAY_US;
+const EPOCH_DAYS: i32 = (POSTGRES_EPOCH / DAY) as i32;
 
 const JSONB_VERSION: u8 = 1;
-const NAME_BYTES: usize = 64;
+/// With the final zero.
+const NAME_BYTES: usize = NAME_BYTES_MAX + 1;
 
 /// The `typlen` of a type: -1 if its values vary in size.
 pub(crate) fn size_of_type(kind: &Type) -> i16 {
@@ -97,7 +96,7 @@ fn put_binary(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, context: &Conte
         (Datum::Date(i32::MAX), _) => out.put_i32(i32::MAX),
         (Datum::Date(days), _) => out.put_i32(days.saturating_sub(EPOCH_DAYS)),
         (Datum::Time(us) | Datum::Timestamp(us @ i64::MAX), _) => out.put_i64(*us),
-        (Datum::Timestamp(us), _) => out.put_i64(us.saturating_sub(EPOCH_US)),
+        (Datum::Timestamp(us), _) => out.put_i64(us.saturating_sub(POSTGRES_EPOCH)),
         (Datum::Interval(months, days, us), _) => {
             out.put_i64(*us);
             out.put_i32(*days);
@@ -217,7 +216,7 @@ fn read_value<'a>(body: &mut Body<'a>, kind: &Type) -> Result<Datum<'a>, Error> 
         Type::Real => Some(Datum::Double(f32::from_be_bytes(body.take()?).into())),
         Type::Double => Some(Datum::Double(f64::from_be_bytes(body.take()?))),
         Type::Time => {
-            Some(i64::from_be_bytes(body.take()?)).filter(|us| (0..=DAY_US).contains(us)).map(Datum::Time)
+            Some(i64::from_be_bytes(body.take()?)).filter(|us| (0..=DAY).contains(us)).map(Datum::Time)
         }
         Type::Date => match i32::from_be_bytes(body.take()?) {
             infinite @ (i32::MIN | i32::MAX) => Some(Datum::Date(infinite)),
@@ -225,7 +224,7 @@ fn read_value<'a>(body: &mut Body<'a>, kind: &Type) -> Result<Datum<'a>, Error> 
         },
         Type::Timestamp | Type::Timestamptz => match i64::from_be_bytes(body.take()?) {
             infinite @ (i64::MIN | i64::MAX) => Some(Datum::Timestamp(infinite)),
-            us => (us < i64::MAX - EPOCH_US).then(|| Datum::Timestamp(us + EPOCH_US)),
+            us => (us < i64::MAX - POSTGRES_EPOCH).then(|| Datum::Timestamp(us + POSTGRES_EPOCH)),
         },
         _ => return Err(no_binary(oid_of(kind))),
     };

@@ -6,6 +6,7 @@ use crate::wire::{Body, Wire, malformed, put_text, refusal, utf8};
 use bytes::BufMut as _;
 use ebla_client::Error;
 use ebla_gateway::{Reservation, StopSignal};
+use ebla_pgtypes::objects::names::truncated;
 use ebla_pgtypes::types::column_oid;
 use ebla_schema::Column;
 use ebla_sql::{Answer, Prepared, Session, Status, oid_of, sqlstate, type_of_oid};
@@ -14,9 +15,6 @@ use std::sync::Arc;
 
 /// The OID by which a client leaves a type open, as 0 does.
 const UNKNOWN: u32 = 705;
-
-/// PostgreSQL truncates longer names.
-const NAME_BYTES_MAX: usize = 63;
 
 struct Parsed {
     /// None for an empty statement.
@@ -346,7 +344,7 @@ fn describe_rows(wire: &mut Wire, columns: Option<&[Column]>, formats: &Formats)
     wire.send(b'T', |out| {
         out.put_u16(columns.len() as u16);
         for (place, column) in columns.iter().enumerate() {
-            put_text(out, &column.name[..column.name.floor_char_boundary(NAME_BYTES_MAX)]);
+            put_text(out, truncated(&column.name));
             // No table and column of origin.
             out.put_bytes(0, 6);
             out.put_u32(column_oid(column));
