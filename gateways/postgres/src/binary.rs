@@ -8,11 +8,10 @@ use ebla_client::Error;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::limits::{ARRAY_DIMENSIONS_MAX, NAME_BYTES_MAX};
 use ebla_pgtypes::time::{DAY, POSTGRES_EPOCH};
-use ebla_pgtypes::types::column_oid;
+use ebla_pgtypes::types::{column_oid, oid_of, type_of_oid};
 use ebla_pgtypes::{Context, Value};
 use ebla_schema::{Column, Datum, Type};
 use ebla_sql::text::{array, output, output_in};
-use ebla_sql::{oid_of, type_of_oid};
 use uuid::Uuid;
 
 /// PostgreSQL counts from 2000.

@@ -7,9 +7,9 @@ use bytes::BufMut as _;
 use ebla_client::Error;
 use ebla_gateway::{Reservation, StopSignal};
 use ebla_pgtypes::objects::names::truncated;
-use ebla_pgtypes::types::column_oid;
+use ebla_pgtypes::types::{column_oid, oid_of, type_of_oid};
 use ebla_schema::Column;
-use ebla_sql::{Answer, Prepared, Session, Status, oid_of, sqlstate, type_of_oid};
+use ebla_sql::{Answer, Prepared, Session, Status, sqlstate};
 use std::collections::HashMap;
 use std::sync::Arc;
 

@@ -66,7 +66,6 @@ mod write;
 
 pub use answer::Answer;
 pub use arrays::Row;
-pub use catalog::types::{modifier, oid_of, type_of_oid};
 pub use derived::{Sinks, migration};
 pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};

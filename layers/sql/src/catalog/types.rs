@@ -1,16 +1,15 @@
-//! Our types as PostgreSQL numbers and names them.
+//! The modifiers of decimals, and the parser of type names.
 
 use crate::error::{Result, bad_query, sqlstate};
 use crate::syntax::type_of;
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement};
-pub use ebla_pgtypes::types::{oid_of, type_of_oid};
+use ebla_pgtypes::objects::types::MODIFIER_HEADER;
 use ebla_schema::Type;
 
 /// The digits of a decimal, as `atttypmod` has them.
-#[must_use]
-pub fn modifier(kind: &Type) -> i64 {
+pub(crate) fn modifier(kind: &Type) -> i64 {
     if let Type::Decimal(digits, scale) = kind.element() {
-        (i64::from(*digits) << 16) + i64::from(*scale) + 4
+        (i64::from(*digits) << 16) + i64::from(*scale) + i64::from(MODIFIER_HEADER)
     } else {
         -1
     }

@@ -64,7 +64,8 @@ impl Typed {
 
     /// For a column or a cast. The digits of other decimals are only bounds, which drivers must not see.
     pub(crate) fn with_declared_digits(self) -> Self {
-        let digits = i32::try_from(crate::modifier(&self.kind)).ok().filter(|digits| *digits > 0);
+        let digits =
+            i32::try_from(crate::catalog::types::modifier(&self.kind)).ok().filter(|digits| *digits > 0);
         Self { modifier: self.modifier.or(digits), ..self }
     }
 
