@@ -5,6 +5,7 @@ use datafusion::common::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
 use datafusion::sql::sqlparser::tokenizer::Span;
 use ebla_client::{Error, Reason};
+use ebla_pgtypes::numbers::division_by_zero;
 use ebla_proto::error::ApiError;
 use std::fmt::Display;
 
@@ -43,10 +44,6 @@ pub(crate) fn refuse_if(is_there: bool, what: &str) -> Result<()> {
 
 pub(crate) fn overflow() -> Failure {
     failed("22003", "overflow: a number is out of range for its type: cast it to decimal or double")
-}
-
-pub(crate) fn division_by_zero() -> Failure {
-    failed("22012", "division by zero: use nullif(divisor, 0)")
 }
 
 pub(crate) fn panicked() -> Failure {
@@ -152,6 +149,7 @@ impl From<ParserError> for Failure {
         let (ParserError::ParserError(text) | ParserError::TokenizerError(text)) = error else {
             return too_complex(format!("{} levels", crate::limits::LEVELS_MAX));
         };
+        // The parser has the place only in its message.
         let (what, place) = text.rsplit_once(" at Line: ").unwrap_or((&text, ""));
         let (line, column) = place.split_once(", Column: ").unwrap_or_default();
         bad_query("42601", format!("syntax error: {what}"))
@@ -194,7 +192,7 @@ fn classify(error: &DataFusionError) -> Failure {
         DataFusionError::IoError(_) => cannot_spill(&text),
         DataFusionError::ArrowError(error, _) => match **error {
             ArrowError::IoError(..) => cannot_spill(&text),
-            ArrowError::DivideByZero => division_by_zero(),
+            ArrowError::DivideByZero => division_by_zero().into(),
             ArrowError::ArithmeticOverflow(_) => overflow(),
             ArrowError::CastError(_) | ArrowError::ParseError(_) => failed("22P02", text),
             _ => failed("22000", text),

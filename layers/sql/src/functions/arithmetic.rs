@@ -2,13 +2,14 @@
 
 use super::{Function, argument_kind, by_row};
 use crate::arrays::{cast, data_type};
-use crate::error::{Result, bad_query, division_by_zero, overflow};
+use crate::error::{Result, bad_query, overflow};
 use crate::text::convert;
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, Decimal128Array, Float64Array};
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::compute::{binary, try_binary};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Float64Type, Int64Type, i256};
 use datafusion::arrow::error::ArrowError;
+use ebla_pgtypes::numbers::division_by_zero;
 use ebla_schema::Type;
 use std::sync::Arc;
 
@@ -205,7 +206,7 @@ impl Operation {
     #[cold]
     fn failure(self, is_by_zero: bool) -> ArrowError {
         let failure = if is_by_zero && matches!(self, Self::Divide | Self::Modulo) {
-            division_by_zero()
+            division_by_zero().into()
         } else {
             overflow()
         };
