@@ -118,7 +118,9 @@ pub(crate) fn map_elements(
 }
 
 /// The memory that a copy of a value allocates.
-pub(crate) fn heap_bytes(value: &Datum<'_>) -> usize {
+#[inline]
+#[must_use]
+pub fn heap_bytes(value: &Datum<'_>) -> usize {
     match value {
         Datum::Text(text) => text.len(),
         Datum::Bytes(bytes) => bytes.len(),

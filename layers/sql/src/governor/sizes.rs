@@ -5,19 +5,9 @@ use datafusion::arrow::datatypes::{ArrowNativeType, DataType};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
+pub(crate) use ebla_pgtypes::containers::heap_bytes as of_value;
 use ebla_schema::{Datum, Type};
 use std::ops::Range;
-
-/// The bytes that a value holds on the heap.
-#[inline]
-pub(crate) fn of_value(value: &Datum<'_>) -> usize {
-    match value {
-        Datum::Text(text) => text.len(),
-        Datum::Bytes(bytes) => bytes.len(),
-        Datum::List(items) => of_values(items),
-        _ => 0,
-    }
-}
 
 pub(crate) fn of_values(values: &[Datum<'_>]) -> usize {
     size_of_val(values) + values.iter().map(of_value).sum::<usize>()
