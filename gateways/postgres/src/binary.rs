@@ -201,7 +201,7 @@ fn read_text(body: &mut Body<'_>, kind: &Type) -> Result<String, Error> {
         Type::Text | Type::Varchar | Type::Char | Type::Name | Type::Unknown | Type::Json | Type::Jsonb => {
             utf8(std::mem::take(&mut body.0))?.to_owned()
         }
-        _ => output(&read_value(body, kind)?, kind).into_owned(),
+        _ => output(&read_value(body, kind)?, kind)?.into_owned(),
     })
 }
 
@@ -271,7 +271,7 @@ fn read_dimension(
     }
     let items =
         (0..length).map(|_| body.value()?.map(|bytes| room.admit(text_of(bytes, element)?)).transpose());
-    Ok(array(items.collect::<Result<Vec<_>, _>>()?))
+    array(items.collect::<Result<Vec<_>, _>>()?)
 }
 
 /// Counts the text of parameters. A `numeric` of ten bytes can have over 100,000 digits.

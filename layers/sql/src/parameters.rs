@@ -76,15 +76,15 @@ pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> 
                 let hint =
                     || format!("parameter ${number} is a bytea: give base64, or \\x and hexadecimal digits");
                 let bytes = Datum::parse(text, kind).ok_or_else(|| bad_query("22P02", hint()))?;
-                *text = output(&bytes, kind).into_owned();
+                *text = output(&bytes, kind)?.into_owned();
             }
             // Some languages write whole numbers as `5.0`.
             Type::Smallint | Type::Integer | Type::Bigint if let Some(number) = Datum::parse(text, kind) => {
-                *text = output(&number, kind).into_owned();
+                *text = output(&number, kind)?.into_owned();
             }
             Type::Array(element) if matches!(**element, Type::Array(_) | Type::Struct(_)) => {}
             Type::Array(_) if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(text) => {
-                *text = array(items.iter().map(|item| unquoted(item.get())));
+                *text = array(items.iter().map(|item| unquoted(item.get())))?;
             }
             _ => {}
         }

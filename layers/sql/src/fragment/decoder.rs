@@ -5,7 +5,7 @@ use crate::arrays::batch;
 use crate::builder::Builder;
 use crate::error::{Result, failure, unsupported};
 use crate::limits::BATCH_ELEMENTS_MAX;
-use crate::text::output;
+use crate::text::DEFAULTS;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema as ArrowSchema, SchemaRef};
 use ebla_client::{Reason, v1};
@@ -250,6 +250,7 @@ fn text(bytes: &[u8]) -> Datum<'_> {
 fn printable(bytes: &[u8]) -> Datum<'_> {
     match text(bytes) {
         Datum::Text(text) if !text.contains('\0') => Datum::Text(text),
-        _ => Datum::Text(output(&Datum::Bytes(bytes.into()), &Type::Bytea).into_owned().into()),
+        _ => ebla_pgtypes::cast(&Datum::Bytes(bytes.into()), &Type::Bytea, &Type::Text, &DEFAULTS)
+            .unwrap_or_default(),
     }
 }

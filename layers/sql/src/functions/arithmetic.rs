@@ -3,7 +3,7 @@
 use super::{Function, argument_kind, by_row};
 use crate::arrays::{cast, data_type};
 use crate::error::{Result, bad_query, overflow};
-use crate::text::convert;
+use crate::text::DEFAULTS;
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, Decimal128Array, Float64Array};
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::compute::{binary, try_binary};
@@ -63,7 +63,9 @@ pub(super) fn functions() -> [Function; 10] {
             |_| Ok(Type::Bigint),
             |args, to| match argument_kind(args[0].data_type()) {
                 Type::Integer | Type::Bigint | Type::Boolean => cast(&args[0], to),
-                _ => by_row(args, to, |row, kind| convert(row[0].clone(), kind, &Type::Bigint)),
+                _ => by_row(args, to, |row, kind| {
+                    Ok(ebla_pgtypes::cast(&row[0], kind, &Type::Bigint, &DEFAULTS)?)
+                }),
             },
         ),
     ]

@@ -18,7 +18,7 @@ use crate::arrays::{data_type, kind_of, rows};
 use crate::builder::array;
 use crate::error::Result;
 use crate::governor::checkpoint;
-use crate::text::convert;
+use crate::text::DEFAULTS;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DataFusionError;
@@ -54,7 +54,7 @@ pub(crate) static FUNCTIONS: LazyLock<HashMap<String, Arc<ScalarUDF>>> = LazyLoc
 /// The text of any value. Pages sort maps by it.
 fn to_text() -> Function {
     Function::new("to_text", 1, TEXT, |args, to| {
-        by_row(args, to, |row, kind| convert(row[0].clone(), kind, &Type::Text))
+        by_row(args, to, |row, kind| Ok(ebla_pgtypes::cast(&row[0], kind, &Type::Text, &DEFAULTS)?))
     })
 }
 
