@@ -8,13 +8,13 @@ use crate::governor::threads::blocking_if;
 use crate::governor::{Activity, Until};
 use crate::limits::{BATCH_ROWS, FEED_STEPS_MAX};
 use crate::memory::Account;
+use crate::optimizer::trees::{contains, has_subquery};
 use crate::run::Run;
 use crate::table::Table;
 use crate::typed::routine::{Action, Routine};
 use datafusion::arrow::array::{AsArray as _, BooleanArray};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::TreeNode as _;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction_owned;
@@ -146,9 +146,7 @@ impl Evaluator {
 
 /// An old version must give what it gave when it was new.
 fn check_repeatable(expr: &Expr) -> Result<()> {
-    let is_subquery =
-        |expr: &Expr| Ok(matches!(expr, Expr::Exists(_) | Expr::InSubquery(_) | Expr::ScalarSubquery(_)));
-    refuse_if(expr.exists(is_subquery)?, "a subquery in a materialized view or a migration")?;
+    refuse_if(has_subquery(expr), "a subquery in a materialized view or a migration")?;
     let varies = |expr: &Expr| match (Routine::of(expr), expr) {
         (Some((Routine { action: Action::Call(function), .. }, _)), _) => {
             function.volatility != ebla_pgtypes::Volatility::Immutable
@@ -156,7 +154,7 @@ fn check_repeatable(expr: &Expr) -> Result<()> {
         (_, Expr::ScalarFunction(call)) => call.func.signature().volatility != Volatility::Immutable,
         _ => false,
     };
-    if expr.exists(|expr| Ok(varies(expr)))? {
+    if contains(expr, varies) {
         return Err(bad_query(
             "42P17",
             "the result must depend on the row alone: leave out functions such as now() and random()",

@@ -6,7 +6,7 @@ use datafusion::common::{DFSchema, JoinConstraint, JoinType, NullEquality, Resul
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{
-    BinaryExpr, EmptyRelation, Expr, Filter, Join, LogicalPlan, Operator, Projection, binary_expr,
+    BinaryExpr, EmptyRelation, Expr, Filter, Join, LogicalPlan, Operator, Projection, Subquery, binary_expr,
 };
 use std::sync::Arc;
 
@@ -140,4 +140,17 @@ pub(super) fn size(expr: &Expr) -> usize {
         false
     });
     nodes.get()
+}
+
+pub(crate) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
+    match expr {
+        Expr::ScalarSubquery(subquery) => Some(subquery),
+        Expr::Exists(test) => Some(&test.subquery),
+        Expr::InSubquery(test) => Some(&test.subquery),
+        _ => None,
+    }
+}
+
+pub(crate) fn has_subquery(expr: &Expr) -> bool {
+    contains(expr, |part| subquery_of(part).is_some())
 }

@@ -6,14 +6,13 @@
 //! | `LATERAL` | inner or left join |
 //! | aggregates without `GROUP BY`, any other value, any other `EXISTS` | left join to the rows, grouped by the keys |
 
-use super::lifting::has_subquery;
 use super::lowering::Lowering;
 use super::node::{Node, Test};
 use super::parameter::{is_correlated, localized};
 use crate::optimizer::effects::may_fail;
 use crate::optimizer::trees::{
-    any_node, columns, conditions, equality, filter, has_expr, is_on, is_sorted, join, project, reads_table,
-    substitute,
+    any_node, columns, conditions, equality, filter, has_expr, has_subquery, is_on, is_sorted, join, project,
+    reads_table, substitute,
 };
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::cast::as_int64_array;

@@ -5,24 +5,11 @@
 use super::lowering::Lowering;
 use super::node::{Node, Step, Test};
 use super::parameter::parameterized;
-use crate::optimizer::trees::{contains, project};
+use crate::optimizer::trees::{has_subquery, project, subquery_of};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Case, Expr, LogicalPlan, LogicalPlanBuilder, Operator, ident, lit};
-
-pub(super) fn subquery_of(expr: &Expr) -> Option<&LogicalPlan> {
-    match expr {
-        Expr::ScalarSubquery(scalar) => Some(&scalar.subquery),
-        Expr::Exists(test) => Some(&test.subquery.subquery),
-        Expr::InSubquery(test) => Some(&test.subquery.subquery),
-        _ => None,
-    }
-}
-
-pub(super) fn has_subquery(expr: &Expr) -> bool {
-    contains(expr, |part| subquery_of(part).is_some())
-}
 
 impl Lowering {
     /// Adds columns to `input`, and returns the expression on them.
@@ -93,7 +80,7 @@ impl Lifting<'_> {
     }
 
     fn subquery(&mut self, expr: &mut Expr) -> Result<()> {
-        let Some(plan) = subquery_of(expr) else { return Ok(()) };
+        let Some(plan) = subquery_of(expr).map(|it| &*it.subquery) else { return Ok(()) };
         let known =
             self.known.iter().find(|(known, guard, _)| known == expr && self.guard.starts_with(guard));
         if let Some((.., value)) = known {

@@ -1,10 +1,10 @@
 //! Takes the subqueries out of each kind of node. Those of its inputs and of its subqueries are gone by then.
 
-use super::lifting::{has_subquery, subquery_of};
 use super::node::{Node, Step};
 use super::parameter::{correlated, parameterized, refers_to};
 use crate::optimizer::trees::{
-    columns, conditions, contains, filter, has_expr, join, one_row, project, rewrite_exprs,
+    columns, conditions, contains, filter, has_expr, has_subquery, join, one_row, project, rewrite_exprs,
+    subquery_of,
 };
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
@@ -103,7 +103,8 @@ impl Lowering {
         }
         let needs = |part: &Expr, side: &DFSchema| {
             subquery_of(part).is_some_and(|subquery| {
-                refers_to(subquery, side) || part.column_refs().iter().any(|column| side.has_column(column))
+                refers_to(&subquery.subquery, side)
+                    || part.column_refs().iter().any(|column| side.has_column(column))
             })
         };
         let needs_both = |part: &Expr| needs(part, left.schema()) && needs(part, right.schema());
