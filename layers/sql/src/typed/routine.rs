@@ -89,7 +89,7 @@ impl Typer {
                     return Typed::constant(value, result);
                 }
                 // The optimizer would fold it again, and not count the constant.
-                Err(error) if error == crate::memory::exhausted() => return Err(error.into()),
+                Err(error) if error.state == "53200" => return Err(error.into()),
                 Err(_) => {}
             }
         }
