@@ -141,6 +141,9 @@ pub(crate) const SUBQUERY_RESULT_BYTES: usize = 4 << 20;
 /// The nodes of an expression that the optimizer copies. Nested copies would grow exponentially.
 pub(crate) const COPIED_NODES_MAX: usize = 1_000;
 
+/// A `LIMIT` or `OFFSET` that DataFusion applies. It adds them without a check for overflow.
+pub(crate) const PLAIN_LIMIT_MAX: i64 = 1 << 40;
+
 /// Conditions that the optimizer derives from the equalities of a join. They only narrow its scans.
 pub(crate) const DERIVED_CONDITIONS_MAX: usize = 256;
 
@@ -150,6 +153,9 @@ pub(crate) const ROWS_PER_RANGE: usize = 1_000;
 /// Ranges that a join reads of any table. The estimate of a new table's size is too low.
 pub(crate) const JOINED_RANGES_MIN: usize = 32;
 
+/// Nodes between an operator and its scan. Each projection can multiply the size of an expression.
+pub(crate) const PUSHDOWN_NODES_MAX: usize = 6;
+
 /// Bytes of a fragment that a leader accepts. A worker runs a larger one itself.
 pub(crate) const FRAGMENT_BYTES_MAX: usize = 128 << 10;
 
@@ -158,6 +164,9 @@ pub(crate) const FRAGMENT_OPERATIONS_MAX: usize = 200;
 
 /// A literal in it, which an operation may repeat for each row.
 pub(crate) const FRAGMENT_LITERAL_BYTES_MAX: usize = 1_024;
+
+/// The name of a type in it. Longer names are nested, and their parser is recursive.
+pub(crate) const FRAGMENT_TYPE_BYTES_MAX: usize = 64;
 
 /// Its operations times the bytes of a batch. Beyond that, the worker takes over.
 pub(crate) const FRAGMENT_WORK_BYTES_MAX: usize = 256 << 20;

@@ -3,6 +3,7 @@
 
 use crate::aggregates::Partial;
 use crate::fragment::{Order, Term};
+use crate::limits::PUSHDOWN_NODES_MAX;
 use crate::optimizer::effects::lazy_condition;
 use crate::optimizer::trees::{columns, substitute};
 use crate::read::ranges::key_order;
@@ -19,9 +20,6 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::create_physical_expr;
 use std::sync::Arc;
-
-/// Nodes between an operator and its scan. Each projection can multiply the size of an expression.
-const STEPS_MAX: usize = 6;
 
 pub(crate) fn push_down(plan: LogicalPlan) -> Result<LogicalPlan> {
     let rewrite = |node: LogicalPlan| {
@@ -48,7 +46,7 @@ fn scan_of(plan: &LogicalPlan) -> Option<Scan> {
 
 /// The first node that does more than rename and compute, and `exprs` in terms of its columns.
 fn below_projections(mut plan: &LogicalPlan, mut exprs: Vec<Expr>) -> Option<(&LogicalPlan, Vec<Expr>)> {
-    for _ in 0..STEPS_MAX {
+    for _ in 0..PUSHDOWN_NODES_MAX {
         let (input, definitions) = match plan {
             LogicalPlan::Projection(node) => (&node.input, node.expr.clone()),
             LogicalPlan::SubqueryAlias(node) => (&node.input, columns(node.input.schema())),

@@ -3,7 +3,7 @@
 
 use super::routine::WireRoutine;
 use crate::functions::FUNCTIONS;
-use crate::limits::{FRAGMENT_LITERAL_BYTES_MAX, FRAGMENT_OPERATIONS_MAX};
+use crate::limits::{FRAGMENT_LITERAL_BYTES_MAX, FRAGMENT_OPERATIONS_MAX, FRAGMENT_TYPE_BYTES_MAX};
 use crate::typed::routine::Routine;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -28,9 +28,6 @@ const OPERATORS: [Operator; 12] = [
 const CALLABLE: &str = "abs add array_element array_has array_length cardinality ceil character_length date_bin date_part \
     date_trunc divide ends_with floor get_field greatest json_get json_get_text left lower mod multiply negate nullif octet_length right \
     round round_to_even split_part starts_with strpos substr subtract summand to_bigint upper wide_product";
-
-/// Longer names of types are nested, and their parser is recursive.
-const TYPE_BYTES_MAX: usize = 64;
 
 /// An expression whose types already agree.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -180,7 +177,7 @@ fn is_callable(name: &str) -> bool {
 }
 
 fn flat_type(name: &str) -> Option<DataType> {
-    let kind: DataType = Some(name).filter(|name| name.len() <= TYPE_BYTES_MAX)?.parse().ok()?;
+    let kind: DataType = Some(name).filter(|name| name.len() <= FRAGMENT_TYPE_BYTES_MAX)?.parse().ok()?;
     (kind.is_primitive()
         || kind.is_string()
         || matches!(kind, DataType::Boolean | DataType::Binary | DataType::Null))

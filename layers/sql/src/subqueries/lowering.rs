@@ -2,6 +2,7 @@
 
 use super::node::{Node, Step};
 use super::parameter::{correlated, parameterized, refers_to};
+use crate::limits::PLAIN_LIMIT_MAX;
 use crate::optimizer::trees::{
     columns, conditions, contains, filter, has_expr, has_subquery, join, one_row, project, rewrite_exprs,
     subquery_of,
@@ -14,9 +15,6 @@ use datafusion::logical_expr::{
     Expr, Join, Limit, LogicalPlan, Union, Values, cast, exists, lit, not_exists,
 };
 use std::sync::Arc;
-
-/// DataFusion adds limits and offsets without a check for overflow.
-const PLAIN_LIMIT_MAX: i64 = 1 << 40;
 
 #[derive(Default)]
 pub(super) struct Lowering {
