@@ -139,17 +139,19 @@ class Definitions(unittest.TestCase):
             self.assertCountEqual(self.ebla.rows("SELECT * FROM mixes", "--fresh"), self.ebla.rows(query))
         self.ebla.ebla("feed", "verify", "mixes")
 
-    def test_a_view_does_not_depend_on_a_session(self):
+    def test_a_view_keeps_the_settings_of_its_creation(self):
         self.create("zoned", "at timestamptz")
         self.db.execute("INSERT INTO zoned VALUES ('2020-01-01 23:00Z')")
         query = "SELECT at::date::text, count(*) FROM zoned WHERE at < '2020-01-02' GROUP BY 1 HAVING max(at) < now()"
         self.db.execute(f"CREATE MATERIALIZED VIEW days AS {query}")
         self.db.execute("SET TIME ZONE 'Asia/Tokyo'")
         self.assertEqual(self.db.execute("SELECT * FROM days").fetchall(), [("2020-01-01", 1)])
-        self.db.execute("CREATE MATERIALIZED VIEW latest AS SELECT max(at) FROM zoned WHERE at > '2020-01-01 00:00Z'")
+        self.db.execute(f"CREATE MATERIALIZED VIEW tokyo AS {query.replace('at <', 'at >')}")
+        self.ebla.ebla("sql", "INSERT INTO zoned VALUES ('2020-01-01 16:00Z')")
+        self.assertEqual(self.ebla.rows("SELECT * FROM tokyo", "--fresh"), [["2020-01-02", 2]])
         for clause, error in (
-            ("GROUP BY at::date", errors.FeatureNotSupported),
-            ("WHERE at < '2020-01-02'", errors.FeatureNotSupported),
+            ("GROUP BY current_setting('timezone')", errors.FeatureNotSupported),
+            ("WHERE at < 'today'", errors.FeatureNotSupported),
             ("WHERE at < now()", errors.InvalidObjectDefinition),
         ):
             with self.assertRaises(error):

@@ -3,7 +3,7 @@
 //!
 //! The query is planned on the columns that it had at its creation, so later columns cannot change its meaning. Each
 //! generation records the [`Stamp`] of its plan. A planner that arrives at another one neither reads nor continues it.
-//! Feeds and readers plan it with the default settings, such as the time zone UTC.
+//! Feeds and readers plan it with the settings of its creation, such as the time zone.
 
 use super::REVISION;
 use super::evaluator::Evaluator;
@@ -13,11 +13,10 @@ use crate::arrays::kind_of;
 use crate::binder::{Planned, Purpose};
 use crate::error::{Result, refuse_if, unsupported};
 use crate::fragment::layout::HIDDEN;
-use crate::fragment::may_read_style;
 use crate::read::Source;
 use crate::run::Run;
+use crate::settings::StoredStyle;
 use crate::table::{Content, Table};
-use crate::typed::routine::{Action, Routine};
 use crate::typed::{Typed, Typer};
 use crate::view::View;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
@@ -26,7 +25,7 @@ use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, ident};
 use ebla_client::v1;
 use ebla_feed::{Contribution, Derive, Feed, Kind};
-use ebla_pgtypes::{Coercion, Context, Style};
+use ebla_pgtypes::{Coercion, Context};
 use ebla_schema::Column;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -44,6 +43,8 @@ pub(crate) struct Materialized {
     /// The columns of the table that it reads, in their order at its creation. Release 0.3.0 stored neither field.
     pub(super) sources: Option<Vec<String>>,
     pub(super) stamp: Option<Stamp>,
+    #[serde(default)]
+    pub(super) style: StoredStyle,
 }
 
 /// Identifies the meaning and the layout of stored groups.
@@ -105,7 +106,7 @@ impl Materialized {
     /// Fixes its meaning. Gives the columns that the schema must keep.
     pub(super) fn bind(&mut self, run: &Run, table: &Arc<Table>) -> Result<Vec<String>> {
         self.check_session(run, table)?;
-        let parts = self.parts_on(run, table, &Arc::default())?;
+        let parts = self.parts_on(run, table, &self.context(&Context::default())?)?;
         parts.evaluator(run, table)?;
         let exprs = parts.filter.iter().chain(&parts.aggregate.group_expr).chain(&parts.aggregate.aggr_expr);
         let used: Vec<_> = exprs.flat_map(Expr::column_refs).map(|column| column.name.clone()).collect();
@@ -114,21 +115,19 @@ impl Materialized {
         Ok(in_order(table, &used))
     }
 
-    /// Refuses a query that means something else in the session that creates it.
+    /// Refuses a query that calls functions such as `current_setting`.
     fn check_session(&self, run: &Run, table: &Arc<Table>) -> Result<()> {
         let context = run.context();
-        let mut differs = false;
-        let plan = self.parts_on(run, table, &context)?.plan;
-        if context.style != Style::default() {
-            plan.apply(|node| {
-                differs |= node.expressions().iter().any(|expr| calls(expr, may_read_style));
-                Ok(TreeNodeRecursion::Continue)
-            })?;
-        }
         refuse_if(
-            differs || plan != self.parts_on(run, table, &without_session(&context))?.plan,
-            "a materialized view that depends on the session (create it after SET TIME ZONE 'UTC', and use AT TIME ZONE)",
+            self.parts_on(run, table, &context)?.plan
+                != self.parts_on(run, table, &self.context(&context)?)?.plan,
+            "a materialized view that depends on the session",
         )
+    }
+
+    /// The context of its query. The time stays, for the part that a reader runs.
+    fn context(&self, reader: &Context) -> Result<Arc<Context>> {
+        Ok(Arc::new(Context { style: self.style.load()?, session: None, ..reader.clone() }))
     }
 
     /// `fields` are those of its feed.
@@ -139,7 +138,7 @@ impl Materialized {
             .filter_map(|name| table.columns.iter().find(|column| column.name == name))
             .cloned()
             .collect();
-        let context = without_session(&run.context());
+        let context = self.context(&run.context())?;
         match self.parts_on(run, &Arc::new(Table { columns, ..Table::clone(table) }), &context) {
             // The query may name a column that no total reads.
             Err(_) if self.sources.is_none() => self.parts_on(run, table, &context),
@@ -219,7 +218,7 @@ impl Materialized {
         };
         let plan = plan.transform_up(replace)?.data;
         // An earlier release may have given a column another type.
-        let (typer, mut outputs) = (Typer::new(without_session(&run.context()), Vec::new()), Vec::new());
+        let (typer, mut outputs) = (Typer::new(view.context(&run.context())?, Vec::new()), Vec::new());
         for ((output, result), column) in plan.schema().columns().into_iter().zip(results).zip(&view.columns)
         {
             let value =
@@ -228,18 +227,6 @@ impl Materialized {
         }
         Ok((LogicalPlanBuilder::from(plan).project(outputs)?.build()?, view.columns))
     }
-}
-
-/// The time stays, for the part of the query that a reader runs.
-fn without_session(context: &Context) -> Arc<Context> {
-    Arc::new(Context { style: Style::default(), session: None, ..context.clone() })
-}
-
-fn calls(expr: &Expr, is_wanted: fn(&Routine) -> bool) -> bool {
-    let is_call = |routine: &Routine| !matches!(routine.action, Action::Key) && is_wanted(routine);
-    crate::optimizer::trees::contains(expr, |part| {
-        Routine::of(part).is_some_and(|(routine, _)| is_call(routine))
-    })
 }
 
 /// Those of the `names` that the table declares, in its order.

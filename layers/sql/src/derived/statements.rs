@@ -6,6 +6,7 @@ use crate::binder::Purpose;
 use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
 use crate::run::{Relation, Run};
+use crate::settings::StoredStyle;
 use crate::syntax::{folded, table_name};
 use crate::table::Table;
 use crate::write::definitions::{is_finalized, no_column, rename_columns};
@@ -79,6 +80,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
         columns: planned.columns,
         sources: Some(Vec::new()),
         stamp: None,
+        style: StoredStyle::of(&run.reading.settings),
     };
     refuse_if(
         view.as_view().query().ok().as_ref() != Some(&create.query),

@@ -19,7 +19,6 @@ mod term;
 
 pub(crate) use program::Program;
 pub(crate) use reducer::Reducer;
-pub(crate) use routine::may_read_style;
 pub(crate) use term::Term;
 
 use crate::aggregates::Partial;

@@ -7,14 +7,17 @@
 //! | `scopes.rs` | the values at the start, for the session and for the transaction |
 //! | `statements.rs` | `SET`, `RESET` and `SHOW` |
 //! | `search_path.rs` | the schemas in which unqualified names are found |
+//! | `stored.rs` | the settings that a view keeps |
 
 mod known;
 mod numbers;
 mod scopes;
 pub(crate) mod search_path;
 mod statements;
+mod stored;
 
 pub(crate) use scopes::{Saved, Shared};
+pub(crate) use stored::StoredStyle;
 
 use crate::limits::SETTINGS_BYTES_MAX;
 use ebla_pgtypes::{Error, Result, Style};
