@@ -124,7 +124,10 @@ def test_indexes_and_searches_read_few_rows(dev, same):
     for rest, most in [
         ("WHERE NOT done", 5),
         ("WHERE done AND n = 77", 1),
+        ("WHERE done IS DISTINCT FROM true", 5),
         ("WHERE n IS NULL", 1),
+        ("WHERE id IN (1, 9999999999)", 1),
+        ("WHERE n BETWEEN -9999999999 AND 2", 2),
         ("WHERE n < 2.5", 3),
         ("WHERE x IN (7.0, 8.00)", 2),
         ("WHERE due > now() - interval '1 day'", 0),
@@ -149,6 +152,13 @@ def test_indexes_and_searches_read_few_rows(dev, same):
     assert dev.rows(f"{ties} LIMIT 3") == dev.rows(ties)[:3]
     same("UPDATE t SET x = -x WHERE id > 597")
     assert first["rows"] + dev.rows(sql, "--page", first["next"]) == [[600], [599], [598], [597]]
+
+
+def test_a_search_keeps_json_null(dev):
+    dev.ebla("sql", "CREATE TABLE t (body text, a jsonb, b json, c jsonb)")
+    dev.ebla("sql", "INSERT INTO t VALUES ('news', 'null', 'null', NULL)")
+    dev.ebla("search", "set", "t")
+    assert dev.rows("SELECT a::text, b::text, c::text FROM search('t', 'news')") == [["null", "null", None]]
 
 
 def test_an_order_stays_within_the_prefix_of_its_caller():

@@ -170,7 +170,10 @@ fn hit_row(Scan { table, .. }: &Scan, hit: &v1::SearchHit) -> Row {
         if let Some((value, column)) =
             row.iter_mut().zip(&table.columns).find(|(value, column)| column.name == name && value.is_null())
         {
-            *value = Datum::from_json(json, &column.kind).unwrap_or_default().into_owned();
+            *value = match json {
+                "null" if column.holds_json_null() => Datum::Text("null".into()),
+                _ => Datum::from_json(json, &column.kind).unwrap_or_default().into_owned(),
+            };
         }
     });
     row

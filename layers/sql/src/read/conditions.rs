@@ -48,12 +48,13 @@ fn of<'a>(condition: &Expr, columns: &[&'a Column]) -> Option<Alternatives<'a>> 
     let test = |operand: &Expr, op, value| Some(vec![compared(operand, op, value, columns)?]);
     let is = |operand: &Expr, value| test(operand, Operator::Eq, Datum::Boolean(value));
     let is_null = |operand: &Expr| test(operand, IS_NULL, Datum::Null);
+    let is_not = |operand: &Expr, value: bool| Some([is(operand, !value)?, is_null(operand)?].concat());
     match condition {
         Expr::Column(_) => is(condition, true),
         Expr::IsTrue(inner) => of(inner, columns),
         Expr::Not(operand) | Expr::IsFalse(operand) => is(operand, false),
-        Expr::IsNotTrue(operand) => Some([is(operand, false)?, is_null(operand)?].concat()),
-        Expr::IsNotFalse(operand) => Some([is(operand, true)?, is_null(operand)?].concat()),
+        Expr::IsNotTrue(operand) => is_not(operand, true),
+        Expr::IsNotFalse(operand) => is_not(operand, false),
         Expr::IsNull(operand) => is_null(operand),
         Expr::IsNotNull(operand) => test(operand, IS_NOT_NULL, Datum::Null),
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
@@ -65,6 +66,7 @@ fn of<'a>(condition: &Expr, columns: &[&'a Column]) -> Option<Alternatives<'a>> 
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => match oriented(left, *op, right)? {
             (operand, Operator::IsNotDistinctFrom, Datum::Null) => is_null(operand),
             (operand, Operator::IsNotDistinctFrom, value) => test(operand, Operator::Eq, value),
+            (operand, Operator::IsDistinctFrom, Datum::Boolean(value)) => is_not(operand, value),
             (operand, op, value) if COMPARISONS.contains(&op) => test(operand, op, value),
             _ => None,
         },

@@ -107,7 +107,7 @@ type Conversion<'c> = (&'c Type, &'c Type, &'c Context);
 /// Like [`compared`], for a cast of the operand.
 ///
 /// If the opposite cast keeps the order and restores every operand, it can be applied to both sides.
-/// It may round the value, so the new bound is inclusive.
+/// It may round or clamp the value, so the new bound is inclusive.
 pub(super) fn converted<'a>(
     operand: &Expr,
     conversion @ (from, to, context): Conversion<'_>,
@@ -132,7 +132,20 @@ pub(super) fn converted<'a>(
         Operator::Gt => Operator::GtEq,
         other => other,
     };
-    compared(operand, op, restores.then(|| cast(value, to, from, context))?.ok()?, columns)
+    compared(operand, op, restores.then(|| cast(&clamped(value, from), to, from, context))?.ok()?, columns)
+}
+
+/// Brings an integer into the range of a narrower type.
+fn clamped(value: &Value, kind: &Type) -> Value {
+    match (value, kind) {
+        (&Datum::Integer(number), Type::Smallint) => {
+            Datum::Integer(number.clamp(i16::MIN.into(), i16::MAX.into()))
+        }
+        (&Datum::Integer(number), Type::Integer) => {
+            Datum::Integer(number.clamp(i32::MIN.into(), i32::MAX.into()))
+        }
+        _ => value.clone(),
+    }
 }
 
 /// The digits after the point, if all values of a type have the same.
