@@ -46,6 +46,8 @@ SETTINGS = {
 SCRIPTS = {
     "zones": """SET TIME ZONE 'Asia/Tokyo' | SET TIME ZONE LOCAL | SET TIME ZONE -3 | SHOW TIME ZONE
         | SET TIME ZONE INTERVAL '+05:30' HOUR TO MINUTE | SET TIME ZONE DEFAULT | SET NAMES 'UTF8' | SET port = 1""",
+    "units": """SET lock_timeout = '5s'
+        | SELECT setting, unit FROM pg_settings WHERE name IN ('lock_timeout', 'TimeZone')""",
     "scopes": """SHOW a.b | BEGIN | SET a.b = 1 | ROLLBACK | SHOW a.b | BEGIN | SET a.b = 2 | SET LOCAL a.b = 3
         | SAVEPOINT s | SET a.b = 4 | SET timezone = 3 | ROLLBACK TO s | SHOW a.b | COMMIT | SHOW a.b
         | SET LOCAL a.b = 5 | SHOW a.b | SET LOCAL a.b = 6; SHOW a.b | SET a.b = 7; SELECT 1 / 0 | SHOW a.b
@@ -173,6 +175,14 @@ def test_a_read_by_key_uses_the_settings(both):
     for value, oid in ("2024-01-02 00:00:00", 0), ("2.1.2024", 0), ("2024-01-02 00:00Z", 1114), ("x", 0):
         ours, theirs = (outcome(db, "SELECT at FROM moments WHERE at = $1", [value], [oid]) for db in both)
         assert ours == theirs
+
+
+def test_a_read_by_key_sees_a_dropped_column(both):
+    for db in both:
+        db.execute("CREATE TABLE altered (id int PRIMARY KEY, n int)")
+        db.pgconn.prepare(b"get", b"SELECT n FROM altered WHERE id = $1")
+        db.execute("ALTER TABLE altered DROP n")
+        assert db.pgconn.exec_prepared(b"get", [b"1"]).error_field(DiagnosticField.SQLSTATE) == b"42703"
 
 
 def binary(db, sql, *parameters):

@@ -34,7 +34,10 @@ pub(super) fn rows<'a>(table: &str, settings: &'a Settings) -> Objects<'a> {
         }),
         "pg_namespace" | "schemata" => Box::new(Namespace::ALL.into_iter().map(schema)),
         "pg_collation" => Box::new(collations()),
-        "pg_settings" => Box::new(settings.all().map(|(name, value)| facts! { name: name, setting: value })),
+        "pg_settings" => Box::new(settings.all().map(|(name, value)| match settings.milliseconds(name) {
+            Some(ms) => facts! { name: name, setting: ms.to_string(), unit: "ms" },
+            None => facts! { name: name, setting: value },
+        })),
         "pg_type" => Box::new(types::all().map(data_type)),
         "pg_proc" => Box::new(routines::all().iter().filter(move |it| !is_operator(it)).map(function)),
         "pg_operator" => Box::new(routines::all().iter().filter(move |it| is_operator(it)).map(operator)),

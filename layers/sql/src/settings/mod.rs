@@ -133,9 +133,15 @@ impl Settings {
         self.value(AT).parse().unwrap_or(0)
     }
 
+    /// None unless the setting is a duration.
+    pub(crate) fn milliseconds(&self, name: &str) -> Option<u32> {
+        let (name, _, Kind::Duration) = known(name)? else { return None };
+        numbers::milliseconds(self.value(name))
+    }
+
     /// None if this timeout is disabled.
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
-        let ms = numbers::milliseconds(self.value(name)).filter(|ms| *ms > 0)?;
+        let ms = self.milliseconds(name).filter(|ms| *ms > 0)?;
         Some(Duration::from_millis(ms.into()))
     }
 

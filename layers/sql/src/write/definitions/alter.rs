@@ -59,7 +59,10 @@ pub(super) async fn table(run: &mut Run, mut alter: AlterTable) -> Result<()> {
         alteration.set(run, all, true).await?;
         dependents.remove(&run.reading.client).await?;
     }
-    alteration.set(run, alteration.columns.clone(), false).await
+    alteration.set(run, alteration.columns.clone(), false).await?;
+    // Prepared reads by key use the cached schema. The change holds even if this refresh fails.
+    run.reading.client.current_table(&name).await.ok();
+    Ok(())
 }
 
 impl Alteration<'_> {
