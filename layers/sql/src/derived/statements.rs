@@ -62,9 +62,10 @@ pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<(
     build(run, &table, &name, spec, create.if_not_exists).await
 }
 
-/// `stem`, with a number if that is taken.
+/// `stem` in the characters of table names, with a number if that is taken.
 async fn free_name(run: &mut Run, stem: &str) -> Result<String> {
-    let (mut name, mut number) = (stem.to_owned(), 0);
+    let stem = stem.replace(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '.'), "_");
+    let (mut name, mut number) = (stem.clone(), 0);
     while run.is_taken(&name).await? {
         number += 1;
         name = format!("{stem}{number}");

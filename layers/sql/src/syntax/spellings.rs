@@ -14,6 +14,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 /// What precedes, the words to replace, what follows, and the synonym.
 const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("EDGE", "abort", "", "ROLLBACK"),
+    ("EDGE drop index", "concurrently", "NAME", ""),
     ("EDGE reset", "time zone", "", "timezone"),
     ("EDGE reset", "transaction isolation level", "", "transaction_isolation"),
     ("set|session|local", "schema", "STRING", "search_path TO"),
@@ -63,7 +64,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("NAME set compression|schema|statistics|storage", "this form of ALTER TABLE"),
     ("EDGE set constraints", "SET CONSTRAINTS"),
     ("EDGE prepare|commit|rollback transaction|prepared STRING", "two-phase commit"),
-    ("EDGE drop index concurrently", "DROP INDEX CONCURRENTLY"),
     ("like NAME including|excluding", "CREATE TABLE with LIKE"),
     ("with|no data EDGE", "WITH [NO] DATA"),
     ("check option EDGE", "WITH CHECK OPTION"),
