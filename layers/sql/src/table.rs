@@ -43,8 +43,8 @@ pub(crate) struct Table {
     pub(crate) rows_estimate: Option<usize>,
 }
 
-/// `CREATE TABLE` marks a multidimensional array as verbatim. Any other nested array is a list of lists.
-fn with_shape(mut column: Column) -> Column {
+/// SQL stores a multidimensional array as verbatim. Any other nested array is a list of lists.
+pub(crate) fn with_shape(mut column: Column) -> Column {
     column.is_rectangular = column.is_verbatim && dimension_count(&column.kind) > 1;
     column
 }
@@ -129,6 +129,11 @@ impl Table {
             }
             _ => Vec::new(),
         }
+    }
+
+    /// The name of its primary key, within the length of an identifier.
+    pub(crate) fn key_name(&self) -> String {
+        format!("{:.58}_pkey", self.name)
     }
 
     /// Whether a column is the whole key of a row.

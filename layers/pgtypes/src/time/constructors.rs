@@ -160,6 +160,13 @@ fn at_time_zone(call: &Call<'_>) -> Result<Value> {
     let timestamp = call.micros(1)?;
     let zone = match call.arguments {
         _ if !is_finite(timestamp) => return Ok(Datum::Timestamp(timestamp)),
+        // In a repeated hour, an abbreviation has the later offset.
+        [Datum::Text(name), _]
+            if *call.result == Type::Timestamp
+                && let Some(zone @ Zone::Named(_)) = abbreviations::zone(name) =>
+        {
+            Zone::fixed(zone.offset(zone.timestamp(zone.local(timestamp))?))
+        }
         [Datum::Text(name), _] => abbreviations::any_zone(name)?,
         [Datum::Interval(0, 0, us), _] => {
             Zone::fixed(i32::try_from(us / SECOND).map_err(|_| wraps())?.into())

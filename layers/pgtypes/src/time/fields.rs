@@ -183,7 +183,7 @@ impl Fields {
             text.advance();
         }
         numbers.into_iter().try_for_each(|digits| self.positional(digits, has_month_name))?;
-        require(self.seen & !ZONE == DATE)
+        require(self.seen & !ZONE == DATE && (self.zone.is_none() || self.has_zone_name))
     }
 
     fn number(&mut self, text: &str, may_date_time: bool) -> Parsed {

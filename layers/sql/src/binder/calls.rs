@@ -69,11 +69,13 @@ impl Binder<'_> {
             ) if prefix.value == VARIADIC && !has_aggregate_clauses(call) => {
                 return self.variadic_call(&name, others, value);
             }
-            // The form is a keyword.
+            // The form is a keyword, unless the name has quotes or a schema.
             (
                 "normalize",
                 [text, FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Identifier(form)))],
-            ) => (vec![self.argument(text)?.0, nodes::text(&form.value.to_uppercase())], Vec::new()),
+            ) if call.name.to_string().eq_ignore_ascii_case("normalize") => {
+                (vec![self.argument(text)?.0, nodes::text(&form.value.to_uppercase())], Vec::new())
+            }
             _ => self.arguments(arguments)?,
         };
         let value = self.scalar_call(&name, values, &names)?;

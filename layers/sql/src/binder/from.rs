@@ -170,17 +170,13 @@ impl Binder<'_> {
             Relation::Table(table) => return self.scan(table, range, alias),
             Relation::View(view) => self.view(&view)?,
             Relation::Materialized(feed) => {
-                let has_lists = Table::of(Arc::clone(&feed.table))?.has_lists();
                 let (plan, columns) = Materialized::plan(self.run, *feed)?;
                 let plan = LogicalPlanBuilder::from(plan).alias(self.qualifier(&range.name))?.build()?;
-                let items: Vec<_> = columns
+                let items = columns
                     .iter()
                     .zip(nodes::columns(&plan))
                     .map(|(column, expr)| Item::of(column, expr))
                     .collect();
-                if has_lists {
-                    items.iter().for_each(|item| self.typer.lists.note(&item.value));
-                }
                 Rows::new(plan, items)
             }
         };

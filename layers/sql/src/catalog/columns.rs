@@ -1,6 +1,7 @@
 //! The rows about columns.
 
 use super::facts::{Facts, facts};
+use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Kind, Relation};
 use ebla_pgtypes::objects::types::{self, MODIFIER_HEADER, TypeRow};
@@ -38,7 +39,8 @@ pub(super) fn attributes(relation: &Relation) -> impl Iterator<Item = Facts> {
         facts! {
             attrelid: relation.oid, attname: column.name, attnum: number, atttypid: kind.oid,
             atttypmod: modifier(column), attnotnull: column.not_null && is_table(relation),
-            attndims: i32::from(kind.category == 'A' && is_table(relation)), attcollation: kind.collation,
+            attndims: if kind.category == 'A' && is_table(relation) { dimension_count(&column.kind) } else { 0 },
+            attcollation: kind.collation,
             attlen: kind.physical.length, attbyval: kind.physical.is_by_value(), attalign: kind.physical.alignment,
             attstorage: kind.physical.storage, attstattarget: -1, attislocal: true,
         }

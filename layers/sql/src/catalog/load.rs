@@ -4,7 +4,7 @@ use super::types::parse_type;
 use crate::derived::index;
 use crate::derived::materialized::Materialized;
 use crate::syntax::{type_of, unqualified};
-use crate::table::Table;
+use crate::table::{Table, with_shape};
 use crate::view::View;
 use datafusion::sql::sqlparser::ast::{Expr, Query, TypedString};
 use ebla_client::v1;
@@ -50,7 +50,13 @@ fn relations(tables: &[v1::TableSummary]) -> Relations {
     super::TABLES.iter().for_each(|table| all.insert(table.clone()));
     tables.iter().for_each(|summary| add_table(&mut all, summary));
     for view in View::all(tables) {
-        add(&mut all, None, view.name, view.columns, Kind::View(view.sql));
+        add(
+            &mut all,
+            None,
+            view.name,
+            view.columns.into_iter().map(with_shape).collect(),
+            Kind::View(view.sql),
+        );
     }
     for view in Materialized::all(tables) {
         add(&mut all, None, view.name, view.columns, Kind::Materialized(view.sql));
@@ -74,7 +80,7 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary) {
     let Ok(table) = Table::of(Arc::new(stored.clone())) else { return };
     let oid = FIRST_USER_OID.wrapping_add(GROUP.wrapping_mul(stored.id));
     let key: Vec<_> = table.key_columns().into_iter().map(str::to_owned).collect();
-    let primary = (!key.is_empty()).then(|| (Some(oid + 1), format!("{}_pkey", table.name), key));
+    let primary = (!key.is_empty()).then(|| (Some(oid + 1), table.key_name(), key));
     let secondary = index::Index::all(&table).map(|(feed, index)| (None, feed.name(), index.columns));
     let indexes: Vec<_> = primary.into_iter().chain(secondary).collect();
     let kind =

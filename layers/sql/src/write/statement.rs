@@ -263,15 +263,11 @@ impl Write {
         let table = &self.target.0;
         let is_key = match target {
             None => true,
-            Some(ConflictTarget::OnConstraint(name))
-                if unqualified(&name) == format!("{}_pkey", table.name) =>
-            {
-                true
-            }
+            Some(ConflictTarget::OnConstraint(name)) if unqualified(&name) == table.key_name() => true,
             Some(ConflictTarget::OnConstraint(name)) => {
                 return Err(bad_query(
                     "42704",
-                    format!("there is no constraint {name}: use {}_pkey", table.name),
+                    format!("there is no constraint {name}: use {}", table.key_name()),
                 ));
             }
             Some(ConflictTarget::Columns(names)) => {
