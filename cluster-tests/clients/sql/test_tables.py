@@ -47,6 +47,29 @@ class Tables(unittest.TestCase):
         self.ebla("add", "old", "c", 5)
         self.assertEqual(self.rows("SELECT key, value ->> 'n', counter FROM old"), [["a", "1", None], ["c", None, 5]])
 
+    def test_only_new_names_are_truncated(self):
+        old, new = "o" * 70, "n" * 63
+        self.ebla("sql", f"CREATE TABLE {old} ({old}a int, {old}b int)")
+        with self.cluster.connect() as db:
+            db.execute(f"INSERT INTO {old} VALUES (1, 2); CREATE TABLE {new}a ({new}b int PRIMARY KEY)")
+            db.execute(f"INSERT INTO {new}c ({new}d) SELECT {old}b FROM {old}")
+            self.assertEqual(db.execute(f"SELECT to_json(t) FROM {new} t").fetchall(), [({new: 2},)])
+            db.execute(f"SELECT '{new[:58]}_pkey'::regclass")
+
+    def test_lists_of_lists_are_json_and_multidimensional_arrays_are_not(self):
+        self.cluster.typed("ragged", "id int, lists int[][]", "{id:2}")
+        with self.cluster.connect() as db:
+            db.execute("INSERT INTO ragged VALUES (1, %s)", ["[[1],[2,3]]"])
+            found = db.execute("SELECT a, a[2] FROM (SELECT lists[1:] FROM ragged) t (a)").fetchall()
+            self.assertEqual(found, [([[1], [2, 3]], [2, 3])])
+            self.assertRaises(psycopg.NotSupportedError, db.execute, "SELECT (ARRAY[[id]])[1] FROM ragged")
+            db.execute("CREATE TABLE grids (cells int[][])")
+            self.ebla("sql", "INSERT INTO grids VALUES ($1)", "--param", "[[1],[null]]")
+            cells = [[1], [None]]
+            db.execute("INSERT INTO grids VALUES (%t), (%b)", [cells, cells])
+            found = db.execute("SELECT cells, cells[1], ROW(cells) FROM grids", binary=True).fetchall()
+            self.assertEqual(found, [(cells, None, (cells,))] * 3)
+
     def test_every_misfit_that_races_with_a_new_schema_is_counted_or_refused(self):
         self.ebla("table", "create", "race", "--split-at", "2")
         has_begun = threading.Event()
