@@ -10,7 +10,9 @@ use crate::settings::StoredStyle;
 use crate::syntax::{folded, table_name};
 use crate::table::Table;
 use crate::write::definitions::{is_finalized, no_column, rename_columns};
-use datafusion::sql::sqlparser::ast::{CreateIndex, CreateTableOptions, CreateView, Expr, IndexType};
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, CreateIndex, CreateTableOptions, CreateView, Expr, Ident, IndexType, SqlOption, Value,
+};
 use ebla_client::Reason;
 use ebla_feed::{Kind, Spec, control};
 use ebla_kernel::meta::check_table_name;
@@ -36,7 +38,13 @@ pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<(
         Relation::View(_) => return Err(bad_query("42809", "a view has no indexes: name its table")),
         Relation::Materialized(_) => return Err(unsupported("an index on a materialized view")),
     };
-    check_source(&table, Kind::Index, create.with.iter().map(ToString::to_string))?;
+    let options = create.with.iter().map(|option| match option {
+        Expr::BinaryOp { left, op: BinaryOperator::Eq, right } if let Expr::Identifier(name) = &**left => {
+            Some((name, &**right))
+        }
+        _ => None,
+    });
+    check_source(&table, Kind::Index, reveals_equal(options)?)?;
     let mut index = Index { columns: Vec::new() };
     for column in &create.columns {
         let Expr::Identifier(name) = &column.column.expr else {
@@ -91,7 +99,11 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
     let table = run.tables().next().cloned().filter(|_| run.relations.len() == 1);
     let table = table.ok_or_else(|| unsupported("a materialized view of anything but one table"))?;
     let options = if let CreateTableOptions::With(options) = &create.options { &options[..] } else { &[] };
-    check_source(&table, Kind::View, options.iter().map(ToString::to_string))?;
+    let options = options.iter().map(|option| match option {
+        SqlOption::KeyValue { key, value } => Some((key, value)),
+        _ => None,
+    });
+    check_source(&table, Kind::View, reveals_equal(options)?)?;
     let fields = view.bind(run, &table)?;
     if view.stamp.as_ref().is_some_and(|stamp| !stamp.is_portable()) && !is_finalized(run).await? {
         view.stamp = None;
@@ -100,14 +112,21 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
     build(run, &table, &table_name(&create.name)?, spec, create.if_not_exists).await
 }
 
-fn check_source(table: &Table, sink: Kind, options: impl Iterator<Item = String>) -> Result<()> {
+/// Whether there is `reveal_equal`, the only option. Each option comes as a name and a value, if it has that form.
+fn reveals_equal<'a>(mut options: impl Iterator<Item = Option<(&'a Ident, &'a Expr)>>) -> Result<bool> {
+    options.try_fold(false, |_, option| match option {
+        Some((name, Expr::Value(given)))
+            if folded(name) == "reveal_equal" && given.value == Value::Boolean(true) =>
+        {
+            Ok(true)
+        }
+        _ => Err(unsupported("an option other than reveal_equal")),
+    })
+}
+
+fn check_source(table: &Table, sink: Kind, reveals_equal: bool) -> Result<()> {
     table.stored.iter().try_for_each(|stored| control::check_table(stored, sink))?;
-    let options: Vec<_> = options.collect();
-    refuse_if(
-        options.iter().any(|option| !option.eq_ignore_ascii_case("reveal_equal = true")),
-        "an option other than reveal_equal",
-    )?;
-    if table.is_encrypted() && options.is_empty() {
+    if table.is_encrypted() && !reveals_equal {
         let hint = format!(
             "table {:?} is encrypted, and the servers' disks would show which rows have equal values: accept that with WITH (reveal_equal)",
             table.name

@@ -7,7 +7,7 @@ use crate::syntax::{folded, table_name, type_of, unqualified};
 use datafusion::sql::sqlparser::ast::helpers::stmt_create_table::CreateTableBuilder;
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, ColumnDef, ColumnOption, CreateTable, CreateTableOptions, DataType, DeferrableInitial,
-    Expr, PrimaryKeyConstraint, SqlOption, TableConstraint,
+    Expr, PrimaryKeyConstraint, SqlOption, TableConstraint, Value,
 };
 use ebla_client::{Reason, v1};
 use ebla_kernel::meta::check_table_name;
@@ -135,7 +135,10 @@ fn row_groups(options: &CreateTableOptions, key_columns: usize) -> Result<Option
         return refuse_if(*options != CreateTableOptions::None, "this form of CREATE TABLE").map(|()| None);
     };
     let count = match &list[..] {
-        [SqlOption::KeyValue { key, value }] if folded(key) == "together" => value.to_string().parse().ok(),
+        [SqlOption::KeyValue { key, value }] if folded(key) == "together" => match value {
+            Expr::Value(given) if let Value::Number(digits, _) = &given.value => digits.parse().ok(),
+            _ => None,
+        },
         _ => return Err(unsupported(options)),
     };
     let count = count.filter(|count| usize::from(*count) < key_columns.max(1)).ok_or_else(|| {
