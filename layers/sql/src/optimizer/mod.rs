@@ -7,7 +7,7 @@
 //! | `simplify.rs`, `effects.rs` | simplifies conditions; keeps errors out of operands that are not reached |
 //! | `groups.rs` | `DISTINCT` and aggregates |
 //! | `pruning.rs` | limits, and subqueries whose results are not needed |
-//! | `sequence.rs` | keeps the order of subqueries and of `UNION ALL` |
+//! | `sequence.rs` | keeps the order of subqueries and of `UNION ALL`; corrects that of joins |
 //! | `trees.rs` | searches, rewrites and builds plans |
 //!
 //! These rules of DataFusion are left out, besides those that serve only files or exact statistics:
@@ -64,6 +64,7 @@ pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
 pub(crate) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     vec![
         Arc::new(sequence::KeepOrder::Before),
+        Arc::new(sequence::HideBuildOrder),
         Arc::new(physical::output_requirements::OutputRequirements::new_add_mode()),
         Arc::new(physical::limited_distinct_aggregation::LimitedDistinctAggregation::new()),
         Arc::new(physical::ensure_requirements::EnsureRequirements::new()),

@@ -1,6 +1,7 @@
 //! Keeps the order of subqueries and of `UNION ALL`, on which users of PostgreSQL rely.
 //!
-//! DataFusion drops a sort that no operator requires, and runs the inputs of a union at the same time.
+//! DataFusion drops a sort that no operator requires, and runs the inputs of a union at the same time. It also
+//! derives a wrong order for some joins.
 
 use super::trees::{any_node, reads_table};
 use crate::extensions::one_partition;
@@ -11,11 +12,14 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::{LexOrdering, OrderingRequirements, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
+use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties as _, PlanProperties,
+    DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, ExecutionPlanProperties as _,
+    InputDistributionRequirements, PlanProperties,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::fmt;
@@ -46,13 +50,14 @@ impl PhysicalOptimizerRule for KeepOrder {
             return Ok(plan);
         }
         let replacement = |node: &Plan| match self {
-            Self::Before if node.is::<UnionExec>() => Some(Sequence::of(Arc::clone(node), None)),
-            Self::Before => {
-                Some(Sequence::of(Arc::clone(node), Some(node.downcast_ref::<SortExec>()?.expr().clone())))
-            }
+            Self::Before if node.is::<UnionExec>() => Some(Sequence::of(Arc::clone(node), Needs::Nothing)),
+            Self::Before => Some(Sequence::of(
+                Arc::clone(node),
+                Needs::Order(node.downcast_ref::<SortExec>()?.expr().clone()),
+            )),
             Self::After => node
                 .downcast_ref::<Sequence>()
-                .filter(|it| it.order.is_some())
+                .filter(|it| matches!(it.needs, Needs::Order(_)))
                 .map(|it| Arc::clone(&it.input)),
         };
         plan.transform_up(|node| Ok(replacement(&node).map_or(Transformed::no(node), Transformed::yes)))
@@ -68,19 +73,63 @@ impl PhysicalOptimizerRule for KeepOrder {
     }
 }
 
+/// Hides the order of a hash join's build side. DataFusion appends it to that of the probe side, which is wrong
+/// where probe rows tie.
+#[derive(Debug)]
+pub(super) struct HideBuildOrder;
+
+impl PhysicalOptimizerRule for HideBuildOrder {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        let has_order = |node: &Plan| {
+            Ok(node.output_ordering().is_some() || node.required_input_ordering().iter().any(Option::is_some))
+        };
+        let hide = |node: Plan| match node.downcast_ref::<HashJoinExec>() {
+            Some(join) if join.left().exists(has_order)? => {
+                let build = Sequence::of(Arc::clone(join.left()), Needs::OnePartition);
+                let inputs = vec![build, Arc::clone(join.right())];
+                replace_children_if_necessary(node, inputs).map(Transformed::yes)
+            }
+            _ => Ok(Transformed::no(node)),
+        };
+        plan.transform_up(hide).data()
+    }
+
+    fn name(&self) -> &str {
+        "HideBuildOrder"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// What a [`Sequence`] requires of its input.
+#[derive(Clone, Debug)]
+enum Needs {
+    Nothing,
+    OnePartition,
+    /// Only in a serial plan. It is the only order that a sequence declares.
+    Order(LexOrdering),
+}
+
+impl Needs {
+    fn order(&self) -> Option<LexOrdering> {
+        if let Self::Order(order) = self { Some(order.clone()) } else { None }
+    }
+}
+
 /// Reads the partitions of its input one after the other.
 #[derive(Debug)]
 struct Sequence {
     input: Plan,
-    /// What it requires of its input, which then has one partition.
-    order: Option<LexOrdering>,
+    needs: Needs,
     properties: Arc<PlanProperties>,
 }
 
 impl Sequence {
-    fn of(input: Plan, order: Option<LexOrdering>) -> Plan {
-        let properties = one_partition(input.schema(), order.clone());
-        Arc::new(Self { input, order, properties })
+    fn of(input: Plan, needs: Needs) -> Plan {
+        let properties = one_partition(input.schema(), needs.order());
+        Arc::new(Self { input, needs, properties })
     }
 }
 
@@ -104,7 +153,14 @@ impl ExecutionPlan for Sequence {
     }
 
     fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
-        vec![self.order.clone().map(Into::into)]
+        vec![self.needs.order().map(Into::into)]
+    }
+
+    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
+        InputDistributionRequirements::new(vec![match self.needs {
+            Needs::OnePartition => Distribution::SinglePartition,
+            Needs::Nothing | Needs::Order(_) => Distribution::UnspecifiedDistribution,
+        }])
     }
 
     fn apply_expressions(
@@ -115,7 +171,7 @@ impl ExecutionPlan for Sequence {
     }
 
     fn with_new_children(self: Arc<Self>, mut inputs: Vec<Plan>) -> Result<Plan> {
-        Ok(Self::of(inputs.swap_remove(0), self.order.clone()))
+        Ok(Self::of(inputs.swap_remove(0), self.needs.clone()))
     }
 
     fn execute(&self, _: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
