@@ -226,10 +226,14 @@ impl Binder<'_> {
             .restored
             .into_iter()
             .map(|(column, expr)| expr.alias_qualified(column.relation, column.name));
-        nodes::extend(
-            LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), definitions, calls)?),
-            restored.collect(),
-        )
+        plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), definitions, calls)?);
+        if !groups.grouping.sets.is_empty() {
+            // DataFusion removes this column when it resolves `grouping()`, so no operator may pass it on.
+            let mut columns = nodes::columns(&plan);
+            columns.retain(|column| *column != ident(Aggregate::INTERNAL_GROUPING_ID));
+            plan = nodes::project(plan, columns)?;
+        }
+        nodes::extend(plan, restored.collect())
     }
 }
 
