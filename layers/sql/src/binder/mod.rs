@@ -5,7 +5,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `query.rs`, `with.rs` | set operations, `VALUES` and `LIMIT`; common table expressions |
+//! | `query.rs`, `with.rs`, `sharing.rs` | set operations, `VALUES` and `LIMIT`; common table expressions; those that run once |
 //! | `select.rs`, `order.rs`, `grouping.rs` | the select list; `ORDER BY` and `DISTINCT`; `GROUP BY` |
 //! | `changes.rs` | the query of an `UPDATE` or `DELETE` |
 //! | `from.rs`, `joins.rs`, `table_functions.rs` | tables and views; joins; set-returning functions |
@@ -40,6 +40,7 @@ mod released_clauses;
 mod released_types;
 mod scope;
 mod select;
+mod sharing;
 mod subqueries;
 mod table_functions;
 mod windows;
@@ -114,6 +115,7 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
         typer: &typer,
         levels: Vec::new(),
         common_tables: Vec::new(),
+        shared_tables: Vec::new(),
         mentioned: references::identifiers(query),
         qualifiers: HashSet::new(),
         is_stored,
@@ -123,6 +125,10 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
     };
     let rows = binder.statement(query, purpose)?;
     let Rows { plan, items, .. } = binder.project(rows)?;
+    let plan = binder.shared_tables.iter().try_rfold(plan, |plan, table| {
+        typer.context.interrupt.check()?;
+        table.provide(plan)
+    })?;
     check_size(&plan)?;
     let mut columns: Vec<_> = items.iter().map(Item::column).collect();
     let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == nodes::one_row());
@@ -238,6 +244,8 @@ struct Binder<'a> {
     levels: Vec<Level>,
     /// Those in scope, outermost first.
     common_tables: Vec<with::CommonTable>,
+    /// Those of the whole statement. Each may read the earlier ones.
+    shared_tables: Vec<sharing::SharedTable>,
     /// The names in the expressions of the statement. Hidden columns and whole rows are provided only on demand.
     mentioned: HashSet<String>,
     /// Those that scans have taken.

@@ -85,13 +85,8 @@ impl Binder<'_> {
         )?;
         let outer = self.common_tables.len();
         with.iter().try_for_each(|with| self.declare(with))?;
-        let mut rows = bind(self)?;
-        // A subquery of the select list may read shared rows too.
-        if self.common_tables[outer..].iter().any(|table| table.is_volatile) {
-            rows = self.project(rows)?;
-        }
-        rows.plan =
-            self.common_tables.drain(outer..).try_rfold(rows.plan, |plan, table| table.provide(plan))?;
+        let rows = bind(self)?;
+        self.common_tables.truncate(outer);
         Ok(rows)
     }
 
@@ -243,9 +238,7 @@ impl Binder<'_> {
         let skip = self.row_count(offset, &rows)?;
         let mut count = match &query.fetch {
             None => self.row_count(limit, &rows)?,
-            Some(fetch)
-                if limit.is_some() || fetch.percent || (fetch.with_ties && query.order_by.is_none()) =>
-            {
+            Some(fetch) if limit.is_some() || fetch.percent || (fetch.with_ties && rows.order.is_empty()) => {
                 return Err(bad_query(
                     "42601",
                     "FETCH takes no LIMIT or PERCENT, and its ties need ORDER BY: correct the clause",

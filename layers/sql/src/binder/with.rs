@@ -1,22 +1,20 @@
 //! Common table expressions. Each use is bound separately, so that it has its own columns.
-//! One that calls a volatile function is evaluated once, and its uses share the rows.
+//! If two evaluations could differ, the uses share one.
 
 use super::from::rename;
 use super::query::{keeps_duplicates, renamed};
+use super::sharing::{SharedTable, depends_on_order};
 use super::{Binder, Item, Rows, nodes};
 use crate::arrays::field;
 use crate::error::{Failure, Result, bad_query, refuse_if};
-use crate::subqueries::unique_terms;
+use crate::subqueries::{reads_work_table, unique_terms};
 use crate::syntax::folded;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::TableReference;
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{
-    JoinType, LogicalPlan, LogicalPlanBuilder, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
-    MaterializedCteScan, RecursiveQuery,
-};
-use datafusion::sql::sqlparser::ast::{Cte, Query, SetExpr, SetOperator, With};
+use datafusion::logical_expr::{JoinType, LogicalPlan, LogicalPlanBuilder, RecursiveQuery, lit};
+use datafusion::sql::sqlparser::ast::{Cte, CteAsMaterialized, Query, SetExpr, SetOperator, With};
 use ebla_pgtypes::containers::element_type;
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, Volatility};
@@ -30,7 +28,7 @@ pub(super) struct CommonTable {
     /// How many levels and common tables its query sees. A recursive one sees itself.
     levels: usize,
     tables: usize,
-    pub(super) is_volatile: bool,
+    is_volatile: bool,
     state: State,
 }
 
@@ -40,20 +38,11 @@ enum State {
     /// The next use takes these rows.
     Ready(Box<Rows>),
     /// All uses read these rows.
-    Shared(MaterializedCteId, Box<Rows>),
+    Shared(Box<Rows>),
     /// It is being bound, and may not refer to itself here.
     Open,
     /// Its recursive term is being bound, and may read this work table once.
     Recursing(Box<Rows>),
-}
-
-impl CommonTable {
-    /// Makes shared rows available to the query that has declared them.
-    pub(super) fn provide(self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let State::Shared(id, rows) = self.state else { return Ok(plan) };
-        let node = MaterializedCte::try_new(id, self.name, Arc::new(rows.plan), Arc::new(plan))?;
-        Ok(LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(node)))
-    }
 }
 
 fn invalid_recursion(name: &str) -> Failure {
@@ -82,13 +71,26 @@ impl Binder<'_> {
         }
         for index in first..end {
             let rows = self.instance(index)?;
-            let rows = Box::new(self.project(rows)?);
-            let is_shared = self.common_tables[index].is_volatile
-                && nodes::subquery(rows.plan.clone())?.outer_ref_columns.is_empty();
-            self.common_tables[index].state =
-                if is_shared { State::Shared(MaterializedCteId::next(), rows) } else { State::Ready(rows) };
+            let rows = self.project(rows)?;
+            self.common_tables[index].state = self.first_state(index, rows)?;
         }
         Ok(())
+    }
+
+    /// Decides whether the uses of a common table share its rows.
+    fn first_state(&mut self, index: usize, rows: Rows) -> Result<State> {
+        let CommonTable { name, definition, is_volatile, .. } = &self.common_tables[index];
+        let may_share = definition.materialized != Some(CteAsMaterialized::NotMaterialized);
+        let is_shared = (*is_volatile || (may_share && depends_on_order(&rows.plan)))
+            && nodes::subquery(rows.plan.clone())?.outer_ref_columns.is_empty()
+            && !reads_work_table(&rows.plan);
+        if !is_shared {
+            return Ok(State::Ready(Box::new(rows)));
+        }
+        let table = SharedTable::new(name.clone(), rows.plan, *is_volatile);
+        let scan = Rows::new(table.scan(), rows.items);
+        self.shared_tables.push(table);
+        Ok(State::Shared(Box::new(scan)))
     }
 
     /// One use of the common table that has this name.
@@ -104,15 +106,15 @@ impl Binder<'_> {
                 table.state = State::Open;
                 Ok(Some(*rows))
             }
-            State::Shared(id, rows) => {
-                let scan = MaterializedCteScan::new(id, name.to_owned(), Arc::clone(rows.plan.schema()));
-                let scan = Rows::new(
-                    LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan)),
-                    rows.items.clone(),
-                );
-                table.state = State::Shared(id, rows);
+            State::Shared(scan) => {
+                table.state = State::Shared(scan.clone());
                 let items = self.new_columns(&scan.items);
-                Ok(Some(Rows::new(renamed(scan, &items)?, items)))
+                for (old, new) in scan.items.iter().zip(&items) {
+                    if self.typer.lists.are_source_of(&old.value) {
+                        self.typer.lists.note(&new.value);
+                    }
+                }
+                Ok(Some(Rows::new(renamed(*scan, &items)?, items)))
             }
             State::Open => Err(invalid_recursion(name)),
         }
@@ -151,6 +153,10 @@ impl Binder<'_> {
         (table.state, table.is_volatile) = (State::Idle, self.typer.volatility.get() == Volatility::Volatile);
         self.typer.volatility.update(|own| own.max(before));
         rename(&mut rows.items, &definition.alias)?;
+        if definition.materialized == Some(CteAsMaterialized::Materialized) {
+            // No condition moves below `OFFSET 0`.
+            rows.plan = LogicalPlanBuilder::from(rows.plan).limit_by_expr(Some(lit(0_i64)), None)?.build()?;
+        }
         Ok(rows)
     }
 

@@ -42,7 +42,10 @@ fn count_distinct(node: Aggregate) -> Result<Aggregate> {
 /// DataFusion drops a group key that seems to depend on the others, and it derives wrong dependencies from nested
 /// aggregates. It leaves a key alone that is cast to its own type.
 fn with_all_groups(node: Aggregate) -> Result<LogicalPlan> {
-    let has_groups = |it: &LogicalPlan| matches!(it, LogicalPlan::Aggregate(it) if !it.group_expr.is_empty());
+    let has_groups = |plan: &LogicalPlan| match plan {
+        LogicalPlan::Aggregate(node) => !node.group_expr.is_empty(),
+        other => matches!(other, LogicalPlan::MaterializedCte(_)),
+    };
     if node.group_expr.len() < 2 || !any_node(&node.input, has_groups) {
         return Ok(LogicalPlan::Aggregate(node));
     }

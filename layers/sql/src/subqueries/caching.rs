@@ -8,37 +8,33 @@ use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNod
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, LogicalPlan, MaterializedCtePlan};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use std::any::Any;
 
 /// Why the rows of a plan can change while its parameters do not.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Dependencies {
     pub(super) is_volatile: bool,
-    /// A work table or a materialized `WITH` query from outside the plan.
-    pub(super) reads_cte: bool,
+    pub(super) reads_work_table: bool,
 }
 
 impl Dependencies {
     pub(super) fn of(plan: &LogicalPlan) -> Self {
-        use MaterializedCtePlan::{Cte, Scan};
-        let reads_cte = any_node(plan, |node| match node {
-            LogicalPlan::MaterializedCte(Scan(scan)) => !any_node(
-                plan,
-                |other| matches!(other, LogicalPlan::MaterializedCte(Cte(cte)) if cte.id == scan.id),
-            ),
-            LogicalPlan::TableScan(scan) => source_as_provider(&scan.source).is_ok_and(|provider| {
-                (&*provider as &dyn Any).downcast_ref::<CteWorkTable>().is_some_and(|table| {
-                    !any_node(
-                        plan,
-                        |it| matches!(it, LogicalPlan::RecursiveQuery(it) if it.name == table.name()),
-                    )
-                })
-            }),
-            _ => false,
-        });
-        Self { is_volatile: any_node(plan, |node| has_expr(node, Expr::is_volatile)), reads_cte }
+        let is_volatile = any_node(plan, |node| has_expr(node, Expr::is_volatile));
+        Self { is_volatile, reads_work_table: reads_work_table(plan) }
     }
+}
+
+/// Whether a plan reads the work table of a recursive query around it.
+pub(crate) fn reads_work_table(plan: &LogicalPlan) -> bool {
+    let is_outside = |table: &CteWorkTable| {
+        !any_node(plan, |node| matches!(node, LogicalPlan::RecursiveQuery(it) if it.name == table.name()))
+    };
+    any_node(plan, |node| {
+        let LogicalPlan::TableScan(scan) = node else { return false };
+        source_as_provider(&scan.source)
+            .is_ok_and(|provider| (&*provider as &dyn Any).downcast_ref().is_some_and(is_outside))
+    })
 }
 
 /// Puts a cache above each largest part of a subplan that never changes. It runs after the optimizer.
@@ -80,7 +76,7 @@ fn cache(mut plan: LogicalPlan, keys: Vec<Expr>) -> Result<LogicalPlan> {
 
 fn is_fixed(plan: &LogicalPlan) -> bool {
     !uses_parameters(plan)
-        && matches!(Dependencies::of(plan), Dependencies { is_volatile: false, reads_cte: false })
+        && matches!(Dependencies::of(plan), Dependencies { is_volatile: false, reads_work_table: false })
 }
 
 /// A nested subplan has its own parameters. A scan leaves conditions on parameters to the filter above it.

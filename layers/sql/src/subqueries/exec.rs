@@ -138,7 +138,7 @@ impl ExecutionPlan for NodeExec {
         self: Arc<Self>,
         inputs: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let memo = if self.dependencies.reads_cte { Arc::default() } else { Arc::clone(&self.memo) };
+        let memo = if self.dependencies.reads_work_table { Arc::default() } else { Arc::clone(&self.memo) };
         Ok(Arc::new(Self { inputs, memo, ..Arc::unwrap_or_clone(self) }))
     }
 

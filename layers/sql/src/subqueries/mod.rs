@@ -25,7 +25,7 @@ mod node;
 mod parameter;
 mod recursion;
 
-pub(crate) use caching::add_caches;
+pub(crate) use caching::{add_caches, reads_work_table};
 pub(crate) use node::Node;
 pub(crate) use parameter::has_parameter;
 pub(crate) use recursion::unique_terms;

@@ -1,0 +1,90 @@
+//! Common tables whose uses must see the same rows. Each is evaluated at most once in a statement.
+
+use super::nodes;
+use crate::error::Result;
+use crate::optimizer::trees::{any_node, has_expr};
+use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::logical_expr::{
+    Expr, LogicalPlan, MaterializedCte, MaterializedCteId, MaterializedCtePlan, MaterializedCteScan,
+};
+use std::sync::Arc;
+
+/// DataFusion's aggregates that give the same for any order of rows. Those of floats are ours, and have other names.
+const EXACT_AGGREGATES: [&str; 4] = ["count", "sum", "min", "max"];
+
+/// Whether two runs of a plan can differ, because they break ties or round in another order.
+pub(super) fn depends_on_order(plan: &LogicalPlan) -> bool {
+    let is_inexact = |expr: &Expr| match expr {
+        Expr::AggregateFunction(call) => !EXACT_AGGREGATES.contains(&call.func.name()),
+        _ => false,
+    };
+    let decides = |node: &LogicalPlan| {
+        matches!(node, LogicalPlan::Limit(_) | LogicalPlan::Window(_))
+            || has_expr(node, |expr| nodes::has(expr, &is_inexact))
+    };
+    count_nodes(plan, decides) > 0
+}
+
+/// The nodes of a plan and of its subqueries that pass a test.
+fn count_nodes(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) -> usize {
+    let mut count = 0;
+    let _ = plan.apply_with_subqueries(|node| {
+        count += usize::from(test(node));
+        Ok(TreeNodeRecursion::Continue)
+    });
+    count
+}
+
+/// An uncorrelated common table.
+pub(super) struct SharedTable {
+    id: MaterializedCteId,
+    name: String,
+    body: LogicalPlan,
+    is_volatile: bool,
+}
+
+impl SharedTable {
+    pub(super) fn new(name: String, body: LogicalPlan, is_volatile: bool) -> Self {
+        Self { id: MaterializedCteId::next(), name, body, is_volatile }
+    }
+
+    pub(super) fn scan(&self) -> LogicalPlan {
+        let scan = MaterializedCteScan::new(self.id, self.name.clone(), Arc::clone(self.body.schema()));
+        LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan))
+    }
+
+    fn is_scan(&self, node: &LogicalPlan) -> bool {
+        matches!(node, LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan)) if scan.id == self.id)
+    }
+
+    /// Adds its body to the plan of the whole statement.
+    pub(super) fn provide(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let inline = |node| {
+            Ok(if self.is_scan(&node) { Transformed::yes(self.body.clone()) } else { Transformed::no(node) })
+        };
+        match count_nodes(&plan, |node| self.is_scan(node)) {
+            0 => Ok(plan),
+            1 if !self.is_volatile => Ok(plan.transform_up_with_subqueries(inline)?.data),
+            _ => self.materialize(plan),
+        }
+    }
+
+    /// The sort and the limit of the statement stay on top.
+    fn materialize(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        if plan.inputs().len() == 1 && !has_expr(&plan, nodes::has_subquery) {
+            return Ok(plan.map_children(|input| Ok(Transformed::yes(self.materialize(input)?)))?.data);
+        }
+        // The only use runs once. A recursion may rely on that use's limit to end.
+        if self.is_scan(&plan) && any_node(&self.body, |node| matches!(node, LogicalPlan::RecursiveQuery(_)))
+        {
+            return Ok(self.body.clone());
+        }
+        let node = MaterializedCte::try_new(
+            self.id,
+            self.name.clone(),
+            Arc::new(self.body.clone()),
+            Arc::new(plan),
+        )?;
+        Ok(LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(node)))
+    }
+}
