@@ -6,6 +6,7 @@ use crate::arrays::field;
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::Query;
 use ebla_schema::{Column, Type};
 
 /// PostgreSQL's tables have these columns, and ours do not.
@@ -74,6 +75,12 @@ pub(super) struct Level {
     pub(super) windows: Vec<(String, Window)>,
     /// The definitions of the volatile keys of its windows.
     pub(super) window_keys: Vec<Expr>,
+    /// The definitions of the volatile arguments by which its aggregates also sort.
+    pub(super) aggregate_keys: Vec<Expr>,
+    /// Its scalar and `EXISTS` subqueries so far.
+    pub(super) subqueries: Vec<(Query, Expr)>,
+    /// Whether it only holds an operand of the enclosing query, to which all aggregates then belong.
+    pub(super) is_operand: bool,
     /// The set-returning calls so far, with the names of their columns.
     pub(super) sets: Vec<(String, Bound)>,
     pub(super) has_aggregates: bool,

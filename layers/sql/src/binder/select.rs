@@ -3,6 +3,7 @@
 use super::names::column_name;
 use super::scope::{Allows, Level, Scope};
 use super::subqueries::as_filter;
+use super::windows::compute_keys;
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::limits::COLUMNS_MAX;
@@ -44,18 +45,20 @@ impl Binder<'_> {
             let grouping = binder.grouping(&select.group_by, &mut targets)?;
             let unique = binder.uniqueness(select.distinct.as_ref(), &keys, &mut targets)?;
 
-            let Level { scope, mut sets, mut lifted, mut window_keys, has_aggregates, .. } =
-                std::mem::take(binder.level());
+            let Level {
+                scope, mut sets, mut lifted, mut window_keys, aggregate_keys, has_aggregates, ..
+            } = std::mem::take(binder.level());
             let mut plan = nodes::filter(input.plan, condition)?;
             if grouping.is_some() || has_aggregates || having.is_some() {
                 let grouping = grouping.unwrap_or_default();
                 plan = binder.expand_sets(plan, grouping.take_sets(&mut sets))?;
+                plan = nodes::extend(plan, aggregate_keys)?;
                 let exprs = computed(&mut targets, &mut sets).chain(&mut having).chain(&mut qualify);
                 let exprs = exprs.chain(&mut lifted).chain(&mut window_keys);
                 plan = binder.aggregate(plan, grouping, &scope, exprs.collect())?;
                 plan = nodes::filter(nodes::extend(plan, lifted)?, having)?;
             }
-            plan = nodes::extend(plan, window_keys)?;
+            plan = compute_keys(plan, window_keys, computed(&mut targets, &mut sets))?;
             plan = binder
                 .compute_windows(plan, computed(&mut targets, &mut sets).chain(&mut qualify).collect())?;
             plan = nodes::filter(plan, qualify)?;

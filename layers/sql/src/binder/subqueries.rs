@@ -11,6 +11,7 @@ use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, Subquery};
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_schema::{Datum, Type};
+use std::mem::{Discriminant, discriminant};
 
 /// Two different values and a NULL decide `= ALL` and `<> ANY`.
 const DECISIVE_VALUES: usize = 3;
@@ -50,7 +51,22 @@ impl Binder<'_> {
         let mut rows = self.one_column(query)?;
         let Item { name, value } = rows.items.remove(0);
         self.level().subquery_name = name;
-        self.scalar_of(rows.plan, value)
+        let value = self.scalar_of(rows.plan, value)?;
+        Ok(Typed { expr: self.as_before(query, value.expr), ..value })
+    }
+
+    /// Each binding of a subquery has new names. A repeated one takes the first, so that it matches in `GROUP BY`.
+    fn as_before(&mut self, query: &Query, expr: Expr) -> Expr {
+        fn form(expr: &Expr) -> (Discriminant<Expr>, Option<&Vec<Expr>>) {
+            (discriminant(expr), nodes::subquery_of(expr).map(|subquery| &subquery.outer_ref_columns))
+        }
+        let known = &mut self.level().subqueries;
+        match known.iter().find(|(syntax, first)| form(first) == form(&expr) && syntax == query) {
+            Some((_, first)) if !nodes::is_volatile(first) => return first.clone(),
+            Some(_) => {}
+            None => known.push((query.clone(), expr.clone())),
+        }
+        expr
     }
 
     /// The fields of the only row of a query.
@@ -61,7 +77,8 @@ impl Binder<'_> {
     }
 
     pub(super) fn exists(&mut self, query: &Query, is_negated: bool) -> Result<Expr> {
-        Ok(Expr::Exists(Exists::new(nodes::subquery(self.query(query)?.plan)?, is_negated)))
+        let test = Expr::Exists(Exists::new(nodes::subquery(self.query(query)?.plan)?, false));
+        Ok(nodes::not_if(is_negated, self.as_before(query, test)))
     }
 
     pub(super) fn array_subquery(&mut self, query: &Query) -> Result<Typed> {
@@ -145,12 +162,12 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let rows = self.query(query)?;
         let rows = self.project(rows)?;
-        let fields = self.nested(Scope::default(), |binder| binder.row_fields(row)).or_else(|failure| {
-            refuse_if(
-                failure.is("42803") || failure.is("42P20"),
-                "an aggregate in a row that is compared with a subquery",
-            )
-            .and(Err(failure))
+        let fields = self.nested(Scope::default(), |binder| {
+            binder.level().is_operand = true;
+            binder.row_fields(row).or_else(|failure| {
+                refuse_if(failure.is("42P20"), "a window function in a row that is compared with a subquery")
+                    .and(Err(failure))
+            })
         })?;
         let test = self.compare_rows(fields.unwrap_or_default(), symbol, rows.values())?;
         Ok(Expr::Exists(Exists::new(nodes::subquery(nodes::filter(rows.plan, Some(outcome(test)))?)?, false)))

@@ -31,6 +31,27 @@ fn sort_alike(a: &Expr, b: &Expr) -> bool {
     (&a.params.partition_by, &a.params.order_by) == (&b.params.partition_by, &b.params.order_by)
 }
 
+/// The column that is defined as this expression.
+fn column_of(expr: &Expr, definitions: &[Expr]) -> Option<Expr> {
+    definitions.iter().find_map(|definition| match definition {
+        Expr::Alias(alias) if *alias.expr == *expr => Some(ident(&alias.name)),
+        _ => None,
+    })
+}
+
+/// Adds the volatile keys of windows to a plan. As in PostgreSQL, equal parts of `exprs` get the same values.
+pub(super) fn compute_keys<'a>(
+    plan: LogicalPlan,
+    keys: Vec<Expr>,
+    exprs: impl Iterator<Item = &'a mut Expr>,
+) -> Result<LogicalPlan> {
+    let read = |part| Ok(column_of(&part, &keys).map_or(Transformed::no(part), Transformed::yes));
+    for expr in exprs.filter(|expr| expr.is_volatile()) {
+        *expr = std::mem::take(expr).transform_down(read)?.data;
+    }
+    nodes::extend(plan, keys)
+}
+
 impl Binder<'_> {
     pub(super) fn aggregate_call(
         &mut self,
@@ -47,9 +68,10 @@ impl Binder<'_> {
         let (is_window, allows) = (call.over.is_some(), self.level().allows);
         let is_nested =
             inputs(&call).any(|expr| nodes::has_window(expr) || (!is_window && nodes::has_aggregate(expr)));
-        if !is_window && self.reads_only_outer(&call) {
+        if !is_window && (self.level().is_operand || self.reads_only_outer(&call)) {
             return self.lift(|binder| binder.aggregate_call(call.name, syntax, list));
         }
+        self.share_sorted_arguments(&mut call);
         let value = if call.name == "grouping" {
             refuse_if(has_aggregate_clauses(syntax) || call.arguments.is_empty(), "this form of grouping()")?;
             Typed::new(grouping_udaf().call(inputs(&call).cloned().collect()), Type::Integer)
@@ -81,6 +103,17 @@ impl Binder<'_> {
         }
         self.level().has_aggregates |= !is_window;
         Ok(value)
+    }
+
+    /// Replaces a volatile argument by a column if it is also a sort key, so that both have the same values.
+    fn share_sorted_arguments(&mut self, call: &mut AggregateCall) {
+        for key in call.order.iter_mut().map(|key| &mut key.value.expr).filter(|key| key.is_volatile()) {
+            if let Some(argument) = call.arguments.iter_mut().find(|argument| argument.expr == *key) {
+                let definition = self.define("key", key);
+                argument.expr = key.clone();
+                self.level().aggregate_keys.push(definition);
+            }
+        }
     }
 
     /// Such an aggregate belongs to the outer query.
@@ -215,11 +248,7 @@ impl Binder<'_> {
 
     /// Replaces a volatile key by a column, so that the sort and the window see the same values.
     fn evaluate_once(&mut self, key: &mut Expr) {
-        let known = self.level().window_keys.iter().find_map(|definition| match definition {
-            Expr::Alias(alias) if *alias.expr == *key => Some(ident(&alias.name)),
-            _ => None,
-        });
-        if let Some(column) = known {
+        if let Some(column) = column_of(key, &self.level().window_keys) {
             *key = column;
         } else if key.is_volatile() {
             let definition = self.define("key", key);

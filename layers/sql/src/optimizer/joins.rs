@@ -80,6 +80,8 @@ fn outer(node: Join, mut above: Vec<Expr>) -> Result<LogicalPlan> {
     }
     let (left, right) = (filters::push(left, of_left)?, filters::push(right, of_right)?);
     let sizes = (rows(&left), rows(&right));
+    // A volatile equality is evaluated for each pair, so it must not become a hash key.
+    let on = on.into_iter().map(|it| if it.is_volatile() { it.is_true() } else { it }).collect();
     settle(joined(left, right, sizes, kind, on)?, above)
 }
 
