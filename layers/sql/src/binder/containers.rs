@@ -112,7 +112,8 @@ impl Binder<'_> {
             self.typer.lists.note(&list);
             return Ok(list);
         }
-        if self.is_lenient() {
+        // Release 0.3.0 took such a constant for a list of lists.
+        if (self.is_stored || self.is_lenient()) && list.expr.as_literal().is_some() {
             return Ok(list);
         }
         let kind = list.kind.clone();

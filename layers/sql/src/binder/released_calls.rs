@@ -28,6 +28,7 @@ fn parameter_type(name: &str, place: usize, given: &Type) -> Type {
         ("acos" | "asin" | "exp" | "ln" | "log" | "log10" | "pow" | "power", ..) => Type::Double,
         ("date_part" | "extract" | "timezone", 1, _) if is_textual(given) => Type::Timestamp,
         ("generate_series", ..) if is_textual(given) || *given == Type::Bigint => Type::Bigint,
+        ("max" | "min", ..) => given.clone(),
         ("pg_size_pretty", ..) => Type::Bigint,
         ("ntile", _, Type::Bigint) | (_, 1.., Type::Bigint) => Type::Integer,
         (.., Type::Json | Type::Jsonb | Type::Uuid | Type::Unknown) => Type::Text,
@@ -37,7 +38,7 @@ fn parameter_type(name: &str, place: usize, given: &Type) -> Type {
 
 impl Binder<'_> {
     /// Whether the text was written for that release. This decides where only values, and no types, tell the
-    /// dialects apart.
+    /// dialects apart. The plan of a feed must not depend on it, because its readers have their own settings.
     pub(super) fn is_lenient(&self) -> bool {
         self.is_inherited || self.run.reading.settings.is_on(LENIENT)
     }
@@ -78,11 +79,13 @@ impl Binder<'_> {
             return values;
         }
         let start = (name == "generate_series" && values.len() == 1).then(|| nodes::integer(0));
-        let converted = start.iter().chain(&values).enumerate().map(|(place, value)| match value.expr {
-            // A cast would decide the type of a parameter, even if the call stays invalid.
-            Expr::Placeholder(_) if value.kind == Type::Unknown => Ok(value.clone()),
-            _ => self.as_stored(value.clone(), &parameter_type(name, place, &value.kind)),
-        });
-        converted.collect::<Result<_>>().ok().filter(fits).unwrap_or(values)
+        let parameters = self.typer.parameters.borrow().clone();
+        let converted = (start.iter().chain(&values).enumerate())
+            .map(|(place, value)| self.as_stored(value.clone(), &parameter_type(name, place, &value.kind)));
+        converted.collect::<Result<_>>().ok().filter(fits).unwrap_or_else(|| {
+            // The casts may have decided the types of parameters.
+            self.typer.parameters.replace(parameters);
+            values
+        })
     }
 }

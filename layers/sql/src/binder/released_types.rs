@@ -63,8 +63,10 @@ impl Binder<'_> {
                 Type::Array(_) if matches!(from, Type::Unknown | Type::Text | Type::Json | Type::Jsonb) => {
                     self.construct(&JSON_ARRAY, vec![value], to.clone())?
                 }
+                Type::Json | Type::Jsonb if !from.is_string() && *from != Type::Unknown => {
+                    self.typer.call("to_json", vec![value])?
+                }
                 _ if is_textual(from) => value,
-                Type::Json | Type::Jsonb => self.typer.call("to_json", vec![value])?,
                 Type::Boolean if is_explicit => self.typer.call("<>", vec![value, nodes::integer(0)])?,
                 Type::Boolean | Type::Bytea => self.as_stored(value, &Type::Text)?,
                 Type::Date | Type::Timestamp | Type::Timestamptz if is_explicit && from.is_number() => {
@@ -111,6 +113,7 @@ impl Binder<'_> {
             let common =
                 match common_type(&Vec::from_iter(types.filter(|kind| !is_textual(kind))), construct)? {
                     kind if kind.is_number() && matches!(construct, "CASE" | "UNION") => Type::Text,
+                    Type::Uuid => Type::Text,
                     kind => kind,
                 };
             let is_array = |kind: &Type| matches!(kind, Type::Array(_));

@@ -1,0 +1,48 @@
+"""The JSON forms, columns and rights that programs for release 0.3.0 rely on. `released.slt` has its dialect."""
+
+from harness import Dev
+
+
+def test_json_forms(dev):
+    for expression, kind, value in [
+        ("'pg_class'::regclass", "integer", 1259),
+        ("'int4'::regtype", "integer", 23),
+        ("to_regtype('int4')", "integer", 23),
+        ("23::regtype", "text", "integer"),
+        ("'array_in'::regproc", "text", "array_in"),
+        ("(1, ('a', true))", "struct", {"c0": 1, "c1": {"c0": "a", "c1": True}}),
+        ("ARRAY[row(1)]", "struct[]", [{"c0": 1}]),
+        ("t FROM (SELECT 1 AS a) t", "struct", {"a": 1}),
+        ("array_max(ARRAY[1.5, 2.25])", "decimal", "2.25"),
+        ("median(sqrt(2.25))", "double", 1.5),
+        ("5.5::float8 % 2", "double", 1.5),
+        ("ARRAY[ARRAY[1], ARRAY[2, 3]]", "integer[][]", [[1], [2, 3]]),
+    ]:
+        answer = dev.http("sql", {"sql": f"SELECT {expression}"})
+        assert (answer["columns"][0]["type"], answer["rows"]) == (kind, [[value]]), expression
+
+
+def test_parameters_without_a_type(dev):
+    query = {"sql": "SELECT n, to_json($3) FROM generate_series($1, $2) n", "params": [1, 2, "a"]}
+    assert dev.http("sql", query)["rows"] == [[1, "a"], [2, "a"]]
+
+
+def test_a_json_column_casts_as_jsonb(dev):
+    dev.typed("documents", "id int, body json", "{id:2}")
+    with dev.connect() as db:
+        db.execute("""INSERT INTO documents VALUES (1, '{"n": 5, "ok": true}')""")
+        assert db.execute("SELECT (body -> 'n')::int, (body -> 'ok')::bool FROM documents").fetchall() == [(5, True)]
+
+
+def test_a_subquery_keeps_a_token_within_its_prefix():
+    admin = Dev("--secure")
+    admin.typed("orders", "region text, id bigint, n int", "{region}/{id:2}")
+    admin.ebla("sql", "INSERT INTO orders VALUES ('eu', 1, 5), ('eu', 2, 9), ('us', 3, 7)")
+    token = admin.ebla("token", "create", "eu", "--allow", "read orders/eu/")["secret"]
+    with admin.connect(password=token, sslmode="verify-full", sslrootcert=admin.ca) as db:
+        for rows, regions in [
+            ("orders ORDER BY n DESC", "SELECT 'eu'"),
+            ("orders WHERE region = 'eu' ORDER BY n DESC LIMIT 2", "SELECT region FROM orders"),
+        ]:
+            sql = f"SELECT id FROM (SELECT region, id FROM {rows}) sorted WHERE region IN ({regions})"
+            assert db.execute(sql).fetchall() == [(2,), (1,)], sql
