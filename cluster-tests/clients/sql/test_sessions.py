@@ -73,6 +73,12 @@ SCRIPTS = {
         | SELECT * FROM path | DELETE FROM path | CREATE TABLE other (n int) | SELECT * FROM public.on_path
         | WITH path AS (SELECT 1) SELECT * FROM path, generate_series(1, 2) | SET search_path = nope, public
         | SELECT current_schema(), current_schemas(false) | DROP VIEW on_path | DROP TABLE path""",
+    "views": """CREATE TABLE seen (n int, m int) | INSERT INTO seen VALUES (1, 2) | SET timezone = 9; SET datestyle = DMY
+        | CREATE VIEW fixed AS SELECT timestamptz '01/02/2003' a, date '01/02/2003'::timestamptz b FROM seen
+        | RESET ALL | SELECT *, date '01/02/2003' FROM fixed | CREATE VIEW born AS SELECT timestamptz 'now' t FROM seen
+        | CREATE VIEW whole AS SELECT to_json(s) FROM seen s | ALTER TABLE seen ADD k int, DROP m | TABLE whole
+        | CREATE VIEW bare AS SELECT s FROM seen s | ALTER TABLE seen ADD j int | SELECT s::text FROM bare
+        | SELECT t < now() FROM born | SELECT $1""",
     "clock": """CREATE TABLE clock (n int PRIMARY KEY, at timestamptz) | BEGIN | INSERT INTO clock VALUES (1, now())
         | SELECT at = now(), statement_timestamp() > at FROM clock | COMMIT | SELECT at <= now() FROM clock
         | UPDATE clock SET at = now(); SELECT at = now() FROM clock | SELECT now() = statement_timestamp()""",
@@ -183,6 +189,28 @@ def test_a_read_by_key_sees_a_dropped_column(both):
         db.pgconn.prepare(b"get", b"SELECT n FROM altered WHERE id = $1")
         db.execute("ALTER TABLE altered DROP n")
         assert db.pgconn.exec_prepared(b"get", [b"1"]).error_field(DiagnosticField.SQLSTATE) == b"42703"
+
+
+def test_a_prepared_statement_keeps_its_literals(both):
+    for db in both:
+        db.pgconn.prepare(b"apart", b"SELECT timestamptz '2020-01-01' - $1::timestamptz")
+        db.execute("SET TIME ZONE 'Asia/Tokyo'")
+        assert db.pgconn.exec_prepared(b"apart", [b"2020-01-01"]).get_value(0, 0) == b"09:00:00"
+
+
+def test_rows_without_columns_are_described(both):
+    for db in both:
+        assert outcome(db, "SELECT FROM generate_series(1, $1)", ["2"]).rows == [[], []]
+
+
+def test_a_parameter_of_a_missing_type_is_refused(both):
+    inet = 869
+    assert outcome(both[0], "SELECT $1 = '1.2.3.4'", ["1.2.3.4/32"], [inet]) == Failure("0A000")
+
+
+def test_a_signed_year_in_json_reads_back():
+    days = ["-0043-03-15", "+10000-01-01"]
+    assert shared(Cluster).http("sql", {"sql": "SELECT $1::date, $2::date", "params": days})["rows"] == [days]
 
 
 def binary(db, sql, *parameters):

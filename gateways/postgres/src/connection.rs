@@ -25,8 +25,9 @@ struct Parsed {
 }
 
 impl Parsed {
-    fn columns(&self) -> &[Column] {
-        self.prepared.as_ref().map_or(&[], |prepared| &prepared.columns)
+    /// None unless it returns rows.
+    fn columns(&self) -> Option<&[Column]> {
+        self.prepared.as_ref().filter(|prepared| prepared.returns_rows()).map(|prepared| &*prepared.columns)
     }
 }
 
@@ -271,8 +272,14 @@ impl Connection<'_> {
             ));
         }
         let text = |place: usize, bytes| {
-            if formats.is_binary(place) {
-                text_of(bytes, parsed.oids[place])
+            let oid = parsed.oids[place];
+            if type_of_oid(oid).is_none() && !self.session.is_lenient() {
+                Err(refusal(
+                    "0A000",
+                    format!("a parameter of type {oid} is not supported: leave its type open"),
+                ))
+            } else if formats.is_binary(place) {
+                text_of(bytes, oid)
             } else {
                 utf8(bytes).map(str::to_owned)
             }
@@ -283,7 +290,7 @@ impl Connection<'_> {
             .enumerate()
             .map(|(place, value)| value.map(|bytes| room.admit(text(place, bytes)?)).transpose())
             .collect::<Result<_, _>>()?;
-        let formats = Formats::read(body, parsed.columns().len())?;
+        let formats = Formats::read(body, parsed.columns().unwrap_or_default().len())?;
         let _memory = self.wire.reserve(length + room.used)?;
         self.portals.insert(name.to_owned(), Portal { parsed, values, formats, answer: None, _memory });
         self.wire.send(b'2', |_| {});
@@ -306,7 +313,7 @@ impl Connection<'_> {
                 .map(|portal| (&portal.parsed, &portal.formats))
                 .ok_or_else(no_portal)?,
         };
-        describe_rows(self.wire, Some(parsed.columns()).filter(|columns| !columns.is_empty()), formats);
+        describe_rows(self.wire, parsed.columns(), formats);
         Ok(())
     }
 

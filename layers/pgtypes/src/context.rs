@@ -6,7 +6,7 @@ use crate::session::Session;
 use crate::time::TimeStyle;
 use crate::{Error, Result};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 /// The settings that change how values are read, printed and converted.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -95,6 +95,8 @@ pub struct Context {
     pub transaction_us: Option<i64>,
     /// What `statement_timestamp()` returns.
     pub statement_us: Option<i64>,
+    /// Set once an input such as `'now'` has read the time. Clones share it.
+    pub has_read_time: Arc<AtomicBool>,
     /// None where results must not depend on a session.
     pub session: Option<Arc<dyn Session>>,
     /// The objects that OIDs stand for.

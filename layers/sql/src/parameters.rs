@@ -5,6 +5,7 @@ use crate::limits::PARAMETERS_MAX;
 use crate::syntax::walk::visit_expressions;
 use crate::text::{array, output, unquoted};
 use datafusion::sql::sqlparser::ast::{Expr, Statement, Value};
+use ebla_pgtypes::Style;
 use ebla_pgtypes::containers::{dimension_count, with_dimensions};
 use ebla_schema::{Datum, Type};
 use serde_json::value::RawValue;
@@ -17,6 +18,8 @@ pub(crate) struct Parameters {
     pub(crate) types: Vec<Type>,
     /// Empty while the statement is only described.
     pub(crate) values: Arc<[Option<String>]>,
+    /// The settings when the statement was prepared. Its literals are read with them, and the values are not.
+    pub(crate) literal_style: Option<Style>,
 }
 
 /// `$1` has the index 0.
@@ -67,7 +70,7 @@ pub(crate) fn widened(implied: &Type, text: &str) -> Option<Type> {
     }
 }
 
-/// Converts values from the form that JSON results have to PostgreSQL's. They differ for `bytea` and arrays.
+/// Converts values from the form that JSON results have to PostgreSQL's. They differ for `bytea`, signed years and arrays.
 pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> Result<()> {
     for ((number, kind), value) in (1..).zip(types).zip(values) {
         let Some(text) = value else { continue };
@@ -81,6 +84,12 @@ pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> 
             // Some languages write whole numbers as `5.0`.
             Type::Smallint | Type::Integer | Type::Bigint if let Some(number) = Datum::parse(text, kind) => {
                 *text = output(&number, kind)?.into_owned();
+            }
+            Type::Date | Type::Timestamp | Type::Timestamptz
+                if text.starts_with(['-', '+'])
+                    && let Some(time) = Datum::parse(text, kind) =>
+            {
+                *text = output(&time, kind)?.into_owned();
             }
             Type::Array(element) if matches!(**element, Type::Array(_) | Type::Struct(_)) => {}
             Type::Array(_) if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(text) => {

@@ -11,6 +11,7 @@ use crate::syntax::{Statement, folded};
 use crate::write::{Write, is_write};
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::Error;
+use ebla_pgtypes::Style;
 use ebla_pgtypes::types::{array_of, base};
 use ebla_schema::{Column, Type};
 use std::sync::Arc;
@@ -24,6 +25,8 @@ pub struct Prepared {
     pub columns: Arc<[Column]>,
     pub(crate) statement: Statement,
     pub(crate) lookup: Option<Lookup>,
+    /// The settings with which it was described.
+    pub(crate) style: Option<Style>,
 }
 
 impl Prepared {
@@ -37,7 +40,15 @@ impl Prepared {
             columns: Arc::default(),
             statement,
             lookup: None,
+            style: None,
         })
+    }
+
+    /// Whether it returns rows. Those of a query may have no columns.
+    #[must_use]
+    pub fn returns_rows(&self) -> bool {
+        let tree = &*self.statement.tree;
+        !self.columns.is_empty() || matches!(tree, ast::Statement::Query(_)) && !is_write(tree)
     }
 
     /// Whether running it removes the prepared statement of this name.
@@ -87,7 +98,13 @@ impl Prepared {
             _ => kind.clone(),
         };
         let parameters = run.parameters.types.iter().map(described).collect();
-        Ok(Self { lookup: Lookup::of(&statement.tree, &run), parameters, columns: columns.into(), statement })
+        Ok(Self {
+            lookup: Lookup::of(&statement.tree, &run),
+            parameters,
+            columns: columns.into(),
+            statement,
+            style: Some(run.reading.settings.style().clone()),
+        })
     }
 }
 

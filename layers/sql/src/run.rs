@@ -41,7 +41,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) enum Relation {
     Table(Arc<Table>),
-    View(View),
+    View(Box<View>),
     Materialized(Box<Feed>),
 }
 
@@ -66,8 +66,6 @@ pub(crate) struct Run {
     pub(crate) parameters: Parameters,
     /// None for a stored query, which must not depend on a session.
     pub(crate) caller: Option<Caller>,
-    /// While it is set, inputs such as `'now'` fail.
-    pub(crate) hides_time: bool,
 }
 
 pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
@@ -89,7 +87,6 @@ impl Run {
             catalog: catalog::load::catalog(None),
             parameters: Parameters::default(),
             caller: None,
-            hides_time: false,
         }
     }
 
@@ -176,7 +173,7 @@ impl Run {
                     None if missing.0.reason() != Reason::PermissionDenied => {
                         self.materialized(name).await?.ok_or(missing)
                     }
-                    view => view.map(Relation::View).ok_or(missing),
+                    view => view.map(Box::new).map(Relation::View).ok_or(missing),
                 }
             }
             Err(error) => return Err(Failure(error)),
@@ -333,8 +330,7 @@ impl Run {
                 ..Default::default()
             },
         };
-        let transaction_us = context.transaction_us.filter(|_| !self.hides_time);
-        Arc::new(ebla_pgtypes::Context { catalog: Arc::clone(&self.catalog), transaction_us, ..context })
+        Arc::new(ebla_pgtypes::Context { catalog: Arc::clone(&self.catalog), ..context })
     }
 
     /// The engine's state, in which `now()` is the timestamp.

@@ -163,6 +163,12 @@ impl Session {
         self.state.caller.settings.setting(name).ok()
     }
 
+    /// Whether it accepts what only release 0.3.0 did.
+    #[must_use]
+    pub fn is_lenient(&self) -> bool {
+        self.state.settings().is_on(LENIENT)
+    }
+
     /// The settings that drivers track, if they have changed since the last call.
     pub fn changed_settings(&mut self) -> Vec<(&'static str, String)> {
         let current = self.state.settings();
@@ -191,7 +197,7 @@ impl Session {
     /// # Errors
     /// Those of [`parse`], and `TIMED_OUT`.
     pub async fn parse(&self, sql: &str) -> Result<Vec<Statement>, Error> {
-        let is_lenient = self.state.settings().is_on(LENIENT);
+        let is_lenient = self.is_lenient();
         let parse = if is_lenient { parse_lenient } else { parse };
         let mut statements = if sql.len() <= INLINE_TEXT_BYTES {
             parse(sql)?
@@ -238,7 +244,7 @@ impl Session {
                 prepared.parameters.len(),
                 values.len()
             );
-            return Err(bad_query("08P01", hint).into());
+            return Err(bad_query("42P02", hint).into());
         }
         if let Some(answer) = self.state.control(&prepared.statement.tree)? {
             return Ok(answer);
@@ -300,9 +306,13 @@ impl Session {
     ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
             let Statement { tree, start } = &prepared.statement;
-            let parameters = Parameters { types: prepared.parameters.clone(), values: values.into() };
+            let parameters = Parameters {
+                types: prepared.parameters.clone(),
+                values: values.into(),
+                literal_style: prepared.style.clone(),
+            };
             let (columns, statement) = (Arc::clone(&prepared.columns), prepared.statement.clone());
-            let copy = Prepared { parameters: Vec::new(), columns, statement, lookup: None };
+            let copy = Prepared { parameters: Vec::new(), columns, statement, lookup: None, style: None };
             let (terms, fork) = (self.terms(is_probe(tree)), Arc::new(Mutex::new(self.fork(parameters))));
             let (mut session, (sender, mut answered)) =
                 (Arc::clone(&fork).lock_owned().await, oneshot::channel());

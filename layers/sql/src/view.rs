@@ -2,8 +2,10 @@
 //! dropped with that table, and only tokens that may know the table see it.
 
 use crate::error::{Result, bad_query};
+use crate::settings::StoredStyle;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, Statement};
 use ebla_client::{Client, v1};
+use ebla_pgtypes::Context;
 use ebla_schema::Column;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
@@ -27,6 +29,10 @@ pub(crate) struct View {
     /// What the query could see when the view was created. Release 0.3.0 did not store it.
     #[serde(default)]
     pub(crate) inputs: Inputs,
+    /// The settings and the time of its creation. They decide what `'01/02/2003'` and `'today'` mean.
+    #[serde(default)]
+    pub(crate) style: StoredStyle,
+    pub(crate) created_us: Option<i64>,
     #[serde(skip)]
     pub(crate) name: String,
     /// The table that holds it. A copy that is restored under another name has no views.
@@ -55,6 +61,12 @@ impl View {
             Some(Statement::Query(query)) => Ok(query),
             _ => Err(bad_query("42P17", format!("view {:?} holds no query: create it again", self.name))),
         }
+    }
+
+    /// The context in which its literals are read.
+    pub(crate) fn literal_context(&self, reader: &Context) -> Result<Context> {
+        let transaction_us = self.created_us.or(reader.transaction_us);
+        Ok(Context { style: self.style.load()?, transaction_us, ..reader.clone() })
     }
 
     /// The place of one of its columns among the `names` that its query has now. A `*` may have grown.

@@ -7,6 +7,7 @@ use super::units::Unit;
 use super::{Zone, abbreviations, current, wraps};
 use crate::Context;
 use ebla_schema::Type;
+use std::sync::atomic::Ordering::Relaxed;
 
 // Input may give each of these once.
 const YEAR: u16 = 1;
@@ -295,7 +296,8 @@ impl Fields {
     }
 
     fn keyword(&mut self, keyword: Keyword, context: &Context) -> Parsed {
-        let (zone, now) = (&context.style.time.zone, || current(context.transaction_us));
+        let zone = &context.style.time.zone;
+        let now = || current(context.transaction_us).inspect(|_| context.has_read_time.store(true, Relaxed));
         match keyword {
             Keyword::Noise => Ok(()),
             Keyword::Label(_) | Keyword::Time => {

@@ -37,7 +37,7 @@ impl Input {
     pub(super) fn named(plan: LogicalPlan, mut range: Range, alias: Option<&TableAlias>) -> Result<Self> {
         if let Some(alias) = alias {
             if range.schema.is_some() && !alias.columns.is_empty() {
-                range.field_names = range.items.iter().map(|item| item.name.clone()).collect();
+                range.fields.get_or_insert_with(|| range.items.clone());
             }
             (range.name, range.schema) = (folded(&alias.name), None);
             rename(&mut range.items, alias)?;
@@ -122,14 +122,14 @@ impl Binder<'_> {
         Input::named(plan, self.as_created(Range { items, ..range }), alias)
     }
 
-    /// Within a view, a relation has the columns that it had when the view was created.
+    /// Within a view, a relation has the columns that it had when the view was created. Its whole row is current.
     fn as_created(&self, mut range: Range) -> Range {
         if range.schema.as_deref() == Some("public")
             && let Some(names) = self.inputs.get(&range.name)
         {
             let item = |name: &String| range.items.iter().find(|item| item.name == *name).cloned();
-            range.items =
-                names.iter().map(|name| item(name).unwrap_or_else(|| Item::dropped(name))).collect();
+            let items = names.iter().map(|name| item(name).unwrap_or_else(|| Item::dropped(name))).collect();
+            range.fields = Some(std::mem::replace(&mut range.items, items));
         }
         range
     }
@@ -234,7 +234,9 @@ impl Binder<'_> {
         self.is_stored = true;
         let inputs = std::mem::replace(&mut self.inputs, view.inputs.clone());
         let was_inherited = std::mem::replace(&mut self.is_inherited, view.inputs.is_empty());
+        let literal_context = self.typer.literal_context.replace(view.literal_context(&self.typer.context)?);
         let rows = self.typer.lists.hidden_from(|| self.query(&query));
+        self.typer.literal_context.replace(literal_context);
         (self.inputs, self.is_inherited) = (inputs, was_inherited);
         (self.levels, self.common_tables, self.is_stored) = outer;
         let rows = rows?;
@@ -249,7 +251,11 @@ impl Binder<'_> {
                 )
             };
             let item = place.and_then(|place| rows.items.get(place)).ok_or_else(lost)?;
-            let value = self.as_stored(item.value.clone(), &column.kind)?;
+            let value = match column.kind.element() {
+                // A whole row follows the columns of its table.
+                Type::Record(_) => item.value.clone(),
+                _ => self.as_stored(item.value.clone(), &column.kind)?,
+            };
             if view.inputs.is_empty() {
                 self.typer.lists.note(&value);
             }

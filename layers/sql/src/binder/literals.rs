@@ -186,7 +186,10 @@ impl Binder<'_> {
         let value = match (&value.kind, to) {
             // The fields of an interval decide what a bare number in it means.
             (Type::Unknown, Type::Interval) if let Some(Datum::Text(text)) = value.value() => {
-                Typed::constant(interval_input(&text, modifier, &self.typer.context)?, Type::Interval)?
+                Typed::constant(
+                    interval_input(&text, modifier, &self.typer.literal_context.borrow())?,
+                    Type::Interval,
+                )?
             }
             _ => self.lenient_cast(value, to, permitted)?,
         };

@@ -69,7 +69,7 @@ pub(crate) struct Planned {
     pub(crate) plan: LogicalPlan,
     /// The columns of the result. Their names may repeat.
     pub(crate) columns: Vec<Column>,
-    /// The highest of all its calls.
+    /// The highest of all its calls and inputs.
     pub(crate) volatility: Volatility,
     /// The types of the parameters, including those that the query has decided.
     pub(crate) parameters: Vec<Type>,
@@ -110,6 +110,9 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
         run.context()
     };
     let typer = Typer::new(context, run.parameters.types.clone());
+    if let Some(style) = &run.parameters.literal_style {
+        typer.literal_context.borrow_mut().style.clone_from(style);
+    }
     let mut binder = Binder {
         run,
         typer: &typer,
@@ -137,7 +140,7 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
         column.is_rectangular =
             matches!(purpose, Purpose::Result | Purpose::Returning) && typer.is_rectangular(&column.kind);
     }
-    Ok(Planned { plan, columns, volatility: typer.volatility.get(), parameters: typer.parameters.take() })
+    Ok(Planned { plan, columns, volatility: typer.highest_volatility(), parameters: typer.parameters.take() })
 }
 
 fn check_size(plan: &LogicalPlan) -> Result<()> {

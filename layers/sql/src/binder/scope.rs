@@ -19,8 +19,8 @@ pub(super) struct Range {
     /// The schema of a table or view that has no alias.
     pub(super) schema: Option<String>,
     pub(super) items: Vec<Item>,
-    /// The names in its row type, if an alias has renamed the columns of a table or view.
-    pub(super) field_names: Vec<String>,
+    /// The fields of its row type, if an alias has renamed the items, or a view sees those of its creation.
+    pub(super) fields: Option<Vec<Item>>,
     /// The columns that `*` leaves out.
     pub(super) hidden: Vec<Item>,
     /// The columns of its primary key.
@@ -133,6 +133,10 @@ pub(super) fn seen(value: &Typed, depth: usize) -> Typed {
     }
 }
 
+fn all_seen(items: &[Item], depth: usize) -> Vec<Item> {
+    items.iter().map(|item| Item { name: item.name.clone(), value: seen(&item.value, depth) }).collect()
+}
+
 impl Binder<'_> {
     /// The innermost query. Expressions are only bound within [`Self::nested`].
     pub(super) fn level(&mut self) -> &mut Level {
@@ -235,11 +239,7 @@ impl Binder<'_> {
     pub(super) fn items_of(&self, names: &[String]) -> Result<Vec<Item>> {
         let (range, depth) = self.range(names).ok_or_else(|| no_range(names))?;
         range.items.iter().try_for_each(|item| item.present().map(drop))?;
-        Ok(range
-            .items
-            .iter()
-            .map(|item| Item { name: item.name.clone(), value: seen(&item.value, depth) })
-            .collect())
+        Ok(all_seen(&range.items, depth))
     }
 
     pub(super) fn whole_row(&self, names: &[String]) -> Result<Typed> {
@@ -247,9 +247,7 @@ impl Binder<'_> {
         if let (true, [only]) = (range.is_scalar, &range.items[..]) {
             return Ok(seen(&only.value, depth));
         }
-        let mut items = self.items_of(names)?;
-        items.iter_mut().zip(&range.field_names).for_each(|(item, name)| item.name.clone_from(name));
-        let row = self.record(items)?;
+        let row = self.record(all_seen(range.fields.as_ref().unwrap_or(&range.items), depth))?;
         let Some(presence) = range.presence.clone() else { return Ok(row) };
         let is_present = seen(&nodes::boolean(presence), depth).expr;
         Ok(Typed::new(nodes::case(None, [(is_present, row.expr)], None), row.kind))

@@ -105,6 +105,6 @@ fn is_portable(kind: &Type) -> bool {
     }
 }
 
-pub(crate) fn may_read_style(routine: &Routine) -> bool {
+fn may_read_style(routine: &Routine) -> bool {
     depends_on_style(routine.types.iter().chain([&routine.result]))
 }

@@ -40,7 +40,7 @@ impl Typer {
             // A malformed literal is an error even if it is never evaluated.
             if let Some(text) = value.value() {
                 return Typed::constant(
-                    ebla_pgtypes::cast(&text, &value.kind, to, &self.context)?,
+                    ebla_pgtypes::cast(&text, &value.kind, to, &self.literal_context.borrow())?,
                     to.clone(),
                 );
             }

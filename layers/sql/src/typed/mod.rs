@@ -36,6 +36,7 @@ use lists::Lists;
 use settings::SettingUses;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// An expression whose Arrow type is [`data_type`] of `kind`.
 #[derive(Clone, PartialEq, Debug)]
@@ -91,6 +92,8 @@ impl Typed {
 /// Builds the typed expressions of one statement.
 pub(crate) struct Typer {
     pub(crate) context: Arc<Context>,
+    /// Literals keep the meaning that they had when their view was created, or their statement was prepared.
+    pub(crate) literal_context: RefCell<Context>,
     /// The types of `$1` and so on. The first cast of an `Unknown` one decides it.
     pub(crate) parameters: RefCell<Vec<Type>>,
     /// The highest of all calls so far, folded ones too.
@@ -102,6 +105,7 @@ pub(crate) struct Typer {
 impl Typer {
     pub(crate) fn new(context: Arc<Context>, parameters: Vec<Type>) -> Self {
         Self {
+            literal_context: Context::clone(&context).into(),
             context,
             parameters: parameters.into(),
             volatility: Cell::default(),
@@ -113,6 +117,12 @@ impl Typer {
     /// Whether this is a multidimensional array, and no list of lists.
     pub(crate) fn is_rectangular(&self, kind: &Type) -> bool {
         dimension_count(kind) > 1 && self.lists.is_empty()
+    }
+
+    /// The highest of all calls so far. An input such as `'now'` is stable.
+    pub(crate) fn highest_volatility(&self) -> Volatility {
+        let has_read_time = self.context.has_read_time.load(Ordering::Relaxed);
+        self.volatility.get().max(if has_read_time { Volatility::Stable } else { Volatility::Immutable })
     }
 
     /// A parameter of a statement that is only described. `$1` has the index 0.

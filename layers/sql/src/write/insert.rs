@@ -39,16 +39,10 @@ impl Insert {
         &self,
         run: &mut Run,
     ) -> Result<(BoxStream<'static, Result<Vec<Row>>>, &[Column])> {
-        // Constants need no timestamp and no operators. An input such as `'now'` is not one of them.
-        run.hides_time = true;
-        let timeless = self.describe(run).await;
-        run.hides_time = false;
-        let (constants, described) = match timeless {
-            Ok(described) => (described.constant_rows(), described),
-            Err(_) => (None, self.describe(run).await?),
-        };
+        let described = self.describe(run).await?;
         let columns = &self.columns[..described.columns.len()];
-        if let Some(rows) = constants {
+        // Constants need no timestamp and no operators.
+        if let Some(rows) = described.constant_rows() {
             return Ok((stream::iter([Ok(rows)]).boxed(), columns));
         }
         let plan = run.plan(&self.source, Purpose::Insert(columns)).await?.plan;

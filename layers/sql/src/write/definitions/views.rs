@@ -6,6 +6,7 @@ use crate::derived::materialized::Materialized;
 use crate::derived::settings;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::run::{Relation, Run};
+use crate::settings::StoredStyle;
 use crate::syntax::{folded, quote, table_name};
 use crate::table::Table;
 use crate::view::{Inputs, View};
@@ -106,6 +107,7 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     view.columns.iter_mut().for_each(|column| column.is_verbatim = column.is_rectangular);
     view.sources = view.columns.iter().map(|column| column.name.clone()).collect();
     view.inputs = inputs(run);
+    (view.style, view.created_us) = (StoredStyle::of(&run.reading.settings), run.context().transaction_us);
     if !is_finalized(run).await? {
         view.name_items()?;
     }
