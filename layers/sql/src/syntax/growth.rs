@@ -1,6 +1,7 @@
-//! Refuses a query that planning would expand exponentially. Planning cannot be cancelled.
+//! Refuses a query that planning would expand exponentially.
 
-use super::{ended, flow, folded, unqualified};
+use super::references::common_tables;
+use super::{ended, flow, unqualified};
 use crate::error::{Failure, Result, too_complex};
 use crate::limits::{DOUBLINGS_MAX, RELATIONS_MAX};
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Query, Visit as _, Visitor};
@@ -51,13 +52,7 @@ impl Visitor for Growth {
     type Break = Failure;
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Failure> {
-        self.names.extend(
-            query
-                .with
-                .iter()
-                .flat_map(|with| &with.cte_tables)
-                .map(|table| (&raw const *table.query, folded(&table.alias.name))),
-        );
+        self.names.extend(common_tables(query));
         self.open.push(0);
         flow(Ok(()))
     }

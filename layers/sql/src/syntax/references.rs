@@ -4,13 +4,12 @@ use super::walk::visit_expressions;
 use super::{folded, string_of, unqualified};
 use crate::error::Result;
 use datafusion::common::TableReference;
-use datafusion::sql::parser;
-use datafusion::sql::resolve::resolve_table_references;
+use datafusion::sql::planner::object_name_to_table_reference;
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Statement, TableFactor,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Query, TableFactor,
     TableFunctionArgs, Visit as _, Visitor,
 };
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
@@ -40,30 +39,59 @@ pub(crate) fn identifiers(query: &Query) -> HashSet<String> {
 
 /// The tables and views that it reads or searches.
 pub(crate) fn tables(query: &Query) -> Result<Vec<TableReference>> {
-    let (mut found, mut tables) = (Factors::default(), Vec::new());
+    let mut found = Factors::default();
     let ControlFlow::Continue(()) = query.visit(&mut found);
-    if !found.named.is_empty() {
-        // This leaves out common table expressions, but not functions.
-        let statement = parser::Statement::Statement(Box::new(Statement::Query(Box::new(query.clone()))));
-        tables = resolve_table_references(&statement, true)?.0;
-        tables.retain(|table| found.named.contains(table.table()));
-    }
-    tables.extend(found.searched.into_iter().map(TableReference::bare));
-    Ok(tables)
+    let named = found.named.into_iter().map(|name| object_name_to_table_reference(name, true));
+    let named: BTreeSet<_> = named.collect::<Result<_, _>>()?;
+    Ok(named.into_iter().chain(found.searched.into_iter().map(TableReference::bare)).collect())
 }
 
+/// The address of each query in its `WITH`, and its name.
+pub(super) fn common_tables(query: &Query) -> impl Iterator<Item = (*const Query, String)> {
+    let tables = query.with.iter().flat_map(|with| &with.cte_tables);
+    tables.map(|table| (&raw const *table.query, folded(&table.alias.name)))
+}
+
+/// DataFusion's own search visits nested common table expressions in exponential time.
 #[derive(Default)]
 struct Factors {
-    named: HashSet<String>,
+    named: Vec<ObjectName>,
     searched: Vec<String>,
+    /// The common table expressions in scope, for each query around the visitor.
+    scopes: Vec<HashSet<String>>,
+    /// The name that comes into scope after a query, by the address of that query.
+    pending: HashMap<*const Query, String>,
+}
+
+impl Factors {
+    fn is_common(&self, name: &ObjectName) -> bool {
+        name.0.len() == 1 && self.scopes.iter().any(|scope| scope.contains(&unqualified(name)))
+    }
 }
 
 impl Visitor for Factors {
     type Break = Infallible;
 
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Infallible> {
+        let recursive = query.with.iter().filter(|with| with.recursive).flat_map(|with| &with.cte_tables);
+        self.scopes.push(recursive.map(|table| folded(&table.alias.name)).collect());
+        self.pending.extend(common_tables(query));
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, query: &Query) -> ControlFlow<Infallible> {
+        self.scopes.pop();
+        if let Some(scope) = self.scopes.last_mut() {
+            scope.extend(self.pending.remove(&std::ptr::from_ref(query)));
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Infallible> {
         match factor {
-            TableFactor::Table { name, args: None, .. } => self.named.extend([unqualified(name)]),
+            TableFactor::Table { name, args: None, .. } if !self.is_common(name) => {
+                self.named.push(name.clone())
+            }
             TableFactor::Table { name, args: Some(TableFunctionArgs { args, .. }), .. }
             | TableFactor::Function { name, args, .. } => {
                 if let (SEARCH, [FunctionArg::Unnamed(FunctionArgExpr::Expr(table)), ..]) =
