@@ -1,6 +1,6 @@
 //! Which casts exist and where they apply, as in `pg_cast`. The families of types convert the values.
 
-use crate::containers::{dimension_count, element_type, with_dimensions};
+use crate::containers::{dimension_count, element_type, map_elements, with_dimensions};
 use crate::types::{Family, array_of, base, category, family, is_preferred, sql_name};
 use crate::{
     Context, Error, Result, Value, containers, input, json, numbers, objects, output, strings, time,
@@ -114,14 +114,19 @@ pub fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context) -> Res
 ///
 /// # Errors
 /// 22001 or 22003 for a value that does not fit.
-pub fn modify(value: &Datum<'_>, kind: &Type, modifier: i32, is_explicit: bool) -> Result<Value> {
+pub fn modify(
+    value: &Datum<'_>,
+    kind: &Type,
+    modifier: i32,
+    is_explicit: bool,
+    context: &Context,
+) -> Result<Value> {
     match (value, kind, family(kind)) {
         (Datum::Null, ..) => Ok(Datum::Null),
-        (Datum::List(items), Type::Array(element), _) => items
-            .iter()
-            .map(|item| modify(item, element, modifier, is_explicit))
-            .collect::<Result<_>>()
-            .map(Datum::List),
+        (Datum::List(items), Type::Array(element), _) => {
+            map_elements(items, context, |item| modify(item, element, modifier, is_explicit, context))
+                .map(Datum::List)
+        }
         (.., Family::Numbers) => numbers::modify(value, kind, modifier),
         (.., Family::Time) => time::modify(value, kind, modifier),
         (.., Family::Strings) => strings::modify(value, kind, modifier, is_explicit),

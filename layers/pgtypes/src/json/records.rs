@@ -72,7 +72,11 @@ fn field(call: &Call<'_>, json: &str, kind: &Type, column: &Column, bytes: &mut 
                 Type::Interval => interval_input(source(&text)?, column.modifier, call.context)?,
                 _ => input(source(&text)?, kind, call.context)?,
             };
-            if let Some(modifier) = column.modifier { modify(&value, kind, modifier, false)? } else { value }
+            if let Some(modifier) = column.modifier {
+                modify(&value, kind, modifier, false, call.context)?
+            } else {
+                value
+            }
         }
     };
     *bytes += size_of::<Value>() + heap_bytes(&value);

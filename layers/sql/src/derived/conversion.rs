@@ -262,7 +262,7 @@ fn assigned(value: &Datum<'_>, from: &Type, column: &Column) -> ebla_pgtypes::Re
         _ => cast(value, from, to, &DEFAULTS)?,
     };
     match column.modifier {
-        Some(modifier) => modify(&value, to, modifier, false),
+        Some(modifier) => modify(&value, to, modifier, false, &DEFAULTS),
         None => Ok(value),
     }
 }

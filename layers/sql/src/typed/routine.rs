@@ -40,7 +40,7 @@ impl Action {
             (_, [Datum::Null], _) => Ok(Datum::Null),
             (Self::Cast, [value], [kind]) => ebla_pgtypes::cast(value, kind, call.result, call.context),
             (Self::Modify(modifier, is_explicit), [value], [kind]) => {
-                ebla_pgtypes::modify(value, kind, modifier, is_explicit)
+                ebla_pgtypes::modify(value, kind, modifier, is_explicit, call.context)
             }
             (Self::Key, [Datum::Double(number)], _) => {
                 Ok(Datum::Double(if number.is_nan() { f64::NAN } else { number + 0.0 }))
