@@ -95,6 +95,9 @@ pub(crate) const CONSTANT_COPIES: usize = 2;
 pub(crate) const PLAN_BATCH_ROWS: usize = 8_192;
 pub(crate) const PLAN_BATCH_BYTES: std::ops::RangeInclusive<usize> = 16 << 20..=32 << 20;
 
+/// Rows of a batch times the grouping sets. An aggregate adds so many groups before it counts their memory.
+pub(crate) const GROUPED_ROWS_MAX: usize = 16 * PLAN_BATCH_ROWS;
+
 /// Comparisons of one of DataFusion's functions between checkpoints, and the most for one row: about half a second.
 pub(crate) const FUNCTION_STEPS: usize = 1_000_000;
 pub(crate) const FUNCTION_STEPS_MAX: usize = 200_000_000;
@@ -143,6 +146,16 @@ pub(crate) const COPIED_NODES_MAX: usize = 1_000;
 
 /// A `LIMIT` or `OFFSET` that DataFusion applies. It adds them without a check for overflow.
 pub(crate) const PLAIN_LIMIT_MAX: i64 = 1 << 40;
+
+/// The depth up to which expressions are merged, and what a `CASE` counts. Each can double the time of planning.
+pub(crate) const MERGED_DEPTH_MAX: usize = 48;
+pub(crate) const CASE_DEPTH: usize = 8;
+
+/// Conditions of an operator that stay separate. DataFusion chains them, and walks the chain recursively.
+pub(crate) const CONJUNCTS_MAX: usize = 100;
+
+/// Keys of a sort that stay separate. DataFusion derives an order from each combination of their casts.
+pub(crate) const SORT_KEYS_MAX: usize = 5;
 
 /// Conditions that the optimizer derives from the equalities of a join. They only narrow its scans.
 pub(crate) const DERIVED_CONDITIONS_MAX: usize = 256;

@@ -143,6 +143,10 @@ impl Binder<'_> {
             Type::Array(element) if **element == Type::Numeric => {
                 self.typer.cast(value, &Type::Array(Box::new(Type::Double)), Coercion::Implicit)?
             }
+            // DataFusion finds its type in exponential time, and only our functions have a checkpoint.
+            kind if nodes::nests_deeply(&value.expr) => {
+                self.construct(&constructs::IDENTITY, vec![value.clone()], kind.clone())?
+            }
             _ => value,
         };
         Ok((value.expr, field(data_type(&value.kind))))

@@ -4,6 +4,7 @@ use super::from::Input;
 use super::scope::{Allows, Scope, find, no_column};
 use super::{Binder, Item, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::optimizer::trees::connect;
 use crate::syntax::unqualified;
 use datafusion::common::NullEquality;
 use datafusion::logical_expr::{self, Expr, Join, JoinType, LogicalPlan, lit};
@@ -112,7 +113,7 @@ impl Binder<'_> {
         scope.items.splice(..0, items);
         scope.merged.extend_from_slice(&computed);
         let condition =
-            (kind != JoinType::Inner || !conditions.is_empty()).then(|| nodes::connect(conditions, true));
+            (kind != JoinType::Inner || !conditions.is_empty()).then(|| connect(conditions, true));
         Ok(Input::new(nodes::extend(self.join_node(left.plan, right, kind, condition)?, computed)?, scope))
     }
 

@@ -1,6 +1,8 @@
 //! Builds and inspects DataFusion's nodes. Its own builder would resolve names and coerce types again.
 
 use crate::error::Result;
+use crate::limits::MERGED_DEPTH_MAX;
+use crate::optimizer::bounds::depth;
 use crate::typed::Typed;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ScalarValue, Spans};
@@ -34,23 +36,21 @@ pub(super) fn not_if(is_negated: bool, expr: Expr) -> Expr {
     if is_negated { Expr::Not(Box::new(expr)) } else { expr }
 }
 
-/// The conjunction or disjunction of any number of conditions, as a balanced tree.
-pub(super) fn connect(mut conditions: Vec<Expr>, is_all: bool) -> Expr {
-    if conditions.len() < 2 {
-        return conditions.pop().unwrap_or_else(|| lit(is_all));
-    }
-    let right = connect(conditions.split_off(conditions.len() / 2), is_all);
-    let left = connect(conditions, is_all);
-    if is_all { left.and(right) } else { left.or(right) }
-}
-
 pub(super) fn case(
     operand: Option<Expr>,
     branches: impl IntoIterator<Item = (Expr, Expr)>,
     otherwise: Option<Expr>,
 ) -> Expr {
-    let branches = branches.into_iter().map(|(when, then)| (Box::new(when), Box::new(then)));
-    Expr::Case(Case::new(operand.map(Box::new), branches.collect(), otherwise.map(Box::new)))
+    let branches: Vec<_> =
+        branches.into_iter().map(|(when, then)| (Box::new(when), Box::new(then))).collect();
+    // Without an operand, DataFusion analyzes nested conditions in exponential time.
+    let operand = operand.or_else(|| branches.iter().any(|(when, _)| nests_deeply(when)).then(|| lit(true)));
+    Expr::Case(Case::new(operand.map(Box::new), branches, otherwise.map(Box::new)))
+}
+
+/// Whether it is deep, and has a `CASE`.
+pub(super) fn nests_deeply(expr: &Expr) -> bool {
+    depth(expr) > MERGED_DEPTH_MAX && has(expr, &|node| matches!(node, Expr::Case(_)))
 }
 
 /// One row without columns.

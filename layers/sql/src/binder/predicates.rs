@@ -1,9 +1,11 @@
 //! `IN`, `ANY`, `ALL`, tests for NULL, and comparisons of rows.
 
-use super::nodes::{self, boolean, connect};
+use super::nodes::{self, boolean};
 use super::{Binder, constructs};
 use crate::error::{Result, bad_query, refuse_if, too_complex};
+use crate::governor::scratch;
 use crate::limits::ORDERED_FIELDS_MAX;
+use crate::optimizer::trees::connect;
 use crate::syntax::bare;
 use crate::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
@@ -219,6 +221,7 @@ impl Binder<'_> {
             && value.expr.any_column_refs()
             && !value.expr.is_volatile()
         {
+            scratch::add_constant(items.len() * size_of::<Expr>())?;
             let items = items
                 .into_iter()
                 .map(|item| Typed::constant(item, element.clone()))

@@ -19,14 +19,16 @@ use crate::builder::array;
 use crate::error::Result;
 use crate::governor::checkpoint;
 use crate::text::DEFAULTS;
-use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::array::{ArrayRef, AsArray as _};
+use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::common::DataFusionError;
 use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::SessionStateDefaults;
 use datafusion::logical_expr::expr::schema_name_from_exprs;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility, lit,
 };
 use ebla_schema::{Datum, Type};
 use std::collections::HashMap;
@@ -56,6 +58,22 @@ fn to_text() -> Function {
     Function::new("to_text", 1, TEXT, |args, to| {
         by_row(args, to, |row, kind| Ok(ebla_pgtypes::cast(&row[0], kind, &Type::Text, &DEFAULTS)?))
     })
+}
+
+/// Bytes that sort as several keys do.
+pub(crate) fn packed_keys(keys: Vec<SortExpr>) -> Expr {
+    let pack: Body = |args, _| {
+        let is_set = |flag: &ArrayRef| flag.as_boolean().true_count() > 0;
+        let field = |[key, descends, nulls_first]: &[ArrayRef; 3]| {
+            let options = SortOptions::new(is_set(descends), is_set(nulls_first));
+            (SortField::new_with_options(key.data_type().clone(), options), Arc::clone(key))
+        };
+        let (fields, keys): (_, Vec<_>) = args.as_chunks().0.iter().map(field).unzip();
+        Ok(Arc::new(RowConverter::new(fields)?.convert_columns(&keys)?.try_into_binary()?))
+    };
+    let args: Vec<_> =
+        keys.into_iter().flat_map(|key| [key.expr, lit(!key.asc), lit(key.nulls_first)]).collect();
+    ScalarUDF::from(Function::new("packed_keys", args.len(), |_| Ok(Type::Bytea), pack)).call(args)
 }
 
 /// Whether a call leaves its arguments out of its name. DataFusion names each node of an expression whenever it asks for a

@@ -5,11 +5,11 @@
 
 use super::{lock, sizes};
 use crate::error::Result;
-use crate::limits::{PLAN_BATCH_BYTES, PLAN_BATCH_ROWS};
+use crate::limits::{GROUPED_ROWS_MAX, PLAN_BATCH_BYTES, PLAN_BATCH_ROWS};
 use crate::memory::exhausted;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, GroupingSet, LogicalPlan};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
@@ -44,7 +44,8 @@ impl Batching {
     /// For the first attempt. An operator may repeat its constants for each row.
     pub(crate) fn of(plan: &LogicalPlan, query_bytes: usize) -> Result<Arc<Self>> {
         let bytes = (query_bytes / MEMORY_SHARE).clamp(*PLAN_BATCH_BYTES.start(), *PLAN_BATCH_BYTES.end());
-        Ok(Self::new(bytes / constant_bytes(plan)?.max(1), bytes))
+        let rows = (bytes / constant_bytes(plan)?.max(1)).min(GROUPED_ROWS_MAX / grouping_sets(plan));
+        Ok(Self::new(rows, bytes))
     }
 
     fn new(rows: usize, bytes: usize) -> Arc<Self> {
@@ -86,6 +87,19 @@ impl Batching {
 /// [`Batching::check`] for the current operator.
 pub(crate) fn check(bytes: usize, rows: usize) -> Result<()> {
     BATCHING.try_with(|batching| batching.check(bytes, rows)).unwrap_or(Ok(()))
+}
+
+/// The most that one aggregate of a plan has; at least one.
+fn grouping_sets(plan: &LogicalPlan) -> usize {
+    let below = plan.inputs().into_iter().map(grouping_sets).fold(1, usize::max);
+    match plan {
+        LogicalPlan::Aggregate(node)
+            if let [Expr::GroupingSet(GroupingSet::GroupingSets(sets))] = &node.group_expr[..] =>
+        {
+            below.max(sets.len())
+        }
+        _ => below,
+    }
 }
 
 /// The constants of `VALUES` and of `IN` lists are not repeated.

@@ -3,12 +3,14 @@
 use super::checkpoint;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, Result};
 use datafusion::logical_expr::{ColumnarValue, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::lit;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
@@ -16,6 +18,7 @@ use std::fmt;
 use std::sync::Arc;
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
+type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
 /// A rule or an expression, with a checkpoint before each use.
 #[derive(PartialEq, Eq, Hash, Debug)]
@@ -23,6 +26,10 @@ struct Checked<T>(T);
 
 pub(crate) fn in_rules(rules: Vec<Rule>) -> Vec<Rule> {
     rules.into_iter().map(|rule| Arc::new(Checked(rule)) as Rule).collect()
+}
+
+pub(crate) fn in_physical_rules(rules: Vec<PhysicalRule>) -> Vec<PhysicalRule> {
+    rules.into_iter().map(|rule| Arc::new(Checked(rule)) as PhysicalRule).collect()
 }
 
 /// Adds a checkpoint to the condition of a join. Any other operator stays as it is.
@@ -64,6 +71,25 @@ impl OptimizerRule for Checked<Rule> {
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         checkpoint()?;
         self.0.rewrite(plan, config)
+    }
+}
+
+impl PhysicalOptimizerRule for Checked<PhysicalRule> {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn schema_check(&self) -> bool {
+        self.0.schema_check()
+    }
+
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        config: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        checkpoint()?;
+        self.0.optimize(plan, config)
     }
 }
 

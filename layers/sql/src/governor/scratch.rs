@@ -1,6 +1,6 @@
 //! Counts the memory of expressions: constants, and the results of functions until their operator returns a batch.
 
-use super::{CURRENT, batching, lock, memory, sizes};
+use super::{CURRENT, batching, checkpoint, lock, memory, sizes};
 use crate::error::Result;
 use crate::limits::{CONSTANT_COPIES, UNCOUNTED_BYTES};
 use crate::memory::Charge;
@@ -90,6 +90,7 @@ pub(crate) fn keep(result: &ArrayRef) -> Result<()> {
 
 /// Counts a constant of the plan until the statement ends.
 pub(crate) fn add_constant(bytes: usize) -> Result<()> {
+    checkpoint()?;
     change_constants(|held| held + CONSTANT_COPIES * bytes)
 }
 

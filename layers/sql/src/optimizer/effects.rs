@@ -50,8 +50,9 @@ pub(super) fn short_circuit(node: LogicalPlan) -> Result<Transformed<LogicalPlan
 
 /// An expression that is true for the same rows, and evaluates only the operands that it needs.
 pub(crate) fn lazy_condition(expr: Expr) -> Result<Expr> {
-    let op = match &expr {
-        Expr::BinaryExpr(both) if is_eager(&expr) => both.op,
+    let op = match expr {
+        Expr::IsTrue(inner) => return lazy_condition(*inner).map(Expr::is_true),
+        Expr::BinaryExpr(ref both) if is_eager(&expr) => both.op,
         _ => return lazy_value(expr),
     };
     let (decides, mut branches) = (op == Operator::Or, Vec::new());

@@ -1,10 +1,10 @@
 //! Moves conditions towards the scans. A volatile condition stays where it is.
 
+use super::bounds::may_replace;
 use super::effects::{has_call, may_fail};
 use super::simplify::{never_holds, simplified};
-use super::trees::{columns, contains, filter, is_on, size, substitute};
+use super::trees::{columns, contains, filter, is_on, substitute};
 use crate::governor::{checkpoint, scratch, sizes};
-use crate::limits::COPIED_NODES_MAX;
 use crate::subqueries::{Node, has_parameter};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{DFSchema, DFSchemaRef, HashSet, Result};
@@ -79,10 +79,7 @@ LogicalPlan::Sort(node) => same_if(node.fetch.is_none()),
 }
 
 fn inlined(condition: &Expr, schema: &DFSchema, values: &[Expr]) -> Option<Expr> {
-    let is_small = |result: &Expr| size(result) <= COPIED_NODES_MAX.max(size(condition));
-    substitute(condition.clone(), schema, values)
-        .ok()
-        .filter(|result| !result.is_volatile() && is_small(result))
+    substitute(condition.clone(), schema, values).ok().filter(|result| may_replace(result, condition))
 }
 
 /// Simplifies conditions, and puts those first that cannot fail.

@@ -5,11 +5,11 @@ use super::estimates::rows;
 use super::filters::{self, arranged, settle};
 use super::join_order::{joined, ordered};
 use super::simplify::rejects_nulls;
-use super::trees::{columns, conditions, equality, is_on, project, replace, size};
+use super::trees::{columns, conditions, conjunction, connect, equality, is_on, project, replace, size};
 use crate::governor::checkpoint;
 use crate::limits::{COPIED_NODES_MAX, DERIVED_CONDITIONS_MAX};
 use datafusion::common::{DFSchema, JoinType, Result};
-use datafusion::logical_expr::utils::{conjunction, disjunction, split_binary, split_conjunction};
+use datafusion::logical_expr::utils::{split_binary, split_conjunction};
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Operator};
 use std::sync::Arc;
 
@@ -106,7 +106,8 @@ fn take(conditions: &mut Vec<Expr>, input: &DFSchema) -> Vec<Expr> {
         )
     };
     own.extend(conditions.iter().filter_map(|condition| {
-        disjunction(split_binary(condition, Operator::Or).into_iter().map(part).collect::<Option<Vec<_>>>()?)
+        let parts = split_binary(condition, Operator::Or).into_iter().map(part).collect::<Option<_>>()?;
+        Some(connect(parts, false))
     }));
     own
 }

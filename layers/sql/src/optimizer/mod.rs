@@ -8,6 +8,7 @@
 //! | `groups.rs` | `DISTINCT` and aggregates |
 //! | `pruning.rs` | limits, and subqueries whose results are not needed |
 //! | `sequence.rs` | keeps the order of subqueries and of `UNION ALL`; corrects that of joins |
+//! | `bounds.rs` | avoids shapes that take too long to plan |
 //! | `trees.rs` | searches, rewrites and builds plans |
 //!
 //! These rules of DataFusion are left out, besides those that serve only files or exact statistics:
@@ -21,6 +22,7 @@
 //! | `ProjectionPushdown` | It evaluates parts of a join's condition for rows that never reach them. |
 //! | `TopKAggregation`, `LimitPushPastWindows` | They drop rows early, and are not proven for our aggregates and window functions. |
 
+pub(crate) mod bounds;
 pub(crate) mod effects;
 mod estimates;
 mod filters;
@@ -54,6 +56,9 @@ pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         // A second run would add `=` to keys that match NULL with NULL.
         Arc::new(logical::extract_equijoin_predicate::ExtractEquijoinPredicate::new()),
         Arc::new(Rule("push_limits", pruning::push_limits)),
+        Arc::new(Rule("separate_projections", |plan, _| {
+            plan.transform_up(bounds::separate_projections).data()
+        })),
         Arc::new(logical::optimize_projections::OptimizeProjections::new()),
         Arc::new(Rule("drop_unused_subqueries", |plan, _| plan.transform_down(pruning::drop_unused).data())),
         Arc::new(Rule("share_subexpressions", share_subexpressions)),
@@ -81,7 +86,10 @@ pub(crate) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
 /// The last steps before the physical plan. They would hide conditions from any other.
 pub(crate) fn finish(plan: LogicalPlan) -> Result<LogicalPlan> {
     let plan = if repeats(&plan) { add_caches(plan)? } else { plan };
-    plan.transform_up(|node| Ok(effects::short_circuit(node)?.update_data(name_long_keys))).data()
+    plan.transform_up(|node| {
+        effects::short_circuit(node)?.update_data(name_long_keys).transform_data(bounds::hide_long_lists)
+    })
+    .data()
 }
 
 /// DataFusion finds the computed keys of a join by their names, and abbreviated names can be equal.

@@ -1,7 +1,7 @@
 //! Keeps subqueries from running for rows beyond a limit, and for columns that nothing reads.
 
-use super::trees::{is_on, project, size, substitute};
-use crate::limits::COPIED_NODES_MAX;
+use super::bounds::may_replace;
+use super::trees::{is_on, project, substitute};
 use crate::subqueries::Node;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
 use datafusion::common::{Column, Result};
@@ -52,7 +52,7 @@ fn push_top(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
             for key in &mut sort.expr {
                 key.expr = substitute(key.expr.clone(), &node.schema, &node.expr)
                     .ok()
-                    .filter(|key| !key.is_volatile() && size(key) <= COPIED_NODES_MAX)?;
+                    .filter(|inlined| may_replace(inlined, &key.expr))?;
             }
             return project(below(&node.input, sort)?, node.expr.clone()).ok();
         }

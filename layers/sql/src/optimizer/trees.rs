@@ -1,12 +1,14 @@
 //! Searches, rewrites and builds expressions and logical plans.
 
 use crate::governor::{checkpoint, scratch, sizes};
+use crate::limits::CONJUNCTS_MAX;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{DFSchema, JoinConstraint, JoinType, NullEquality, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::{conjunction, split_conjunction};
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     BinaryExpr, EmptyRelation, Expr, Filter, Join, LogicalPlan, Operator, Projection, Subquery, binary_expr,
+    lit,
 };
 use std::sync::Arc;
 
@@ -113,6 +115,26 @@ pub(crate) fn project(input: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPla
         return Ok(input);
     }
     Projection::try_new(exprs, Arc::new(input)).map(LogicalPlan::Projection)
+}
+
+/// The conjunction or disjunction of any number of conditions, as a balanced tree.
+pub(crate) fn connect(mut conditions: Vec<Expr>, is_all: bool) -> Expr {
+    if conditions.len() < 2 {
+        return conditions.pop().unwrap_or_else(|| lit(is_all));
+    }
+    let right = connect(conditions.split_off(conditions.len() / 2), is_all);
+    let left = connect(conditions, is_all);
+    if is_all { left.and(right) } else { left.or(right) }
+}
+
+/// A condition that holds if all do. The last ones of a long list become one that no rule splits.
+pub(crate) fn conjunction(conditions: impl IntoIterator<Item = Expr>) -> Option<Expr> {
+    let mut all = Vec::from_iter(conditions);
+    if all.len() > CONJUNCTS_MAX {
+        let rest = all.split_off(CONJUNCTS_MAX - 1);
+        all.push(connect(rest, true).is_true());
+    }
+    all.into_iter().reduce(Expr::and)
 }
 
 pub(crate) fn filter(input: LogicalPlan, conditions: impl IntoIterator<Item = Expr>) -> Result<LogicalPlan> {

@@ -5,10 +5,9 @@
 use super::lowering::Lowering;
 use super::node::{Node, Step, Test};
 use super::parameter::parameterized;
-use crate::optimizer::trees::{has_subquery, project, subquery_of};
+use crate::optimizer::trees::{conjunction, has_subquery, project, subquery_of};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
-use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Case, Expr, LogicalPlan, LogicalPlanBuilder, Operator, ident, lit};
 
 impl Lowering {

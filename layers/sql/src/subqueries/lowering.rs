@@ -4,13 +4,13 @@ use super::node::{Node, Step};
 use super::parameter::{correlated, parameterized, refers_to};
 use crate::limits::PLAIN_LIMIT_MAX;
 use crate::optimizer::trees::{
-    columns, conditions, contains, filter, has_expr, has_subquery, join, one_row, project, rewrite_exprs,
-    subquery_of,
+    columns, conditions, conjunction, contains, filter, has_expr, has_subquery, join, one_row, project,
+    rewrite_exprs, subquery_of,
 };
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{DFSchema, JoinType, Result, ScalarValue};
-use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
     Expr, Join, Limit, LogicalPlan, Union, Values, cast, exists, lit, not_exists,
 };
