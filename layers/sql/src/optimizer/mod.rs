@@ -56,6 +56,7 @@ pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         // A second run would add `=` to keys that match NULL with NULL.
         Arc::new(logical::extract_equijoin_predicate::ExtractEquijoinPredicate::new()),
         Arc::new(Rule("push_limits", pruning::push_limits)),
+        Arc::new(Rule("keep_effects", pruning::keep_effects)),
         Arc::new(Rule("separate_projections", |plan, _| {
             plan.transform_up(bounds::separate_projections).data()
         })),

@@ -1,7 +1,7 @@
-//! Keeps subqueries from running for rows beyond a limit, and for columns that nothing reads.
+//! Keeps subqueries from running for rows beyond a limit, and for columns that nothing reads. Calls with effects stay.
 
 use super::bounds::may_replace;
-use super::trees::{is_on, project, substitute};
+use super::trees::{contains, filter, is_on, project, substitute};
 use crate::subqueries::Node;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
 use datafusion::common::{Column, Result};
@@ -66,4 +66,19 @@ fn push_top(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         _ => None,
     };
     Ok(moved.map_or(Transformed::no(node), Transformed::yes))
+}
+
+/// A call with an effect runs even if the query ignores its column. A condition that always holds reads that column.
+pub(super) fn keep_effects(plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<LogicalPlan> {
+    let has_effect = |expr: &Expr| match expr {
+        Expr::ScalarFunction(call) => call.name() == "set_config" || call.name().starts_with("pg_sleep"),
+        _ => false,
+    };
+    let keep = |plan: LogicalPlan| {
+        let LogicalPlan::Projection(node) = &plan else { return Ok(Transformed::no(plan)) };
+        let kept = node.expr.iter().zip(node.schema.iter()).filter(|(expr, _)| contains(expr, has_effect));
+        let tests: Vec<_> = kept.map(|(_, column)| Expr::from(column).is_null().is_not_null()).collect();
+        filter(plan, tests).map(Transformed::yes)
+    };
+    plan.map_children(|input| input.transform_up(keep)).data()
 }
