@@ -30,6 +30,7 @@ impl Lowering {
     }
 
     pub(super) fn visit(&mut self, node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+        let node = self.repeat_volatile_values(node)?;
         let has_work = match &node {
             LogicalPlan::Join(join) if matches!(*join.right, LogicalPlan::Subquery(_)) => true,
             LogicalPlan::Values(_) => has_expr(&node, |expr| has_subquery(expr) || expr.contains_outer()),
@@ -105,7 +106,10 @@ impl Lowering {
                     || part.column_refs().iter().any(|column| side.has_column(column))
             })
         };
-        let needs_both = |part: &Expr| needs(part, left.schema()) && needs(part, right.schema());
+        let needs_both = |part: &Expr| {
+            subquery_of(part).is_some()
+                && [&left, &right].iter().all(|side| contains(part, |it| needs(it, side.schema())))
+        };
         if is_lateral || on.iter().any(|condition| contains(condition, needs_both)) {
             return self.nested_loop(left, right, kind, &on);
         }
@@ -167,6 +171,21 @@ impl Lowering {
         }
         let (right, parameters, arguments) = parameterized(right, left.schema())?;
         Ok(Node::new(Step::Lateral { is_outer }, parameters, arguments, vec![left, right])?.into())
+    }
+
+    /// Each run of a correlated subquery or of a recursive term evaluates its volatile `VALUES` again.
+    fn repeat_volatile_values(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let repeats = match &plan {
+            LogicalPlan::Subquery(subquery) => !subquery.outer_ref_columns.is_empty(),
+            other => matches!(other, LogicalPlan::RecursiveQuery(_)),
+        };
+        let lower = |node| match node {
+            LogicalPlan::Values(node) if node.values.iter().flatten().any(Expr::is_volatile) => {
+                self.values(node).map(Transformed::yes)
+            }
+            other => Ok(Transformed::no(other)),
+        };
+        Ok(if repeats { plan.transform_up(lower)?.data } else { plan })
     }
 
     /// DataFusion evaluates `VALUES` while it plans, so each row becomes a query.
