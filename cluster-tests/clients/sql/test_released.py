@@ -25,6 +25,7 @@ def test_json_forms(dev):
 def test_parameters_without_a_type(dev):
     query = {"sql": "SELECT n, to_json($3) FROM generate_series($1, $2) n", "params": [1, 2, "a"]}
     assert dev.http("sql", query)["rows"] == [[1, "a"], [2, "a"]]
+    assert dev.http("sql", {"sql": "SELECT datepart($1, date '2020-03-04')", "params": ["day"]})["rows"] == [[4]]
 
 
 def test_a_json_column_casts_as_jsonb(dev):

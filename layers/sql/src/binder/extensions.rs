@@ -5,7 +5,7 @@ use crate::arrays::{data_type, kind_of};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::functions::FUNCTIONS;
 use crate::typed::Typed;
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{self, Expr, ReturnFieldArgs, ScalarUDF, cast, lit};
@@ -38,6 +38,15 @@ fn has_decimal(kind: &Type) -> bool {
         Type::Struct(fields) => fields.iter().any(|field| has_decimal(&field.kind)),
         element => matches!(element, Type::Decimal(..)),
     }
+}
+
+/// Some functions need a constant name or unit. While a statement is only described, any text stands for it.
+fn with_samples(values: &[Typed]) -> Vec<Typed> {
+    let sample = |value: &Typed| match (&value.expr, &value.kind) {
+        (Expr::Placeholder(parameter), Type::Unknown | Type::Text) => nodes::text(&parameter.id),
+        _ => value.clone(),
+    };
+    values.iter().map(sample).collect()
 }
 
 fn cast_if_needed(expr: Expr, from: &DataType, to: &DataType) -> Expr {
@@ -91,7 +100,9 @@ impl Binder<'_> {
             values.iter().map(|value| self.typer.as_decimal(value.clone())).collect::<Result<_>>()?;
         match self.foreign_call(function, &exact) {
             Ok(value) if exact == values || has_decimal(&value.kind) => Ok(value),
-            _ => self.foreign_call(function, values),
+            _ => self
+                .foreign_call(function, values)
+                .or_else(|_| self.foreign_call(function, &with_samples(values))),
         }
     }
 
@@ -137,6 +148,16 @@ impl Binder<'_> {
         let value = match &value.kind {
             Type::Unknown if value == nodes::null() || value.expr.as_literal().is_none() => {
                 return Ok((lit(ScalarValue::Null), field(DataType::Null)));
+            }
+            // Our type has dropped the zone that the call names.
+            Type::Timestamptz
+                if let Expr::Cast(cast) = &value.expr
+                    && let Expr::ScalarFunction(call) = &*cast.expr
+                    && let ("from_unixtime", [_, Expr::Literal(ScalarValue::Utf8(zone), _)]) =
+                        (call.name(), &call.args[..]) =>
+            {
+                let zoned = DataType::Timestamp(TimeUnit::Second, zone.as_deref().map(Arc::from));
+                return Ok((Expr::clone(&cast.expr), field(zoned)));
             }
             Type::Char => self.typer.cast(value, &Type::Text, Coercion::Implicit)?,
             Type::Numeric => self.typer.cast(value, &Type::Double, Coercion::Implicit)?,
