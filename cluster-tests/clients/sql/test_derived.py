@@ -151,7 +151,7 @@ class Definitions(unittest.TestCase):
         self.assertEqual(self.ebla.rows("SELECT * FROM tokyo", "--fresh"), [["2020-01-02", 2]])
         for clause, error in (
             ("GROUP BY current_setting('timezone')", errors.FeatureNotSupported),
-            ("WHERE at < 'today'", errors.FeatureNotSupported),
+            ("WHERE at < 'today'::text::date", errors.FeatureNotSupported),
             ("WHERE at < now()", errors.InvalidObjectDefinition),
         ):
             with self.assertRaises(error):

@@ -108,6 +108,9 @@ impl Materialized {
         self.check_session(run, table)?;
         let parts = self.parts_on(run, table, &self.context(&Context::default())?)?;
         parts.evaluator(run, table)?;
+        // A cast of a text such as `today` is folded only where the time is known.
+        let with_time = self.parts_on(run, table, &self.context(&run.context())?)?;
+        refuse_if(with_time.stamp() != parts.stamp(), "the current time in a materialized view")?;
         let exprs = parts.filter.iter().chain(&parts.aggregate.group_expr).chain(&parts.aggregate.aggr_expr);
         let used: Vec<_> = exprs.flat_map(Expr::column_refs).map(|column| column.name.clone()).collect();
         self.sources = Some(in_order(table, &used));
