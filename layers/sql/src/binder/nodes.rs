@@ -6,7 +6,9 @@ use crate::optimizer::bounds::depth;
 use crate::typed::Typed;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ScalarValue, Spans};
-use datafusion::logical_expr::{Case, EmptyRelation, Expr, Filter, LogicalPlan, Projection, Subquery, lit};
+use datafusion::logical_expr::{
+    Aggregate, Case, EmptyRelation, Expr, Filter, LogicalPlan, Projection, Subquery, ident, lit,
+};
 use ebla_schema::Type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,7 +73,9 @@ pub(super) fn extend(plan: LogicalPlan, added: Vec<Expr>) -> Result<LogicalPlan>
     if added.is_empty() {
         return Ok(plan);
     }
-    let exprs = columns(&plan).into_iter().chain(added).collect();
+    // DataFusion drops this column of grouping sets when it resolves `grouping()`.
+    let internal = ident(Aggregate::INTERNAL_GROUPING_ID);
+    let exprs = columns(&plan).into_iter().filter(|column| *column != internal).chain(added).collect();
     project(plan, exprs)
 }
 
