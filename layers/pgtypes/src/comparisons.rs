@@ -1,6 +1,6 @@
 //! The comparison operators of all types.
 
-use crate::{Call, Error, Function, Result, cast, common_type, compare};
+use crate::{Body, Call, Error, Function, Result, cast, common_type, compare};
 use ebla_schema::{Datum, Type};
 use std::cmp::Ordering;
 
@@ -37,7 +37,11 @@ pub(crate) fn functions() -> Vec<Function> {
             Function::scalar(&of(">="), |call| Ok(Datum::Boolean(order(call)?.is_ge()))),
         ]
     });
-    operators.collect()
+    // These compare PostgreSQL's binary images, and search text.
+    let images =
+        ["*=", "*<>", "*<", "*<=", "*>", "*>="].map(|symbol| format!("{symbol}(record, record) bool"));
+    let refused = images.iter().map(String::as_str).chain(["@@(text, text) bool"]);
+    operators.chain(refused.map(|signature| Function::new(signature, Body::Refused))).collect()
 }
 
 fn order(call: &Call<'_>) -> Result<Ordering> {

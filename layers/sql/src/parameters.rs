@@ -1,6 +1,6 @@
 //! The parameters of a statement. Their values become constants of its plan, and are never parsed as SQL.
 
-use crate::error::{Result, bad_query};
+use crate::error::{Result, bad_query, refuse_if};
 use crate::limits::PARAMETERS_MAX;
 use crate::syntax::walk::visit_expressions;
 use crate::text::{array, output, unquoted};
@@ -39,6 +39,8 @@ pub(crate) fn index(expr: &Expr) -> Option<usize> {
 
 /// The highest number of a parameter.
 pub(crate) fn count(statement: &Statement) -> Result<usize> {
+    // Its parameters are those of the statement within it.
+    refuse_if(matches!(statement, Statement::Prepare { .. }), "PREPARE")?;
     let mut count = 0;
     let malformed = visit_expressions(statement, |expr| {
         match (name(expr), index(expr)) {
