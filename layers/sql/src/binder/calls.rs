@@ -1,5 +1,6 @@
 //! Calls of functions, and the constructs that look like them.
 
+use super::containers::has_field;
 use super::scope::Allows;
 use super::{Binder, constructs, nodes};
 use crate::aggregates;
@@ -199,6 +200,15 @@ impl Binder<'_> {
                 return self.padded(&values[0]).and_then(|array| self.unnest_call(array)).map(Called::Set);
             }
             ("current_catalog", 0) => return self.listed("current_database", values, names),
+            (_, 1) if matches!(values[0].kind, Type::Record(_)) => {
+                match self.listed(name, values.clone(), names) {
+                    // Unless such a function exists, `f(row)` means `row.f`. It is never a cast.
+                    Err(failure) if failure.is("42883") && has_field(&values[0].kind, name) => {
+                        self.field(values.remove(0), name)
+                    }
+                    called => return called,
+                }
+            }
             (_, 1)
                 if let Some(kind) = named(name).filter(|kind| coercion(&values[0].kind, kind).is_some()) =>
             {

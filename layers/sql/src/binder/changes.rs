@@ -3,11 +3,11 @@
 //! Its select list has the stored row, then the assignments, and then any items of `RETURNING`. `SET (a, b) = row` is
 //! one item with two aliases.
 
-use super::containers::{RowPart, row_syntax};
+use super::containers::row_syntax;
 use super::scope::Allows;
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, unsupported};
-use crate::syntax::{bare, is_default, parts};
+use crate::syntax::{bare, is_default};
 use crate::typed::Typed;
 use crate::write::STORED;
 use datafusion::logical_expr::Expr;
@@ -65,11 +65,9 @@ impl Binder<'_> {
             (ast::Expr::Subquery(query), _) => values = self.row_subquery(query)?,
             (_, Some(row)) => {
                 for part in row {
-                    match part {
-                        RowPart::Field(field) => values.push(self.value_or_default(field)?),
-                        RowPart::All(name) => {
-                            values.extend(self.items_of(&parts(name))?.into_iter().map(|item| item.value))
-                        }
+                    match self.starred(&part)? {
+                        Some(items) => values.extend(items.into_iter().map(|item| item.value)),
+                        None => values.push(self.value_or_default(&part)?),
                     }
                 }
             }

@@ -1,45 +1,35 @@
 //! Arrays, rows, fields and subscripts.
 
-use super::scope::{ambiguous, no_column};
+use super::scope::{ambiguous, no_column, refuse_call_as_field};
 use super::{Binder, Item, constructs, nodes};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::functions::FUNCTIONS;
 use crate::syntax::{bare, folded, parts};
 use crate::typed::Typed;
 use datafusion::logical_expr::lit;
+use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
-    self, AccessExpr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Subscript,
+    self, AccessExpr, FunctionArg, FunctionArgExpr, FunctionArguments, Subscript,
 };
 use ebla_pgtypes::Coercion;
 use ebla_pgtypes::containers::{dimension_count, element_type, with_dimensions};
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::types::{array_of, sql_name};
 use ebla_schema::{Column, Datum, Type};
-
-/// A part of a row constructor.
-pub(super) enum RowPart<'q> {
-    Field(&'q ast::Expr),
-    /// `t.*`.
-    All(&'q ObjectName),
-}
+use std::borrow::Cow;
 
 /// The parts of `(a, b)` or `ROW(a, b)`.
-pub(super) fn row_syntax(expr: &ast::Expr) -> Option<Vec<RowPart<'_>>> {
-    fn part(expr: &ast::Expr) -> RowPart<'_> {
-        if let ast::Expr::QualifiedWildcard(name, _) = expr {
-            RowPart::All(name)
-        } else {
-            RowPart::Field(expr)
-        }
-    }
+pub(super) fn row_syntax(expr: &ast::Expr) -> Option<Vec<Cow<'_, ast::Expr>>> {
     match bare(expr) {
-        ast::Expr::Tuple(fields) => Some(fields.iter().map(part).collect()),
+        ast::Expr::Tuple(fields) => Some(fields.iter().map(Cow::Borrowed).collect()),
         ast::Expr::Function(call @ ast::Function { args: FunctionArguments::List(list), .. })
             if parts(&call.name) == ["row"] && !super::calls::has_aggregate_clauses(call) =>
         {
             let parts = list.args.iter().map(|argument| match argument {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(field)) => Some(part(field)),
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => Some(RowPart::All(name)),
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(field)) => Some(Cow::Borrowed(field)),
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
+                    Some(Cow::Owned(ast::Expr::QualifiedWildcard(name.clone(), AttachedToken::empty())))
+                }
                 _ => None,
             });
             parts.collect()
@@ -57,6 +47,10 @@ fn fields_of(kind: &Type) -> Result<&[Column]> {
     }
 }
 
+pub(super) fn has_field(kind: &Type, name: &str) -> bool {
+    matches!(kind, Type::Record(fields) | Type::Struct(fields) if fields.iter().any(|field| field.name == name))
+}
+
 fn no_subscript(kind: &Type) -> Failure {
     bad_query("42804", format!("type {} takes no such subscript: add a cast", sql_name(kind)))
 }
@@ -66,14 +60,31 @@ impl Binder<'_> {
     pub(super) fn row_fields(&mut self, expr: &ast::Expr) -> Result<Option<Vec<Typed>>> {
         let (Some(row), mut fields) = (row_syntax(expr), Vec::new()) else { return Ok(None) };
         for part in row {
-            match part {
-                RowPart::Field(field) => fields.push(self.expr(field)?),
-                RowPart::All(name) => {
-                    fields.extend(self.items_of(&parts(name))?.into_iter().map(|item| item.value))
-                }
+            match self.starred(&part)? {
+                Some(items) => fields.extend(items.into_iter().map(|item| item.value)),
+                None => fields.push(self.expr(&part)?),
             }
         }
         Ok(Some(fields))
+    }
+
+    /// What `t.*` or `(row).*` stands for in a list. None for any other expression.
+    pub(super) fn starred(&mut self, expr: &ast::Expr) -> Result<Option<Vec<Item>>> {
+        let items = match bare(expr) {
+            ast::Expr::QualifiedWildcard(name, _) => self.items_of(&parts(name)),
+            ast::Expr::CompoundFieldAccess { root, access_chain }
+                if let [AccessExpr::Dot(ast::Expr::Wildcard(_))] = access_chain[..] =>
+            {
+                match bare(root) {
+                    ast::Expr::Identifier(name) if self.is_whole_row(&folded(name)) => {
+                        self.items_of(&[folded(name)])
+                    }
+                    _ => self.expr(root).and_then(|row| self.all_fields(&row)),
+                }
+            }
+            _ => return Ok(None),
+        };
+        items.map(Some)
     }
 
     pub(super) fn row(&self, fields: Vec<Typed>) -> Result<Typed> {
@@ -141,6 +152,9 @@ impl Binder<'_> {
     pub(super) fn field(&self, value: Typed, name: &str) -> Result<Typed> {
         if let Type::Map(..) = value.kind {
             return self.entry(value, nodes::text(name));
+        }
+        if !has_field(&value.kind, name) {
+            refuse_call_as_field(&value.kind, name)?;
         }
         let places: Vec<_> =
             (0..).zip(fields_of(&value.kind)?).filter(|(_, field)| field.name == name).collect();

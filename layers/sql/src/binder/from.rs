@@ -134,7 +134,7 @@ impl Binder<'_> {
         range
     }
 
-    fn relation(&mut self, name: &ObjectName, alias: Option<&TableAlias>) -> Result<Input> {
+    pub(super) fn relation(&mut self, name: &ObjectName, alias: Option<&TableAlias>) -> Result<Input> {
         let reference = match &parts(name)[..] {
             [table] => TableReference::bare(&**table),
             [schema, table] | [_, schema, table] => TableReference::partial(&**schema, &**table),

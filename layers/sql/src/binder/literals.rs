@@ -4,7 +4,7 @@ use super::{Binder, constructs, nodes};
 use crate::arrays::{batch, datums};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::parameters;
-use crate::syntax::{bare, string_of, type_of, unqualified};
+use crate::syntax::{bare, row_type, string_of, type_of, unqualified};
 use crate::typed::Typed;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::simplify::SimplifyContext;
@@ -148,6 +148,7 @@ impl Binder<'_> {
         {
             return self.construct(&LACKING_ALIAS, vec![oid], Type::Text);
         }
+        refuse_if(self.table_of_type(to).is_some(), "a cast to the row type of a table")?;
         let (kind, modifier) = type_of(to)?;
         let value = match (bare(expr), &kind) {
             (ast::Expr::Array(array), Type::Array(element)) => self.array(array, Some(element))?,
@@ -168,6 +169,11 @@ impl Binder<'_> {
             .convert(value, &kind, modifier, Coercion::Explicit)?
             .with_declared_digits()
             .number_if(is_lookup))
+    }
+
+    /// The table or view that has this row type.
+    pub(super) fn table_of_type(&self, kind: &DataType) -> Option<String> {
+        row_type(kind).filter(|name| self.run.relations.get(name).is_some_and(Result::is_ok))
     }
 
     pub(super) fn try_cast(&mut self, expr: &ast::Expr, to: &DataType) -> Result<Typed> {

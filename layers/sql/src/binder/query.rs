@@ -194,7 +194,7 @@ impl Binder<'_> {
             (into.map(|into| filled(into, width)).transpose()?, vec![Vec::new(); width]);
         self.nested(Scope::default(), |binder| {
             for (place, cell) in values.rows.iter().flat_map(|row| row.content.iter().enumerate()) {
-                refuse_if(matches!(cell, ast::Expr::QualifiedWildcard(..)), "* in VALUES")?;
+                refuse_if(binder.starred(cell)?.is_some(), "* in VALUES")?;
                 let value =
                     if into.is_some() && is_default(cell) { nodes::null() } else { binder.expr(cell)? };
                 columns[place].push(match into {

@@ -7,10 +7,11 @@ use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::Query;
+use ebla_pgtypes::resolve;
 use ebla_schema::{Column, Type};
 
 /// PostgreSQL's tables have these columns, and ours do not.
-const SYSTEM_COLUMNS: [&str; 5] = ["ctid", "xmin", "xmax", "cmin", "cmax"];
+const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"];
 
 /// An item of `FROM` that has a name. All its values are columns of the plan.
 #[derive(Clone, Default)]
@@ -115,6 +116,14 @@ pub(super) fn no_column(name: &str) -> Failure {
     )
 }
 
+/// In PostgreSQL, `x.f` means `f(x)` if `x` has no such field.
+pub(super) fn refuse_call_as_field(kind: &Type, name: &str) -> Result<()> {
+    refuse_if(
+        resolve(name, std::slice::from_ref(kind), &[]).is_ok(),
+        &format!("there is no column {name:?}, and a call in the form of a field"),
+    )
+}
+
 fn no_range(names: &[String]) -> Failure {
     bad_query(
         "42P01",
@@ -184,7 +193,11 @@ impl Binder<'_> {
         for length in (1..names.len()).rev() {
             if let Some((range, depth)) = self.range(&names[..length]) {
                 let item = find(range.items.iter().chain(&range.hidden), &names[length])?;
-                let item = item.ok_or_else(|| no_column(&names.join(".")))?;
+                let Some(item) = item else {
+                    self.whole_row(&names[..length])
+                        .map_or(Ok(()), |row| refuse_call_as_field(&row.kind, &names[length]))?;
+                    return Err(no_column(&names.join(".")));
+                };
                 return self.fields(seen(&item.value, depth), &names[length + 1..]);
             }
         }

@@ -7,7 +7,7 @@ use super::windows::compute_keys;
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::limits::COLUMNS_MAX;
-use crate::syntax::{bare, folded, parts};
+use crate::syntax::{folded, parts};
 use crate::typed::Bound;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
@@ -30,6 +30,11 @@ impl Binder<'_> {
     pub(super) fn select(&mut self, select: &Select, order: &[OrderByExpr], allows: Allows) -> Result<Rows> {
         refuse_if(select.into.is_some(), "SELECT INTO")?;
         refuse_if(!is_standard(select), "this form of SELECT")?;
+        if select.projection.is_empty()
+            && matches!(select.distinct, Some(ast::Distinct::Distinct | ast::Distinct::On(_)))
+        {
+            return Err(bad_query("42601", "SELECT DISTINCT has no columns: name some"));
+        }
         let input = self.from(&select.from)?;
         self.nested(input.scope, |binder| {
             binder.level().allows = allows;
@@ -76,16 +81,11 @@ impl Binder<'_> {
     pub(super) fn targets<'q>(&mut self, list: &'q [SelectItem]) -> Result<Targets<'q>> {
         let mut targets = Targets::default();
         for item in list {
-            if let SelectItem::UnnamedExpr(ast::Expr::CompoundFieldAccess { root, access_chain }) = item
-                && let [ast::AccessExpr::Dot(ast::Expr::Wildcard(_))] = access_chain[..]
+            if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
+                && let Some(items) = self.starred(expr)?
             {
                 self.counts.wildcards += 1;
-                targets.items.extend(match bare(root) {
-                    ast::Expr::Identifier(name) if self.is_whole_row(&folded(name)) => {
-                        self.items_of(&[folded(name)])?
-                    }
-                    _ => self.expr(root).and_then(|row| self.all_fields(&row))?,
-                });
+                targets.items.extend(items);
             } else if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
                 match self.expr(expr) {
                     Ok(value) => {

@@ -8,11 +8,13 @@ use crate::error::{Result, bad_query, refuse_if};
 use crate::run::Relation;
 use crate::sets;
 use crate::syntax::references::SEARCH;
-use crate::syntax::{folded, type_of};
+use crate::syntax::{bare, folded, type_of};
 use crate::typed::{Bound, Typed};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
-use datafusion::sql::sqlparser::ast::{self, FunctionArg, ObjectName, TableAlias};
+use datafusion::sql::sqlparser::ast::{
+    self, DataType, FunctionArg, FunctionArgExpr, Ident, ObjectName, TableAlias,
+};
 use ebla_pgtypes::{Coercion, Pattern, overloads};
 use ebla_schema::{Column, Datum, Type};
 use std::collections::HashSet;
@@ -61,6 +63,16 @@ impl Binder<'_> {
         before: &Scope,
     ) -> Result<Input> {
         let name = function_name(name)?;
+        if let Some((json @ ("json" | "jsonb"), rows @ ("record" | "recordset"))) =
+            name.split_once("_populate_")
+            && let [FunctionArg::Unnamed(FunctionArgExpr::Expr(base)), source @ ..] = arguments
+            && let Some(result) = self.type_of_null_row(base)?
+        {
+            let (values, names) = self.lateral(before, |binder| binder.arguments(source))?;
+            refuse_if(values.len() > 1 || !names.is_empty(), "this form of call")?;
+            let call = self.typer.bind(&format!("{json}_to_{rows}"), values, &[])?;
+            return self.function_rows(name, vec![Bound { result, ..call }], is_numbered, alias);
+        }
         let (values, names) = self.lateral(before, |binder| binder.arguments(arguments))?;
         if matches!(overloads(&name), [only] if only.signature.result == Pattern::Record) {
             let call = self.typer.bind(&name, values, &names)?;
@@ -87,6 +99,20 @@ impl Binder<'_> {
             },
         };
         self.function_rows(name, calls, is_numbered, alias)
+    }
+
+    /// The record that `NULL::t` stands for, if `t` is a table or a view.
+    fn type_of_null_row(&mut self, row: &ast::Expr) -> Result<Option<Type>> {
+        if let ast::Expr::Cast { expr, data_type: kind @ DataType::Custom(..), .. } = bare(row)
+            && *bare(expr) == ast::Expr::value(ast::Value::Null)
+            && let Some(table) = self.table_of_type(kind)
+        {
+            let table =
+                self.relation(&vec![Ident::new("public"), Ident::with_quote('"', table)].into(), None)?;
+            let columns = table.scope.items.iter().map(|item| item.present().map(Item::column));
+            return Ok(Some(Type::Record(Box::new(columns.collect::<Result<_>>()?))));
+        }
+        Ok(None)
     }
 
     pub(super) fn unnest(

@@ -147,6 +147,14 @@ impl Binder<'_> {
         list: &FunctionArgumentList,
     ) -> Result<AggregateCall> {
         let (arguments, names) = match &list.args[..] {
+            [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]
+                if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) =>
+            {
+                return Err(bad_query(
+                    "42601",
+                    "DISTINCT does not apply to *: name a column, or the table for its whole row",
+                ));
+            }
             [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] => Default::default(),
             [] if name == "count" && !self.is_stored => {
                 return Err(bad_query("42809", "count has no argument: write count(*)"));

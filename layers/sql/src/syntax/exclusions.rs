@@ -2,6 +2,7 @@
 //! unquoted name with spaces, which no statement can contain.
 
 use super::keywords::is_among;
+use super::spellings::open_parenthesis;
 use datafusion::sql::sqlparser::ast::{Expr, Ident};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -36,11 +37,7 @@ impl Exclusion {
 
 /// Adds a clause to the window definition that is open at the end of `tokens`. None if there is no such definition.
 pub(super) fn insert(tokens: &mut Vec<TokenWithSpan>, clause: &str) -> Option<()> {
-    let mut depth = 0;
-    let open = tokens.iter().rposition(|token| {
-        depth += i32::from(token.token == Token::RParen) - i32::from(token.token == Token::LParen);
-        depth < 0
-    })?;
+    let open = open_parenthesis(tokens)?;
     let start = open + tokens[open..].iter().position(|token| is_among(&token.token, WINDOW_PARTS))?;
     if let [first, by, ..] = &tokens[start..]
         && is_among(&first.token, "partition")

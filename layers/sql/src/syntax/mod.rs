@@ -32,7 +32,7 @@ pub(crate) mod walk;
 
 pub(crate) use exclusions::Exclusion;
 pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
-pub(crate) use types::{is_lacking_type, type_of};
+pub(crate) use types::{is_lacking_type, row_type, type_of};
 
 use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::governor::threads::blocking_if;

@@ -37,7 +37,7 @@ pub(super) enum Level {
     Cast,
 }
 
-fn binary_operator(token: &Token) -> Option<(Level, BinaryOperator)> {
+pub(super) fn binary_operator(token: &Token) -> Option<(Level, BinaryOperator)> {
     Some(match token {
         Token::Eq => (Level::Comparison, BinaryOperator::Eq),
         Token::Neq => (Level::Comparison, BinaryOperator::NotEq),

@@ -1,7 +1,7 @@
 //! The names that a query uses, before it is bound.
 
 use super::walk::visit_expressions;
-use super::{folded, string_of, unqualified};
+use super::{folded, row_type, string_of, unqualified};
 use crate::error::Result;
 use datafusion::common::TableReference;
 use datafusion::sql::planner::object_name_to_table_reference;
@@ -37,13 +37,13 @@ pub(crate) fn identifiers(query: &Query) -> HashSet<String> {
     names
 }
 
-/// The tables and views that it reads or searches.
+/// The tables and views that it reads, searches or uses as types.
 pub(crate) fn tables(query: &Query) -> Result<Vec<TableReference>> {
     let mut found = Factors::default();
     let ControlFlow::Continue(()) = query.visit(&mut found);
     let named = found.named.into_iter().map(|name| object_name_to_table_reference(name, true));
     let named: BTreeSet<_> = named.collect::<Result<_, _>>()?;
-    Ok(named.into_iter().chain(found.searched.into_iter().map(TableReference::bare)).collect())
+    Ok(named.into_iter().chain(found.others.into_iter().map(TableReference::bare)).collect())
 }
 
 /// The address of each query in its `WITH`, and its name.
@@ -56,7 +56,8 @@ pub(super) fn common_tables(query: &Query) -> impl Iterator<Item = (*const Query
 #[derive(Default)]
 struct Factors {
     named: Vec<ObjectName>,
-    searched: Vec<String>,
+    /// Those that are searched or used as types.
+    others: Vec<String>,
     /// The common table expressions in scope, for each query around the visitor.
     scopes: Vec<HashSet<String>>,
     /// The name that comes into scope after a query, by the address of that query.
@@ -87,6 +88,13 @@ impl Visitor for Factors {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
+        if let Expr::Cast { data_type, .. } = expr {
+            self.others.extend(row_type(data_type));
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Infallible> {
         match factor {
             TableFactor::Table { name, args: None, .. } if !self.is_common(name) => {
@@ -97,7 +105,7 @@ impl Visitor for Factors {
                 if let (SEARCH, [FunctionArg::Unnamed(FunctionArgExpr::Expr(table)), ..]) =
                     (&*unqualified(name), &args[..])
                 {
-                    self.searched.extend(string_of(table));
+                    self.others.extend(string_of(table));
                 }
             }
             _ => {}

@@ -1,12 +1,15 @@
 //! Clauses of PostgreSQL that sqlparser lacks. Some have a synonym that it knows, and the others are refused.
 //!
 //! A pattern lists tokens, with `|` between alternatives. `NAME` is a word that is not reserved, `STRING` is a
-//! string, and `EDGE` is the start or the end of the statement. In a refusal, `NAMES` is a list with commas.
+//! string, and `EDGE` is the start or the end of the statement. In a refusal, `NAMES` is a list with commas,
+//! and `...` separates patterns that must all occur.
 
 use super::exclusions::{self, WINDOW_PARTS};
 use super::keywords::{is_among, is_name, unquoted};
 use super::lexer::{malformed, tokenize};
+use super::operators::binary_operator;
 use crate::error::{Failure, Result, unsupported};
+use crate::governor::checkpoint;
 use crate::limits::CHAIN_TOKENS_MAX;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
@@ -17,15 +20,16 @@ const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("EDGE drop index", "concurrently", "NAME", ""),
     ("EDGE reset", "time zone", "", "timezone"),
     ("EDGE reset", "transaction isolation level", "", "transaction_isolation"),
+    ("EDGE show", "session authorization", "", "session_authorization"),
     ("set|session|local", "schema", "STRING", "search_path TO"),
     ("explain|(|,", "analyse", "", "ANALYZE"),
     ("EDGE|(|)|as|explain|union|intersect|except|all|distinct", "table", "NAME|only", "SELECT * FROM"),
     ("insert into NAME", "table", "NAME|only", "SELECT * FROM"),
-    ("from|join|update|using|table|on|(|,", "only", "NAME", ""),
+    ("from|join|update|using|table|on|(|,", "only", "NAME|(", ""),
     (
         "EDGE|(|union|intersect|except|all",
         "select",
-        "EDGE|)|where|union|intersect|except|limit",
+        "EDGE|)|where|union|intersect|except|group|having|order|limit|offset|fetch",
         "SELECT FROM (SELECT 1) AS one_row",
     ),
     ("group by", "all", "NAME|(", ""),
@@ -36,6 +40,7 @@ const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("for", "no key", "update", ""),
     ("for", "key", "share", ""),
     ("", "for read only", "EDGE|)", ""),
+    (")", "without oids", "EDGE", ""),
     ("", "national", "character|char", ""),
     ("", "nchar", "varying", "CHAR"),
     ("with (", "security_barrier", ")", "security_barrier = TRUE"),
@@ -60,8 +65,15 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ),
     ("EDGE create or replace aggregate|function|procedure|recursive|rule|trigger", "this statement"),
     ("EDGE alter index|materialized|view", "this statement"),
-    ("EDGE alter table NAME attach|cluster|detach|inherit|no|not|of|reset|set", "this form of ALTER TABLE"),
-    ("NAME set compression|schema|statistics|storage", "this form of ALTER TABLE"),
+    (
+        "EDGE alter table ... NAME attach|cluster|collate|detach|inherit|no|of|reset|set",
+        "this form of ALTER TABLE",
+    ),
+    ("EDGE alter table ... alter|drop|not constraint|expression|identity|of", "this form of ALTER TABLE"),
+    ("EDGE create global|local|temp|temporary", "a temporary object"),
+    ("EDGE create table ... ( NAMES ) as", "CREATE TABLE with AS"),
+    ("EDGE create table ... NAME|) compression|of|tablespace|using NAME", "this form of CREATE TABLE"),
+    ("EDGE set ... xml|from option|current", "this form of SET"),
     ("EDGE set constraints", "SET CONSTRAINTS"),
     ("EDGE prepare|commit|rollback transaction|prepared STRING", "two-phase commit"),
     ("like NAME including|excluding", "CREATE TABLE with LIKE"),
@@ -69,18 +81,26 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("check option EDGE", "WITH CHECK OPTION"),
     ("overriding system|user value", "OVERRIDING"),
     ("where current of", "WHERE CURRENT OF"),
-    ("set NAME [", "an assignment to an element"),
+    ("update ... set|,|( NAME [", "an assignment to an element"),
     ("into NAME ( NAMES [", "an assignment to an element"),
     ("on conflict ( NAMES (|NAME|collate", "an expression in a conflict target"),
+    ("on conflict ( (", "an expression in a conflict target"),
     ("on conflict ( NAMES ) where", "a condition in a conflict target"),
     (") search depth|breadth first", "SEARCH"),
     (") cycle NAME set|,", "CYCLE"),
     ("join NAME cross|natural", "this nested join without parentheses"),
+    ("join|as|) NAME cross|natural ... on|using", "this nested join without parentheses"),
     ("join NAME NAME cross|natural", "this nested join without parentheses"),
+    ("for update|share of NAME ,", "a FOR clause"),
+    ("from|join|update|table NAME *", "* after the name of a table"),
+    ("only (", "ONLY with parentheses"),
+    ("from|join|lateral cast|extract|overlay|position|substring|trim (", "this function in FROM"),
     ("rows from (", "ROWS FROM"),
     (") as ( NAME NAME", "a column definition list without an alias"),
     ("using ( NAMES ) as", "an alias for USING"),
     (") row|rows with ties", "WITH TIES after an expression"),
+    ("treat (", "TREAT"),
+    ("unique ( select", "the UNIQUE predicate"),
     ("collation for (", "COLLATION FOR"),
     ("is|not document", "XML"),
     ("xmlelement|xmlexists|xmlforest|xmlparse|xmlpi|xmlroot|xmlserialize|xmltable (", "XML"),
@@ -94,6 +114,8 @@ fn fits(token: Option<&TokenWithSpan>, alternatives: &str) -> bool {
         ("(", Some(Token::LParen))
         | (")", Some(Token::RParen))
         | ("[", Some(Token::LBracket))
+        | ("*", Some(Token::Mul))
+        | (".", Some(Token::Period))
         | (",", Some(Token::Comma)) => true,
         (_, token) => token.is_some_and(|token| unquoted(token).eq_ignore_ascii_case(wanted)),
     })
@@ -114,6 +136,29 @@ fn ends_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
     pattern.rsplit_terminator(' ').all(|wanted| fits(tokens.next_back(), wanted))
 }
 
+/// The place of the innermost parenthesis that is still open at the end.
+pub(super) fn open_parenthesis(tokens: &[TokenWithSpan]) -> Option<usize> {
+    let mut depth = 0;
+    tokens.iter().rposition(|token| {
+        depth += i32::from(token.token == Token::RParen) - i32::from(token.token == Token::LParen);
+        depth < 0
+    })
+}
+
+/// The name of the function whose call is at the end, if it makes records from JSON.
+fn record_function(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
+    let (_, call) = tokens.split_last().filter(|(last, _)| last.token == Token::RParen)?;
+    let name = call[..open_parenthesis(call)?].last()?;
+    is_among(&name.token, "json_to_record|json_to_recordset|jsonb_to_record|jsonb_to_recordset")
+        .then_some(name)
+}
+
+fn is_operator(token: &Token) -> bool {
+    *token == Token::DoubleColon
+        || binary_operator(token).is_some()
+        || is_among(token, "is|isnull|notnull|in|not|between")
+}
+
 /// The number of tokens to replace at the start of `rest`, and their synonym.
 fn synonym(passed: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize, &'static str)> {
     let initial = unquoted(&rest.first()?.token).bytes().next()?.to_ascii_lowercase();
@@ -132,6 +177,7 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
     while let (passed, rest @ [first, ..]) = tokens.split_at(place) {
         let follows = |words| passed.last().is_some_and(|last| is_among(&last.token, words));
         let placed = |token| TokenWithSpan::new(token, first.span);
+        checkpoint()?;
         place += 1;
         match &first.token {
             Token::SingleQuotedString(_) if follows("as") => {
@@ -149,6 +195,22 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
             // sqlparser takes none of its keywords for the name of a window.
             Token::Word(word) if ends_with(passed, "over (") && !is_among(&first.token, WINDOW_PARTS) => {
                 result.push(placed(Token::Word(Word { keyword: Keyword::NoKeyword, ..word.clone() })));
+            }
+            // sqlparser ends a select item or an argument at `t.*`.
+            Token::Mul
+                if ends_with(&result, "NAME .")
+                    && rest.get(1).is_some_and(|next| is_operator(&next.token)) =>
+            {
+                let qualifiers = result.rchunks(2).take_while(|pair| starts_with(pair, "NAME .")).count();
+                result.insert(result.len() - 2 * qualifiers, placed(Token::LParen));
+                result.extend([Token::Mul, Token::RParen].map(placed));
+            }
+            // It needs an alias before column definitions.
+            Token::Word(_)
+                if starts_with(rest, "as ( NAME NAME")
+                    && let Some(function) = record_function(passed) =>
+            {
+                result.extend([first.clone(), function.clone()]);
             }
             // A transaction that only reads never has a conflict, so this mode changes nothing.
             word if has_modes && is_among(word, "deferrable") => {
@@ -184,5 +246,8 @@ pub(super) fn refusal(tokens: &[TokenWithSpan]) -> Option<Failure> {
         Some(pattern) => starts_with(tokens, pattern),
         None => (0..searched).any(|start| starts_with(&tokens[start..], pattern)),
     };
-    UNSUPPORTED.iter().find(|(pattern, _)| occurs(pattern)).map(|(_, feature)| unsupported(feature))
+    UNSUPPORTED
+        .iter()
+        .find(|(pattern, _)| pattern.split(" ... ").all(occurs))
+        .map(|(_, feature)| unsupported(feature))
 }

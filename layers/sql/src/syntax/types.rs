@@ -1,6 +1,6 @@
 //! The names of types, and their modifiers as PostgreSQL's `atttypmod` encodes them.
 
-use super::parts;
+use super::{parts, table_name};
 use crate::error::{Result, bad_query, unsupported};
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
@@ -69,6 +69,17 @@ pub(crate) fn type_of(data_type: &DataType) -> Result<Modified> {
         _ => return undefined(data_type),
     };
     modified(kind, &arguments)
+}
+
+/// The table whose row type a name may stand for, also as the element of an array.
+pub(crate) fn row_type(data_type: &DataType) -> Option<String> {
+    match data_type {
+        DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => row_type(element),
+        DataType::Custom(name, _) if type_of(data_type).is_err_and(|why| why.is("42704")) => {
+            table_name(name).ok()
+        }
+        _ => None,
+    }
 }
 
 /// Whether only PostgreSQL has a type of this name.
