@@ -114,8 +114,8 @@ class Port(unittest.TestCase):
         refusal = self.ebla.refusal("sql", "SELECT 1;\nSELECT *\n  FROM nowhere")
         self.assertEqual((refusal["exit"], refusal["line"], refusal["column"]), (2, 3, 8))
         # The parser gives this place only in its message.
-        refusal = self.ebla.refusal("sql", "SELECT 1,\n  2 ' at Line: 7, Column: 7' FROM t")
-        self.assertEqual((refusal["line"], refusal["column"]), (2, 5))
+        refusal = self.ebla.refusal("sql", "SELECT 1,\n  2 AS n ' at Line: 7, Column: 7' FROM t")
+        self.assertEqual((refusal["line"], refusal["column"]), (2, 10))
 
     def test_a_sort_of_narrow_rows_spills(self):
         self.ebla.kill(self.ebla.workers[1])
