@@ -5,6 +5,10 @@ use std::time::Duration;
 /// The text of a statement. Its syntax tree is some hundred times larger.
 pub const STATEMENT_BYTES_MAX: usize = 1 << 20;
 
+/// About the memory of a syntax tree for each token, and for each statement or subquery.
+pub(crate) const TOKEN_BYTES: usize = 200;
+pub(crate) const QUERY_BYTES: usize = 8 << 10;
+
 /// Nested parentheses.
 pub(crate) const LEVELS_MAX: usize = 50;
 
@@ -153,6 +157,9 @@ pub(crate) const CASE_DEPTH: usize = 8;
 
 /// Conditions of an operator that stay separate. DataFusion chains them, and walks the chain recursively.
 pub(crate) const CONJUNCTS_MAX: usize = 100;
+
+/// The same within an operand of `OR`.
+pub(crate) const FACTORS_MAX: usize = 1_000;
 
 /// Keys of a sort that stay separate. DataFusion derives an order from each combination of their casts.
 pub(crate) const SORT_KEYS_MAX: usize = 5;

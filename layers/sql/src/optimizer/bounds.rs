@@ -1,11 +1,13 @@
 //! Avoids the shapes that DataFusion plans in cubic or exponential time, without a checkpoint.
 
-use super::trees::{filter, rewrite_exprs, size};
+use super::trees::{contains, filter, has_expr, rewrite_exprs, size};
 use crate::functions::packed_keys;
-use crate::limits::{CASE_DEPTH, COPIED_NODES_MAX, MERGED_DEPTH_MAX, SORT_KEYS_MAX};
+use crate::limits::{CASE_DEPTH, COPIED_NODES_MAX, FACTORS_MAX, MERGED_DEPTH_MAX, SORT_KEYS_MAX};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr, lit};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, SortExpr, lit, try_cast};
 
 /// The levels of operations in an expression.
 pub(crate) fn depth(expr: &Expr) -> usize {
@@ -26,6 +28,21 @@ pub(super) fn may_replace(inlined: &Expr, original: &Expr) -> bool {
     !inlined.is_volatile()
         && size(inlined) <= COPIED_NODES_MAX.max(size(original))
         && depth(inlined) <= MERGED_DEPTH_MAX.max(depth(original))
+}
+
+/// The simplifier factors the operands of `OR`, and rebuilds each conjunction as a chain. A cast hides a long one.
+pub(super) fn hide_long_factors(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let is_long = |expr: &Expr| split_conjunction(expr).len() > FACTORS_MAX;
+    let has_long = |expr: &Expr| matches!(expr, Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) if is_long(left) || is_long(right));
+    if !has_expr(&node, |expr| contains(expr, has_long)) {
+        return Ok(Transformed::no(node));
+    }
+    let hide = |operand| Ok(Transformed::yes(try_cast(operand, DataType::Boolean)));
+    rewrite_exprs(node, |expr| {
+        expr.transform_up(
+            |part| if has_long(&part) { part.map_children(hide) } else { Ok(Transformed::no(part)) },
+        )
+    })
 }
 
 /// DataFusion merges adjacent projections at any depth. A filter keeps them apart.

@@ -48,6 +48,7 @@ use trees::any_node;
 
 pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     vec![
+        Arc::new(Rule("hide_long_factors", |plan, _| plan.transform_up(bounds::hide_long_factors).data())),
         Arc::new(logical::simplify_expressions::SimplifyExpressions::new()),
         Arc::new(Rule("place_conditions", |plan, _| filters::push(plan, Vec::new()))),
         Arc::new(Rule("rewrite_groups", |plan, _| plan.transform_up(groups::rewrite).data())),
