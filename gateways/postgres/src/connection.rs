@@ -1,7 +1,7 @@
 //! Simple and extended queries of one connection.
 
 use crate::binary::{Room, put_column, size_of_type, text_of};
-use crate::limits::{MESSAGE_BYTES_MAX, NAMED_MAX, TREE_BYTES_PER_BYTE};
+use crate::limits::{BUFFER_BYTES, MESSAGE_BYTES_MAX, NAMED_MAX, TREE_BYTES_PER_BYTE};
 use crate::wire::{Body, Wire, malformed, put_text, refusal, utf8};
 use bytes::BufMut as _;
 use ebla_client::Error;
@@ -9,7 +9,7 @@ use ebla_gateway::{Reservation, StopSignal};
 use ebla_pgtypes::objects::names::truncated;
 use ebla_pgtypes::types::{column_oid, oid_of, type_of_oid};
 use ebla_schema::Column;
-use ebla_sql::{Answer, Prepared, Session, Status, sqlstate};
+use ebla_sql::{Answer, Prepared, Session, Status, blocking_if, sqlstate};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -89,7 +89,7 @@ pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSigna
             _ if awaits_sync => continue,
             b'Q' => connection.simple(body).await,
             b'P' => connection.parse(body).await,
-            b'B' => connection.bind(body),
+            b'B' => blocking_if(message.len() > BUFFER_BYTES, || connection.bind(body)),
             b'D' => connection.describe(body),
             b'E' => connection.execute(body).await,
             b'C' => connection.close(body),

@@ -70,6 +70,7 @@ pub use derived::{Sinks, migration};
 pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};
 pub use fragment::FRAGMENTS;
+pub use governor::threads::blocking_if;
 pub use prepared::Prepared;
 pub use session::Session;
 pub use syntax::{Statement, parse, split};

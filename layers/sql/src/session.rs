@@ -223,6 +223,8 @@ impl Session {
         Box::pin(async move {
             self.state.admit(&statement.tree)?;
             let (start, caller) = (statement.start, Some(self.state.caller.describing()));
+            // The caller counts the statements that it keeps.
+            let statement = Statement { _memory: None, ..statement };
             let work = Prepared::new(Run { caller, ..self.begin() }, statement, types).boxed();
             Ok(self
                 .terms(true)
@@ -305,7 +307,7 @@ impl Session {
         values: &'a [Option<String>],
     ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
-            let Statement { tree, start } = &prepared.statement;
+            let Statement { tree, start, .. } = &prepared.statement;
             let parameters = Parameters {
                 types: prepared.parameters.clone(),
                 values: values.into(),

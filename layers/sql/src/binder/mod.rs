@@ -49,6 +49,7 @@ mod with;
 use crate::aggregates::Order;
 use crate::arrays::Row;
 use crate::error::{Result, bad_query, refuse_if, too_complex};
+use crate::governor::{scratch, sizes};
 use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
 use crate::run::Run;
 use crate::settings::LENIENT;
@@ -336,6 +337,7 @@ impl Binder<'_> {
             nodes::is_volatile(&value.expr),
             "a volatile function in an operand that is used several times",
         )?;
+        scratch::add_constant(sizes::of_expr(&value.expr))?;
         Ok(value.clone())
     }
 }

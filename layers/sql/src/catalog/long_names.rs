@@ -11,6 +11,7 @@ use ebla_schema::{Column, Type};
 use std::collections::HashSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 /// It asks a master only if there is a long identifier.
 pub(crate) async fn truncate(statements: &mut [Statement], client: &Client) -> Result<()> {
@@ -48,7 +49,7 @@ struct LongNames<'a>(&'a mut dyn FnMut(&mut Ident));
 impl LongNames<'_> {
     fn visit_all(mut self, statements: &mut [Statement]) {
         for statement in statements {
-            let ControlFlow::Continue(()) = statement.tree.visit(&mut self);
+            let ControlFlow::Continue(()) = Arc::make_mut(&mut statement.tree).visit(&mut self);
         }
     }
 }

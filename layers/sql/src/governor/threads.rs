@@ -86,7 +86,7 @@ impl JoinSetTracer for Adoption {
 }
 
 /// Runs `work` on this thread. If it `is_long`, another thread takes over the runtime's tasks meanwhile.
-pub(crate) fn blocking_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+pub fn blocking_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     if is_long
         && Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
     {

@@ -35,17 +35,23 @@ pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
 pub(crate) use types::{is_lacking_type, row_type, type_of};
 
 use crate::error::{Failure, Result, bad_query, too_complex};
+use crate::governor::memory;
 use crate::governor::threads::blocking_if;
-use crate::limits::{CHAIN_TOKENS_MAX, INLINE_TEXT_BYTES, LEVELS_MAX, RELATIONS_MAX, STATEMENT_BYTES_MAX};
+use crate::limits::{
+    CHAIN_TOKENS_MAX, INLINE_TEXT_BYTES, LEVELS_MAX, QUERY_BYTES, RELATIONS_MAX, STATEMENT_BYTES_MAX,
+    TOKEN_BYTES,
+};
+use crate::memory::Charge;
 use datafusion::sql::sqlparser::ast::{
     self, Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableWithJoins, Value,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer, Word};
 use ebla_client::Error;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 /// The parser recurses several times for each level of parentheses.
 const RECURSION_MAX: usize = 4 * LEVELS_MAX;
@@ -53,8 +59,10 @@ const RECURSION_MAX: usize = 4 * LEVELS_MAX;
 /// A parsed statement.
 #[derive(Clone, Debug)]
 pub struct Statement {
-    pub(crate) tree: Box<ast::Statement>,
+    pub(crate) tree: Arc<ast::Statement>,
     pub(crate) start: Location,
+    /// That of all trees of its text.
+    pub(crate) _memory: Option<Arc<Charge>>,
 }
 
 /// Parses statements that are separated by semicolons.
@@ -69,15 +77,18 @@ fn parse_all(sql: &str) -> Result<Vec<Statement>, Error> {
     if sql.len() > STATEMENT_BYTES_MAX {
         return Err(too_complex(format!("{STATEMENT_BYTES_MAX} bytes")).into());
     }
+    let tokens = lexer::tokenize(sql)?;
+    let memory = Arc::new(
+        Charge::of(tokens.iter().map(tree_bytes).sum(), &memory().of_worker()).map_err(Failure::from)?,
+    );
     let statement = |tokens: &[TokenWithSpan]| {
         check_depth(tokens)?;
         let (start, end) = (tokens[0].span.start, tokens[tokens.len() - 1].span.end);
         let tree = parse_tree(tokens).map_err(|failure| {
             spellings::refusal(tokens).unwrap_or_else(|| failure.at(end.line, end.column))
         })?;
-        Ok(Statement { tree, start })
+        Ok(Statement { tree, start, _memory: Some(Arc::clone(&memory)) })
     };
-    let tokens = lexer::tokenize(sql)?;
     tokens
         .split(|token| token.token == Token::SemiColon)
         .filter(|tokens| !tokens.is_empty())
@@ -85,14 +96,22 @@ fn parse_all(sql: &str) -> Result<Vec<Statement>, Error> {
         .collect()
 }
 
-fn parse_tree(tokens: &[TokenWithSpan]) -> Result<Box<ast::Statement>> {
+/// What a token adds to the memory of the trees.
+fn tree_bytes(token: &TokenWithSpan) -> usize {
+    match &token.token {
+        Token::SemiColon | Token::Word(Word { keyword: Keyword::SELECT, .. }) => QUERY_BYTES,
+        _ => TOKEN_BYTES,
+    }
+}
+
+fn parse_tree(tokens: &[TokenWithSpan]) -> Result<Arc<ast::Statement>> {
     let grammar = dialect::Grammar::default();
     let mut parser = Parser::new(&grammar)
         .with_recursion_limit(RECURSION_MAX)
         .with_tokens_with_locations(spellings::respell(tokens)?);
     let tree = parser.parse_statement()?;
     parser.expect_token(&Token::EOF)?;
-    Ok(Box::new(tree))
+    Ok(Arc::new(tree))
 }
 
 /// Parses the text of a view. A view of release 0.3.0 may use syntax that only sqlparser accepts.
@@ -100,7 +119,7 @@ pub(crate) fn parse_stored(sql: &str) -> Result<Option<ast::Statement>> {
     if let Ok(mut statements) = parse(sql)
         && !has_released_operator(sql)
     {
-        return Ok(statements.pop().map(|statement| *statement.tree));
+        return Ok(statements.pop().map(|statement| Arc::unwrap_or_clone(statement.tree)));
     }
     Ok(parse_released(sql)?.pop())
 }
@@ -116,7 +135,7 @@ pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
         Err(error) => may_be_released(crate::error::sqlstate(error)),
     };
     if needs_other_grammar && let Ok(trees) = blocking_if(true, || parse_released(sql)) {
-        let statement = |tree| Statement { tree: Box::new(tree), start: Location::new(1, 1) };
+        let statement = |tree| Statement { tree: Arc::new(tree), start: Location::new(1, 1), _memory: None };
         return Ok(trees.into_iter().map(statement).collect());
     }
     parsed
