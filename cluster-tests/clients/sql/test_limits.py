@@ -26,8 +26,24 @@ ENDLESS = {
     "recursion": "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r",
     "subplan": "SELECT sum((SELECT count(*) FROM generate_series(1, n))) FROM generate_series(1, 1000000) n",
     "function": "SELECT levenshtein(repeat('a', 300000), repeat('b', 300000))",
+    "cube": f"SELECT count(*) FROM generate_series(1, 100000) n GROUP BY CUBE (n{''.join(f', n + {k}' for k in range(9))})",
     "write": f"INSERT INTO notes (id) {JOIN}",
 }
+
+# The wide row comes after the first result, and has 100 partners if its key is 0.
+LATE_JOIN = """SELECT octet_length(pad) FROM (SELECT id FROM notes LIMIT 100) few JOIN (
+    SELECT repeat('x', n / 2000 * 8000000) AS pad, CASE n WHEN 2000 THEN {key} ELSE n / 90 END AS key
+    FROM generate_series(1, 2000) n) late ON id * 0 = key"""
+
+
+def listed(form, count, separator=", "):
+    return separator.join(form.format(n, n + 1) for n in range(count))
+
+
+def stacked(expression):
+    """Applies an expression to the column `a` 30 times."""
+    steps = listed(f"c{{1}} AS (SELECT {expression} AS a, id FROM c{{0}})", 30)
+    return f"WITH c0 AS (SELECT nullif(id, 0) AS a, nullif(id, -1) AS id FROM notes WHERE id = 3), {steps} SELECT a FROM c30"
 
 
 def small():
@@ -138,12 +154,55 @@ def test_wide_rows_run_in_short_batches(dev, sql):
         "SELECT " + ", ".join(f"repeat('x', {5_000_000 + n})" for n in range(100)),
         "SELECT max(repeat('x', 100000 / n)) OVER () FROM generate_series(1, 10000) n",
         "SELECT array_agg(repeat('x', 100000 + n)) FROM generate_series(1, 10000) n",
+        LATE_JOIN.format(key=0),
+        "SELECT array_fill('x'::text, ARRAY[100])::char(10000000)[]",
+        f"SELECT ARRAY[{listed('pad', 100)}] FROM notes, repeat(body, 1000000) pad WHERE id = 1",
+        "SELECT percentile_disc(array_fill(0, ARRAY[1000])) WITHIN GROUP (ORDER BY repeat('x', 1000000))",
+        stacked("ROW(a, a)"),
+        f"SELECT CASE body || repeat('x', 10000000) {listed('WHEN $${}$$ THEN 1', 100, ' ')} END FROM notes",
     ],
-    ids=["constants", "window", "aggregate"],
+    ids=["constants", "window", "aggregate", "join", "padding", "arguments", "percentiles", "record", "copies"],
 )
 def test_a_statement_is_refused_beyond_its_memory(dev, sql):
     with dev.connect() as db, bounded_memory(dev):
-        assert outcome(db, sql) in (Failure("53200"), Failure("54000"))
+        assert outcome(db, sql) in (Failure("53200"), Failure("54000"), Failure("54001"))
+
+
+def test_wide_rows_may_follow_the_first_result(dev):
+    filtered = """SELECT octet_length(pad) FROM generate_series(1, 13000) n, unnest(ARRAY[repeat('x', n / 9000 * 50000)]) pad
+        WHERE octet_length(pad) + n > 0"""
+    with dev.connect() as db, bounded_memory(dev):
+        assert len(outcome(db, LATE_JOIN.format(key=1)).rows) == 8900
+        assert len(outcome(db, filtered).rows) == 13000
+
+
+def test_idle_portals_share_the_temporary_space_of_their_worker(dev):
+    sql = "SELECT n, repeat('x', 1000 + n % 2) FROM generate_series(1, 30000) n ORDER BY n DESC"
+    with contextlib.closing(dev.connect()) as first, contextlib.closing(dev.connect()) as second:
+        for db in first, second:
+            db.pgconn.send_query(sql.encode())
+            db.pgconn.set_single_row_mode()
+            assert db.pgconn.get_result().get_value(0, 0) == b"30000"
+        [folder] = Path(dev.place).rglob("datafusion-*")
+    wait(lambda: not any(folder.iterdir()))
+
+
+HARD_TO_PLAN = {
+    "nested with": "WITH c AS (" * 30 + "SELECT 3" + ") SELECT * FROM c" * 30,
+    "nested case": f"SELECT {'CASE WHEN ' * 30} n {'IS NOT NULL THEN n ELSE 1 END ' * 30} FROM generate_series(3, 3) n",
+    "stacked case": stacked("CASE WHEN a IS NOT NULL THEN id ELSE 1 END"),
+    "conditions": f"SELECT n FROM generate_series(3, 4) n WHERE {listed('n > -{}', 300, ' AND ')} AND n < 4 AND 1 / (n - 4) < 0",
+    "factors": f"""SELECT n FROM generate_series(3, 4) n
+        WHERE n > 0 AND n < 2 OR n > 0 AND (n, 1) NOT IN ((4, 1), {listed('(-{}, 1)', 1100)})""",
+    "sort keys": f"""SELECT {listed('c{0}, c{0}::bigint', 22)}
+        FROM (SELECT {listed('id + {0} AS c{0}', 22)} FROM notes WHERE id > 2 ORDER BY {listed('c{}', 22)} LIMIT 1) top""",
+}
+
+
+@pytest.mark.parametrize("name", HARD_TO_PLAN)
+def test_a_long_or_deep_statement_is_planned_in_time(dev, name):
+    with dev.connect() as db:
+        assert [row[0] for row in outcome(db, HARD_TO_PLAN[name]).rows] == ["3"]
 
 
 def test_a_long_chain_of_operators_is_planned_in_time(dev):
