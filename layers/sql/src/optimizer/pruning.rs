@@ -70,10 +70,7 @@ fn push_top(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 
 /// A call with an effect runs even if the query ignores its column. A condition that always holds reads that column.
 pub(super) fn keep_effects(plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<LogicalPlan> {
-    let has_effect = |expr: &Expr| match expr {
-        Expr::ScalarFunction(call) => call.name() == "set_config" || call.name().starts_with("pg_sleep"),
-        _ => false,
-    };
+    let has_effect = |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if call.name() == "set_config");
     let keep = |plan: LogicalPlan| {
         let LogicalPlan::Projection(node) = &plan else { return Ok(Transformed::no(plan)) };
         let kept = node.expr.iter().zip(node.schema.iter()).filter(|(expr, _)| contains(expr, has_effect));
