@@ -5,8 +5,8 @@ use bytes::Bytes;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray as _, RecordBatch, RecordBatchOptions, StructArray};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
-    DataType, Date32Type, Decimal128Type, Field, Float32Type, Float64Type, Int32Type, Int64Type,
-    IntervalMonthDayNanoType, IntervalUnit, SchemaRef, Time64MicrosecondType, TimeUnit,
+    DECIMAL128_MAX_PRECISION, DataType, Date32Type, Decimal128Type, Field, Float32Type, Float64Type,
+    Int32Type, Int64Type, IntervalMonthDayNanoType, IntervalUnit, SchemaRef, Time64MicrosecondType, TimeUnit,
     TimestampMicrosecondType,
 };
 use ebla_pgtypes::time::DAY;
@@ -18,6 +18,9 @@ pub type Row = Vec<Datum<'static>>;
 
 /// The zone of each `timestamptz` in Arrow. That of the session applies only in functions and in output.
 pub(crate) const UTC: &str = "+00:00";
+
+/// The digits of a `Decimal`.
+pub(crate) const DIGITS_MAX: u8 = DECIMAL128_MAX_PRECISION;
 
 /// Every field may be null, because a misfit reads as NULL.
 pub(crate) fn field(column: &Column) -> Field {
@@ -67,7 +70,7 @@ pub(crate) fn kind_of(data_type: &DataType) -> Type {
         float if float.is_floating() => Type::Double,
         DataType::Decimal128(digits, scale @ 0..) => Type::Decimal(*digits, scale.cast_unsigned()),
         DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => {
-            Type::Decimal(38, (*scale).clamp(0, 38).cast_unsigned())
+            Type::Decimal(DIGITS_MAX, (*scale).max(0).cast_unsigned().min(DIGITS_MAX))
         }
         DataType::Date32 | DataType::Date64 => Type::Date,
         DataType::Time32(_) | DataType::Time64(_) => Type::Time,

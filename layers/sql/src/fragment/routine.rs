@@ -1,6 +1,7 @@
 //! A listed function, a cast or a sort key within a fragment. A leader checks its types again.
 
 use super::Term;
+use crate::arrays::DIGITS_MAX;
 use crate::binder::constructs;
 use crate::typed::routine::{Action, Routine};
 use crate::typed::settings::depends_on_style;
@@ -97,7 +98,7 @@ impl WireRoutine {
 fn is_portable(kind: &Type) -> bool {
     match kind {
         Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace | Type::Record(_) => false,
-        Type::Decimal(digits, scale) => (1..=38).contains(digits) && scale <= digits,
+        Type::Decimal(digits, scale) => (1..=DIGITS_MAX).contains(digits) && scale <= digits,
         Type::Array(element) => is_portable(element),
         Type::Map(key, value) => is_portable(key) && is_portable(value),
         Type::Struct(fields) => fields.iter().all(|field| is_portable(&field.kind)),

@@ -1,7 +1,7 @@
 //! Arithmetic as in PostgreSQL. DataFusion's wraps around, divides doubles by zero, and truncates where SQL rounds.
 
 use super::{Function, argument_kind, by_row};
-use crate::arrays::{cast, data_type};
+use crate::arrays::{DIGITS_MAX, cast, data_type};
 use crate::error::{Result, bad_query, overflow};
 use crate::text::DEFAULTS;
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, Decimal128Array, Float64Array};
@@ -13,7 +13,6 @@ use ebla_pgtypes::numbers::division_by_zero;
 use ebla_schema::Type;
 use std::sync::Arc;
 
-const DIGITS_MAX: u8 = 38;
 const DOUBLE: super::Returns = |_| Ok(Type::Double);
 
 /// Digits after the point of a quotient, and at most of a product, unless an operand has more.

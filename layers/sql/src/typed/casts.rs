@@ -2,16 +2,13 @@
 
 use super::routine::Action;
 use super::{Typed, Typer};
-use crate::arrays::data_type;
+use crate::arrays::{DIGITS_MAX, data_type};
 use crate::error::{Result, bad_query};
 use datafusion::logical_expr::{Expr, cast};
 use ebla_pgtypes::containers::{dimension_count, with_dimensions};
 use ebla_pgtypes::types::{array_of, sql_name};
 use ebla_pgtypes::{Coercion, coercion, common_type};
 use ebla_schema::{Datum, Decimal, Type};
-
-/// The digits of a `Decimal`.
-pub(super) const DIGITS_MAX: u8 = 38;
 
 /// The digits after the point that a quotient had in release 0.3.0.
 const QUOTIENT_SCALE: u8 = 16;

@@ -3,9 +3,10 @@
 //! Arrow compares most types as PostgreSQL does. A float, `numeric`, `char`, interval, `jsonb`, array or record is
 //! compared by its key.
 
-use super::casts::{DIGITS_MAX, digits};
+use super::casts::digits;
 use super::routine::Action;
 use super::{Bound, Typed, Typer};
+use crate::arrays::DIGITS_MAX;
 use crate::error::{Result, bad_query};
 use datafusion::logical_expr::{Expr, Operator, binary_expr};
 use ebla_pgtypes::time::DAY;

@@ -1,8 +1,8 @@
 //! The calls that have a vectorized implementation. Each gives the result of its listed function.
 
-use super::casts::{DIGITS_MAX, digits};
+use super::casts::digits;
 use super::{Bound, Typed, Typer};
-use crate::arrays::{data_type, kind_of};
+use crate::arrays::{DIGITS_MAX, data_type, kind_of};
 use crate::error::Result;
 use crate::functions::FUNCTIONS;
 use ebla_schema::{Datum, Type};
