@@ -1,6 +1,6 @@
 //! Which casts exist and where they apply, as in `pg_cast`. The families of types convert the values.
 
-use crate::containers::{dimension_count, element_type, map_elements, with_dimensions};
+use crate::containers::{dimension_count, map_elements, with_dimensions};
 use crate::types::{Family, array_of, base, category, family, is_preferred, sql_name};
 use crate::{
     Context, Error, Result, Value, containers, input, json, numbers, objects, output, strings, time,
@@ -62,7 +62,7 @@ fn direct(from: &Type, to: &Type) -> Option<(Coercion, Family)> {
         (Int2vector | Oidvector, Array(_)) => {
             (coercion(&objects::vectors::as_array(from), to)?, Family::Objects)
         }
-        (Array(from), Array(to)) => (coercion(element_type(from), element_type(to))?, Family::Containers),
+        (Array(from), Array(to)) => (coercion(from.element(), to.element())?, Family::Containers),
         (Json | Jsonb, Struct(_)) => (Assignment, Family::Containers),
         (Record(from), Record(to) | Struct(to)) | (Struct(from), Struct(to)) if from.len() == to.len() => {
             let mut fields = from.iter().zip(to.iter()).map(|(from, to)| coercion(&from.kind, &to.kind));
@@ -172,7 +172,7 @@ pub fn common_type(types: &[Type], construct: &str) -> Result<Type> {
         _ => None,
     });
     let dimensions = types.iter().map(dimension_count).max().unwrap_or(0);
-    Ok(widest.unwrap_or_else(|| with_dimensions(base(element_type(chosen)), dimensions)))
+    Ok(widest.unwrap_or_else(|| with_dimensions(base(chosen.element()), dimensions)))
 }
 
 /// Records, and arrays of them, are matched field by field.

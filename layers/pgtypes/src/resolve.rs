@@ -1,6 +1,6 @@
 //! Chooses among the overloads of a function or an operator, by the chapter "Type Conversion" of PostgreSQL's manual.
 
-use crate::containers::{dimension_count, element_type, with_dimensions};
+use crate::containers::{dimension_count, with_dimensions};
 use crate::objects::vectors;
 use crate::signature::is_operator;
 use crate::types::{base, category, sql_name};
@@ -164,9 +164,9 @@ impl Candidate {
         let (mut elements, mut compatibles) = (Vec::new(), Vec::new());
         for (pattern, kind) in self.patterns.iter().zip(types) {
             match (pattern, kind) {
-                (Pattern::Array, Type::Array(element)) => elements.push(element_type(element).clone()),
+                (Pattern::Array, Type::Array(element)) => elements.push(element.element().clone()),
                 (Pattern::CompatibleArray, Type::Array(element)) => {
-                    compatibles.push(element_type(element).clone())
+                    compatibles.push(element.element().clone())
                 }
                 (Pattern::NonArray, Type::Array(_)) => return None,
                 (Pattern::Element | Pattern::NonArray, _) | (Pattern::Array, Type::Unknown) => {

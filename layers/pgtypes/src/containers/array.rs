@@ -5,12 +5,6 @@ use crate::types::array_of;
 use crate::{Call, Error, Result};
 use ebla_schema::{Datum, Type};
 
-/// The type of the elements below all dimensions. Any other type is its own element type.
-#[must_use]
-pub fn element_type(kind: &Type) -> &Type {
-    if let Type::Array(item) = kind { element_type(item) } else { kind }
-}
-
 /// The number of dimensions of a type. It is 0 unless the type is an array.
 #[must_use]
 pub fn dimension_count(kind: &Type) -> usize {
@@ -53,7 +47,7 @@ impl<'a> Array<'a> {
     }
 
     pub fn element_type(self) -> &'a Type {
-        element_type(self.item_type)
+        self.item_type.element()
     }
 
     pub fn is_nested(self) -> bool {

@@ -1,6 +1,6 @@
 //! The text of arrays and records.
 
-use super::array::{Array, dimension_count, element_type, other_bound, other_dimensions};
+use super::array::{Array, dimension_count, other_bound, other_dimensions};
 use crate::limits::ARRAY_DIMENSIONS_MAX;
 use crate::values::is_space;
 use crate::{Context, Error, Result, Value, input, output};
@@ -146,7 +146,7 @@ impl Reader<'_> {
         match value {
             Datum::List(items) => items.iter_mut().try_for_each(|item| self.convert(item))?,
             Datum::Text(text) => {
-                *value = input(text, element_type(self.kind), self.context)?;
+                *value = input(text, self.kind.element(), self.context)?;
                 self.grow(super::heap_bytes(value))?;
             }
             _ => {}

@@ -17,7 +17,7 @@ mod search;
 use crate::values::integer;
 use crate::{Call, Context, Error, Function, Result, Value};
 use array::Array;
-pub use array::{dimension_count, element_type, with_dimensions};
+pub use array::{dimension_count, with_dimensions};
 use ebla_schema::{Datum, Type};
 pub use literal::literal_dimensions;
 use std::borrow::Cow;
@@ -131,7 +131,7 @@ pub fn heap_bytes(value: &Datum<'_>) -> usize {
 
 /// An argument as an element of the result. It may be a `Decimal` that passed for a `numeric`.
 fn new_element(call: &Call<'_>, index: usize) -> Result<Value> {
-    crate::cast(&call.arguments[index], &call.types[index], element_type(call.result), call.context)
+    crate::cast(&call.arguments[index], &call.types[index], call.result.element(), call.context)
 }
 
 fn owned(value: &Datum<'_>) -> Value {

@@ -4,7 +4,7 @@ use super::Binder;
 use crate::error::Result;
 use crate::typed::Typed;
 use crate::typed::routine::Action;
-use ebla_pgtypes::containers::{dimension_count, element_type};
+use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::types::rectangular_oid;
 use ebla_pgtypes::{Call, Error, Function, Value, cast, compare, overloads};
 use ebla_schema::{Datum, Type};
@@ -135,7 +135,7 @@ fn quantified(call: &Call<'_>, is_all: bool) -> Computed {
     let ([value, array @ Datum::List(_), _], [kind, of_array, _]) = (call.arguments, call.types) else {
         return Ok(Datum::Null);
     };
-    let (operator, types) = (callee(call)?, [kind.clone(), element_type(of_array).clone()]);
+    let (operator, types) = (callee(call)?, [kind.clone(), of_array.element().clone()]);
     let (mut operands, mut result) = ([value.clone(), Datum::Null], Datum::Boolean(is_all));
     for item in elements(array, of_array) {
         call.context.interrupt.check()?;
@@ -160,7 +160,7 @@ fn spread(call: &Call<'_>) -> Computed {
     }
     let arguments: Vec<_> = others.iter().chain(elements(array, of_array)).cloned().collect();
     let mut types = types.to_vec();
-    types.resize(arguments.len(), element_type(of_array).clone());
+    types.resize(arguments.len(), of_array.element().clone());
     function.value(&Call { arguments: &arguments, types: &types, ..*call })
 }
 

@@ -12,7 +12,7 @@ use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, FunctionArg, FunctionArgExpr, FunctionArguments, Subscript,
 };
 use ebla_pgtypes::Coercion;
-use ebla_pgtypes::containers::{dimension_count, element_type, with_dimensions};
+use ebla_pgtypes::containers::{dimension_count, with_dimensions};
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::types::{array_of, sql_name};
 use ebla_schema::{Column, Datum, Type};
@@ -282,7 +282,7 @@ impl Binder<'_> {
         match &value.kind {
             _ if is_list || !is_array => Ok(value),
             Type::Array(kind) if self.typer.lists.is_empty() => {
-                Typed::constant(Datum::Null, element_type(kind).clone())
+                Typed::constant(Datum::Null, kind.element().clone())
             }
             Type::Array(_) if !self.is_stored => {
                 Err(unsupported("an array with too few subscripts in a query that also has lists of lists"))

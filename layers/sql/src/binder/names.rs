@@ -3,7 +3,6 @@
 use crate::syntax::{folded, type_of, unqualified};
 use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, DataType, Expr, TrimWhereField};
 use ebla_pgtypes::types::{TYPES, base};
-use ebla_schema::Type;
 
 /// The name of a column without `AS`. `subquery` names the column of the last scalar subquery in it.
 pub(super) fn column_name(expr: &Expr, subquery: &str) -> String {
@@ -76,9 +75,6 @@ fn fallback(expr: &Expr) -> Option<&'static str> {
 }
 
 fn type_name(name: &DataType) -> Option<&'static str> {
-    let mut kind = base(&type_of(name).ok()?.0);
-    while let Type::Array(element) = kind {
-        kind = *element;
-    }
+    let kind = base(type_of(name).ok()?.0.element());
     TYPES.iter().find(|entry| entry.kind == kind).map(|entry| entry.name)
 }

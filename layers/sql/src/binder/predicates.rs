@@ -10,7 +10,7 @@ use crate::syntax::bare;
 use crate::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
-use ebla_pgtypes::containers::{element_type, with_dimensions};
+use ebla_pgtypes::containers::with_dimensions;
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, common_type};
 use ebla_schema::{Datum, Type};
@@ -200,7 +200,7 @@ impl Binder<'_> {
             _ => value,
         };
         let sample = match &array.kind {
-            Type::Array(element) => Typed::constant(Datum::Null, element_type(element).clone())?,
+            Type::Array(element) => Typed::constant(Datum::Null, element.element().clone())?,
             Type::Unknown => nodes::null(),
             _ => return Err(bad_query("42809", "ANY and ALL need an array or a subquery: give one")),
         };

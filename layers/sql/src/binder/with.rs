@@ -15,7 +15,6 @@ use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{JoinType, LogicalPlan, LogicalPlanBuilder, RecursiveQuery, lit};
 use datafusion::sql::sqlparser::ast::{Cte, CteAsMaterialized, Query, SetExpr, SetOperator, With};
-use ebla_pgtypes::containers::element_type;
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, Volatility};
 use ebla_schema::{Column, Type};
@@ -255,7 +254,7 @@ impl Binder<'_> {
 /// Whether equal values of a type can differ, as 1.0 and 1.00 do.
 fn has_forms(kind: &Type) -> bool {
     matches!(
-        element_type(kind),
+        kind.element(),
         Type::Real
             | Type::Double
             | Type::Numeric
