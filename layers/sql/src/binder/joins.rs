@@ -4,10 +4,9 @@ use super::from::Input;
 use super::scope::{Allows, Scope, find, no_column};
 use super::{Binder, Item, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::optimizer::trees::connect;
+use crate::optimizer::trees::{self, connect};
 use crate::syntax::unqualified;
-use datafusion::common::NullEquality;
-use datafusion::logical_expr::{self, Expr, Join, JoinType, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{JoinConstraint, JoinOperator, TableWithJoins};
 use std::sync::Arc;
 
@@ -131,7 +130,7 @@ impl Binder<'_> {
             .filter_map(nodes::outer_column)
             .any(|column| left.schema().has_column(column));
         let right = match (kind, right.expansion) {
-            _ if !is_lateral => subquery.subquery,
+            _ if !is_lateral => Arc::unwrap_or_clone(subquery.subquery),
             (JoinType::Inner, Some(expansion)) => {
                 return nodes::filter(self.expand(left, expansion)?, condition);
             }
@@ -141,19 +140,9 @@ impl Binder<'_> {
                     "a RIGHT or FULL join cannot be lateral: use an inner or LEFT join",
                 ));
             }
-            _ => Arc::new(LogicalPlan::Subquery(subquery)),
+            _ => LogicalPlan::Subquery(subquery),
         };
-        let (on, nulls) = (logical_expr::JoinConstraint::On, NullEquality::NullEqualsNothing);
-        Ok(LogicalPlan::Join(Join::try_new(
-            Arc::new(left),
-            right,
-            Vec::new(),
-            condition,
-            kind,
-            on,
-            nulls,
-            false,
-        )?))
+        Ok(trees::join(left, right, kind, condition)?)
     }
 
     fn merge(

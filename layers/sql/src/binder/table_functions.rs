@@ -7,10 +7,10 @@ use super::{Binder, Item, constructs, nodes};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::run::Relation;
 use crate::sets;
+use crate::subqueries::localized;
 use crate::syntax::references::SEARCH;
 use crate::syntax::{bare, folded, type_of};
 use crate::typed::{Bound, Typed};
-use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
 use datafusion::sql::sqlparser::ast::{
     self, DataType, FunctionArg, FunctionArgExpr, Ident, ObjectName, TableAlias,
@@ -169,13 +169,7 @@ impl Binder<'_> {
     pub(super) fn expand(&mut self, plan: LogicalPlan, mut expansion: Expansion) -> Result<LogicalPlan> {
         let mut subqueries = Vec::new();
         for Typed { expr, .. } in expansion.calls.iter_mut().flat_map(|(_, call)| &mut call.arguments) {
-            let local = std::mem::take(expr).transform_up(|node| match node {
-                Expr::OuterReferenceColumn(_, column) if plan.schema().has_column(&column) => {
-                    Ok(Transformed::yes(Expr::Column(column)))
-                }
-                other => Ok(Transformed::no(other)),
-            });
-            *expr = local?.data;
+            *expr = localized(std::mem::take(expr), plan.schema())?;
             if nodes::has_subquery(expr) {
                 subqueries.push(self.define("argument", expr));
             }

@@ -27,7 +27,7 @@ mod recursion;
 
 pub(crate) use caching::{add_caches, reads_work_table};
 pub(crate) use node::Node;
-pub(crate) use parameter::has_parameter;
+pub(crate) use parameter::{has_parameter, localized};
 pub(crate) use recursion::unique_terms;
 
 use crate::error::Result;

@@ -99,7 +99,7 @@ pub(super) fn refers_to(plan: &LogicalPlan, outer: &DFSchema) -> bool {
 }
 
 /// Turns outer references to these columns into plain columns.
-pub(super) fn localized(expr: Expr, outer: &DFSchema) -> Result<Expr> {
+pub(crate) fn localized(expr: Expr, outer: &DFSchema) -> Result<Expr> {
     replace(expr, |part| match part {
         Expr::OuterReferenceColumn(_, column) if outer.has_column(column) => Some(column.clone().into()),
         _ => None,
