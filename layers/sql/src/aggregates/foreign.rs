@@ -5,12 +5,13 @@ use super::{AggregateCall, known};
 use crate::arrays::{data_type, kind_of};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::json_forms::is_number;
+use crate::optimizer::trees::cast_if_needed;
 use crate::typed::{Typed, Typer};
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::Field;
 use datafusion::functions_aggregate::all_default_aggregate_functions;
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
-use datafusion::logical_expr::{AggregateUDF, Expr, cast};
+use datafusion::logical_expr::{AggregateUDF, Expr};
 use ebla_pgtypes::Coercion;
 use ebla_pgtypes::types::array_of;
 use ebla_schema::Type;
@@ -52,8 +53,9 @@ pub(super) fn bind(
         _ => kind_of(returned.data_type()),
     };
     let arguments = given.into_iter().zip(&wanted);
-    let arguments =
-        arguments.map(|(value, to)| convert(value.expr, &data_type(&value.kind), to.data_type())).collect();
+    let arguments = arguments
+        .map(|(value, to)| cast_if_needed(value.expr, &data_type(&value.kind), to.data_type()))
+        .collect();
     let (filter, nulls) = (filter.map(Box::new), ignores_nulls.then_some(NullTreatment::IgnoreNulls));
     let expr = if let Some(over) = over {
         refuse_if(over.native_frame().is_none(), &format!("{name} over this frame"))?;
@@ -71,7 +73,7 @@ pub(super) fn bind(
             nulls,
         ))
     };
-    Ok(Typed::new(convert(expr, returned.data_type(), &data_type(&kind)), kind))
+    Ok(Typed::new(cast_if_needed(expr, returned.data_type(), &data_type(&kind)), kind))
 }
 
 /// To DataFusion, a `Numeric` is text.
@@ -87,8 +89,4 @@ fn argument(typer: &Typer, name: &str, value: Typed) -> Result<Typed> {
         }
         _ => known(typer, value),
     }
-}
-
-fn convert(expr: Expr, from: &DataType, to: &DataType) -> Expr {
-    if from == to { expr } else { cast(expr, to.clone()) }
 }

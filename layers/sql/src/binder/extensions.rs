@@ -4,6 +4,7 @@ use super::{Binder, constructs, nodes};
 use crate::arrays::{data_type, kind_of};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::functions::FUNCTIONS;
+use crate::optimizer::trees::cast_if_needed;
 use crate::typed::Typed;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use datafusion::common::ScalarValue;
@@ -47,10 +48,6 @@ fn with_samples(values: &[Typed]) -> Vec<Typed> {
         _ => value.clone(),
     };
     values.iter().map(sample).collect()
-}
-
-fn cast_if_needed(expr: Expr, from: &DataType, to: &DataType) -> Expr {
-    if from == to { expr } else { cast(expr, to.clone()) }
 }
 
 impl Binder<'_> {

@@ -2,13 +2,14 @@
 
 use crate::governor::{checkpoint, scratch, sizes};
 use crate::limits::CONJUNCTS_MAX;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{DFSchema, JoinConstraint, JoinType, NullEquality, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     BinaryExpr, EmptyRelation, Expr, Filter, Join, LogicalPlan, Operator, Projection, Subquery, binary_expr,
-    lit,
+    cast, lit,
 };
 use std::sync::Arc;
 
@@ -175,4 +176,8 @@ pub(crate) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
 
 pub(crate) fn has_subquery(expr: &Expr) -> bool {
     contains(expr, |part| subquery_of(part).is_some())
+}
+
+pub(crate) fn cast_if_needed(expr: Expr, from: &DataType, to: &DataType) -> Expr {
+    if from == to { expr } else { cast(expr, to.clone()) }
 }
