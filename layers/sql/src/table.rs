@@ -105,6 +105,10 @@ impl Table {
         }
     }
 
+    pub(crate) fn column(&self, name: &str) -> Option<&Column> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+
     pub(crate) fn visible(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| !HIDDEN.contains(&column.name.as_str()))
     }

@@ -28,8 +28,7 @@ impl Index {
 
     pub(super) fn sink(&self, run: &Run, table: &Table, layout: Arc<Layout>) -> Result<Mapped> {
         let keys = Arc::clone(&layout);
-        let columns =
-            self.columns.iter().filter_map(|name| table.columns.iter().find(|column| column.name == *name));
+        let columns = self.columns.iter().filter_map(|name| table.column(name));
         let kinds: Vec<_> = columns.map(|column| column.kind.clone()).collect();
         let derive = self.evaluator(run, table)?.derive(move |row, values, _| {
             let values: Vec<_> = values.iter().zip(&kinds).map(|(value, kind)| value.ordered(kind)).collect();

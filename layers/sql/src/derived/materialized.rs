@@ -137,10 +137,7 @@ impl Materialized {
     pub(super) fn parts(&self, run: &Run, table: &Arc<Table>, fields: &[String]) -> Result<Parts> {
         let sources = self.sources.clone().unwrap_or_else(|| in_order(table, fields));
         let names = sources.iter().map(String::as_str).chain(HIDDEN);
-        let columns = names
-            .filter_map(|name| table.columns.iter().find(|column| column.name == name))
-            .cloned()
-            .collect();
+        let columns = names.filter_map(|name| table.column(name)).cloned().collect();
         let context = self.context(&run.context())?;
         match self.parts_on(run, &Arc::new(Table { columns, ..Table::clone(table) }), &context) {
             // The query may name a column that no total reads.

@@ -50,7 +50,7 @@ pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<(
         let Expr::Identifier(name) = &column.column.expr else {
             return Err(unsupported("an index on an expression"));
         };
-        let column = table.columns.iter().find(|column| column.name == folded(name));
+        let column = table.column(&folded(name));
         let column = column.ok_or_else(|| no_column(&folded(name)))?;
         // Any other `json` may have been declared as `jsonb`.
         if column.is_verbatim && column.kind.is_json() {

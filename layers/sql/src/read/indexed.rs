@@ -74,11 +74,7 @@ pub(super) fn choices(Scan { table, conditions, reading, top, .. }: &Scan) -> Ve
     }
     let (parts, _) = reading.feeds.recent_parts();
     let usable = Index::all(table).filter_map(|(feed, index)| {
-        let columns: Vec<_> = index
-            .columns
-            .iter()
-            .map(|name| table.columns.iter().find(|column| column.name == *name))
-            .collect::<Option<_>>()?;
+        let columns: Vec<_> = index.columns.iter().map(|name| table.column(name)).collect::<Option<_>>()?;
         let seeks = seeks(&columns, conditions, has_order);
         let merit = seeks.iter().map(|seek| seek.merit(&columns)).min()?;
         let top = top.as_ref().filter(|_| has_order && seeks.len() <= INDEX_KEY_RANGES_MAX);

@@ -90,7 +90,7 @@ fn pattern_range(pattern: &KeyPattern, comparisons: &[Comparison<'_>]) -> Option
 pub(crate) fn key_order(table: &Table, conditions: &[Expr], order: &[SortExpr]) -> Option<bool> {
     table.has_keys().then_some(())?;
     let is_fixed = |name: &str| {
-        let column = table.columns.iter().find(|column| column.name == name);
+        let column = table.column(name);
         matches!(&alternatives(conditions, column.as_slice())[..], [only] if only.iter().any(|it| it.op == Operator::Eq))
     };
     // The columns of a key that does not fit are NULL, wherever it lies.
