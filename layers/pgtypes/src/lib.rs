@@ -51,7 +51,7 @@ pub use casts::{Coercion, cast, coercion, common_type, declared_coercion, modify
 pub use context::{Context, Interrupt, Style, Supervisor};
 use ebla_schema::Datum;
 pub use error::{Error, Result};
-pub use list::{Body, Function, Rows, Volatility, functions, overloads};
+pub use list::{Body, Function, Rows, SettingUse, Volatility, functions, overloads};
 pub use resolve::{Argument, Resolved, resolve};
 pub use signature::{Parameter, Pattern, Signature};
 pub use values::{compare, input, is_ordered, output, sort_key};

@@ -66,6 +66,17 @@ pub enum Volatility {
     Volatile,
 }
 
+/// What a function does with settings, beyond what its types imply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SettingUse {
+    /// It returns the one that its first argument names.
+    Reads,
+    /// It assigns that one.
+    Changes,
+    /// Its result depends on the time zone or the search path.
+    Depends,
+}
+
 /// One overload of a function or an operator.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -80,6 +91,8 @@ pub struct Function {
     pub volatility: Volatility,
     /// Whether its time or its result can be far larger than its arguments. Leaders do not run such functions.
     pub is_costly: bool,
+    /// What it does with settings.
+    pub settings: Option<SettingUse>,
 }
 
 impl Function {
@@ -91,7 +104,14 @@ impl Function {
     pub fn new(signature: &str, body: Body) -> Self {
         let signature =
             Signature::parse(signature).unwrap_or_else(|| panic!("malformed signature {signature}"));
-        Self { signature, body, is_strict: true, volatility: Volatility::Immutable, is_costly: false }
+        Self {
+            signature,
+            body,
+            is_strict: true,
+            volatility: Volatility::Immutable,
+            is_costly: false,
+            settings: None,
+        }
     }
 
     /// A function with one result.
@@ -128,6 +148,11 @@ impl Function {
     #[must_use]
     pub fn costly(self) -> Self {
         Self { is_costly: true, ..self }
+    }
+
+    /// See [`SettingUse`].
+    pub(crate) fn with(self, settings: SettingUse) -> Self {
+        Self { settings: Some(settings), ..self }
     }
 
     /// The result of a scalar function.

@@ -2,7 +2,7 @@
 
 use crate::objects::names::Namespace;
 use crate::values::text;
-use crate::{Call, Error, Function, Result, Value};
+use crate::{Call, Error, Function, Result, SettingUse, Value};
 use ebla_schema::Datum;
 use std::fmt::Debug;
 use std::sync::LazyLock;
@@ -40,19 +40,23 @@ pub static CHANGING_SETTING: LazyLock<Function> =
 
 pub(crate) fn functions() -> Vec<Function> {
     let stable = [
-        Function::scalar("current_setting(text) text", current_setting),
-        Function::scalar("current_setting(text, bool) text", current_setting),
+        Function::scalar("current_setting(text) text", current_setting).with(SettingUse::Reads),
+        Function::scalar("current_setting(text, bool) text", current_setting).with(SettingUse::Reads),
         Function::scalar("current_user() name", |_| Ok(text(NAME))),
         Function::scalar("session_user() name", |_| Ok(text(NAME))),
         Function::scalar("current_database() name", |_| Ok(text(NAME))),
         Function::scalar("current_schema() name", |call| {
             Ok(session(call)?.schemas().first().copied().map_or(Datum::Null, text))
-        }),
-        Function::scalar("current_schemas(bool) name[]", current_schemas),
+        })
+        .with(SettingUse::Depends),
+        Function::scalar("current_schemas(bool) name[]", current_schemas).with(SettingUse::Depends),
         Function::scalar("version() text", |call| session(call).map(|_| text(VERSION))),
         Function::scalar("pg_backend_pid() int4", |call| Ok(Datum::Integer(session(call)?.id().into()))),
     ];
-    let set = Function::scalar("set_config(text, text, bool) text", set_config).called_on_null().volatile();
+    let set = Function::scalar("set_config(text, text, bool) text", set_config)
+        .with(SettingUse::Changes)
+        .called_on_null()
+        .volatile();
     stable.into_iter().map(Function::stable).chain([set]).collect()
 }
 

@@ -7,7 +7,7 @@ use super::casts::rezone;
 use super::operators::at_time;
 use super::tokens::{self, Fault};
 use super::{Interval, UTC, Zone, abbreviations, current, out_of_range, to_char, wraps};
-use crate::{Body, Call, Error, Function, Result, Value, cast};
+use crate::{Body, Call, Error, Function, Result, SettingUse, Value, cast};
 use ebla_schema::{Datum, Type};
 use std::time::UNIX_EPOCH;
 
@@ -34,7 +34,7 @@ pub fn functions() -> Vec<Function> {
         })
         .stable(),
         scalar("clock_timestamp() timestamptz", |_| clock().map(Datum::Timestamp)).volatile(),
-        scalar("timeofday() text", time_of_day).volatile(),
+        scalar("timeofday() text", time_of_day).with(SettingUse::Depends).volatile(),
         scalar("make_date(year int4, month int4, day int4) date", |call| {
             calendar::date(days(call)?).map(Datum::Date)
         }),

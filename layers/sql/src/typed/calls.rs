@@ -5,7 +5,7 @@ use super::{Typed, Typer};
 use crate::error::{Result, bad_query};
 use crate::json_forms::gives_numbers;
 use ebla_pgtypes::session::CHANGING_SETTING;
-use ebla_pgtypes::{Argument, Body, Coercion, Function, Pattern, input, resolve};
+use ebla_pgtypes::{Argument, Body, Coercion, Function, Pattern, SettingUse, input, resolve};
 use ebla_schema::Type;
 
 /// An overload with its arguments, which have the types and the order of its parameters.
@@ -52,7 +52,7 @@ impl Typer {
             );
         }
         self.volatility.update(|highest| highest.max(function.volatility));
-        self.settings.note_call(name, &arguments, &resolved.result);
+        self.settings.note_call(function.settings, &arguments, &resolved.result);
         Ok(Bound { function, arguments, result: resolved.result, gives_numbers })
     }
 
@@ -70,8 +70,7 @@ impl Typer {
                 return Ok(vectorized.number_if(call.gives_numbers));
             }
         }
-        let may_change =
-            self.settings.changes.get() && call.function.signature.name == CHANGING_SETTING.signature.name;
+        let may_change = self.settings.changes.get() && call.function.settings == Some(SettingUse::Reads);
         let function = if may_change { &CHANGING_SETTING } else { call.function };
         Ok(self.apply(Action::Call(function), call.arguments, call.result)?.number_if(call.gives_numbers))
     }

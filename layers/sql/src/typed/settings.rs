@@ -2,6 +2,7 @@
 
 use super::Typed;
 use crate::error::{Result, refuse_if};
+use ebla_pgtypes::SettingUse;
 use ebla_pgtypes::types::category;
 use ebla_schema::{Column, Datum, Type};
 use std::cell::Cell;
@@ -22,20 +23,20 @@ pub(crate) struct SettingUses {
 }
 
 impl SettingUses {
-    pub(super) fn note_call(&self, name: &str, arguments: &[Typed], result: &Type) {
-        match (name, arguments) {
-            ("set_config", [setting, ..]) => {
-                let may_be_fixed = match setting.value() {
+    pub(super) fn note_call(&self, declared: Option<SettingUse>, arguments: &[Typed], result: &Type) {
+        match (declared, arguments) {
+            (Some(SettingUse::Changes), _) => {
+                let may_be_fixed = match arguments.first().and_then(Typed::value) {
                     Some(Datum::Text(name)) => FIXED.contains(&&*name.to_ascii_lowercase()),
                     _ => true,
                 };
                 self.changes.set(true);
                 self.changes_fixed.update(|changes| changes || may_be_fixed);
             }
-            ("current_setting", _) => self.reads.set(true),
-            ("current_schema" | "current_schemas" | "timeofday", _) => self.reads_fixed.set(true),
-            (_, []) => {}
-            _ => self.note_types(arguments.iter().map(|argument| &argument.kind).chain([result])),
+            (Some(SettingUse::Reads), _) => self.reads.set(true),
+            (Some(SettingUse::Depends), _) => self.reads_fixed.set(true),
+            (None, []) => {}
+            (None, _) => self.note_types(arguments.iter().map(|argument| &argument.kind).chain([result])),
         }
     }
 
