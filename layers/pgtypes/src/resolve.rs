@@ -164,10 +164,8 @@ impl Candidate {
         let (mut elements, mut compatibles) = (Vec::new(), Vec::new());
         for (pattern, kind) in self.patterns.iter().zip(types) {
             match (pattern, kind) {
-                (Pattern::Array, Type::Array(element)) => elements.push(element.element().clone()),
-                (Pattern::CompatibleArray, Type::Array(element)) => {
-                    compatibles.push(element.element().clone())
-                }
+                (Pattern::Array, Type::Array(_)) => elements.push(kind.element().clone()),
+                (Pattern::CompatibleArray, Type::Array(_)) => compatibles.push(kind.element().clone()),
                 (Pattern::NonArray, Type::Array(_)) => return None,
                 (Pattern::Element | Pattern::NonArray, _) | (Pattern::Array, Type::Unknown) => {
                     elements.push(kind.clone())

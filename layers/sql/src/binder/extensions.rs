@@ -9,7 +9,7 @@ use crate::typed::Typed;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
-use datafusion::logical_expr::{self, Expr, ReturnFieldArgs, ScalarUDF, cast, lit};
+use datafusion::logical_expr::{self, Expr, ReturnFieldArgs, ScalarUDF, lit};
 use ebla_pgtypes::{Coercion, Volatility, overloads};
 use ebla_schema::{Column, Datum, Type};
 use std::collections::HashSet;

@@ -200,7 +200,7 @@ impl Binder<'_> {
             _ => value,
         };
         let sample = match &array.kind {
-            Type::Array(element) => Typed::constant(Datum::Null, element.element().clone())?,
+            Type::Array(_) => Typed::constant(Datum::Null, array.kind.element().clone())?,
             Type::Unknown => nodes::null(),
             _ => return Err(bad_query("42809", "ANY and ALL need an array or a subquery: give one")),
         };
