@@ -2,8 +2,9 @@
 
 use super::scope::{ambiguous, no_column, refuse_call_as_field};
 use super::{Binder, Item, constructs, nodes};
-use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
+use crate::error::{Failure, Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::functions::FUNCTIONS;
+use crate::limits::COLUMNS_MAX;
 use crate::syntax::{bare, folded, parts};
 use crate::typed::Typed;
 use datafusion::logical_expr::lit;
@@ -63,6 +64,9 @@ impl Binder<'_> {
             match self.starred(&part)? {
                 Some(items) => fields.extend(items.into_iter().map(|item| item.value)),
                 None => fields.push(self.expr(&part)?),
+            }
+            if fields.len() > COLUMNS_MAX {
+                return Err(too_complex(format!("{COLUMNS_MAX} fields in a row")));
             }
         }
         Ok(Some(fields))
