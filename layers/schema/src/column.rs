@@ -95,7 +95,7 @@ pub struct Column {
     pub modifier: Option<i32>,
     /// Whether its `json` keeps the white space around it, and `null` is a value.
     pub is_verbatim: bool,
-    /// Whether its nested arrays are never ragged. Only a result column knows this: it is not stored.
+    /// Whether its nested arrays are PostgreSQL's multidimensional arrays. Otherwise they may be ragged.
     pub is_rectangular: bool,
 }
 

@@ -25,10 +25,12 @@ pub(crate) struct StoredColumn {
     modifier: Option<i32>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     verbatim: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    rectangular: bool,
 }
 
 impl From<Column> for StoredColumn {
-    fn from(Column { name, kind, not_null, modifier, is_verbatim, is_rectangular: _ }: Column) -> Self {
+    fn from(Column { name, kind, not_null, modifier, is_verbatim, is_rectangular }: Column) -> Self {
         let basic = kind.basic();
         Self {
             name,
@@ -37,19 +39,22 @@ impl From<Column> for StoredColumn {
             not_null,
             modifier,
             verbatim: is_verbatim,
+            rectangular: is_rectangular,
         }
     }
 }
 
 impl From<StoredColumn> for Column {
-    fn from(StoredColumn { name, basic, not_null, exact, modifier, verbatim }: StoredColumn) -> Self {
+    fn from(
+        StoredColumn { name, basic, not_null, exact, modifier, verbatim, rectangular }: StoredColumn,
+    ) -> Self {
         Self {
             name,
             kind: exact.unwrap_or(basic),
             not_null,
             modifier,
             is_verbatim: verbatim,
-            is_rectangular: false,
+            is_rectangular: rectangular,
         }
     }
 }
