@@ -308,7 +308,7 @@ impl Type {
             Self::Timestamp | Self::Timestamptz => "a time such as 2026-12-31T23:59:00Z",
             Self::Bytea => "base64",
             Self::Json => "valid JSON",
-            Self::Jsonb => r"valid JSON without \u0000 or unpaired surrogates",
+            Self::Jsonb => r"valid JSON without \u0000, unpaired surrogates or numbers that overflow numeric",
             Self::Array(_) => "a JSON array",
             Self::Struct(_) | Self::Record(_) | Self::Map(..) => "a JSON object",
         };

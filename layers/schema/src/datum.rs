@@ -74,7 +74,7 @@ impl<'a> Datum<'a> {
             | Type::Unknown => Self::Text(text.into()),
             Type::Uuid => Self::Text(uuid::Uuid::try_parse(text).ok()?.to_string().into()),
             Type::Numeric => Self::Text(numeric::canonical(text)?.into()),
-            Type::Jsonb if !json::is_unicode(text) => return None,
+            Type::Jsonb if !json::fits_jsonb(text) => return None,
             Type::Json | Type::Jsonb | Type::Map(..) => {
                 Self::Text(serde_json::from_str::<&RawValue>(text).ok()?.get().into())
             }

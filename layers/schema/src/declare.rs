@@ -61,8 +61,9 @@ impl<'a> Parser<'a> {
 
     fn name(&mut self) -> Result<String, String> {
         let mut parts = Vec::new();
-        while self.sign("\"") {
-            let (part, rest) = self.rest.split_once('"').ok_or("a quote is not closed")?;
+        self.rest = self.rest.trim_start();
+        while let Some(quoted) = self.rest.strip_prefix('"') {
+            let (part, rest) = quoted.split_once('"').ok_or("a quote is not closed")?;
             parts.push(part);
             self.rest = rest;
         }

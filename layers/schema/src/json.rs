@@ -2,8 +2,10 @@
 
 use crate::column::{Column, Fields, Type};
 use crate::datum::Datum;
+use crate::limits::NUMERIC_SCALE_MAX;
 use crate::misfit::{Findings, Misfit};
 use crate::modifier::fitted;
+use crate::numeric::Numeric;
 use crate::upgrade::is_extended_time;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _};
@@ -49,17 +51,26 @@ pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     }
 }
 
-/// Whether the escapes of a JSON text stand for characters that `jsonb` can hold.
-pub(crate) fn is_unicode(mut json: &str) -> bool {
-    let has_escapes = json.contains("\\u");
-    while has_escapes && let Some(start) = json.find('"') {
-        let mut strings = serde_json::Deserializer::from_str(&json[start..]).into_iter::<Text<'_>>();
-        if !matches!(strings.next(), Some(Ok(Text(text))) if !text.contains('\0')) {
-            return false;
-        }
-        json = &json[start + strings.byte_offset()..];
+/// Whether `jsonb` can hold the strings and numbers of a JSON text.
+pub(crate) fn fits_jsonb(mut json: &str) -> bool {
+    let may_not_fit = json.len() > NUMERIC_SCALE_MAX as usize
+        || json.as_bytes().windows(2).any(|pair| matches!(pair, br"\u" | [b'0'..=b'9', b'e' | b'E']));
+    while may_not_fit && let Some(start) = json.find(|c| matches!(c, '"' | '0'..='9')) {
+        let Some(rest) = skip_scalar(&json[start..]) else { return false };
+        json = rest;
     }
     true
+}
+
+/// What follows a string or a number. None if `jsonb` cannot hold it.
+fn skip_scalar(json: &str) -> Option<&str> {
+    if json.starts_with('"') {
+        let mut strings = serde_json::Deserializer::from_str(json).into_iter();
+        let Text(text) = strings.next()?.ok()?;
+        return (!text.contains('\0')).then(|| &json[strings.byte_offset()..]);
+    }
+    let rest = json.trim_start_matches(|c| matches!(c, '0'..='9' | '.' | 'e' | 'E' | '+' | '-'));
+    Numeric::parse(&json[..json.len() - rest.len()]).map(|_| rest)
 }
 
 /// A value that [`members`] has found in `object`, with the white space around it.
@@ -112,7 +123,7 @@ pub(crate) fn read<'a>(
                     slot.set(Datum::Integer(number.into()))
                 }
                 Type::Text if let Some(text) = string(json) => slot.set(Datum::Text(text)),
-                Type::Jsonb if is_unicode(json) => slot.set(Datum::Text(json.into())),
+                Type::Jsonb if fits_jsonb(json) => slot.set(Datum::Text(json.into())),
                 Type::Json if column.is_verbatim => {
                     // Many writers put one space after the colon.
                     let text = with_space(object, json);
@@ -170,7 +181,7 @@ fn fitting<'a>(
 ) -> Option<Datum<'a>> {
     match kind {
         _ if json == "null" => Some(Datum::Null),
-        Type::Jsonb if !is_unicode(json) => None,
+        Type::Jsonb if !fits_jsonb(json) => None,
         Type::Json | Type::Jsonb | Type::Map(..) => Some(Datum::Text(json.into())),
         Type::Text | Type::Varchar | Type::Char | Type::Int2vector | Type::Oidvector | Type::Unknown => {
             string(json).map(Datum::Text)

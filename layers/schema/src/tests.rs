@@ -181,6 +181,8 @@ fn exact_types_check_their_values() {
         ("char(10485760)[]", r#"["","","","","",""]"#, None),
         ("uuid", r#""123E4567E89B12D3A456426614174000""#, Some(r#""123e4567-e89b-12d3-a456-426614174000""#)),
         ("jsonb", "null", Some("null")),
+        ("jsonb", "[1e999999]", None),
+        ("jsonb", r#"["1e999999",-1.5E+9]"#, Some(r#"["1e999999",-1.5E+9]"#)),
         ("jsonb", r#"["\ud800"]"#, None),
         ("time(0)", r#""24:00:00""#, Some(r#""24:00:00""#)),
         ("timestamp(1)", r#""2026-01-01T00:00:00.25Z""#, None),
@@ -192,6 +194,11 @@ fn exact_types_check_their_values() {
         assert_eq!(column.declared_type(), kind);
         assert_eq!(misfit.is_none().then(|| row[0].json(&column.kind)).as_deref(), read, "{kind} {given}");
     }
+}
+
+#[test]
+fn a_quoted_type_may_follow_a_quoted_name() {
+    assert_eq!(json(r#""a ""b" "char""#).fields()[0].name, "a \"b");
 }
 
 #[test]
