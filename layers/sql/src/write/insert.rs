@@ -63,6 +63,28 @@ impl Write {
     pub(super) async fn resolve(
         &self,
         run: &mut Run,
+        edits: Vec<Edit>,
+        seen: &mut HashSet<Bytes>,
+        is_in_transaction: bool,
+    ) -> Result<Vec<Edit>> {
+        let Kind::Insert(Insert { on_conflict: OnConflict::Update(_), .. }) = &self.kind else {
+            return self.resolve_together(run, edits, seen, is_in_transaction).await;
+        };
+        // A key may repeat until its row has changed, so a repetition waits for the outcome of the rows before it.
+        let (mut edits, mut resolved) = (edits.into_iter().peekable(), Vec::new());
+        while edits.peek().is_some() {
+            let mut keys = HashSet::new();
+            let distinct =
+                std::iter::from_fn(|| edits.next_if(|edit| keys.insert(edit.key().clone()))).collect();
+            resolved.extend(self.resolve_together(run, distinct, seen, is_in_transaction).await?);
+        }
+        Ok(resolved)
+    }
+
+    /// `seen` has the keys of the rows that the statement has changed.
+    async fn resolve_together(
+        &self,
+        run: &mut Run,
         mut edits: Vec<Edit>,
         seen: &mut HashSet<Bytes>,
         is_in_transaction: bool,
@@ -106,6 +128,7 @@ impl Write {
                 }
                 (Some(row), OnConflict::Skip) => drop(seen.remove(&row.key)),
                 (Some(row), OnConflict::Update(_)) => {
+                    seen.remove(&row.key);
                     existing.push(row);
                     excluded.push(edit.change.row);
                 }
@@ -114,7 +137,9 @@ impl Write {
         if let (OnConflict::Update(set), false) = (on_conflict, existing.is_empty()) {
             let query = self.conflicting(run, existing, excluded);
             for row in assigned(run, query, &set.columns).await?.try_concat().await? {
-                resolved.push(self.target.updated(&set.columns, row)?);
+                let edit = self.target.updated(&set.columns, row)?;
+                seen.insert(edit.key().clone());
+                resolved.push(edit);
             }
             // Applications match the rows of `RETURNING` with those of `VALUES` by position.
             resolved.sort_by_key(|edit| places.get(edit.key()));
