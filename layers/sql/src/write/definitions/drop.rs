@@ -3,6 +3,7 @@
 use super::{Object, object};
 use crate::error::{Result, bad_query};
 use crate::run::{Run, no_relation, references};
+use crate::settings::LENIENT;
 use crate::view::View;
 use datafusion::sql::sqlparser::ast::DropBehavior;
 use ebla_client::Client;
@@ -110,8 +111,9 @@ pub(super) async fn all(
             .collect(),
         feeds: Feed::listed(listed).into_iter().filter(is_concerned).collect(),
     };
-    // Only an explicit `RESTRICT` protects the views that a table stores.
-    let implied = dependents.names().filter(|_| behavior != Some(DropBehavior::Restrict));
+    // Release 0.3.0 dropped a table with the views that it stores.
+    let takes_views = kind != Object::Table || (behavior.is_none() && run.reading.settings.is_on(LENIENT));
+    let implied = dependents.names().filter(|_| takes_views);
     let allowed = implied.chain(named.iter().cloned()).collect();
     dependents.complete(run, &allowed, behavior == Some(DropBehavior::Cascade)).await?;
     // Tables go first, so that a protected one keeps its views. Each takes along what is stored with it.
