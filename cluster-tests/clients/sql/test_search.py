@@ -150,6 +150,15 @@ class Search(unittest.TestCase):
         self.assertEqual(self.ebla.found("escaped", '"two café"'), ["a"])
         self.ebla.ebla("search", "drop", "escaped")
 
+    def test_sql_keeps_the_white_space_of_json(self):
+        text = ' {"a":\n 1} '
+        with self.ebla.connect() as db:
+            db.execute("CREATE TABLE spaced (title text, doc json)")
+            self.addCleanup(self.ebla.ebla, "table", "drop", "spaced", "--yes")
+            db.execute("INSERT INTO spaced VALUES ('red', %s)", [text])
+            self.ebla.ebla("search", "set", "spaced", "--text", "title")
+            self.assertEqual(db.execute("SELECT doc::text FROM search('spaced', 'red')").fetchall(), [(text,)])
+
     def test_stale_rows_are_never_shown(self):
         self.create("stale", {key: {"title": "red"} for key in "abc"})
         self.ebla.ebla("set", "stale", "d", '{"title": "red"}', "--ttl", "3s")

@@ -9,7 +9,7 @@ use crate::derived::deferred;
 use crate::derived::materialized::Stamp;
 use crate::derived::totals::{Total, row_of};
 use crate::error::{Failure, Result, failure};
-use crate::limits::BATCH_ROWS;
+use crate::limits::{BATCH_ROWS, GETS_AT_ONCE};
 use crate::settings::FRESH;
 use crate::table::{SCORE, Table};
 use ebla_client::{Reason, v1};
@@ -125,7 +125,8 @@ pub(super) fn hits(scan: &Arc<Scan>, search: &v1::SearchRequest) -> Rows {
                 "search() has read the current rows, not those at the timestamp of the statement".to_owned(),
             );
         }
-        let rows: Vec<_> = page.hits.iter().map(|hit| hit_row(&scan, hit)).collect();
+        let rows: Vec<_> = page.hits.iter().map(|hit| verbatim_row(&scan, hit)).collect();
+        let rows: Vec<_> = stream::iter(rows).buffered(GETS_AT_ONCE).try_collect().await?;
         let is_done = best.as_mut().map_or(Ok(false), |best| best.add(&scan, &rows))? || page.next.is_empty();
         let page_size = (2 * request.page_size).min(BATCH_ROWS as u32);
         let next = (!is_done).then(|| v1::SearchRequest { page: page.next, page_size, ..request });
@@ -154,6 +155,32 @@ impl Best {
             self.top.order.len() == 1 || self.score.get_or_insert_with(|| lowest.clone()) != lowest
         }))
     }
+}
+
+/// A hit has its row as one line of JSON. Only the stored row has the white space of its `json` columns.
+async fn verbatim_row(scan: &Scan, hit: &v1::SearchHit) -> Result<Row> {
+    let (table, mut row) = (&scan.table, hit_row(scan, hit));
+    let verbatim: Vec<_> = row
+        .iter_mut()
+        .zip(&table.columns)
+        .filter(|(value, column)| {
+            column.is_verbatim && !value.is_null() && scan.output.column_with_name(&column.name).is_some()
+        })
+        .collect();
+    if !verbatim.is_empty()
+        && let Some(schema) = &table.schema
+        && let Some(cell) = scan.reading.client.get(&table.name, hit.key.clone()).await?
+        && cell.ts.0 == hit.ts
+    {
+        let bytes = cell.value.into_bytes();
+        let (mut stored, _) = schema.row(Some(&hit.key), &bytes);
+        for (value, column) in verbatim {
+            if let Some(place) = schema.fields().place(&column.name) {
+                *value = std::mem::take(&mut stored[place]).into_owned();
+            }
+        }
+    }
+    Ok(row)
 }
 
 fn hit_row(Scan { table, .. }: &Scan, hit: &v1::SearchHit) -> Row {
