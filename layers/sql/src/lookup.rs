@@ -82,27 +82,28 @@ impl Lookup {
         values: &[Option<String>],
         context: &Context,
     ) -> Result<Option<Vec<Row>>> {
-        let (current, planned) = (client.cached_table(&self.table.name).await?, self.table.stored.as_deref());
-        let identity = |table: &ebla_client::v1::Table| {
-            (
-                table.id,
-                table.definitions.iter().find(|it| it.kind == ebla_proto::hooks::SCHEMA).map(|it| it.version),
-            )
-        };
-        let is_current = planned.map(identity) == Some(identity(&current));
-        let Some(key) = self
-            .key(types, values, context)
-            .filter(|key| is_current && ebla_kernel::op::check_key(key).is_ok())
-        else {
+        let key = self.key(types, values, context).filter(|key| ebla_kernel::op::check_key(key).is_ok());
+        let (Some(key), true) = (key, self.is_current(client).await?) else { return Ok(None) };
+        let found = client.get(&self.table.name, key.clone()).await;
+        // The get may have been routed to a new table of the same name.
+        if !self.is_current(client).await? {
             return Ok(None);
-        };
-        let Some(cell) = client.get(&self.table.name, key.clone()).await? else {
-            return Ok(Some(Vec::new()));
-        };
+        }
+        let Some(cell) = found? else { return Ok(Some(Vec::new())) };
         let row = wire_row(key, cell.value, cell.ts, None);
         let mut columns = Vec::with_capacity(self.output.len());
         self.decoder.stored(&[(&row).into()], |_, value| columns.push(std::mem::take(value)))?;
         Ok(Some(vec![self.output.iter().map(|place| columns[*place].clone().into_owned()).collect()]))
+    }
+
+    /// Whether the cached routes still have the table and the schema that it was prepared for.
+    async fn is_current(&self, client: &Client) -> Result<bool> {
+        let identity = |table: &ebla_client::v1::Table| {
+            let schema = table.definitions.iter().find(|it| it.kind == ebla_proto::hooks::SCHEMA);
+            (table.id, schema.map(|it| it.version))
+        };
+        let current = client.cached_table(&self.table.name).await?;
+        Ok(self.table.stored.as_deref().map(identity) == Some(identity(&current)))
     }
 
     fn key(&self, types: &[Type], values: &[Option<String>], context: &Context) -> Option<bytes::Bytes> {
