@@ -1,6 +1,7 @@
 """Settings, transactions and the formats of values, compared with PostgreSQL. The JSON forms of results."""
 
 import select
+import socket
 
 import psycopg
 import pytest
@@ -184,10 +185,11 @@ def test_a_read_by_key_uses_the_settings(both):
 
 
 def test_a_read_by_key_sees_a_dropped_column(both):
-    for db in both:
+    for db, other in zip(both, connect_both()):
         db.execute("CREATE TABLE altered (id int PRIMARY KEY, n int)")
         db.pgconn.prepare(b"get", b"SELECT n FROM altered WHERE id = $1")
-        db.execute("ALTER TABLE altered DROP n")
+        with other:
+            other.execute("ALTER TABLE altered DROP n")
         assert db.pgconn.exec_prepared(b"get", [b"1"]).error_field(DiagnosticField.SQLSTATE) == b"42703"
 
 
@@ -206,6 +208,60 @@ def test_rows_without_columns_are_described(both):
 def test_a_parameter_of_a_missing_type_is_refused(both):
     inet = 869
     assert outcome(both[0], "SELECT $1 = '1.2.3.4'", ["1.2.3.4/32"], [inet]) == Failure("0A000")
+    assert outcome(both[0], "SELECT $1 IS NULL", [None], [inet]).rows == [["t"]]
+
+
+@pytest.mark.parametrize("first", ["SELECT 1", "INSERT INTO snapshots VALUES (0)"])
+def test_the_first_query_takes_the_snapshot(both, first):
+    for db, other in zip(both, connect_both()):
+        with other:
+            other.execute("CREATE TABLE snapshots (n int)")
+            db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+            other.execute("INSERT INTO snapshots VALUES (1)")
+            db.execute(first)
+            other.execute("INSERT INTO snapshots VALUES (2); CREATE TABLE later (n int); INSERT INTO later VALUES (3)")
+            assert db.execute("SELECT n FROM snapshots WHERE n > 0 UNION SELECT n FROM later").fetchall() == [(1,)]
+            db.execute("ROLLBACK")
+            other.execute("DROP TABLE snapshots, later")
+
+
+def exchange(db, *messages):
+    """Sends messages, each a tag and a body, and then Sync. Returns the SQLSTATE of an error."""
+    state = None
+    with socket.socket(fileno=socket.dup(db.fileno())) as wire, wire.makefile("rb") as answers:
+        wire.settimeout(60)
+        wire.sendall(b"".join(it[:1] + (len(it) + 3).to_bytes(4, "big") + it[1:] for it in (*messages, b"S")))
+        while True:
+            head = answers.read(5)
+            body = answers.read(int.from_bytes(head[1:], "big") - 4)
+            if head.startswith(b"E"):
+                state = body.split(b"\0C")[1][:5].decode()
+            if head.startswith(b"Z"):
+                return state
+
+
+@pytest.mark.parametrize(
+    ("sql", "state"),
+    [
+        ("ROLLBACK TO a", "34000"),
+        ("ROLLBACK AND CHAIN", "34000"),
+        ("SAVEPOINT b; ROLLBACK TO b", None),
+        ("RELEASE a; SAVEPOINT a; ROLLBACK TO a", None),
+    ],
+)
+def test_a_rollback_closes_later_portals(both, sql, state):
+    for db in both:
+        db.execute("BEGIN; SAVEPOINT a")
+        exchange(db, b"P\0SELECT 1\0\0\0", b"Bportal" + bytes(8))
+        db.execute(sql)
+        assert exchange(db, b"Eportal" + bytes(5)) == state
+
+
+@pytest.mark.parametrize(("oid", "state"), [(25, None), (23, "22P02"), (1007, "22P02"), (2205, "42P01")])
+def test_bind_checks_even_an_unused_parameter(both, oid, state):
+    for db in both:
+        db.pgconn.prepare(b"", b"SELECT 1", [oid])
+        assert exchange(db, b"B\0\0\0\0\0\1\0\0\0\4nope\0\0") == state
 
 
 def test_a_signed_year_in_json_reads_back():

@@ -36,6 +36,8 @@ struct Portal {
     parsed: Arc<Parsed>,
     values: Vec<Option<String>>,
     formats: Formats,
+    /// How many savepoints are older than it. A rollback to one of them closes it.
+    depth: usize,
     /// Once it has begun to run.
     answer: Option<Answer>,
     _memory: Reservation,
@@ -89,7 +91,7 @@ pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSigna
             _ if awaits_sync => continue,
             b'Q' => connection.simple(body).await,
             b'P' => connection.parse(body).await,
-            b'B' => blocking_if(message.len() > BUFFER_BYTES, || connection.bind(body)),
+            b'B' => connection.bind(body).await,
             b'D' => connection.describe(body),
             b'E' => connection.execute(body).await,
             b'C' => connection.close(body),
@@ -207,10 +209,12 @@ impl Connection<'_> {
         if self.session.status() == Status::Idle {
             self.committed += answer.changed.unwrap_or(0);
         }
-        if matches!(answer.command, "COMMIT" | "CLOSE CURSOR ALL" | "DISCARD ALL")
-            || answer.command == "ROLLBACK" && self.session.status() == Status::Idle
-        {
-            self.portals.clear();
+        let depth = self.session.savepoint_count();
+        match answer.command {
+            "COMMIT" | "CLOSE CURSOR ALL" | "DISCARD ALL" => self.portals.clear(),
+            "ROLLBACK" => self.portals.retain(|_, portal| portal.depth < depth),
+            "RELEASE" => self.portals.values_mut().for_each(|portal| portal.depth = portal.depth.min(depth)),
+            _ => {}
         }
         if matches!(answer.command, "DEALLOCATE" | "DEALLOCATE ALL" | "DISCARD ALL") {
             let removed =
@@ -260,9 +264,19 @@ impl Connection<'_> {
         Ok(())
     }
 
-    fn bind(&mut self, body: &mut Body<'_>) -> Result<(), Error> {
+    async fn bind(&mut self, body: &mut Body<'_>) -> Result<(), Error> {
         let (length, name) = (body.0.len(), body.text()?);
         check_new(&self.portals, name, "42P03")?;
+        let portal = blocking_if(length > BUFFER_BYTES, || self.read_portal(body, length))?;
+        if let Some(prepared) = &portal.parsed.prepared {
+            self.wire.attend(self.session.bind(prepared, &portal.values)).await?;
+        }
+        self.portals.insert(name.to_owned(), portal);
+        self.wire.send(b'2', |_| {});
+        Ok(())
+    }
+
+    fn read_portal(&mut self, body: &mut Body<'_>, length: usize) -> Result<Portal, Error> {
         let parsed = Arc::clone(self.statements.get(body.text()?).ok_or_else(no_statement)?);
         let (formats, given) = (Formats::read(body, parsed.oids.len())?, body.list(Body::value)?);
         if given.len() != parsed.oids.len() {
@@ -292,9 +306,7 @@ impl Connection<'_> {
             .collect::<Result<_, _>>()?;
         let formats = Formats::read(body, parsed.columns().unwrap_or_default().len())?;
         let _memory = self.wire.reserve(length + room.used)?;
-        self.portals.insert(name.to_owned(), Portal { parsed, values, formats, answer: None, _memory });
-        self.wire.send(b'2', |_| {});
-        Ok(())
+        Ok(Portal { parsed, values, formats, depth: self.session.savepoint_count(), answer: None, _memory })
     }
 
     fn describe(&mut self, body: &mut Body<'_>) -> Result<(), Error> {

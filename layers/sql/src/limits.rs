@@ -209,6 +209,9 @@ pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// How long planning waits for the size of a table, which only masters know.
 pub(crate) const ESTIMATE_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// How long a query without tables waits for the snapshot of its transaction.
+pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Savepoints of a transaction. Each may hold a copy of its writes.
 pub(crate) const SAVEPOINTS_MAX: usize = 32;
 

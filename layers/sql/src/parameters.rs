@@ -1,12 +1,12 @@
 //! The parameters of a statement. Their values become constants of its plan, and are never parsed as SQL.
 
 use crate::error::{Result, bad_query, refuse_if};
-use crate::limits::PARAMETERS_MAX;
+use crate::limits::{INLINE_TEXT_BYTES, PARAMETERS_MAX};
 use crate::syntax::walk::visit_expressions;
 use crate::text::{array, output, unquoted};
 use datafusion::sql::sqlparser::ast::{Expr, Statement, Value};
-use ebla_pgtypes::Style;
-use ebla_pgtypes::containers::{dimension_count, with_dimensions};
+use ebla_pgtypes::containers::{dimension_count, literal_dimensions, with_dimensions};
+use ebla_pgtypes::{Context, Style, input};
 use ebla_schema::{Datum, Type};
 use serde_json::value::RawValue;
 use std::ops::ControlFlow;
@@ -20,6 +20,36 @@ pub(crate) struct Parameters {
     pub(crate) values: Arc<[Option<String>]>,
     /// The settings when the statement was prepared. Its literals are read with them, and the values are not.
     pub(crate) literal_style: Option<Style>,
+}
+
+impl Parameters {
+    /// A value and its type. None while the statement is only described.
+    pub(crate) fn value(&self, index: usize, context: &Context) -> Result<Option<(Datum<'static>, Type)>> {
+        let Some((text, kind)) = self.values.get(index).zip(self.types.get(index)) else { return Ok(None) };
+        let kind = match (kind, text) {
+            (Type::Array(element), Some(text)) if !matches!(**element, Type::Array(_) | Type::Struct(_)) => {
+                with_dimensions((**element).clone(), literal_dimensions(text).max(1))
+            }
+            _ => kind.clone(),
+        };
+        let value = text.as_ref().map_or(Ok(Datum::Null), |text| input(text, &kind, context));
+        let value =
+            value.map_err(|error| bad_query(error.state, format!("parameter ${}: {error}", index + 1)))?;
+        Ok(Some((value, kind)))
+    }
+}
+
+/// Whether all values are valid, and so cheap to read that they need no governor. Those of a get usually are.
+pub(crate) fn are_plainly_valid(types: &[Type], values: &[Option<String>], style: &Style) -> bool {
+    let (context, mut bytes) = (Context { style: style.clone(), ..Context::default() }, 0);
+    types.iter().zip(values).all(|(kind, text)| match (kind, text) {
+        (Type::Text | Type::Varchar, _) | (_, None) => true,
+        (Type::Array(_) | Type::Struct(_) | Type::Json | Type::Jsonb, _) => false,
+        (_, Some(text)) => {
+            bytes += text.len();
+            bytes <= INLINE_TEXT_BYTES && input(text, kind, &context).is_ok()
+        }
+    })
 }
 
 /// `$1` has the index 0.

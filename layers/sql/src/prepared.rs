@@ -60,6 +60,14 @@ impl Prepared {
         }
     }
 
+    pub(crate) fn with_values(&self, values: &[Option<String>]) -> Parameters {
+        Parameters {
+            types: self.parameters.clone(),
+            values: values.into(),
+            literal_style: self.style.clone(),
+        }
+    }
+
     /// A driver decodes rows by the types that it was told. Drivers know this message, and prepare again.
     pub(crate) fn check_columns(&self, answer: Answer) -> Result<Answer> {
         let oid = ebla_pgtypes::types::column_oid;

@@ -9,7 +9,7 @@ use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
-use crate::limits::{ESTIMATE_TIMEOUT, INDEX_LAG_MS, RELATIONS_MAX};
+use crate::limits::{ESTIMATE_TIMEOUT, GETS_AT_ONCE, INDEX_LAG_MS, RELATIONS_MAX, SNAPSHOT_TIMEOUT};
 use crate::parameters::Parameters;
 use crate::pushdown::{push_down, sees_order};
 use crate::read::{AnyOrder, Reading, guard_limits};
@@ -210,6 +210,16 @@ impl Run {
         Ok(())
     }
 
+    /// Reads the values of all parameters, also of those that the statement does not use.
+    pub(crate) async fn check_parameters(mut self) -> Result<()> {
+        if self.parameters.types.iter().any(catalog::load::names_relations) {
+            self.catalog = catalog::load::catalog(Some(self.listed().await?));
+        }
+        let context = self.context();
+        (0..self.parameters.values.len())
+            .try_for_each(|index| self.parameters.value(index, &context).map(drop))
+    }
+
     /// The stored tables that it has found.
     pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.relations
@@ -243,6 +253,26 @@ impl Run {
             self.reading.summary().ts = latest.map_or(0, |now| past(now).min(self.bounded(now)).0);
         }
         Ok(())
+    }
+
+    /// The timestamp for a transaction that begins with this statement. If that has no table, any may follow.
+    pub(crate) async fn snapshot_time(&self) -> Result<Hlc> {
+        self.choose_time().await?;
+        if self.reading.at() > Hlc::MIN || self.reading.settings.is_on(BOUNDED) {
+            return Ok(self.reading.at());
+        }
+        // The transaction may never read a table that is unavailable. Its next statement chooses then.
+        let latest = tokio::time::timeout(SNAPSHOT_TIMEOUT, self.time_of_all_tables()).await;
+        Ok(latest.ok().and_then(Result::ok).unwrap_or(Hlc::MIN))
+    }
+
+    async fn time_of_all_tables(&self) -> Result<Hlc> {
+        let client = &self.reading.client;
+        let listed = client.admin().list_tables().await?;
+        let times: Vec<_> =
+            listed.iter().flat_map(|it| &it.table).map(|table| client.now(&table.name)).collect();
+        let times: Vec<_> = stream::iter(times).buffer_unordered(GETS_AT_ONCE).try_collect().await?;
+        Ok(times.into_iter().max().unwrap_or(Hlc::MIN))
     }
 
     /// A timestamp above the last steps of its materialized views.

@@ -9,7 +9,7 @@ use crate::governor::scratch;
 use crate::governor::statement::{Terms, is_probe};
 use crate::limits::{INLINE_TEXT_BYTES, RETRY_PAUSE_MAX};
 use crate::pages::Page;
-use crate::parameters::{Parameters, from_json_forms, widened};
+use crate::parameters::{Parameters, are_plainly_valid, from_json_forms, widened};
 use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::Reading;
 use crate::run::Run;
@@ -121,6 +121,12 @@ impl Session {
     #[must_use]
     pub fn status(&self) -> Status {
         self.state.status()
+    }
+
+    /// How many savepoints its transaction has.
+    #[must_use]
+    pub fn savepoint_count(&self) -> usize {
+        self.state.savepoint_count()
     }
 
     /// Fails the open transaction. The caller must do that after every error.
@@ -235,6 +241,20 @@ impl Session {
         })
     }
 
+    /// Checks the values of a statement's parameters, without running it.
+    ///
+    /// # Errors
+    /// Those of the types' input functions, or that of a failed transaction.
+    pub async fn bind(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<(), Error> {
+        self.state.admit(&prepared.statement.tree)?;
+        if are_plainly_valid(&prepared.parameters, values, self.state.settings().style()) {
+            return Ok(());
+        }
+        let (parameters, caller) = (prepared.with_values(values), Some(self.state.caller.describing()));
+        let work = Run { parameters, caller, ..self.begin() }.check_parameters().boxed();
+        Ok(self.terms(true).start(|_| work).end().await?)
+    }
+
     /// Runs a statement. The `values` of its parameters are text.
     ///
     /// # Errors
@@ -308,11 +328,7 @@ impl Session {
     ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
             let Statement { tree, start, .. } = &prepared.statement;
-            let parameters = Parameters {
-                types: prepared.parameters.clone(),
-                values: values.into(),
-                literal_style: prepared.style.clone(),
-            };
+            let parameters = prepared.with_values(values);
             let (columns, statement) = (Arc::clone(&prepared.columns), prepared.statement.clone());
             let copy = Prepared { parameters: Vec::new(), columns, statement, lookup: None, style: None };
             let (terms, fork) = (self.terms(is_probe(tree)), Arc::new(Mutex::new(self.fork(parameters))));
@@ -369,10 +385,11 @@ impl Session {
         }
     }
 
-    fn keep_time(&mut self, run: &Run) {
+    async fn keep_time(&mut self, run: &Run) -> Result<()> {
         if let Some(open) = self.state.snapshot().filter(|open| open.ts == 0) {
-            open.ts = run.reading.at().0;
+            open.ts = run.snapshot_time().await?.0;
         }
+        Ok(())
     }
 
     /// Only these statements run. The engine sees nothing but queries.
@@ -384,6 +401,7 @@ impl Session {
         if let Some((query, analyzes)) = explained(statement)? {
             let mut run = self.begin();
             let plan = run.plan(&query, Purpose::Result).await?.plan;
+            self.keep_time(&run).await?;
             let lines = run
                 .explain(plan, analyzes)
                 .await?
@@ -429,7 +447,7 @@ impl Session {
     async fn select(&mut self, query: &Query) -> Result<Answer> {
         let mut run = self.begin();
         let planned = run.plan(query, Purpose::Result).await?;
-        self.keep_time(&run);
+        self.keep_time(&run).await?;
         match self.page.take() {
             Some(page) => page.read(&run, planned).await,
             // Constants need no optimizer.
@@ -473,7 +491,7 @@ impl Session {
             }
             let (changes, answer) = write.at_once(&mut run, self.state.transaction.is_some()).await?;
             let answer = prepared.check_columns(answer)?.with_context(run.context());
-            self.keep_time(&run);
+            self.keep_time(&run).await?;
             if let Some(open) = &mut self.state.transaction {
                 // The transaction's writes are copied if the run still shares them.
                 drop(run);

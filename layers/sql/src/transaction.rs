@@ -34,7 +34,7 @@ pub enum Status {
 pub(crate) struct Transaction {
     pub(crate) changes: Arc<Changes>,
     pub(crate) has_failed: bool,
-    /// The timestamp of its first read; 0 before.
+    /// The timestamp of its first query; 0 before.
     pub(crate) ts: u64,
     savepoints: Vec<Savepoint>,
 }
@@ -101,6 +101,10 @@ impl State {
 
     pub(crate) fn settings(&self) -> Settings {
         self.caller.settings.current()
+    }
+
+    pub(crate) fn savepoint_count(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |open| open.savepoints.len())
     }
 
     /// The open transaction, if all of its reads have one timestamp.

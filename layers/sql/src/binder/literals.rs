@@ -13,10 +13,10 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::sql::sqlparser::ast::{
     self, DataType, DateTimeField, IntervalFields, TypedString, UnaryOperator, Value,
 };
-use ebla_pgtypes::containers::{literal_dimensions, with_dimensions};
+use ebla_pgtypes::containers::with_dimensions;
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::time::interval_input;
-use ebla_pgtypes::{Coercion, Error, Function, coercion, input};
+use ebla_pgtypes::{Coercion, Error, Function, coercion};
 use ebla_schema::{Column, Datum, Type};
 use std::sync::LazyLock;
 
@@ -86,16 +86,10 @@ impl Binder<'_> {
         let index = parameters::index_of(name).filter(|index| *index < given.types.len());
         let index = index
             .ok_or_else(|| bad_query("42P02", format!("there is no parameter {name}: write its value")))?;
-        let Some(text) = given.values.get(index) else { return Ok(self.typer.placeholder(index)) };
-        let kind = &match (&given.types[index], text) {
-            (array @ Type::Array(element), Some(text)) if !is_nested(array) => {
-                with_dimensions((**element).clone(), literal_dimensions(text).max(1))
-            }
-            (kind, _) => kind.clone(),
-        };
-        let value = text.as_ref().map_or(Ok(Datum::Null), |text| input(text, kind, &self.typer.context));
-        let value = value.map_err(|error| bad_query(error.state, format!("parameter {name}: {error}")))?;
-        Typed::constant(value, kind.clone())
+        match given.value(index, &self.typer.context)? {
+            Some((value, kind)) => Typed::constant(value, kind),
+            None => Ok(self.typer.placeholder(index)),
+        }
     }
 
     pub(super) fn typed_string(&self, literal: &TypedString) -> Result<Typed> {
