@@ -7,6 +7,7 @@ use super::containers::row_syntax;
 use super::scope::Allows;
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, unsupported};
+use crate::optimizer::trees;
 use crate::syntax::{bare, is_default};
 use crate::typed::Typed;
 use crate::write::STORED;
@@ -20,7 +21,7 @@ impl Binder<'_> {
         let input = self.from(&select.from)?;
         self.nested(input.scope, |binder| {
             let condition = binder.clause(select.selection.as_ref(), Allows::Scalars)?;
-            let mut plan = nodes::filter(input.plan, condition)?;
+            let mut plan = trees::filter(input.plan, condition)?;
             let (mut list, mut values) = (select.projection.iter(), Vec::new());
             while values.len() < STORED.len() + columns.len()
                 && let Some(item) = list.next()

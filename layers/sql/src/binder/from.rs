@@ -2,13 +2,14 @@
 
 use super::scope::{Range, Scope};
 use super::table_functions::Expansion;
-use super::{Binder, Item, Rows, nodes};
+use super::{Binder, Item, Rows};
 use crate::arrays::data_type;
 use crate::catalog;
 use crate::derived::materialized::Materialized;
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::fragment::layout::HIDDEN;
 use crate::limits::RELATIONS_MAX;
+use crate::optimizer::trees;
 use crate::read::Source;
 use crate::run::{Relation, no_relation};
 use crate::syntax::{folded, parts, references};
@@ -174,7 +175,7 @@ impl Binder<'_> {
                 let plan = LogicalPlanBuilder::from(plan).alias(self.qualifier(&range.name))?.build()?;
                 let items = columns
                     .iter()
-                    .zip(nodes::columns(&plan))
+                    .zip(trees::columns(plan.schema()))
                     .map(|(column, expr)| Item::of(column, expr))
                     .collect();
                 Rows::new(plan, items)

@@ -6,6 +6,7 @@ use super::{Binder, nodes};
 use crate::aggregates::representative;
 use crate::error::{Result, bad_query, too_complex, unsupported};
 use crate::limits::GROUPING_SETS_MAX;
+use crate::optimizer::trees;
 use crate::syntax::{DISTINCT, bare, folded};
 use crate::typed::{Bound, Typed};
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
@@ -62,7 +63,7 @@ impl Grouping {
         for index in (0..calls.len()).rev() {
             let column = ident(&calls[index].0);
             let mut readers = self.values.iter().chain(taken.iter().flat_map(|(_, call)| &call.arguments));
-            if readers.any(|value| nodes::has(&value.expr, &|node| *node == column)) {
+            if readers.any(|value| trees::contains(&value.expr, |node| *node == column)) {
                 taken.insert(0, calls.remove(index));
             }
         }
@@ -194,7 +195,7 @@ impl Binder<'_> {
         let (mut keys, mut definitions, mut is_own_key) = (Vec::new(), Vec::new(), Vec::new());
         let (input, mut inputs, mut below) = (Arc::clone(plan.schema()), grouping.values.clone(), Vec::new());
         for value in &mut inputs {
-            if nodes::has_subquery(&value.expr) || value.expr.is_volatile() {
+            if trees::has_subquery(&value.expr) || value.expr.is_volatile() {
                 below.push(self.define("value", &mut value.expr));
             }
             let mut key = self.typer.key(value.clone())?;
@@ -229,7 +230,7 @@ impl Binder<'_> {
         plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), definitions, calls)?);
         if !groups.grouping.sets.is_empty() {
             // DataFusion removes this column when it resolves `grouping()`, so no operator may pass it on.
-            let mut columns = nodes::columns(&plan);
+            let mut columns = trees::columns(plan.schema());
             columns.retain(|column| *column != ident(Aggregate::INTERNAL_GROUPING_ID));
             plan = nodes::project(plan, columns)?;
         }
@@ -337,7 +338,7 @@ impl Groups<'_, '_> {
     /// Provides the columns that a subquery reads.
     fn restore(&mut self, node: &Expr) -> Result<()> {
         let references =
-            nodes::subquery_of(node).into_iter().flat_map(|subquery| &subquery.outer_ref_columns);
+            trees::subquery_of(node).into_iter().flat_map(|subquery| &subquery.outer_ref_columns);
         for column in references.filter_map(nodes::outer_column) {
             let value = self.rewrite(Expr::Column(column.clone()))?;
             if value.try_as_col() != Some(column) {

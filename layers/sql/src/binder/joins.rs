@@ -42,7 +42,7 @@ fn join_type(operator: &JoinOperator, is_stored: bool) -> Result<(JoinType, &Joi
 impl Binder<'_> {
     pub(super) fn from(&mut self, list: &[TableWithJoins]) -> Result<Input> {
         let Some((first, rest)) = list.split_first() else {
-            return Ok(Input::new(nodes::one_row(), Scope::default()));
+            return Ok(Input::new(trees::one_row(), Scope::default()));
         };
         rest.iter().try_fold(self.joined(first, &Scope::default())?, |left, next| {
             let right = self.joined(next, &left.scope)?;
@@ -132,7 +132,7 @@ impl Binder<'_> {
         let right = match (kind, right.expansion) {
             _ if !is_lateral => Arc::unwrap_or_clone(subquery.subquery),
             (JoinType::Inner, Some(expansion)) => {
-                return nodes::filter(self.expand(left, expansion)?, condition);
+                return Ok(trees::filter(self.expand(left, expansion)?, condition)?);
             }
             (JoinType::Right | JoinType::Full, _) => {
                 return Err(bad_query(

@@ -3,6 +3,7 @@
 use super::{Binder, constructs, nodes};
 use crate::arrays::{batch, datums};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
+use crate::optimizer::trees;
 use crate::parameters;
 use crate::syntax::{bare, row_type, string_of, type_of, unqualified};
 use crate::typed::Typed;
@@ -248,7 +249,7 @@ impl Binder<'_> {
             return Ok(constant);
         }
         refuse_if(!nodes::is_closed(&value.expr), &format!("a column or a subquery in {place}"))?;
-        if nodes::has(&value.expr, &|node| matches!(node, Expr::Placeholder(_))) {
+        if trees::contains(&value.expr, |node| matches!(node, Expr::Placeholder(_))) {
             return Ok(Datum::Null);
         }
         let (expr, schema) = (

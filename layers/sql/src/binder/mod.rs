@@ -51,6 +51,7 @@ use crate::arrays::Row;
 use crate::error::{Result, bad_query, refuse_if, too_complex};
 use crate::governor::{scratch, sizes};
 use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
+use crate::optimizer::trees;
 use crate::run::Run;
 use crate::settings::LENIENT;
 use crate::syntax::{growth, references};
@@ -135,7 +136,7 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
     })?;
     check_size(&plan)?;
     let mut columns: Vec<_> = items.iter().map(Item::column).collect();
-    let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == nodes::one_row());
+    let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == trees::one_row());
     typer.settings.check(&columns, is_one_row)?;
     for column in &mut columns {
         column.is_rectangular =
@@ -173,7 +174,7 @@ impl Planned {
         let rows = match &self.plan {
             _ if self.volatility != Volatility::Immutable => return None,
             LogicalPlan::Values(node) => &node.values[..],
-            LogicalPlan::Projection(node) if *node.input == nodes::one_row() => {
+            LogicalPlan::Projection(node) if *node.input == trees::one_row() => {
                 std::slice::from_ref(&node.expr)
             }
             _ => return None,
@@ -303,7 +304,7 @@ impl Binder<'_> {
     /// Computes the items. They become the columns of the plan.
     fn project(&mut self, Rows { plan, mut items, .. }: Rows) -> Result<Rows> {
         if matches!(plan, LogicalPlan::Values(_) | LogicalPlan::Projection(_) | LogicalPlan::Union(_))
-            && items.iter().map(|item| &item.value.expr).eq(&nodes::columns(&plan))
+            && items.iter().map(|item| &item.value.expr).eq(&trees::columns(plan.schema()))
         {
             return Ok(Rows::new(plan, items));
         }
@@ -325,7 +326,7 @@ impl Binder<'_> {
     /// Another use of an operand. Nested copies would grow exponentially, so they are counted.
     fn copy(&mut self, value: &Typed) -> Result<Typed> {
         let mut size = 0;
-        nodes::contains(&value.expr, &mut |_| {
+        nodes::reaches(&value.expr, &mut |_| {
             size += 1;
             size > COPIES_MAX + 1
         });

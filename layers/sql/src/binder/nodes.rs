@@ -3,12 +3,11 @@
 use crate::error::Result;
 use crate::limits::MERGED_DEPTH_MAX;
 use crate::optimizer::bounds::depth;
+use crate::optimizer::trees::{columns, contains, subquery_of};
 use crate::typed::Typed;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, ScalarValue, Spans};
-use datafusion::logical_expr::{
-    Aggregate, Case, EmptyRelation, Expr, Filter, LogicalPlan, Projection, Subquery, ident, lit,
-};
+use datafusion::common::{Column, ScalarValue, Spans};
+use datafusion::logical_expr::{Aggregate, Case, Expr, LogicalPlan, Projection, Subquery, ident, lit};
 use ebla_schema::Type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,18 +51,10 @@ pub(super) fn case(
 
 /// Whether it is deep, and has a `CASE`.
 pub(super) fn nests_deeply(expr: &Expr) -> bool {
-    depth(expr) > MERGED_DEPTH_MAX && has(expr, &|node| matches!(node, Expr::Case(_)))
+    depth(expr) > MERGED_DEPTH_MAX && contains(expr, |node| matches!(node, Expr::Case(_)))
 }
 
-/// One row without columns.
-pub(super) fn one_row() -> LogicalPlan {
-    LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: true, schema: Arc::new(DFSchema::empty()) })
-}
-
-pub(super) fn columns(plan: &LogicalPlan) -> Vec<Expr> {
-    plan.schema().columns().into_iter().map(Expr::Column).collect()
-}
-
+/// A projection, even if it changes nothing. Migrations and constant rows are read from it.
 pub(super) fn project(plan: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPlan> {
     Ok(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?))
 }
@@ -75,13 +66,9 @@ pub(super) fn extend(plan: LogicalPlan, added: Vec<Expr>) -> Result<LogicalPlan>
     }
     // DataFusion drops this column of grouping sets when it resolves `grouping()`.
     let internal = ident(Aggregate::INTERNAL_GROUPING_ID);
-    let exprs = columns(&plan).into_iter().filter(|column| *column != internal).chain(added).collect();
+    let exprs =
+        columns(plan.schema()).into_iter().filter(|column| *column != internal).chain(added).collect();
     project(plan, exprs)
-}
-
-pub(super) fn filter(plan: LogicalPlan, condition: Option<Expr>) -> Result<LogicalPlan> {
-    let Some(condition) = condition else { return Ok(plan) };
-    Ok(LogicalPlan::Filter(Filter::try_new(condition, Arc::new(plan))?))
 }
 
 /// A plan with the outer references that it does not resolve itself, at any depth.
@@ -108,30 +95,16 @@ pub(super) fn subquery(plan: LogicalPlan) -> Result<Subquery> {
     })
 }
 
-pub(super) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
-    match expr {
-        Expr::ScalarSubquery(subquery) => Some(subquery),
-        Expr::Exists(test) => Some(&test.subquery),
-        Expr::InSubquery(test) => Some(&test.subquery),
-        _ => None,
-    }
-}
-
 pub(super) fn outer_column(expr: &Expr) -> Option<&Column> {
     if let Expr::OuterReferenceColumn(_, column) = expr { Some(column) } else { None }
 }
 
-/// Whether a node of the expression passes a test. Subqueries are not entered.
-pub(super) fn has(expr: &Expr, test: &dyn Fn(&Expr) -> bool) -> bool {
-    matches!(expr.exists(|node| Ok(test(node))), Ok(true))
-}
-
 /// Whether a node of the expression or of its subqueries passes a test.
-pub(super) fn contains(expr: &Expr, test: &mut dyn FnMut(&Expr) -> bool) -> bool {
+pub(super) fn reaches(expr: &Expr, test: &mut dyn FnMut(&Expr) -> bool) -> bool {
     let found = expr.exists(|node| match subquery_of(node) {
         _ if test(node) => Ok(true),
         Some(inner) => {
-            inner.subquery.exists(|plan| Ok(plan.expressions().iter().any(|expr| contains(expr, test))))
+            inner.subquery.exists(|plan| Ok(plan.expressions().iter().any(|expr| reaches(expr, test))))
         }
         None => Ok(false),
     });
@@ -139,24 +112,20 @@ pub(super) fn contains(expr: &Expr, test: &mut dyn FnMut(&Expr) -> bool) -> bool
 }
 
 pub(super) fn is_volatile(expr: &Expr) -> bool {
-    contains(expr, &mut Expr::is_volatile_node)
-}
-
-pub(super) fn has_subquery(expr: &Expr) -> bool {
-    has(expr, &|node| subquery_of(node).is_some())
+    reaches(expr, &mut Expr::is_volatile_node)
 }
 
 pub(super) fn has_aggregate(expr: &Expr) -> bool {
-    has(expr, &|node| matches!(node, Expr::AggregateFunction(_)))
+    contains(expr, |node| matches!(node, Expr::AggregateFunction(_)))
 }
 
 pub(super) fn has_window(expr: &Expr) -> bool {
-    has(expr, &|node| matches!(node, Expr::WindowFunction(_)))
+    contains(expr, |node| matches!(node, Expr::WindowFunction(_)))
 }
 
 /// Whether it can be evaluated without any row.
 pub(super) fn is_closed(expr: &Expr) -> bool {
-    !has(expr, &|node| {
+    !contains(expr, |node| {
         matches!(node, Expr::Column(_) | Expr::OuterReferenceColumn(..)) || subquery_of(node).is_some()
     })
 }

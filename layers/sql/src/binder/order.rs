@@ -7,6 +7,7 @@ use super::select::Targets;
 use super::{Binder, Item, Rows, nodes};
 use crate::aggregates::Order;
 use crate::error::{Result, bad_query, refuse_if};
+use crate::optimizer::trees;
 use crate::syntax::{bare, folded, unqualified};
 use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort, ident, lit};
@@ -201,7 +202,7 @@ impl Binder<'_> {
         }
         let results: Vec<_> = sets.iter().map(|(name, _)| ident(name)).collect();
         let needs_results =
-            |place: &usize| nodes::has(&targets.items[*place].value.expr, &|node| results.contains(node));
+            |place: &usize| trees::contains(&targets.items[*place].value.expr, |node| results.contains(node));
         if sets.is_empty() || keys.is_empty() || places.iter().any(needs_results) {
             let plan = self.expand_sets(plan, sets)?;
             return self.arrange(plan, targets, keys, unique);
@@ -246,7 +247,7 @@ impl Binder<'_> {
         order: Vec<Order>,
     ) -> Result<LogicalPlan> {
         let (plan, number) = self.ranked(plan, "row_number", partition, order)?;
-        nodes::filter(plan, Some(number.expr.eq(lit(1_i64))))
+        Ok(trees::filter(plan, Some(number.expr.eq(lit(1_i64))))?)
     }
 
     /// Keeps one of each group of equal rows, if the group meets a condition on aggregates.
@@ -256,7 +257,7 @@ impl Binder<'_> {
             Grouping::by(if rows.items.is_empty() { vec![nodes::integer(0)] } else { rows.values() });
         let exprs = rows.items.iter_mut().map(|item| &mut item.value.expr).chain(&mut having).collect();
         let plan = self.aggregate(rows.plan, grouping, &Scope::default(), exprs)?;
-        Ok(Rows::new(nodes::filter(plan, having)?, rows.items))
+        Ok(Rows::new(trees::filter(plan, having)?, rows.items))
     }
 
     pub(super) fn sort(&self, plan: LogicalPlan, order: &[Order]) -> Result<LogicalPlan> {

@@ -5,6 +5,7 @@ use super::scope::{Allows, Scope};
 use super::{Binder, Item, Rows, filled, nodes};
 use crate::arrays::field;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::optimizer::trees;
 use crate::syntax::is_default;
 use crate::typed::Typed;
 use datafusion::arrow::datatypes::Schema;
@@ -210,7 +211,7 @@ impl Binder<'_> {
             .zip(&columns)
             .map(|(number, cells)| Item { name: format!("column{number}"), value: cells[0].clone() });
         match (first.collect(), values.rows.len()) {
-            (items, 1) => Ok(Rows::new(nodes::one_row(), items)),
+            (items, 1) => Ok(Rows::new(trees::one_row(), items)),
             (items, height) => self.table_of(items, columns, height),
         }
     }
@@ -260,7 +261,7 @@ impl Binder<'_> {
             if let (skipped, wanted @ 1..) = (number(&skip)?, number(&count)?) {
                 let (plan, rank) = self.ranked(rows.plan, "rank", Vec::new(), rows.order.clone())?;
                 let is_wanted = rank.expr.lt_eq(lit(skipped.saturating_add(wanted)));
-                (rows.plan, count) = (self.sort(nodes::filter(plan, Some(is_wanted))?, &rows.order)?, None);
+                (rows.plan, count) = (self.sort(trees::filter(plan, Some(is_wanted))?, &rows.order)?, None);
             }
         }
         if skip.is_some() || count.is_some() {

@@ -5,7 +5,7 @@ use super::scope::{Allows, Scope, find, no_column, seen};
 use super::{Binder, Item, Rows, nodes};
 use crate::aggregates::Order;
 use crate::error::{Result, refuse_if, unsupported};
-use crate::optimizer::trees::connect;
+use crate::optimizer::trees::{self, connect};
 use crate::syntax::{bare, unqualified};
 use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Gt, GtEq, Lt, LtEq};
@@ -69,7 +69,7 @@ impl Binder<'_> {
             let value = binder.expr(key)?;
             refuse_if(value.expr.contains_outer(), "a MATCH_CONDITION that begins with the right table")?;
             let order = Order { value, is_descending: matches!(op, Gt | GtEq), nulls_first: false };
-            binder.sort(nodes::filter(right.plan, Some(connect(conditions, true)))?, &[order])
+            binder.sort(trees::filter(right.plan, Some(connect(conditions, true)))?, &[order])
         };
         let plan = self.nested(left.clone(), |binder| binder.nested(right.scope.clone(), sorted))?;
         Ok(Input::new(LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()?, right.scope))

@@ -7,6 +7,7 @@ use super::windows::compute_keys;
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::limits::COLUMNS_MAX;
+use crate::optimizer::trees;
 use crate::syntax::{folded, parts};
 use crate::typed::Bound;
 use datafusion::logical_expr::Expr;
@@ -53,7 +54,7 @@ impl Binder<'_> {
             let Level {
                 scope, mut sets, mut lifted, mut window_keys, aggregate_keys, has_aggregates, ..
             } = std::mem::take(binder.level());
-            let mut plan = nodes::filter(input.plan, condition)?;
+            let mut plan = trees::filter(input.plan, condition)?;
             if grouping.is_some() || has_aggregates || having.is_some() {
                 let grouping = grouping.unwrap_or_default();
                 plan = binder.expand_sets(plan, grouping.take_sets(&mut sets))?;
@@ -61,12 +62,12 @@ impl Binder<'_> {
                 let exprs = computed(&mut targets, &mut sets).chain(&mut having).chain(&mut qualify);
                 let exprs = exprs.chain(&mut lifted).chain(&mut window_keys);
                 plan = binder.aggregate(plan, grouping, &scope, exprs.collect())?;
-                plan = nodes::filter(nodes::extend(plan, lifted)?, having)?;
+                plan = trees::filter(nodes::extend(plan, lifted)?, having)?;
             }
             plan = compute_keys(plan, window_keys, computed(&mut targets, &mut sets))?;
             plan = binder
                 .compute_windows(plan, computed(&mut targets, &mut sets).chain(&mut qualify).collect())?;
-            plan = nodes::filter(plan, qualify)?;
+            plan = trees::filter(plan, qualify)?;
             Ok(Rows { scope, ..binder.expand_and_arrange(plan, sets, targets, &keys, unique)? })
         })
     }

@@ -1,8 +1,7 @@
 //! Common tables whose uses must see the same rows. Each is evaluated at most once in a statement.
 
-use super::nodes;
 use crate::error::Result;
-use crate::optimizer::trees::{any_node, has_expr};
+use crate::optimizer::trees::{self, any_node, has_expr};
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{
     Expr, LogicalPlan, MaterializedCte, MaterializedCteId, MaterializedCtePlan, MaterializedCteScan,
@@ -20,7 +19,7 @@ pub(super) fn depends_on_order(plan: &LogicalPlan) -> bool {
     };
     let decides = |node: &LogicalPlan| {
         matches!(node, LogicalPlan::Limit(_) | LogicalPlan::Window(_))
-            || has_expr(node, |expr| nodes::has(expr, &is_inexact))
+            || has_expr(node, |expr| trees::contains(expr, is_inexact))
     };
     count_nodes(plan, decides) > 0
 }
@@ -71,7 +70,7 @@ impl SharedTable {
 
     /// The sort and the limit of the statement stay on top.
     fn materialize(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        if plan.inputs().len() == 1 && !has_expr(&plan, nodes::has_subquery) {
+        if plan.inputs().len() == 1 && !has_expr(&plan, trees::has_subquery) {
             return Ok(plan.map_children(|input| Ok(Transformed::yes(self.materialize(input)?)))?.data);
         }
         // The only use runs once. A recursion may rely on that use's limit to end.

@@ -6,6 +6,7 @@ use super::scope::Scope;
 use super::{Binder, Item, Rows, nodes};
 use crate::aggregates::{self, AggregateCall, Order};
 use crate::error::{Result, bad_query, refuse_if};
+use crate::optimizer::trees;
 use crate::typed::Typed;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, Subquery};
@@ -58,7 +59,7 @@ impl Binder<'_> {
     /// Each binding of a subquery has new names. A repeated one takes the first, so that it matches in `GROUP BY`.
     fn as_before(&mut self, query: &Query, expr: Expr) -> Expr {
         fn form(expr: &Expr) -> (Discriminant<Expr>, Option<&Vec<Expr>>) {
-            (discriminant(expr), nodes::subquery_of(expr).map(|subquery| &subquery.outer_ref_columns))
+            (discriminant(expr), trees::subquery_of(expr).map(|subquery| &subquery.outer_ref_columns))
         }
         let known = &mut self.level().subqueries;
         match known.iter().find(|(syntax, first)| form(first) == form(&expr) && syntax == query) {
@@ -170,6 +171,6 @@ impl Binder<'_> {
             })
         })?;
         let test = self.compare_rows(fields.unwrap_or_default(), symbol, rows.values())?;
-        Ok(Expr::Exists(Exists::new(nodes::subquery(nodes::filter(rows.plan, Some(outcome(test)))?)?, false)))
+        Ok(Expr::Exists(Exists::new(nodes::subquery(trees::filter(rows.plan, Some(outcome(test)))?)?, false)))
     }
 }

@@ -5,6 +5,7 @@ use super::from::Input;
 use super::scope::{Allows, Range, Scope};
 use super::{Binder, Item, constructs, nodes};
 use crate::error::{Result, bad_query, refuse_if};
+use crate::optimizer::trees;
 use crate::run::Relation;
 use crate::sets;
 use crate::subqueries::localized;
@@ -161,7 +162,7 @@ impl Binder<'_> {
             items.push(Item { name: "ordinality".to_owned(), value: Typed::new(column, Type::Bigint) });
         }
         let range = Range { name, items, is_scalar: expansion.fields.is_empty(), ..Range::default() };
-        let input = Input::named(self.expand(nodes::one_row(), expansion.clone())?, range, alias)?;
+        let input = Input::named(self.expand(trees::one_row(), expansion.clone())?, range, alias)?;
         Ok(Input { expansion: Some(expansion), ..input })
     }
 
@@ -170,7 +171,7 @@ impl Binder<'_> {
         let mut subqueries = Vec::new();
         for Typed { expr, .. } in expansion.calls.iter_mut().flat_map(|(_, call)| &mut call.arguments) {
             *expr = localized(std::mem::take(expr), plan.schema())?;
-            if nodes::has_subquery(expr) {
+            if trees::has_subquery(expr) {
                 subqueries.push(self.define("argument", expr));
             }
         }
@@ -206,7 +207,7 @@ impl Binder<'_> {
     ) -> Result<LogicalPlan> {
         while !waiting.is_empty() {
             let missing: Vec<_> = waiting.iter().map(|(name, _)| ident(name)).collect();
-            let waits = |argument: &Typed| nodes::has(&argument.expr, &|node| missing.contains(node));
+            let waits = |argument: &Typed| trees::contains(&argument.expr, |node| missing.contains(node));
             let calls = waiting.extract_if(.., |(_, call)| !call.arguments.iter().any(waits)).collect();
             plan = self.expand(plan, Expansion { calls, ..Expansion::default() })?;
         }

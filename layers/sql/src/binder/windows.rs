@@ -6,6 +6,7 @@ use super::scope::Allows;
 use super::{Binder, nodes};
 use crate::aggregates::{self, AggregateCall, FrameBound, Order, Window};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::optimizer::trees;
 use crate::syntax::{Exclusion, folded};
 use crate::typed::Typed;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
@@ -130,8 +131,8 @@ impl Binder<'_> {
         };
         let passes = |test: &dyn Fn(&Expr) -> bool| {
             aggregated().any(|expr| {
-                nodes::has(expr, &|node| {
-                    nodes::subquery_of(node).is_some_and(|it| it.outer_ref_columns.iter().any(test))
+                trees::contains(expr, |node| {
+                    trees::subquery_of(node).is_some_and(|it| it.outer_ref_columns.iter().any(test))
                 })
             })
         };

@@ -7,6 +7,7 @@ use super::sharing::{SharedTable, depends_on_order};
 use super::{Binder, Item, Rows, nodes};
 use crate::arrays::field;
 use crate::error::{Failure, Result, bad_query, refuse_if};
+use crate::optimizer::trees;
 use crate::subqueries::{reads_work_table, unique_terms};
 use crate::syntax::folded;
 use datafusion::arrow::datatypes::Schema;
@@ -241,7 +242,7 @@ impl Binder<'_> {
                 .build()?;
         let items = items
             .iter()
-            .zip(nodes::columns(&plan))
+            .zip(trees::columns(plan.schema()))
             .map(|(item, expr)| Item::of(&item.column(), expr))
             .collect();
         // Its batches have the schema of the whole query. A projection gives them the one that joins expect.
