@@ -1,7 +1,7 @@
 //! The aggregates that only DataFusion has, such as `median` and `approx_distinct`.
 
+use super::AggregateCall;
 use super::over::Over;
-use super::{AggregateCall, known};
 use crate::arrays::{data_type, kind_of};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::json_forms::is_number;
@@ -87,6 +87,6 @@ fn argument(typer: &Typer, name: &str, value: Typed) -> Result<Typed> {
         (_, Type::Numeric) if !SELECTORS.contains(&name) => {
             typer.cast(value, &Type::Double, Coercion::Implicit)
         }
-        _ => known(typer, value),
+        _ => typer.known(value),
     }
 }

@@ -31,7 +31,7 @@ use crate::typed::{Typed, Typer};
 use datafusion::functions_aggregate::array_agg::array_agg_udaf;
 use datafusion::logical_expr::{Expr, SortExpr, WindowFrameUnits, lit};
 use ebla_pgtypes::aggregates::{ANY_VALUE, ROW_KEY};
-use ebla_pgtypes::{Body, Coercion, overloads};
+use ebla_pgtypes::{Body, overloads};
 use ebla_schema::Type;
 use function::Function;
 use over::Over;
@@ -142,7 +142,7 @@ pub(crate) fn representative(typer: &Typer, value: Typed) -> Result<Typed> {
 }
 
 impl Order {
-    fn sort(&self, typer: &Typer) -> Result<SortExpr> {
+    pub(crate) fn sort(&self, typer: &Typer) -> Result<SortExpr> {
         Ok(typer.key(self.value.clone())?.sort(!self.is_descending, self.nulls_first))
     }
 }
@@ -151,16 +151,11 @@ impl Order {
 fn row_key(typer: &Typer, order: impl IntoIterator<Item = Order>) -> Result<Typed> {
     let mut arguments = Vec::new();
     for Order { value, is_descending, nulls_first } in order {
-        arguments.extend([known(typer, value)?, flag(is_descending), flag(nulls_first)]);
+        arguments.extend([typer.known(value)?, flag(is_descending), flag(nulls_first)]);
     }
     typer.apply(Action::Call(&ROW_KEY), arguments, Type::Bytea)
 }
 
 fn flag(value: bool) -> Typed {
     Typed::new(lit(value), Type::Boolean)
-}
-
-/// A value without a type becomes text.
-fn known(typer: &Typer, value: Typed) -> Result<Typed> {
-    if value.kind == Type::Unknown { typer.cast(value, &Type::Text, Coercion::Implicit) } else { Ok(value) }
 }

@@ -5,7 +5,7 @@
 use super::evaluator::{Evaluator, Work};
 use super::frames::{Edge, Frame, count_of};
 use super::function::Function;
-use super::{AggregateCall, FrameBound, Window, known};
+use super::{AggregateCall, FrameBound, Window};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::governor::windows::metered;
 use crate::typed::{Typed, Typer};
@@ -67,7 +67,7 @@ impl Over {
         Ok(Self {
             partition: partition
                 .into_iter()
-                .map(|value| typer.key(known(typer, value)?))
+                .map(|value| typer.key(typer.known(value)?))
                 .collect::<Result<_>>()?,
             order: order.iter().map(|item| item.sort(typer)).collect::<Result<_>>()?,
             offsets: [checked(start_offset)?, checked(end_offset)?],

@@ -22,7 +22,7 @@ impl Binder<'_> {
                 None => (None, conditions.map(|test| binder.condition(test)).collect::<Result<_>>()?),
                 Some(operand) => {
                     let (operand, values) = (binder.expr(operand)?, binder.exprs(conditions)?);
-                    binder.case_tests(&binder.known(operand)?, values)?
+                    binder.case_tests(&binder.typer.known(operand)?, values)?
                 }
             };
             let mut results = binder.exprs(branches.iter().map(|branch| &branch.result))?;

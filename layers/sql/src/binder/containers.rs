@@ -100,7 +100,7 @@ impl Binder<'_> {
     pub(super) fn record(&self, items: Vec<Item>) -> Result<Typed> {
         let (mut fields, mut values) = (Vec::new(), Vec::new());
         for Item { name, value } in items {
-            let value = self.known(value)?;
+            let value = self.typer.known(value)?;
             fields.push(Column::new(name, value.kind.clone()));
             values.push(value);
         }

@@ -228,7 +228,7 @@ impl Binder<'_> {
         if !self.level().reads_letters || unqualified(collation) == "default" {
             return Ok(value);
         }
-        let value = self.known(value)?;
+        let value = self.typer.known(value)?;
         let kind = value.kind.clone();
         self.construct(&ONLY_ASCII, vec![value], kind)
     }

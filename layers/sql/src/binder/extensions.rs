@@ -173,6 +173,6 @@ impl Binder<'_> {
     /// `->` or `->>` on text, a struct or a map. Text that is no JSON has no members.
     pub(super) fn member(&self, value: Typed, key: Typed, as_text: bool) -> Result<Typed> {
         let (name, kind) = if as_text { ("json_get_text", Type::Text) } else { ("json_get", Type::Json) };
-        Ok(Typed::new(FUNCTIONS[name].call(vec![value.expr, self.known(key)?.expr]), kind))
+        Ok(Typed::new(FUNCTIONS[name].call(vec![value.expr, self.typer.known(key)?.expr]), kind))
     }
 }

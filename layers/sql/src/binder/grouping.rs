@@ -166,7 +166,7 @@ impl Binder<'_> {
             Some(place) => &mut targets.items[place].value,
             None => &mut self.expr(expr)?,
         };
-        *value = self.known(value.clone())?;
+        *value = self.typer.known(value.clone())?;
         if nodes::has_aggregate(&value.expr) {
             return Err(bad_query("42803", "GROUP BY cannot contain an aggregate: use a subquery"));
         }

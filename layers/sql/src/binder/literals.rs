@@ -173,7 +173,7 @@ impl Binder<'_> {
 
     pub(super) fn try_cast(&mut self, expr: &ast::Expr, to: &DataType) -> Result<Typed> {
         let ((kind, modifier), value) = (type_of(to)?, self.expr(expr)?);
-        let value = self.construct(&constructs::TRY_CAST, vec![self.known(value)?], kind)?;
+        let value = self.construct(&constructs::TRY_CAST, vec![self.typer.known(value)?], kind)?;
         self.typer.modify(value, modifier, true)
     }
 
@@ -222,15 +222,6 @@ impl Binder<'_> {
             _ => value,
         };
         self.typer.cast(value, to, Coercion::Explicit)
-    }
-
-    /// A literal or parameter is text if nothing decides its type.
-    pub(super) fn known(&self, value: Typed) -> Result<Typed> {
-        if value.kind == Type::Unknown {
-            self.typer.cast(value, &Type::Text, Coercion::Implicit)
-        } else {
-            Ok(value)
-        }
     }
 
     /// Converts values to their common type. They keep a modifier only if all have it.

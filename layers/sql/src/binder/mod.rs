@@ -310,7 +310,7 @@ impl Binder<'_> {
         }
         let (mut exprs, mut passed) = (Vec::new(), HashSet::new());
         for Item { name, value } in &mut items {
-            *value = self.known(value.clone())?;
+            *value = self.typer.known(value.clone())?;
             let is_list = self.typer.lists.are_source_of(value);
             exprs.push(match &value.expr {
                 Expr::Column(column) if passed.insert(column.clone()) => value.expr.clone(),

@@ -89,7 +89,7 @@ impl Binder<'_> {
             None => targets.add(self.expr(expr)?),
         };
         targets.sources.push((expr, place));
-        targets.items[place].value = self.known(targets.items[place].value.clone())?;
+        targets.items[place].value = self.typer.known(targets.items[place].value.clone())?;
         Ok(place)
     }
 
@@ -264,9 +264,7 @@ impl Binder<'_> {
         if order.is_empty() {
             return Ok(plan);
         }
-        let keys = order
-            .iter()
-            .map(|key| Ok(self.typer.key(key.value.clone())?.sort(!key.is_descending, key.nulls_first)));
+        let keys = order.iter().map(|key| key.sort(self.typer));
         Ok(LogicalPlan::Sort(Sort { expr: keys.collect::<Result<_>>()?, input: Arc::new(plan), fetch: None }))
     }
 }

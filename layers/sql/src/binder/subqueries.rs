@@ -36,7 +36,7 @@ impl Binder<'_> {
         let [item] = &mut rows.items[..] else {
             return Err(bad_query("42601", "the subquery must return one column: change its select list"));
         };
-        item.value = self.known(item.value.clone())?;
+        item.value = self.typer.known(item.value.clone())?;
         Ok(rows)
     }
 

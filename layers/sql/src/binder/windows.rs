@@ -192,7 +192,7 @@ impl Binder<'_> {
     fn orders(&mut self, keys: &[OrderByExpr]) -> Result<Vec<Order>> {
         let order = keys.iter().map(|key| {
             let (value, (is_descending, nulls_first)) = (self.expr(&key.expr)?, direction(key)?);
-            Ok(Order { value: self.known(value)?, is_descending, nulls_first })
+            Ok(Order { value: self.typer.known(value)?, is_descending, nulls_first })
         });
         order.collect()
     }

@@ -183,7 +183,11 @@ impl Binder<'_> {
         rename(&mut start.items, &definition.alias)?;
         for Item { value, .. } in &mut start.items {
             // The scale of a decimal can change with each step.
-            *value = self.known(self.typer.cast(value.clone(), &base(&value.kind), Coercion::Implicit)?)?;
+            *value = self.typer.known(self.typer.cast(
+                value.clone(),
+                &base(&value.kind),
+                Coercion::Implicit,
+            )?)?;
         }
         let (name, items) = (self.fresh(&shown), self.new_columns(&start.items));
         self.common_tables[index].state = State::Recursing(Box::new(self.work_table(&name, &items)?));

@@ -53,6 +53,15 @@ impl Typer {
         self.apply(Action::Cast, vec![value], to.clone())
     }
 
+    /// A literal or parameter is text if nothing decides its type.
+    pub(crate) fn known(&self, value: Typed) -> Result<Typed> {
+        if value.kind == Type::Unknown {
+            self.cast(value, &Type::Text, Coercion::Implicit)
+        } else {
+            Ok(value)
+        }
+    }
+
     /// Gives a parameter its type.
     fn decide(&self, name: &str, to: &Type) -> Result<Typed> {
         let index = name[1..].parse().unwrap_or(1) - 1;
