@@ -1,7 +1,7 @@
 //! Refuses a query that planning would expand exponentially.
 
 use super::references::common_tables;
-use super::{ended, flow, unqualified};
+use super::unqualified;
 use crate::error::{Failure, Result, too_complex};
 use crate::limits::{DOUBLINGS_MAX, RELATIONS_MAX};
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Query, Visit as _, Visitor};
@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 pub(crate) fn check(query: &Query) -> Result<()> {
-    ended(query.visit(&mut Growth::default()))
+    query.visit(&mut Growth::default()).break_value().map_or(Ok(()), Err)
 }
 
 #[derive(Default)]
@@ -25,13 +25,9 @@ struct Growth {
 
 impl Growth {
     fn add(&mut self, tables: usize) -> ControlFlow<Failure> {
-        let Some(count) = self.open.last_mut() else { return flow(Ok(())) };
+        let Some(count) = self.open.last_mut() else { return ControlFlow::Continue(()) };
         *count += tables;
-        flow(if *count > RELATIONS_MAX {
-            Err(too_complex(format!("{RELATIONS_MAX} tables")))
-        } else {
-            Ok(())
-        })
+        at_most(*count, RELATIONS_MAX, "tables")
     }
 }
 
@@ -54,7 +50,7 @@ impl Visitor for Growth {
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Failure> {
         self.names.extend(common_tables(query));
         self.open.push(0);
-        flow(Ok(()))
+        ControlFlow::Continue(())
     }
 
     fn post_visit_query(&mut self, query: &Query) -> ControlFlow<Failure> {
@@ -71,15 +67,19 @@ impl Visitor for Growth {
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Failure> {
         self.doublings += usize::from(doubles(expr));
-        flow(if self.doublings > DOUBLINGS_MAX {
-            Err(too_complex(format!("{DOUBLINGS_MAX} levels of coalesce, BETWEEN and IN")))
-        } else {
-            Ok(())
-        })
+        at_most(self.doublings, DOUBLINGS_MAX, "levels of coalesce, BETWEEN and IN")
     }
 
     fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Failure> {
         self.doublings -= usize::from(doubles(expr));
-        flow(Ok(()))
+        ControlFlow::Continue(())
+    }
+}
+
+fn at_most(count: usize, most: usize, what: &str) -> ControlFlow<Failure> {
+    if count > most {
+        ControlFlow::Break(too_complex(format!("{most} {what}")))
+    } else {
+        ControlFlow::Continue(())
     }
 }

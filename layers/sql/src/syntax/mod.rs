@@ -14,6 +14,7 @@
 //! | `references.rs` | the tables and names that a query uses |
 //! | `growth.rs` | bounds what planning expands |
 //! | `types.rs` | the names of types |
+//! | `nodes.rs` | builds and reads nodes of the tree |
 //! | `walk.rs` | walks over expressions |
 
 mod arguments;
@@ -23,6 +24,7 @@ mod exclusions;
 pub(crate) mod growth;
 mod keywords;
 mod lexer;
+mod nodes;
 mod operands;
 mod operators;
 pub(crate) mod references;
@@ -31,10 +33,11 @@ mod types;
 pub(crate) mod walk;
 
 pub(crate) use exclusions::Exclusion;
+pub(crate) use nodes::{bare, folded, is_default, own, parts, select, string_of, table_name, unqualified};
 pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
 pub(crate) use types::{is_lacking_type, row_type, type_of};
 
-use crate::error::{Failure, Result, bad_query, too_complex};
+use crate::error::{Failure, Result, too_complex};
 use crate::governor::memory;
 use crate::governor::threads::blocking_if;
 use crate::limits::{
@@ -42,15 +45,12 @@ use crate::limits::{
     TOKEN_BYTES,
 };
 use crate::memory::Charge;
-use datafusion::sql::sqlparser::ast::{
-    self, Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableWithJoins, Value,
-};
+use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer, Word};
 use ebla_client::Error;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// The parser recurses several times for each level of parentheses.
@@ -234,54 +234,6 @@ fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
     Ok(())
 }
 
-/// Parses a piece of SQL that this crate has written.
-pub(crate) fn own<T>(sql: &str, piece: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>) -> T {
-    let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize().expect("our own SQL has valid tokens");
-    piece(&mut Parser::new(&PostgreSqlDialect {}).with_tokens(tokens)).expect("our own SQL is valid")
-}
-
-/// `SELECT items FROM from WHERE condition`.
-pub(crate) fn select(
-    items: Vec<SelectItem>,
-    from: Vec<TableWithJoins>,
-    condition: Option<Expr>,
-) -> Box<Query> {
-    let mut query = own("SELECT 1", Parser::parse_query);
-    if let SetExpr::Select(select) = &mut *query.body {
-        (select.projection, select.from, select.selection) = (items, from, condition);
-    }
-    query
-}
-
-/// A name as PostgreSQL folds it.
-pub(crate) fn folded(name: &Ident) -> String {
-    if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
-}
-
-/// The last part of a name.
-pub(crate) fn unqualified(name: &ObjectName) -> String {
-    name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
-}
-
-/// The name of a user's table or view.
-pub(crate) fn table_name(name: &ObjectName) -> Result<String> {
-    match name
-        .0
-        .iter()
-        .rev()
-        .nth(1)
-        .and_then(|part| part.as_ident())
-        .map(folded)
-        .filter(|schema| schema != "public")
-    {
-        Some(schema) => Err(bad_query(
-            "3F000",
-            format!("tables are in the schema public, not {schema:?}: quote a name that has a dot"),
-        )),
-        None => Ok(unqualified(name)),
-    }
-}
-
 /// A name as SQL text, in quotes if it needs them.
 pub(crate) fn quote(name: &str) -> String {
     let is_plain = name.starts_with(|c: char| !c.is_ascii_digit())
@@ -291,35 +243,6 @@ pub(crate) fn quote(name: &str) -> String {
     } else {
         format!("\"{}\"", name.replace('"', "\"\""))
     }
-}
-
-/// All parts of a name.
-pub(crate) fn parts(name: &ObjectName) -> Vec<String> {
-    name.0.iter().map(|part| part.as_ident().map(folded).unwrap_or_default()).collect()
-}
-
-/// An expression without the parentheses around it.
-pub(crate) fn bare(expr: &Expr) -> &Expr {
-    if let Expr::Nested(inner) = expr { bare(inner) } else { expr }
-}
-
-/// Whether it is the keyword `DEFAULT`.
-pub(crate) fn is_default(expr: &Expr) -> bool {
-    matches!(bare(expr), Expr::Identifier(name) if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
-}
-
-/// The content of a string literal.
-pub(crate) fn string_of(expr: &Expr) -> Option<String> {
-    let Expr::Value(value) = expr else { return None };
-    value.value.clone().into_string().filter(|_| !matches!(value.value, Value::HexStringLiteral(_)))
-}
-
-fn flow(result: Result<()>) -> ControlFlow<Failure> {
-    result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
-}
-
-fn ended(flow: ControlFlow<Failure>) -> Result<()> {
-    flow.break_value().map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

@@ -1,0 +1,70 @@
+//! Builds and reads nodes of the syntax tree.
+
+use crate::error::{Result, bad_query};
+use datafusion::sql::sqlparser::ast::{
+    Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableWithJoins, Value,
+};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::Tokenizer;
+
+/// Parses a piece of SQL that this crate has written.
+pub(crate) fn own<T>(sql: &str, piece: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>) -> T {
+    let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize().expect("our own SQL has valid tokens");
+    piece(&mut Parser::new(&PostgreSqlDialect {}).with_tokens(tokens)).expect("our own SQL is valid")
+}
+
+/// `SELECT items FROM from WHERE condition`.
+pub(crate) fn select(
+    items: Vec<SelectItem>,
+    from: Vec<TableWithJoins>,
+    condition: Option<Expr>,
+) -> Box<Query> {
+    let mut query = own("SELECT 1", Parser::parse_query);
+    if let SetExpr::Select(select) = &mut *query.body {
+        (select.projection, select.from, select.selection) = (items, from, condition);
+    }
+    query
+}
+
+/// A name as PostgreSQL folds it.
+pub(crate) fn folded(name: &Ident) -> String {
+    if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
+}
+
+/// All parts of a name.
+pub(crate) fn parts(name: &ObjectName) -> Vec<String> {
+    name.0.iter().map(|part| part.as_ident().map(folded).unwrap_or_default()).collect()
+}
+
+/// The last part of a name.
+pub(crate) fn unqualified(name: &ObjectName) -> String {
+    name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
+}
+
+/// The name of a user's table or view.
+pub(crate) fn table_name(name: &ObjectName) -> Result<String> {
+    match parts(name).into_iter().nth_back(1).filter(|schema| schema != "public") {
+        Some(schema) => Err(bad_query(
+            "3F000",
+            format!("tables are in the schema public, not {schema:?}: quote a name that has a dot"),
+        )),
+        None => Ok(unqualified(name)),
+    }
+}
+
+/// An expression without the parentheses around it.
+pub(crate) fn bare(expr: &Expr) -> &Expr {
+    if let Expr::Nested(inner) = expr { bare(inner) } else { expr }
+}
+
+/// Whether it is the keyword `DEFAULT`.
+pub(crate) fn is_default(expr: &Expr) -> bool {
+    matches!(bare(expr), Expr::Identifier(name) if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
+}
+
+/// The content of a string literal.
+pub(crate) fn string_of(expr: &Expr) -> Option<String> {
+    let Expr::Value(value) = expr else { return None };
+    value.value.clone().into_string().filter(|_| !matches!(value.value, Value::HexStringLiteral(_)))
+}
