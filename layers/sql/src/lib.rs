@@ -18,7 +18,7 @@
 //! | `syntax/` | parses statements |
 //! | `typed/`, `functions/` | expressions with PostgreSQL's types; vectorized kernels and DataFusion's functions |
 //! | `aggregates/`, `sets/`, `extensions.rs` | aggregate and window functions; set-returning functions; plans our operators |
-//! | `run.rs`, `binder/` | the tables and timestamp of a statement; its logical plan |
+//! | `run/`, `binder/` | the tables, timestamp and execution of a statement; its logical plan |
 //! | `subqueries/`, `optimizer/` | subqueries as operators; the rules that rewrite a plan |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
 //! | `table.rs`, `view.rs`, `catalog/` | tables; views; `pg_catalog` |

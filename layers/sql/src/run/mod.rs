@@ -1,39 +1,31 @@
-//! One run of a statement: finds its tables, chooses its timestamp, and executes its plans.
+//! One run of a statement: finds its tables, and binds its queries.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `timestamp.rs` | chooses the timestamp at which it reads |
+//! | `execution.rs` | optimizes and executes its plans |
 
-use crate::arrays::{Row, rows};
+mod execution;
+mod timestamp;
+
 use crate::binder::{Planned, Purpose, bind};
 use crate::catalog;
-use crate::derived::index::Index;
-use crate::derived::materialized::Materialized;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, too_complex};
-use crate::governor::batching::Batching;
-use crate::governor::guard::guarded;
-use crate::limits::{ESTIMATE_TIMEOUT, GETS_AT_ONCE, INDEX_LAG_MS, RELATIONS_MAX, SNAPSHOT_TIMEOUT};
+use crate::limits::{ESTIMATE_TIMEOUT, RELATIONS_MAX};
 use crate::parameters::Parameters;
-use crate::pushdown::{push_down, sees_order};
-use crate::read::{AnyOrder, Reading, guard_limits};
-use crate::settings::{BOUNDED, FRESH, Settings};
+use crate::read::Reading;
+use crate::settings::Settings;
 use crate::syntax::references;
 use crate::table::Table;
 use crate::transaction::Caller;
 use crate::view::View;
-use chrono::DateTime;
 use datafusion::common::TableReference;
-use datafusion::common::tree_node::TreeNode as _;
-use datafusion::execution::memory_pool::MemoryConsumer;
-use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
-use datafusion::logical_expr::LogicalPlan;
-use datafusion::physical_plan::display::DisplayableExecutionPlan;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Client, Hlc, Reason, v1};
-use ebla_feed::{Feed, Generation, Kind};
+use ebla_feed::{Feed, Kind};
 use ebla_kernel::range::KeyRange;
-use ebla_proto::clock::wall_ms;
-use futures::future::{BoxFuture, try_join_all};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -43,13 +35,6 @@ pub(crate) enum Relation {
     Table(Arc<Table>),
     View(Box<View>),
     Materialized(Box<Feed>),
-}
-
-/// A physical plan, with its memory and temporary files.
-struct Executable {
-    plan: Arc<dyn ExecutionPlan>,
-    task: Arc<TaskContext>,
-    batching: Arc<Batching>,
 }
 
 pub(crate) struct Run {
@@ -241,78 +226,6 @@ impl Run {
         futures::future::join_all(estimates.collect::<Vec<_>>()).await;
     }
 
-    /// Chooses a timestamp that is above every acknowledged write of its tables, unless it has one.
-    async fn choose_time(&self) -> Result<()> {
-        if self.reading.at() == Hlc::MIN {
-            let of_views = self.time_of_views().await?;
-            let times: Vec<_> = self.tables().map(|table| self.reading.client.now(&table.name)).collect();
-            let past = |now: Hlc| {
-                if self.ago_ms == 0 { now } else { Hlc::new(now.ms().saturating_sub(self.ago_ms), u16::MAX) }
-            };
-            let latest = try_join_all(times).await?.into_iter().chain(of_views).max();
-            self.reading.summary().ts = latest.map_or(0, |now| past(now).min(self.bounded(now)).0);
-        }
-        Ok(())
-    }
-
-    /// The timestamp for a transaction that begins with this statement. If that has no table, any may follow.
-    pub(crate) async fn snapshot_time(&self) -> Result<Hlc> {
-        self.choose_time().await?;
-        if self.reading.at() > Hlc::MIN || self.reading.settings.is_on(BOUNDED) {
-            return Ok(self.reading.at());
-        }
-        // The transaction may never read a table that is unavailable. Its next statement chooses then.
-        let latest = tokio::time::timeout(SNAPSHOT_TIMEOUT, self.time_of_all_tables()).await;
-        Ok(latest.ok().and_then(Result::ok).unwrap_or(Hlc::MIN))
-    }
-
-    async fn time_of_all_tables(&self) -> Result<Hlc> {
-        let client = &self.reading.client;
-        let listed = client.admin().list_tables().await?;
-        let times: Vec<_> =
-            listed.iter().flat_map(|it| &it.table).map(|table| client.now(&table.name)).collect();
-        let times: Vec<_> = stream::iter(times).buffer_unordered(GETS_AT_ONCE).try_collect().await?;
-        Ok(times.into_iter().max().unwrap_or(Hlc::MIN))
-    }
-
-    /// A timestamp above the last steps of its materialized views.
-    async fn time_of_views(&self) -> Result<Option<Hlc>> {
-        let (Reading { client, feeds, settings, .. }, mut latest) = (&*self.reading, None);
-        for view in self.views() {
-            if Materialized::is_deferred(self, view) {
-                latest = latest.max(Some(feeds.client().await?.now(&view.table.name).await?));
-                continue;
-            }
-            let (_, read_at) = if settings.is_on(FRESH) {
-                // It ends before the statement does, and says why.
-                feeds
-                    .reach(
-                        client,
-                        view,
-                        feeds.client().await?.now(&view.table.name).await?,
-                        settings.timeout().mul_f64(0.8),
-                    )
-                    .await?
-            } else {
-                feeds.parts_or_last(view, None).await?
-            };
-            latest = latest.max(Some(read_at));
-        }
-        Ok(latest)
-    }
-
-    /// The lowest checkpoint of its tables' indexes, if it is to read there.
-    fn bounded(&self, now: Hlc) -> Hlc {
-        let (parts, _) = self.engine.feeds.recent_parts();
-        let indexes = self
-            .tables()
-            .filter(|_| self.reading.settings.is_on(BOUNDED))
-            .flat_map(|table| Index::all(table));
-        let checkpoints =
-            indexes.filter_map(|(feed, _)| Some(Generation::serving(&feed, &parts)?.checkpoint()));
-        checkpoints.filter(|checkpoint| now.ms() < checkpoint.ms() + INDEX_LAG_MS).min().unwrap_or(Hlc::MAX)
-    }
-
     /// The plan of a query that is only described.
     pub(crate) fn describe<'a>(
         &'a mut self,
@@ -346,8 +259,7 @@ impl Run {
     /// What functions know of the session and the statement. The time is provisional until its tables have a timestamp.
     pub(crate) fn context(&self) -> Arc<ebla_pgtypes::Context> {
         let at = self.reading.at();
-        let ms = if at == Hlc::MIN { wall_ms().saturating_sub(self.ago_ms) } else { at.ms() };
-        let us = ms.cast_signed() * 1_000;
+        let us = self.time_ms() * 1_000;
         let context = match &self.caller {
             Some(caller) if at == Hlc::MIN && self.tables().next().is_some() => {
                 caller.describing().context(&self.reading.settings, us)
@@ -361,104 +273,6 @@ impl Run {
             },
         };
         Arc::new(ebla_pgtypes::Context { catalog: Arc::clone(&self.catalog), ..context })
-    }
-
-    /// The engine's state, in which `now()` is the timestamp.
-    pub(crate) fn state(&self, is_parallel: bool) -> SessionState {
-        let (mut state, at) = (self.engine.state(is_parallel).clone(), self.reading.at());
-        state.mark_start_execution();
-        let ms = if at == Hlc::MIN { wall_ms().saturating_sub(self.ago_ms) } else { at.ms() };
-        state.execution_props_mut().query_execution_start_time =
-            DateTime::from_timestamp_millis(ms.cast_signed());
-        state
-    }
-
-    pub(crate) fn optimize(&self, plan: &LogicalPlan) -> Result<LogicalPlan> {
-        Ok(self.state(false).optimize(&crate::subqueries::plan(plan.clone())?)?)
-    }
-
-    fn physical<'a>(
-        &'a self,
-        plan: &'a LogicalPlan,
-        batching: Option<Arc<Batching>>,
-    ) -> BoxFuture<'a, Result<Executable>> {
-        Box::pin(async move {
-            let plan = self.optimize(plan)?;
-            let plan = if self.reading.pushes_down { push_down(plan)? } else { plan };
-            let plan = crate::optimizer::finish(plan)?;
-            // A serial plan keeps the order of the keys.
-            let is_parallel = plan.exists(|node| {
-                Ok(matches!(node, LogicalPlan::Join(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)))
-            })?;
-            let holds_rows = is_parallel
-                || plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(sort) if sort.fetch.is_none())))?;
-            let is_parallel = is_parallel && !crate::optimizer::must_be_serial(&plan);
-            let mut state = self.state(is_parallel);
-            let batching = batching.map_or_else(|| Batching::of(&plan, self.engine.query_bytes), Ok)?;
-            if batching.rows != state.config().batch_size() {
-                *state.config_mut() = state.config().clone().with_batch_size(batching.rows);
-            }
-            if is_parallel && !plan.exists(|node| Ok(sees_order(node)))? {
-                state.config_mut().set_extension(Arc::new(AnyOrder));
-            }
-            let is_encrypted = self.tables().any(|table| table.is_encrypted())
-                || self.views().iter().any(|view| view.table.spec.is_some_and(|spec| spec.encrypted));
-            let task = self.engine.task(&state, holds_rows && !is_encrypted)?;
-            let plan = guard_limits(state.query_planner().create_physical_plan(&plan, &state).await?)?;
-            Ok(Executable { plan: guarded(plan, &batching)?, task, batching })
-        })
-    }
-
-    /// Runs a plan up to its first batch. It starts again if it needs shorter batches.
-    async fn start(&self, plan: LogicalPlan) -> Result<(Executable, SendableRecordBatchStream)> {
-        let mut batching = None;
-        loop {
-            let attempt = self.physical(&plan, batching).await?;
-            let batches = execute_stream(Arc::clone(&attempt.plan), Arc::clone(&attempt.task))?;
-            let (schema, mut batches) = (
-                batches.schema(),
-                batches.try_filter(|batch| std::future::ready(batch.num_rows() > 0)).fuse(),
-            );
-            let first = batches.next().await;
-            batching = attempt.batching.retry();
-            if batching.is_none() {
-                let batches = RecordBatchStreamAdapter::new(schema, stream::iter(first).chain(batches));
-                return Ok((attempt, Box::pin(batches)));
-            }
-        }
-    }
-
-    pub(crate) async fn stream(&self, plan: LogicalPlan) -> Result<SendableRecordBatchStream> {
-        Ok(self.start(plan).await?.1)
-    }
-
-    /// All rows of a plan. They count against the statement's memory.
-    pub(crate) async fn collect(&self, plan: LogicalPlan) -> Result<Vec<Row>> {
-        let (Executable { task, .. }, mut batches) = self.start(plan).await?;
-        let (memory, mut all) = (MemoryConsumer::new("result").register(task.memory_pool()), Vec::new());
-        while let Some(batch) = batches.try_next().await? {
-            for column in batch.columns() {
-                memory.try_grow(column.to_data().get_slice_memory_size()?)?;
-            }
-            all.extend(rows(batch.columns(), batch.num_rows())?);
-        }
-        Ok(all)
-    }
-
-    /// The text of `EXPLAIN`.
-    pub(crate) async fn explain(&self, plan: LogicalPlan, analyzes: bool) -> Result<String> {
-        if !analyzes {
-            let plan = self.physical(&plan, None).await?.plan;
-            return Ok(DisplayableExecutionPlan::new(&*plan).indent(false).to_string());
-        }
-        let (Executable { plan, .. }, mut batches) = self.start(plan).await?;
-        while batches.try_next().await?.is_some() {}
-        let v1::QuerySummary { rows_read, rows_sent, notes, .. } = self.reading.summary().clone();
-        let notes: String = notes.iter().flat_map(|note| ["\nNote: ", note]).collect();
-        Ok(format!(
-            "{}Tablets: rows_read={rows_read}, rows_sent={rows_sent}{notes}",
-            DisplayableExecutionPlan::with_metrics(&*plan).indent(false)
-        ))
     }
 }
 

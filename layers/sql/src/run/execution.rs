@@ -1,0 +1,127 @@
+//! Optimizes and executes the plans of a statement.
+
+use super::Run;
+use crate::arrays::{Row, rows};
+use crate::error::Result;
+use crate::governor::batching::Batching;
+use crate::governor::guard::guarded;
+use crate::pushdown::{push_down, sees_order};
+use crate::read::{AnyOrder, guard_limits};
+use chrono::DateTime;
+use datafusion::common::tree_node::TreeNode as _;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::display::DisplayableExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use ebla_client::v1;
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::sync::Arc;
+
+/// A physical plan, with its memory and temporary files.
+struct Executable {
+    plan: Arc<dyn ExecutionPlan>,
+    task: Arc<TaskContext>,
+    batching: Arc<Batching>,
+}
+
+impl Run {
+    /// The engine's state, in which `now()` is the timestamp.
+    pub(crate) fn state(&self, is_parallel: bool) -> SessionState {
+        let mut state = self.engine.state(is_parallel).clone();
+        state.mark_start_execution();
+        state.execution_props_mut().query_execution_start_time =
+            DateTime::from_timestamp_millis(self.time_ms());
+        state
+    }
+
+    pub(crate) fn optimize(&self, plan: &LogicalPlan) -> Result<LogicalPlan> {
+        Ok(self.state(false).optimize(&crate::subqueries::plan(plan.clone())?)?)
+    }
+
+    fn physical<'a>(
+        &'a self,
+        plan: &'a LogicalPlan,
+        batching: Option<Arc<Batching>>,
+    ) -> BoxFuture<'a, Result<Executable>> {
+        Box::pin(async move {
+            let plan = self.optimize(plan)?;
+            let plan = if self.reading.pushes_down { push_down(plan)? } else { plan };
+            let plan = crate::optimizer::finish(plan)?;
+            // A serial plan keeps the order of the keys.
+            let is_parallel = plan.exists(|node| {
+                Ok(matches!(node, LogicalPlan::Join(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)))
+            })?;
+            let holds_rows = is_parallel
+                || plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(sort) if sort.fetch.is_none())))?;
+            let is_parallel = is_parallel && !crate::optimizer::must_be_serial(&plan);
+            let mut state = self.state(is_parallel);
+            let batching = batching.map_or_else(|| Batching::of(&plan, self.engine.query_bytes), Ok)?;
+            if batching.rows != state.config().batch_size() {
+                *state.config_mut() = state.config().clone().with_batch_size(batching.rows);
+            }
+            if is_parallel && !plan.exists(|node| Ok(sees_order(node)))? {
+                state.config_mut().set_extension(Arc::new(AnyOrder));
+            }
+            let is_encrypted = self.tables().any(|table| table.is_encrypted())
+                || self.views().iter().any(|view| view.table.spec.is_some_and(|spec| spec.encrypted));
+            let task = self.engine.task(&state, holds_rows && !is_encrypted)?;
+            let plan = guard_limits(state.query_planner().create_physical_plan(&plan, &state).await?)?;
+            Ok(Executable { plan: guarded(plan, &batching)?, task, batching })
+        })
+    }
+
+    /// Runs a plan up to its first batch. It starts again if it needs shorter batches.
+    async fn start(&self, plan: LogicalPlan) -> Result<(Executable, SendableRecordBatchStream)> {
+        let mut batching = None;
+        loop {
+            let attempt = self.physical(&plan, batching).await?;
+            let batches = execute_stream(Arc::clone(&attempt.plan), Arc::clone(&attempt.task))?;
+            let (schema, mut batches) = (
+                batches.schema(),
+                batches.try_filter(|batch| std::future::ready(batch.num_rows() > 0)).fuse(),
+            );
+            let first = batches.next().await;
+            batching = attempt.batching.retry();
+            if batching.is_none() {
+                let batches = RecordBatchStreamAdapter::new(schema, stream::iter(first).chain(batches));
+                return Ok((attempt, Box::pin(batches)));
+            }
+        }
+    }
+
+    pub(crate) async fn stream(&self, plan: LogicalPlan) -> Result<SendableRecordBatchStream> {
+        Ok(self.start(plan).await?.1)
+    }
+
+    /// All rows of a plan. They count against the statement's memory.
+    pub(crate) async fn collect(&self, plan: LogicalPlan) -> Result<Vec<Row>> {
+        let (Executable { task, .. }, mut batches) = self.start(plan).await?;
+        let (memory, mut all) = (MemoryConsumer::new("result").register(task.memory_pool()), Vec::new());
+        while let Some(batch) = batches.try_next().await? {
+            for column in batch.columns() {
+                memory.try_grow(column.to_data().get_slice_memory_size()?)?;
+            }
+            all.extend(rows(batch.columns(), batch.num_rows())?);
+        }
+        Ok(all)
+    }
+
+    /// The text of `EXPLAIN`.
+    pub(crate) async fn explain(&self, plan: LogicalPlan, analyzes: bool) -> Result<String> {
+        if !analyzes {
+            let plan = self.physical(&plan, None).await?.plan;
+            return Ok(DisplayableExecutionPlan::new(&*plan).indent(false).to_string());
+        }
+        let (Executable { plan, .. }, mut batches) = self.start(plan).await?;
+        while batches.try_next().await?.is_some() {}
+        let v1::QuerySummary { rows_read, rows_sent, notes, .. } = self.reading.summary().clone();
+        let notes: String = notes.iter().flat_map(|note| ["\nNote: ", note]).collect();
+        Ok(format!(
+            "{}Tablets: rows_read={rows_read}, rows_sent={rows_sent}{notes}",
+            DisplayableExecutionPlan::with_metrics(&*plan).indent(false)
+        ))
+    }
+}

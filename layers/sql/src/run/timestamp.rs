@@ -1,0 +1,95 @@
+//! Chooses the timestamp at which a statement reads.
+
+use super::Run;
+use crate::derived::index::Index;
+use crate::derived::materialized::Materialized;
+use crate::error::Result;
+use crate::limits::{GETS_AT_ONCE, INDEX_LAG_MS, SNAPSHOT_TIMEOUT};
+use crate::read::Reading;
+use crate::settings::{BOUNDED, FRESH};
+use ebla_client::Hlc;
+use ebla_feed::Generation;
+use ebla_proto::clock::wall_ms;
+use futures::future::try_join_all;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+impl Run {
+    /// Chooses a timestamp that is above every acknowledged write of its tables, unless it has one.
+    pub(super) async fn choose_time(&self) -> Result<()> {
+        if self.reading.at() == Hlc::MIN {
+            let of_views = self.time_of_views().await?;
+            let times: Vec<_> = self.tables().map(|table| self.reading.client.now(&table.name)).collect();
+            let past = |now: Hlc| {
+                if self.ago_ms == 0 { now } else { Hlc::new(now.ms().saturating_sub(self.ago_ms), u16::MAX) }
+            };
+            let latest = try_join_all(times).await?.into_iter().chain(of_views).max();
+            self.reading.summary().ts = latest.map_or(0, |now| past(now).min(self.bounded(now)).0);
+        }
+        Ok(())
+    }
+
+    /// The timestamp for a transaction that begins with this statement. If that has no table, any may follow.
+    pub(crate) async fn snapshot_time(&self) -> Result<Hlc> {
+        self.choose_time().await?;
+        if self.reading.at() > Hlc::MIN || self.reading.settings.is_on(BOUNDED) {
+            return Ok(self.reading.at());
+        }
+        // The transaction may never read a table that is unavailable. Its next statement chooses then.
+        let latest = tokio::time::timeout(SNAPSHOT_TIMEOUT, self.time_of_all_tables()).await;
+        Ok(latest.ok().and_then(Result::ok).unwrap_or(Hlc::MIN))
+    }
+
+    async fn time_of_all_tables(&self) -> Result<Hlc> {
+        let client = &self.reading.client;
+        let listed = client.admin().list_tables().await?;
+        let times: Vec<_> =
+            listed.iter().flat_map(|it| &it.table).map(|table| client.now(&table.name)).collect();
+        let times: Vec<_> = stream::iter(times).buffer_unordered(GETS_AT_ONCE).try_collect().await?;
+        Ok(times.into_iter().max().unwrap_or(Hlc::MIN))
+    }
+
+    /// A timestamp above the last steps of its materialized views.
+    async fn time_of_views(&self) -> Result<Option<Hlc>> {
+        let (Reading { client, feeds, settings, .. }, mut latest) = (&*self.reading, None);
+        for view in self.views() {
+            if Materialized::is_deferred(self, view) {
+                latest = latest.max(Some(feeds.client().await?.now(&view.table.name).await?));
+                continue;
+            }
+            let (_, read_at) = if settings.is_on(FRESH) {
+                // It ends before the statement does, and says why.
+                feeds
+                    .reach(
+                        client,
+                        view,
+                        feeds.client().await?.now(&view.table.name).await?,
+                        settings.timeout().mul_f64(0.8),
+                    )
+                    .await?
+            } else {
+                feeds.parts_or_last(view, None).await?
+            };
+            latest = latest.max(Some(read_at));
+        }
+        Ok(latest)
+    }
+
+    /// The lowest checkpoint of its tables' indexes, if it is to read there.
+    fn bounded(&self, now: Hlc) -> Hlc {
+        let (parts, _) = self.engine.feeds.recent_parts();
+        let indexes = self
+            .tables()
+            .filter(|_| self.reading.settings.is_on(BOUNDED))
+            .flat_map(|table| Index::all(table));
+        let checkpoints =
+            indexes.filter_map(|(feed, _)| Some(Generation::serving(&feed, &parts)?.checkpoint()));
+        checkpoints.filter(|checkpoint| now.ms() < checkpoint.ms() + INDEX_LAG_MS).min().unwrap_or(Hlc::MAX)
+    }
+
+    /// The time of its timestamp, or of the wall clock while it has none.
+    pub(super) fn time_ms(&self) -> i64 {
+        let at = self.reading.at();
+        let ms = if at == Hlc::MIN { wall_ms().saturating_sub(self.ago_ms) } else { at.ms() };
+        ms.cast_signed()
+    }
+}
