@@ -81,6 +81,10 @@ impl Failure {
         sqlstate(&self.0) == state
     }
 
+    pub(crate) fn in_column(self, name: &str) -> Self {
+        Self(self.0.context(format!("column {name:?}")))
+    }
+
     /// [`Self::at`] the start of a token.
     pub(crate) fn near(self, token: Option<Span>) -> Self {
         let start = token.unwrap_or_else(Span::empty).start;

@@ -2,7 +2,7 @@
 
 use super::{Binder, constructs, nodes};
 use crate::arrays::{batch, datums};
-use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::optimizer::trees;
 use crate::parameters;
 use crate::syntax::{bare, row_type, string_of, type_of, unqualified};
@@ -209,7 +209,7 @@ impl Binder<'_> {
         } else {
             self.convert(value, &column.kind, column.modifier, Coercion::Assignment)
         };
-        assigned.map_err(|failure| Failure(failure.0.context(format!("column {:?}", column.name))))
+        assigned.map_err(|failure| failure.in_column(&column.name))
     }
 
     /// Converts a value by any cast, or else through its text.

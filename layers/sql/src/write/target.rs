@@ -2,7 +2,7 @@
 
 use super::changes::{Change, Expected};
 use crate::arrays::{Row, bytes};
-use crate::error::{Failure, Result, SQLSTATE, bad_query, failed, failure, unsupported};
+use crate::error::{Result, SQLSTATE, bad_query, failed, failure, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::table::Table;
 use bytes::Bytes;
@@ -32,12 +32,8 @@ impl Edit {
 
 pub(super) struct Target(pub(super) Arc<Table>);
 
-pub(super) fn in_column(failure: Failure, column: &Column) -> Failure {
-    Failure(failure.0.context(format!("column {:?}", column.name)))
-}
-
 /// Takes the [`STORED`] columns from the start of `row`.
-pub(super) fn take_stored(row: &mut Row) -> v1::Row {
+fn take_stored(row: &mut Row) -> v1::Row {
     let own: Row = row.drain(..STORED.len()).collect();
     let number = |value: &Datum<'_>| {
         if let Datum::Integer(number) | Datum::Timestamp(number) = value { number.cast_unsigned() } else { 0 }
@@ -184,10 +180,8 @@ fn typed(
     for (place, given) in fields {
         let column = &schema.fields()[*place];
         if is_altered(column, given, &read[*place]) {
-            return Err(in_column(
-                unsupported("JSON's null or surrounding white space in an element of an array"),
-                column,
-            ));
+            return Err(unsupported("JSON's null or surrounding white space in an element of an array")
+                .in_column(&column.name));
         }
     }
     Ok((key, value.into()))
