@@ -8,7 +8,6 @@ use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use crate::typed::lists::has_nested_array;
 use ebla_client::{Shape, v1};
 use ebla_feed::Feed;
-use ebla_pgtypes::containers::dimension_count;
 use ebla_schema::{Column, KeyPattern, Schema, Type};
 use ebla_wide::Families;
 use std::sync::Arc;
@@ -43,12 +42,6 @@ pub(crate) struct Table {
     pub(crate) rows_estimate: Option<usize>,
 }
 
-/// SQL stores a multidimensional array as verbatim. Any other nested array is a list of lists.
-pub(crate) fn with_shape(mut column: Column) -> Column {
-    column.is_rectangular = column.is_verbatim && dimension_count(&column.kind) > 1;
-    column
-}
-
 impl Table {
     pub(crate) fn of(stored: Arc<v1::Table>) -> Result<Self> {
         let schema = Schema::of(&stored)?.map(Arc::new);
@@ -71,11 +64,7 @@ impl Table {
         Ok(Self {
             name: stored.name.clone(),
             content: Content::Tablets,
-            columns: layout
-                .columns(schema.as_deref())
-                .into_iter()
-                .map(|(column, _)| with_shape(column))
-                .collect(),
+            columns: layout.columns(schema.as_deref()).into_iter().map(|(column, _)| column).collect(),
             layout,
             schema,
             stored: Some(stored),

@@ -4,7 +4,7 @@ use super::types::parse_type;
 use crate::derived::index;
 use crate::derived::materialized::Materialized;
 use crate::syntax::{type_of, unqualified};
-use crate::table::{Table, with_shape};
+use crate::table::Table;
 use crate::view::View;
 use datafusion::sql::sqlparser::ast::{Expr, Query, TypedString};
 use ebla_client::v1;
@@ -50,13 +50,7 @@ fn relations(tables: &[v1::TableSummary]) -> Relations {
     super::TABLES.iter().for_each(|table| all.insert(table.clone()));
     tables.iter().for_each(|summary| add_table(&mut all, summary));
     for view in View::all(tables) {
-        add(
-            &mut all,
-            None,
-            view.name,
-            view.columns.into_iter().map(with_shape).collect(),
-            Kind::View(view.sql),
-        );
+        add(&mut all, None, view.name, view.columns, Kind::View(view.sql));
     }
     for view in Materialized::all(tables) {
         add(&mut all, None, view.name, view.columns, Kind::Materialized(view.sql));

@@ -131,7 +131,10 @@ async fn adapted(client: &Client, old: Schema, mut new: Schema) -> Result<(Schem
         let columns = new.fields().iter().cloned().map(|mut column| {
             let before = old.fields().place(&column.name).map(|place| &old.fields()[place]);
             column.is_verbatim |= column.kind == Type::Json && before.is_some_and(|it| it.holds_json_null());
-            column.is_verbatim |= before.is_some_and(|it| it.is_verbatim && it.kind == column.kind);
+            if let Some(same) = before.filter(|it| it.kind == column.kind) {
+                column.is_verbatim |= same.is_verbatim;
+                column.is_rectangular = same.is_rectangular;
+            }
             column
         });
         let mut exact = Schema::json(columns.collect());

@@ -35,7 +35,8 @@ pub(super) fn column(definition: &ColumnDef) -> Result<(Column, bool)> {
     let (mut column, mut is_key, mut is_nullable) =
         (Column::new(folded(&definition.name), kind), false, false);
     column.modifier = modifier;
-    column.is_verbatim = *column.kind.element() == Type::Json || dimension_count(&column.kind) > 1;
+    column.is_verbatim = *column.kind.element() == Type::Json;
+    column.is_rectangular = dimension_count(&column.kind) > 1;
     for option in &definition.options {
         match &option.option {
             ColumnOption::Null => is_nullable = true,

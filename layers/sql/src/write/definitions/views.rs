@@ -104,7 +104,6 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
         return if create.if_not_exists { Ok(()) } else { Err(exists(&name)) };
     }
     view.columns = run.describe(&create.query, Purpose::Result).await?.columns;
-    view.columns.iter_mut().for_each(|column| column.is_verbatim = column.is_rectangular);
     view.sources = view.columns.iter().map(|column| column.name.clone()).collect();
     view.inputs = inputs(run);
     (view.style, view.created_us) = (StoredStyle::of(&run.reading.settings), run.context().transaction_us);
