@@ -14,7 +14,6 @@ use crate::engine::Engine;
 use crate::error::{Result, bad_query, panicked, unsupported};
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
 use crate::run::Run;
-use crate::syntax::quote;
 use crate::table::Table;
 use crate::view::View;
 use bytes::Bytes;
@@ -24,6 +23,7 @@ use ebla_feed::{Feed, Kind, Layout, Mapped, Spec, control};
 use ebla_kernel::definition::{Definition, GROUPS, READ_ONLY, TABLE};
 use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
+use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_schema::{Schema, Type, has_exact_types};
 use serde::{Deserialize, Serialize};
@@ -375,7 +375,7 @@ impl Migration {
         let mut exprs = BTreeMap::new();
         if !self.select.trim().is_empty() {
             let query = View {
-                sql: format!("SELECT {}\nFROM {}", self.select, quote(&source.name)),
+                sql: format!("SELECT {}\nFROM {}", self.select, quote_ident(&source.name)),
                 ..View::default()
             }
             .query()?;

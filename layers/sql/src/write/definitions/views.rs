@@ -7,10 +7,11 @@ use crate::derived::settings;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::run::{Relation, Run};
 use crate::settings::StoredStyle;
-use crate::syntax::{folded, quote, table_name};
+use crate::syntax::{folded, table_name};
 use crate::table::Table;
 use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{CreateTableOptions, CreateView, SqlOption, ViewColumnDef};
+use ebla_pgtypes::strings::quote_ident;
 use ebla_pgtypes::types::base;
 use ebla_schema::Column;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ async fn describe(run: &Run, view: &View, table: Option<Table>) -> Result<Option
     let mut own = Run::of(&run.engine, Arc::clone(&run.reading));
     own.listed.clone_from(&run.listed);
     own.relations.extend(table.map(|table| (table.name.clone(), Ok(Relation::Table(Arc::new(table))))));
-    let all = View { sql: format!("SELECT * FROM {}", quote(&view.name)), ..View::default() };
+    let all = View { sql: format!("SELECT * FROM {}", quote_ident(&view.name)), ..View::default() };
     match own.describe(&*all.query()?, Purpose::Result).await {
         Err(failure) if failure.0.is_retryable() || failure.is("42501") => Err(failure),
         plan => Ok(plan.ok().map(|plan| plan.columns)),
