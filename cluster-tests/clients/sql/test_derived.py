@@ -327,7 +327,7 @@ class Migrations(unittest.TestCase):
     def test_text_is_read_as_an_insert_reads_it(self):
         kinds = {"d": "date", "t": "time", "at": "timestamp", "b": "boolean", "ns": "decimal(2,1)[]"}
         good = {"d": "Jan 8, 1999", "t": "1:30 PM", "at": "Jan 8 1999 04:05 PST", "b": "tru", "ns": "{1, 2.5}"}
-        bad = {"d": "Jan 8 1999 04:05", "t": "1:30 PM PST", "at": "now", "ns": "{1.25}"}
+        bad = {"d": "Jan 8 1999 04:05", "t": "1:30 PM PST", "at": "1999.1.8 4:5:6.0000001", "ns": "{1.25}"}
         old, new = ", ".join(f"{name} text" for name in kinds), ", ".join(map(" ".join, kinds.items()))
         rows = {"a": good} | {name: {name: bad[name]} for name in bad}
         self.assertEqual(self.migrate("spelled", ("--columns", old), ("--columns", new), rows)[1], {*bad})

@@ -164,7 +164,7 @@ fn same_number(text: &str, to: &Type) -> Option<Datum<'static>> {
 }
 
 fn has_nanoseconds(time: &str) -> bool {
-    time.split_once('.').is_some_and(|(_, fraction)| {
-        fraction.bytes().take_while(u8::is_ascii_digit).skip(6).any(|digit| digit != b'0')
-    })
+    time.split('.')
+        .skip(1)
+        .any(|fraction| fraction.bytes().take_while(u8::is_ascii_digit).skip(6).any(|digit| digit != b'0'))
 }
