@@ -176,6 +176,21 @@ def test_wide_rows_may_follow_the_first_result(dev):
         assert len(outcome(db, filtered).rows) == 13000
 
 
+def test_rejected_pairs_take_no_memory(dev):
+    sql = """SELECT id FROM (SELECT id FROM notes LIMIT 100) few JOIN (
+        SELECT repeat('x', sign(n / 2000)::int * 4000) AS pad, CASE WHEN n < 90 OR n % 16 = 0 THEN 0 END AS key
+        FROM generate_series(1, 12000) n) late ON id * 0 = key AND octet_length(pad) <= id * 0"""
+    with dev.connect() as db:
+        assert len(outcome(db, sql).rows) == 20800
+
+
+def test_a_shared_common_table_spills(dev):
+    sql = """WITH c AS MATERIALIZED (SELECT repeat('x', 40000 + n) AS pad FROM generate_series(1, 2000) n)
+        SELECT octet_length(pad) FROM c UNION ALL SELECT 0 FROM c"""
+    with dev.connect() as db:
+        assert len(outcome(db, sql).rows) == 4000
+
+
 def test_idle_portals_share_the_temporary_space_of_their_worker(dev):
     sql = "SELECT n, repeat('x', 1000 + n % 2) FROM generate_series(1, 30000) n ORDER BY n DESC"
     with contextlib.closing(dev.connect()) as first, contextlib.closing(dev.connect()) as second:

@@ -233,9 +233,12 @@ impl Output {
                 self.charge.resize(WINDOW_COPIES * hold(backlog, rows) * row_bytes)?;
             }
             Reader::Join(forecast, backlog) => {
-                let more = lock(forecast).read(*side, batch, self.total.rows, batching)?;
+                let mut forecast = lock(forecast);
+                let more = forecast.read(*side, batch, self.total.rows, batching)?;
                 if *side != BUILD {
-                    self.charge.resize(hold(backlog, more))?;
+                    // The backlog includes the pairs that the join's condition has rejected.
+                    let (_, most) = forecast.worst_batch(batching);
+                    self.charge.resize(hold(backlog, more).min(most))?;
                 }
             }
             Reader::Subplan if *side == 0 => {

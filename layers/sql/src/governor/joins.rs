@@ -52,6 +52,13 @@ impl Forecast {
         }
     }
 
+    /// The most rows that one batch of its output can have, and the most bytes of wide ones.
+    pub(super) fn worst_batch(&self, batching: &Batching) -> (usize, usize) {
+        let [left, right] = self.sides;
+        let pairs = left.rows.saturating_mul(right.rows).min(batching.rows);
+        (pairs, pairs * (left.widest + right.widest))
+    }
+
     /// The bytes of wide rows that a hash join adds to its output for a batch. The side has had `rows` so far.
     pub(super) fn read(
         &mut self,
@@ -63,8 +70,7 @@ impl Forecast {
         let (own, widest) = (&mut self.sides[side], batching.wide_bytes(batch, 0..batch.num_rows()));
         *own = Side { rows: own.rows.max(rows), widest: own.widest.max(widest) };
         let [left, right] = self.sides;
-        let pairs = left.rows.saturating_mul(right.rows).min(batching.rows);
-        let worst = pairs * (left.widest + right.widest);
+        let (pairs, worst) = self.worst_batch(batching);
         batching.check(worst, pairs)?;
         match &mut self.partners {
             Some(partners) if side == BUILD => partners.build(batch, batching).map(|()| 0),

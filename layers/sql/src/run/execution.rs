@@ -5,13 +5,14 @@ use crate::arrays::{Row, rows};
 use crate::error::Result;
 use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
+use crate::optimizer::trees::any_node;
 use crate::pushdown::{push_down, sees_order};
 use crate::read::{AnyOrder, guard_limits};
 use chrono::DateTime;
 use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{LogicalPlan, Sort};
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
@@ -55,7 +56,12 @@ impl Run {
                 Ok(matches!(node, LogicalPlan::Join(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)))
             })?;
             let holds_rows = is_parallel
-                || plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(sort) if sort.fetch.is_none())))?;
+                || any_node(&plan, |node| {
+                    matches!(
+                        node,
+                        LogicalPlan::Sort(Sort { fetch: None, .. }) | LogicalPlan::MaterializedCte(_)
+                    )
+                });
             let is_parallel = is_parallel && !crate::optimizer::must_be_serial(&plan);
             let mut state = self.state(is_parallel);
             let batching = batching.map_or_else(|| Batching::of(&plan, self.engine.query_bytes), Ok)?;
