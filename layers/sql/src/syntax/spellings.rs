@@ -35,6 +35,7 @@ const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("group by", "all", "NAME|(", ""),
     ("row|preceding|following", "exclude no others", ")", ""),
     ("", "fetch first|next", "(", "LIMIT"),
+    ("", "fetch first|next +", "", "FETCH FIRST"),
     (")", "row only", "", ""),
     (")", "rows only", "", ""),
     ("for", "no key", "update", ""),
@@ -99,6 +100,8 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     (") as ( NAME NAME", "a column definition list without an alias"),
     ("using ( NAMES ) as", "an alias for USING"),
     (") row|rows with ties", "WITH TIES after an expression"),
+    ("fetch first|next -|case|cast", "this count of FETCH without parentheses"),
+    ("fetch first|next NAME (|.|STRING|row|rows", "this count of FETCH without parentheses"),
     ("treat (", "TREAT"),
     ("unique ( select", "the UNIQUE predicate"),
     ("collation for (", "COLLATION FOR"),
@@ -114,6 +117,8 @@ fn fits(token: Option<&TokenWithSpan>, alternatives: &str) -> bool {
         ("(", Some(Token::LParen))
         | (")", Some(Token::RParen))
         | ("[", Some(Token::LBracket))
+        | ("+", Some(Token::Plus))
+        | ("-", Some(Token::Minus))
         | ("*", Some(Token::Mul))
         | (".", Some(Token::Period))
         | (",", Some(Token::Comma)) => true,
