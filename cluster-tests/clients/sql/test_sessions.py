@@ -200,6 +200,12 @@ def test_a_prepared_statement_keeps_its_literals(both):
         assert db.pgconn.exec_prepared(b"apart", [b"2020-01-01"]).get_value(0, 0) == b"09:00:00"
 
 
+def test_a_parameter_may_name_a_setting(both):
+    sql = "SELECT set_config($1, 'UTC', true), date '2020-01-02'::text"
+    assert outcome(both[0], sql, ["app.zone"]).rows == [["UTC", "2020-01-02"]]
+    assert outcome(both[0], sql, ["timezone"]) == Failure("0A000")
+
+
 def test_rows_without_columns_are_described(both):
     for db in both:
         assert outcome(db, "SELECT FROM generate_series(1, $1)", ["2"]).rows == [[], []]

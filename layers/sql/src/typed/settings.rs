@@ -2,6 +2,8 @@
 
 use super::Typed;
 use crate::error::{Result, refuse_if};
+use crate::optimizer::trees::contains;
+use datafusion::logical_expr::Expr;
 use ebla_pgtypes::SettingUse;
 use ebla_pgtypes::types::category;
 use ebla_schema::{Column, Datum, Type};
@@ -25,17 +27,18 @@ pub(crate) struct SettingUses {
 impl SettingUses {
     pub(super) fn note_call(&self, declared: Option<SettingUse>, arguments: &[Typed], result: &Type) {
         match (declared, arguments) {
-            (Some(SettingUse::Changes), _) => {
-                let may_be_fixed = match arguments.first().and_then(Typed::value) {
+            (Some(SettingUse::Changes), [name, ..]) => {
+                let may_be_fixed = match name.value() {
                     Some(Datum::Text(name)) => FIXED.contains(&&*name.to_ascii_lowercase()),
-                    _ => true,
+                    // The statement is bound again once its parameters have values.
+                    _ => !contains(&name.expr, |part| matches!(part, Expr::Placeholder(_))),
                 };
                 self.changes.set(true);
                 self.changes_fixed.update(|changes| changes || may_be_fixed);
             }
             (Some(SettingUse::Reads), _) => self.reads.set(true),
             (Some(SettingUse::Depends), _) => self.reads_fixed.set(true),
-            (None, []) => {}
+            (_, []) => {}
             (None, _) => self.note_types(arguments.iter().map(|argument| &argument.kind).chain([result])),
         }
     }
