@@ -7,7 +7,7 @@ use crate::optimizer::trees::{columns, contains, subquery_of};
 use crate::typed::Typed;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{Column, ScalarValue, Spans};
-use datafusion::logical_expr::{Aggregate, Case, Expr, LogicalPlan, Projection, Subquery, ident, lit};
+use datafusion::logical_expr::{Case, Expr, LogicalPlan, Projection, Subquery, lit};
 use ebla_schema::Type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,10 +64,7 @@ pub(super) fn extend(plan: LogicalPlan, added: Vec<Expr>) -> Result<LogicalPlan>
     if added.is_empty() {
         return Ok(plan);
     }
-    // DataFusion drops this column of grouping sets when it resolves `grouping()`.
-    let internal = ident(Aggregate::INTERNAL_GROUPING_ID);
-    let exprs =
-        columns(plan.schema()).into_iter().filter(|column| *column != internal).chain(added).collect();
+    let exprs = columns(plan.schema()).into_iter().chain(added).collect();
     project(plan, exprs)
 }
 

@@ -3,11 +3,13 @@
 use super::bounds::may_replace;
 use super::trees::{contains, filter, is_on, project, substitute};
 use crate::subqueries::Node;
+use crate::typed::routine::{Action, Routine};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan, Sort};
 use datafusion::optimizer::push_down_limit::PushDownLimit;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule as _};
+use ebla_pgtypes::SettingUse;
 use std::sync::Arc;
 
 /// Moves limits towards the scans, and below subqueries.
@@ -70,7 +72,12 @@ fn push_top(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 
 /// A call with an effect runs even if the query ignores its column. A condition that always holds reads that column.
 pub(super) fn keep_effects(plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<LogicalPlan> {
-    let has_effect = |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if call.name() == "set_config");
+    let has_effect = |expr: &Expr| match Routine::of(expr) {
+        Some((Routine { action: Action::Call(function), .. }, _)) => {
+            function.settings == Some(SettingUse::Changes)
+        }
+        _ => false,
+    };
     let keep = |plan: LogicalPlan| {
         let LogicalPlan::Projection(node) = &plan else { return Ok(Transformed::no(plan)) };
         let kept = node.expr.iter().zip(node.schema.iter()).filter(|(expr, _)| contains(expr, has_effect));
