@@ -39,7 +39,7 @@ pub(super) struct SharedTable {
     id: MaterializedCteId,
     name: String,
     body: LogicalPlan,
-    is_volatile: bool,
+    pub(super) is_volatile: bool,
 }
 
 impl SharedTable {

@@ -49,17 +49,23 @@ impl Binder<'_> {
     }
 
     pub(super) fn scalar_subquery(&mut self, query: &Query) -> Result<Typed> {
+        let shared = self.shared_tables.len();
         let mut rows = self.one_column(query)?;
         let Item { name, value } = rows.items.remove(0);
         self.level().subquery_name = name;
         let value = self.scalar_of(rows.plan, value)?;
-        Ok(Typed { expr: self.as_before(query, value.expr), ..value })
+        Ok(Typed { expr: self.as_before(query, value.expr, shared), ..value })
     }
 
     /// Each binding of a subquery has new names. A repeated one takes the first, so that it matches in `GROUP BY`.
-    fn as_before(&mut self, query: &Query, expr: Expr) -> Expr {
+    /// `shared` counts the shared tables before this binding.
+    fn as_before(&mut self, query: &Query, expr: Expr, shared: usize) -> Expr {
         fn form(expr: &Expr) -> (Discriminant<Expr>, Option<&Vec<Expr>>) {
             (discriminant(expr), trees::subquery_of(expr).map(|subquery| &subquery.outer_ref_columns))
+        }
+        // The calls of a shared table are not in the plan of its subquery.
+        if self.shared_tables[shared..].iter().any(|table| table.is_volatile) {
+            return expr;
         }
         let known = &mut self.level().subqueries;
         match known.iter().find(|(syntax, first)| form(first) == form(&expr) && syntax == query) {
@@ -78,8 +84,9 @@ impl Binder<'_> {
     }
 
     pub(super) fn exists(&mut self, query: &Query, is_negated: bool) -> Result<Expr> {
+        let shared = self.shared_tables.len();
         let test = Expr::Exists(Exists::new(nodes::subquery(self.query(query)?.plan)?, false));
-        Ok(nodes::not_if(is_negated, self.as_before(query, test)))
+        Ok(nodes::not_if(is_negated, self.as_before(query, test, shared)))
     }
 
     pub(super) fn array_subquery(&mut self, query: &Query) -> Result<Typed> {

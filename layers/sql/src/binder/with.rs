@@ -214,9 +214,11 @@ impl Binder<'_> {
             .zip(&items)
             .any(|(overall, first)| overall.value.kind != first.value.kind || changes_modifier)
         {
-            // Release 0.3.0 had wider types for the literals of the first term.
+            // Release 0.3.0 had wider types for the literals of the first term. Only the type of
+            // a number may change: dimensions could grow without end.
             let widens = |(new, old): (&Item, &Item)| {
-                new.value.kind == old.value.kind || old.value.kind.element().is_number()
+                let (new, old) = (&new.value.kind, &old.value.kind);
+                new == old || (old.element().is_number() && base(new.element()) != base(old.element()))
             };
             if self.is_stored && start.items.iter().zip(&items).all(widens) {
                 return self.recursive_union(index, start, term, is_all);
