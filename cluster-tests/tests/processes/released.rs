@@ -209,6 +209,15 @@ fn sql_keeps_the_formats_of_the_third_release_until_finalize() -> Result<()> {
     let feed = check_view();
     ensure!(feed["state"] == "building" && feed["settings"]["columns"].is_array(), "{feed}");
 
+    // Each read scans the table, also for a token that may read little or nothing of it.
+    let rows = cli.json(&["sql", THIRDS])["rows"].clone();
+    for (name, right) in [("whole", "read sales"), ("part", "read sales/eu/"), ("none", "read rows")] {
+        let token = cli.json(&["token", "create", name, "--allow", "read thirds", "--allow", right]);
+        let reader = cli.clone().with_environment(&[("EBLA_TOKEN", text(&token["secret"])?.to_owned())]);
+        assert_eq!(reader.json(&["sql", "SELECT n FROM thirds"])["rows"], rows, "{name}");
+        assert_eq!(reader.run(&["sql", THIRDS]).code == exit::OK, name == "whole", "{name}");
+    }
+
     finalize(cli)?;
     eventually("the servers know the version", PATIENCE, || cli.run(&ENDLESS).code == exit::OK)?;
     eventually("the view is rebuilt", PATIENCE, || check_view()["state"] == "live")?;

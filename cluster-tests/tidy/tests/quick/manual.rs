@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 131] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 132] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -162,6 +162,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 131] = [
     ("META_BYTES_MAX", "content type and metadata of a file"),
     ("MUTATIONS_MAX", "one write to a wide row"),
     ("NAMED_MAX", "prepared statements, and portals, of a connection"),
+    ("NESTED_FIELDS_MAX", "a statement with its views expanded"),
     ("OPERATION_BYTES_MAX", "keys and values of a write to a `crdt` table"),
     ("OPLOG_GROUP_BYTES_MAX", ""),
     ("ORDERED_FIELDS_MAX", "a statement with its views expanded"),
