@@ -3,7 +3,7 @@
 //! DataFusion evaluates both operands of `AND` and `OR` for a whole batch. Only `CASE` skips rows, so
 //! `x <> 0 AND 1 / x > 0` becomes a `CASE`.
 
-use super::trees::{contains, rewrite_exprs, size};
+use super::trees::{any_node, contains, filter, has_expr, rewrite_exprs, size};
 use crate::limits::COPIED_NODES_MAX;
 use crate::typed::routine::{Action, Routine};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
@@ -33,6 +33,15 @@ pub(crate) fn may_fail(expr: &Expr) -> bool {
 /// Whether an expression can fail at all.
 pub(super) fn has_call(expr: &Expr) -> bool {
     contains(expr, |part| matches!(part, Expr::ScalarFunction(call) if !call.args.is_empty()))
+}
+
+/// DataFusion moves the sort of a window below a join, where its keys meet rows that the join drops. A filter stops it.
+pub(super) fn sort_after_joins(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let is_join = |plan: &LogicalPlan| matches!(plan, LogicalPlan::Join(_));
+    if matches!(node, LogicalPlan::Window(_)) && has_expr(&node, may_fail) && any_node(&node, is_join) {
+        return node.map_children(|input| filter(input, [lit(true)]).map(Transformed::yes));
+    }
+    Ok(Transformed::no(node))
 }
 
 pub(super) fn short_circuit(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {

@@ -40,11 +40,11 @@ use crate::functions::is_abbreviated;
 use crate::subqueries::{Node, add_caches};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
 use datafusion::optimizer::{self as logical, OptimizerConfig, OptimizerRule};
 use datafusion::physical_optimizer::{self as physical, PhysicalOptimizerRule};
 use std::sync::Arc;
-use trees::any_node;
+use trees::{any_node, has_expr, rewrite_exprs};
 
 pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     vec![
@@ -78,18 +78,42 @@ pub(crate) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         Arc::new(physical::combine_partial_final_agg::CombinePartialFinalAggregate::new()),
         Arc::new(physical::update_aggr_exprs::OptimizeAggregateOrder::new()),
         Arc::new(physical::output_requirements::OutputRequirements::new_remove_mode()),
+        // A join's filter would pass a limit that is merged into another operator. Here each limit is still an operator
+        // of its own, or lies below a `Sequence`.
+        Arc::new(physical::filter_pushdown::FilterPushdown::new_post_optimization()),
         Arc::new(sequence::KeepOrder::After),
         Arc::new(physical::limit_pushdown::LimitPushdown::new()),
         Arc::new(physical::ensure_coop::EnsureCooperative::new()),
-        Arc::new(physical::filter_pushdown::FilterPushdown::new_post_optimization()),
     ]
 }
 
 /// The last steps before the physical plan. They would hide conditions from any other.
 pub(crate) fn finish(plan: LogicalPlan) -> Result<LogicalPlan> {
     let plan = if repeats(&plan) { add_caches(plan)? } else { plan };
-    plan.transform_up(|node| {
-        effects::short_circuit(node)?.update_data(name_long_keys).transform_data(bounds::hide_long_lists)
+    let finished = plan.transform_up(|node| {
+        effects::short_circuit(node)?
+            .transform_data(effects::sort_after_joins)?
+            .update_data(name_long_keys)
+            .transform_data(bounds::hide_long_lists)
+    });
+    number_volatile_calls(finished?.data)
+}
+
+/// DataFusion takes two columns of `random()` for equal, and sorts by only one. A numbered `CASE` tells the calls apart.
+fn number_volatile_calls(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut calls = 0_u64;
+    let mut number = |part: Expr| {
+        if !part.is_volatile_node() {
+            return Ok(Transformed::no(part));
+        }
+        calls += 1;
+        when(lit(calls).is_not_null(), part).end().map(Transformed::yes)
+    };
+    plan.transform_up(|node| match node {
+        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) if has_expr(&node, Expr::is_volatile) => {
+            rewrite_exprs(node, |expr| expr.transform_up(&mut number))
+        }
+        _ => Ok(Transformed::no(node)),
     })
     .data()
 }
