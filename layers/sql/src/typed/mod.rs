@@ -9,12 +9,14 @@
 //! | `comparisons.rs` | comparisons, and keys for sorting, grouping and joining |
 //! | `kernels.rs` | the calls that have a vectorized implementation |
 //! | `routine.rs` | runs any other call row by row |
+//! | `doubles.rs` | a fast path of routines on doubles |
 //! | `lists.rs` | tells lists of lists from multidimensional arrays |
 //! | `settings.rs` | the settings that a statement reads and changes |
 
 mod calls;
 mod casts;
 mod comparisons;
+mod doubles;
 mod kernels;
 pub(crate) mod lists;
 pub(crate) mod routine;

@@ -1,12 +1,13 @@
 //! Runs a function, a cast or a key row by row, as one of DataFusion's scalar functions.
 
-use super::{Typed, Typer};
+use super::{Typed, Typer, doubles};
 use crate::arrays::{borrowed, data_type};
 use crate::builder::Builder;
 use crate::error::{Result, too_complex};
 use crate::governor::{self, batching, scratch, sizes};
 use crate::limits::{NESTED_FIELDS_MAX, UNCOUNTED_BYTES};
 use crate::memory::Charge;
+use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, ScalarValue};
 use datafusion::logical_expr::{
@@ -42,9 +43,7 @@ impl Action {
             (Self::Modify(modifier, is_explicit), [value], [kind]) => {
                 ebla_pgtypes::modify(value, kind, modifier, is_explicit, call.context)
             }
-            (Self::Key, [Datum::Double(number)], _) => {
-                Ok(Datum::Double(if number.is_nan() { f64::NAN } else { number + 0.0 }))
-            }
+            (Self::Key, [Datum::Double(number)], _) => Ok(Datum::Double(doubles::key(*number))),
             (Self::Key, [value], [kind]) => {
                 let mut key = Vec::new();
                 ebla_pgtypes::sort_key(value, kind, &mut key).map(|()| Datum::Bytes(key.into()))
@@ -144,6 +143,12 @@ impl Routine {
     fn evaluate(&self, arguments: &[ColumnarValue], rows: usize) -> Result<ColumnarValue> {
         let is_scalar = |argument: &ColumnarValue| matches!(argument, ColumnarValue::Scalar(_));
         let is_constant = rows > 0 && !self.action.is_volatile() && arguments.iter().all(is_scalar);
+        if !is_constant && let Some(results) = doubles::vectorized(self, arguments, rows) {
+            governor::checkpoint()?;
+            let results: ArrayRef = Arc::new(results);
+            scratch::keep(&results)?;
+            return Ok(results.into());
+        }
         let count = if is_constant { 1 } else { rows };
         // The expressions of fragments and feeds are planned in one activity, and run in others.
         let context = &Context { interrupt: governor::interrupt(), ..Context::clone(&self.context) };
