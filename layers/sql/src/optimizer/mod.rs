@@ -38,8 +38,8 @@ pub(crate) use sequence::must_be_serial;
 
 use crate::functions::is_abbreviated;
 use crate::subqueries::{Node, add_caches};
-use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
 use datafusion::optimizer::{self as logical, OptimizerConfig, OptimizerRule};
 use datafusion::physical_optimizer::{self as physical, PhysicalOptimizerRule};
@@ -93,10 +93,22 @@ pub(crate) fn finish(plan: LogicalPlan) -> Result<LogicalPlan> {
     let finished = plan.transform_up(|node| {
         effects::short_circuit(node)?
             .transform_data(effects::sort_after_joins)?
+            .transform_data(allow_nulls_in_recursion)?
             .update_data(name_long_keys)
             .transform_data(bounds::hide_long_lists)
     });
     number_volatile_calls(finished?.data)
+}
+
+/// A physical term may have a nullable column where the logical one has none. DataFusion would refuse the query.
+fn allow_nulls_in_recursion(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::RecursiveQuery(mut query) = node else { return Ok(Transformed::no(node)) };
+    let fields = query
+        .schema
+        .iter()
+        .map(|(table, field)| (table.cloned(), field.as_ref().clone().with_nullable(true).into()));
+    query.schema = DFSchema::new_with_metadata(fields.collect(), query.schema.metadata().clone())?.into();
+    Ok(Transformed::yes(LogicalPlan::RecursiveQuery(query)))
 }
 
 /// DataFusion takes two columns of `random()` for equal, and sorts by only one. A numbered `CASE` tells the calls apart.
