@@ -7,6 +7,7 @@ from psycopg.pq import DiagnosticField, ExecStatus
 
 # With these, Ebla declines what PostgreSQL can do.
 REFUSALS = {"0A000", "54000", "54001"}
+DOUBLE_OID = 701
 
 
 @dataclass
@@ -57,8 +58,13 @@ def is_refusal(ours):
     return isinstance(ours, Failure) and ours.state in REFUSALS
 
 
-def allowed_difference(ours, theirs):
+def allowed_difference(sql, ours, theirs):
     """The line of "Allowed differences" in docs/sql.md that explains two different outcomes, if one does."""
     if theirs in (Failure("42P18"), Failure("42P08")) and ours != Failure("XX000"):
         return "untyped parameter"
+    if theirs == Failure("22003") and isinstance(ours, Answer):
+        if ours.columns == [("avg", DOUBLE_OID)]:
+            return "mean of doubles"
+        if ")[" in sql and ours.rows == [[None]]:
+            return "evaluation order"  # of the subscripts of a NULL array
     return None

@@ -31,7 +31,7 @@ class Comparison:
         if got == expected:
             verdict = "same"
         else:
-            verdict = "refused" if is_refusal(got) else allowed_difference(got, expected) or "wrong"
+            verdict = "refused" if is_refusal(got) else allowed_difference(sql, got, expected) or "wrong"
         self.counts[verdict] += 1
         if verdict == "wrong":
             self.faults.append(f"{sql} {values or ''}\n  got {got}\n  expected {expected}")
