@@ -185,8 +185,10 @@ class Answers(unittest.TestCase):
             self.assertEqual(rows if seeks else sorted(rows), whole if seeks else sorted(whole))
             self.assertEqual(EBLA.refusal("sql", f"{sql} LIMIT 99", "--page", first["next"])["reason"], "BAD_QUERY")
 
-    def test_a_page_shows_a_regclass_by_name(self):
-        self.assertEqual(EBLA.rows("SELECT 'orders'::regclass", "--page-size", 5), [["orders"]])
+    def test_a_page_shows_a_regclass_as_its_oid(self):
+        (oid,) = OURS.execute("SELECT oid FROM pg_class WHERE relname = 'orders'").fetchone()
+        sql = "SELECT 'orders'::regclass, 'orders'::regclass::text"
+        self.assertEqual(EBLA.rows(sql, "--page-size", 5), [[oid, "orders"]])
 
     def test_a_view_serves_a_dashboard(self):
         OURS.execute("CREATE VIEW sales AS SELECT region, qty, count(*) FROM orders GROUP BY 1, 2 ORDER BY qty DESC")
