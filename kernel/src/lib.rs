@@ -40,7 +40,7 @@
 //! |---|---|
 //! | [`ids`], [`limits`] | newtypes for ids and sizes; every bound with its reason |
 //! | [`key`], [`range`] | the order of rows in a store; the only code that compares bounds of ranges |
-//! | [`hlc`], [`pace`] | timestamps; how fast a server's clock runs |
+//! | [`hlc`], [`closed`], [`pace`] | timestamps; up to which one rows are final; how fast a server's clock runs |
 //! | [`ancestry`] | which other histories are part of a tablet's: after a split, a merge, a reset |
 //! | [`text`] | bytes as text that can be read back |
 //! | [`splitmix`] | numbers that look random and follow from a seed |
@@ -50,6 +50,7 @@ pub mod access;
 pub mod ancestry;
 pub mod backup;
 pub mod clocks;
+pub mod closed;
 pub mod definition;
 pub mod edit;
 pub mod entry;

@@ -42,6 +42,7 @@ use crate::leases::Leases;
 use crate::store::cache::Owner;
 use arc_swap::ArcSwap;
 use ebla_kernel::ancestry::Ancestry;
+use ebla_kernel::closed::Closed;
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, ReplicaId, Seq, ServerId, TableId, TabletId};
@@ -502,11 +503,10 @@ impl TabletHandle {
         self.behind.load_full()
     }
 
-    /// The last entry whose rows are here and stay, all before it included: at its timestamp
-    /// a copy may be read, whatever is applied above it. None before there is one, and none of a
-    /// copy that has diverged.
+    /// The last entry whose rows are here and stay, all before it included. None before there is one, and none of
+    /// a copy that has diverged.
     #[must_use]
-    pub fn closed(&self) -> Option<LogEnd> {
+    pub fn definite_end(&self) -> Option<LogEnd> {
         if self.diverged.load(Ordering::Acquire) {
             return None;
         }
@@ -516,6 +516,12 @@ impl TabletHandle {
         }
         let safe = *self.safe_end.lock().expect("no holder of this lock panics");
         (Seq(0) < safe.pos.seq && safe.pos.seq <= applied.pos.seq).then_some(safe)
+    }
+
+    /// Up to when all rows here are final, whatever is applied above. None without a [`Self::definite_end`].
+    #[must_use]
+    pub fn closed(&self) -> Option<Closed> {
+        self.definite_end().map(|end| Closed::at(end.ts))
     }
 
     /// Everything up to here is in the store.

@@ -126,7 +126,7 @@ impl CopyJournal {
 
     /// Takes in what the log says up to where the copy can be read.
     async fn follow_log(&self, node: &Node, handle: &Arc<TabletHandle>) -> Result<(), Error> {
-        while let (Some(at), Some(closed)) = (self.at(), handle.closed())
+        while let (Some(at), Some(closed)) = (self.at(), handle.definite_end())
             && at.pos.seq < closed.pos.seq
         {
             let window = (at.pos.seq.next(), closed.pos.seq);
@@ -165,7 +165,7 @@ impl CopyJournal {
     /// Opens a journal with what a leader has said is folded, or asks for that.
     fn open_as_told(&self, node: &Node, handle: &TabletHandle) {
         let oplog = node.journals.disk().oplog();
-        let closed = handle.closed().map_or(Seq(0), |closed| closed.pos.seq);
+        let closed = handle.definite_end().map_or(Seq(0), |closed| closed.pos.seq);
         let (told, asks) = match &mut *self.lock() {
             Stage::Bare(bare) => {
                 let Bare { found, coming, asked_on, .. } = &mut **bare;

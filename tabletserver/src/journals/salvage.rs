@@ -51,7 +51,7 @@ impl CopyJournal {
             Stage::Bare(bare) => bare.found.clone(),
             Stage::Unread | Stage::Open(_) | Stage::Closed => return Ok(()),
         };
-        let Some(closed) = handle.closed() else { return Ok(()) };
+        let Some(closed) = handle.definite_end() else { return Ok(()) };
         let log_from =
             oplog.bounds(handle.id).map_or(closed.pos.seq, |(first, _)| Seq(first.0.saturating_sub(1)));
         let records = records(oplog, handle.id, (log_from, closed.pos.seq))?;

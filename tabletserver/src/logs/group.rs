@@ -230,7 +230,7 @@ impl Task {
     async fn begin(&mut self) -> Result<Seq, ApiError> {
         let (node, tablet, id) = (Arc::clone(self.node()), Arc::clone(&self.tablet), self.id.clone());
         closed_at(&node, &tablet, Hlc::MIN).await?;
-        let end = tablet.closed().unwrap_or_default();
+        let end = tablet.definite_end().unwrap_or_default();
         (self.recent, self.followed) = (Recent::above(Offset::end_of(end.ts)), end.ts);
         let (lanes, expired) = (self.table.lanes, log::expired(end.ts, self.table.keep_ms));
         let read = tokio::task::spawn_blocking(move || {

@@ -196,7 +196,7 @@ pub(super) fn oldest_read(node: &Node, tablet: &TabletHandle) -> Hlc {
 
 /// Up to where the copy here can be read.
 pub(super) fn readable(tablet: &TabletHandle) -> Offset {
-    log::readable(tablet.closed().map_or(Hlc::MIN, |end| end.ts), tablet.applied_ts())
+    log::readable(tablet.closed().unwrap_or_default().ts(), tablet.applied_ts())
 }
 
 /// Messages in as many lists as they need responses. Those with the same offset stay together.

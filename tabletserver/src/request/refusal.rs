@@ -39,8 +39,11 @@ impl Node {
     /// The refusal of a server that has restarted, and that only a master can make the leader of `tablet`.
     fn awaits_masters(&self, tablet: TabletId) -> ApiError {
         let closed = self.directory.load().tablet(tablet).and_then(|copy| copy.closed());
-        let past = closed.map(|end| {
-            format!(", or read at an earlier timestamp: this copy has the rows up to timestamp {}", end.ts.0)
+        let past = closed.map(|closed| {
+            format!(
+                ", or read at an earlier timestamp: this copy has the rows up to timestamp {}",
+                closed.ts().0
+            )
         });
         let hint = format!(
             "tablet {} has no leader, and its server has reached no master since it started: start the masters{}",

@@ -14,7 +14,7 @@ use crate::pipeline::Control;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use ebla_kernel::ancestry::{Fate, Known, Written};
-use ebla_kernel::entry::LogEnd;
+use ebla_kernel::closed::Closed;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, Seq};
 use ebla_kernel::op;
@@ -48,8 +48,8 @@ impl Node {
         loop {
             // A split or merge may replace the tablet while the read waits.
             let tablet = self.replica_of(&table, &request.key)?;
-            if let Some(end) = wanted.found_in(&tablet, tablet.may_answer(&self.leases))? {
-                return self.read_replica(&table, &tablet, request, end.ts).await;
+            if let Some(closed) = wanted.found_in(&tablet, tablet.may_answer(&self.leases))? {
+                return self.read_replica(&table, &tablet, request, closed.ts()).await;
             }
             if self.resumed_server().is_some() && tablet.serving().is_none() {
                 // No leader reaches this copy before its server has registered.
@@ -80,7 +80,7 @@ impl Node {
     ) -> Result<(), ApiError> {
         let began = Instant::now();
         let mut asked = None;
-        while tablet.closed().is_none_or(|end| end.ts < ts) {
+        while !tablet.closed().is_some_and(|closed| closed.covers(ts)) {
             self.check_replica(tablet)?;
             if began.elapsed() >= patience {
                 return Err(self.not_closed(tablet, ts));
@@ -168,18 +168,17 @@ impl Wanted {
     ///
     /// # Errors
     /// `WRITE_LOST` when the write can no longer become part of it.
-    fn found_in(&self, tablet: &TabletHandle, leads: bool) -> Result<Option<LogEnd>, ApiError> {
-        let closed = tablet.closed();
+    fn found_in(&self, tablet: &TabletHandle, leads: bool) -> Result<Option<Closed>, ApiError> {
         if let Some(written) = self.written {
             let epochs = tablet.epochs.load();
-            let known = Known { end: closed.unwrap_or_default(), epochs: &epochs, leads };
+            let known = Known { end: tablet.definite_end().unwrap_or_default(), epochs: &epochs, leads };
             match tablet.ancestry.fate(written, &known) {
                 Fate::Stands => {}
                 Fate::Ahead => return Ok(None),
                 Fate::Dropped => return Err(write_lost(tablet, written.pos)),
             }
         }
-        Ok(closed.filter(|end| end.ts >= self.closed))
+        Ok(tablet.closed().filter(|closed| closed.covers(self.closed)))
     }
 }
 
@@ -209,12 +208,13 @@ mod tests {
     use super::*;
     use crate::tablets::HandleSpec;
     use ebla_kernel::ancestry::Ancestry;
+    use ebla_kernel::entry::LogEnd;
     use ebla_kernel::ids::{ReplicaId, TableId, TabletId};
 
     const END: LogEnd = LogEnd { pos: Pos { epoch: Epoch(9), seq: Seq(500) }, hash: 0, ts: Hlc(500) };
 
     /// What a read in the session of a write finds in a copy of lineage 2 that has everything up to `END`.
-    fn found((lineage, epoch, seq): (u64, u64, u64), leads: bool) -> Result<Option<LogEnd>, Reason> {
+    fn found((lineage, epoch, seq): (u64, u64, u64), leads: bool) -> Result<Option<Closed>, Reason> {
         let copy = TabletHandle::new(HandleSpec {
             applied: END,
             end: END,
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_session_finds_its_write_or_hears_that_it_is_lost() {
-        assert_eq!(found((2, 9, 500), false), Ok(Some(END)));
+        assert_eq!(found((2, 9, 500), false), Ok(Some(Closed::at(END.ts))));
         assert_eq!(found((2, 9, 501), false), Ok(None));
         assert_eq!(found((2, 1, 450), false), Err(Reason::WriteLost));
     }

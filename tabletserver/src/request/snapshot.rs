@@ -16,7 +16,7 @@ impl Node {
     /// rows up to `at` are here and safe.
     #[must_use]
     pub fn serves_past(&self, tablet: &TabletHandle, at: Hlc) -> bool {
-        self.resumed_server().is_some() && tablet.closed().is_some_and(|end| at <= end.ts)
+        self.resumed_server().is_some() && tablet.closed().is_some_and(|closed| closed.covers(at))
     }
 
     /// The tablet of `key`, if this server answers reads of it at `at`.

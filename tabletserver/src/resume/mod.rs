@@ -256,7 +256,7 @@ impl Resumption {
         });
         state.is_dirty |= copies.len() != count;
         for copy in directory.tablets().filter(|copy| is_kept(copy)) {
-            let Some(closed) = copy.closed() else { continue };
+            let Some(closed) = copy.definite_end() else { continue };
             let Some(safe) = safe_point(copy) else { continue };
             let known = copies.entry(copy.id).or_insert(CopyRecord::blank(copy.replica));
             state.is_dirty |= (known.safe, known.closed) != (safe, closed);

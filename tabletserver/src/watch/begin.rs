@@ -411,7 +411,7 @@ impl Planning<'_> {
         node.observe(ts)?;
         let mut asked: Option<Instant> = None;
         loop {
-            if let Some(end) = self.tablet.closed().filter(|end| end.ts >= ts) {
+            if let Some(end) = self.tablet.definite_end().filter(|end| end.ts >= ts) {
                 return Ok(end);
             }
             node.check_serving(self.table, self.tablet, self.tablet.range.start())?;
