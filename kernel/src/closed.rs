@@ -1,4 +1,10 @@
-//! Closed timestamps. They have their own type, so that the timestamp of an entry cannot pass for one.
+//! Closed timestamps, and how they differ from the other timestamps of a log.
+//!
+//! | Timestamp | Meaning | Rises with positions |
+//! |---|---|---|
+//! | `Entry::ts` | when the entry was sequenced | strictly |
+//! | `Entry::version_ts` | what its versions carry | for each row |
+//! | `Entry::closed` | no later entry has a version at or below it | yes |
 
 use crate::hlc::Hlc;
 

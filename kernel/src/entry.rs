@@ -5,19 +5,24 @@
 //! are borsh (a published canonical encoding); the layout with worked bytes is in
 //! `docs/formats.md`. The hash is a fast one: integrity on disk is the log's own checksum.
 
+use crate::closed::Closed;
 use crate::hlc::Hlc;
 use crate::ids::{Attempt, Epoch, Incarnation, Pos, ReplicaId, Seq, TabletId};
 use crate::journal::marks::Record;
 use crate::mutated;
 use crate::op::{AckLevel, Body, Change, OpResult, Token};
 use crate::range::KeyRange;
+use crate::transaction::{self, CommitRecord};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fmt;
 
 /// Version of the record layout, the first byte of every record.
-pub const ENTRY_FORMAT: u8 = 3;
+pub const ENTRY_FORMAT: u8 = 4;
+
+/// That of a record without a word of transactions, which releases since 0.2.0 read.
+const ENTRY_FORMAT_SEALED: u8 = 3;
 
 /// That of a record without anything sealed and without a word of journals, which release 0.1.0 reads, too.
 const ENTRY_FORMAT_PLAIN: u8 = 2;
@@ -41,6 +46,18 @@ pub struct Entry {
     pub ts: Hlc,
     /// What it says.
     pub payload: Payload,
+    /// None where it would be empty. Its bytes follow the others in format 4.
+    #[borsh(skip)]
+    pub annex: Option<Box<Annex>>,
+}
+
+/// What transactions add to an entry of any kind.
+#[derive(Clone, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
+pub struct Annex {
+    /// The timestamp of the oldest earlier prepare that has changes and is still open.
+    pub oldest_prepare: Option<Hlc>,
+    /// Makes a write the decision of a transaction across tablets.
+    pub commit: Option<CommitRecord>,
 }
 
 /// The content of a log entry.
@@ -81,6 +98,8 @@ pub enum Payload {
         /// Which operations, or writers.
         record: Record,
     },
+    /// A step of a transaction across tablets.
+    Transaction(transaction::Record),
 }
 
 /// The tablets that are to replace a sealed one.
@@ -226,9 +245,16 @@ impl LogEnd {
     /// The entry that follows this end in `epoch`.
     #[must_use]
     pub fn follow(self, epoch: Epoch, ts: Hlc, payload: Payload) -> Entry {
+        self.follow_with(epoch, ts, payload, Annex::default())
+    }
+
+    /// The same in a tablet with transactions.
+    #[must_use]
+    pub fn follow_with(self, epoch: Epoch, ts: Hlc, payload: Payload, annex: Annex) -> Entry {
         assert!(ts > self.ts, "timestamps rise with positions");
         let pos = Pos::new(epoch, self.pos.seq.next());
-        let mut entry = Entry { pos, prev: self.pos, hash: 0, ts, payload };
+        let annex = (annex != Annex::default()).then(|| Box::new(annex));
+        let mut entry = Entry { pos, prev: self.pos, hash: 0, ts, payload, annex };
         entry.hash = entry.chain(self.hash);
         entry
     }
@@ -252,6 +278,40 @@ impl Entry {
         LogEnd { pos: self.pos, hash: self.hash, ts: self.ts }
     }
 
+    /// The timestamp of its changes.
+    #[must_use]
+    pub fn version_ts(&self) -> Hlc {
+        if let Payload::Transaction(transaction::Record::Resolve { committed: Some(ts), .. }) = self.payload
+            && !mutated!(transaction RowsAtResolveTime)
+        {
+            return ts;
+        }
+        self.ts
+    }
+
+    /// No later entry has a version at or below this.
+    #[must_use]
+    pub fn closed(&self) -> Closed {
+        let oldest = self.annex.as_ref().and_then(|annex| annex.oldest_prepare);
+        Closed::at(oldest.filter(|_| !mutated!(transaction ClosedPassesPrepare)).unwrap_or(self.ts))
+    }
+
+    /// The commit record, if it decides a transaction across tablets.
+    #[must_use]
+    pub fn commit_record(&self) -> Option<&CommitRecord> {
+        self.annex.as_ref()?.commit.as_ref()
+    }
+
+    /// Bytes of its keys and values, for accounting.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        if let Payload::Transaction(record) = &self.payload {
+            return borsh::object_length(record).unwrap_or_default();
+        }
+        let commit = self.commit_record().and_then(|commit| borsh::object_length(commit).ok());
+        self.changes().iter().map(Change::bytes).chain(commit).sum()
+    }
+
     /// Index in the log.
     #[must_use]
     pub fn seq(&self) -> Seq {
@@ -268,8 +328,10 @@ impl Entry {
     #[must_use]
     pub fn encode_behind(&self, head: &[u8]) -> Vec<u8> {
         let format = match &self.payload {
-            Payload::Journal { .. } => ENTRY_FORMAT,
-            Payload::Write(write) if is_sealed(write) => ENTRY_FORMAT,
+            _ if self.annex.is_some() => ENTRY_FORMAT,
+            Payload::Transaction(_) => ENTRY_FORMAT,
+            Payload::Journal { .. } => ENTRY_FORMAT_SEALED,
+            Payload::Write(write) if is_sealed(write) => ENTRY_FORMAT_SEALED,
             Payload::Write(_)
             | Payload::EpochStart { .. }
             | Payload::TokenFence { .. }
@@ -282,6 +344,9 @@ impl Entry {
         let mut out = Vec::with_capacity(head.len() + HEAD_BYTES + changes.sum::<usize>());
         out.extend_from_slice(head);
         (format, self).serialize(&mut out).expect("writing to a vector does not fail");
+        if format == ENTRY_FORMAT {
+            self.annex.serialize(&mut out).expect("writing to a vector does not fail");
+        }
         out
     }
 
@@ -290,8 +355,10 @@ impl Entry {
     pub fn changes(&self) -> &[Change] {
         match &self.payload {
             Payload::Write(write) => &write.changes,
-            Payload::Journal { changes, .. } => changes,
-            Payload::EpochStart { .. }
+            Payload::Journal { changes, .. }
+            | Payload::Transaction(transaction::Record::Resolve { changes, .. }) => changes,
+            Payload::Transaction(_)
+            | Payload::EpochStart { .. }
             | Payload::TokenFence { .. }
             | Payload::Revert { .. }
             | Payload::Seal(_)
@@ -305,7 +372,8 @@ impl Entry {
     pub fn reverts(&self) -> &[RevertTarget] {
         match &self.payload {
             Payload::Revert { targets } => targets,
-            Payload::Write(_)
+            Payload::Transaction(_)
+            | Payload::Write(_)
             | Payload::Journal { .. }
             | Payload::EpochStart { .. }
             | Payload::TokenFence { .. }
@@ -322,7 +390,11 @@ impl Entry {
     pub fn decode(bytes: &[u8]) -> Result<Self, EntryError> {
         match bytes.split_first() {
             None => Err(EntryError::Empty),
-            Some((&(ENTRY_FORMAT | ENTRY_FORMAT_PLAIN), body)) => {
+            Some((&ENTRY_FORMAT, body)) => match borsh::from_slice(body) {
+                Ok((entry, annex)) => Ok(Self { annex, ..entry }),
+                Err(error) => Err(EntryError::Malformed(error.to_string())),
+            },
+            Some((&(ENTRY_FORMAT_SEALED | ENTRY_FORMAT_PLAIN), body)) => {
                 borsh::from_slice(body).map_err(|error| EntryError::Malformed(error.to_string()))
             }
             Some((&format, _)) => Err(EntryError::UnknownFormat(format)),
@@ -334,6 +406,9 @@ impl Entry {
         let mut hasher = xxhash_rust::xxh3::Xxh3::with_seed(previous);
         let body = (&self.pos, &self.prev, &self.ts, &self.payload);
         body.serialize(&mut HashWriter(&mut hasher)).expect("hashing does not fail");
+        if let Some(annex) = &self.annex {
+            annex.serialize(&mut HashWriter(&mut hasher)).expect("hashing does not fail");
+        }
         hasher.digest()
     }
 }
@@ -408,7 +483,7 @@ mod tests {
         assert_eq!(clear.encode()[0], ENTRY_FORMAT_PLAIN);
         let sealed = write_of(Body::Sealed(Bytes::from_static(b"v")));
         let sealed = LogEnd::default().follow(Epoch(1), Hlc(5), sealed);
-        assert_eq!(sealed.encode()[0], ENTRY_FORMAT);
+        assert_eq!(sealed.encode()[0], ENTRY_FORMAT_SEALED);
         assert_eq!(Entry::decode(&sealed.encode()), Ok(sealed));
     }
 
@@ -416,7 +491,7 @@ mod tests {
     fn what_is_folded_raises_the_format() {
         let record = Record::Drop(vec![crate::ids::Writer(7)]);
         let entry = LogEnd::default().follow(Epoch(1), Hlc(5), record.into_payload());
-        assert_eq!(entry.encode()[0], ENTRY_FORMAT);
+        assert_eq!(entry.encode()[0], ENTRY_FORMAT_SEALED);
         assert_eq!(Entry::decode(&entry.encode()), Ok(entry));
     }
 

@@ -28,6 +28,7 @@
 //! | [`sequence`] | conditions, adds and delete ranges against writes in flight |
 //! | [`op`], [`entry`] | a client's operation; the log record that it becomes |
 //! | [`edit`] | code that reads rows and changes one row group at the leader |
+//! | [`transaction`] | commits across tablets, and row locks |
 //! | [`sealing`] | what the log of an encrypted table says in place of values |
 //! | [`room`] | which servers have subscribers of a room |
 //! | [`journal`] | writes that every copy takes locally, and how they come into one log |
@@ -81,6 +82,7 @@ pub mod slow_disks;
 pub mod splitmix;
 pub mod tablet;
 pub mod text;
+pub mod transaction;
 pub mod watch;
 
 /// Whether a bug of `mutation::Mutation` is seeded; the constant `false` in every build
@@ -92,6 +94,17 @@ macro_rules! mutated {
         {
             use $crate::journal::bug::JournalBug;
             $crate::mutation::is_seeded($crate::mutation::Mutation::Journal(JournalBug::$rule))
+        }
+        #[cfg(not(feature = "mutations"))]
+        {
+            false
+        }
+    }};
+    (transaction $rule:ident) => {{
+        #[cfg(feature = "mutations")]
+        {
+            use $crate::transaction::bug::TransactionBug;
+            $crate::mutation::is_seeded($crate::mutation::Mutation::Transaction(TransactionBug::$rule))
         }
         #[cfg(not(feature = "mutations"))]
         {

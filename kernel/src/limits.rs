@@ -56,8 +56,9 @@ pub const DELETE_RANGE_EXPANDED_BYTES_MAX: usize =
 /// and to the sum of a counter that it returned.
 pub const SEALED_OP_BYTES: usize = 128;
 
-/// Longest entry: the largest batch, with as many operations as one may have.
+/// Longest entry: the largest batch, with as many operations as one may have, and the spans of a transaction.
 pub const ENTRY_BYTES_MAX: usize = BATCH_BYTES_MAX
+    + crate::transaction::limits::CHECKS_BYTES_MAX
     + DELETE_RANGE_EXPANDED_BYTES_MAX
     + (BATCH_OPS_MAX + 1) * (CHANGE_FRAMING_BYTES + SEALED_OP_BYTES);
 

@@ -7,6 +7,7 @@
 mod rules;
 
 use crate::journal::bug::JournalBug;
+use crate::transaction::bug::TransactionBug;
 use std::cell::Cell;
 
 /// A rule that is left out.
@@ -294,6 +295,8 @@ pub enum Mutation {
     DeathBlamesFirst,
     /// A rule of journals; a world of its own finds these (`cluster-tests/sim/src/journals`).
     Journal(JournalBug),
+    /// A rule of transactions.
+    Transaction(TransactionBug),
 }
 
 impl Mutation {

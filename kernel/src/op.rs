@@ -128,7 +128,7 @@ impl fmt::Debug for Token {
 }
 
 /// A condition on a row, without which an operation does not run.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub enum Condition {
     /// There is no live version.
     Absent,
@@ -144,8 +144,27 @@ pub enum Condition {
     NotAfter(Hlc),
 }
 
+impl Condition {
+    /// Whether it holds at `ts` of a row with this newest version.
+    pub(crate) fn holds(&self, newest: Option<&Version>, ts: Hlc) -> bool {
+        let live = newest.filter(|version| version.is_live(ts));
+        match self {
+            Self::NewestIs(ts) => newest.is_some_and(|version| version.ts == *ts),
+            Self::NotAfter(ts) => newest.is_none_or(|version| version.ts <= *ts),
+            Self::Absent => live.is_none(),
+            Self::TsIs(ts) => live.is_some_and(|live| live.ts == *ts),
+            Self::ValueIs(value) => live.is_some_and(|live| match &live.body {
+                // Evidence for a condition on a value was opened.
+                Body::Tombstone(_) | Body::Sealed(_) => false,
+                Body::Value(present) => present == value,
+                Body::Counter(count) => count.to_be_bytes()[..] == value[..],
+            }),
+        }
+    }
+}
+
 /// The action of an operation.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub enum Action {
     /// Puts a value.
     Set {
@@ -194,6 +213,7 @@ pub enum Action {
         /// The change.
         change: BitChange,
         /// Bits of runs that are over by these go, too.
+        #[borsh(skip)]
         runs: Arc<ServerRuns>,
     },
 }
@@ -224,6 +244,15 @@ impl Action {
         }
     }
 
+    /// Its keys.
+    #[must_use]
+    pub fn span(&self) -> KeyRange {
+        if let Self::DeleteRange { from, to } = self {
+            return KeyRange::new(from.clone(), to.clone()).expect("checked when it arrived");
+        }
+        KeyRange::only(self.route_key())
+    }
+
     /// Whether it is about a key of `range`.
     #[must_use]
     pub fn touches(&self, range: &KeyRange) -> bool {
@@ -240,7 +269,7 @@ impl Action {
     }
 
     /// Whether it is about keys of `range` only.
-    fn lies_in(&self, range: &KeyRange) -> bool {
+    pub(crate) fn lies_in(&self, range: &KeyRange) -> bool {
         match self {
             Self::Set { .. }
             | Self::Delete { .. }
@@ -255,7 +284,7 @@ impl Action {
 }
 
 /// One operation of a batch.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Op {
     /// What must hold first.
     pub condition: Option<Condition>,
@@ -499,7 +528,7 @@ pub enum Outcome {
 }
 
 /// The place of a committed write.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Committed {
     /// Its position in the tablet's log.
     pub pos: Pos,

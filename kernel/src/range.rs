@@ -33,6 +33,13 @@ impl KeyRange {
         }
     }
 
+    /// Exactly one key.
+    #[must_use]
+    pub fn only(key: &[u8]) -> Self {
+        let end = Bytes::from([key, &[0]].concat());
+        Self { start: end.slice(..key.len()), end: Some(end) }
+    }
+
     /// The keys that begin with `prefix`.
     #[must_use]
     pub fn prefix(prefix: Bytes) -> Self {
@@ -50,6 +57,20 @@ impl KeyRange {
     #[must_use]
     pub fn end(&self) -> Option<&Bytes> {
         self.end.as_ref()
+    }
+
+    /// Bytes of its bounds, for accounting.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.start.len() + self.end.as_ref().map_or(0, Bytes::len)
+    }
+
+    /// The same range, which shares no buffer with this one.
+    pub(crate) fn copied(&self) -> Self {
+        Self {
+            start: Bytes::copy_from_slice(&self.start),
+            end: self.end.as_deref().map(Bytes::copy_from_slice),
+        }
     }
 
     /// Whether `key` lies in the range.
@@ -73,7 +94,7 @@ impl KeyRange {
     /// Whether some key lies in both.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
-        self.intersect(other).is_some()
+        !self.ends_below(other) && !other.ends_below(self)
     }
 
     /// The keys in both, if any.
@@ -169,7 +190,7 @@ impl KeyRange {
 }
 
 /// Keys as ranges that rise, do not overlap and do not touch.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
 pub struct RangeSet(Vec<KeyRange>);
 
 impl RangeSet {
@@ -201,6 +222,17 @@ impl RangeSet {
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.around(key).is_some()
+    }
+
+    /// Whether it holds some key of `range`.
+    #[must_use]
+    pub fn overlaps(&self, range: &KeyRange) -> bool {
+        self.reaching(&range.start).is_some_and(|held| held.overlaps(range))
+    }
+
+    /// Its ranges in key order.
+    pub fn iter(&self) -> impl Iterator<Item = &KeyRange> {
+        self.0.iter()
     }
 
     /// Whether it holds every key of `range`.

@@ -21,8 +21,8 @@ use crate::range::KeyRange;
 use crate::room::ServerRuns;
 use crate::room::row::{BitChange, RoomRow};
 use crate::shape::log::{Offset, appended_key};
+use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
-use recent::Found;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +53,7 @@ pub struct RangeEvidence {
 }
 
 /// Why a batch cannot be sequenced. Nothing was written.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub enum Reject {
     /// The evidence is too old or lacks a row: read again and come back.
     ReadAgain,
@@ -198,19 +198,10 @@ impl Batch<'_> {
 
     fn check(&self, index: usize, condition: &Condition, key: &Bytes) -> Result<(), Reject> {
         let newest = self.newest(key)?;
-        let is_newest = |ts: Hlc| newest.as_ref().is_some_and(|version| version.ts == ts);
-        let live = newest.as_ref().filter(|version| version.is_live(self.ts));
-        let holds = match (condition, live) {
-            (Condition::NewestIs(ts), _) => is_newest(*ts),
-            (Condition::NotAfter(ts), _) => newest.as_ref().is_none_or(|version| version.ts <= *ts),
-            (Condition::Absent, live) => live.is_none(),
-            (Condition::TsIs(ts), Some(live)) => live.ts == *ts,
-            (Condition::ValueIs(value), Some(live)) => body_is(&live.body, value),
-            (Condition::TsIs(_) | Condition::ValueIs(_), None) => false,
-        };
-        if holds {
+        if condition.holds(newest.as_ref(), self.ts) {
             return Ok(());
         }
+        let live = newest.filter(|version| version.is_live(self.ts));
         Err(Reject::ConditionFailed { op: index, actual: live.map(|live| live.ts) })
     }
 
@@ -317,15 +308,15 @@ impl Batch<'_> {
     }
 
     fn sequenced(&self, key: &Bytes) -> Result<Option<Version>, Reject> {
-        if let Some(Found { version, pending }) = self.recent.newest(key) {
-            if let Some(seq) = pending {
+        if let Some(found) = self.recent.newest(key) {
+            if let Some(seq) = found.pending {
                 let shares_fate = self.chain_from.is_some_and(|from| seq >= from);
                 if !shares_fate && !mutated!(ConditionsRestOnPending) {
                     return Err(Reject::Pending);
                 }
                 self.rests_on_pending.set(true);
             }
-            return Ok(Some(version));
+            return found.opened(self.evidence.rows.get(key).and_then(Option::as_ref)).map(Some);
         }
         if self.evidence.as_of < self.recent.forgotten() && !mutated!(StaleEvidenceAccepted) {
             return Err(Reject::ReadAgain);
@@ -341,15 +332,6 @@ impl Batch<'_> {
         let puts =
             self.rows.into_iter().map(|(key, (body, expires_ms))| Change::Put { key, body, expires_ms });
         ranges.chain(puts).collect()
-    }
-}
-
-fn body_is(body: &Body, value: &Bytes) -> bool {
-    match body {
-        // Evidence for a condition on a value was opened.
-        Body::Tombstone(_) | Body::Sealed(_) => false,
-        Body::Value(present) => present == value,
-        Body::Counter(count) => count.to_be_bytes()[..] == value[..],
     }
 }
 

@@ -1,4 +1,4 @@
-//! When a table last lost writes that a backup may contain.
+//! When a table last lost writes that a backup may contain, or that a transaction has counted on.
 //!
 //! An unclean recovery, a degraded election and a restart without rows each remove versions and leave no tombstones.
 //! Exports from before and after such an event belong to different histories, and must not be combined.
@@ -6,7 +6,7 @@
 use super::spec::Policy;
 use super::state::{State, Table, Tablet};
 use crate::hlc::Hlc;
-use crate::ids::TableId;
+use crate::ids::{Epoch, TableId, TabletId};
 use crate::range::KeyRange;
 
 impl State {
@@ -47,6 +47,19 @@ impl State {
     pub(super) fn record_past_elections(&mut self) {
         self.degraded_ms =
             self.tables.keys().filter_map(|id| Some((*id, self.unrecorded_ms(*id)?))).collect();
+    }
+
+    /// The last epoch of a tablet, or of those that it was made of, that may lack safe entries of earlier ones (x18).
+    #[must_use]
+    pub fn unclean_epoch(&self, tablet: TabletId) -> Epoch {
+        self.unclean_epochs.get(&tablet).copied().unwrap_or_default()
+    }
+
+    /// Before version 4 there is no transaction to lose.
+    pub(super) fn record_unclean_epoch(&mut self, tablet: TabletId, epoch: Epoch) {
+        if self.is_of_version_4() {
+            self.unclean_epochs.insert(tablet, epoch);
+        }
     }
 
     pub(super) fn record_degraded_election(&mut self, table: TableId, ts: Hlc) {

@@ -135,6 +135,7 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         if format > FORMAT_0_3 {
             state.revisions = BorshDeserialize::deserialize(&mut body)?;
             state.degraded_ms = BTreeMap::deserialize(&mut body)?;
+            state.unclean_epochs = BTreeMap::deserialize(&mut body)?;
         }
         while !body.is_empty() && !body.starts_with(&ISSUERS_MARK) {
             let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
@@ -186,6 +187,7 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         if state.is_of_version_4() {
             put(&state.revisions, &mut body);
             put(&state.degraded_ms, &mut body);
+            put(&state.unclean_epochs, &mut body);
         }
         for table in state.tables().filter(|table| !table.definitions.is_empty()) {
             put(&(table.id, &table.definitions), &mut body);

@@ -403,6 +403,8 @@ pub struct State {
     #[borsh(skip)]
     pub(super) degraded_ms: BTreeMap<TableId, u64>,
     #[borsh(skip)]
+    pub(super) unclean_epochs: BTreeMap<TabletId, Epoch>,
+    #[borsh(skip)]
     pub(super) index: Indexes,
 }
 
@@ -725,6 +727,7 @@ impl State {
         for tablet in &tablets {
             self.index.remove_replicas(tablet);
             self.unclean.remove(&tablet.id);
+            self.unclean_epochs.remove(&tablet.id);
         }
         self.retired.retain(|_, retired| retired.table != id);
         self.keys.forget(id, self.applied);

@@ -55,6 +55,9 @@ impl State {
             let mark = Unclean { times, epoch: Epoch(0), ..last };
             self.unclean.extend(children.iter().map(|child| (*child, mark.clone())));
         }
+        if let Some(epoch) = parents.iter().filter_map(|it| self.unclean_epochs.remove(&it.id)).max() {
+            self.unclean_epochs.extend(children.iter().map(|child| (*child, epoch)));
+        }
     }
 }
 
@@ -120,6 +123,7 @@ pub(super) fn recover(
     tablet.moving = None;
     let times = state.unclean.get(&tablet.id).map_or(0, |mark| mark.times).saturating_add(1);
     state.unclean.insert(tablet.id, Unclean { time_ms, times, epoch: tablet.epoch, left_out });
+    state.record_unclean_epoch(tablet.id, tablet.epoch);
     changes.tablets.insert(tablet.id);
     state.replace_tablet(tablet.clone());
     Ok(tablet)

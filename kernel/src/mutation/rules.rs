@@ -138,6 +138,7 @@ impl Mutation {
             Self::GapUntold => "g2",
             Self::RejectBlamesFirst | Self::DeathBlamesFirst => "g6",
             Self::Journal(bug) => bug.rule(),
+            Self::Transaction(bug) => bug.rule(),
         }
     }
     /// The rules that it breaks: those of `docs/protocol.md`, and bugs that other systems had.
@@ -273,7 +274,7 @@ impl Mutation {
             Self::ResultWithoutOffset => &["g5"],
             Self::GapUntold => &["g2"],
             Self::RejectBlamesFirst | Self::DeathBlamesFirst => &["g6"],
-            Self::Journal(_) => &[],
+            Self::Journal(_) | Self::Transaction(_) => &[],
         }
     }
 }

@@ -22,6 +22,7 @@ pub mod subscriptions;
 
 use crate::ids::{Incarnation, Ordinal};
 use crate::limits::{ROOM_MESSAGE_BYTES_MAX, ROOM_NAME_BYTES_MAX};
+use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -29,11 +30,11 @@ use std::fmt;
 pub const ROOMS_TABLE: &str = "ebla.rooms";
 
 /// Counts how often a server has begun to want the bit of any room; rises within a run.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, BorshSerialize, BorshDeserialize)]
 pub struct SubSeq(pub u64);
 
 /// Whose bit it is, exactly.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Stamp {
     /// The run of the server.
     pub incarnation: Incarnation,

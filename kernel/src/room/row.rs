@@ -9,6 +9,7 @@ use crate::ids::{Incarnation, Ordinal};
 use crate::limits::SERVERS_MAX;
 use crate::mutated;
 use crate::op::{Body, Cause};
+use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
@@ -42,7 +43,7 @@ impl fmt::Display for BadRoomRow {
 impl std::error::Error for BadRoomRow {}
 
 /// A change of one server's bit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub enum BitChange {
     /// It is set with this stamp, unless a later one is there.
     Set(Ordinal, Stamp),

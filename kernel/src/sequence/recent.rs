@@ -3,6 +3,7 @@
 //! Many tablets get plain writes only, which look at no row. So writes wait in a list, and enter the index by key
 //! when an operation needs it.
 
+use super::Reject;
 use crate::entry::RevertedRow;
 use crate::hlc::Hlc;
 use crate::ids::{Seq, Tick};
@@ -41,9 +42,19 @@ struct RecentRange {
 }
 
 /// A version among recent writes, and the pending write that it rests on, if any.
-pub(super) struct Found {
-    pub(super) version: Version,
-    pub(super) pending: Option<Seq>,
+pub(crate) struct Found {
+    pub(crate) version: Version,
+    pub(crate) pending: Option<Seq>,
+}
+
+impl Found {
+    /// The version in the clear. A resolve brings sealed values, which only the evidence in `stored` can open.
+    pub(crate) fn opened(self, stored: Option<&Version>) -> Result<Version, Reject> {
+        if !matches!(self.version.body, Body::Sealed(_)) {
+            return Ok(self.version);
+        }
+        stored.filter(|stored| stored.ts == self.version.ts).cloned().ok_or(Reject::ReadAgain)
+    }
 }
 
 /// Writes that were sequenced lately: all in flight, and for a while those that were applied.
@@ -77,7 +88,7 @@ impl Recent {
     }
 
     /// Puts all writes into the index. Only then can rows be looked up.
-    pub(super) fn index(&mut self) {
+    pub(crate) fn index(&mut self) {
         for Listed { seq, ts, changes, is_pending, .. } in self.listed.drain(..) {
             for change in changes {
                 match change {
@@ -182,7 +193,7 @@ impl Recent {
     }
 
     /// Everything at or below may be missing here.
-    pub(super) fn forgotten(&self) -> Seq {
+    pub(crate) fn forgotten(&self) -> Seq {
         self.forgotten
     }
 
@@ -192,8 +203,20 @@ impl Recent {
         self.rows.range(start..).map(|(key, _)| key)
     }
 
+    /// The newest write of each row of `span`, and the range tombstones over it, with their entries.
+    pub(crate) fn within<'a>(&'a self, span: &'a KeyRange) -> impl Iterator<Item = (Seq, Found)> + 'a {
+        assert!(self.listed.is_empty(), "all writes are in the index");
+        let rows = self.rows.range::<Bytes, _>(span.start()..).take_while(|(key, _)| span.contains(key));
+        let rows = rows.map(|(_, write)| (write.seq, write.version.clone(), write.is_pending));
+        let ranges = self.ranges.iter().filter(|deleted| deleted.range.overlaps(span));
+        let ranges = ranges.map(|deleted| (deleted.seq, tombstone(deleted.ts), deleted.is_pending));
+        rows.chain(ranges).map(|(seq, version, is_pending)| {
+            (seq, Found { version, pending: (is_pending && seq > self.settled).then_some(seq) })
+        })
+    }
+
     /// Newest version of `key` among recent writes; a covering range tombstone reads as one.
-    pub(super) fn newest(&self, key: &[u8]) -> Option<Found> {
+    pub(crate) fn newest(&self, key: &[u8]) -> Option<Found> {
         assert!(self.listed.is_empty(), "all writes are in the index");
         let pending = |seq: Seq, is_pending: bool| (is_pending && seq > self.settled).then_some(seq);
         let point = self.rows.get(key).map(|write| Found {

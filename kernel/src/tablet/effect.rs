@@ -7,6 +7,9 @@ use crate::ids::{Attempt, ConfigVersion, Epoch, Pos, ReplicaId, RequestId, Seq, 
 use crate::lease::LeaseConditions;
 use crate::op::Committed;
 use crate::sequence::Reject;
+use crate::transaction::{Notice, Prepare, Reply};
+use borsh::{BorshDeserialize, BorshSerialize};
+use std::sync::Arc;
 
 /// An order to the shell. The shell carries orders out in this order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -101,6 +104,15 @@ pub enum Effect {
         /// The copy that has everything of it and may lead next.
         successor: Option<ReplicaId>,
     },
+    /// Deliver this to the leader of its key, if that is possible now.
+    Notify(Box<Notice>),
+    /// Record the changes of a prepare in the loss ledger, durably and once; then deliver the notice (x18).
+    RecordLoss {
+        /// It is about to abort, although its transaction may have committed.
+        prepare: Arc<Prepare>,
+        /// Aborts it.
+        then: Box<Notice>,
+    },
     /// Answer a client.
     Reply {
         /// Who asked.
@@ -172,7 +184,7 @@ pub struct FenceAnswer {
 }
 
 /// An answer to a client.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub enum Answer {
     /// The write is committed at its level.
     Committed(Committed),
@@ -184,10 +196,18 @@ pub enum Answer {
     Reached,
     /// Nothing was written, and why.
     Refused(Refusal),
+    /// A call of a transaction has succeeded.
+    Transaction(Box<Reply>),
+}
+
+impl From<Reply> for Answer {
+    fn from(reply: Reply) -> Self {
+        Self::Transaction(Box::new(reply))
+    }
 }
 
 /// Why nothing was written.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub enum Refusal {
     /// This copy does not lead, or does not serve yet.
     NotLeader,
@@ -213,4 +233,18 @@ pub enum Refusal {
     TokenFenced,
     /// The batch itself.
     Rejected(Reject),
+    /// Another transaction has locked or prepared one of the rows.
+    Locked,
+    /// Something has changed that the transaction read.
+    Conflict,
+    /// The transaction is the youngest of several that wait for each other.
+    Deadlock,
+    /// The votes did not arrive in time, or the home has a new leader.
+    AttemptEnded,
+    /// The clocks of two servers of the transaction differ by too much.
+    ClockOffset,
+    /// The transaction spans too many tablets.
+    TooManyParts,
+    /// One of the rows is prepared, and the decision is overdue.
+    InDoubt,
 }

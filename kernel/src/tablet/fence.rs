@@ -126,6 +126,7 @@ impl Tablet {
     pub(super) fn append_failed(&mut self, context: Context<'_>, from: Seq, effects: &mut Vec<Effect>) {
         self.log.refuse(from);
         self.tokens.cut(from);
+        self.records.cut(from);
         self.seals.cut(from);
         self.immediate.retain(|seq| *seq < from);
         self.step_down(effects);

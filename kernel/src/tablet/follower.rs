@@ -187,6 +187,8 @@ impl Tablet {
         for entry in &entries {
             self.log.append(entry);
             self.tokens.note_entry(entry);
+            self.records.note(entry);
+            self.note_handover(entry);
             self.seals.note(entry);
         }
         self.note_matched(end.pos.seq);
@@ -245,7 +247,7 @@ impl Tablet {
 
     /// Begins to cut the log after `keep`, once nothing of it is on its way anywhere.
     fn cut_after(&mut self, keep: Seq, effects: &mut Vec<Effect>) {
-        if keep < self.safe.max(self.base.pos.seq) && !mutated!(SafeEntriesCut) {
+        if keep < self.safe.max(self.base.pos.seq).max(self.records.floor()) && !mutated!(SafeEntriesCut) {
             let at = self.log.pos_at(keep.next()).unwrap_or(self.log.end().pos);
             (self.following, self.diverged) = (None, true);
             effects.push(Effect::Diverged { keep, at });
@@ -282,6 +284,7 @@ impl Tablet {
         }
         self.log.cut(end);
         self.tokens.cut(end.pos.seq.next());
+        self.records.cut(end.pos.seq.next());
         self.seals.cut(end.pos.seq.next());
         self.applied = self.applied.min(applied).min(end.pos.seq);
         self.safe = self.safe.min(end.pos.seq);

@@ -11,6 +11,7 @@ use crate::journal::marks::Record;
 use crate::op::{AckLevel, Op, Token};
 use crate::sealing::Sealer;
 use crate::sequence::Evidence;
+use crate::transaction::{Call, Found, Notice};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An event for a copy.
@@ -100,6 +101,15 @@ pub enum Input {
     },
     /// A client's batch, already checked against the limits.
     Write(WriteRequest),
+    /// A call of a transaction, already checked against the limits.
+    Call(Box<CallRequest>),
+    /// Another leader says something about a prepare.
+    Notice {
+        /// What it says.
+        notice: Box<Notice>,
+        /// A fresh timestamp.
+        ts: Hlc,
+    },
     /// The leader's server has folded operations of journals.
     Fold(FoldRequest),
     /// A reader wants to know that everything sequenced so far is applied. The shell has
@@ -238,6 +248,8 @@ pub struct Appointment {
     pub incarnation: Incarnation,
     /// The copies.
     pub membership: Membership,
+    /// The last epoch of these keys whose election may have lost safe entries, or a later one; 0 for none (x18).
+    pub unclean: Epoch,
     /// A fresh timestamp, above everything in the log and every floor.
     pub ts: Hlc,
 }
@@ -262,6 +274,42 @@ pub struct WriteRequest {
     /// When to answer `Unknown`.
     pub deadline: Tick,
     /// Seals what the log gets; none: the log says it in the clear.
+    pub sealer: Option<Sealer>,
+    /// What it does when a transaction holds one of its rows.
+    pub patience: Patience,
+}
+
+/// What a plain write does when a transaction holds one of its rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Patience {
+    /// It is refused, because its other rows belong to other callers.
+    Fails,
+    /// It waits.
+    Waits,
+    /// It has been waiting since then.
+    WaitsSince(Tick),
+    /// The same, and now for the prepare with this timestamp.
+    Behind(Tick, Hlc),
+}
+
+/// A call of a transaction on its way to the leader. After [`crate::sequence::Reject::ReadAgain`] the shell repeats it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CallRequest {
+    /// Who asks.
+    pub request: RequestId,
+    /// What is asked.
+    pub call: Call,
+    /// What was read for the operations of its part. Its `as_of` covers `found` too.
+    pub evidence: Evidence,
+    /// What was read for each check of its part.
+    pub found: Vec<Found>,
+    /// A fresh timestamp.
+    pub ts: Hlc,
+    /// Wall time in milliseconds since 1970.
+    pub wall_ms: u64,
+    /// When to give up.
+    pub deadline: Tick,
+    /// Seals what the log gets. The results in the answer are sealed too.
     pub sealer: Option<Sealer>,
 }
 

@@ -6,14 +6,16 @@ use super::quorum::Quorum;
 use super::replicate::Peer;
 use super::safe::SafePoints;
 use super::seal::{Commit, Sealing};
+use super::transactions::Transactions;
 use super::{
     Answer, ApplyWhen, Appointment, Context, Effect, Membership, Proposal, Refusal, Tablet, WriteRequest,
 };
-use crate::entry::Payload;
+use crate::entry::{Entry, Payload};
 use crate::ids::{Epoch, Pos, ReplicaId, RequestId, Seq, Tick};
 use crate::lease::LeaseConditions;
 use crate::limits::{
-    CHILD_PROBE_RETRY_MS, LEASE_HEARTBEAT_MS, PROBE_RETRY_MS_MIN, SURVIVORS_LOOKED_AT_EVERY_MS,
+    CHILD_PROBE_RETRY_MS, LARGE_ENTRY_BYTES, LEASE_HEARTBEAT_MS, PROBE_RETRY_MS_MIN,
+    SURVIVORS_LOOKED_AT_EVERY_MS,
 };
 use crate::mutated;
 use crate::op::{AckLevel, Committed};
@@ -31,6 +33,8 @@ pub(super) enum Wait {
     Rows(Answer),
     /// This answer, once everything up to a position is in the store or reverted.
     Settled(Answer),
+    /// The same, once that position is also safe and has reached a level.
+    Stable(AckLevel, Answer),
 }
 
 #[derive(Clone, Debug)]
@@ -80,6 +84,7 @@ pub(super) struct Leader {
     pub window: Option<Window>,
     /// Writes that wait for a pending one of the same row.
     pub parked: Vec<WriteRequest>,
+    pub transactions: Transactions,
     /// Who waits for rows only: the leader's own disk decides.
     pub fast: BTreeMap<Seq, Vec<Waiter>>,
     /// Who waits for Q or for copies.
@@ -152,7 +157,7 @@ impl Leader {
         let (lease, serve, seal) = (self.lease_look, self.serve_look, self.seal_deadline());
         let own =
             [self.earliest, parked, peers, proposal, transfer, pending, lease, serve, seal, self.raise_look];
-        own.into_iter().flatten().min()
+        own.into_iter().flatten().chain(self.transactions.timer).min()
     }
 
     /// Whether copies that can be reached suffice for `level`.
@@ -167,6 +172,15 @@ impl Leader {
         is_new || run.is_some_and(|run| context.promises.counted_until(run) > context.now)
     }
 
+    /// Counts an entry that copies have to receive.
+    pub(super) fn count_bytes(&mut self, entry: &Entry) {
+        let bytes = entry.bytes();
+        self.bytes += bytes as u64;
+        if bytes > LARGE_ENTRY_BYTES {
+            self.large = entry.seq();
+        }
+    }
+
     pub(super) fn holds_lease(&self, context: Context<'_>) -> bool {
         self.conditions.hold(context.now, context.promises)
     }
@@ -177,7 +191,7 @@ impl Leader {
         let is_fast = match &waiter.wait {
             Wait::Level(committed) => committed.level == AckLevel::Leader,
             Wait::Rows(_) => true,
-            Wait::Decided(_) | Wait::Settled(_) => false,
+            Wait::Decided(_) | Wait::Settled(_) | Wait::Stable(..) => false,
         };
         let waiting = if is_fast { &mut self.fast } else { &mut self.slow };
         // An entry seldom has a second waiter.
@@ -224,7 +238,7 @@ impl Leader {
         ready.extend(answers);
     }
 
-    fn is_done(&mut self, seq: Seq, wait: &Wait, applied: Seq) -> bool {
+    pub(super) fn is_done(&mut self, seq: Seq, wait: &Wait, applied: Seq) -> bool {
         let is_visible = self.rows >= seq && (!self.pending.is_hidden(seq) || mutated!(PendingShown));
         match wait {
             Wait::Level(committed) => {
@@ -238,6 +252,9 @@ impl Leader {
             Wait::Decided(_) => seq <= self.published.seq,
             Wait::Rows(_) => self.rows >= seq,
             Wait::Settled(_) => applied >= seq,
+            Wait::Stable(level, _) => {
+                seq <= applied.min(self.published.seq) && self.progress.reached(*level, seq)
+            }
         }
     }
 
@@ -301,10 +318,12 @@ impl Leader {
 }
 
 impl Wait {
-    fn into_answer(self) -> Answer {
+    pub(super) fn into_answer(self) -> Answer {
         match self {
             Self::Level(committed) => Answer::Committed(committed),
-            Self::Decided(answer) | Self::Rows(answer) | Self::Settled(answer) => answer,
+            Self::Decided(answer) | Self::Rows(answer) | Self::Settled(answer) | Self::Stable(_, answer) => {
+                answer
+            }
         }
     }
 }
@@ -357,14 +376,14 @@ impl Tablet {
     }
 
     fn start_epoch(&mut self, context: Context<'_>, appointment: Appointment, effects: &mut Vec<Effect>) {
-        let Appointment { epoch, membership, ts, .. } = appointment;
+        let Appointment { epoch, membership, unclean, ts, .. } = appointment;
         if epoch != self.promised && !mutated!(LowerEpochAccepted) {
             return; // promised to a later epoch meanwhile
         }
         let payload = Payload::EpochStart { replica: self.replica, incarnation: self.incarnation };
         let end = self.log.end();
         // A sole copy that continues its epoch has its EpochStart already (`resume.rs`).
-        let entry = (end.pos.epoch != epoch).then(|| end.follow(epoch, ts.max(end.ts.next()), payload));
+        let entry = (end.pos.epoch != epoch).then(|| self.next_entry(epoch, ts.max(end.ts.next()), payload));
         let Membership { version, in_sync, members, leaving, quorum } = membership;
         self.led = epoch;
         self.following = None;
@@ -397,6 +416,7 @@ impl Tablet {
             pending,
             window: None,
             parked: Vec::new(),
+            transactions: Transactions::default(),
             fast: BTreeMap::new(),
             slow: BTreeMap::new(),
             earliest: None,
@@ -419,6 +439,7 @@ impl Tablet {
             progressed_at: context.now,
             bytes: 0,
         }));
+        self.inherit_transactions(context.now, unclean);
         if mutated!(QCountsOlderEpochs) {
             self.count_own_replica(self.log.durable().pos);
         }
@@ -492,7 +513,13 @@ impl Tablet {
         let applied = self.applied;
         let Some(leader) = &mut self.leader else { return };
         for (request, answer) in leader.take_ready(context, applied) {
-            effects.push(Effect::Reply { request, answer });
+            if let Answer::Committed(committed) = &answer
+                && let Some(held) = leader.transactions.home.held_at(committed.ts)
+            {
+                held.push((request, answer));
+            } else {
+                effects.push(Effect::Reply { request, answer });
+            }
         }
     }
 
@@ -523,6 +550,9 @@ impl Tablet {
             let answer = Answer::Refused(Refusal::Transferring);
             effects.push(Effect::Reply { request: write.request, answer });
         }
+        if self.locks().is_some_and(|locks| !locks.is_empty()) {
+            self.append_handover(effects);
+        }
         // An idle tablet is handed over at once: nothing else would come by.
         self.proceed_transfer(effects);
     }
@@ -551,7 +581,7 @@ impl Tablet {
         effects.push(Effect::StopServing { epoch: leader.epoch, successor });
         for waiter in leader.fast.into_values().chain(leader.slow.into_values()).flatten() {
             let answer = match waiter.wait {
-                Wait::Rows(_) | Wait::Settled(_) => Answer::Refused(Refusal::NotLeader),
+                Wait::Rows(_) | Wait::Settled(_) | Wait::Stable(..) => Answer::Refused(Refusal::NotLeader),
                 Wait::Level(_) | Wait::Decided(_) => Answer::Unknown,
             };
             effects.push(Effect::Reply { request: waiter.request, answer });
@@ -560,6 +590,7 @@ impl Tablet {
             let answer = Answer::Refused(Refusal::NotLeader);
             effects.push(Effect::Reply { request: write.request, answer });
         }
+        leader.transactions.end(effects);
         self.leave_pending(leader.pending);
     }
 
@@ -575,7 +606,7 @@ impl Tablet {
     }
 
     /// Appends an entry whose rows, if any, go into the store when it is durable.
-    pub(super) fn append_immediate(&mut self, entry: crate::entry::Entry, effects: &mut Vec<Effect>) {
+    pub(super) fn append_immediate(&mut self, entry: Entry, effects: &mut Vec<Effect>) {
         self.immediate.push_back(entry.seq());
         self.append(entry, ApplyWhen::Durable, effects);
     }

@@ -41,6 +41,7 @@
 //! | `resume.rs` | what a copy does when its process starts while no master answers |
 //! | `truncate.rs` | what a cut of the log takes with it |
 //! | `token.rs`, `results.rs` | which writes the log holds, by the client's token; what their operations gave |
+//! | `transactions/` | prepares, decisions and row locks |
 //! | `seal.rs` | the end of a tablet that is split or merged, and the cores of its successors |
 //!
 //! Rules that hold here (`docs/protocol.md` has an example for each):
@@ -76,11 +77,15 @@ mod resume;
 mod safe;
 mod seal;
 pub mod token;
+mod transactions;
 pub mod truncate;
 mod write;
 
 pub use effect::{Answer, ApplyWhen, Effect, FenceAnswer, Proposal, Refusal, Stream, SuccessionProposal};
-pub use input::{Appointment, FoldRequest, Input, Membership, PeerInput, PeerMessage, PeerRun, WriteRequest};
+pub use input::{
+    Appointment, CallRequest, FoldRequest, Input, Membership, Patience, PeerInput, PeerMessage, PeerRun,
+    WriteRequest,
+};
 pub use progress::Change;
 pub use quorum::Quorum;
 pub use results::Results;
@@ -93,6 +98,7 @@ use crate::lease::Promises;
 use crate::mutated;
 use crate::range::KeyRange;
 use crate::sequence::Recent;
+use crate::transaction::Records;
 use follower::Following;
 use leader::Leader;
 use log_view::LogView;
@@ -124,6 +130,9 @@ pub struct Tablet {
     safe: Seq,
     safe_points: SafePoints,
     tokens: TokenTable,
+    records: Records,
+    /// Row locks for the next epoch.
+    legacy: Option<Box<transactions::Legacy>>,
     /// A request has read, or is about to read, every entry up to here.
     read_floor: Hlc,
     recent: Recent,
@@ -182,6 +191,8 @@ pub struct Recovered {
     pub applied: Seq,
     /// The tokens of the log.
     pub tokens: TokenTable,
+    /// The open prepares and commit records of the log.
+    pub records: Records,
     /// The end of the parents' logs that this one continues; zero for a tablet that was created.
     pub base: LogEnd,
     /// The seals of the log.
@@ -218,6 +229,8 @@ impl Tablet {
             safe: Seq(0),
             safe_points: SafePoints::default(),
             tokens: if mutated!(TokensNotRebuilt) { TokenTable::default() } else { tokens },
+            records: recovered.records,
+            legacy: None,
             read_floor: Hlc::MIN,
             recent: Recent::new(applied),
             fence: None,
@@ -261,6 +274,8 @@ impl Tablet {
             Input::Purged { to } => self.purged(context, to),
             Input::Distrust { replica } => self.distrust(context, replica, effects),
             Input::Write(request) => self.write(context, request, effects),
+            Input::Call(call) => self.call(context, call, effects),
+            Input::Notice { notice, ts } => self.notice(context, *notice, ts, effects),
             Input::Fold(fold) => self.fold(context, fold, effects),
             Input::Barrier { request, ts, deadline } => self.barrier(request, ts, deadline, effects),
             Input::CloseWanted { ts, fresh } => self.close_wanted(context, ts, fresh, effects),
@@ -356,8 +371,8 @@ impl Tablet {
     /// gets a later timestamp.
     #[must_use]
     pub fn has_in_flight(&self) -> bool {
-        let has_parked = self.leader.as_ref().is_some_and(|leader| !leader.parked.is_empty());
-        has_parked || self.applied != self.log.end().pos.seq
+        let has_parked = |leader: &Leader| !leader.parked.is_empty() || leader.transactions.has_parked();
+        self.leader.as_deref().is_some_and(has_parked) || self.applied != self.log.end().pos.seq
     }
 
     /// Everything up to here is at or below a Q: it is never cut or reverted.
@@ -460,9 +475,10 @@ impl Tablet {
         self.assert_may_follow_seal(&entry);
         self.log.append(&entry);
         self.tokens.note_entry(&entry);
+        self.records.note(&entry);
         self.seals.note(&entry);
         // Only news of clients' writes can wait.
-        let is_write = matches!(entry.payload, Payload::Write(_));
+        let is_write = matches!(entry.payload, Payload::Write(_) | Payload::Transaction(_));
         if let Some(leader) = self.leader.as_mut().filter(|_| !is_write) {
             leader.q_wanted = entry.seq();
         }
@@ -510,6 +526,7 @@ impl Tablet {
         }
         self.recent.settled(upto);
         self.note_applied(context.now);
+        self.run_parked_calls(context, effects);
         self.run_parked(context, effects);
         self.proceed(context, effects);
     }
@@ -527,6 +544,7 @@ impl Tablet {
     fn tick(&mut self, context: Context<'_>, effects: &mut Vec<Effect>) {
         self.recent.tick(context.now);
         self.expire(context, effects);
+        self.tick_transactions(context, effects);
         self.watch_peers(context, effects);
         self.proceed(context, effects);
     }
@@ -539,6 +557,7 @@ impl Tablet {
         self.publish(context, effects);
         self.note_held_by_survivors(context.now);
         self.apply_safe(effects);
+        self.proceed_transactions(context, effects);
         self.answer_waiting(context, effects);
         self.proceed_seal(context, effects);
         self.proceed_transfer(effects);

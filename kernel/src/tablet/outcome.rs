@@ -72,7 +72,7 @@ impl Tablet {
             TokenLookup::New => {
                 let payload = Payload::TokenFence { token: question.token };
                 let end = self.log.end();
-                let entry = end.follow(epoch, question.ts.max(end.ts.next()), payload);
+                let entry = self.next_entry(epoch, question.ts.max(end.ts.next()), payload);
                 let seq = entry.seq();
                 self.append_immediate(entry, effects);
                 (seq, Answer::Reverted)
@@ -96,7 +96,8 @@ impl Tablet {
             leader.q_wanted = end.pos.seq;
             leader.copies_read_until = context.now.plus_ms(COPIES_READ_MS);
             if end.ts < ts && self.seals.sealed().is_none() {
-                let entry = end.follow(leader.epoch, fresh.max(ts).max(end.ts.next()), Payload::Close);
+                let epoch = leader.epoch;
+                let entry = self.next_entry(epoch, fresh.max(ts).max(end.ts.next()), Payload::Close);
                 self.append_immediate(entry, effects);
             }
         } else if let Some(following) = &self.following {

@@ -163,15 +163,14 @@ impl Tablet {
         for target in &targets {
             self.recent.revert(target.pos.seq, &target.rows);
         }
-        let ts = self.log.end().ts.next();
-        let entry = self.log.end().follow(leader.epoch, ts, Payload::Revert { targets });
-        let revert = entry.seq();
+        let (epoch, revert) = (leader.epoch, self.log.end().pos.seq.next());
         leader.window = Some(Window { first, revert });
         leader.last_write = revert;
         let told = leader.redirect(seqs, revert);
         for request in told {
             effects.push(Effect::Reply { request, answer: Answer::Reverted });
         }
+        let entry = self.next_entry(epoch, self.log.end().ts.next(), Payload::Revert { targets });
         self.append(entry, ApplyWhen::Safe, effects);
         self.run_parked(context, effects);
     }
@@ -196,7 +195,7 @@ impl Leader {
                     continue;
                 }
                 let wait = match waiter.wait {
-                    Wait::Settled(answer) => Wait::Settled(answer),
+                    wait @ (Wait::Settled(_) | Wait::Stable(..)) => wait,
                     Wait::Level(_) | Wait::Decided(_) | Wait::Rows(_) => Wait::Decided(Answer::Reverted),
                 };
                 self.slow.entry(revert).or_default().push(Waiter { wait, ..waiter });

@@ -54,6 +54,8 @@ impl Tablet {
                 replica: own,
                 incarnation: self.incarnation,
                 membership,
+                // The masters would know, but a false report of a loss is better than a silent one.
+                unclean: epoch,
                 ts: Hlc::MIN,
             });
         }

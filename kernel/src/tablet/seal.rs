@@ -28,12 +28,14 @@ use super::leader::Leader;
 use super::replicate::Peer;
 use super::safe::SafePoints;
 use super::token::TokenTable;
+use super::transactions::Legacy;
 use super::{Answer, Context, Effect, PeerRun, Recovered, Refusal, SuccessionProposal, Tablet};
 use crate::entry::{Entry, LogEnd, Payload, SealRecord, SealedChild};
 use crate::ids::{Attempt, Epoch, ReplicaId, Seq, Tick};
 use crate::limits::{PROPOSAL_RETRY_MS, SPLIT_READY_PATIENCE_MS};
 use crate::mutated;
 use crate::range::KeyRange;
+use crate::transaction::Records;
 use std::collections::BTreeSet;
 
 /// Marks that are remembered. At most one lies above Q, and of those below only the last says
@@ -70,6 +72,7 @@ impl Seals {
             | Payload::TokenFence { .. }
             | Payload::Revert { .. }
             | Payload::Journal { .. }
+            | Payload::Transaction(_)
             | Payload::Close => return,
         };
         if self.marks.last().is_some_and(|(end, _)| end.pos.seq >= entry.seq()) {
@@ -171,9 +174,10 @@ impl Tablet {
         if self.is_staging { Attempt(0) } else { self.staged }
     }
 
-    /// Whether writes wait: the tablet is sealed, or about to be.
+    /// Whether writes wait: the tablet is sealed, or about to be. They continue while prepares drain (x15).
     pub(super) fn holds_writes(&self) -> bool {
-        let is_sealing = self.leader.as_ref().is_some_and(|leader| leader.sealing.is_some());
+        let is_sealing = self.leader.as_ref().is_some_and(|leader| leader.sealing.is_some())
+            && self.records.prepares().len() == 0;
         (is_sealing || self.seals.sealed().is_some()) && !mutated!(WritesAfterSeal)
     }
 
@@ -187,6 +191,7 @@ impl Tablet {
             | Payload::Revert { .. }
             | Payload::Close
             | Payload::Journal { .. }
+            | Payload::Transaction(_)
             | Payload::Seal(_) => mutated!(WritesAfterSeal),
         };
         assert!(may_follow, "m25: a seal is the last data entry");
@@ -201,6 +206,10 @@ impl Tablet {
         until: Tick,
         effects: &mut Vec<Effect>,
     ) {
+        // A seal would wait for that prepare in vain, and refuse all others meanwhile.
+        if self.in_doubt().next().is_some() {
+            return;
+        }
         let is_new = seal.attempt > self.aborted.max(self.seals.latest()).max(self.staged);
         let is_free = self.seals.sealed().is_none() && self.staged == Attempt(0) && !self.is_staging;
         let fits =
@@ -233,7 +242,8 @@ impl Tablet {
             return;
         }
         let is_quiet = leader.pending.len() == 0 && leader.window.is_none();
-        if !is_quiet || !leader.holds_lease(context) {
+        let is_drained = self.records.prepares().len() == 0 || mutated!(transaction SealWithPrepare);
+        if !is_quiet || !is_drained || !leader.holds_lease(context) {
             return;
         }
         let Some(Sealing { seal, .. }) = leader.sealing.take() else { return };
@@ -381,6 +391,7 @@ impl Tablet {
                 effects.push(Effect::Reply { request: write.request, answer });
             }
         }
+        self.leave_legacy();
         self.step_down(effects);
     }
 
@@ -414,6 +425,7 @@ impl Tablet {
             read_floor,
             attached: bound.filter(|_| !mutated!(ChildFenceNotHeld)),
             parents: attached,
+            legacy: Legacy::of(parents.iter().map(|(parent, _)| *parent), &child.range, epoch),
             ..Self::new(Recovered {
                 id: child.tablet,
                 replica,
@@ -424,6 +436,12 @@ impl Tablet {
                 end: base,
                 applied: base.pos.seq,
                 tokens: tokens_of(parents),
+                records: Records::inherited(
+                    parents.iter().map(|(parent, _)| &parent.records),
+                    &child.range,
+                    base.pos.seq,
+                )
+                .into(),
                 base,
                 seals: Seals::default(),
                 staged: Attempt(0),

@@ -203,6 +203,7 @@ impl TokenTable {
             | Payload::Close
             | Payload::Seal(_)
             | Payload::Unseal { .. }
+            | Payload::Transaction(_)
             | Payload::Journal { .. } => {}
             Payload::Write(write) => {
                 let Some(token) = write.token else { return };

@@ -5,10 +5,10 @@ use super::{Answer, ApplyWhen, Context, Effect, Refusal, Tablet, WriteRequest};
 use crate::edit::is_overtaken;
 use crate::entry::{Entry, Payload, RevertTarget, RevertedRow, WriteRecord};
 use crate::hlc::Hlc;
-use crate::ids::{Epoch, Pos, Seq, Tick};
-use crate::limits::{LARGE_ENTRY_BYTES, PARKED_WRITES_MAX, PENDING_WRITES_MAX, REVERT_MARGIN_MS_MAX};
+use crate::ids::{Epoch, Pos, RequestId, Seq, Tick};
+use crate::limits::{PARKED_WRITES_MAX, PENDING_WRITES_MAX, REVERT_MARGIN_MS_MAX};
 use crate::mutated;
-use crate::op::{AckLevel, Change, Committed, Token, fits};
+use crate::op::{AckLevel, Committed, Token, fits};
 use crate::sequence::{Reject, Sequenced, sequence};
 
 use super::token::TokenLookup;
@@ -65,13 +65,13 @@ impl Tablet {
         }
         // Before the checks: the first try may have passed them, for example before a split.
         if let Some(token) = write.token
-            && self.is_retry(token, &write)?
+            && self.is_retry(token, write.wall_ms, write.request, write.deadline)?
         {
             self.answer_waiting(context, effects);
             return Ok(());
         }
         let epoch = self.check_write(context, &write)?;
-        if self.holds_writes() {
+        if self.holds_writes() || (self.has_locks() && self.is_blocked(context.now, &mut write)?) {
             return Err(self.park(write));
         }
         let last_write = Pos::new(epoch, self.leader.as_ref().map_or(Seq(0), |leader| leader.last_write));
@@ -98,38 +98,34 @@ impl Tablet {
             None => (record, None),
             Some(sealer) => (sealer.seal(&record), Some(record.changes)),
         };
-        let entry = self.log.end().follow(epoch, ts, Payload::Write(record));
+        let entry = self.next_entry(epoch, ts, Payload::Write(record));
         // Later conditions and counters look at what the rows say, not at what the log does.
         let changes = clear.as_deref().unwrap_or_else(|| entry.changes());
         self.recent.note(entry.seq(), ts, changes, when == ApplyWhen::Safe);
         let committed = Committed { pos: entry.pos, ts, level: write.level, results };
         let wait = Waiter { request: write.request, wait: Wait::Level(committed), deadline: write.deadline };
-        self.append_write(context, entry, when, group, &write, effects);
+        self.append_write(context, entry, when, group, (write.token, write.deadline), effects);
         self.wait(wait);
         Ok(())
     }
 
-    fn append_write(
+    pub(super) fn append_write(
         &mut self,
         context: Context<'_>,
         entry: Entry,
         when: ApplyWhen,
         group: Option<Seq>,
-        write: &WriteRequest,
+        (token, deadline): (Option<Token>, Tick),
         effects: &mut Vec<Effect>,
     ) {
         let (seq, is_pending) = (entry.seq(), when == ApplyWhen::Safe);
         if let Some(leader) = &mut self.leader {
-            let bytes = entry.changes().iter().map(Change::bytes).sum::<usize>();
-            leader.bytes += bytes as u64;
+            leader.count_bytes(&entry);
             leader.last_write = seq;
-            if bytes > LARGE_ENTRY_BYTES {
-                leader.large = seq;
-            }
             if is_pending {
                 let rows = entry.changes().iter().map(RevertedRow::of).collect();
-                let target = RevertTarget { pos: entry.pos, ts: entry.ts, token: write.token, rows };
-                leader.pending.insert(target, group.unwrap_or(seq), fails_at(context.now, write.deadline));
+                let target = RevertTarget { pos: entry.pos, ts: entry.ts, token, rows };
+                leader.pending.insert(target, group.unwrap_or(seq), fails_at(context.now, deadline));
             }
         }
         if is_pending && !mutated!(PendingShown) {
@@ -172,7 +168,8 @@ impl Tablet {
     /// A refusal may depend on a write in flight, which may still be lost. So the client gets it only when
     /// everything sequenced so far is applied.
     fn reject(&mut self, write: &WriteRequest, reject: Reject) -> Result<(), Stopped> {
-        let waits = reject != Reject::ReadAgain;
+        // The next read must find the rows of a resolve.
+        let waits = reject != Reject::ReadAgain || !self.records.is_settled();
         let answer = Answer::Refused(Refusal::Rejected(reject));
         let Some(seq) = self.immediate.back().copied().filter(|_| waits && !mutated!(RefusalBeforeDurable))
         else {
@@ -185,24 +182,36 @@ impl Tablet {
 
     /// The epoch to write in, or why not: everything that can be known before writing.
     fn check_write(&self, context: Context<'_>, write: &WriteRequest) -> Result<Epoch, Stopped> {
-        let leader = self.serving_leader().ok_or(Refusal::NotLeader)?;
-        if !leader.holds_lease(context) || !leader.can_reach(context, write.level) {
-            return Err(Refusal::NotEnoughReplicas.into());
-        }
-        if leader.pending.len() >= PENDING_WRITES_MAX && write.level != AckLevel::Leader {
-            return Err(Refusal::Busy.into());
-        }
+        let epoch = self.check_copies(context, write.level)?;
         if !fits(&write.ops, &self.range) {
             return Err(Refusal::OutOfRange.into());
+        }
+        Ok(epoch)
+    }
+
+    /// The epoch to write in, if the copies can take an entry at `level`.
+    pub(super) fn check_copies(&self, context: Context<'_>, level: AckLevel) -> Result<Epoch, Refusal> {
+        let leader = self.serving_leader().ok_or(Refusal::NotLeader)?;
+        if !leader.holds_lease(context) || !leader.can_reach(context, leader.level_for(level)) {
+            return Err(Refusal::NotEnoughReplicas);
+        }
+        if leader.pending.len() >= PENDING_WRITES_MAX && level != AckLevel::Leader {
+            return Err(Refusal::Busy);
         }
         Ok(leader.epoch)
     }
 
     /// Whether the write is a retry of one that the log holds; then its client waits for that.
-    fn is_retry(&mut self, token: Token, write: &WriteRequest) -> Result<bool, Stopped> {
-        let (pos, committed, is_fence) = match self.look_up(token, write.wall_ms) {
+    pub(super) fn is_retry(
+        &mut self,
+        token: Token,
+        wall_ms: u64,
+        request: RequestId,
+        deadline: Tick,
+    ) -> Result<bool, Refusal> {
+        let (pos, committed, is_fence) = match self.look_up(token, wall_ms) {
             TokenLookup::New => return Ok(false),
-            TokenLookup::TooOld => return Err(Refusal::TokenTooOld.into()),
+            TokenLookup::TooOld => return Err(Refusal::TokenTooOld),
             TokenLookup::Known(record) => (record.pos(), record.committed(), record.is_fence()),
         };
         // An entry of an older epoch counts only through one of this epoch (m13, m37), and a
@@ -214,7 +223,7 @@ impl Tablet {
             Some(committed) if own_epoch => Wait::Level(committed),
             Some(committed) => Wait::Decided(Answer::Committed(committed)),
         };
-        self.wait_at(pos.seq, Waiter { request: write.request, wait, deadline: write.deadline });
+        self.wait_at(pos.seq, Waiter { request, wait, deadline });
         Ok(true)
     }
 

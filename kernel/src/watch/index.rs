@@ -60,6 +60,18 @@ impl RangeIndex {
         }
     }
 
+    /// The ids of the ranges that overlap `span`.
+    pub(crate) fn overlapping<'a>(&'a self, span: &'a KeyRange) -> impl Iterator<Item = u64> + 'a {
+        let overlaps = |tree: &'a Self| tree.0.as_deref().filter(|node| node.hull.overlaps(span));
+        let mut open = Vec::from_iter(overlaps(self));
+        let nodes = std::iter::from_fn(move || {
+            let node = open.pop()?;
+            open.extend([&node.left, &node.right].into_iter().filter_map(overlaps));
+            Some(node)
+        });
+        nodes.filter(|node| node.range.overlaps(span)).map(|node| node.id)
+    }
+
     fn find(&self, touches: &impl Fn(&KeyRange) -> bool, found: &mut impl FnMut(u64)) {
         let Some(node) = self.0.as_ref().filter(|node| touches(&node.hull)) else { return };
         if touches(&node.range) {

@@ -28,7 +28,7 @@ pub enum Place {
         lineage: Lineage,
         /// Where it stands.
         pos: Pos,
-        /// Its timestamp.
+        /// It has seen every version up to this time. A prepare can keep that below the timestamp of the entry.
         ts: Hlc,
     },
     /// It has seen every version up to this time.

@@ -2,4 +2,5 @@
 
 pub mod show;
 pub mod tablet;
+mod transactions;
 mod words;

@@ -4,6 +4,7 @@ use ebla_kernel::entry::{Entry, Payload, SealRecord};
 use ebla_kernel::ids::{Attempt, Pos, TabletId};
 use ebla_kernel::op::{Body, Change, OpResult};
 use ebla_kernel::tablet::{Answer, ApplyWhen, Effect, PeerInput, PeerMessage};
+use ebla_kernel::transaction::{Record, Reply};
 
 pub fn show_effect(effect: &Effect) -> String {
     match effect {
@@ -62,6 +63,10 @@ pub fn show_effect(effect: &Effect) -> String {
             let next = successor.map_or(String::new(), |successor| format!(", {successor} may follow"));
             format!("stop serving {epoch}{next}")
         }
+        Effect::Notify(notice) => format!("notify {}: {:?}", notice.attempt.token.seq, notice.topic),
+        Effect::RecordLoss { prepare, .. } => {
+            format!("record the loss of {}", show_changes(&prepare.changes))
+        }
         Effect::Reply { request, answer } => format!("{request}: {}", show_answer(answer)),
     }
 }
@@ -100,7 +105,19 @@ fn show_message(message: &PeerMessage) -> String {
 }
 
 fn show_entry(entry: &Entry) -> String {
-    format!("{} after {} at {}: {}", entry.pos, entry.prev, entry.ts, show_payload(&entry.payload))
+    let record = if entry.commit_record().is_some() { ", commit record" } else { "" };
+    let closed = if entry.closed().covers(entry.ts) {
+        String::new()
+    } else {
+        format!(", closes {}", entry.closed().ts())
+    };
+    format!(
+        "{} after {} at {}: {}{record}{closed}",
+        entry.pos,
+        entry.prev,
+        entry.ts,
+        show_payload(&entry.payload)
+    )
 }
 
 fn show_answer(answer: &Answer) -> String {
@@ -112,6 +129,12 @@ fn show_answer(answer: &Answer) -> String {
             committed.level,
             show_results(&committed.results)
         ),
+        Answer::Transaction(reply) => match &**reply {
+            Reply::Begun(_) => "begun".into(),
+            Reply::Prepared(vote) => format!("prepared at {}", vote.prepare.ts),
+            Reply::Locked { .. } => "locked".into(),
+            Reply::Valid(_) | Reply::Observed(..) | Reply::Waiting(_) | Reply::Done => format!("{reply:?}"),
+        },
         Answer::Reverted => "reverted".into(),
         Answer::Unknown => "unknown".into(),
         Answer::Reached => "reached".into(),
@@ -132,6 +155,15 @@ fn show_payload(payload: &Payload) -> String {
     match payload {
         Payload::EpochStart { replica, incarnation } => format!("epoch start by {replica} {incarnation}"),
         Payload::TokenFence { token } => format!("token fence {}", token.seq),
+        Payload::Transaction(record) => match record {
+            Record::Prepare(prepare) => format!("prepare {}", show_changes(&prepare.changes)),
+            Record::Resolve { committed: Some(ts), changes, .. } => {
+                format!("resolve {} at {ts}", show_changes(changes))
+            }
+            Record::Resolve { prepare, .. } => format!("abort {prepare}"),
+            Record::Forget(ids) => format!("forget {} commit records", ids.len()),
+            Record::Handover(locks) => format!("hand over {} locks", locks.len()),
+        },
         Payload::Close => "close".into(),
         Payload::Seal(seal) => format!("seal {}", show_seal(seal)),
         Payload::Unseal { attempt } => format!("unseal {attempt}"),
@@ -141,14 +173,16 @@ fn show_payload(payload: &Payload) -> String {
         }
         Payload::Write(write) => {
             let token = write.token.map_or(String::new(), |token| format!(" token {}", token.seq));
-            let changes: Vec<String> = write.changes.iter().map(show_change).collect();
-            format!("{}{token}", changes.join(", "))
+            format!("{}{token}", show_changes(&write.changes))
         }
         Payload::Journal { changes, .. } => {
-            let changes: Vec<String> = changes.iter().map(show_change).collect();
-            format!("fold {}", changes.join(", "))
+            format!("fold {}", show_changes(changes))
         }
     }
+}
+
+fn show_changes(changes: &[Change]) -> String {
+    changes.iter().map(show_change).collect::<Vec<_>>().join(", ")
 }
 
 fn show_change(change: &Change) -> String {

@@ -38,10 +38,12 @@
 //! under-way                     the last entry that the log or the apply stage still has
 //! restart [incarnation=2]       a new process: what was not durable is gone
 //! resume 1:2 [sole=1]           no master answers; e1:2 was safe, and the copy led epoch 1 as the sole one
+//! tx 7 …                        see `transactions.rs`
 //! registered 2                  the masters have numbered the process
 //! ```
 
 use super::show::{show_effect, show_mail};
+use super::transactions::Transactions;
 use super::words::{Words, number};
 use bytes::Bytes;
 use ebla_kernel::entry::{Entry, LogEnd, Payload, SealRecord, SealedChild};
@@ -60,13 +62,14 @@ use ebla_kernel::sequence::{Evidence, RangeEvidence};
 use ebla_kernel::tablet::token::{TokenRecord, TokenTable};
 use ebla_kernel::tablet::truncate::Cut;
 use ebla_kernel::tablet::{
-    ApplyWhen, Appointment, Effect, FoldRequest, Input, Membership, PeerInput, PeerMessage, PeerRun, Quorum,
-    Recovered, Seals, Tablet, WriteRequest, base_of_copy,
+    ApplyWhen, Appointment, Effect, FoldRequest, Input, Membership, Patience, PeerInput, PeerMessage,
+    PeerRun, Quorum, Recovered, Seals, Tablet, WriteRequest, base_of_copy,
 };
+use ebla_kernel::transaction::Records;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const WALL_MS: u64 = 1_000_000;
+pub(super) const WALL_MS: u64 = 1_000_000;
 
 /// Copies of a tablet and what is on the way between them.
 pub struct Session {
@@ -74,10 +77,11 @@ pub struct Session {
     now: Tick,
     last_ts: Hlc,
     mail: Vec<(u64, u64, PeerInput)>,
+    transactions: Transactions,
 }
 
 /// A copy and what a shell would keep for it.
-struct Copy {
+pub(super) struct Copy {
     id: u64,
     tablet: Tablet,
     incarnation: Incarnation,
@@ -91,7 +95,7 @@ struct Copy {
     counted: BTreeMap<u64, Tick>,
     given: BTreeMap<u64, Tick>,
     told: Quorum,
-    now: Tick,
+    pub(super) now: Tick,
 }
 
 /// The promises of a copy's server.
@@ -138,7 +142,13 @@ fn fold(rest: &str, ts: Hlc) -> Input {
 impl Session {
     pub fn new() -> Self {
         let copies = BTreeMap::from([(1, Copy::new(1))]);
-        Self { copies, now: Tick(0), last_ts: Hlc::new(WALL_MS, 0), mail: Vec::new() }
+        Self {
+            copies,
+            now: Tick(0),
+            last_ts: Hlc::new(WALL_MS, 0),
+            mail: Vec::new(),
+            transactions: Transactions::default(),
+        }
     }
 
     /// Runs one command and shows the effects, one a line.
@@ -180,6 +190,7 @@ impl Session {
             "restart" => return copy.restart(rest),
             "promise" | "bound" => return copy.promise(verb, rest),
             "write" => copy.write(rest, ts),
+            "tx" => self.transactions.input(copy, rest, ts),
             "fold" => fold(rest, ts),
             "resume" => resume(rest),
             "appoint" => copy.appoint(rest, ts),
@@ -496,15 +507,16 @@ impl Copy {
         for change in entry.changes() {
             match change {
                 Change::Put { key, body, expires_ms } => {
-                    let version = Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms };
-                    self.versions.insert((key.clone(), entry.ts), version);
+                    let version =
+                        Version { ts: entry.version_ts(), body: body.clone(), expires_ms: *expires_ms };
+                    self.versions.insert((key.clone(), version.ts), version);
                 }
                 Change::RangeTombstone { .. } => panic!("scripts write small ranges only"),
             }
         }
     }
 
-    fn rows(&self) -> BTreeMap<Bytes, Version> {
+    pub(super) fn rows(&self) -> BTreeMap<Bytes, Version> {
         self.versions.iter().map(|((key, _), version)| (key.clone(), version.clone())).collect()
     }
 
@@ -532,6 +544,7 @@ impl Copy {
             replica: ReplicaId(self.id),
             incarnation: Incarnation(words.number("incarnation", 1)),
             membership: membership(version, in_sync, members, quorum),
+            unclean: Epoch(0),
             ts,
         })
     }
@@ -565,6 +578,7 @@ impl Copy {
             wall_ms: WALL_MS + self.now.0,
             deadline: self.now.plus_ms(words.number("within", 1_000)),
             sealer: words.named.contains_key("sealed").then(|| Sealer(Arc::new(Blackening))),
+            patience: Patience::Waits,
         })
     }
 
@@ -584,7 +598,7 @@ impl Copy {
         vec![format!("read as of {}", self.tablet.applied_seq())]
     }
 
-    fn evidence(&self, ops: &[Op], name: Option<&str>) -> Evidence {
+    pub(super) fn evidence(&self, ops: &[Op], name: Option<&str>) -> Evidence {
         let (as_of, rows) = match name {
             Some("none") => return Evidence::default(),
             Some(name) => self.reads[name].clone(),
@@ -637,7 +651,7 @@ impl Copy {
 }
 
 /// Seals so well that no key opens it.
-struct Blackening;
+pub(super) struct Blackening;
 
 impl Seal for Blackening {
     fn body(&self, _: &[u8], body: &Body) -> Body {
@@ -674,6 +688,7 @@ fn neighbour(epoch: u64, seq: u64) -> (Tablet, LogEnd) {
         tokens,
         base: LogEnd::default(),
         seals: Seals::default(),
+        records: Records::default(),
         staged: Attempt(1),
     });
     (tablet, end)
@@ -703,14 +718,16 @@ fn open(
         | Payload::TokenFence { .. }
         | Payload::Revert { .. }
         | Payload::Close
+        | Payload::Transaction(_)
         | Payload::Journal { .. }
         | Payload::Seal(_)
         | Payload::Unseal { .. } => None,
     };
-    let (mut tokens, mut seals) = (TokenTable::default(), Seals::default());
+    let (mut records, mut tokens, mut seals) = (Records::default(), TokenTable::default(), Seals::default());
     for entry in log {
         tokens.note_entry(entry);
         seals.note(entry);
+        records.note(entry);
     }
     Tablet::new(Recovered {
         id: TabletId(7),
@@ -724,11 +741,12 @@ fn open(
         tokens,
         base: LogEnd::default(),
         seals,
+        records,
         staged,
     })
 }
 
-fn parse_op(text: &str) -> Op {
+pub(super) fn parse_op(text: &str) -> Op {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let (condition, text) = match text.strip_prefix("if-absent ") {
         Some(rest) => (Some(Condition::Absent), rest),

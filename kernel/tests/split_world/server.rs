@@ -172,6 +172,7 @@ impl Server {
             end: record.end(),
             applied: record.base.pos.seq,
             tokens: record.tokens(),
+            records: Default::default(),
             base: record.base,
             seals,
             staged: self.staged.get(&id).map_or(Attempt(0), |(seal, _)| seal.attempt),

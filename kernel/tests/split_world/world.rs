@@ -12,7 +12,9 @@ use ebla_kernel::op::{AckLevel, Action, Committed, Op, Token};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::sequence::Evidence;
 use ebla_kernel::splitmix::SplitMix64;
-use ebla_kernel::tablet::{Answer, Appointment, Effect, Input, PeerInput, PeerMessage, WriteRequest};
+use ebla_kernel::tablet::{
+    Answer, Appointment, Effect, Input, Patience, PeerInput, PeerMessage, WriteRequest,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SERVERS: usize = 3;
@@ -397,7 +399,18 @@ impl World {
             let ops = vec![Op { condition: None, action }];
             let (evidence, token, wall_ms) = (Evidence::default(), Some(token), WALL_MS);
             let sealer = None;
-            Input::Write(WriteRequest { request, ops, level, token, evidence, ts, wall_ms, deadline, sealer })
+            Input::Write(WriteRequest {
+                request,
+                ops,
+                level,
+                token,
+                evidence,
+                ts,
+                wall_ms,
+                deadline,
+                sealer,
+                patience: Patience::Waits,
+            })
         };
         self.step(at, id, input);
     }
@@ -505,6 +518,7 @@ impl World {
             replica,
             incarnation: self.servers[at].incarnation,
             membership: membership.clone(),
+            unclean: Epoch(0),
             ts,
         };
         self.step(at, tablet, Input::Appoint(appointment));
@@ -624,6 +638,7 @@ impl World {
                     self.control(meta::Input::GaveUp { server, epochs });
                 }
             }
+            Effect::Notify(_) | Effect::RecordLoss { .. } => unreachable!("this world has no transactions"),
             Effect::Reply { request, answer } => self.told(request, answer),
         }
     }
@@ -663,7 +678,7 @@ impl World {
                 write.committed = Some(if stronger { level } else { AckLevel::Copies(2) });
             }
             Answer::Reverted => write.reverted = true,
-            Answer::Unknown | Answer::Reached | Answer::Refused(_) => {}
+            Answer::Unknown | Answer::Reached | Answer::Refused(_) | Answer::Transaction(_) => {}
         }
         if write.reverted && write.committed == Some(AckLevel::Copies(2)) {
             self.violation = Some(format!("{request} was told to stand and to be taken back"));

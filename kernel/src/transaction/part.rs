@@ -1,0 +1,177 @@
+//! The operations and checks of a transaction, and how they are divided among tablets.
+
+use super::limits::SPAN_FRAMING_BYTES;
+use super::locks::{Lock, Mode};
+use super::record::Address;
+use crate::hlc::Hlc;
+use crate::ids::{Epoch, TableId};
+use crate::op::{AckLevel, Action, Condition, Op};
+use crate::range::KeyRange;
+use crate::sequence::Reject;
+use borsh::{BorshDeserialize, BorshSerialize};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// Gives the first key of the next tablet after that of a key; none in the last tablet. It may be out of date.
+pub type TabletMap<'a> = &'a dyn Fn(TableId, &[u8]) -> Option<Bytes>;
+
+/// What must hold of a span, before the transaction's own writes.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub enum Test {
+    /// It has no version above a snapshot (x1).
+    Unchanged {
+        /// The snapshot.
+        at: Hlc,
+        /// The epoch that served the read, or an earlier one (x2).
+        epoch: Epoch,
+    },
+    /// Its only key meets a condition.
+    Holds(Condition),
+    /// Its only key has a live row.
+    Exists,
+    /// It has no live row.
+    Empty,
+}
+
+impl Test {
+    /// Whether it can fail and later hold again. Any other test that holds has held since before the commit began.
+    pub(super) fn can_recur(&self) -> bool {
+        !matches!(self, Self::Unchanged { .. } | Self::Holds(Condition::TsIs(_)))
+    }
+}
+
+/// A read to validate, or a check that the caller asked for.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Check {
+    /// A key or a range.
+    pub span: KeyRange,
+    /// What must hold.
+    pub test: Test,
+    /// The number that its failure reports, as that of an operation. None for a read, whose failure is a conflict.
+    pub index: Option<usize>,
+}
+
+impl Check {
+    /// Its bytes, for accounting.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let value = if let Test::Holds(Condition::ValueIs(value)) = &self.test { value.len() } else { 0 };
+        SPAN_FRAMING_BYTES + self.span.bytes() + value
+    }
+}
+
+/// What a transaction does in one table, or in one tablet.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Part {
+    /// How many copies to wait for. The leader raises a number of copies to its D.
+    pub level: AckLevel,
+    /// In the order in which they run.
+    pub ops: Vec<Op>,
+    /// The number of each operation in the whole transaction, from 0.
+    pub indexes: Vec<usize>,
+    /// Reads and checks.
+    pub checks: Vec<Check>,
+}
+
+impl Part {
+    /// The lowest level that survives a failover.
+    pub const SAFE: AckLevel = AckLevel::Copies(1);
+
+    /// A part that does nothing yet.
+    #[must_use]
+    pub fn new(level: AckLevel) -> Self {
+        Self { level, ops: Vec::new(), indexes: Vec::new(), checks: Vec::new() }
+    }
+
+    /// Adds the operation with this number.
+    pub fn push(&mut self, index: usize, op: Op) {
+        self.indexes.push(index);
+        self.ops.push(op);
+    }
+
+    /// The key that finds its tablet: that of its first operation, or else of its first check.
+    #[must_use]
+    pub fn key(&self) -> Bytes {
+        let written = self.ops.first().map(|op| op.action.route_key());
+        written.or(self.checks.first().map(|check| check.span.start())).cloned().unwrap_or_default()
+    }
+
+    /// The locks that its commit needs, in no order.
+    pub fn locks(&self) -> impl Iterator<Item = Lock> {
+        let reads = self.checks.iter().map(|check| Lock { span: check.span.clone(), mode: Mode::Read });
+        self.ops.iter().map(Lock::of).chain(reads)
+    }
+
+    /// Its bytes, for accounting.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let value = |op: &Op| if let Action::Set { value, .. } = &op.action { value.len() } else { 0 };
+        let ops = self.ops.iter().map(|op| op.action.route_key().len() + value(op));
+        ops.chain(self.checks.iter().map(Check::bytes)).sum()
+    }
+
+    /// Whether all its spans lie in `range`.
+    pub(crate) fn lies_in(&self, range: &KeyRange) -> bool {
+        self.ops.iter().all(|op| op.action.lies_in(range))
+            && self.checks.iter().all(|check| range.covers(&check.span))
+    }
+
+    /// Names the operation of a refusal by its number in the whole transaction.
+    pub(crate) fn renumber(&self, mut reject: Reject) -> Reject {
+        if let Reject::ConditionFailed { op, .. }
+        | Reject::NotACounter { op }
+        | Reject::CounterOverflow { op, .. } = &mut reject
+        {
+            *op = self.indexes.get(*op).copied().unwrap_or(*op);
+        }
+        reject
+    }
+
+    /// One part for each tablet, in key order. Ranges are cut where tablets end. None if `budget` has too few pieces.
+    pub(super) fn divide(
+        &self,
+        table: TableId,
+        map: TabletMap<'_>,
+        budget: &mut usize,
+    ) -> Option<Vec<(Address, Self)>> {
+        let mut parts = BTreeMap::new();
+        for (op, index) in self.ops.iter().zip(&self.indexes) {
+            for (end, piece) in pieces(op.action.span(), table, map) {
+                *budget = budget.checked_sub(1)?;
+                let mut op = op.clone();
+                if let Action::DeleteRange { from, to } = &mut op.action {
+                    (*from, *to) = (piece.start().clone(), piece.end().cloned());
+                }
+                parts.entry(end).or_insert_with(|| Self::new(self.level)).push(*index, op);
+            }
+        }
+        for check in &self.checks {
+            for (end, span) in pieces(check.span.clone(), table, map) {
+                *budget = budget.checked_sub(1)?;
+                let part = parts.entry(end).or_insert_with(|| Self::new(self.level));
+                part.checks.push(Check { span, test: check.test.clone(), index: check.index });
+            }
+        }
+        let last = parts.remove(&None);
+        Some(parts.into_values().chain(last).map(|part| (Address { table, key: part.key() }, part)).collect())
+    }
+}
+
+/// The pieces of a span, each with the end of its tablet.
+fn pieces(
+    span: KeyRange,
+    table: TableId,
+    map: TabletMap<'_>,
+) -> impl Iterator<Item = (Option<Bytes>, KeyRange)> {
+    let mut rest = Some(span);
+    std::iter::from_fn(move || {
+        let span = rest.take()?;
+        let end = map(table, span.start());
+        if span.only_key().is_some() {
+            return Some((end, span));
+        }
+        let tablet = KeyRange::new(span.start().clone(), end.clone()).unwrap_or_default();
+        rest = span.without(&tablet).next();
+        Some((end, span.intersect(&tablet)?))
+    })
+}
