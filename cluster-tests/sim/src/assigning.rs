@@ -11,6 +11,7 @@ use super::network::{Assignment, Assignments};
 use super::server::{Copy, Server, Timed};
 use crate::invariants::Observation;
 use ebla_kernel::entry::{Entry, LogEnd};
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Attempt, Epoch, ReplicaId, Seq, TabletId};
 use ebla_kernel::lease::LeaseConditions;
 use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
@@ -18,7 +19,8 @@ use ebla_kernel::meta;
 use ebla_kernel::mutated;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::token::TokenTable;
-use ebla_kernel::tablet::{Input, Recovered, Seals, Tablet};
+use ebla_kernel::tablet::{Appointment, Input, Recovered, Seals, Tablet};
+use ebla_kernel::transaction::{Checkpoint, Records};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -74,7 +76,7 @@ impl Server {
     }
 
     /// What metadata says of one copy.
-    pub(super) fn assigned(&mut self, env: &mut Env, assignment: Assignment, is_late: bool) {
+    pub(super) fn assigned(&mut self, env: &mut Env, mut assignment: Assignment, is_late: bool) {
         let name = self.server_run();
         let Some(run) = &mut self.run else { return };
         let id = assignment.tablet;
@@ -86,6 +88,12 @@ impl Server {
         };
         if copy.core.replica() != assignment.replica {
             return;
+        }
+        // No version tells the core that this word on a leaving copy is out of date.
+        if let Some(newer) =
+            copy.assignment.as_ref().filter(|known| is_late && known.as_of > assignment.as_of)
+        {
+            (assignment.as_of, assignment.membership.leaving) = (newer.as_of, newer.membership.leaving);
         }
         copy.assignment = Some(assignment.clone());
         let Some((leader, leads)) = assignment.leader else { return };
@@ -101,6 +109,23 @@ impl Server {
         } else if (own || mutated!(AnyIncarnationLeads)) && leader == assignment.replica && !is_stopping {
             self.timed(env, Timed::Appoint(assignment));
         }
+    }
+
+    pub(super) fn appoint(&mut self, env: &mut Env, assignment: Assignment, ts: Hlc) {
+        let Some((_, leads)) = assignment.leader else { return };
+        let appointment = Appointment {
+            epoch: assignment.epoch,
+            replica: assignment.replica,
+            incarnation: leads.incarnation,
+            membership: assignment.membership,
+            unclean: assignment.unclean,
+            ts,
+        };
+        let (id, epoch, membership) = (assignment.tablet, assignment.epoch, appointment.membership.clone());
+        self.step(env, id, Input::Appoint(appointment));
+        // An earlier word may have begun the epoch already.
+        self.step(env, id, Input::InSync { epoch, membership });
+        self.step(env, id, Input::SuccessionAborted { attempt: assignment.aborted });
     }
 
     /// Begins the copies that are wanted and not here, where nothing is in the way: a copy that
@@ -152,6 +177,7 @@ impl Server {
             promised: if mutated!(NewCopyPromisesNothing) { Epoch(0) } else { promised },
             flushed: Seq(0),
             tokens: Rc::default(),
+            checkpoint: Checkpoint::default(),
             token_floor_ms,
             truncating: None,
         };
@@ -190,6 +216,8 @@ impl Server {
         assert!(base.seq <= replica.flushed, "the log of {id} begins after what was flushed");
         let mut seals = Seals::default();
         self.log_upto(id, Seq(u64::MAX)).for_each(|entry| seals.note(entry));
+        let mut records = Records::from(replica.checkpoint.clone());
+        self.log_upto(id, Seq(u64::MAX)).for_each(|entry| records.note(entry));
         let tokens = tokens.unwrap_or_else(|| self.tokens(id, &replica));
         let staged = self.disk.registry.staged.get(&id);
         if let Some((seal, end)) = staged.filter(|_| seals == Seals::default()) {
@@ -207,6 +235,7 @@ impl Server {
             end: self.disk.log.end(id),
             applied: applied.unwrap_or_default().max(replica.flushed),
             tokens,
+            records,
             base: replica.base,
             seals,
             staged: staged.map_or(Attempt(0), |(seal, _)| seal.attempt),
@@ -270,6 +299,8 @@ impl Server {
         env.observe(&Observation::Opened { tablet, server, replica, generation, promised });
         let settled = core.applied_seq();
         let copy = Copy {
+            prepared: core.records().prepared(),
+            checkpoint: None,
             core,
             generation,
             conditions: LeaseConditions::default(),

@@ -18,6 +18,7 @@ use ebla_kernel::ids::{ReplicaId, Seq, ServerRun, TabletId};
 use ebla_kernel::mutated;
 use ebla_kernel::tablet::token::TokenTable;
 use ebla_kernel::tablet::{Input, PeerInput, PeerMessage, PeerRun, base_of_copy};
+use ebla_kernel::transaction::Checkpoint;
 use std::rc::Rc;
 
 /// After how long without an answer a copy is asked for again.
@@ -72,6 +73,8 @@ pub struct Shipment {
     pub rows: Rows,
     /// The tokens up to there.
     pub tokens: TokenTable,
+    /// The records that are open there.
+    pub checkpoint: Checkpoint,
     /// A word of the leader, to be answered with where the log ends.
     pub probe: PeerInput,
 }
@@ -127,11 +130,12 @@ impl Server {
             return;
         }
         let Some(end) = self.disk.log.tablet(id).and_then(|log| log.end_at(safe)) else { return };
+        let Some(checkpoint) = copy.core.records().checkpoint(safe) else { return };
         let rows = self.disk.store.snapshot(copy.core.range(), end.ts);
         let run = PeerRun { server, generation: self.generation(env) };
         let probe = PeerInput { from: copy.core.replica(), run, epoch, message: PeerMessage::Probe };
         let tokens = copy.core.tokens_upto(safe);
-        let shipment = Rc::new(Shipment { fetch, end, rows, tokens, probe });
+        let shipment = Rc::new(Shipment { fetch, end, rows, tokens, checkpoint, probe });
         let index = self.index;
         env.say(|| format!("server {index} sends {id} up to {} to server {}", end.pos, fetch.to));
         env.send(self.address(), Address::Server(fetch.to), Message::Shipment(shipment));
@@ -186,7 +190,11 @@ impl Server {
                     (tokens, token_floor_ms) = (TokenTable::default(), floor_above(log.into_iter()));
                 }
                 let (replica, end, tokens) = (shipment.fetch.replica, shipment.end, Rc::new(tokens));
-                let built = Built { tablet: id, replica, end, tokens, token_floor_ms };
+                let checkpoint = match mutated!(transaction CopyWithoutRecords) {
+                    true => Checkpoint::default(),
+                    false => shipment.checkpoint.clone(),
+                };
+                let built = Built { tablet: id, replica, end, checkpoint, tokens, token_floor_ms };
                 self.write_registry(env, RegistryChange::Built(built));
             }
         }

@@ -18,6 +18,7 @@ use ebla_kernel::meta::{ClusterId, MetaVersion, Runs};
 use ebla_kernel::mutated;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::token::TokenTable;
+use ebla_kernel::transaction::Checkpoint;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -91,6 +92,7 @@ impl Disk {
             | RegistryChange::Promise(..)
             | RegistryChange::Flushed(_)
             | RegistryChange::TokenFloor(..)
+            | RegistryChange::Checkpoint(..)
             | RegistryChange::LongestLease(_)
             | RegistryChange::Truncating(..)
             | RegistryChange::Lost(..)
@@ -253,6 +255,8 @@ pub enum RegistryChange {
     Flushed(Vec<(TabletId, ReplicaId, Seq)>),
     /// Tokens issued before this are not remembered: their entries are about to go.
     TokenFloor(TabletId, u64),
+    /// The open records of transactions: their entries are about to go.
+    Checkpoint(TabletId, Checkpoint),
     /// The longest lease that was ever promised, in milliseconds.
     LongestLease(u64),
     /// A log is about to be cut.
@@ -286,6 +290,8 @@ pub struct Built {
     pub replica: ReplicaId,
     /// The last entry that its rows contain.
     pub end: LogEnd,
+    /// The records that are open there.
+    pub checkpoint: Checkpoint,
     /// The tokens that came with them.
     pub tokens: Rc<TokenTable>,
     /// Tokens issued before are refused, milliseconds since 1970.
@@ -370,6 +376,8 @@ pub struct Replica {
     pub tokens: Rc<TokenTable>,
     /// Tokens issued before are refused, milliseconds since 1970.
     pub token_floor_ms: u64,
+    /// The open records that its log is replayed over.
+    pub checkpoint: Checkpoint,
     /// A cut that was begun.
     pub truncating: Option<Intent>,
 }
@@ -466,6 +474,9 @@ impl Registry {
                 // It goes before a purge, and by now children may continue the log that is purged.
                 self.heirs(*tablet).into_iter().for_each(|heir| self.raise_token_floor(heir, *floor_ms));
             }
+            RegistryChange::Checkpoint(tablet, checkpoint) => {
+                self.change(*tablet, |replica| replica.checkpoint = checkpoint.clone());
+            }
             RegistryChange::Truncating(tablet, intent) => self.change(*tablet, |replica| {
                 replica.truncating = Some(*intent);
                 replica.flushed = replica.flushed.min(intent.applied);
@@ -507,6 +518,7 @@ impl Registry {
                     (replica.state, replica.flushed) = (CopyState::Active, built.end.pos.seq);
                     replica.token_floor_ms = built.token_floor_ms;
                     replica.tokens = Rc::clone(&built.tokens);
+                    replica.checkpoint = built.checkpoint.clone();
                 }
             }),
             RegistryChange::Tombstone(tablet) => {
@@ -522,6 +534,7 @@ impl Registry {
             | RegistryChange::Promise(..)
             | RegistryChange::Flushed(_)
             | RegistryChange::TokenFloor(..)
+            | RegistryChange::Checkpoint(..)
             | RegistryChange::LongestLease(_)
             | RegistryChange::Truncating(..)
             | RegistryChange::Lost(..)

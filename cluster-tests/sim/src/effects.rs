@@ -63,6 +63,11 @@ impl Server {
                 }
                 self.report_given_up(env);
             }
+            Effect::Notify(notice) => self.notify(env, id, notice),
+            Effect::RecordLoss { prepare, then } => {
+                env.history.lost_prepares.insert(prepare.id.clone());
+                self.notify(env, id, then);
+            }
             Effect::Reply { request, answer } => self.answer(env, request, answer),
         }
     }

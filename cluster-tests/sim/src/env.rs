@@ -49,6 +49,8 @@ pub enum Event {
     Backup,
     /// A client does something with rooms.
     Subscribers(super::subscribers::Deed),
+    /// Something happens to transactions.
+    Transaction(Box<super::transactions::mail::Event>),
 }
 
 impl Event {
@@ -68,6 +70,7 @@ impl Event {
             Self::Fault(_) => 5_000,
             Self::Backup => 6_000,
             Self::Subscribers(_) => 7_000,
+            Self::Transaction(_) => 9_000,
         }
     }
 }
@@ -248,6 +251,19 @@ impl Env {
             self.after(last - self.now_us, Event::Deliver(to, message));
         }
         arrives
+    }
+
+    /// One of so many servers hears and reaches only clients for a while.
+    pub fn isolate(&mut self, victim: usize, servers: usize, us: u64) {
+        let victim = Address::Server(victim);
+        self.say(|| format!("{victim:?} is cut off"));
+        let others = (0..servers).map(Address::Server).chain([Address::Meta]);
+        for other in others.filter(|other| *other != victim) {
+            for (from, to) in [(victim, other), (other, victim)] {
+                self.network.cut(from, to);
+                self.after(us, Event::Fault(super::world::Fault::Join(from, to)));
+            }
+        }
     }
 
     /// Tokens issued before `floor_ms` went with what a log was purged of.

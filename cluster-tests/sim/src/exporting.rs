@@ -187,7 +187,7 @@ impl Server {
         let Some(copy) = self.run.as_ref().and_then(|run| run.copies.get(&tablet)) else { return false };
         let closed = match mutated!(DeposedLeaderCloses) && copy.core.leading().is_some() {
             true => self.own_end(copy),
-            false => self.closed(copy).map(|end| end.ts),
+            false => self.closed(copy).map(|end| copy.closed_at(end, copy.core.range())),
         };
         closed.is_some_and(|closed| closed >= ts)
     }

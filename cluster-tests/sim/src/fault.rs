@@ -6,6 +6,7 @@
 use super::archivist::BackupFaults;
 use super::rng::Rng;
 use super::subscribers::RoomFaults;
+use super::transactions::faults::TransactionFaults;
 use super::watcher::LOOK_EVERY;
 use ebla_kernel::meta::{Policy, TableKind, TableSpec};
 
@@ -108,6 +109,8 @@ pub struct Profile {
     pub backups: Option<BackupFaults>,
     /// Rooms; none for a run without them.
     pub rooms: Option<RoomFaults>,
+    /// Transactions.
+    pub transactions: TransactionFaults,
     /// Pause between two losses of all copies of a tablet in memory; none: as many copies stay as the
     /// table bears.
     pub bereave_us: Option<SpanUs>,
@@ -233,6 +236,7 @@ impl Profile {
             watch_every: LOOK_EVERY,
             backups: None,
             rooms: None,
+            transactions: TransactionFaults::default(),
             bereave_us: None,
             evict_us: None,
             masters_lost_us: None,
@@ -305,6 +309,7 @@ impl Profile {
         self.deadline_ms = (1_000, 2_000);
         self.wall_jump_us = None;
         self.slow_task_pm = 0;
+        self.transactions.heal();
         if let Some(backups) = &mut self.backups {
             (backups.kill_pm, backups.unheard_pm) = (0, 0);
         }

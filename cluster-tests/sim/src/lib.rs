@@ -30,6 +30,7 @@
 //! | Its users | |
 //! |---|---|
 //! | `workload.rs`, `watcher.rs`, `subscribers.rs` | clients that write, watch, and join rooms |
+//! | `transactions/` | clients and coordinators of transactions, and the faults that aim at them |
 //! | `resuming.rs` | a server that starts while no master answers |
 //! | `archivist.rs`, `restoring.rs` | an operator who makes backups, and restores them elsewhere |
 //! | `reconfiguring.rs` | an operator who changes R and D |
@@ -83,6 +84,7 @@ pub mod server;
 pub mod store;
 pub mod subscribers;
 mod succession;
+pub mod transactions;
 pub mod truncation;
 pub mod watcher;
 mod wishes;
@@ -93,6 +95,7 @@ use crate::invariants::Violation;
 use archivist::BackupFaults;
 #[cfg(feature = "mutations")]
 use directed::Directed;
+use ebla_kernel::meta::TableKind;
 #[cfg(feature = "mutations")]
 use ebla_kernel::mutation::Mutation;
 use fault::{Profile, SECOND_US};
@@ -102,6 +105,7 @@ use rng::Rng;
 use scenarios::Scenario;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use subscribers::RoomFaults;
+use transactions::faults::Calm;
 use world::World;
 
 /// Of 1,000 seeds, how many have their table in memory.
@@ -136,6 +140,8 @@ const BEREFT_PM: u64 = 400;
 
 /// Of 1,000 seeds, in how many a server that starts serves before a master has answered.
 const RESUMES_PM: u64 = 600;
+/// Of 1,000 seeds with a table on disk, how many have transactions.
+const TRANSACTIONS_PM: u64 = 250;
 
 /// What became of one seed.
 #[derive(Clone, Debug)]
@@ -148,6 +154,8 @@ pub struct Report {
     pub events: u64,
     /// Operations that clients began.
     pub operations: usize,
+    /// Transactions whose clients learned that they committed.
+    pub transactions: usize,
     /// Backups that were made.
     pub backups: usize,
     /// Messages that a subscriber has heard.
@@ -174,7 +182,27 @@ pub enum Narration {
 /// Runs one seed from beginning to end. A panic anywhere in it is a violation.
 #[must_use]
 pub fn run(seed: u64, narration: Narration) -> Report {
-    run_and_add(seed, narration, |_| {})
+    run_and_add(seed, narration, |profile| mix_in_transactions(seed, profile, TRANSACTIONS_PM))
+}
+
+/// The same with transactions, unless the table is in memory.
+#[must_use]
+pub fn run_with_transactions(seed: u64, narration: Narration) -> Report {
+    run_and_add(seed, narration, |profile| mix_in_transactions(seed, profile, 1_000))
+}
+
+fn mix_in_transactions(seed: u64, profile: &mut Profile, per_mille: u64) {
+    let mut rng = transactions_of(seed);
+    if rng.chance(per_mille) && profile.spec.kind == TableKind::Durable {
+        profile.add_transactions(&mut rng);
+        match rng.below(16) {
+            0 => profile.calm_down(Calm::Still),
+            1 => profile.calm_down(Calm::Reshaping),
+            2 => profile.elect_uncleanly(),
+            3..=10 => profile.recover_quickly(),
+            _ => {}
+        }
+    }
 }
 
 /// The same with the table in memory, where it loses every copy again and again.
@@ -189,6 +217,10 @@ pub fn run_with_deaths(seed: u64, narration: Narration) -> Report {
     let mut rng = Rng::new(seed);
     let mut profile = Profile::draw(&mut rng);
     profile.prepare_deaths(&mut rng);
+    let mut transactions = transactions_of(seed);
+    if transactions.chance(TRANSACTIONS_PM) && profile.spec.kind == TableKind::Durable {
+        profile.add_transactions(&mut transactions);
+    }
     report(seed, narration, World::new(rng, profile), World::run_with_deaths)
 }
 
@@ -251,6 +283,9 @@ pub fn run_suited(seed: u64, narration: Narration, mutation: Mutation) -> Report
     if mutation == Mutation::DeadServerReturns {
         return run_with_deaths(seed, narration);
     }
+    if let Mutation::Transaction(bug) = mutation {
+        return run_in(seed, narration, |profile| profile.suit_transactions(bug, &mut transactions_of(seed)));
+    }
     if let Some(scenario) = Scenario::showing(mutation) {
         return report(seed, narration, Directed::new(seed, scenario.suit), |cluster| {
             scenario.run_in(cluster)
@@ -267,6 +302,11 @@ fn backups_of(seed: u64) -> Rng {
 /// What decides about the rooms of a seed.
 fn rooms_of(seed: u64) -> Rng {
     Rng::new(seed.rotate_left(48))
+}
+
+/// What decides about the transactions of a seed.
+fn transactions_of(seed: u64) -> Rng {
+    Rng::new(seed.rotate_left(40))
 }
 
 fn run_in(seed: u64, narration: Narration, suit: impl FnOnce(&mut Profile)) -> Report {
@@ -296,6 +336,13 @@ fn report<W: AsMut<World>>(
         trace: world.env.trace,
         events: world.events,
         operations: world.env.history.operations.len(),
+        transactions: world
+            .env
+            .history
+            .transactions
+            .values()
+            .filter_map(oracle::Submitted::committed_us)
+            .count(),
         backups: world.env.history.backups.len(),
         heard: world.env.published.heard.len(),
         losses: world.env.watch.oracle.losses_of_all(),

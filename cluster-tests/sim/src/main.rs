@@ -1,7 +1,7 @@
 //! `sim`: many seeds of the simulated cluster, or one of them in words.
 
 use anyhow::{Context, Result, bail};
-use ebla_sim::{Narration, Report, run, run_bereft, run_with_deaths};
+use ebla_sim::{Narration, Report, run, run_bereft, run_with_deaths, run_with_transactions};
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -10,6 +10,7 @@ usage: sim [--seeds N] [--start S]     runs seeds S to S+N-1 (default 500 from 1
        sim --seed X                    runs one seed and tells every step
        sim --bereft ...                the same seeds, with tables in memory that lose every copy
        sim --deaths ...                the same seeds, with servers that are lost for good and an operator
+       sim --transactions ...          the same seeds, with transactions on every table on disk
        sim --journals ...              the same, and --mutants, of tables whose every copy takes writes
        sim --mutants [--seeds N]       seeds every known bug; each must be found
        sim --mutant NAME [--seed X]    one known bug
@@ -26,6 +27,7 @@ struct Args {
     control: bool,
     bereft: bool,
     deaths: bool,
+    transactions: bool,
     journals: bool,
 }
 
@@ -33,6 +35,9 @@ impl Args {
     fn run(&self, seed: u64, narration: Narration) -> Report {
         if self.deaths {
             return run_with_deaths(seed, narration);
+        }
+        if self.transactions {
+            return run_with_transactions(seed, narration);
         }
         if self.bereft { run_bereft(seed, narration) } else { run(seed, narration) }
     }
@@ -73,6 +78,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args> {
             "--control" => args.control = true,
             "--bereft" => args.bereft = true,
             "--deaths" => args.deaths = true,
+            "--transactions" => args.transactions = true,
             "--journals" => args.journals = true,
             _ => bail!("unknown flag {word}\n{USAGE}"),
         }
@@ -94,11 +100,12 @@ fn many(args: &Args) -> Result<()> {
     let began = Instant::now();
     let (mut events, mut operations, mut backups) = (0, 0, 0);
     let (mut splits, mut merges, mut moves, mut changes) = (0, 0, 0, 0);
-    let (mut heard, mut losses) = (0, 0);
+    let (mut heard, mut losses, mut transactions) = (0, 0, 0);
     for seed in start..start.saturating_add(seeds) {
         let report = args.run(seed, Narration::Silent);
         events += report.events;
         operations += report.operations;
+        transactions += report.transactions;
         backups += report.backups;
         splits += report.wishes.splits;
         merges += report.wishes.merges;
@@ -111,7 +118,7 @@ fn many(args: &Args) -> Result<()> {
     let seconds = began.elapsed().as_secs_f64();
     let rate = events as f64 / seconds;
     println!(
-        "{seeds} seeds, {operations} operations, {splits} splits, {merges} merges, {moves} moves, {changes} changes of R and D, {backups} backups, {heard} messages heard in rooms, {losses} losses of everything, {events} events in {seconds:.1} s ({rate:.0} events/s): no violation"
+        "{seeds} seeds, {operations} operations, {transactions} transactions, {splits} splits, {merges} merges, {moves} moves, {changes} changes of R and D, {backups} backups, {heard} messages heard in rooms, {losses} losses of everything, {events} events in {seconds:.1} s ({rate:.0} events/s): no violation"
     );
     Ok(())
 }
@@ -216,6 +223,7 @@ mod mutants {
     use super::{Args, Narration, Report, Result, bail};
     use anyhow::Context;
     use ebla_kernel::mutation::{Mutation, seed_bug};
+    use ebla_kernel::transaction::bug::TransactionBug;
     use ebla_sim::run_suited;
 
     /// Seeds within which every bug must be found.
@@ -238,7 +246,7 @@ mod mutants {
             let found = find(mutation, args);
             let should_be = !args.control && mutation.redundant().is_none();
             if found.is_some() != should_be {
-                wrong.push(format!("{mutation:?}"));
+                wrong.push(name_of(mutation));
             }
             tell(mutation, found, if args.seed.is_some() { usize::MAX } else { 150 });
         }
@@ -251,11 +259,15 @@ mod mutants {
     }
 
     fn chosen(name: Option<&str>) -> Result<Vec<Mutation>> {
-        let Some(name) = name else { return Ok(Mutation::ALL.to_vec()) };
-        let known = Mutation::ALL.into_iter().find(|mutation| format!("{mutation:?}") == name);
-        known
-            .map(|mutation| vec![mutation])
-            .with_context(|| format!("no known bug {name}: {:?}", Mutation::ALL))
+        let of_transactions = TransactionBug::ALL.iter().copied().map(Mutation::Transaction);
+        let all: Vec<Mutation> = Mutation::ALL.into_iter().chain(of_transactions).collect();
+        let Some(name) = name else { return Ok(all) };
+        let known = all.iter().find(|mutation| name_of(**mutation) == name);
+        known.map(|mutation| vec![*mutation]).with_context(|| format!("no known bug {name}: {all:?}"))
+    }
+
+    fn name_of(mutation: Mutation) -> String {
+        if let Mutation::Transaction(bug) = mutation { format!("{bug:?}") } else { format!("{mutation:?}") }
     }
 
     /// The first seed with a violation.
@@ -273,7 +285,7 @@ mod mutants {
     }
 
     fn tell(mutation: Mutation, found: Option<Report>, length: usize) {
-        let (name, rule) = (format!("{mutation:?}"), mutation.rule());
+        let (name, rule) = (name_of(mutation), mutation.rule());
         let Some((Report { seed, events, .. }, violation)) =
             found.and_then(|report| Some((report.clone(), report.violation?)))
         else {

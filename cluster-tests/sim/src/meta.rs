@@ -19,9 +19,9 @@ use ebla_kernel::ids::{
     Attempt, DiskGeneration, Epoch, Generation, Incarnation, ReplicaId, ServerId, ServerRun, TabletId,
 };
 use ebla_kernel::meta::{
-    Changes, ClusterId, Command, Control, Effect, GaveUp, InSyncChange, Input, Job, JobEnd, NewTablet,
-    Origin, RegisterServer, Reign, Rejection, ReplicaChange, Reply, Seen, Settings, State, SuccessionCommit,
-    Tablet, Wish, apply, state_hash,
+    Changes, ClusterId, ClusterVersion, Command, Control, Effect, GaveUp, InSyncChange, Input, Job, JobEnd,
+    NewTablet, Origin, RegisterServer, Reign, Rejection, ReplicaChange, Reply, Seen, Settings, State,
+    SuccessionCommit, Tablet, Wish, apply, state_hash,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::room::subscriptions::RoomId;
@@ -515,6 +515,9 @@ impl MetaNode {
             NewTablet { range, servers }
         };
         let tablets = ranges.into_iter().enumerate().map(place).collect();
+        if env.profile.has_transactions() {
+            self.command(env, Command::Finalize { version: ClusterVersion::NEWEST });
+        }
         let command = Command::CreateTable { name: "sim".into(), spec, tablets, time_ms: 0 };
         self.propose(env, command, Waits::Nobody);
     }
@@ -770,6 +773,8 @@ fn assignment(state: &State, id: TabletId, server: ServerId) -> Option<Assignmen
             quorum: state.quorum(tablet),
         },
         appointed_ts: tablet.appointed_ts,
+        unclean: state.unclean_epoch(id),
+        as_of: state.applied(),
         is_in_sync: tablet.in_sync.contains(&replica.id),
         parents: tablet.parents.clone(),
         emptied_ms: tablet.emptied.map_or(0, |emptied| emptied.time_ms),

@@ -8,8 +8,10 @@ use super::scenarios::{
     DEPOSED_LEADER_FOLLOWS, LEADER_RESTARTS_ALONE, LEADER_WAS_AHEAD, ONLY_COPY_WAS_AHEAD, Scenario,
 };
 use super::subscribers::RoomFaults;
+use super::transactions::faults::{Calm, Style, Target};
 use ebla_kernel::meta::Policy;
 use ebla_kernel::mutation::Mutation;
+use ebla_kernel::transaction::bug::TransactionBug as Bug;
 
 /// Seeded bugs that chance shows too seldom, and the scenarios that show them.
 const SCENARIOS: [(Mutation, Scenario); 4] = [
@@ -373,6 +375,88 @@ impl Profile {
             }
             _ => {}
         }
+    }
+
+    /// Makes the world suit a seeded bug of transactions. It has only the faults that the bug needs.
+    pub fn suit_transactions(&mut self, bug: Bug, rng: &mut Rng) {
+        self.copies(3, 2);
+        self.add_transactions(rng);
+        self.heal();
+        (self.servers, self.tablets, self.keys, self.wait_pm) = (4, 3, 6, 500);
+        (self.chaos_us, self.think_us) = (3 * SECOND_US, (0, 200_000));
+        match bug {
+            Bug::PhantomIgnored
+            | Bug::DeleteIgnored
+            | Bug::ReadsUnlocked
+            | Bug::SetIgnoresPrepare
+            | Bug::RowsAtResolveTime
+            | Bug::SnapshotIgnoresPrepare
+            | Bug::ClosedPassesPrepare => self.think_us = (0, 20_000),
+            Bug::ExpiryIgnored => self.transactions.ttl_pm = 900,
+            Bug::CommitBelowPrepare | Bug::ResolveBelowCommit | Bug::AckBeforeResolve => {
+                // Servers that share a log also share their clocks.
+                (self.spec.replicas, self.spec.min_in_sync) = (1, 1);
+                (self.transactions.leap_ms_max, self.transactions.lost_pm) = (400, 100);
+            }
+            Bug::ReadEpochIgnored | Bug::CheckBeforeSafe | Bug::LockBeforeSafe => {
+                self.ambushes(Target::LeaderWrite);
+                (self.wait_pm, self.patience_us) = (0, (SECOND_US, 5 * SECOND_US));
+            }
+            Bug::VoteBeforeSafe => self.ambushes(Target::Prepare),
+            Bug::DecisionBeforeSafe | Bug::AbortBeforeRevertSafe | Bug::RefusalAfterLostAnswer => {
+                self.ambushes(Target::Decision);
+                self.transactions.deadline_ms = (100, 1_000);
+            }
+            Bug::ForgetBeforeSafe
+            | Bug::RecordExpires
+            | Bug::ResolveWithoutLease
+            | Bug::StaleParticipantAnswers
+            | Bug::StaleHomeAnswers => self.ambushes(Target::Resolve),
+            Bug::RunningPresumedAborted
+            | Bug::EndedAttemptCommits
+            | Bug::TokenCheckedOnce
+            | Bug::NoInquiry
+            | Bug::LockTrusted => {
+                (self.transactions.late_pm, self.transactions.deadline_ms) = (20, (4_000, 6_000));
+                (self.chaos_us, self.patience_us) = (10 * SECOND_US, (SECOND_US, 6 * SECOND_US));
+            }
+            Bug::GetIgnoresPrepare | Bug::AnyPrepareCommits => {
+                self.leaves_in_doubt();
+                self.transactions.late_pm = 150;
+            }
+            Bug::SealWithPrepare | Bug::SplitDropsRecord | Bug::CopyWithoutRecords => {
+                self.leaves_in_doubt();
+                self.reshape_often();
+            }
+            Bug::PrepareWaits | Bug::LocksUnordered | Bug::RetryWithoutLocks => {
+                self.contends(Calm::Still, &[Style::Batch])
+            }
+            Bug::NoDeadlockDetection => self.contends(Calm::Still, &[Style::Locking]),
+            Bug::SplitDropsLocks => self.contends(Calm::Reshaping, &[Style::Locking, Style::Batch]),
+            Bug::HomeLossSilent | Bug::OwnLossSilent => {
+                self.leaves_in_doubt();
+                self.ambushes(if bug == Bug::HomeLossSilent { Target::Decision } else { Target::Resolve });
+                self.elect_uncleanly();
+            }
+        }
+    }
+
+    /// Leaders are cut off at one kind of entry, and still get messages after the election.
+    fn ambushes(&mut self, target: Target) {
+        (self.transactions.target, self.transactions.stale_pm) = (Some(target), 300);
+        (self.transactions.cut_off_us, self.chaos_us) = ((3 * SECOND_US, 6 * SECOND_US), 8 * SECOND_US);
+    }
+
+    /// Most notices are lost, so prepares and commit records stay open.
+    fn leaves_in_doubt(&mut self) {
+        (self.transactions.lost_pm, self.transactions.styles) = (700, &[Style::Batch]);
+        self.chaos_us = 8 * SECOND_US;
+    }
+
+    /// Transactions queue for the same rows, without faults.
+    fn contends(&mut self, calm: Calm, styles: &'static [Style]) {
+        self.calm_down(calm);
+        (self.transactions.styles, self.transactions.think_us) = (styles, (0, 20_000));
     }
 
     /// Tables in memory lose every copy, and not every server.

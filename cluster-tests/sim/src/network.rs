@@ -281,6 +281,10 @@ pub struct Assignment {
     pub membership: Membership,
     /// A floor for the leader's clock.
     pub appointed_ts: Hlc,
+    /// The last epoch whose election may have lost safe entries.
+    pub unclean: Epoch,
+    /// The index of the metadata that says so.
+    pub as_of: u64,
     /// Whether the copy is in sync.
     pub is_in_sync: bool,
     /// What the tablet was made of, in key order.
@@ -438,6 +442,12 @@ impl Network {
     #[must_use]
     pub fn is_cut(&self, link: (Address, Address)) -> bool {
         self.cut.contains(&link)
+    }
+
+    /// Whether no link is cut.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        self.cut.is_empty()
     }
 
     /// Cuts a link in one direction.

@@ -16,12 +16,14 @@
 //! it is a [`Past`] for the keys of each parent.
 //!
 //! `oracle/story.rs` has the tree of one tablet, `oracle/losses.rs` the tablets in memory that lost every
-//! copy.
+//! copy, `oracle/transactions.rs` the history of transactions.
 
 mod losses;
 mod story;
+mod transactions;
 
 pub use story::Story;
+pub use transactions::{Read, Submitted, writer};
 
 use crate::store::{Rows, fold};
 use bytes::Bytes;
@@ -32,6 +34,7 @@ use ebla_kernel::ids::{Epoch, Pos, ReplicaId, Seq, TabletId};
 use ebla_kernel::op::{AckLevel, Change, Committed, Op, Token, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::sequence::Reject;
+use ebla_kernel::transaction::{Decision, PrepareId};
 use ebla_kernel::watch::Place;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -171,6 +174,12 @@ impl Operation {
 pub struct History {
     /// Every operation.
     pub operations: Vec<Operation>,
+    /// Every transaction whose commit was sent.
+    pub transactions: BTreeMap<Token, Submitted>,
+    /// The first decision that a leader reported of each prepare.
+    pub decisions: BTreeMap<PrepareId, Decision>,
+    /// The prepares in the loss ledgers.
+    pub lost_prepares: BTreeSet<PrepareId>,
     /// What the watch of all keys was told.
     pub seen: Vec<Seen>,
     /// Backups that were made.

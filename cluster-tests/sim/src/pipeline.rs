@@ -4,6 +4,7 @@
 use super::disk::{Record, RegistryChange};
 use super::env::Env;
 use super::server::{Copy, Internal, Server};
+use super::transactions::faults::ambush;
 use crate::invariants::Observation;
 use ebla_kernel::entry::{Entry, Payload};
 use ebla_kernel::hlc::Hlc;
@@ -51,6 +52,7 @@ impl Server {
         env.mark(entry.hash);
         env.say(|| format!("server {index} {id} appends {} {:?}", entry.pos, entry.payload));
         env.observe(&Observation::Appended { tablet: id, server: index, entry: &entry });
+        ambush(env, index, &entry);
         let entry = Rc::new(entry);
         if mutated!(ApplyBeforeDurable) {
             self.after(env, 0, Internal::Apply(vec![(id, Rc::clone(&entry))]));
@@ -229,7 +231,10 @@ impl Server {
 
     /// Notes what is applied before the flush begins; that much is durable when it returns.
     pub(super) fn flush_begins(&mut self, env: &mut Env) {
-        let Some(run) = &self.run else { return };
+        let Some(run) = &mut self.run else { return };
+        for copy in run.copies.values_mut() {
+            copy.checkpoint = copy.core.take_checkpoint();
+        }
         // Rows of a log that is being cut are going away again.
         let is_whole = |copy: &&Copy| !run.cutting.contains_key(&copy.core.id()) || mutated!(FlushedOverCut);
         let position = |copy: &Copy| (copy.core.id(), copy.core.applied_seq(), copy.cuts);
@@ -281,10 +286,11 @@ impl Server {
             Some(log.end_at(core.held_by_survivors()).map_or(Hlc::MIN, |end| end.ts))
         };
         let latest = copies().map(|core| core.end().ts).max()?;
-        Some(copies().filter_map(undecided).fold(latest, Hlc::min))
+        let prepared = |core: &Tablet| core.records().prepared().oldest(core.range(), core.stable());
+        Some(copies().filter_map(undecided).chain(copies().filter_map(prepared)).fold(latest, Hlc::min))
     }
 
-    /// Purges logs that are above their size, once the floor of their tokens is durable: never
+    /// Purges logs that are above their size, once the floor of their tokens and a checkpoint are durable: never
     /// what is not safe, and never what another copy lacks.
     pub(super) fn flushed(&mut self, env: &mut Env, positions: &[(TabletId, ReplicaId, Seq)]) {
         for (id, replica, flushed) in positions {
@@ -297,10 +303,16 @@ impl Server {
             if log.entries.len() <= env.profile.log_entries_max || run.purging.contains_key(id) {
                 continue;
             }
+            let earlier = || copy.checkpoint.clone().filter(|(at, _)| at <= flushed);
+            let open = copy.core.records().checkpoint(upto).map(|open| (upto, open)).or_else(earlier);
+            let Some((upto, checkpoint)) = open.map(|(at, open)| (at.min(upto), open)) else { continue };
             let purged = log.entries.iter().take_while(|entry| entry.seq() <= upto);
             let floor_ms = floor_above(purged.map(|entry| &**entry));
             let floor_ms = if mutated!(TokenFloorForgotten) { 0 } else { floor_ms };
             run.purging.insert(*id, upto);
+            if checkpoint.as_of > self.disk.registry.replicas[id].checkpoint.as_of {
+                self.write_registry(env, RegistryChange::Checkpoint(*id, checkpoint));
+            }
             self.write_registry(env, RegistryChange::TokenFloor(*id, floor_ms));
         }
     }
@@ -354,6 +366,7 @@ fn token(entry: &Entry) -> Option<Token> {
         | Payload::Revert { .. }
         | Payload::Close
         | Payload::Journal { .. }
+        | Payload::Transaction(_)
         | Payload::Seal(_)
         | Payload::Unseal { .. } => None,
         Payload::Write(write) => write.token,

@@ -41,6 +41,7 @@ impl Server {
             | RegistryChange::Replica(..)
             | RegistryChange::Promise(..)
             | RegistryChange::Flushed(_)
+            | RegistryChange::Checkpoint(..)
             | RegistryChange::LongestLease(_)
             | RegistryChange::Truncating(..)
             | RegistryChange::Lost(..)

@@ -5,6 +5,7 @@
 use super::env::Env;
 use super::network::{Address, Message, Reply, Request, RequestBody, Response};
 use super::server::{Copy, Internal, Server, Timed};
+use super::transactions::mail::TABLE;
 use crate::invariants::Observation;
 use crate::oracle::Session;
 use bytes::Bytes;
@@ -17,11 +18,12 @@ use ebla_kernel::mutated;
 use ebla_kernel::op::{AckLevel, Action, Change, Op, Token, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::sequence::{Evidence, RangeEvidence, Reject};
-use ebla_kernel::tablet::{Answer, Input, Refusal, WriteRequest};
+use ebla_kernel::tablet::{Answer, CallRequest, Input, Patience, Refusal, WriteRequest};
+use ebla_kernel::transaction::{self, Call, Method, Owner};
 use std::collections::BTreeMap;
 
 /// How often a request reads again before it gives up.
-const READS_MAX: u32 = 5;
+pub(super) const READS_MAX: u32 = 5;
 
 /// How long a reader waits for a copy that does not lead.
 const PATIENCE_US: u64 = 1_000_000;
@@ -156,15 +158,23 @@ impl Server {
                 self.respond(env, &request, Reply::Busy);
             }
             RequestBody::Write { .. } => self.read_evidence(env, request, 1),
-            RequestBody::Get { key } => {
+            RequestBody::Get { key } if !self.is_prepared(request.tablet, key) => {
                 let key = key.clone();
                 self.get(env, request, key);
             }
-            RequestBody::Outcome { .. }
+            RequestBody::Get { .. }
+            | RequestBody::Outcome { .. }
             | RequestBody::Snapshot { .. }
             | RequestBody::Bounded { .. }
             | RequestBody::InSession { .. } => self.timed(env, Timed::Request(request)),
         }
+    }
+
+    /// Whether a get has to wait for a prepare (x12).
+    fn is_prepared(&self, tablet: TabletId, key: &[u8]) -> bool {
+        let Some(copy) = self.run.as_ref().and_then(|run| run.copies.get(&tablet)) else { return false };
+        copy.prepared.oldest(&KeyRange::only(key), copy.core.applied_seq()).is_some()
+            && !mutated!(transaction GetIgnoresPrepare)
     }
 
     /// A read on a copy that does not lead, now or when the leader has told it of what it lacks.
@@ -198,7 +208,7 @@ impl Server {
     fn answer_here(&self, env: &mut Env, request: &Request, closed: Hlc) -> Option<()> {
         let copy = self.copy_for(env, request)?;
         let end = self.closed(copy)?;
-        let at = end.ts;
+        let at = copy.closed_at(end, &KeyRange::only(env.history.operations[request.op].asked.key()));
         let newest = |key: &Bytes| self.disk.store.newest(key, at).cloned();
         let row = |key: &Bytes| Reply::Row { version: newest(key), at: Some(at) };
         let reply = match &request.body {
@@ -229,8 +239,7 @@ impl Server {
         meant.or_else(|| copies.values().find(holds))
     }
 
-    /// The last entry that is applied on a copy, if it is safe: nothing at or below its timestamp
-    /// can follow.
+    /// The last entry that is applied on a copy, if it is safe.
     pub(super) fn closed(&self, copy: &Copy) -> Option<LogEnd> {
         let applied = copy.core.applied_seq();
         let is_safe = applied <= copy.core.safe() || mutated!(FollowerReadsUnsafe);
@@ -248,14 +257,11 @@ impl Server {
     fn read_evidence(&mut self, env: &mut Env, request: Request, reads: u32) {
         let RequestBody::Write { ops, .. } = &request.body else { return };
         let evidence = self.evidence(env, request.tablet, ops);
-        let profile = &env.profile;
-        let slow = profile.slow_task_us;
-        let span = if env.rng.chance(env.profile.slow_task_pm) { slow } else { (1, 200) };
-        let delay = env.rng.between(span);
+        let delay = task_delay_us(env);
         self.after(env, delay, Internal::Task(Task::Sequence { request, evidence, reads }));
     }
 
-    fn evidence(&self, env: &Env, tablet: TabletId, ops: &[Op]) -> Evidence {
+    pub(super) fn evidence(&self, env: &Env, tablet: TabletId, ops: &[Op]) -> Evidence {
         let Some(copy) = self.run.as_ref().and_then(|run| run.copies.get(&tablet)) else {
             return Evidence::default();
         };
@@ -309,6 +315,7 @@ impl Server {
             wall_ms: self.tokens_ms(env),
             deadline: self.now(env).plus_ms(env.rng.between(env.profile.deadline_ms)),
             sealer: None,
+            patience: Patience::Waits,
         };
         self.step(env, tablet, Input::Write(write));
     }
@@ -325,10 +332,30 @@ impl Server {
                 let question = Input::GetOutcome { request: id, token, wall_ms, ts, deadline };
                 self.step(env, tablet, question);
             }
-            RequestBody::Snapshot { .. } | RequestBody::Bounded { .. } | RequestBody::InSession { .. } => {
+            RequestBody::Snapshot { .. } | RequestBody::Bounded { .. } | RequestBody::InSession { .. }
+                if !env.profile.has_transactions() || mutated!(transaction SnapshotIgnoresPrepare) =>
+            {
                 self.step(env, tablet, Input::Barrier { request: id, ts, deadline });
             }
-            RequestBody::Write { .. } | RequestBody::Get { .. } => unreachable!("they need no question"),
+            RequestBody::Get { key }
+            | RequestBody::Snapshot { key }
+            | RequestBody::Bounded { key, .. }
+            | RequestBody::InSession { key, .. } => {
+                let method = Method::Reach(KeyRange::only(&key), ts);
+                let to = transaction::Address { table: TABLE, key };
+                let call = CallRequest {
+                    request: id,
+                    call: Call { to, owner: Owner::default(), method },
+                    evidence: Evidence::default(),
+                    found: Vec::new(),
+                    ts,
+                    wall_ms: self.tokens_ms(env),
+                    deadline,
+                    sealer: None,
+                };
+                self.step(env, tablet, Input::Call(Box::new(call)));
+            }
+            RequestBody::Write { .. } => unreachable!("it needs no question"),
         }
     }
 
@@ -343,6 +370,9 @@ impl Server {
     /// What a core answers, on its way to the client.
     pub(super) fn answer(&mut self, env: &mut Env, id: RequestId, answer: Answer) {
         let Some(run) = &mut self.run else { return };
+        if let Some(served) = run.calls.remove(&id) {
+            return self.answer_call(env, served, answer);
+        }
         let Some(asked) = run.requests.remove(&id) else {
             env.watch.fail("one answer per request", &format!("{id} was answered twice"));
             return;
@@ -363,6 +393,8 @@ impl Server {
                 let version = self.disk.store.newest(key, asked.at).cloned();
                 self.respond_row(env, &asked.request, version, Some(asked.at), None);
             }
+            // The commit timestamp may be above that of the wait.
+            (RequestBody::Get { key }, Answer::Reached) => self.get(env, asked.request.clone(), key.clone()),
             _ if again => self.respond(env, &asked.request, Reply::Busy),
             _ => self.respond(env, &asked.request, Reply::Answer(answer)),
         }
@@ -451,6 +483,19 @@ impl Server {
             self.own_answered(env, response);
         }
     }
+}
+
+impl Copy {
+    /// No entry after `end` has a version of `span` at or below this (x12).
+    pub(super) fn closed_at(&self, end: LogEnd, span: &KeyRange) -> Hlc {
+        self.prepared.oldest(span, end.pos.seq).map_or(end.ts, |oldest| oldest.min(end.ts))
+    }
+}
+
+/// How long a request takes from its evidence to the sequencer.
+pub(super) fn task_delay_us(env: &mut Env) -> u64 {
+    let span = if env.rng.chance(env.profile.slow_task_pm) { env.profile.slow_task_us } else { (1, 200) };
+    env.rng.between(span)
 }
 
 /// What became of a session's write, as far as a copy knows that is closed up to an entry.

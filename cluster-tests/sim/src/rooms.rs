@@ -416,6 +416,7 @@ fn outcome(reply: Reply) -> Outcome {
         Reply::Answer(
             Answer::Unknown
             | Answer::Reached
+            | Answer::Transaction(_)
             | Answer::Refused(
                 Refusal::NotLeader
                 | Refusal::NoLease
@@ -424,6 +425,13 @@ fn outcome(reply: Reply) -> Outcome {
                 | Refusal::Retired
                 | Refusal::NotEnoughReplicas
                 | Refusal::Busy
+                | Refusal::Locked
+                | Refusal::Conflict
+                | Refusal::Deadlock
+                | Refusal::AttemptEnded
+                | Refusal::ClockOffset
+                | Refusal::TooManyParts
+                | Refusal::InDoubt
                 | Refusal::WaitTimedOut
                 | Refusal::OutOfRange,
             ),

@@ -22,6 +22,7 @@ use super::promises::Pledges;
 use super::requests::{Asked, Cache, Patient, Task};
 use super::rooms::Rooms;
 use super::succession::Leaving;
+use super::transactions::serving::Served;
 use crate::invariants::{CoreView, Observation};
 use ebla_kernel::entry::Entry;
 use ebla_kernel::hlc::ClockReport;
@@ -34,7 +35,8 @@ use ebla_kernel::lease::LeaseConditions;
 use ebla_kernel::meta::{Owed, TableKind};
 use ebla_kernel::pace::Word;
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::tablet::{Appointment, Input, Tablet};
+use ebla_kernel::tablet::{Input, Tablet};
+use ebla_kernel::transaction::{Checkpoint, Notice, Prepared};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
@@ -95,6 +97,8 @@ pub enum Internal {
     Tick,
     /// A request task continues.
     Task(Task),
+    /// A call of a transaction has read its evidence.
+    Call(Box<Served>),
     /// The process has waited long enough and ends.
     Stop,
     /// Nothing of a tablet is on its way any more, perhaps: its children may come.
@@ -162,6 +166,7 @@ pub(super) struct Run {
     pub purging: BTreeMap<TabletId, Seq>,
     pub next_request: RequestId,
     pub requests: BTreeMap<RequestId, Asked>,
+    pub calls: BTreeMap<RequestId, Box<Served>>,
     /// Readers that wait for a copy that does not lead.
     pub patient: Vec<Patient>,
     /// What waits for a higher bound of the clock.
@@ -198,6 +203,10 @@ pub(super) struct Copy {
     pub cuts: u64,
     /// What metadata said last.
     pub assignment: Option<Assignment>,
+    /// The prepared writes, as readers know them.
+    pub prepared: Prepared,
+    /// The stable position when the last flush began, and the records that were open there.
+    pub checkpoint: Option<(Seq, Checkpoint)>,
 }
 
 /// Something that needs a timestamp.
@@ -207,6 +216,8 @@ pub(super) enum Timed {
     Task(Task),
     Request(Request),
     Close(TabletId, Hlc),
+    Call(Box<Served>),
+    Notice(TabletId, Box<Notice>),
 }
 
 impl Server {
@@ -289,7 +300,10 @@ impl Server {
                 && replica.truncating.is_none()
                 && route.is_some_and(|route| route.copies.get(&replica.id) == Some(&self.index))
         };
-        registry.replicas.iter().all(is_whole) && registry.staged.is_empty() && registry.retired.is_empty()
+        registry.replicas.iter().all(is_whole)
+            && !self.has_open_transactions()
+            && registry.staged.is_empty()
+            && registry.retired.is_empty()
     }
 
     /// One line about a copy, for people.
@@ -382,6 +396,7 @@ impl Server {
             purging: BTreeMap::new(),
             next_request: RequestId(1),
             requests: BTreeMap::new(),
+            calls: BTreeMap::new(),
             patient: Vec::new(),
             for_clock: VecDeque::new(),
             cache: Cache::default(),
@@ -500,6 +515,7 @@ impl Server {
             Internal::Register => self.register(env),
             Internal::Tick => self.tick(env),
             Internal::Task(task) => self.task(env, task),
+            Internal::Call(served) => self.timed(env, Timed::Call(served)),
             Internal::Stop => {
                 self.crash(env);
                 env.has_stopped = true;
@@ -649,6 +665,7 @@ impl Server {
             RegistryChange::Identity(..)
             | RegistryChange::RetiredFlushed(_)
             | RegistryChange::RetiredForgotten(_)
+            | RegistryChange::Checkpoint(..)
             | RegistryChange::LongestLease(_) => {}
             RegistryChange::Bound(bound) => self.bound_persisted(env, bound),
             RegistryChange::Replica(id, _) => self.recorded(env, id),
@@ -692,7 +709,7 @@ impl Server {
                 let _ = run.clock.observe(assignment.appointed_ts, now);
             }
             Timed::Close(_, ts) if run.clock.observe(*ts, now).is_err() => return,
-            Timed::Close(..) | Timed::Task(_) | Timed::Request(_) => {}
+            Timed::Close(..) | Timed::Task(_) | Timed::Request(_) | Timed::Call(_) | Timed::Notice(..) => {}
         }
         match run.clock.issue(now) {
             Err(_) => run.for_clock.push_back(timed),
@@ -700,27 +717,13 @@ impl Server {
                 Timed::Appoint(assignment) => self.appoint(env, assignment, ts),
                 Timed::Task(task) => self.sequence(env, task, ts),
                 Timed::Request(request) => self.ask(env, request, ts),
+                Timed::Call(served) => self.call_core(env, served, ts),
+                Timed::Notice(tablet, notice) => self.step(env, tablet, Input::Notice { notice, ts }),
                 Timed::Close(tablet, wanted) => {
                     self.step(env, tablet, Input::CloseWanted { ts: wanted, fresh: ts });
                 }
             },
         }
-    }
-
-    pub(super) fn appoint(&mut self, env: &mut Env, assignment: Assignment, ts: Hlc) {
-        let Some((_, leads)) = assignment.leader else { return };
-        let appointment = Appointment {
-            epoch: assignment.epoch,
-            replica: assignment.replica,
-            incarnation: leads.incarnation,
-            membership: assignment.membership,
-            ts,
-        };
-        let (id, epoch, membership) = (assignment.tablet, assignment.epoch, appointment.membership.clone());
-        self.step(env, id, Input::Appoint(appointment));
-        // An earlier word may have begun the epoch already.
-        self.step(env, id, Input::InSync { epoch, membership });
-        self.step(env, id, Input::SuccessionAborted { attempt: assignment.aborted });
     }
 
     fn tick(&mut self, env: &mut Env) {
@@ -751,6 +754,9 @@ impl Server {
         let is_flush = input == Input::Flush;
         run.pledges.now = self.clock.promiser(env.now_us);
         copy.core.step(now, &run.pledges, input, &mut effects);
+        if let Some(prepared) = copy.core.take_prepared() {
+            copy.prepared = prepared;
+        }
         if is_flush && effects.is_empty() {
             return;
         }

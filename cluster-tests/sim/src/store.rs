@@ -211,6 +211,15 @@ impl Store {
     }
 }
 
+/// The newest version at or below `at` of each row of a span, live or not.
+#[must_use]
+pub fn rows_at(rows: &Rows, span: &KeyRange, at: Hlc) -> BTreeMap<Bytes, Version> {
+    let inside = rows.iter().filter(|(key, _)| span.contains(key));
+    inside
+        .filter_map(|(key, versions)| Some((key.clone(), versions.range(..=at).next_back()?.1.clone())))
+        .collect()
+}
+
 /// What an entry leaves in the rows of a range. Ranges stay below the bound up to which they are
 /// expanded, so that an entry names every version it puts.
 pub fn fold(rows: &mut Rows, entry: &Entry, range: &KeyRange) {
@@ -223,8 +232,8 @@ fn put_entry(rows: &mut Rows, entry: &Entry, range: &KeyRange) {
         match change {
             Change::Put { key, .. } if !range.contains(key) => {}
             Change::Put { key, body, expires_ms } => {
-                let version = Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms };
-                rows.entry(key.clone()).or_default().insert(entry.ts, version);
+                let version = Version { ts: entry.version_ts(), body: body.clone(), expires_ms: *expires_ms };
+                rows.entry(key.clone()).or_default().insert(version.ts, version);
             }
             Change::RangeTombstone { .. } => panic!("the workload has too few rows for a range tombstone"),
         }

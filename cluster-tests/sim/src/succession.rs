@@ -12,6 +12,7 @@ use ebla_kernel::limits::SEAL_CONTACT_MS;
 use ebla_kernel::meta::{Parent, SealOrder, SuccessionCommit};
 use ebla_kernel::mutated;
 use ebla_kernel::tablet::{Appointment, Input, Membership, Quorum, SuccessionProposal, Tablet};
+use ebla_kernel::transaction::Records;
 use std::rc::Rc;
 
 /// How soon to look again whether something is still on its way.
@@ -122,6 +123,8 @@ impl Server {
         let ((seal, _), first) = known.first()?;
         let floors = known.iter().map(|(_, record)| record.token_floor_ms);
         let token_floor_ms = floors.max().unwrap_or_default();
+        let leaving = &self.run.as_ref()?.leaving;
+        let records = || parents.iter().filter_map(|id| leaving.get(id)).map(|left| left.core.records());
         let child = |child: &SealedChild| {
             let replica = Replica {
                 id: *child.replicas.get(&first.id)?,
@@ -132,6 +135,7 @@ impl Server {
                 promised: epoch,
                 flushed: base.pos.seq,
                 tokens: Rc::default(),
+                checkpoint: Records::inherited(records(), &child.range, base.pos.seq),
                 token_floor_ms,
                 truncating: None,
             };
@@ -185,7 +189,8 @@ impl Server {
             leaving: None,
             quorum: Quorum::of(1),
         };
-        let appointment = Appointment { epoch, replica, incarnation: name.incarnation, membership, ts };
+        let appointment =
+            Appointment { epoch, replica, incarnation: name.incarnation, membership, unclean: Epoch(0), ts };
         self.step(env, id, Input::Appoint(appointment));
     }
 

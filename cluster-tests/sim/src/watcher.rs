@@ -5,7 +5,7 @@
 //! costs no event and no chance: without it a seed runs the same.
 
 use super::server::Server;
-use crate::oracle::{Oracle, Seen};
+use crate::oracle::{Oracle, Seen, Trust};
 use ebla_kernel::ancestry::Ancestry;
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
@@ -42,7 +42,13 @@ impl Watcher {
             return;
         }
         let entries_max = ENTRIES_MAX[self.looks % ENTRIES_MAX.len()];
-        for (tablet, _) in server.leases(now_us) {
+        for (tablet, epoch) in server.leases(now_us) {
+            // A degraded election leaves two leaders with a lease. The watch does not return to the old one.
+            if oracle.trust(tablet) < Trust::Copies
+                && oracle.story(tablet).starts.keys().any(|later| *later > epoch)
+            {
+                continue;
+            }
             let history = oracle.history(tablet);
             server.show_changes((tablet, history), &mut self.token, entries_max, seen);
         }
@@ -53,9 +59,11 @@ impl Watcher {
 struct Copy<'a> {
     server: &'a Server,
     tablet: TabletId,
-    core: &'a ebla_kernel::tablet::Tablet,
+    held: &'a super::server::Copy,
     /// The last entry that is safe and applied.
-    closed: LogEnd,
+    end: LogEnd,
+    /// No later entry has a version at or below this.
+    closed: Hlc,
     base: LogEnd,
     ancestry: Ancestry,
 }
@@ -72,10 +80,11 @@ impl Server {
         let Some(copy) = self.run.as_ref().and_then(|run| run.copies.get(&tablet)) else { return };
         let core = &copy.core;
         let Some(log) = self.disk.log.tablet(tablet) else { return };
-        let Some(closed) = log.end_at(core.safe().min(core.applied_seq())) else { return };
+        let Some(end) = log.end_at(core.safe().min(core.applied_seq())) else { return };
         let replica = self.disk.registry.replicas.get(&tablet);
         let base = replica.map_or_else(LogEnd::default, |replica| replica.base);
-        let copy = Copy { server: self, tablet, core, closed, base, ancestry };
+        let closed = copy.closed_at(end, core.range());
+        let copy = Copy { server: self, tablet, held: copy, end, closed, base, ancestry };
         for piece in token.within(core.range()) {
             copy.go_on(piece, token, entries_max, seen);
         }
@@ -90,17 +99,18 @@ impl Copy<'_> {
         let history = History {
             ancestry: self.ancestry,
             base: self.base,
-            epochs: self.core.epochs(),
-            safe: self.core.safe(),
+            epochs: self.held.core.epochs(),
+            safe: self.held.core.safe(),
             first: first.map(|entry| FirstEntry { seq: entry.seq(), ts: entry.ts }),
         };
+        let since = place.seen_upto().unwrap_or_default();
         match history.start(&place) {
-            Start::Log(after) => self.show_log(after, &range, token, entries_max, seen),
+            Start::Log(after) => self.show_log((after, since), &range, token, entries_max, seen),
             Start::LogSince(ts) => {
                 let entries = log.into_iter().flat_map(|log| &log.entries);
                 let older = entries.take_while(|entry| entry.ts <= ts).last().map(|entry| entry.seq());
                 let after = older.unwrap_or(history.base.pos.seq);
-                self.show_log(after, &range, token, entries_max, seen);
+                self.show_log((after, since), &range, token, entries_max, seen);
             }
             Start::Versions(since) => self.show_versions(since, range, token, seen),
             Start::Rows(_) | Start::Lost(_) => self.show_rows(Piece { range, place }, token, seen),
@@ -110,7 +120,7 @@ impl Copy<'_> {
 
     fn show_log(
         &self,
-        after: Seq,
+        (after, since): (Seq, Hlc),
         range: &KeyRange,
         token: &mut Token,
         entries_max: usize,
@@ -120,45 +130,49 @@ impl Copy<'_> {
         // A log that begins later is read from there; the caller has made sure that nothing is missed.
         let after = after.max(log.base.pos.seq);
         let mut window = Window::after(after);
-        if let Some(safe) = window.wants(self.core.safe()) {
+        if let Some(safe) = window.wants(self.held.core.safe()) {
             log.after(after).take_while(|entry| entry.seq() <= safe).for_each(|entry| window.look(entry));
             window.looked(safe);
         }
         for entry in log.after(after).take(entries_max) {
-            match window.show(entry, self.core.applied_seq()) {
+            match window.show(entry, self.held.core.applied_seq()) {
                 Shown::NotYet => return,
                 Shown::Void => {}
+                // A late resolve of a commit that the watch has seen by its time.
+                Shown::Yes if entry.version_ts() < entry.ts && entry.version_ts() <= since => {}
                 Shown::Yes => {
-                    let changes = entry.changes().iter().filter_map(|change| Seen::change(change, entry.ts));
+                    let changes =
+                        entry.changes().iter().filter_map(|change| Seen::change(change, entry.version_ts()));
                     seen.extend(changes.filter(|change| change.is_in(range)));
                 }
             }
-            self.move_to(entry.end(), range, token, seen);
+            self.move_to(LogEnd { ts: entry.closed().ts(), ..entry.end() }, range, token, seen);
         }
     }
 
     /// What the store has above `since`, each row's versions in their order.
     fn show_versions(&self, since: Hlc, range: KeyRange, token: &mut Token, seen: &mut Vec<Seen>) {
-        for (key, versions) in self.server.disk.store.snapshot(&range, self.closed.ts) {
-            let new = versions.into_values().filter(|version| version.ts > since);
+        for (key, versions) in self.server.disk.store.snapshot(&range, self.end.ts) {
+            let upto = self.held.closed_at(self.end, &KeyRange::only(&key));
+            let new = versions.into_values().filter(|version| version.ts > since && version.ts <= upto);
             seen.extend(new.map(|version| Seen::Change { key: key.clone(), version }));
         }
-        if self.core.sealed().is_some() {
+        if self.held.core.sealed().is_some() {
             // The end may be the beginning of an epoch behind the seal, which no child knows.
-            self.resolve(Place::Time(self.closed.ts), self.closed.ts, &range, token, seen);
+            self.resolve(Place::Time(self.closed), self.closed, &range, token, seen);
         } else {
-            self.move_to(self.closed, &range, token, seen);
+            self.move_to(LogEnd { ts: self.closed, ..self.end }, &range, token, seen);
         }
     }
 
     fn show_rows(&self, piece: Piece, token: &mut Token, seen: &mut Vec<Seen>) {
         let Piece { range, place } = piece;
-        seen.push(Seen::Break { range: range.clone(), at: self.closed.ts, by: self.tablet, seen: place });
-        for (key, versions) in self.server.disk.store.snapshot(&range, self.closed.ts) {
+        seen.push(Seen::Break { range: range.clone(), at: self.closed, by: self.tablet, seen: place });
+        for (key, versions) in self.server.disk.store.snapshot(&range, self.closed) {
             let newest = versions.into_values().next_back();
             seen.extend(newest.map(|version| Seen::Change { key, version }));
         }
-        self.resolve(Place::Time(self.closed.ts), self.closed.ts, &range, token, seen);
+        self.resolve(Place::Time(self.closed), self.closed, &range, token, seen);
     }
 
     fn move_to(&self, end: LogEnd, range: &KeyRange, token: &mut Token, seen: &mut Vec<Seen>) {

@@ -265,6 +265,7 @@ impl Client {
             | Reply::Answer(
                 Answer::Unknown
                 | Answer::Reached
+                | Answer::Transaction(_)
                 | Answer::Refused(
                     Refusal::NotLeader
                     | Refusal::NoLease
@@ -273,6 +274,13 @@ impl Client {
                     | Refusal::Retired
                     | Refusal::NotEnoughReplicas
                     | Refusal::Busy
+                    | Refusal::Locked
+                    | Refusal::Conflict
+                    | Refusal::Deadlock
+                    | Refusal::AttemptEnded
+                    | Refusal::ClockOffset
+                    | Refusal::TooManyParts
+                    | Refusal::InDoubt
                     | Refusal::WaitTimedOut,
                 ),
             ) => self.retry(env),

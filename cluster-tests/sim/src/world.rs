@@ -10,6 +10,8 @@ use super::restoring::restore;
 use super::rng::Rng;
 use super::server::Server;
 use super::subscribers::{Deed, Subscribers};
+use super::transactions::Transactions;
+use super::transactions::faults::Calm;
 use super::watcher::Watcher;
 use super::workload::{Client, Timer, counter_key, row_key};
 use crate::invariants::{Observation, Violation};
@@ -96,6 +98,7 @@ pub struct World {
     older_meta: Option<MetaNode>,
     pub(super) servers: Vec<Server>,
     clients: Vec<Client>,
+    transactions: Transactions,
     watcher: Watcher,
     pub(super) archivist: Option<Archivist>,
     pub(super) subscribers: Option<Subscribers>,
@@ -139,6 +142,7 @@ impl World {
             servers,
             clients,
             watcher,
+            transactions: Transactions::default(),
             archivist,
             subscribers,
             is_healed: false,
@@ -192,8 +196,10 @@ impl World {
         self.meta.start(env);
         self.servers.iter_mut().for_each(|server| server.start(env));
         for client in 0..self.clients.len() {
+            self.clients[client].is_active = env.profile.transactions.calm == Calm::Faulty;
             env.after(1_000, Event::Client(client, Timer::Think));
         }
+        Transactions::start(env);
         let profile = env.profile.clone();
         self.schedule(profile.server_crash_us, Fault::CrashServer);
         self.schedule(profile.meta_crash_us, Fault::CrashMeta);
@@ -277,6 +283,7 @@ impl World {
             Event::Fault(fault) => self.fault(fault),
             Event::Backup => self.back_up(),
             Event::Subscribers(deed) => self.gather(deed),
+            Event::Transaction(event) => self.transactions.handle(env, &mut self.servers, *event),
         }
     }
 
@@ -553,16 +560,9 @@ impl World {
 
     /// A random server hears and reaches only clients.
     fn isolate(&mut self) {
-        let victim = Address::Server(self.env.rng.index(self.servers.len()));
-        let until = self.env.rng.between((50_000, 4 * SECOND_US));
-        self.env.say(|| format!("{victim:?} is cut off"));
-        let others = (0..self.servers.len()).map(Address::Server).chain([Address::Meta]);
-        for other in others.filter(|other| *other != victim) {
-            for (from, to) in [(victim, other), (other, victim)] {
-                self.env.network.cut(from, to);
-                self.env.after(until, Event::Fault(Fault::Join(from, to)));
-            }
-        }
+        let victim = self.env.rng.index(self.servers.len());
+        let us = self.env.rng.between((50_000, 4 * SECOND_US));
+        self.env.isolate(victim, self.servers.len(), us);
     }
 
     /// The leader of a random row evicts it.
@@ -597,6 +597,7 @@ impl World {
         let env = &mut self.env;
         env.say(|| "everything is healed".into());
         env.profile.heal();
+        env.profile.transactions.styles = &[];
         env.network.heal();
         self.older_meta = None;
         if !self.meta.is_up() {
@@ -625,7 +626,9 @@ impl World {
     pub(super) fn be_alive(&mut self) -> Result<(), Violation> {
         let until = self.env.now_us + LIVENESS_US;
         let quiet = |world: &Self| {
-            !world.env.directory.routes.is_empty() && world.clients.iter().all(Client::is_idle)
+            !world.env.directory.routes.is_empty()
+                && world.clients.iter().all(Client::is_idle)
+                && world.transactions.is_idle()
         };
         if !self.run_until(until, quiet)? {
             return Err(self.not_alive("clients still wait"));

@@ -71,6 +71,7 @@ fn is_as_told(entry: &Entry, committed: &Committed) -> bool {
         | Payload::Revert { .. }
         | Payload::Close
         | Payload::Journal { .. }
+        | Payload::Transaction(_)
         | Payload::Seal(_)
         | Payload::Unseal { .. } => false,
     };

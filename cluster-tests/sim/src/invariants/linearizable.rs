@@ -121,7 +121,7 @@ fn positions<'a>(truth: &Truth<'a>) -> Positions<'a> {
     let mut found = Positions::new();
     for entry in truth.story.entries.values() {
         for key in entry.changes().iter().filter_map(super::key_of) {
-            found.entry((key, entry.ts)).or_default().push(entry.pos);
+            found.entry((key, entry.version_ts())).or_default().push(entry.pos);
         }
     }
     found

@@ -10,12 +10,14 @@
 //! | acknowledged writes | `acked_durable`, `acked_survives`, `acks_name_entries`, `q_is_durable`, `quota_has_acks`, `lost_is_kept` |
 //! | copies and ranges | `in_sync_set`, `known_copies`, `removals`, `range_map` |
 //! | answers to clients | `linearizable`, `search`, `semantics`, `snapshots`, `sessions`, `tokens_once`, `truth_is_told`, `watches` |
+//! | transactions | `atomic`, `serializable` |
 //! | stored rows, backups | `rows_are_log`, `backups` |
 //! | the judges themselves | `bad_histories`, `bad_steps`: histories that an invariant must reject; `ended_runs`: copies that never were |
 
 mod acked_durable;
 mod acked_survives;
 mod acks_name_entries;
+mod atomic;
 mod backups;
 mod epoch_has_acks;
 mod fence_is_final;
@@ -36,6 +38,7 @@ mod reverts;
 mod rows_are_log;
 mod search;
 mod semantics;
+mod serializable;
 mod sessions;
 mod snapshots;
 mod tokens_once;
@@ -57,6 +60,7 @@ use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::ids::{Epoch, Generation, Incarnation, Pos, ReplicaId, Seq, ServerId, TabletId};
 use ebla_kernel::meta::{Replica, State, Tablet};
 use ebla_kernel::op::{Change, Committed, Token};
+use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::FenceAnswer;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -264,6 +268,20 @@ pub struct End<'a> {
 }
 
 impl End<'_> {
+    /// Whether there were transactions, and no tablet may have lost safe entries.
+    fn owes_transactions(&self) -> bool {
+        !self.history.transactions.is_empty()
+            && self.truths.iter().all(|truth| truth.fate.trust == Trust::Copies)
+    }
+
+    /// The surviving entries that were not reverted, log by log, each with the keys for which it counts.
+    fn standing(&self) -> impl Iterator<Item = (&KeyRange, &Entry)> {
+        self.truths.iter().flat_map(|truth| {
+            let standing = truth.log.iter().filter(|entry| !truth.reverted.contains(&entry.pos));
+            standing.map(|entry| (&truth.fate.range, *entry))
+        })
+    }
+
     /// The tablet that an operation's row is in now.
     fn home(&self, operation: &Operation) -> Option<&Truth<'_>> {
         self.truths.iter().find(|truth| truth.fate.range.contains(operation.asked.key()))
@@ -355,6 +373,8 @@ impl Watch {
             Box::new(backups::Backups),
             Box::new(linearizable::Linearizable),
             Box::new(search::Search),
+            Box::new(atomic::Atomic),
+            Box::new(serializable::Serializable),
         ];
         Self { invariants, oracle: Oracle::default(), failure: None }
     }

@@ -58,6 +58,9 @@ impl Invariant for Search {
     }
 
     fn finish(&self, end: &End<'_>) -> Result<(), String> {
+        if !end.history.transactions.is_empty() {
+            return Ok(()); // `serializable` orders such a history
+        }
         for truth in end.truths.iter().filter(|truth| is_whole(truth)) {
             let mut rows = rows(end, truth);
             rows.sort_by_key(|(_, intervals)| intervals.len());

@@ -1,11 +1,11 @@
 //! Every write in the surviving log is what its operations give on the rows before it, as if
 //! what was reverted had never been: conditions held, counters added up, ranges emptied. A
-//! second, naive sequencer that trusts nothing.
+//! second, naive sequencer that trusts nothing. The changes of transactions are taken as they are; `atomic` judges them.
 
 use super::{End, Invariant};
-use crate::oracle::{Asked, Operation, Oracle, reverted};
+use crate::oracle::{Asked, Operation, reverted, writer};
 use bytes::Bytes;
-use ebla_kernel::entry::{Entry, Payload, WriteRecord};
+use ebla_kernel::entry::{Payload, WriteRecord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Pos, TabletId};
 use ebla_kernel::op::{Action, Body, Cause, Change, Condition, Op, OpResult, Token};
@@ -30,29 +30,41 @@ impl Invariant for Semantics {
         let operations = by_token(&end.history.operations);
         let ends: BTreeMap<TabletId, Pos> =
             end.truths.iter().map(|truth| (truth.fate.tablet, truth.fate.end)).collect();
-        ends.into_iter().try_for_each(|ended| replay_all(end.oracle, &operations, ended).map(drop))
+        let mut expiries = BTreeMap::new();
+        ends.into_iter().try_for_each(|ended| replay_all(end, &operations, &mut expiries, ended).map(drop))
     }
 }
 
 /// Every write of a tablet's log that ends here, behind those of all that it was merged of.
 fn replay_all(
-    oracle: &Oracle,
+    all: &End<'_>,
     operations: &BTreeMap<Token, &[Op]>,
+    expiries: &mut BTreeMap<(Bytes, Hlc), u64>,
     (tablet, end): (TabletId, Pos),
 ) -> Result<Newest, String> {
-    let mut rows = Newest::new();
+    let (oracle, mut rows) = (all.oracle, Newest::new());
     for (parent, seal) in oracle.merged(tablet) {
         let range = oracle.range(*parent);
-        let older = replay_all(oracle, operations, (*parent, *seal))?;
+        let older = replay_all(all, operations, expiries, (*parent, *seal))?;
         rows.extend(older.into_iter().filter(|(key, _)| range.contains(key)));
     }
     let log = oracle.story(tablet).lineage(end);
     let reverted = reverted(&log);
     for entry in log.into_iter().filter(|entry| !reverted.contains(&entry.pos)) {
+        if writer(entry).is_some_and(|token| all.history.transactions.contains_key(&token)) {
+            for change in entry.changes() {
+                let Change::Put { key, body, expires_ms } = change else { continue };
+                rows.insert(key.clone(), (entry.version_ts(), body.clone()));
+                expiries.extend(expires_ms.map(|ms| ((key.clone(), entry.version_ts()), ms)));
+            }
+            continue;
+        }
         let Payload::Write(write) = &entry.payload else { continue };
+        rows.retain(|key, (ts, _)| expiries.get(&(key.clone(), *ts)).is_none_or(|ms| *ms > entry.ts.ms()));
         let asked = write.token.and_then(|token| operations.get(&token));
         let ops = asked.ok_or_else(|| format!("{entry:?} was asked by nobody"))?;
-        replay(tablet, &oracle.range_at(tablet, entry.seq()), &mut rows, entry, write, ops)?;
+        replay(&oracle.range_at(tablet, entry.seq()), &mut rows, entry.ts, write, ops)
+            .map_err(|why| format!("{tablet} {entry:?} of {ops:?}: {why}"))?;
     }
     Ok(rows)
 }
@@ -69,20 +81,20 @@ fn by_token(operations: &[Operation]) -> BTreeMap<Token, &[Op]> {
         .collect()
 }
 
-fn replay(
-    tablet: TabletId,
+/// Runs operations on `rows` at a timestamp, and compares that with what was written.
+pub(super) fn replay(
     range: &KeyRange,
     rows: &mut Newest,
-    entry: &Entry,
+    at: Hlc,
     write: &WriteRecord,
     ops: &[Op],
 ) -> Result<(), String> {
     let before = rows.clone();
     let results: Result<Vec<OpResult>, String> =
-        ops.iter().enumerate().map(|(place, op)| run((place, op), range, rows, entry.ts)).collect();
-    let results = results.map_err(|why| format!("{tablet} {entry:?} of {ops:?}: {why}"))?;
+        ops.iter().enumerate().map(|(place, op)| run((place, op), range, rows, at)).collect();
+    let results = results?;
     if results != write.results {
-        return Err(format!("{tablet} {entry:?} should have given {results:?}"));
+        return Err(format!("it should have given {results:?}"));
     }
     let put: BTreeMap<&Bytes, &Body> = write
         .changes
@@ -92,20 +104,20 @@ fn replay(
             Change::RangeTombstone { .. } => None,
         })
         .collect();
-    for (key, (ts, body)) in rows.iter().filter(|(_, (ts, _))| *ts == entry.ts) {
+    for (key, (ts, body)) in rows.iter().filter(|(_, (ts, _))| *ts == at) {
         if put.get(key) != Some(&body) {
-            return Err(format!("{tablet} {entry:?} should have put {key:?} = {body:?} at {ts}"));
+            return Err(format!("it should have put {key:?} = {body:?} at {ts}"));
         }
     }
     for (key, body) in put {
         // A tombstone over a row that was dead already is no harm.
-        let known = rows.get(key).is_some_and(|(ts, _)| *ts == entry.ts);
+        let known = rows.get(key).is_some_and(|(ts, _)| *ts == at);
         let dead = before.get(key).is_none_or(|(_, body)| matches!(body, Body::Tombstone(_)));
         let harmless = dead && matches!(body, Body::Tombstone(_));
         if !known && !harmless {
-            return Err(format!("{tablet} {entry:?} should not have put {key:?}"));
+            return Err(format!("it should not have put {key:?}"));
         }
-        rows.insert(key.clone(), (entry.ts, body.clone()));
+        rows.insert(key.clone(), (at, body.clone()));
     }
     Ok(())
 }

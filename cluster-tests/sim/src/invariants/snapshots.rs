@@ -55,14 +55,14 @@ fn newest(
     let of_lineage = |epoch: Epoch| truth.story.limit(upto, epoch);
     let entries = truth.story.entries.values().rev();
     let standing = entries.filter(|entry| {
-        entry.ts <= at
+        entry.version_ts() <= at
             && of_lineage(entry.pos.epoch).is_some_and(|limit| entry.pos.seq <= limit)
             && !taken.contains(&entry.pos)
     });
     let versions = standing.flat_map(|entry| {
         entry.changes().iter().filter_map(|change| match change {
             Change::Put { key: put, body, expires_ms } if put == key => {
-                Some(Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms })
+                Some(Version { ts: entry.version_ts(), body: body.clone(), expires_ms: *expires_ms })
             }
             Change::Put { .. } | Change::RangeTombstone { .. } => None,
         })

@@ -29,6 +29,7 @@ impl Invariant for TokensOnce {
             | Payload::Revert { .. }
             | Payload::Close
             | Payload::Journal { .. }
+            | Payload::Transaction(_)
             | Payload::Seal(_)
             | Payload::Unseal { .. } => None,
         };

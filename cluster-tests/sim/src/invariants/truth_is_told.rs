@@ -61,7 +61,7 @@ fn writes<'a>(truth: &Truth<'a>) -> Written<'a> {
     for entry in truth.story.entries.values() {
         for change in entry.changes() {
             let Some(key) = super::key_of(change) else { continue };
-            written.entry((key, entry.ts.0)).or_default().push((entry, change));
+            written.entry((key, entry.version_ts().0)).or_default().push((entry, change));
         }
     }
     written

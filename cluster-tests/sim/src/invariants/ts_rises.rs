@@ -1,4 +1,5 @@
-//! I8: timestamps rise with positions, over failovers too.
+//! I8: timestamps rise with positions, over failovers too. Versions lie above what was closed before their
+//! entry, and not above the entry's own timestamp (x6, x12).
 
 use super::{Invariant, Observation};
 use crate::oracle::Oracle;
@@ -17,6 +18,12 @@ impl Invariant for TsRises {
         match oracle.story(*tablet).entries.get(&entry.prev) {
             Some(before) if before.ts >= entry.ts => {
                 Err(format!("{tablet} {} at {} after {}", entry.pos, entry.ts, before.ts))
+            }
+            Some(before)
+                if !entry.changes().is_empty()
+                    && (before.closed().covers(entry.version_ts()) || entry.version_ts() > entry.ts) =>
+            {
+                Err(format!("{tablet} after {:?}: {entry:?}", before.closed()))
             }
             Some(_) | None => Ok(()),
         }

@@ -1,6 +1,7 @@
 //! I7, of watches: a watch shows what the log that survives says, each row's versions in their
 //! order, and nothing is missing up to what it calls resolved. What it was told before a break
-//! counts for nothing.
+//! counts for nothing. With transactions, a watch that continues by time repeats versions above its closed
+//! timestamp.
 
 use super::{End, Invariant};
 use crate::oracle::{Seen, Trust, Truth};
@@ -36,7 +37,11 @@ impl Invariant for Watches {
 
     fn finish(&self, end: &End<'_>) -> Result<(), String> {
         let mut known = Known::new();
-        end.history.seen.iter().try_for_each(|seen| known.take(seen))?;
+        for seen in &end.history.seen {
+            if end.history.transactions.is_empty() || !known.has(seen) {
+                known.take(seen)?;
+            }
+        }
         end.truths.iter().try_for_each(|truth| known.judge(end, truth))
     }
 }
@@ -45,6 +50,11 @@ impl Known {
     fn new() -> Self {
         let begun = Token::new(TableId(1), KeyRange::all(), Place::Time(Hlc::MIN));
         Self { rows: BTreeMap::new(), resolved: begun.clone(), begun, lost: Vec::new() }
+    }
+
+    fn has(&self, seen: &Seen) -> bool {
+        let Seen::Change { key, version } = seen else { return false };
+        self.rows.get(key).and_then(|shown| shown.get(&version.ts)) == Some(version)
     }
 
     fn take(&mut self, seen: &Seen) -> Result<(), String> {

@@ -3,7 +3,7 @@
 //! `EBLA_SIM_SEEDS` says how many fresh ones; `EBLA_SIM_SEED` runs one alone. `make check` and `make sim` run
 //! many more of them.
 
-use ebla_sim::{Narration, Report, journals, run, run_with_deaths};
+use ebla_sim::{Narration, Report, journals, run, run_with_deaths, run_with_transactions};
 
 /// Enough to meet every kind of fault, in a few seconds.
 const SEEDS_DEFAULT: u64 = 30;
@@ -53,6 +53,20 @@ fn the_same_seed_is_the_same_run() {
         assert_eq!((first.trace, first.events), (second.trace, second.events), "seed {seed}");
     }
     assert_ne!(holds(1).trace, holds(2).trace, "the hash says nothing");
+}
+
+/// Seeds with transactions: some seconds.
+const TRANSACTION_SEEDS: u64 = 30;
+
+#[test]
+fn transactions_are_atomic_and_serializable() {
+    let mut committed = 0;
+    for seed in 1..=TRANSACTION_SEEDS {
+        let report = run_with_transactions(seed, Narration::Silent);
+        assert_eq!(report.violation, None, "run it again: sim --transactions --seed {seed}");
+        committed += report.transactions;
+    }
+    assert!(committed > 500, "only {committed} transactions committed");
 }
 
 /// Seeds with servers that are lost for good: some seconds.
