@@ -12,6 +12,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "access",
         "kv",
         "edit",
+        "transaction",
+        "transaction_peer",
         "route",
         "admin",
         "definition",

@@ -265,6 +265,13 @@ pub fn tablet_range(tablet: &v1::Tablet) -> Result<KeyRange, ApiError> {
     range(tablet.start.clone(), tablet.end.clone())
 }
 
+/// A key or a range, as transactions name it.
+#[must_use]
+pub fn span_to_wire(span: &KeyRange) -> v1::Span {
+    let to = span.only_key().is_none().then(|| span.end().cloned().unwrap_or_default());
+    v1::Span { key: span.start().clone(), to }
+}
+
 /// An offset from the wire.
 ///
 /// # Errors

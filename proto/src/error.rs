@@ -193,6 +193,12 @@ reasons! {
     HashMismatch = "HASH_MISMATCH", InvalidArgument;
     /// The upload was committed, aborted or idle for too long, or another writer has resumed it.
     UploadEnded = "UPLOAD_ENDED", Aborted;
+    /// Something has changed that the transaction read; nothing was written.
+    Conflict = "CONFLICT", Aborted;
+    /// The transaction and others wait for each other's locks; nothing was written.
+    Deadlock = "DEADLOCK", Aborted;
+    /// Another transaction holds one of the rows; nothing was written.
+    Locked = "LOCKED", Aborted;
     /// The file was replaced, and its download has outlived the retention.
     FileChanged = "FILE_CHANGED", Aborted;
 }

@@ -5,7 +5,7 @@
 //! over all rows three times. So the answer to a scan in a frame is these bytes, in Rust only: see `build.rs`.
 //!
 //! ```text
-//!   row · row · ... · resume, count, ts, tablet_done
+//!   row · row · ... · resume, count, ts, tablet_done, tablet_id, epoch
 //!   row: tag · length · key, value, ts, counter, expires_ms
 //! ```
 //!
@@ -221,7 +221,7 @@ fn long_part(answer: &v1::PipeAnswer) -> Option<&Bytes> {
             [v1::EditResult { answer, error: None }] => answer,
             _ => return None,
         },
-        Answer::Get(_) | Answer::Write(_) | Answer::Error(_) => return None,
+        Answer::Get(_) | Answer::Write(_) | Answer::Error(_) | Answer::Transaction(_) => return None,
     };
     (part.len() >= LONG_BYTES).then_some(part)
 }
@@ -251,6 +251,9 @@ fn read_in_place(page: &Bytes) -> Option<v1::ScanResponse> {
         count: fields.number(3)?,
         ts: fields.number(4)?,
         tablet_done: fields.number(5)? != 0,
+        tablet_id: fields.number(6)?,
+        epoch: fields.number(7)?,
+        schema_version: fields.number(8)?,
     };
     fields.is_done().then_some(read)
 }
@@ -309,6 +312,9 @@ mod tests {
                 count: self.number(),
                 ts: self.number(),
                 tablet_done: self.below(2) == 0,
+                tablet_id: self.number(),
+                epoch: self.number(),
+                schema_version: self.number(),
             }
         }
     }

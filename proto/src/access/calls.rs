@@ -276,6 +276,20 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.ServerControlService/MayBeginAnew"),
     Call::between_servers("/ebla.v1.ServerControlService/Session").streaming(),
     Call::new("/ebla.v1.SplitService/SuggestSplit", Named(Operate), TABLETS),
+    Call::between_servers("/ebla.v1.TransactionPeerService/DrainTable"),
+    Call::between_servers("/ebla.v1.TransactionPeerService/Relay").streaming(),
+    Call::new(
+        "/ebla.v1.TransactionService/Commit",
+        Named(Write),
+        "the written keys; `read` for reads and checks",
+    ),
+    Call::new("/ebla.v1.TransactionService/ListTransactions", Named(Operate), "lists the tables that it has"),
+    Call::new("/ebla.v1.TransactionService/Lock", Named(Write), "the spans; `read`, too, for their rows"),
+    Call::new("/ebla.v1.TransactionService/Pipe", EachNamed(Write), "as `Commit` and `Lock`")
+        .streaming()
+        .carrying_calls(),
+    Call::new("/ebla.v1.TransactionService/Renew", Named(Write), "the key"),
+    Call::new("/ebla.v1.TransactionService/Unlock", Named(Write), "the key"),
     Call::new("/ebla.v1.UpgradeService/FinalizeUpgrade", Cluster(Operate), CLUSTER).act(),
     Call::new("/ebla.v1.VerifyService/VerifyTablet", Named(Operate), TABLETS).streaming().act(),
     Call::new("/ebla.v1.WatchService/Watch", Named(Read), "the range").streaming(),
@@ -373,6 +387,6 @@ mod tests {
             CALLS.iter().partition(|call| call.is_between_servers);
         let between: BTreeSet<_> = between.into_iter().map(service).collect();
         let for_clients: BTreeSet<_> = for_clients.into_iter().map(service).collect();
-        assert_eq!((between.len(), between.intersection(&for_clients).count()), (8, 0), "{between:?}");
+        assert_eq!((between.len(), between.intersection(&for_clients).count()), (9, 0), "{between:?}");
     }
 }
