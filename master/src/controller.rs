@@ -583,6 +583,7 @@ impl Assignee {
             joined_ts: tablet.joined_ts.0,
             min_in_sync: u32::from(quorum.min_in_sync),
             min_in_sync_wanted: u32::from(quorum.wanted),
+            unclean_epoch: state.unclean_epoch(id).0,
         })
     }
 }

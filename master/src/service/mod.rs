@@ -6,6 +6,7 @@
 //! | `admin.rs` | `AdminService`: all calls of operators; lists and status itself |
 //! | `definitions.rs` | `DefinitionService`: the settings that features keep with a table |
 //! | `tables.rs`, `reconfigure.rs` | creates, changes and drops tables; gives them other copies, levels and retentions |
+//! | `drain_table.rs` | lets the transactions of a table end before it is dropped |
 //! | `rights.rs` | what a caller must be allowed, where that depends on what it names |
 //! | `job.rs`, `check_job.rs` | starts, lists and ends jobs for operators; whether one would begin |
 //! | `split.rs`, `merge.rs`, `moves.rs`, `transfer.rs` | the jobs about tablets; duties of servers |
@@ -48,6 +49,7 @@ mod damaged_servers;
 mod dead_servers;
 pub(crate) mod definitions;
 mod disk_warnings;
+mod drain_table;
 mod job;
 mod journal;
 pub(crate) mod keys;

@@ -1,6 +1,7 @@
 //! Creates, changes and drops tables for operators.
 
 use super::answers::{no_table, unexpected};
+use super::drain_table::{await_dropped, drain_table};
 use super::{Shared, keys};
 use crate::backup::alter_table;
 use crate::limits::{ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX};
@@ -280,11 +281,15 @@ pub(super) async fn drop_table(
     let table = shared.raft.view().state().table_named(name).map(|table| table.id);
     let is_meant = |table: &TableId| only_id.is_none_or(|id| id == table.0.to_string().as_bytes());
     let table = table.filter(is_meant).ok_or_else(|| no_table(name))?;
+    drain_table(shared, table).await;
     // The time limits how far `backup create --at` reaches back, and no backup has a system table.
     let time_ms = if is_system_name(name) { 0 } else { shared.now_ms() };
     let command = Command::DropTable { table, time_ms };
     match shared.raft.propose(command).await.map_err(|why| shared.no_answer(why))? {
-        Reply::Dropped(_) => Ok(DropTableResponse {}),
+        Reply::Dropped(_) => {
+            await_dropped(shared, table).await;
+            Ok(DropTableResponse {})
+        }
         Reply::Rejected(Rejection::NoTable(_)) => Err(no_table(name)),
         Reply::Rejected(rejection) => Err(rejection.into()),
         other => Err(unexpected(&other)),

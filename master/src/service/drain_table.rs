@@ -1,0 +1,71 @@
+//! Lets the transactions of a table end before it is dropped, and its servers learn of the drop.
+//!
+//! Its commit records go with it. A participant in another table that has not heard of one yet would lose its part.
+
+use super::Shared;
+use crate::limits::SETTLE_POLL;
+use crate::raft::transport::endpoint;
+use ebla_kernel::ids::TableId;
+use ebla_kernel::meta::{ClusterVersion, Table, TableKind};
+use ebla_kernel::transaction::limits::{DROP_CALL_MS, DROP_PATIENCE_MS, RECOVERY_EVERY_MS};
+use ebla_proto::v1::transaction_peer_service_client::TransactionPeerServiceClient;
+use ebla_proto::v1::{DrainTableRequest, DrainTableResponse};
+use ebla_tls::Transport;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+/// Waits until no other table needs this one, or for a limited time.
+pub(super) async fn drain_table(shared: &Shared, table: TableId) {
+    let drained = async {
+        while is_needed(shared, table).await {
+            sleep(Duration::from_millis(RECOVERY_EVERY_MS)).await;
+        }
+    };
+    if timeout(Duration::from_millis(DROP_PATIENCE_MS), drained).await.is_err() {
+        warn!(%table, "dropping a table with unfinished transactions: `ebla lost list` will show their other parts");
+    }
+}
+
+/// Waits briefly until no server takes requests for a dropped table. A client may still have its routes.
+pub(super) async fn await_dropped(shared: &Shared, table: TableId) {
+    let dropped = async {
+        while ask_servers(shared, table).await.iter().any(|answer| answer.is_known) {
+            sleep(SETTLE_POLL).await;
+        }
+    };
+    _ = timeout(Duration::from_millis(DROP_CALL_MS), dropped).await;
+}
+
+/// Both sides of a transaction are counted, so the answer of one of them is enough.
+async fn is_needed(shared: &Shared, table: TableId) -> bool {
+    needs_drain(shared, table) && ask_servers(shared, table).await.iter().any(|answer| answer.records > 0)
+}
+
+/// False if the table has no transactions across tablets, or if its drop will be refused.
+fn needs_drain(shared: &Shared, table: TableId) -> bool {
+    let state = shared.raft.view().state();
+    let drains = |table: &Table| table.spec.kind == TableKind::Durable && !table.definitions.is_protected();
+    state.cluster_version() >= ClusterVersion::FOURTH && state.table(table).is_some_and(drains)
+}
+
+/// A server that does not answer soon is left out.
+async fn ask_servers(shared: &Shared, table: TableId) -> Vec<DrainTableResponse> {
+    let ask =
+        |address| timeout(Duration::from_millis(DROP_CALL_MS), ask(shared.transport.clone(), address, table));
+    let calls: JoinSet<_> = addresses(shared).into_iter().map(ask).collect();
+    calls.join_all().await.into_iter().flatten().flatten().collect()
+}
+
+fn addresses(shared: &Shared) -> Vec<String> {
+    let state = shared.raft.view().state();
+    let connected = state.servers().filter(|server| shared.liveness.health(server.id).connected);
+    connected.map(|server| server.address.clone()).collect()
+}
+
+async fn ask(transport: Transport, address: String, table: TableId) -> Option<DrainTableResponse> {
+    let endpoint = endpoint(&address).ok()?;
+    let mut server = TransactionPeerServiceClient::new(transport.connect(&endpoint).await.ok()?);
+    Some(server.drain_table(DrainTableRequest { table_id: table.0 }).await.ok()?.into_inner())
+}
