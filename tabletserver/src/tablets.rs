@@ -10,6 +10,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `overlay.rs` | its range tombstones and prepared writes |
 //! | `size.rs` | rows and bytes of a tablet |
 //! | `load.rs`, `sampler.rs` | counts of its requests; a sample of their keys |
 //! | `tail.rs`, `entries.rs` | its latest entries in memory; reads entries from there, or from the log |
@@ -20,6 +21,7 @@
 mod entries;
 mod load;
 mod news;
+mod overlay;
 mod progress;
 mod sampler;
 mod size;
@@ -31,6 +33,7 @@ pub use size::{GarbageDue, Written};
 
 use self::load::TabletLoad;
 use self::news::News;
+use self::overlay::Overlay;
 use self::progress::Progress;
 use self::size::Size;
 use self::successor_wait::SuccessorWait;
@@ -75,8 +78,8 @@ pub struct TabletHandle {
     pub generation: u64,
     /// Names its rows in the row cache.
     pub cached_as: Owner,
-    /// Its range tombstones, applied ones only.
-    pub tombstones: ArcSwap<RangeTombstones>,
+    /// Its range tombstones and prepared writes.
+    pub overlay: Overlay,
     /// What the last count and the writes since say of its size.
     pub size: Size,
     /// The requests it had.
@@ -192,7 +195,7 @@ impl TabletHandle {
             replica: spec.replica,
             generation: spec.generation,
             cached_as: Owner { table: spec.table, generation: spec.generation },
-            tombstones: ArcSwap::from_pointee(spec.tombstones),
+            overlay: Overlay::new(spec.tombstones, spec.end.pos.seq),
             size: Size::default(),
             load: TabletLoad::default(),
             ancestry: spec.ancestry,
@@ -233,7 +236,7 @@ impl TabletHandle {
     /// When the next garbage pass is due, for a successor or the next run. None if only a pass can tell.
     #[must_use]
     pub fn garbage_due(&self) -> Option<GarbageDue> {
-        self.size.garbage_due().filter(|_| self.tombstones.load().is_empty())
+        self.size.garbage_due().filter(|_| self.overlay.tombstones.load().is_empty())
     }
 
     /// A copy that takes the place of `parents`, which have retired. It takes their cached rows over: tablets split
@@ -398,10 +401,11 @@ impl TabletHandle {
         self.kept_ts.store(ts.0, Ordering::Release);
     }
 
-    /// Overwrites above this timestamp may still be reverted, so keep the versions that they replaced.
+    /// Overwrites above this timestamp may still be reverted or added, so keep the versions that they replace.
     #[must_use]
     pub fn kept_ts(&self) -> Hlc {
-        Hlc(self.kept_ts.load(Ordering::Acquire))
+        let prepared = self.oldest_prepare(&self.range).unwrap_or(Hlc::MAX);
+        Hlc(self.kept_ts.load(Ordering::Acquire)).min(prepared)
     }
 
     /// Publishes what every in-sync copy has durably; none when this copy does not lead.
@@ -521,7 +525,43 @@ impl TabletHandle {
     /// Up to when all rows here are final, whatever is applied above. None without a [`Self::definite_end`].
     #[must_use]
     pub fn closed(&self) -> Option<Closed> {
-        self.definite_end().map(|end| Closed::at(end.ts))
+        self.closed_in(&self.range)
+    }
+
+    /// The same for the rows of `span`. It stops at their oldest prepare (x12).
+    #[must_use]
+    pub fn closed_in(&self, span: &KeyRange) -> Option<Closed> {
+        self.definite_end().map(|end| self.closed_upto(span, end))
+    }
+
+    /// No entry after `end` has a version of `span` at or below this. None if `end` is too old to tell: then the
+    /// entry itself has the closed timestamp of the whole tablet.
+    #[must_use]
+    pub fn closed_after(&self, span: &KeyRange, end: LogEnd) -> Option<Closed> {
+        let closed = self.closed_upto(span, end);
+        (self.overlay.forgotten() <= end.pos.seq).then_some(closed)
+    }
+
+    fn closed_upto(&self, span: &KeyRange, end: LogEnd) -> Closed {
+        Closed::at(self.overlay.oldest_prepare(span, end.pos.seq).map_or(end.ts, |ts| ts.min(end.ts)))
+    }
+
+    /// The timestamp of the oldest prepare in `span` whose outcome is not in the store yet.
+    #[must_use]
+    pub fn oldest_prepare(&self, span: &KeyRange) -> Option<Hlc> {
+        self.overlay.oldest_prepare(span, self.applied_seq())
+    }
+
+    /// Whether a row has such a prepare.
+    #[must_use]
+    pub fn is_prepared(&self, key: &[u8]) -> bool {
+        self.overlay.has_prepares() && self.oldest_prepare(&KeyRange::only(key)).is_some()
+    }
+
+    /// The rows and ranges in `span` for which a read at `at` has to wait.
+    #[must_use]
+    pub fn in_doubt(&self, span: &KeyRange, at: Hlc) -> Vec<KeyRange> {
+        self.overlay.in_doubt(span, self.applied_seq(), at)
     }
 
     /// Everything up to here is in the store.
@@ -530,7 +570,7 @@ impl TabletHandle {
         Seq(self.applied_seq.load(Ordering::Acquire))
     }
 
-    /// Every version up to here is in the store.
+    /// The timestamp of the last applied entry. It is not a closed timestamp.
     #[must_use]
     pub fn applied_ts(&self) -> Hlc {
         Hlc(self.applied_ts.load(Ordering::Acquire))
@@ -553,7 +593,7 @@ impl TabletHandle {
     /// The version that the newest range tombstone over `key` gives the row; none without one.
     #[must_use]
     pub fn deletion(&self, key: &[u8]) -> Option<Version> {
-        let ts = self.tombstones.load().newest_covering(key, Hlc::MAX)?;
+        let ts = self.overlay.tombstones.load().newest_covering(key, Hlc::MAX)?;
         Some(Version { ts, body: Body::Tombstone(Cause::Deleted), expires_ms: None })
     }
 }

@@ -112,7 +112,7 @@ impl Node {
 
 fn check_range_tombstones(tablet: &TabletHandle, ops: &[Op]) -> Result<(), ApiError> {
     let deletes_range = ops.iter().any(|op| matches!(op.action, Action::DeleteRange { .. }));
-    if !deletes_range || tablet.tombstones.load().len() < RANGE_TOMBSTONES_PER_TABLET_MAX {
+    if !deletes_range || tablet.overlay.tombstones.load().len() < RANGE_TOMBSTONES_PER_TABLET_MAX {
         return Ok(());
     }
     let hint = format!(

@@ -42,4 +42,8 @@ pub use node::{LogTable, Node, TokenMaker};
 pub use read::{body_to_wire, folded, row_to_wire, shown_event};
 pub use reader::{FRAME_PAGE, Reader, SCAN_PAGE};
 pub use refusal::{not_merged, stopping, store_error, wrong_shape};
-pub use write::{CheckedWrite, Place, PlacedWrite, SubmittedWrite, calls_in, check_level, undecided};
+pub use retry::widen_session;
+pub use write::{
+    CheckedWrite, Place, PlacedWrite, SubmittedWrite, calls_in, check_level, check_not_large, check_token,
+    check_writable, undecided,
+};

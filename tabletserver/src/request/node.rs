@@ -13,7 +13,7 @@ use crate::journal_state::Journals;
 use crate::leases::Leases;
 use crate::limits;
 use crate::peers::Peers;
-use crate::pipeline::{Ask, Reply, Request, Sequencers};
+use crate::pipeline::{Ask, CoreCall, Reply, Request, Sequencers};
 use crate::retention::Retentions;
 use crate::routes::{RouteCache, TableInfo};
 use crate::sealed::OpenKeys;
@@ -27,10 +27,12 @@ use bytes::Bytes;
 use ebla_kernel::ids::{TabletId, Tick};
 use ebla_kernel::limits::REQUEST_TIMEOUT_MS_DEFAULT;
 use ebla_kernel::op::Token;
+use ebla_kernel::sequence::Evidence;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::log::{LogKey, Part};
 use ebla_kernel::shape::series::Blocks;
 use ebla_kernel::tablet::Answer;
+use ebla_kernel::transaction::Call;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_tls::Transport;
 use std::sync::Arc;
@@ -309,6 +311,17 @@ impl Node {
         }])?;
         // A pipeline that ends drops its waiters. Their requests may have taken effect.
         Ok(answer.await.unwrap_or(Answer::Unknown))
+    }
+
+    /// The same for a call of a transaction that needs no evidence.
+    pub(crate) async fn call_core(
+        &self,
+        tablet: &TabletHandle,
+        call: Call,
+        deadline: Tick,
+    ) -> Result<Answer, ApiError> {
+        let call = CoreCall { call, evidence: Evidence::default(), found: Vec::new(), sealer: None };
+        self.ask(tablet.id, Ask::Call(Box::new(call)), deadline).await
     }
 
     /// Hands requests to their sequencers. Each takes its part at once.

@@ -58,7 +58,7 @@ impl Node {
             let reader = ReaderLimit::new(request.message_bytes_max)?;
             let (node, asked) = (Arc::clone(self), request.clone());
             match from_file(move || node.get_newest(&asked)).await? {
-                Err(_) if self.awaits_successor_for(request) => {}
+                Err(error) if self.should_wait(request, &error) => {}
                 read => return Ok(reader.first(read?)),
             }
         }

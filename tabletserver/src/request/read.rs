@@ -12,6 +12,7 @@ use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::journal::operation::Row;
 use ebla_kernel::op::{self, Body, Cause, Version};
+use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::Event;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
@@ -25,7 +26,8 @@ impl Node {
     /// As the API says of `Get`.
     pub async fn get(self: &Arc<Self>, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
         let consistency = self.consistency(request)?;
-        let wants_folded = request.at_ts != 0 || consistency == v1::Consistency::Bounded;
+        let has_timestamp = request.at_ts != 0 || consistency == v1::Consistency::Snapshot;
+        let wants_folded = has_timestamp || consistency == v1::Consistency::Bounded;
         if !wants_folded && self.crdt_table(&request.table).is_some() {
             return self.get_alone(request).await;
         }
@@ -34,19 +36,19 @@ impl Node {
         }
         let asks_leader = match consistency {
             v1::Consistency::Bounded | v1::Consistency::Session => false,
-            v1::Consistency::Unspecified | v1::Consistency::Linearizable => true,
+            v1::Consistency::Unspecified | v1::Consistency::Linearizable | v1::Consistency::Snapshot => true,
         };
-        if asks_leader && request.at_ts == 0 {
+        if asks_leader && !has_timestamp {
             match self.get_newest_anywhere(request).await {
-                Err(_) if self.awaits_successor_for(request) => {}
+                Err(error) if self.should_wait(request, &error) => {}
                 read => return read,
             }
         }
         let began = Instant::now();
-        let read = match (asks_leader, request.at_ts) {
+        let read = match (asks_leader, has_timestamp) {
             (false, _) => self.get_from_replica(request).await,
-            (true, 0) => self.get_newest_later(request).await,
-            (true, _) => self.get_at(request).await,
+            (true, false) => self.get_newest_later(request).await,
+            (true, true) => self.get_at(request).await,
         };
         self.note_slow_wait(request, began.elapsed());
         read
@@ -56,19 +58,50 @@ impl Node {
     async fn get_at(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
         self.meters.get();
         let table = self.table_for_read(request)?;
-        let at = Hlc(request.at_ts);
+        let is_snapshot = request.consistency() == v1::Consistency::Snapshot;
+        let at = Hlc(request.at_ts).max(if is_snapshot { self.present()? } else { Hlc::MIN });
         let tablet = self.locate_at(&table, &request.key, at)?;
         let _pin = self.pin(&table, at)?;
-        self.reach(&tablet, at).await?;
-        let version = self.version_at(&tablet, &request.key, at).await?;
+        // Before the read: a later epoch may have lost what it sees (x2).
+        let epoch = tablet.serving().unwrap_or_default().0;
+        self.reach(&tablet, &KeyRange::only(&request.key), at).await?;
+        let version = match self.reader.newest_in_memory(&tablet, &request.key) {
+            Ok(Some(newest)) if newest.ts <= at => Some(newest),
+            Ok(_) | Err(_) => self.version_at(&tablet, &request.key, at).await?,
+        };
         self.note_read(&tablet, &request.key, version.as_ref());
         self.check_floor(&table, at)?;
         self.check_serving_at(&table, &tablet, &request.key, at)?;
-        self.get_response(&tablet, &request.key, shown(&table, version, at)?, at)
+        let row = self.get_response(&tablet, &request.key, shown(&table, version, at)?, at)?;
+        Ok(v1::GetResponse {
+            at_ts: if is_snapshot { at.0 } else { 0 },
+            tablet_id: tablet.id.0,
+            epoch,
+            ..row
+        })
+    }
+
+    /// Whether a get has failed only because it could not wait, for a prepare or for the successor of its tablet.
+    #[must_use]
+    pub fn should_wait(&self, request: &v1::GetRequest, error: &ApiError) -> bool {
+        error.reason == Reason::Locked || self.awaits_successor_for(request)
+    }
+
+    /// Reads the newest version of a row after that wait. It ignores later prepares, so a hot row cannot starve it.
+    async fn get_newest_later(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
+        self.meters.get();
+        let table = self.table_for_read(request)?;
+        self.await_successor(&table, &request.key).await;
+        let tablet = self.locate(&table, &request.key)?;
+        if tablet.is_prepared(&request.key) {
+            self.reach(&tablet, &KeyRange::only(&request.key), self.present()?).await?;
+        }
+        let version = self.version_at(&tablet, &request.key, Hlc::MAX).await?;
+        self.newest_response(&table, &tablet, &request.key, version)
     }
 
     /// The version of a key at a timestamp; it may be a tombstone. Another thread waits if it is in a file.
-    pub(super) async fn version_at(
+    pub(crate) async fn version_at(
         &self,
         tablet: &Arc<TabletHandle>,
         key: &Bytes,
@@ -102,8 +135,10 @@ impl Node {
         let read = self.get_newest_by(request, |tablet| {
             self.reader.newest_in_memory(tablet, &request.key).map_err(|unread| unread.map(store_error))
         });
-        if !matches!(read, Err(Unread::InFile)) {
-            self.meters.get();
+        match &read {
+            Err(Unread::InFile) => {}
+            Err(Unread::Failed(error)) if error.reason == Reason::Locked => {}
+            Ok(_) | Err(Unread::Failed(_)) => self.meters.get(),
         }
         read
     }
@@ -137,20 +172,36 @@ impl Node {
             return Ok(self.get_alone_now(&table, request)?);
         }
         let tablet = self.locate(&table, &request.key)?;
-        let version = newest(&tablet)?;
-        self.note_read(&tablet, &request.key, version.as_ref());
-        self.check_serving(&table, &tablet, &request.key)?;
+        // Before the read: afterwards, a resolve may have both changed the row and removed its prepare.
+        if tablet.is_prepared(&request.key) {
+            return Err(ApiError::new(Reason::Locked, "a transaction is writing the row: try again").into());
+        }
+        Ok(self.newest_response(&table, &tablet, &request.key, newest(&tablet)?)?)
+    }
+
+    #[inline]
+    fn newest_response(
+        &self,
+        table: &TableInfo,
+        tablet: &TabletHandle,
+        key: &[u8],
+        version: Option<Version>,
+    ) -> Result<v1::GetResponse, ApiError> {
+        self.note_read(tablet, key, version.as_ref());
+        self.check_serving(table, tablet, key)?;
         // Requests and the sequencer share one clock. Only a row that can expire needs it.
-        let can_expire = version.as_ref().is_some_and(|version| version.expires_ms.is_some());
-        let at = if can_expire { self.clock.now() } else { Hlc::MIN };
-        Ok(self.get_response(&tablet, &request.key, version, at)?)
+        let expires_ms = version.as_ref().and_then(|version| version.expires_ms);
+        let at = if expires_ms.is_some() { self.clock.now() } else { Hlc::MIN };
+        let row = self.get_response(tablet, key, version, at)?;
+        let expires_ms = expires_ms.filter(|_| row.found).unwrap_or(0);
+        Ok(v1::GetResponse { expires_ms, schema_version: table.schema_version, ..row })
     }
 
     /// The answer to a read of `key` at `at` that found `version`.
     ///
     /// # Errors
     /// When the value is sealed and cannot be opened.
-    pub(super) fn get_response(
+    pub(crate) fn get_response(
         &self,
         tablet: &TabletHandle,
         key: &[u8],
@@ -161,7 +212,7 @@ impl Node {
             return Ok(v1::GetResponse::default());
         };
         let (value, counter) = body_to_wire(self.keys.open(tablet.table, key, body)?);
-        Ok(v1::GetResponse { found: true, value, ts: ts.0, counter, at_ts: 0, value_bytes: 0 })
+        Ok(v1::GetResponse { found: true, value, ts: ts.0, counter, ..v1::GetResponse::default() })
     }
 
     fn table_for_read(&self, request: &v1::GetRequest) -> Result<Arc<TableInfo>, ApiError> {
@@ -194,7 +245,7 @@ impl Node {
             return Err(self.elsewhere(table, key));
         }
         self.meters.lease_lost();
-        Err(no_lease(tablet))
+        Err(no_lease(tablet.id))
     }
 
     /// The consistency that a read asks for.

@@ -83,7 +83,7 @@ impl Reader {
             return Ok(self.at(tablet, key, Hlc::MAX)?);
         }
         // Before the row: garbage collection removes a range tombstone after what it hid, never before.
-        let tombstones = tablet.tombstones.load();
+        let tombstones = tablet.overlay.tombstones.load();
         let is_seen = |version: &Version| !tombstones.hides(key, version.ts, Hlc::MAX);
         if let Some(version) = self.cache.get(tablet.cached_as, key) {
             return Ok(Some(version).filter(is_seen));
@@ -196,7 +196,7 @@ impl Reader {
             bytes_max: usize::MAX,
             work_max: usize::MAX,
         };
-        let page = scan_page(&*self.store, &tablet.tombstones.load(), &spec, &limits)?;
+        let page = scan_page(&*self.store, &tablet.overlay.tombstones.load(), &spec, &limits)?;
         Ok(RangeEvidence { keys: page.rows.into_iter().map(|row| row.key).collect() })
     }
 }
@@ -208,7 +208,7 @@ fn seen_at<E>(
     read: impl FnOnce() -> Result<Option<Version>, E>,
 ) -> Result<Option<Version>, E> {
     // Before the row: garbage collection removes a range tombstone after what it hid, never before.
-    let tombstones = tablet.tombstones.load();
+    let tombstones = tablet.overlay.tombstones.load();
     Ok(read()?.filter(|version| !tombstones.hides(key, version.ts, at)))
 }
 

@@ -9,6 +9,7 @@ use ebla_kernel::ids::TabletId;
 use ebla_kernel::sequence::Reject;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::tablet::Refusal;
+use ebla_kernel::transaction::limits::PARTS_MAX;
 use ebla_proto::error::{ApiError, Reason};
 
 impl Node {
@@ -55,34 +56,38 @@ impl Node {
 
     /// The answer to a request that the core of `tablet` refused.
     pub(crate) fn refusal(&self, tablet: &TabletHandle, refusal: Refusal) -> ApiError {
+        self.refusal_of(tablet.id, refusal)
+    }
+
+    /// The same for a tablet on any server.
+    pub(crate) fn refusal_of(&self, tablet: TabletId, refusal: Refusal) -> ApiError {
         match refusal {
             Refusal::NotLeader => {
-                let hint =
-                    format!("this server no longer serves tablet {}: fetch the route again", tablet.id.0);
-                ApiError::new(Reason::NotLeader, hint).with("tablet", tablet.id.0)
+                let hint = format!("this server no longer serves tablet {}: fetch the route again", tablet.0);
+                ApiError::new(Reason::NotLeader, hint).with("tablet", tablet.0)
             }
             Refusal::OutOfRange => {
                 let hint = format!(
                     "a batch is atomic within one tablet, and some of its rows are outside of tablet {}: \
-                     split the batch by tablet; nothing was written",
-                    tablet.id.0
+                     send it to `TransactionService.Commit`, or split the batch by tablet; nothing was written",
+                    tablet.0
                 );
-                ApiError::new(Reason::BatchSpansTablets, hint).with("tablet", tablet.id.0)
+                ApiError::new(Reason::BatchSpansTablets, hint).with("tablet", tablet.0)
             }
             Refusal::NoLease => no_lease(tablet),
             Refusal::Transferring => {
                 let hint = format!(
                     "tablet {} is being handed over to another server; nothing was written: try again",
-                    tablet.id.0
+                    tablet.0
                 );
-                ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.id.0)
+                ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.0)
             }
             Refusal::Sealed => {
                 let hint = format!(
                     "a split or merge is about to replace tablet {}; nothing was written: try again",
-                    tablet.id.0
+                    tablet.0
                 );
-                ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.id.0)
+                ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.0)
             }
             Refusal::Retired => self.retired(tablet),
             Refusal::Busy => ApiError::new(
@@ -91,7 +96,7 @@ impl Node {
             ),
             Refusal::WaitTimedOut => ApiError::new(
                 Reason::TimedOut,
-                "an earlier write of the same row still waits for copies; nothing was written: try again",
+                "an earlier write or transaction of the same row is still undecided; nothing was written: try again",
             ),
             Refusal::NotEnoughReplicas => ApiError::new(
                 Reason::NotEnoughReplicas,
@@ -109,17 +114,43 @@ impl Node {
                 "an outcome lookup for this token reported that the write never ran, so it never will: \
                  write again with a new token",
             ),
+            Refusal::Locked | Refusal::InDoubt => ApiError::new(
+                Reason::Locked,
+                "a transaction holds one of the rows; nothing was written: try again, or see `ebla transaction list`",
+            ),
+            Refusal::Conflict => ApiError::new(
+                Reason::Conflict,
+                "a row has changed since the transaction read it; nothing was written: run the transaction again",
+            ),
+            Refusal::Deadlock => ApiError::new(
+                Reason::Deadlock,
+                "transactions wait for each other's locks; nothing was written: run the transaction again",
+            ),
+            Refusal::AttemptEnded => ApiError::new(
+                Reason::Unavailable,
+                "a tablet of the transaction did not answer in time; nothing was written: try again",
+            ),
+            Refusal::ClockOffset => ApiError::new(
+                Reason::Unavailable,
+                "the clocks of the transaction's servers differ by too much; nothing was written: see `ebla status`",
+            ),
+            Refusal::TooManyParts => ApiError::new(
+                Reason::LimitReached,
+                format!(
+                    "the transaction spans more than {PARTS_MAX} tablets, or has too many ranges in each; nothing was written: divide it"
+                ),
+            ),
             Refusal::Rejected(reject) => rejected(reject),
         }
     }
 
     /// Others have taken the tablet's place; the first try is here, where their leader was.
-    fn retired(&self, tablet: &TabletHandle) -> ApiError {
+    fn retired(&self, tablet: TabletId) -> ApiError {
         let hint = format!(
             "a split or merge replaced tablet {}; nothing was written: fetch the route again",
-            tablet.id.0
+            tablet.0
         );
-        let error = ApiError::new(Reason::StaleRoute, hint).with("tablet", tablet.id.0);
+        let error = ApiError::new(Reason::StaleRoute, hint).with("tablet", tablet.0);
         let own = self.peers.identity().map_or(0, |own| own.run.server.0);
         match self.routes.now().server(own) {
             Some(server) => error.with("leader", &server.address),
@@ -186,12 +217,12 @@ pub fn stopping() -> ApiError {
 }
 
 /// The leader may not answer: its lease is over.
-pub(super) fn no_lease(tablet: &TabletHandle) -> ApiError {
+pub(super) fn no_lease(tablet: TabletId) -> ApiError {
     let hint = format!(
         "the leader of tablet {} has lost contact with the other copies; nothing was written: try again",
-        tablet.id.0
+        tablet.0
     );
-    ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.id.0)
+    ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.0)
 }
 
 fn rejected(reject: Reject) -> ApiError {

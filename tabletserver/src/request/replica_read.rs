@@ -1,7 +1,7 @@
 //! Reads from any copy, `bounded` and `session`.
 //!
-//! A copy can be read at its *closed* timestamp, that of its last applied entry, once no entry up to
-//! there can be cut any more. If that timestamp is too old for a read, this server asks the leader to
+//! A row can be read at its *closed* timestamp: that of the last entry that is safe and applied, or that of an
+//! open prepare of the row. If that timestamp is too old for a read, this server asks the leader to
 //! close a later one. A read that waits too long is refused, and the error names the leader.
 //!
 //! This server may hear of a split or merge later than others. Until then a session can name a write that
@@ -18,6 +18,7 @@ use ebla_kernel::closed::Closed;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, Seq};
 use ebla_kernel::op;
+use ebla_kernel::range::KeyRange;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ impl Node {
         loop {
             // A split or merge may replace the tablet while the read waits.
             let tablet = self.replica_of(&table, &request.key)?;
-            if let Some(closed) = wanted.found_in(&tablet, tablet.may_answer(&self.leases))? {
+            if let Some(closed) = wanted.found_in(&tablet, &request.key, tablet.may_answer(&self.leases))? {
                 return self.read_replica(&table, &tablet, request, closed.ts()).await;
             }
             if self.resumed_server().is_some() && tablet.serving().is_none() {
@@ -164,21 +165,22 @@ impl Node {
 }
 
 impl Wanted {
-    /// The end up to which the copy here can be read; none while it lacks what is wanted.
+    /// Up to when `key` can be read here; none while it lacks what is wanted.
     ///
     /// # Errors
     /// `WRITE_LOST` when the write can no longer become part of it.
-    fn found_in(&self, tablet: &TabletHandle, leads: bool) -> Result<Option<Closed>, ApiError> {
+    fn found_in(&self, tablet: &TabletHandle, key: &[u8], leads: bool) -> Result<Option<Closed>, ApiError> {
         if let Some(written) = self.written {
+            let end = tablet.definite_end().unwrap_or_default();
             let epochs = tablet.epochs.load();
-            let known = Known { end: tablet.definite_end().unwrap_or_default(), epochs: &epochs, leads };
+            let known = Known { end, epochs: &epochs, leads };
             match tablet.ancestry.fate(written, &known) {
                 Fate::Stands => {}
                 Fate::Ahead => return Ok(None),
                 Fate::Dropped => return Err(write_lost(tablet, written.pos)),
             }
         }
-        Ok(tablet.closed().filter(|closed| closed.covers(self.closed)))
+        Ok(tablet.closed_in(&KeyRange::only(key)).filter(|closed| closed.covers(self.closed)))
     }
 }
 
@@ -191,7 +193,8 @@ fn wanted(request: &v1::GetRequest, now_ms: u64) -> Result<Wanted, ApiError> {
     let session = request.session.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?;
     let pos = Pos::new(Epoch(session.epoch), Seq(session.seq));
     let written = Written { lineage: Lineage(session.lineage), pos, ts: Hlc(session.ts) };
-    Ok(Wanted { closed: written.ts, written: Some(written) })
+    // The session of a transaction has only its timestamp.
+    Ok(Wanted { closed: written.ts, written: (pos != Pos::default()).then_some(written) })
 }
 
 fn write_lost(tablet: &TabletHandle, written: Pos) -> ApiError {
@@ -229,7 +232,7 @@ mod tests {
             ..v1::GetRequest::default()
         };
         let wanted = wanted(&request, 0).map_err(|error| error.reason)?;
-        wanted.found_in(&copy, leads).map_err(|error| error.reason)
+        wanted.found_in(&copy, b"k", leads).map_err(|error| error.reason)
     }
 
     #[test]

@@ -7,12 +7,15 @@
 use super::node::Node;
 use super::write::CheckedWrite;
 use crate::pipeline::Ask;
+use crate::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::sequence::Evidence;
-use ebla_kernel::tablet::{Answer, Refusal};
+use ebla_kernel::tablet::{Answer, Patience, Refusal};
 use ebla_proto::convert::route_key;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
+use std::sync::atomic::Ordering;
 
 /// The refusal of a write before it has reached the sequencer.
 pub struct Refused {
@@ -47,8 +50,13 @@ impl Node {
     /// # Errors
     /// The refusal if no try has run, or the reason for which this server cannot tell.
     pub async fn answer_refused(&self, refused: Refused) -> Result<v1::WriteResponse, ApiError> {
+        let may_be_commit = refused.error.reason == Reason::BatchSpansTablets
+            && ClusterVersion(self.cluster_version.load(Ordering::Relaxed)) >= ClusterVersion::FOURTH;
         let earlier = match &refused.retry {
             Some(write) if write.table.shape.is_crdt() => self.earlier_try_alone(write).await,
+            Some(write) if may_be_commit => {
+                self.earlier_try(write).await.map(|first| first.map(|it| widen_session(it, &write.table)))
+            }
             Some(write) => self.earlier_try(write).await,
             None => Ok(None),
         };
@@ -60,10 +68,21 @@ impl Node {
         // No timestamp is early enough, so the core can only recognize the token or refuse.
         let evidence = Evidence { until: Some(Hlc::MIN), ..Evidence::default() };
         let (level, token) = (write.level, Some(write.token));
-        let ask = Ask::Write { ops: Vec::new(), level, token, evidence, sealer: None };
+        let ask =
+            Ask::Write { ops: Vec::new(), level, token, evidence, sealer: None, patience: Patience::Waits };
         match self.ask(tablet.id, ask, write.deadline).await? {
             Answer::Refused(Refusal::Rejected(_) | Refusal::NotEnoughReplicas | Refusal::Busy) => Ok(None),
             answer => self.write_response(&tablet, answer, write.token).map(Some),
         }
     }
+}
+
+/// Makes the session of a transaction valid in all its tablets, by leaving out the home's position. A write at
+/// `leader` or in memory keeps it: that has one tablet, and a failover or restart can drop it.
+pub fn widen_session(mut write: v1::WriteResponse, home: &TableInfo) -> v1::WriteResponse {
+    let is_in_memory = home.table.spec.is_some_and(|spec| spec.kind() == v1::TableKind::Memory);
+    if !is_in_memory && write.level.is_some_and(|level| level.kind() != v1::AckKind::Leader) {
+        write.session = Some(v1::SessionToken { ts: write.ts, ..Default::default() });
+    }
+    write
 }

@@ -7,9 +7,21 @@ use crate::routes::TableInfo;
 use crate::store::gc::ReadPin;
 use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::{ClockError, Hlc};
-use ebla_kernel::tablet::Answer;
+use ebla_kernel::ids::Seq;
+use ebla_kernel::limits::LEASE_MS;
+use ebla_kernel::range::KeyRange;
+use ebla_kernel::tablet::{Answer, Refusal};
+use ebla_kernel::transaction::{Address, Call, Method, Owner};
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long after its timestamp a scan waits for replication. A leader that is cut off has lost its lease by then. One
+/// whose copies only lag must still answer.
+const REPLICATION_PATIENCE_MS: u64 = 2 * LEASE_MS;
+
+/// About one round of replication.
+const REPLICATION_POLL: Duration = Duration::from_millis(1);
 
 impl Node {
     /// Whether a copy answers reads at `at` although it does not lead: its server has reached no master, and all
@@ -43,37 +55,86 @@ impl Node {
         if self.serves_past(tablet, at) { Ok(()) } else { self.check_serving(table, tablet, key) }
     }
 
-    /// Waits until everything up to `at` is in the store and nothing at or below can follow.
+    /// Waits until every version of `span` up to `at` is in the store and no other can follow.
     ///
     /// # Errors
     /// `TIMESTAMP_OUT_OF_RANGE` for the future, or as the sequencer says.
-    pub async fn reach(&self, tablet: &TabletHandle, at: Hlc) -> Result<(), ApiError> {
-        if self.has_reached(tablet, at)? {
-            return Ok(());
+    pub async fn reach(&self, tablet: &TabletHandle, span: &KeyRange, at: Hlc) -> Result<(), ApiError> {
+        if !self.has_applied(tablet, at)? {
+            // For a range, the core would have to search all recent writes. Those lack what journals fold.
+            if span.only_key().is_some() && tablet.journal().is_none() {
+                return self.reach_in_core(tablet, span, at).await;
+            }
+            self.barrier(tablet).await?;
         }
-        self.barrier(tablet).await
+        if is_in_doubt(tablet, span, at) { self.reach_in_core(tablet, span, at).await } else { Ok(()) }
     }
 
-    /// Waits until every write that the tablet has accepted is in the store, or reverted.
+    /// Whether [`Self::reach`] would return at once.
+    ///
+    /// # Errors
+    /// `TIMESTAMP_OUT_OF_RANGE` for the future.
+    pub fn has_reached(&self, tablet: &TabletHandle, span: &KeyRange, at: Hlc) -> Result<bool, ApiError> {
+        Ok(self.has_applied(tablet, at)? && !is_in_doubt(tablet, span, at))
+    }
+
+    async fn reach_in_core(&self, tablet: &TabletHandle, span: &KeyRange, at: Hlc) -> Result<(), ApiError> {
+        let to = Address { table: tablet.table, key: tablet.range.start().clone() };
+        let call = Call { to, owner: Owner::default(), method: Method::Reach(span.clone(), at) };
+        reached(&self.call_core(tablet, call, self.deadline(0)).await?)
+    }
+
+    /// Waits until every write that the tablet has accepted is in the store, or reverted. Prepares may stay open.
     ///
     /// # Errors
     /// As the sequencer says.
     pub async fn barrier(&self, tablet: &TabletHandle) -> Result<(), ApiError> {
-        let answer = self.ask(tablet.id, Ask::Barrier, self.deadline(0)).await?;
-        match answer {
-            Answer::Reached => Ok(()),
-            Answer::Unknown => Err(ApiError::new(
-                Reason::TimedOut,
-                "the read waited too long for writes in flight: try again",
-            )),
-            Answer::Refused(_) | Answer::Committed(_) | Answer::Reverted => Err(ApiError::new(
-                Reason::NotLeader,
-                "the tablet moved while the read waited: fetch the route again",
-            )),
+        reached(&self.ask(tablet.id, Ask::Barrier, self.deadline(0)).await?)
+    }
+
+    /// Whether [`Self::await_replication`] would return at once.
+    #[must_use]
+    pub fn is_replicated(&self, tablet: &TabletHandle, upto: Seq, at: Hlc) -> bool {
+        let safe = tablet.safe_seq();
+        // Below D copies, no entry becomes safe.
+        let is_degraded = tablet.held_by_survivors() > safe;
+        safe >= upto
+            || tablet.kept_ts() >= at
+            || is_degraded
+            || self.clock.now().ms() > at.ms() + REPLICATION_PATIENCE_MS
+    }
+
+    /// Waits until no failover can drop what a read at `at` has seen. A scan does that before it returns a part of a
+    /// tablet: it may continue at the next leader, and would then show a part of a dropped batch.
+    ///
+    /// # Errors
+    /// As [`Self::check_serving`].
+    pub async fn await_replication(
+        &self,
+        table: &TableInfo,
+        tablet: &TabletHandle,
+        at: Hlc,
+    ) -> Result<(), ApiError> {
+        let upto = tablet.applied_seq();
+        loop {
+            let is_replicated = self.is_replicated(tablet, upto, at);
+            self.check_serving_at(table, tablet, tablet.range.start(), at)?;
+            if is_replicated {
+                return Ok(());
+            }
+            tokio::time::sleep(REPLICATION_POLL).await;
         }
     }
 
-    /// Whether that is so already, without a question to the sequencer. It is while no write of the tablet
+    /// A timestamp above everything that this server has answered.
+    ///
+    /// # Errors
+    /// `INTERNAL` if the clock cannot persist its bound.
+    pub fn present(&self) -> Result<Hlc, ApiError> {
+        self.clock.issue().map_err(|error| ApiError::new(Reason::Internal, error.to_string()))
+    }
+
+    /// Whether all entries up to `at` are applied, and no other can follow. That holds while no write of the tablet
     /// is in flight:
     ///
     /// - A write counts as in flight before it gets its timestamp, and here the clock passes `at` before the
@@ -82,10 +143,7 @@ impl Node {
     /// - A write that may still be reverted is in flight, and its rows are not in the store.
     /// - A restarted server gives timestamps above `at`, too. Otherwise the sequencer sees to that.
     /// - After the read, [`Self::check_serving`] refuses the answer of a server that no longer leads.
-    ///
-    /// # Errors
-    /// `TIMESTAMP_OUT_OF_RANGE` for the future.
-    pub fn has_reached(&self, tablet: &TabletHandle, at: Hlc) -> Result<bool, ApiError> {
+    fn has_applied(&self, tablet: &TabletHandle, at: Hlc) -> Result<bool, ApiError> {
         if at <= tablet.applied_ts() {
             return Ok(true);
         }
@@ -139,6 +197,28 @@ impl Node {
         let hint = format!("timestamp {} is older than {why}: read at {} or later", at.0, oldest.0);
         ApiError::new(Reason::TimestampOutOfRange, hint).with("oldest", oldest.0)
     }
+}
+
+/// Whether a prepare may still give `span` a version at or below `at` (x12).
+fn is_in_doubt(tablet: &TabletHandle, span: &KeyRange, at: Hlc) -> bool {
+    tablet.oldest_prepare(span).is_some_and(|prepared| prepared < at)
+}
+
+fn reached(answer: &Answer) -> Result<(), ApiError> {
+    let (reason, hint) = match answer {
+        Answer::Reached => return Ok(()),
+        Answer::Unknown => (Reason::TimedOut, "the read waited too long for writes in flight: try again"),
+        Answer::Refused(Refusal::WaitTimedOut) => {
+            (Reason::TimedOut, "the read waited too long for a transaction: see `ebla transaction list`")
+        }
+        Answer::Refused(Refusal::Busy) => {
+            (Reason::Overloaded, "too many requests wait for transactions: see `ebla transaction list`")
+        }
+        Answer::Refused(_) | Answer::Committed(_) | Answer::Reverted | Answer::Transaction(_) => {
+            (Reason::NotLeader, "the tablet moved while the read waited: fetch the route again")
+        }
+    };
+    Err(ApiError::new(reason, hint))
 }
 
 fn future_timestamp(at: Hlc, error: ClockError) -> ApiError {

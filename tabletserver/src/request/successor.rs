@@ -11,7 +11,6 @@ use crate::limits;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use ebla_proto::convert::route_key;
-use ebla_proto::error::ApiError;
 use ebla_proto::v1;
 
 impl Node {
@@ -25,7 +24,7 @@ impl Node {
 
     /// The same for the row of a read.
     #[must_use]
-    pub fn awaits_successor_for(&self, request: &v1::GetRequest) -> bool {
+    pub(super) fn awaits_successor_for(&self, request: &v1::GetRequest) -> bool {
         self.table(&request.table).is_ok_and(|table| self.awaits_successor(&table, &request.key))
     }
 
@@ -35,7 +34,7 @@ impl Node {
 
     /// Waits until a successor serves `key`, or the time for it is over. Such waits are rare and end
     /// within milliseconds, so they look again and again.
-    async fn await_successor(&self, table: &TableInfo, key: &[u8]) {
+    pub(super) async fn await_successor(&self, table: &TableInfo, key: &[u8]) {
         while self.awaits_successor(table, key) {
             tokio::time::sleep(limits::SUCCESSOR_LOOK_EVERY).await;
         }
@@ -54,15 +53,5 @@ impl Node {
                 Err(self.elsewhere(&write.table, route_key(&write.ops)).into())
             }
         }
-    }
-
-    /// Reads the newest version of a row, once a successor serves it here.
-    ///
-    /// # Errors
-    /// As the API says of `Get`.
-    pub async fn get_newest_later(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
-        let table = self.table(&request.table)?;
-        self.await_successor(&table, &request.key).await;
-        self.get_newest(request)
     }
 }

@@ -32,11 +32,15 @@ impl Node {
             return Err(ApiError::new(Reason::ClaimEnded, hint));
         }
         write.level = AckLevel::Copies(u8::try_from(table.min_in_sync).unwrap_or(u8::MAX));
-        let placed = match self.place_write(write)? {
-            Place::Here(write) => write,
-            Place::Awaited(write) => self.place_at_successor(write).await?,
-            Place::Alone(write) => return Err(refusal::needs_order(&write.table)),
+        let placed = match self.place_write(write) {
+            Ok(Place::Here(write)) => Ok(write),
+            Ok(Place::Awaited(write)) => self.place_at_successor(write).await,
+            Ok(Place::Alone(write)) => return Err(refusal::needs_order(&write.table)),
+            Err(refused) => Err(refused),
         };
-        self.run_write(PlacedWrite { until: Some(until), ..placed }).await
+        match placed {
+            Ok(placed) => self.run_write(PlacedWrite { until: Some(until), ..placed }).await,
+            Err(refused) => Box::pin(self.answer_refused(refused)).await,
+        }
     }
 }

@@ -28,7 +28,7 @@ use ebla_kernel::op::{self, AckLevel, Action, Op, Token};
 use ebla_kernel::sealing::Sealer;
 use ebla_kernel::sequence::{Evidence, Reject};
 use ebla_kernel::shape::Shape;
-use ebla_kernel::tablet::{Answer, Refusal};
+use ebla_kernel::tablet::{Answer, Patience, Refusal};
 use ebla_proto::convert::{self, route_key};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
@@ -84,6 +84,8 @@ pub struct PlacedWrite {
     pub delay: Option<Delay>,
     /// The greatest timestamp that it may get.
     pub until: Option<Hlc>,
+    /// What it does when a transaction holds one of its rows.
+    pub patience: Patience,
     /// Makes a new schema wait for it.
     pub checked: Checked,
 }
@@ -137,8 +139,7 @@ impl Node {
             return Err(ApiError::new(Reason::BadRequest, hint).into());
         }
         let write = self.check_any_write(request)?;
-        if let Some(hint) = write.table.definitions.read_only() {
-            let error = ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint));
+        if let Err(error) = check_writable(&write.table) {
             return Err(self.refuse(write, error));
         }
         crate::hidden::check(&write.table.definitions, &write.ops)?;
@@ -174,12 +175,7 @@ impl Node {
                 convert::ops(request.ops, table.shape)?
             }
         };
-        if ops.iter().any(|op| ebla_kernel::key::is_large(convert::route_key(std::slice::from_ref(op)))) {
-            return Err(ApiError::new(
-                Reason::BadRequest,
-                r"keys that end with \xffebla.large\xff are reserved: use another key",
-            ));
-        }
+        check_not_large(&ops)?;
         check_groups(&ops, calls, &table)?;
         let level = convert::ack(request.ack.as_ref())?.unwrap_or(table.ack);
         if table.shape.is_crdt() && ops.iter().any(|op| op.condition.is_some()) {
@@ -217,6 +213,11 @@ impl Node {
             }
             Err(error) => return Err(error.into()),
         };
+        // The core would refuse it too, but answer a retry as if it had not been a transaction.
+        let is_batch = write.ops.len() > 1 && write.calls <= 1 && write.table.shape == Shape::Rows;
+        if is_batch && !op::fits(&write.ops, &tablet.range) {
+            return Err(self.refuse(write, self.refusal(&tablet, Refusal::OutOfRange)));
+        }
         let sealer = self.keys.sealer(&write.table)?;
         let memory = match self.admit(&tablet, &write) {
             Ok(memory) => memory,
@@ -224,7 +225,7 @@ impl Node {
         };
         let delay = self.delay_of(&tablet, &write)?;
         self.note_writes(&tablet, &write.ops);
-        let CheckedWrite { table: _, ops, level, token, deadline, calls: _, checked } = write;
+        let CheckedWrite { table: _, ops, level, token, deadline, calls, checked } = write;
         Ok(Place::Here(PlacedWrite {
             tablet,
             ops,
@@ -235,6 +236,7 @@ impl Node {
             sealer,
             delay,
             until: None,
+            patience: if calls > 1 { Patience::Fails } else { Patience::Waits },
             checked,
         }))
     }
@@ -287,6 +289,7 @@ impl Node {
             sealer: self.keys.sealer(table)?,
             delay: None,
             until: None,
+            patience: Patience::Waits,
             checked: Checked::default(),
         };
         if self.run_write(write).await?.outcome() == v1::WriteOutcome::Committed {
@@ -309,14 +312,16 @@ impl Node {
             sealer,
             delay: _,
             until,
+            patience,
             checked: _,
         } = write;
+        let patience = patience.since(self.clock.tick());
         loop {
             let began = Instant::now();
             let evidence = Evidence { until: *until, ..self.evidence_anywhere(tablet, ops).await? };
             *read += began.elapsed();
             let (ops, sealer) = (ops.clone(), sealer.clone());
-            let ask = Ask::Write { ops, level: *level, token: Some(*token), evidence, sealer };
+            let ask = Ask::Write { ops, level: *level, token: Some(*token), evidence, sealer, patience };
             match self.ask(tablet.id, ask, *deadline).await? {
                 Answer::Refused(Refusal::Rejected(Reject::ReadAgain)) if self.clock.tick() < *deadline => {}
                 answer => return Ok(answer),
@@ -398,7 +403,11 @@ impl Node {
     ) -> Result<v1::WriteResponse, ApiError> {
         match answer {
             Answer::Committed(mut committed) => {
-                committed.results = self.keys.open_results(tablet.table, committed.results)?;
+                if !self.keys.open_results(&mut committed.results)
+                    && let Some(table) = self.routes.look().table_of(tablet.table)
+                {
+                    self.keys.check(table)?;
+                }
                 let session = v1::SessionToken {
                     lineage: tablet.ancestry.lineage.0,
                     epoch: committed.pos.epoch.0,
@@ -409,7 +418,9 @@ impl Node {
                 Ok(v1::WriteResponse { session: Some(session), tablet_id: tablet.id.0, ..response })
             }
             Answer::Reverted => Ok(undecided(v1::WriteOutcome::Reverted, token)),
-            Answer::Unknown | Answer::Reached => Ok(undecided(v1::WriteOutcome::Unknown, token)),
+            Answer::Unknown | Answer::Reached | Answer::Transaction(_) => {
+                Ok(undecided(v1::WriteOutcome::Unknown, token))
+            }
             Answer::Refused(refusal) => Err(self.refusal(tablet, refusal)),
         }
     }
@@ -445,13 +456,15 @@ impl PlacedWrite {
     /// until `reply` brings the answer.
     #[must_use]
     pub fn into_request(self, reply: Reply) -> (Request, SubmittedWrite) {
-        let Self { tablet, ops, level, token, deadline, memory, sealer, delay: _, until, checked } = self;
+        let Self { tablet, ops, level, token, deadline, memory, sealer, delay: _, until, patience, checked } =
+            self;
         let ask = Ask::Write {
             ops,
             level,
             token: Some(token),
             evidence: Evidence { until, ..Evidence::default() },
             sealer,
+            patience,
         };
         let request = Request { tablet: tablet.id, ask, deadline, reply, checked };
         let (began, read) = (Instant::now(), Duration::ZERO);
@@ -486,6 +499,23 @@ fn check_groups(ops: &[Op], calls: u32, table: &TableInfo) -> Result<(), ApiErro
     Err(ebla_proto::definition::spans_groups(&table.table.name))
 }
 
+/// Only dialects write large rows.
+#[inline]
+pub fn check_not_large(ops: &[Op]) -> Result<(), ApiError> {
+    if ops.iter().any(|op| ebla_kernel::key::is_large(op.action.route_key())) {
+        let hint = r"keys that end with \xffebla.large\xff are reserved: use another key";
+        return Err(ApiError::new(Reason::BadRequest, hint));
+    }
+    Ok(())
+}
+
+/// Checks that clients may write a table.
+#[inline]
+pub fn check_writable(table: &TableInfo) -> Result<(), ApiError> {
+    let Some(hint) = table.definitions.read_only() else { return Ok(()) };
+    Err(ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint)))
+}
+
 /// Checks that a table can reach a level.
 pub fn check_level(level: AckLevel, table: &TableInfo) -> Result<AckLevel, ApiError> {
     table.shape.check_ack(level).map_err(|bad| ApiError::new(Reason::BadRequest, bad.to_string()))?;
@@ -505,7 +535,7 @@ pub fn check_level(level: AckLevel, table: &TableInfo) -> Result<AckLevel, ApiEr
 }
 
 /// A token from the future would outlive the window in which retries are recognised.
-fn check_token(token: Token, node: &Node) -> Result<Token, ApiError> {
+pub fn check_token(token: Token, node: &Node) -> Result<Token, ApiError> {
     let ahead_ms = node.clock.token_ahead_ms(token.issued_ms);
     if ahead_ms > TOKEN_CLOCK_SLACK_MS {
         let hint = format!("the token was issued {ahead_ms} ms in the future: set the client's clock");

@@ -43,34 +43,46 @@ impl Fragments {
     }
 }
 
-/// A call that has its turn.
+/// A call, and its turn once it has one.
 struct Call {
     node: Arc<Node>,
     caller: Caller,
     fragment: Bytes,
+    turns: Arc<Semaphore>,
     _turn: Option<OwnedSemaphorePermit>,
 }
 
 impl Call {
+    async fn in_turn(self) -> Self {
+        let _turn = Arc::clone(&self.turns).acquire_owned().await.ok();
+        Self { _turn, ..self }
+    }
+
     async fn rows(self, request: ScanRequest, parts_max: usize) -> Result<RunResponse, ApiError> {
         let ScanRequest { table, from, to, reverse, at_ts, limit, .. } = request;
         let rows = ScanRequest { table, from, to, reverse, at_ts, limit, ..ScanRequest::default() };
         self.caller.check_scan(&rows)?;
         self.node.meters.fragment();
-        let Some(scan) = Scan::of(Arc::clone(&self.node), &rows, rows_or_log)? else {
+        let Some(mut scan) = Scan::of(Arc::clone(&self.node), &rows, rows_or_log)? else {
             return Ok(RunResponse::default());
         };
-        let (tablet, spec) = scan.begin()?;
-        self.node.reach(&tablet, scan.at).await?;
-        at_low_priority(move || {
-            let mut response = self.feed(scan, &tablet, &spec, self.function(&rows.table)?)?;
+        // First, so that calls that wait for a row in doubt do not take all turns.
+        let (tablet, spec) = scan.reach_stretch().await?;
+        let (node, table, at) = (Arc::clone(&self.node), Arc::clone(&scan.table), scan.at);
+        let (call, read) = (self.in_turn().await, Arc::clone(&tablet));
+        let response = at_low_priority(move || {
+            let mut response = call.feed(scan, &read, &spec, call.function(&rows.table)?)?;
             let is_cut = parts_max > 1 && !reverse && !response.next.is_empty();
             if let Some(rest) = spec.resume(&response.next).filter(|_| is_cut) {
-                response.cuts = self.cuts(&rest, parts_max)?;
+                response.cuts = call.cuts(&rest, parts_max)?;
             }
             Ok(response)
         })
-        .await
+        .await?;
+        if !response.next.is_empty() {
+            node.await_replication(&table, &tablet, at).await?;
+        }
+        Ok(response)
     }
 
     async fn points(self, range: SeriesRange) -> Result<RunResponse, ApiError> {
@@ -111,7 +123,7 @@ impl Call {
         function.finish()
     }
 
-    /// Hands pages to `function` until it has enough, the tablet ends, or the call has used up its share.
+    /// Hands pages to `function` until it has enough, the stretch ends, or the call has used up its share.
     fn feed(
         &self,
         mut scan: Scan,
@@ -119,7 +131,7 @@ impl Call {
         spec: &ScanSpec,
         mut function: Box<dyn ScanFunction>,
     ) -> Result<RunResponse, ApiError> {
-        let (began, tombstones) = (Instant::now(), tablet.tombstones.load());
+        let (began, tombstones) = (Instant::now(), tablet.overlay.tombstones.load());
         let mut scanner = Scanner::open(&*self.node.reader.store, &tombstones, spec).map_err(store_error)?;
         let (mut bytes, mut lent, mut pace) = (0, LentRows::default(), Pace::new(&self.node.meters));
         loop {
@@ -129,13 +141,14 @@ impl Call {
             let (read, page) = scan.lend((tablet, spec), &mut scanner, &limits, &mut lent)?;
             let is_within_limits = self.caller.count_read(read);
             bytes += read;
-            if !page.tablet_done {
+            let next = resume(&page.resume)?.map(|resume| resume.key).unwrap_or_default();
+            let is_done = page.tablet_done || spec.resume(&next).is_none();
+            if !is_done {
                 pace.give_way();
             }
             function.take(Input::Rows(&lent.rows().collect::<Vec<_>>()))?;
             let has_share = is_within_limits && bytes < FRAGMENT_BYTES && began.elapsed() < FRAGMENT_TIME;
-            if page.tablet_done || !has_share || function.rows_wanted() == 0 {
-                let next = resume(&page.resume)?.map(|resume| resume.key).unwrap_or_default();
+            if is_done || !has_share || function.rows_wanted() == 0 {
                 return Ok(RunResponse { next, ..function.finish()? });
             }
             pace.give_way();
@@ -178,12 +191,12 @@ impl FragmentService for Fragments {
     async fn run(&self, request: Request<RunRequest>) -> Result<Response<RunResponse>, Status> {
         let (caller, RunRequest { input, fragment, parts_max }) =
             (Caller::of(&request)?, request.into_inner());
-        let _turn = Arc::clone(&self.turns).acquire_owned().await.ok();
-        let call = Call { node: Arc::clone(&self.node), caller, fragment, _turn };
+        let (node, turns) = (Arc::clone(&self.node), Arc::clone(&self.turns));
+        let call = Call { node, caller, fragment, turns, _turn: None };
         let response = match input.unwrap_or_else(|| run_request::Input::Scan(ScanRequest::default())) {
             run_request::Input::Scan(rows) => call.rows(rows, parts_max as usize).await,
-            run_request::Input::Series(range) => call.points(range).await,
-            run_request::Input::Edit(read) => call.edit(read).await,
+            run_request::Input::Series(range) => call.in_turn().await.points(range).await,
+            run_request::Input::Edit(read) => call.in_turn().await.edit(read).await,
         };
         Ok(Response::new(self.node.meters.count_refusal(response)?))
     }
@@ -199,6 +212,8 @@ impl FragmentService for Fragments {
         let table = node.table(table)?;
         let tablet = node.locate(&table, key)?;
         node.barrier(&tablet).await?;
+        // Open prepares were checked against the former definition.
+        node.reach(&tablet, &tablet.range, node.present()?).await?;
         node.check_serving(&table, &tablet, key)?;
         Ok(Response::new(ConfirmResponse { end: tablet.range.end().cloned().unwrap_or_default() }))
     }

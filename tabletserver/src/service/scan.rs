@@ -1,8 +1,11 @@
-//! Scans: one timestamp, one snapshot per tablet, page by page.
+//! Scans: one timestamp, one snapshot per stretch, page by page.
 //!
 //! A scan continues in the next tablet while this server serves it. Otherwise the last page carries a
 //! resume token for the server that does. A scan that is a call in a frame ends with its first page
 //! (`scan_call.rs`).
+//!
+//! A scan reads in stretches. Each ends with its tablet or before a prepared row, so only a scan that reaches such a
+//! row waits for it.
 
 use super::scan_alone;
 use super::scan_messages::{first_message, messages};
@@ -19,7 +22,9 @@ use crate::tablets::TabletHandle;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::Epoch;
 use ebla_kernel::key::successor;
+use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_kernel::op::{Body, Cause, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert;
@@ -35,6 +40,12 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 pub(super) type Pages = mpsc::Sender<Result<v1::ScanResponse, Status>>;
+
+/// A tablet, and what to read of it from one snapshot.
+type Stretch = (Arc<TabletHandle>, ScanSpec);
+
+/// What a message adds to the key and the value of a row, at most.
+const ROW_FRAMING_BYTES: usize = 48;
 
 /// First byte of a resume token.
 const RESUME_FORMAT: u8 = 1;
@@ -64,9 +75,11 @@ impl Resume {
 /// What is left of a scan.
 pub(super) struct Scan {
     node: Arc<Node>,
-    table: Arc<TableInfo>,
+    pub(super) table: Arc<TableInfo>,
     range: KeyRange,
     pub(super) at: Hlc,
+    /// The epoch of its current tablet, from before the first read there (x2).
+    epoch: Epoch,
     order: Order,
     projection: Projection,
     /// Rows that may still be given; none without limit.
@@ -99,10 +112,9 @@ pub async fn scan(
     }
     let scan = Scan::new(node, &request)?;
     let (pages, out) = mpsc::channel(limits::SCAN_PAGES_WAITING);
-    if let Some(scan) = scan {
-        let tablet = scan.locate(&scan.range)?;
-        scan.node.reach(&tablet, scan.at).await?;
-        Arc::clone(&scan.node).spawn(run(scan, tablet, pages));
+    if let Some(mut scan) = scan {
+        let stretch = scan.reach_stretch().await?;
+        Arc::clone(&scan.node).spawn(run(scan, stretch, pages));
     }
     Ok(out)
 }
@@ -133,24 +145,24 @@ pub(super) fn cut(range: &KeyRange, order: Order, key: &Bytes) -> Option<KeyRang
     }
 }
 
-async fn run(mut scan: Scan, mut tablet: Arc<TabletHandle>, pages: Pages) {
+async fn run(scan: Scan, first: Stretch, pages: Pages) {
     let node = Arc::clone(&scan.node);
+    if let Err(error) = node.meters.count_refusal(read_stretches(scan, first, &pages).await) {
+        let _ = pages.send(Err(error.into())).await;
+    }
+}
+
+async fn read_stretches(mut scan: Scan, mut stretch: Stretch, pages: &Pages) -> Result<(), ApiError> {
     loop {
-        let (back, ended) = match node.meters.count_refusal(scan.read_tablet(tablet, pages.clone()).await) {
-            Ok(step) => step,
-            Err(error) => {
-                let _ = pages.send(Err(error.into())).await;
-                return;
-            }
+        let tablet = Arc::clone(&stretch.0);
+        let (back, Some(range)) = scan.read_stretch(stretch, pages.clone()).await? else { return Ok(()) };
+        scan = Scan { range, ..back };
+        stretch = match scan.reach_stretch().await {
+            Ok(next) => next,
+            Err(error) if scan.range.overlaps(&tablet.range) => return Err(error),
+            // The client has a token to continue in the next tablet.
+            Err(_) => return Ok(()),
         };
-        scan = back;
-        let Some(rest) = ended else { return };
-        scan.range = rest;
-        // If the scan cannot continue here, the client has a token to continue elsewhere.
-        match scan.locate(&scan.range) {
-            Ok(next) if scan.node.reach(&next, scan.at).await.is_ok() => tablet = next,
-            Ok(_) | Err(_) => return,
-        }
     }
 }
 
@@ -176,9 +188,7 @@ impl Scan {
         let reader = ReaderLimit::new(request.message_bytes_max)?;
         let at = match (&resume, request.at_ts) {
             (Some(resume), _) => resume.at,
-            (None, 0) => {
-                node.clock.issue().map_err(|error| ApiError::new(Reason::Internal, error.to_string()))?
-            }
+            (None, 0) => node.present()?,
             (None, at) => Hlc(at),
         };
         let given = resume.as_ref().map_or(0, |resume| resume.given);
@@ -194,7 +204,19 @@ impl Scan {
             (false, true) => Projection::Keys,
             (false, false) => Projection::Rows,
         };
-        Ok(Some(Self { node, table, range, at, order, projection, left, given, reader, pin: Some(pin) }))
+        Ok(Some(Self {
+            node,
+            table,
+            range,
+            at,
+            epoch: Epoch(0),
+            order,
+            projection,
+            left,
+            given,
+            reader,
+            pin: Some(pin),
+        }))
     }
 
     /// Lets garbage collection pass the scan's timestamp.
@@ -208,10 +230,18 @@ impl Scan {
         self.pin.is_some()
     }
 
-    /// The tablet in which the scan begins, if it is served here, and what to read of it.
-    pub(super) fn begin(&self) -> Result<(Arc<TabletHandle>, ScanSpec), ApiError> {
+    /// The next stretch, if its tablet is served here.
+    pub(super) fn begin(&mut self) -> Result<Stretch, ApiError> {
         let tablet = self.locate(&self.range)?;
         let spec = self.spec(&tablet).ok_or_else(|| self.node.elsewhere(&self.table, self.range.start()))?;
+        self.epoch = tablet.serving().unwrap_or_default();
+        Ok((tablet, spec))
+    }
+
+    /// That stretch, once the store has all its versions.
+    pub(super) async fn reach_stretch(&mut self) -> Result<Stretch, ApiError> {
+        let (tablet, spec) = self.begin()?;
+        self.node.reach(&tablet, &spec.range, self.at).await?;
         Ok((tablet, spec))
     }
 
@@ -235,59 +265,77 @@ impl Scan {
         }
     }
 
-    /// Reads what of the range lies in `tablet`; gives back what lies beyond.
-    async fn read_tablet(
+    /// Reads a stretch; gives back what lies beyond.
+    async fn read_stretch(
         mut self,
-        tablet: Arc<TabletHandle>,
+        (tablet, spec): Stretch,
         pages: Pages,
     ) -> Result<(Self, Option<KeyRange>), ApiError> {
-        let rest = self.beyond(&tablet);
+        let rest = self.beyond(&spec);
         let read = tokio::task::spawn_blocking(move || {
-            let end = self.send_pages(&tablet, rest.as_ref(), &pages);
+            let end = self.send_pages(&tablet, &spec, rest.as_ref(), &pages);
             end.map(|goes_on| (self, rest.filter(|_| goes_on)))
         });
         read.await.map_err(|error| ApiError::new(Reason::Internal, format!("the scan failed: {error}")))?
     }
 
-    fn beyond(&self, tablet: &TabletHandle) -> Option<KeyRange> {
+    fn beyond(&self, spec: &ScanSpec) -> Option<KeyRange> {
         match self.order {
-            Order::Forward => cut(&self.range, self.order, tablet.range.end()?),
-            Order::Reverse if tablet.range.start().is_empty() => None,
-            Order::Reverse => cut(&self.range, self.order, tablet.range.start()),
+            Order::Forward => cut(&self.range, self.order, spec.range.end()?),
+            Order::Reverse if spec.range.start().is_empty() => None,
+            Order::Reverse => cut(&self.range, self.order, spec.range.start()),
         }
     }
 
-    /// Sends the pages of one tablet; tells whether the scan continues after it.
+    /// Sends the pages of one stretch; tells whether the scan continues after it.
     fn send_pages(
         &mut self,
         tablet: &TabletHandle,
+        spec: &ScanSpec,
         rest: Option<&KeyRange>,
         pages: &Pages,
     ) -> Result<bool, ApiError> {
-        let Some(spec) = self.spec(tablet) else { return Ok(rest.is_some()) };
-        let (store, tombstones) = (Arc::clone(&self.node.reader.store), tablet.tombstones.load());
-        let mut scanner = Scanner::open(&*store, &tombstones, &spec).map_err(store_error)?;
+        let (store, tombstones) = (Arc::clone(&self.node.reader.store), tablet.overlay.tombstones.load());
+        let mut scanner = Scanner::open(&*store, &tombstones, spec).map_err(store_error)?;
+        let mut is_first = true;
         loop {
             let began = Instant::now();
             let page = scanner.next_page(&self.page_limits(SCAN_PAGE)).map_err(store_error)?;
             self.node.note_slow_page(tablet, began, Duration::ZERO, &page);
-            let (given, page) = (self.given, self.answer(tablet, &spec, rest, page)?);
-            let (is_full, tablet_done) = (self.left == Some(0), page.tablet_done);
+            if std::mem::take(&mut is_first) && self.is_partial(tablet, spec, &page) {
+                Handle::current().block_on(self.node.await_replication(&self.table, tablet, self.at))?;
+            }
+            let (given, is_last) = (self.given, page.next.is_none());
+            let page = self.answer(tablet, spec, rest, page)?;
+            let is_full = self.left == Some(0);
             let resume_at = |row: &v1::Row, before| self.resume_token(self.key_at(row), given + before);
             for message in messages(page, self.reader, resume_at) {
                 if !send_in_time(pages, message) {
                     return Ok(false);
                 }
             }
-            if tablet_done {
+            if is_last || is_full {
                 return Ok(!is_full);
             }
         }
     }
 
+    /// Whether the caller may get only a part of the tablet's rows with the first message of this page.
+    pub(super) fn is_partial<R>(&self, tablet: &TabletHandle, spec: &ScanSpec, page: &Page<R>) -> bool {
+        page.bytes + ROW_FRAMING_BYTES * page.count as usize > self.reader.together / 2
+            || self.continues_in(tablet, spec, page)
+    }
+
+    /// Whether it reads more of the same tablet after this page.
+    fn continues_in<R>(&self, tablet: &TabletHandle, spec: &ScanSpec, page: &Page<R>) -> bool {
+        self.left.is_none_or(|left| left > page.count)
+            && (page.next.is_some() || self.beyond(spec).is_some_and(|rest| rest.overlaps(&tablet.range)))
+    }
+
     /// What to read of `tablet`, if the scan has a key there.
     fn spec(&self, tablet: &TabletHandle) -> Option<ScanSpec> {
         let range = self.range.intersect(&tablet.range)?;
+        let range = self.before_prepared(tablet, &range).unwrap_or(range);
         let (table, at) = (self.table.id, self.at);
         Some(ScanSpec {
             table,
@@ -297,6 +345,22 @@ impl Scan {
             projection: self.projection,
             skips_hidden: self.table.definitions.hides_rows(),
         })
+    }
+
+    /// The part of `range` before the first prepared row that it does not begin with. None if all is read at once.
+    fn before_prepared(&self, tablet: &TabletHandle, range: &KeyRange) -> Option<KeyRange> {
+        if self.projection == Projection::Count && self.left.is_none() {
+            return None;
+        }
+        let spans = tablet.in_doubt(range, self.at);
+        // A caller may send the key back as a bound.
+        let is_inside =
+            |key: &&Bytes| *key != range.start() && range.contains(key) && key.len() <= KEY_BYTES_MAX;
+        let key = match self.order {
+            Order::Forward => spans.iter().map(KeyRange::start).filter(is_inside).min(),
+            Order::Reverse => spans.iter().filter_map(KeyRange::end).filter(is_inside).max(),
+        };
+        range.without(&cut(range, self.order, key?)?).next()
     }
 
     /// Reads the page that answers a call in a frame.
@@ -316,7 +380,7 @@ impl Scan {
         spec: &ScanSpec,
         page: Page<Rows>,
     ) -> Result<Bytes, ApiError> {
-        let (rest, given) = (self.beyond(tablet), self.given);
+        let (rest, given) = (self.beyond(spec), self.given);
         let (rows, page) = page.split();
         let page = match rows {
             Rows::Written(rows) => {
@@ -363,7 +427,7 @@ impl Scan {
         limits: &PageLimits,
         lent: &mut LentRows,
     ) -> Result<(usize, v1::ScanResponse), ApiError> {
-        let (rest, limits) = (self.beyond(tablet), &self.page_limits(*limits));
+        let (rest, limits) = (self.beyond(spec), &self.page_limits(*limits));
         lent.clear();
         if self.table.encrypted || self.table.shape.is_crdt() {
             let page = scanner.next_page(limits).map_err(store_error)?;
@@ -388,10 +452,10 @@ impl Scan {
     ) -> Result<v1::ScanResponse, ApiError> {
         self.node.check_floor(&self.table, self.at)?;
         self.node.check_serving_at(&self.table, tablet, spec.range.start(), self.at)?;
+        let tablet_done = !self.continues_in(tablet, spec, page);
         self.given += page.count;
         self.left = self.left.map(|left| left.saturating_sub(page.count));
         let is_full = self.left == Some(0);
-        let tablet_done = page.next.is_none() || is_full;
         let next = page.next.clone().or_else(|| rest.map(|rest| self.resume_key(rest)));
         let resume = next.filter(|_| !is_full).map(|key| self.resume_token(key, self.given));
         Ok(v1::ScanResponse {
@@ -400,6 +464,9 @@ impl Scan {
             count: page.count,
             ts: self.at.0,
             tablet_done,
+            tablet_id: tablet.id.0,
+            epoch: self.epoch.0,
+            schema_version: self.table.schema_version,
         })
     }
 

@@ -151,7 +151,7 @@ impl Asked {
             let (table, order, projection) = (self.table.id, self.order, Projection::Rows);
             let spec =
                 ScanSpec { table, range: range.clone(), at: at.ts, order, projection, skips_hidden: false };
-            let page = scan_page(&*node.reader.store, &tablet.tombstones.load(), &spec, limits);
+            let page = scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, limits);
             let page = page.map_err(store_error)?;
             let seen = match &page.next {
                 Some(next) => seen(&range, self.order, next),
@@ -201,8 +201,8 @@ impl Asked {
             resume: goes_on.map(|key| self.token(key, self.given + count)).unwrap_or_default(),
             rows: if self.count_only { Vec::new() } else { rows },
             count,
-            ts: 0,
             tablet_done: is_done || is_full,
+            ..v1::ScanResponse::default()
         }
     }
 

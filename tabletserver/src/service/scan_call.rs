@@ -2,7 +2,8 @@
 //!
 //! The task that reads frames answers such a call itself if it has to wait for nothing:
 //!
-//! - no write of the tablet is in flight;
+//! - no write of the tablet is in flight, and the range does not begin with a prepared row;
+//! - the page is the last of its tablet, or its rows are replicated;
 //! - the clock issues a timestamp without a sync;
 //! - everything that the page needs is in memory;
 //! - the scans for this frame of answers have looked at fewer than [`limits::FRAME_VERSIONS`] versions so far.
@@ -62,7 +63,7 @@ pub(super) struct Prepared {
 impl Prepared {
     /// Checks the request; none when there is nothing left to read.
     fn new(node: &Arc<Node>, request: &v1::ScanRequest) -> Result<Option<Self>, ApiError> {
-        let Some(scan) = Scan::new(Arc::clone(node), request)? else { return Ok(None) };
+        let Some(mut scan) = Scan::new(Arc::clone(node), request)? else { return Ok(None) };
         let (tablet, spec) = scan.begin()?;
         Ok(Some(Self { scan, tablet, spec, began: Instant::now(), wait: None, needs_file: false }))
     }
@@ -81,15 +82,20 @@ impl Prepared {
     /// Waits until every write up to its timestamp is in the store.
     async fn reach(&mut self, node: &Node) -> Result<(), ApiError> {
         if self.wait.is_none() {
-            node.reach(&self.tablet, self.scan.at).await?;
+            node.reach(&self.tablet, &self.spec.range, self.scan.at).await?;
             self.wait = Some(self.began.elapsed());
         }
         Ok(())
     }
 
     fn read(&self, store: &dyn Store, files: Files) -> Result<Page<Rows>, StoreError> {
-        let tombstones = self.tablet.tombstones.load();
+        let tombstones = self.tablet.overlay.tombstones.load();
         self.scan.read(&ShortScan { store, tombstones: &tombstones, spec: &self.spec, files })
+    }
+
+    fn needs_replication(&self, node: &Node, page: &Page<Rows>) -> bool {
+        let Self { scan, tablet, spec, .. } = self;
+        !node.is_replicated(tablet, tablet.applied_seq(), scan.at) && scan.is_partial(tablet, spec, page)
     }
 
     fn answer(self, node: &Node, page: Page<Rows>) -> Result<Bytes, ApiError> {
@@ -117,7 +123,7 @@ impl AtOnce {
         let Some(prepared) = Prepared::new(node, request)? else {
             return Ok(Taken::Answered(nothing_left()));
         };
-        if !node.has_reached(&prepared.tablet, prepared.scan.at)? {
+        if !node.has_reached(&prepared.tablet, &prepared.spec.range, prepared.scan.at)? {
             return Ok(Taken::Early(Box::new(prepared)));
         }
         self.read(node, Prepared { wait: Some(Duration::ZERO), ..prepared })
@@ -143,6 +149,7 @@ impl AtOnce {
         let versions = page.as_ref().map_or(FRAME_PAGE.work_max, |page| page.work);
         self.versions_left = self.versions_left.saturating_sub(versions);
         match page {
+            Ok(page) if prepared.needs_replication(node, &page) => Ok(Taken::Waits(Some(Box::new(prepared)))),
             Ok(page) => prepared.answer(node, page).map(Taken::Answered),
             // An error that says more than "not in memory" comes again where the page is read next.
             Err(_) => Ok(Taken::Waits(Some(Box::new(Prepared { needs_file: true, ..prepared })))),
@@ -170,13 +177,15 @@ pub(super) async fn page(
     prepared.reach(node).await?;
     let in_memory =
         if prepared.needs_file { None } else { prepared.read(&*node.reader.store, Files::NotRead).ok() };
-    if let Some(page) = in_memory {
-        return prepared.answer(node, page);
-    }
-    let node = Arc::clone(node);
-    let read = move || {
-        let page = prepared.read(&*node.reader.store, Files::Read).map_err(store_error)?;
-        prepared.answer(&node, page)
+    let (page, prepared) = if let Some(page) = in_memory {
+        (page, prepared)
+    } else {
+        let store = Arc::clone(&node.reader.store);
+        let read = move || prepared.read(&*store, Files::Read).map(|page| (page, prepared));
+        from_file(read).await?.map_err(store_error)?
     };
-    from_file(read).await?
+    if prepared.needs_replication(node, &page) {
+        node.await_replication(&prepared.scan.table, &prepared.tablet, prepared.scan.at).await?;
+    }
+    prepared.answer(node, page)
 }

@@ -7,7 +7,7 @@ use ebla_proto::v1;
 use prost::Message as _;
 
 /// Bytes of a message beside its rows: most of them are the key in its token.
-const BESIDE_BYTES: usize = KEY_BYTES_MAX + 64;
+const BESIDE_BYTES: usize = KEY_BYTES_MAX + 112;
 
 /// A page in as many messages as it needs. `resume_at` makes the token that continues with a row, from
 /// the row and the number of rows that the page has before it.
@@ -19,8 +19,13 @@ pub(super) fn messages(
     if page.encoded_len() <= reader.together {
         return vec![page];
     }
-    let v1::ScanResponse { rows, resume, count: _, ts, tablet_done } = page;
-    let empty = || (v1::ScanResponse { ts, ..v1::ScanResponse::default() }, reader.together - BESIDE_BYTES);
+    let v1::ScanResponse { rows, resume, count: _, ts, tablet_done, tablet_id, epoch, schema_version } = page;
+    let empty = || {
+        (
+            v1::ScanResponse { ts, tablet_id, epoch, schema_version, ..v1::ScanResponse::default() },
+            reader.together - BESIDE_BYTES,
+        )
+    };
     let (mut message, bytes_max) = empty();
     let mut filling = Filling::new(bytes_max);
     let mut messages = Vec::new();
@@ -82,6 +87,9 @@ mod tests {
             count,
             ts: 1 << 60,
             tablet_done: true,
+            tablet_id: u64::MAX,
+            epoch: u64::MAX,
+            schema_version: u64::MAX,
         }
     }
 

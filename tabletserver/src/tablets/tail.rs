@@ -8,7 +8,6 @@
 use crate::limits::{TAIL_BYTES_MAX, TAIL_BYTES_PER_TABLET};
 use crate::oplog::Logged;
 use ebla_kernel::ids::Seq;
-use ebla_kernel::op::Change;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -134,7 +133,7 @@ impl Kept {
 }
 
 fn bytes_of(logged: &Logged) -> usize {
-    ENTRY_BYTES + logged.entry.changes().iter().map(Change::bytes).sum::<usize>()
+    ENTRY_BYTES + logged.entry.bytes()
 }
 
 #[cfg(test)]
@@ -143,7 +142,7 @@ mod tests {
     use bytes::Bytes;
     use ebla_kernel::entry::{LogEnd, Payload, WriteRecord};
     use ebla_kernel::ids::{Epoch, Pos};
-    use ebla_kernel::op::{AckLevel, Body, OpResult};
+    use ebla_kernel::op::{AckLevel, Body, Change, OpResult};
 
     fn entry(seq: u64, bytes: usize) -> Arc<Logged> {
         let before = LogEnd { pos: Pos::new(Epoch(1), Seq(seq - 1)), ..LogEnd::default() };

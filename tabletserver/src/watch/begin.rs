@@ -2,9 +2,9 @@
 //! versions come first.
 
 use super::candidates::LaterPages;
-use super::feed::log_error;
+use super::feed::{Frontier, log_error};
 use super::limits::{CATCH_UP_ENTRIES, COMMIT_WATCHES_MAX};
-use super::past::{Past, place_after};
+use super::past::{Past, place_at};
 use crate::limits;
 use crate::oplog::{Oplog, OplogError};
 use crate::pipeline::Control;
@@ -13,7 +13,6 @@ use crate::routes::TableInfo;
 use crate::store::gc::ReadPin;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Seq;
 use ebla_kernel::key::successor;
@@ -118,7 +117,7 @@ pub(super) struct Plan {
     /// The watch continues in the log after this.
     pub(super) log_after: Seq,
     /// A definite entry. For a commit watch, it follows all writes that were acknowledged before the call.
-    pub(super) closed: LogEnd,
+    pub(super) frontier: Frontier,
     pub(super) is_quiet: bool,
 }
 
@@ -144,7 +143,7 @@ pub(super) async fn plan(
     node.check_serving(&table, &tablet, asked.start())?;
     node.keys.check(&table)?;
     let range = asked.intersect(&tablet.range).ok_or_else(|| node.elsewhere(&table, asked.start()))?;
-    let planning = Planning { watches, table: &table, tablet: &tablet, began: Instant::now() };
+    let planning = Planning { watches, table: &table, tablet: &tablet, range: &range, began: Instant::now() };
     if is_of_commits {
         tablet.progress.stay_watched();
     }
@@ -152,8 +151,8 @@ pub(super) async fn plan(
     let pieces = match &request.begin {
         None => {
             let place = match present {
-                Some(end) => place_after(&tablet, end),
-                None => Place::Time(planning.now()?),
+                Some(frontier) => place_at(&tablet, frontier),
+                None => Place::Time(node.present()?),
             };
             vec![Piece { range: range.clone(), place }]
         }
@@ -163,13 +162,13 @@ pub(super) async fn plan(
             vec![Piece { range: range.clone(), place: Place::Time(Hlc(*ts)) }]
         }
         Some(Begin::SnapshotTs(0)) => {
-            vec![Piece { range: range.clone(), place: Place::Rows(planning.now()?) }]
+            vec![Piece { range: range.clone(), place: Place::Rows(node.present()?) }]
         }
         Some(Begin::SnapshotTs(ts)) => vec![Piece { range: range.clone(), place: Place::Rows(Hlc(*ts)) }],
         Some(Begin::Token(_)) => pieces_of(token.as_ref(), &table, &range)?,
     };
     let log_entries_max = if is_of_commits && range != tablet.range { CATCH_UP_ENTRIES } else { u64::MAX };
-    let Planned { pieces, past, log_after, closed } = planning.all(pieces, log_entries_max).await?;
+    let Planned { pieces, past, log_after, frontier } = planning.all(pieces, log_entries_max).await?;
     let mut pieces = pieces.into_iter();
     let first = pieces.next().ok_or_else(|| no_token("it does not cover this range"))?;
     let begin = place_ts(&first.place);
@@ -187,7 +186,7 @@ pub(super) async fn plan(
         begin,
         past,
         log_after,
-        closed,
+        frontier,
         is_quiet,
         table: Arc::clone(&table),
         tablet,
@@ -265,6 +264,7 @@ pub(super) struct Planning<'a> {
     pub(super) watches: &'a Arc<Watches>,
     pub(super) table: &'a Arc<TableInfo>,
     pub(super) tablet: &'a Arc<TabletHandle>,
+    pub(super) range: &'a KeyRange,
     pub(super) began: Instant,
 }
 
@@ -273,19 +273,13 @@ struct Planned {
     pieces: Vec<Piece>,
     past: Vec<(Past, ReadPin)>,
     log_after: Seq,
-    closed: LogEnd,
+    frontier: Frontier,
 }
 
 impl Planning<'_> {
-    /// A timestamp above everything that was answered before.
-    fn now(&self) -> Result<Hlc, ApiError> {
-        let now = self.watches.node.clock.issue();
-        now.map_err(|error| ApiError::new(Reason::Internal, error.to_string()))
-    }
-
-    /// A definite entry above everything that was answered before.
-    pub(super) async fn present(&self) -> Result<LogEnd, ApiError> {
-        self.closed(self.now()?).await
+    /// A definite entry that closes everything that was answered before.
+    pub(super) async fn present(&self) -> Result<Frontier, ApiError> {
+        self.closed(self.watches.node.present()?).await
     }
 
     /// A piece that is more than `log_entries_max` behind reads old versions, if they are kept.
@@ -295,30 +289,39 @@ impl Planning<'_> {
             // What was shown is below what is safe here; if not, it is lost.
             Place::Entry { .. } => Hlc::MIN,
         });
-        let end = self.closed(named.max().unwrap_or_default()).await?;
-        let mut planned = Planned { log_after: end.pos.seq, closed: end, ..Planned::default() };
+        let frontier = self.closed(named.max().unwrap_or_default()).await?;
+        let mut planned = Planned { log_after: frontier.end.pos.seq, frontier, ..Planned::default() };
         for piece in pieces {
             self.add(&mut planned, piece, log_entries_max).await?;
+        }
+        if frontier.lags() && planned.past.iter().any(|(past, _)| matches!(past, Past::Versions { .. })) {
+            // Old versions end at the closed timestamp, so the log must have all above it.
+            let Start::LogSince(since) = self.start(&Place::Time(frontier.closed.ts())).await? else {
+                return Err(self.in_doubt());
+            };
+            self.go_on_since(&mut planned, since).await?;
         }
         Ok(planned)
     }
 
     async fn add(&self, planned: &mut Planned, piece: Piece, log_entries_max: u64) -> Result<(), ApiError> {
-        let (Piece { range, mut place }, end) = (piece, planned.closed);
+        let (Piece { range, mut place }, frontier) = (piece, planned.frontier);
         let seen_upto = place.seen_upto().unwrap_or_default();
-        match self.verified_start(&place, end).await? {
+        match self.verified_start(&place, frontier).await? {
             Start::Log(seq) => {
-                let is_near = end.pos.seq.0.saturating_sub(seq.0) <= log_entries_max;
-                if is_near || self.versions(planned, &range, seen_upto, end).is_err() {
+                let is_near = frontier.end.pos.seq.0.saturating_sub(seq.0) <= log_entries_max;
+                if is_near || self.versions(planned, &range, seen_upto).is_err() {
                     planned.log_after = planned.log_after.min(seq);
                 }
             }
             Start::LogSince(ts) => self.go_on_since(planned, ts).await?,
-            Start::Versions(since) => self.versions(planned, &range, since, end)?,
-            Start::Rows(at) => place = self.rows(planned, &range, at, end).await?,
+            Start::Versions(since) => self.versions(planned, &range, since)?,
+            Start::Rows(at) => place = self.rows(planned, &range, at).await?,
             Start::Lost(why) => {
-                planned.past.push((Past::Break { range: range.clone(), why }, self.pin(end.ts)?));
-                place = self.rows(planned, &range, Hlc::MIN, end).await?;
+                planned
+                    .past
+                    .push((Past::Break { range: range.clone(), why }, self.pin(frontier.closed.ts())?));
+                place = self.rows(planned, &range, Hlc::MIN).await?;
             }
             Start::Wait => {
                 let hint = format!(
@@ -334,11 +337,15 @@ impl Planning<'_> {
     }
 
     /// A data directory that was restored from a disk snapshot repeats positions, but not timestamps.
-    async fn verified_start(&self, place: &Place, end: LogEnd) -> Result<Start, ApiError> {
+    async fn verified_start(&self, place: &Place, frontier: Frontier) -> Result<Start, ApiError> {
         let start = self.start(place).await?;
         let Place::Entry { pos, ts, .. } = *place else { return Ok(start) };
-        let is_lost = (start == Start::Wait && end.ts > ts)
-            || (start == Start::Log(pos.seq) && self.ts_at(pos.seq).await?.is_some_and(|logged| logged > ts));
+        let logged = match start {
+            Start::Wait => self.logged(frontier.end.pos.seq).await?.or(Some(frontier)),
+            Start::Log(seq) if seq == pos.seq => self.logged(seq).await?,
+            Start::Log(_) | Start::LogSince(_) | Start::Versions(_) | Start::Rows(_) | Start::Lost(_) => None,
+        };
+        let is_lost = logged.is_some_and(|logged| logged.closed.ts() > ts);
         Ok(if is_lost { Start::Lost(LostWhy::CutOff) } else { start })
     }
 
@@ -363,31 +370,19 @@ impl Planning<'_> {
     }
 
     /// The rows as of `at`, zero for now, then what changed after it.
-    async fn rows(
-        &self,
-        planned: &mut Planned,
-        range: &KeyRange,
-        at: Hlc,
-        end: LogEnd,
-    ) -> Result<Place, ApiError> {
-        let at = if at == Hlc::MIN { end.ts } else { at };
+    async fn rows(&self, planned: &mut Planned, range: &KeyRange, at: Hlc) -> Result<Place, ApiError> {
+        let at = if at == Hlc::MIN { planned.frontier.closed.ts() } else { at };
         planned.past.push((Past::Rows { range: range.clone(), at }, self.pin(at)?));
         if let Start::LogSince(since) = self.start(&Place::Time(at)).await? {
             self.go_on_since(planned, since).await?;
         } else {
-            self.versions(planned, range, at, end)?;
+            self.versions(planned, range, at)?;
         }
         Ok(Place::Rows(at))
     }
 
-    fn versions(
-        &self,
-        planned: &mut Planned,
-        range: &KeyRange,
-        since: Hlc,
-        end: LogEnd,
-    ) -> Result<(), ApiError> {
-        let past = Past::Versions { range: range.clone(), since, upto: end };
+    fn versions(&self, planned: &mut Planned, range: &KeyRange, since: Hlc) -> Result<(), ApiError> {
+        let past = Past::Versions { range: range.clone(), since, upto: planned.frontier };
         planned.past.push((past, self.pin(since)?));
         Ok(())
     }
@@ -405,17 +400,20 @@ impl Planning<'_> {
         })
     }
 
-    /// The last definite entry, once it closes `ts`.
-    pub(super) async fn closed(&self, ts: Hlc) -> Result<LogEnd, ApiError> {
+    /// The last definite entry, once it closes `ts` for the range.
+    pub(super) async fn closed(&self, ts: Hlc) -> Result<Frontier, ApiError> {
         let node = &self.watches.node;
         node.observe(ts)?;
         let mut asked: Option<Instant> = None;
         loop {
-            if let Some(end) = self.tablet.definite_end().filter(|end| end.ts >= ts) {
-                return Ok(end);
+            if let Some(frontier) = self.frontier().await?.filter(|frontier| frontier.closed.covers(ts)) {
+                return Ok(frontier);
             }
             node.check_serving(self.table, self.tablet, self.tablet.range.start())?;
             if self.began.elapsed() >= limits::WATCH_BEGIN_PATIENCE {
+                if self.tablet.oldest_prepare(self.range).is_some_and(|prepared| prepared < ts) {
+                    return Err(self.in_doubt());
+                }
                 let hint = format!(
                     "recent writes to tablet {} are not on enough copies yet: try again when more copies are \
                      in sync",
@@ -433,10 +431,23 @@ impl Planning<'_> {
         }
     }
 
+    async fn frontier(&self) -> Result<Option<Frontier>, ApiError> {
+        let Some(end) = self.tablet.definite_end() else { return Ok(None) };
+        match self.tablet.closed_after(self.range, end) {
+            Some(closed) => Ok(Some(Frontier { end, closed })),
+            None => self.logged(end.pos.seq).await,
+        }
+    }
+
+    fn in_doubt(&self) -> ApiError {
+        let tablet = self.tablet.id.0;
+        let hint = format!("rows of tablet {tablet} wait for a transaction: see `ebla transaction list`");
+        ApiError::new(Reason::Unavailable, hint).with("tablet", tablet)
+    }
+
     async fn first_entry(&self) -> Result<Option<FirstEntry>, ApiError> {
         let Some((first, _)) = self.watches.oplog.bounds(self.tablet.id) else { return Ok(None) };
-        let ts = self.ts_at(first).await?;
-        Ok(ts.map(|ts| FirstEntry { seq: first, ts }))
+        Ok(self.logged(first).await?.map(|logged| FirstEntry { seq: first, ts: logged.end.ts }))
     }
 
     /// Index of the last entry of the log at or below `ts`.
@@ -447,20 +458,20 @@ impl Planning<'_> {
         let (mut low, mut high) = (first, last.next());
         while low < high {
             let middle = Seq(low.0 + (high.0 - low.0) / 2);
-            match self.ts_at(middle).await? {
-                Some(at) if at <= ts => low = middle.next(),
+            match self.logged(middle).await? {
+                Some(logged) if logged.end.ts <= ts => low = middle.next(),
                 Some(_) | None => high = middle,
             }
         }
         Ok(Seq(low.0.saturating_sub(1)))
     }
 
-    /// The timestamp of an entry; none when the log does not have it.
-    async fn ts_at(&self, seq: Seq) -> Result<Option<Hlc>, ApiError> {
+    /// The timestamps of an entry; none when the log does not have it.
+    async fn logged(&self, seq: Seq) -> Result<Option<Frontier>, ApiError> {
         let (oplog, tablet) = (Arc::clone(&self.watches.oplog), self.tablet.id);
         let read = tokio::task::spawn_blocking(move || oplog.read(tablet, seq, 1)).await;
         match read {
-            Ok(Ok(entries)) => Ok(entries.first().map(|entry| entry.ts)),
+            Ok(Ok(entries)) => Ok(entries.first().map(Frontier::of)),
             Ok(Err(OplogError::Purged { .. })) => Ok(None),
             Ok(Err(error)) => Err(log_error(&error.to_string())),
             Err(error) => Err(log_error(&error.to_string())),

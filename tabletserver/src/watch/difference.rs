@@ -49,12 +49,12 @@ pub async fn read_changes(
     let tablet = node.locate(&table, asked.start())?;
     node.keys.check(&table)?;
     let range = asked.intersect(&tablet.range).ok_or_else(|| node.elsewhere(&table, asked.start()))?;
-    let planning = Planning { watches, table: &table, tablet: &tablet, began: Instant::now() };
+    let planning = Planning { watches, table: &table, tablet: &tablet, range: &range, began: Instant::now() };
     let end = if upto == Hlc::MIN {
-        node.reach(&tablet, Hlc(request.read_ts)).await?;
+        node.reach(&tablet, &range, Hlc(request.read_ts)).await?;
         tablet.applied_end()
     } else {
-        planning.closed(upto).await?
+        planning.closed(upto).await?.end
     };
     for piece in Token::decode(&request.seen).map(|seen| seen.within(&range)).unwrap_or_default() {
         check_stands(planning.start(&piece.place).await?)?;
@@ -152,11 +152,12 @@ impl Read {
     fn logged_keys(&self, end: Seq) -> Option<Candidates> {
         let upto = if self.upto == Hlc::MIN { Hlc::MAX } else { self.upto };
         let (mut from, mut candidates, mut bytes) = (self.first_after_since(end)?, Candidates::default(), 0);
+        let is_between = |entry: &&Entry| self.since < entry.version_ts() && entry.version_ts() <= upto;
         while from <= end {
             let entries = self.watches.oplog.read(self.tablet.id, from, WATCH_READ_BYTES).ok()?;
             let last = entries.last()?;
-            from = if last.ts > upto { end.next() } else { last.seq().next() };
-            for change in entries.iter().take_while(|entry| entry.ts <= upto).flat_map(Entry::changes) {
+            from = if last.closed().covers(upto) { end.next() } else { last.seq().next() };
+            for change in entries.iter().filter(is_between).flat_map(Entry::changes) {
                 bytes += change.bytes();
                 if let Change::Put { key, .. } = change
                     && self.range.contains(key)
@@ -205,7 +206,7 @@ impl Read {
         };
         let page = changes_page(
             &*self.watches.node.reader.store,
-            &self.tablet.tombstones.load(),
+            &self.tablet.overlay.tombstones.load(),
             &spec,
             None,
             &limits,
@@ -219,7 +220,7 @@ impl Read {
     /// Takes the candidates of one page.
     fn compare(&self, Candidates { keys, next }: &mut Candidates) -> Result<ReadChangesResponse, ApiError> {
         // Before the rows: garbage collection removes a range tombstone after what it hid.
-        let (tombstones, store) = (self.tablet.tombstones.load(), &*self.watches.node.reader.store);
+        let (tombstones, store) = (self.tablet.overlay.tombstones.load(), &*self.watches.node.reader.store);
         let needs_rows = self.upto > Hlc::MIN && !keys.is_empty();
         let mut rows = needs_rows
             .then(|| Neighbours::new(store, self.table.id, &self.range))
@@ -261,9 +262,13 @@ impl Read {
         };
         let limits =
             PageLimits { rows_max: DIFFERENCE_KEYS, bytes_max: DIFFERENCE_BYTES, work_max: DIFFERENCE_WORK };
-        let page =
-            scan_page(&*self.watches.node.reader.store, &self.tablet.tombstones.load(), &spec, &limits)
-                .map_err(store_error)?;
+        let page = scan_page(
+            &*self.watches.node.reader.store,
+            &self.tablet.overlay.tombstones.load(),
+            &spec,
+            &limits,
+        )
+        .map_err(store_error)?;
         let mut changes = Vec::with_capacity(page.rows.len());
         for row in page.rows {
             let version = row.body.map(|body| Version { ts: row.ts, body, expires_ms: row.expires_ms });

@@ -3,7 +3,7 @@
 //! It hands out positions, not entries, so a slow watch costs it nothing. It also closes the past of an idle tablet,
 //! and ends the watches of a tablet that is no longer served. So an idle watch needs no timer for either.
 
-use super::feed::{Batch, Feed};
+use super::feed::{Batch, Feed, Frontier};
 use super::limits::DISPATCHER_TICK;
 use super::past::Pages;
 use crate::limits::WATCH_SEALED_LOOK;
@@ -30,7 +30,7 @@ struct Board {
     inboxes: HashMap<u64, Inbox>,
     last_id: u64,
     /// The inboxes reflect all entries up to this one.
-    upto: LogEnd,
+    upto: Frontier,
     /// Why the dispatcher has ended.
     end: Option<ApiError>,
 }
@@ -69,7 +69,7 @@ pub(super) enum Unread {
     /// Entries from this one on may touch its range.
     From(Seq),
     /// No entry up to this one does.
-    NothingUpto(LogEnd),
+    NothingUpto(Frontier),
 }
 
 /// The registration of a watch with the dispatcher of its tablet.
@@ -81,18 +81,19 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
-    /// Registers `range`. If the tablet has no dispatcher, one starts after `closed`.
-    pub(super) fn new(pages: &Pages, range: &KeyRange, closed: LogEnd) -> Self {
+    /// Registers `range`. If the tablet has no dispatcher, one starts after `end`.
+    pub(super) fn new(pages: &Pages, range: &KeyRange, end: LogEnd) -> Self {
         let current = pages.tablet.extensions.get::<Mutex<Weak<Mutex<Board>>>>();
         let mut current = lock(&current);
         let joined = current.upgrade().map(|board| Self::join(board, range));
         joined.filter(|joined| joined.check().is_ok()).unwrap_or_else(|| {
-            let board = Arc::new(Mutex::new(Board { upto: closed, ..Board::default() }));
+            let upto = Frontier { end, ..Frontier::default() };
+            let board = Arc::new(Mutex::new(Board { upto, ..Board::default() }));
             *current = Arc::downgrade(&board);
             let first = Self::join(Arc::clone(&board), range);
             let dispatcher =
                 Dispatcher { pages: pages.clone(), board, closed: Instant::now(), had_lease: true };
-            pages.watches.node.spawn(dispatcher.run(pages.feed_after(closed.pos.seq)));
+            pages.watches.node.spawn(dispatcher.run(pages.feed_after(end.pos.seq)));
             first
         })
     }
@@ -101,7 +102,7 @@ impl Subscription {
         let (mut board, wake) = (lock(&shared), Arc::new(Notify::new()));
         board.last_id += 1;
         // Any entry that was dispatched before may touch the range.
-        let (id, touched) = (board.last_id, Some(Seq(0)..=board.upto.pos.seq));
+        let (id, touched) = (board.last_id, Some(Seq(0)..=board.upto.end.pos.seq));
         board.index.insert(id, range.clone());
         board.inboxes.insert(id, Inbox { touched, wake: Arc::clone(&wake) });
         drop(board);

@@ -3,7 +3,8 @@
 use crate::limits;
 use crate::oplog::{Logged, Oplog, OplogError};
 use crate::tablets::{TabletHandle, entries};
-use ebla_kernel::entry::LogEnd;
+use ebla_kernel::closed::Closed;
+use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::ids::Seq;
 use ebla_kernel::watch::{Shown, Window};
 use ebla_proto::error::{ApiError, Reason};
@@ -19,13 +20,33 @@ pub struct Feed {
     ahead: Vec<Arc<Logged>>,
 }
 
+/// A definite entry, and what it closes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Frontier {
+    /// The entry.
+    pub end: LogEnd,
+    /// No later entry has a version of the watched keys at or below this.
+    pub closed: Closed,
+}
+
+impl Frontier {
+    pub(super) fn of(entry: &Entry) -> Self {
+        Self { end: entry.end(), closed: entry.closed() }
+    }
+
+    /// Whether a prepare keeps the closed timestamp below that of the entry.
+    pub(super) fn lags(self) -> bool {
+        !self.closed.covers(self.end.ts)
+    }
+}
+
 /// Some entries of a feed.
 #[derive(Default)]
 pub struct Batch {
     /// Those that stand, in log order.
     pub entries: Vec<Arc<Logged>>,
     /// Everything up to here was shown or is void; none when there was nothing new.
-    pub upto: Option<LogEnd>,
+    pub upto: Option<Frontier>,
 }
 
 /// Why a feed cannot continue.
@@ -83,6 +104,11 @@ impl Feed {
         self.window.next()
     }
 
+    /// Whether it has shown all entries that were safe when it last looked.
+    pub(super) fn is_drained(&self) -> bool {
+        self.window.wants(Seq(u64::MAX)).is_some()
+    }
+
     /// Skips the entries below `next`, which another feed has shown. False if it has passed them already.
     pub(super) fn skip_to(&mut self, next: Seq) -> bool {
         let is_behind = self.window.next() < next;
@@ -116,9 +142,9 @@ impl Feed {
                     self.ahead = std::iter::once(logged).chain(rest).collect();
                     break;
                 }
-                Shown::Void => batch.upto = Some(logged.entry.end()),
+                Shown::Void => batch.upto = Some(Frontier::of(&logged.entry)),
                 Shown::Yes => {
-                    batch.upto = Some(logged.entry.end());
+                    batch.upto = Some(Frontier::of(&logged.entry));
                     batch.entries.push(logged);
                 }
             }

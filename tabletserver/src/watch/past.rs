@@ -1,7 +1,7 @@
 //! Rows and versions that a watch shows before the log: rows as of a time, versions between two times.
 
 use super::begin::{Watches, too_old};
-use super::feed::Feed;
+use super::feed::{Feed, Frontier};
 use crate::edits::group_events;
 use crate::limits;
 use crate::request::{SCAN_PAGE, from_file, shown_event, store_error};
@@ -45,8 +45,8 @@ pub(super) enum Past {
         range: KeyRange,
         /// Above this time ...
         since: Hlc,
-        /// ... and up to this entry.
-        upto: LogEnd,
+        /// ... and up to what this entry closes.
+        upto: Frontier,
     },
 }
 
@@ -109,9 +109,10 @@ impl Pages {
             Past::Break { .. } => return,
             Past::Rows { range, at } => (range, Place::Time(*at)),
             Past::Versions { range, upto, .. } => {
-                let (events, tombstones) = (std::mem::take(&mut page.events), self.tablet.tombstones.load());
+                let (events, tombstones) =
+                    (std::mem::take(&mut page.events), self.tablet.overlay.tombstones.load());
                 (page.events, page.next) = order.take((groups, &tombstones), events, page.next.take());
-                (range, place_after(&self.tablet, *upto))
+                (range, place_at(&self.tablet, *upto))
             }
         };
         let end = page.next.as_ref().map(|(key, _)| key.slice(..groups.group_of(key).len()));
@@ -206,7 +207,8 @@ fn read_rows(
     let Some(spec) = begun.map_or(Some(spec.clone()), |(key, _)| spec.resume(&key)) else {
         return Ok(Page::default());
     };
-    let page = scan_page(watches.node.reader.small_rows(), &tablet.tombstones.load(), &spec, &SCAN_PAGE)?;
+    let page =
+        scan_page(watches.node.reader.small_rows(), &tablet.overlay.tombstones.load(), &spec, &SCAN_PAGE)?;
     let set = |row: crate::store::scan::Row| {
         row.body.map(|body| (row.ts, Event::Set { key: row.key, body, expires_ms: None }))
     };
@@ -217,6 +219,11 @@ fn read_rows(
         places: places.into_iter().collect(),
         next: page.next.map(|key| (key, at)),
     })
+}
+
+/// How far a watch is when it has shown the versions that an entry closes.
+pub(super) fn place_at(tablet: &TabletHandle, upto: Frontier) -> Place {
+    if upto.lags() { Place::Time(upto.closed.ts()) } else { place_after(tablet, upto.end) }
 }
 
 /// How far a watch is when it has shown the versions up to an entry.
@@ -232,19 +239,19 @@ pub(super) fn place_after(tablet: &TabletHandle, upto: LogEnd) -> Place {
 fn read_versions(
     watches: &Watches,
     tablet: &TabletHandle,
-    (range, since, upto): (&KeyRange, Hlc, LogEnd),
+    (range, since, upto): (&KeyRange, Hlc, Frontier),
     begun: Option<(Bytes, Hlc)>,
 ) -> Result<Page, StoreError> {
-    let spec = ChangesSpec { table: tablet.table, range: range.clone(), since, upto: upto.ts };
+    let spec = ChangesSpec { table: tablet.table, range: range.clone(), since, upto: upto.closed.ts() };
     let limits = ChangesLimits {
         bytes_max: limits::SCAN_PAGE_BYTES,
         changes_max: limits::SCAN_PAGE_ROWS,
         work_max: limits::SCAN_PAGE_WORK,
     };
     let store = watches.node.reader.small_rows();
-    let page = changes_page(store, &tablet.tombstones.load(), &spec, begun.as_ref(), &limits)?;
+    let page = changes_page(store, &tablet.overlay.tombstones.load(), &spec, begun.as_ref(), &limits)?;
     let from = begun.map_or_else(|| range.start().clone(), |(key, _)| key);
-    let done = place_after(tablet, upto);
+    let done = place_at(tablet, upto);
     let mut places = Vec::new();
     match &page.next {
         None => {

@@ -1,18 +1,23 @@
 //! One watch, from its first message to its end.
+//!
+//! A commit watch shows no version above its closed timestamp. It keeps only the position of the first entry that it
+//! withholds, and reads the log again from there when that timestamp has risen.
 
 use super::Watches;
 use super::begin::{Kind, Plan, Planning, Slot, plan, reason_of, upper_bound};
 use super::dispatcher::{Subscription, Unread};
-use super::feed::{Batch, Feed};
+use super::feed::{Batch, Feed, FeedError, Frontier};
 use super::limits::{CATCH_UP_FRESH, QUIET_BEAT};
 use super::messages::{self, Messages, Responses, Unsent, to_wire, too_slow};
 use super::past::{Page, Pages, Past};
 use crate::limits;
 use crate::oplog::Logged;
 use crate::store::gc::ReadPin;
+use ebla_kernel::closed::Closed;
 use ebla_kernel::edit::InOrder;
-use ebla_kernel::entry::{Entry, LogEnd};
+use ebla_kernel::entry::Entry;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::Pos;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::{Event, Piece, Place, Token, events_of};
 use ebla_proto::error::ApiError;
@@ -66,7 +71,7 @@ struct Part {
 
 /// What an entry says to a watch.
 fn unseen_events(entry: &Entry, parts: &[Part]) -> Vec<Event> {
-    let unseen = parts.iter().filter(|part| entry.ts > part.seen_upto);
+    let unseen = parts.iter().filter(|part| entry.version_ts() > part.seen_upto);
     unseen.flat_map(|part| events_of(entry, &part.range)).collect()
 }
 
@@ -75,6 +80,10 @@ struct Session {
     range: KeyRange,
     /// How far the watch is.
     token: Token,
+    /// All versions of the log up to here were shown.
+    closed: Closed,
+    /// The position before the first entry that a commit watch has passed without showing it.
+    withheld: Option<Pos>,
     /// What its consumer knows to be resolved.
     resolved: Hlc,
     /// When it was last told.
@@ -88,7 +97,7 @@ struct Session {
 
 impl Session {
     async fn run(plan: Plan, messages: Messages) {
-        let Plan { slot, table, tablet, range, token, begin, past, log_after, closed, is_quiet } = plan;
+        let Plan { slot, table, tablet, range, token, begin, past, log_after, frontier, is_quiet } = plan;
         let cover = WatchCover {
             from: range.start().clone(),
             to: upper_bound(&range),
@@ -100,10 +109,12 @@ impl Session {
             Pages { watches: Arc::clone(&slot.watches), table, tablet, shows_hidden: slot.is_of_commits };
         let mut session = Self {
             feed: pages.feed_after(log_after),
-            subscription: Subscription::new(&pages, &range, closed),
+            subscription: Subscription::new(&pages, &range, frontier.end),
             pages,
             range,
             token,
+            closed: Closed::default(),
+            withheld: None,
             resolved: Hlc::MIN,
             beat: Instant::now(),
             beat_every: if is_quiet { QUIET_BEAT } else { limits::WATCH_BEAT },
@@ -111,7 +122,7 @@ impl Session {
             slot,
         };
         session.messages.cover(cover);
-        let Err(end) = session.go(past, closed).await;
+        let Err(end) = session.go(past, frontier).await;
         let error = match end {
             End::Unsent(Unsent::Gone) => return,
             End::Unsent(Unsent::TooSlow) => too_slow(),
@@ -120,17 +131,18 @@ impl Session {
         session.messages.fail(error, &session.token);
     }
 
-    async fn go(&mut self, past: Vec<(Past, ReadPin)>, closed: LogEnd) -> Result<Infallible, End> {
+    async fn go(&mut self, past: Vec<(Past, ReadPin)>, frontier: Frontier) -> Result<Infallible, End> {
         let began = Instant::now();
         self.show_all_past(past).await?;
         let part =
             |piece: &Piece| Some(Part { range: piece.range.clone(), seen_upto: piece.place.seen_upto()? });
         let parts: Vec<Part> = self.token.pieces().iter().filter_map(part).collect();
         if self.slot.is_of_commits {
-            self.catch_up(closed, &parts).await?;
+            self.catch_up(frontier, &parts).await?;
             if began.elapsed() > CATCH_UP_FRESH {
                 let Pages { watches, table, tablet, .. } = &self.pages;
-                let present = Planning { watches, table, tablet, began: Instant::now() }.present().await?;
+                let planning = Planning { watches, table, tablet, range: &self.range, began: Instant::now() };
+                let present = planning.present().await?;
                 self.catch_up(present, &parts).await?;
             }
             self.beat().await?;
@@ -187,14 +199,14 @@ impl Session {
         Ok(())
     }
 
-    /// Shows the log up to `end` at least, and leaves the token at an exact position.
-    async fn catch_up(&mut self, end: LogEnd, parts: &[Part]) -> Result<(), End> {
-        while self.feed.next_seq() <= end.pos.seq {
+    /// Shows the log up to `frontier` at least, and leaves the token at an exact position.
+    async fn catch_up(&mut self, frontier: Frontier, parts: &[Part]) -> Result<(), End> {
+        while self.feed.next_seq() <= frontier.end.pos.seq {
             self.show_entries(parts).await?;
             self.keep_alive().await?;
         }
-        if self.token.resolved() <= Some(end.ts) {
-            self.move_to(end, parts);
+        if self.token.resolved() <= Some(frontier.closed.ts()) {
+            self.advance(frontier, parts).await?;
         }
         Ok(())
     }
@@ -214,17 +226,18 @@ impl Session {
                 }
                 Ok(self.messages.flush().await?)
             }
-            Unread::NothingUpto(end) => {
-                if self.feed.skip_to(end.pos.seq.next()) {
-                    self.move_to(end, parts);
-                }
+            Unread::NothingUpto(upto) => {
+                let has_moved = self.feed.skip_to(upto.end.pos.seq.next());
+                let is_shown = (has_moved || self.withheld.is_some()) && self.advance(upto, parts).await?;
                 // The last beat gives the consumer a recent token to continue with.
-                if is_due || served.is_err() {
+                if is_due || is_shown || served.is_err() {
                     self.beat().await?;
                 }
                 served?;
                 tokio::select! {
                     () = self.subscription.woken() => Ok(()),
+                    // An abort touches no range.
+                    () = self.feed.wait(limits::WATCH_BEAT), if self.withheld.is_some() => Ok(()),
                     () = tokio::time::sleep_until((self.beat + self.beat_every).into()) => Ok(()),
                     () = self.messages.gone() => Err(Unsent::Gone.into()),
                 }
@@ -249,24 +262,71 @@ impl Session {
         }
         let mut is_shown = false;
         for (logged, events) in entries.iter().zip(opened) {
-            let entry = &logged.entry;
-            let last = events.len().saturating_sub(1);
-            is_shown |= !events.is_empty();
+            let Some(last) = events.len().checked_sub(1) else { continue };
+            let (entry, closed) = (&logged.entry, self.closed_at(Frontier::of(&logged.entry)));
+            if self.withheld.is_some() || self.slot.is_of_commits && !closed.covers(entry.version_ts()) {
+                self.withheld.get_or_insert(entry.prev);
+                break;
+            }
+            is_shown = true;
             for (at, event) in events.into_iter().enumerate() {
                 // The place after an entry counts with the last of its events.
                 if at == last {
-                    self.move_to(entry.end(), parts);
+                    self.move_to(entry.pos, closed, parts);
                 }
-                self.messages.add(to_wire(event, entry.ts, &self.token)).await?;
+                self.messages.add(to_wire(event, entry.version_ts(), &self.token)).await?;
             }
         }
-        self.move_to(upto, parts);
+        // Each replay looks through all safe entries, so a watch that is far behind does not start one for each batch.
+        if self.withheld.is_none() || self.feed.is_drained() {
+            is_shown |= self.advance(upto, parts).await?;
+        }
         if let Some(first) = entries.first().filter(|_| is_shown) {
             let now_ms = self.pages.watches.node.clock.now_ms();
-            let lag_ms = now_ms.saturating_sub(first.entry.ts.ms());
+            let lag_ms = now_ms.saturating_sub(first.entry.version_ts().ms());
             metrics::histogram!("ebla_watch_lag_seconds").record(lag_ms as f64 / 1_000.0);
         }
         Ok(is_shown)
+    }
+
+    /// The closed timestamp of the range at an entry that the feed has passed.
+    fn closed_at(&self, frontier: Frontier) -> Closed {
+        let of_range = frontier.lags().then(|| self.pages.tablet.closed_after(&self.range, frontier.end));
+        of_range.flatten().unwrap_or(frontier.closed).max(self.closed)
+    }
+
+    /// Moves the token towards an entry that the feed has passed. Tells whether withheld entries were shown.
+    async fn advance(&mut self, frontier: Frontier, parts: &[Part]) -> Result<bool, End> {
+        let (pos, closed) = (frontier.end.pos, self.closed_at(frontier));
+        let released = self.withheld.take_if(|_| closed > self.closed);
+        if let Some(after) = released {
+            self.replay(after, closed, parts).await?;
+        }
+        self.move_to(self.withheld.map_or(pos, |withheld| withheld.min(pos)), closed, parts);
+        Ok(released.is_some())
+    }
+
+    /// Shows the withheld versions up to `closed`, and withholds the others again.
+    async fn replay(&mut self, after: Pos, closed: Closed, parts: &[Part]) -> Result<(), End> {
+        let (mut feed, next) = (self.pages.feed_after(after.seq), self.feed.next_seq());
+        while feed.next_seq() < next {
+            let Batch { mut entries, upto } = feed.next().await.map_err(ApiError::from)?;
+            upto.ok_or_else(|| ApiError::from(FeedError::Purged))?;
+            entries
+                .retain(|logged| logged.entry.seq() < next && !self.closed.covers(logged.entry.version_ts()));
+            for (logged, events) in entries.iter().zip(self.open_entries(&entries, parts).await?) {
+                let ts = logged.entry.version_ts();
+                if closed.covers(ts) {
+                    for event in events {
+                        self.messages.add(to_wire(event, ts, &self.token)).await?;
+                    }
+                } else if !events.is_empty() {
+                    self.withheld.get_or_insert(logged.entry.prev);
+                }
+            }
+            self.keep_alive().await?;
+        }
+        Ok(())
     }
 
     /// What each entry says, as the consumer gets it.
@@ -275,6 +335,8 @@ impl Session {
         entries: &[Arc<Logged>],
         parts: &[Part],
     ) -> Result<Vec<Vec<Event>>, ApiError> {
+        // Two resolves can share the timestamp of their versions, so that of the entry names it. Only dialects read
+        // at this timestamp, and their tables have no resolves.
         let unseen = entries.iter().flat_map(|logged| {
             unseen_events(&logged.entry, parts).into_iter().map(|event| (logged.entry.ts, event))
         });
@@ -287,13 +349,14 @@ impl Session {
         Ok(entries.iter().map(of_entry).collect())
     }
 
-    fn move_to(&mut self, end: LogEnd, parts: &[Part]) {
-        let place = Place::Entry { lineage: self.pages.tablet.ancestry.lineage, pos: end.pos, ts: end.ts };
-        if parts.iter().all(|part| end.ts >= part.seen_upto) {
+    fn move_to(&mut self, pos: Pos, closed: Closed, parts: &[Part]) {
+        self.closed = closed;
+        let place = Place::Entry { lineage: self.pages.tablet.ancestry.lineage, pos, ts: closed.ts() };
+        if parts.iter().all(|part| closed.covers(part.seen_upto)) {
             self.token = Token::new(self.token.table, self.range.clone(), place);
             return;
         }
-        for part in parts.iter().filter(|part| end.ts >= part.seen_upto) {
+        for part in parts.iter().filter(|part| closed.covers(part.seen_upto)) {
             self.token.put(Piece { range: part.range.clone(), place });
         }
     }
