@@ -3,6 +3,7 @@
 
 use crate::durable_file::{content, frame, replace};
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::transaction::limits::ACCEPTED_LOSS_RECENT_MS;
 use std::path::Path;
 use std::{fs, io};
 
@@ -15,6 +16,12 @@ const VERSION: u8 = 1;
 pub(crate) fn record(file: &Path, hlc_bound: Hlc) -> io::Result<()> {
     let ts = hlc_bound.max(Hlc::new(ebla_proto::clock::wall_ms(), 0));
     replace(file, &frame(VERSION, &ts.0.to_be_bytes()))
+}
+
+/// Whether prepares from before a loss in `data_dir` may still be open (x18).
+pub(crate) fn is_recent(data_dir: &Path) -> bool {
+    let since_ms = ebla_proto::clock::wall_ms().saturating_sub(ACCEPTED_LOSS_RECENT_MS);
+    follows(&data_dir.join(FILE), Hlc::new(since_ms, 0))
 }
 
 /// Whether the server may have lost writes that it had at `ts`. An unreadable file counts as a loss.

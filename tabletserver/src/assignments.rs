@@ -18,7 +18,7 @@ use crate::oplog::Oplog;
 use crate::owed::Owed;
 use crate::pipeline::{Appointed, Control, PeerMessages};
 use crate::recovery::RecoveredReplica;
-use crate::registry::{EpochSpan, RegistryError, ReplicaRecord, ReplicaState, StagedRecord};
+use crate::registry::{EpochSpan, RegistryError, ReplicaRecord, ReplicaState, StagedRecord, kept_checkpoint};
 use crate::removal::Removals;
 use crate::replica_records::{ReplicaRecords, Switch};
 use crate::request::Node;
@@ -170,7 +170,9 @@ impl AssignedReplicas {
         if !leaders.is_empty() {
             self.resumption.appoint(leaders).await?;
         }
-        let appointed = assigned.into_iter().filter_map(|assigned| assigned.appointed(self.incarnation()));
+        let has_lost_writes = crate::accepted_loss::is_recent(self.node.disk.path());
+        let appointed =
+            assigned.into_iter().filter_map(|it| it.appointed(self.incarnation(), has_lost_writes));
         self.node.sequencers.send_each(appointed.collect(), Control::Appoint);
         Ok(())
     }
@@ -406,6 +408,7 @@ impl AssignedReplicas {
                 end: LogEnd::default(),
                 epochs: Vec::new(),
                 tokens: tokens.get(&record.tablet).cloned().unwrap_or_default(),
+                records: record.records(),
                 tombstones: RangeTombstones::new(),
                 seals: Seals::default(),
                 staged: None,
@@ -500,7 +503,7 @@ impl AssignedReplicas {
     }
 
     fn install(&self, replica: RecoveredReplica) -> Arc<TabletHandle> {
-        let RecoveredReplica { record, end, epochs, tokens, tombstones, seals, staged } = replica;
+        let RecoveredReplica { record, end, epochs, tokens, records, tombstones, seals, staged } = replica;
         let handle = Arc::new(TabletHandle::new(HandleSpec {
             applied: record.flushed,
             end,
@@ -527,6 +530,7 @@ impl AssignedReplicas {
             end,
             applied: record.flushed.pos.seq,
             tokens,
+            records,
             base: record.base,
             seals,
             staged: staged.map_or(Attempt(0), |staged| staged.seal.attempt),
@@ -599,6 +603,7 @@ impl Committed {
             rows_estimate: 0,
             bytes_estimate: 0,
             built: None,
+            checkpoint: core.records().checkpoint(base.pos.seq).and_then(kept_checkpoint),
         }
     }
 }
@@ -646,6 +651,8 @@ struct Assigned {
     parents: Vec<Parent>,
     /// No attempt up to this one to retire the tablet will be committed.
     aborted: Attempt,
+    /// The last epoch that may lack safe entries of earlier ones.
+    unclean: Epoch,
     /// When every copy in memory was lost for the last time, 0 for never.
     emptied_ms: u64,
 }
@@ -691,6 +698,7 @@ impl Assigned {
             rows_estimate: 0,
             bytes_estimate: 0,
             built: None,
+            checkpoint: None,
         }
     }
 
@@ -704,9 +712,10 @@ impl Assigned {
         ))
     }
 
-    fn appointed(self, incarnation: Incarnation) -> Option<(TabletId, Appointed)> {
+    fn appointed(self, incarnation: Incarnation, has_lost_writes: bool) -> Option<(TabletId, Appointed)> {
         let Self { tablet, replica, epoch, leads, membership, aborted, .. } = self;
-        let appointed = Appointed { epoch, replica, incarnation, membership, aborted };
+        let unclean = if has_lost_writes { epoch } else { self.unclean };
+        let appointed = Appointed { epoch, replica, incarnation, membership, aborted, unclean };
         leads.then_some((tablet, appointed))
     }
 }
@@ -751,6 +760,7 @@ fn read_assignment(wire: &v1::Assignment) -> Option<Assigned> {
         },
         parents: wire.parents.iter().map(parent).collect(),
         aborted: Attempt(wire.aborted_attempt),
+        unclean: Epoch(wire.unclean_epoch),
         emptied_ms,
     })
 }

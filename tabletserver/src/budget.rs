@@ -6,7 +6,7 @@
 //! | row cache | an eighth | rows that are read seldom leave |
 //! | range cache | an eighth | ranges that are scanned seldom leave |
 //! | index of the log | an eighth | entries leave the log after seconds, not after minutes |
-//! | entries on their way to the log | an eighth | clients and other servers wait |
+//! | entries on their way to the log, and transactions | an eighth | clients and other servers wait |
 //!
 //! Of the memory above [`MEMORY_BYTES_AMPLE`], the row cache gets half, the data store a quarter, and entries nothing.
 //!
@@ -85,6 +85,12 @@ impl MemoryShares {
     #[must_use]
     pub fn group_bytes(&self, sequencers: usize) -> usize {
         (self.entries_bytes / 4 / sequencers).min(GROUP_BYTES_MAX)
+    }
+
+    /// Size of the commits that a server coordinates, and that of its prepares and row locks.
+    #[must_use]
+    pub fn transaction_bytes(&self) -> usize {
+        self.entries_bytes / 2
     }
 
     /// Size of all entries from other servers that are taken and not durable yet.

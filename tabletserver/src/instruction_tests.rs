@@ -84,6 +84,7 @@ pub(crate) fn appoint(sequencers: &Sequencers, tablet: &Arc<TabletHandle>) {
         incarnation: INCARNATION,
         membership,
         aborted: Attempt(0),
+        unclean: Epoch(0),
     };
     let control = &sequencers.of(TABLET).control;
     control.send(Control::Install(Box::new(empty_copy()), Arc::clone(tablet))).unwrap();
@@ -239,6 +240,7 @@ pub(crate) fn empty_copy() -> Tablet {
         applied: Seq(0),
         tokens: TokenTable::default(),
         base: LogEnd::default(),
+        records: ebla_kernel::transaction::Records::default(),
         seals: Seals::default(),
         staged: Attempt(0),
     })
@@ -337,7 +339,8 @@ fn all_rows() -> ScanSpec {
 #[test]
 fn pages_of_a_scan() {
     let (server, spec) = (Server::with_rows(0), all_rows());
-    let page = || scan_page(&*server.node.reader.store, &server.tablet.tombstones.load(), &spec, &SCAN_PAGE);
+    let page =
+        || scan_page(&*server.node.reader.store, &server.tablet.overlay.tombstones.load(), &spec, &SCAN_PAGE);
     assert_eq!(page().unwrap().rows.len(), limits::SCAN_PAGE_ROWS);
     let rows = counted_work(|| (0..READS).map(|_| page().unwrap().rows.len()).sum::<usize>());
     assert_eq!(rows, READS * limits::SCAN_PAGE_ROWS);
@@ -346,7 +349,7 @@ fn pages_of_a_scan() {
 #[test]
 fn pages_as_they_travel() {
     let (server, spec) = (Server::with_rows(0), all_rows());
-    let tombstones = server.tablet.tombstones.load();
+    let tombstones = server.tablet.overlay.tombstones.load();
     let scan = ShortScan {
         store: &*server.node.reader.store,
         tombstones: &tombstones,

@@ -6,6 +6,8 @@
 //! file that is there is whole. A cut that a crash makes run again finds its record by what it
 //! is about and writes no second one.
 //!
+//! A prepare that may be a part of a committed transaction gets a record of its own (x18).
+//!
 //! The ledger is bounded: past [`LEDGER_BYTES_MAX`] the oldest records are dropped, counted and
 //! said. Nothing of the server depends on what it holds.
 
@@ -13,7 +15,8 @@ use crate::durable_file;
 use crate::limits::{LEDGER_BYTES_MAX, LEDGER_ENTRY_BYTES_MAX};
 use borsh::{BorshDeserialize, BorshSerialize};
 use ebla_kernel::entry::Entry;
-use ebla_kernel::ids::{Pos, ReplicaId, TableId, TabletId};
+use ebla_kernel::ids::{Epoch, Pos, ReplicaId, TableId, TabletId};
+use ebla_kernel::op::Token;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -24,6 +27,9 @@ use tracing::warn;
 
 /// First byte of a record's file.
 const LEDGER_FORMAT: u8 = 1;
+
+/// That of a prepare, whose header ends with the token of its transaction.
+const LEDGER_FORMAT_PREPARE: u8 = 2;
 
 /// Ending of a record's file name.
 const ENDING: &str = "lost";
@@ -50,13 +56,16 @@ pub struct LossSummary {
     pub rows: u64,
     /// When, in milliseconds since 1970.
     pub time_ms: u64,
+    /// Of a prepare: its transaction.
+    #[borsh(skip)]
+    pub transaction: Option<Token>,
 }
 
 impl LossSummary {
     /// Whether both are about the same cut, tried once or twice.
     fn is_same_cut(&self, other: &Self) -> bool {
-        (self.tablet, self.replica, self.first, self.last)
-            == (other.tablet, other.replica, other.first, other.last)
+        (self.tablet, self.replica, self.first, self.last, self.transaction)
+            == (other.tablet, other.replica, other.first, other.last, other.transaction)
     }
 }
 
@@ -101,6 +110,8 @@ pub struct Ledger {
     newest: AtomicU64,
     /// Writes in all records, for readers that must not wait for the disk.
     writes: AtomicU64,
+    /// The last unclean epoch of the tablets here that had one.
+    unclean: Mutex<BTreeMap<TabletId, Epoch>>,
 }
 
 impl Ledger {
@@ -128,7 +139,8 @@ impl Ledger {
         }
         let newest = AtomicU64::new(records.last_key_value().map_or(0, |(last, _)| *last));
         let writes = AtomicU64::new(writes_in(&records));
-        Ok(Self { dir: dir.to_owned(), bytes_max, records: Mutex::new(records), newest, writes })
+        let (records, unclean) = (Mutex::new(records), Mutex::default());
+        Ok(Self { dir: dir.to_owned(), bytes_max, records, newest, writes, unclean })
     }
 
     /// Writes the record of a cut; durable on return. `tail` gives the entries batch by batch,
@@ -158,6 +170,17 @@ impl Ledger {
         self.drop_oldest(&mut records, id);
         self.writes.store(writes_in(&records), Ordering::Relaxed);
         Ok(id)
+    }
+
+    /// A cut prepare may have voted if its epoch is below that of its tablet here. The masters tell these.
+    pub(crate) fn unclean_epochs(&self) -> MutexGuard<'_, BTreeMap<TabletId, Epoch>> {
+        self.unclean.lock().expect("no holder of this lock panics")
+    }
+
+    /// Whether there is a record of this loss.
+    #[must_use]
+    pub fn has(&self, summary: &LossSummary) -> bool {
+        self.lock().values().any(|kept| kept.summary.is_same_cut(summary))
     }
 
     /// Writes in all records.
@@ -265,9 +288,12 @@ impl Writing {
     fn begin(path: &Path, summary: &LossSummary) -> Result<Self, LedgerError> {
         let file = File::create(path).map_err(io_error("create a record"))?;
         let mut writing = Self { file: BufWriter::new(file), path: path.to_owned() };
-        writing.file.write_all(&[LEDGER_FORMAT]).map_err(io_error("write a record"))?;
-        let header = borsh::to_vec(summary).expect("writing to a vector does not fail");
-        writing.piece(&header)?;
+        let (format, header) = match summary.transaction {
+            None => (LEDGER_FORMAT, borsh::to_vec(summary)),
+            Some(token) => (LEDGER_FORMAT_PREPARE, borsh::to_vec(&(summary, token))),
+        };
+        writing.file.write_all(&[format]).map_err(io_error("write a record"))?;
+        writing.piece(&header.expect("writing to a vector does not fail"))?;
         Ok(writing)
     }
 
@@ -322,12 +348,17 @@ impl Reading {
         let mut file = BufReader::new(File::open(path).map_err(io_error("open a record"))?);
         let mut format = [0];
         file.read_exact(&mut format).map_err(io_error("read a record"))?;
-        if format[0] != LEDGER_FORMAT {
+        if !matches!(format, [LEDGER_FORMAT | LEDGER_FORMAT_PREPARE]) {
             return Err(LedgerError::Damaged { id, what: format!("unknown format {}", format[0]) });
         }
         let header = read_piece(&mut file, id, HEADER_BYTES_MAX)?
             .ok_or_else(|| LedgerError::Damaged { id, what: "no header".into() })?;
-        let summary = borsh::from_slice(&header)
+        let of_prepare = |(summary, token)| LossSummary { transaction: Some(token), ..summary };
+        let summary = match format {
+            [LEDGER_FORMAT] => borsh::from_slice(&header),
+            _ => borsh::from_slice(&header).map(of_prepare),
+        };
+        let summary = summary
             .map_err(|error| LedgerError::Damaged { id, what: format!("malformed header: {error}") })?;
         Ok(Self { id, file, summary })
     }
@@ -370,7 +401,7 @@ mod tests {
     use super::*;
     use ebla_kernel::entry::{LogEnd, Payload};
     use ebla_kernel::hlc::Hlc;
-    use ebla_kernel::ids::{Epoch, Incarnation, Seq};
+    use ebla_kernel::ids::{Incarnation, Seq};
 
     fn summary(tablet: u64, first: u64) -> LossSummary {
         LossSummary {
@@ -382,6 +413,7 @@ mod tests {
             writes: 1,
             rows: 3,
             time_ms: 99,
+            transaction: None,
         }
     }
 

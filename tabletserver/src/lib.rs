@@ -30,6 +30,7 @@
 //! | `retention.rs` | the retentions that the server has collected garbage by |
 //! | `scrub/` | compares copies, and finds damage |
 //! | `journals/`, `journal_state/` | tables whose every copy takes writes: requests and folds; the data of journals |
+//! | `transactions/` | commits across tablets, and row locks |
 //! | `edits/` | reads and writes of tables with a dialect |
 //! | `series/` | queries of series where the points lie, and packing |
 //! | `tablets.rs`, `routes.rs` | the tablets here as readers see them; the cached map of the cluster |
@@ -37,6 +38,7 @@
 //! | `accepted_loss.rs` | the time of the last start with `--accept-loss` |
 //! | `watch/`, `rooms/`, `logs/`, `backup/` | watches; pub/sub; topics and consumer groups; exports and imports |
 //! | `heat/` | busy tablets and keys |
+//! | `mailbox.rs` | a bounded queue that becomes the frames of a stream |
 //! | `id_map.rs` | maps by ids that cost little |
 //! | `clock.rs`, `elapsed.rs` | timestamps and their persisted bound; the two clocks of promises |
 //! | `slow_log/` | requests that took too long, with the time of their stages |
@@ -92,6 +94,7 @@ mod ledger;
 pub mod limits;
 mod logs;
 pub mod machine;
+mod mailbox;
 mod marks;
 mod master_link;
 mod open_files;
@@ -123,6 +126,7 @@ pub mod store;
 mod succession;
 mod tablets;
 mod tickets;
+mod transactions;
 mod upkeep;
 mod watch;
 mod way_back;

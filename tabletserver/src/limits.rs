@@ -166,6 +166,9 @@ pub const LOOKS_APART_MAX: Duration = Duration::from_secs(5);
 /// How often the flusher looks whether something is due.
 pub const FLUSHER_PACE: Duration = Duration::from_millis(200);
 
+/// How long a flush waits for checkpoints. A sequencer that is stuck must not keep the rows in memory.
+pub const CHECKPOINTS_PATIENCE: Duration = Duration::from_secs(1);
+
 /// How often it is noted how far the log reaches while it grows: what a disk loses of the log's end unnoticed
 /// is at most this young. It costs one small synced file.
 pub const MARK_EVERY: Duration = Duration::from_secs(3);

@@ -47,6 +47,12 @@ impl Owed {
         let assigned = assignments.assignments.iter().filter_map(|assignment| assignment.tablet.as_ref());
         let named: BTreeSet<u64> =
             assigned.map(|tablet| tablet.id).chain(assignments.removed_tablet_ids.iter().copied()).collect();
+        let mut unclean = self.stores.ledger.unclean_epochs();
+        unclean.retain(|tablet, _| !assignments.full && !named.contains(&tablet.0));
+        let marked = assignments.assignments.iter().filter(|it| it.unclean_epoch > 0);
+        unclean.extend(
+            marked.filter_map(|it| Some((TabletId(it.tablet.as_ref()?.id), Epoch(it.unclean_epoch)))),
+        );
         let mut deposed = self.lock();
         deposed.retain(|tablet, _| !assignments.full && !named.contains(&tablet.0));
         deposed.extend(assignments.owed.iter().map(|owed| {

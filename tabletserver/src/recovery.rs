@@ -1,7 +1,7 @@
 //! Recovery: from a data directory to running copies.
 //!
-//! A start opens the stores, finishes the cuts that a crash interrupted, and reads the whole retained
-//! log for its tokens (`docs/decisions/0009-token-floor.md`). It does not replay rows: the core of a
+//! A start opens the stores, finishes the cuts that a crash interrupted, and reads the whole retained log for its open
+//! transactions and its tokens (`docs/decisions/0009-token-floor.md`). It does not replay rows: the core of a
 //! tablet decides later which entries above the flushed position to apply. A leader applies all of
 //! them, a follower the safe ones. The exception is a sealed tablet, whose core may never be asked.
 //! Applying exact versions again is idempotent, so rows that the store had already flushed do no harm.
@@ -23,7 +23,7 @@ use crate::limits;
 use crate::marks::Marks;
 use crate::oplog::{Oplog, OplogConfig, OplogError};
 use crate::pipeline::{CutStores, finish_cuts};
-use crate::registry::{EpochSpan, Registry, ReplicaRecord, ReplicaState, StagedRecord};
+use crate::registry::{EpochSpan, Registry, ReplicaRecord, ReplicaState, StagedRecord, kept_checkpoint};
 use crate::registry_copy::{self, COPY, REGISTRY};
 use crate::replica_records::ReplicaRecords;
 use crate::retention::Retentions;
@@ -42,6 +42,7 @@ use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use ebla_kernel::tablet::Seals;
 use ebla_kernel::tablet::token::TokenTable;
+use ebla_kernel::transaction::{Checkpoint, Records};
 use ebla_logfiles::Extent;
 use lost_rows::{check_store, replay_whole_logs};
 use revived::forget_revived;
@@ -95,6 +96,8 @@ pub struct RecoveredReplica {
     pub epochs: Vec<EpochSpan>,
     /// The tokens of its log.
     pub tokens: TokenTable,
+    /// Its open prepares and commit records.
+    pub records: Records,
     /// Its range tombstones.
     pub tombstones: RangeTombstones,
     /// The seals of its log.
@@ -294,13 +297,32 @@ fn begin_broken_logs_anew(stores: &CutStores) -> Result<(), Error> {
         if let Some((first, last)) = bounds.filter(|(_, last)| *last > flushed.pos.seq) {
             stores.enter_rest(&record, first.max(flushed.pos.seq.next()), last)?;
         }
-        anew.push(ReplicaRecord { flushed: base, base, parents: Vec::new(), ..record });
+        let checkpoint = surviving_checkpoint(stores, &record, base.pos.seq)?;
+        anew.push(ReplicaRecord { flushed: base, base, parents: Vec::new(), checkpoint, ..record });
     }
     if !anew.is_empty() {
         oplog.remove(&anew.iter().map(|record| record.tablet).collect::<Vec<_>>())?;
         replicas.put(anew)?;
     }
     Ok(())
+}
+
+/// The records of transactions at `base`, as far as the rest of a broken log shows them.
+fn surviving_checkpoint(
+    stores: &CutStores,
+    record: &ReplicaRecord,
+    base: Seq,
+) -> Result<Option<Arc<Checkpoint>>, Error> {
+    let mut records = record.records();
+    let mut next = stores.oplog.bounds(record.tablet).map(|(first, _)| first);
+    while let Some(from) = next.filter(|from| *from <= base) {
+        let entries = stores.oplog.read(record.tablet, from, limits::REPLAY_BATCH_BYTES)?;
+        entries.iter().for_each(|entry| records.note(entry));
+        next = entries.last().map(|last| last.seq().next());
+    }
+    let checkpoint = records.checkpoint(base.max(records.floor())).unwrap_or_default();
+    // It must not cover entries that are yet to come.
+    Ok(kept_checkpoint(Checkpoint { as_of: checkpoint.as_of.min(base), ..checkpoint }))
 }
 
 /// Whether a log has every entry above `flushed` and reaches to `end`. An empty one ended at `base`.
@@ -344,6 +366,7 @@ fn recover(
         end,
         epochs: replay.epochs,
         tokens: replay.tokens,
+        records: replay.records,
         tombstones,
         seals,
         staged,
@@ -357,6 +380,7 @@ struct Replay {
     end: Option<LogEnd>,
     epochs: Vec<EpochSpan>,
     tokens: TokenTable,
+    records: Records,
     seals: Seals,
 }
 
@@ -390,6 +414,7 @@ impl Replay {
             end,
             epochs: record.epochs.clone(),
             tokens,
+            records: record.records(),
             seals: Seals::default(),
         })
     }
@@ -416,6 +441,7 @@ impl Replay {
             self.epochs.push(EpochSpan { epoch: entry.pos.epoch, first: entry.seq() });
         }
         self.tokens.note_entry(entry);
+        self.records.note(entry);
         self.seals.note(entry);
         self.end = Some(entry.end());
         Ok(())

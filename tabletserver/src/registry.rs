@@ -3,8 +3,8 @@
 //! A small RocksDB with its log on and every commit synced; everything in it is read once at
 //! start. A change that touches several records is one [`RegistryBatch`], all or nothing.
 //! Keys: `'r' · tablet (8 BE)`, `'s' · tablet` what is staged for a sealed one, `'o' · tablet` a
-//! retired one, `'h'` clock bound, `'l'` longest lease, `'m'` newest metadata, `'g' · table (4 BE)`
-//! garbage floor. Values: a format byte, then borsh; worked bytes in `docs/formats.md`.
+//! retired one, `'t' · tablet` open transactions, `'h'` clock bound, `'l'` longest lease, `'m'` newest metadata,
+//! `'g' · table (4 BE)` garbage floor. Values: a format byte, then borsh; worked bytes in `docs/formats.md`.
 //!
 //! Not here: the server's identity (a text file, [`crate::identity`]), table settings
 //! (metadata has them), anything per row.
@@ -22,11 +22,13 @@ use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
 use ebla_kernel::meta::{MetaVersion, TableKind};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::token::TokenTable;
+use ebla_kernel::transaction::{Checkpoint, Records};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBRecoveryMode, ErrorKind, IteratorMode, Options, WriteBatch, WriteOptions,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 /// Version of the records' layout, the first byte of each.
 pub const REGISTRY_FORMAT: u8 = 5;
@@ -34,6 +36,7 @@ pub const REGISTRY_FORMAT: u8 = 5;
 const REPLICA: u8 = b'r';
 const STAGED: u8 = b's';
 const RETIRED: u8 = b'o';
+const CHECKPOINT: u8 = b't';
 const HLC_BOUND: u8 = b'h';
 const LEASE_MS_MAX: u8 = b'l';
 const NEWEST_METADATA: u8 = b'm';
@@ -163,6 +166,24 @@ pub struct ReplicaRecord {
     pub bytes_estimate: u64,
     /// How it began, if it was built from another copy's rows.
     pub built: Option<Built>,
+    /// The open prepares and commit records at a flushed position; none if it never had any. They can be large, so
+    /// they have their own key.
+    #[borsh(skip)]
+    pub checkpoint: Option<Arc<Checkpoint>>,
+}
+
+impl ReplicaRecord {
+    /// The records of transactions over which its log is replayed.
+    #[must_use]
+    pub fn records(&self) -> Records {
+        self.checkpoint.as_deref().cloned().unwrap_or_default().into()
+    }
+}
+
+/// What a copy keeps of a checkpoint: nothing, if it never had a transaction.
+#[must_use]
+pub fn kept_checkpoint(checkpoint: Checkpoint) -> Option<Arc<Checkpoint>> {
+    (checkpoint.as_of > Seq(0)).then(|| Arc::new(checkpoint))
 }
 
 /// How a copy began that was built from another's rows: its log holds nothing of what was before.
@@ -277,9 +298,21 @@ impl RegistryBatch {
         self
     }
 
+    /// Puts or removes the checkpoint of a copy, if it differs from that of the record `before`.
+    pub fn put_checkpoint(&mut self, record: &ReplicaRecord, before: Option<&ReplicaRecord>) -> &mut Self {
+        let key = tablet_key(CHECKPOINT, record.tablet);
+        match record.checkpoint.as_ref().filter(|_| record.kind == TableKind::Durable) {
+            same if same == before.and_then(|before| before.checkpoint.as_ref()) => {}
+            Some(checkpoint) => self.changes.put(key, encode(&**checkpoint)),
+            None => self.changes.delete(key),
+        }
+        self
+    }
+
     /// Forgets a copy.
     pub fn remove_replica(&mut self, tablet: TabletId) -> &mut Self {
         self.changes.delete(replica_key(tablet));
+        self.changes.delete(tablet_key(CHECKPOINT, tablet));
         self
     }
 
@@ -479,6 +512,11 @@ impl RegistryContent {
                 }
                 self.replicas.insert(tablet, record);
             }
+            Some((&CHECKPOINT, tablet)) => {
+                // The key of its copy sorts first.
+                let record = self.replicas.get_mut(&read_tablet(key, tablet)?);
+                record.ok_or_else(|| unknown_key(key))?.checkpoint = kept_checkpoint(decode(value)?);
+            }
             Some(_) | None => return Err(unknown_key(key)),
         }
         Ok(())
@@ -595,193 +633,10 @@ impl ReplicaRecord {
             rows_estimate: 0,
             bytes_estimate: 0,
             built: None,
+            checkpoint: None,
         }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use bytes::Bytes;
-    use ebla_kernel::entry::SealedChild;
-    use ebla_kernel::ids::{Attempt, Lineage};
-    use ebla_kernel::meta::Reign;
-    use std::fs;
-    use std::path::PathBuf;
-
-    fn replica(tablet: u64) -> ReplicaRecord {
-        ReplicaRecord {
-            tablet: TabletId(tablet),
-            table: TableId(2),
-            kind: TableKind::Durable,
-            replica: ReplicaId(tablet + 1),
-            range: KeyRange::new(Bytes::from_static(b"a"), Some(Bytes::from_static(b"m"))).unwrap(),
-            state: ReplicaState::Active,
-            promised_epoch: Epoch(3),
-            epochs: vec![EpochSpan { epoch: Epoch(3), first: Seq(9) }],
-            flushed: LogEnd { pos: Pos::new(Epoch(3), Seq(12)), hash: 0xABCD, ts: Hlc(77) },
-            truncating: None,
-            base: LogEnd::default(),
-            parents: Vec::new(),
-            ancestry: Ancestry { lineage: Lineage(1), ..Ancestry::default() },
-            config_version: ConfigVersion(4),
-            rows_estimate: 10,
-            bytes_estimate: 1_000,
-            built: None,
-        }
-    }
-
-    fn staged() -> StagedRecord {
-        let child = SealedChild {
-            tablet: TabletId(9),
-            range: KeyRange::all(),
-            replicas: BTreeMap::from([(ReplicaId(6), ReplicaId(10))]),
-        };
-        let seal = SealRecord { attempt: Attempt(3), children: vec![child] };
-        StagedRecord { seal, end: replica(5).flushed }
-    }
-
-    fn retired(tablet: u64) -> RetiredRecord {
-        let (seal, flushed) = (replica(5).flushed, LogEnd::default());
-        let (range, parents) = (KeyRange::all(), vec![TabletId(2)]);
-        let kind = TableKind::Durable;
-        RetiredRecord { tablet: TabletId(tablet), kind, range, seal, flushed, parents, built: None }
-    }
-
-    #[test]
-    fn a_reopened_registry_holds_what_was_committed() {
-        let dir = tempfile::tempdir().unwrap();
-        let (registry, content) = Registry::open(dir.path()).unwrap();
-        assert_eq!(content, RegistryContent::default());
-        let mut batch = RegistryBatch::new();
-        batch.put_replica(&replica(5)).put_replica(&replica(6)).set_hlc_bound(Hlc(99));
-        batch.put_staged(TabletId(5), &staged()).put_staged(TabletId(6), &staged());
-        batch.put_retired(&retired(3)).put_retired(&retired(4));
-        let newest = MetaVersion { reign: Reign(7), index: 80 };
-        batch.set_newest_metadata(newest);
-        let retention = RetentionRecord { retention_ms: 9, complete_from: Hlc(4) };
-        batch.set_lease_ms_max(1_000).set_retention(TableId(2), retention);
-        registry.commit(batch).unwrap();
-        let mut batch = RegistryBatch::new();
-        batch.remove_replica(TabletId(6));
-        batch.remove_staged(TabletId(6)).remove_retired(TabletId(4));
-        registry.commit(batch).unwrap();
-        drop(registry);
-        let (_, content) = Registry::open(dir.path()).unwrap();
-        let wanted = RegistryContent {
-            replicas: BTreeMap::from([(TabletId(5), replica(5))]),
-            staged: BTreeMap::from([(TabletId(5), staged())]),
-            retired: BTreeMap::from([(TabletId(3), retired(3))]),
-            hlc_bound: Hlc(99),
-            lease_ms_max: 1_000,
-            newest_metadata: Some(newest),
-            retentions: BTreeMap::from([(TableId(2), retention)]),
-        };
-        assert_eq!(content, wanted);
-    }
-
-    /// The engine itself takes a length that is too great for a torn end, and forgets what follows.
-    #[test]
-    fn every_flipped_byte_of_a_committed_record_is_damage_and_a_torn_one_is_cut() {
-        let dir = tempfile::tempdir().unwrap();
-        let (registry, _) = Registry::open(dir.path()).unwrap();
-        let mut ends = Vec::new();
-        let logs = fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
-        let log = logs.filter(|path| path.extension().is_some_and(|it| it == "log")).max().unwrap();
-        for tablet in 1..=3 {
-            let mut batch = RegistryBatch::new();
-            batch.put_replica(&replica(tablet));
-            registry.commit(batch).unwrap();
-            ends.push(fs::read(&log).unwrap().len());
-        }
-        let files: Vec<(PathBuf, Vec<u8>)> = fs::read_dir(dir.path())
-            .unwrap()
-            .map(|file| file.unwrap().path())
-            .map(|path| (path.clone(), fs::read(path).unwrap()))
-            .collect();
-        drop(registry);
-        let opened = |changed: &dyn Fn(&mut Vec<u8>)| {
-            let copy = tempfile::tempdir().unwrap();
-            for (path, bytes) in &files {
-                let mut bytes = bytes.clone();
-                if *path == log {
-                    changed(&mut bytes);
-                }
-                fs::write(copy.path().join(path.file_name().unwrap()), bytes).unwrap();
-            }
-            Registry::open(copy.path()).map(|(_, content)| content.replicas.len())
-        };
-        for at in (ends[0]..ends[1]).step_by(16).chain(ends[0]..ends[0] + 7) {
-            let flipped = opened(&|bytes| bytes[at] ^= 0x20);
-            assert!(matches!(flipped, Err(RegistryError::Damaged { .. })), "byte {at}: {flipped:?}");
-        }
-        for len in [ends[1], ends[1] + 3, ends[1] + 20, ends[2] - 1] {
-            assert_eq!(opened(&|bytes| bytes.truncate(len)).unwrap(), 2);
-        }
-        assert_eq!(opened(&|_| {}).unwrap(), 3);
-    }
-
-    #[test]
-    fn a_refused_batch_changes_nothing() {
-        let dir = tempfile::tempdir().unwrap();
-        let (registry, _) = Registry::open(dir.path()).unwrap();
-        let mut swollen = replica(5);
-        swollen.epochs = vec![swollen.epochs[0]; EPOCHS_PER_REPLICA_MAX + 1];
-        let mut batch = RegistryBatch::new();
-        batch.put_replica(&replica(4)).put_replica(&swollen);
-        assert!(matches!(registry.commit(batch), Err(RegistryError::TooManyEpochs { .. })));
-        assert_eq!(registry.read_all().unwrap(), RegistryContent::default());
-    }
-
-    #[test]
-    fn garbage_records_are_typed_errors() {
-        let wrong_key = encode(&replica(6));
-        let cases: [(&[u8], &[u8], bool); 8] = [
-            (b"r\0\0\0\0\0\0\0\x05", b"", false),
-            (b"r\0\0\0\0\0\0\0\x05", &[REGISTRY_FORMAT, 1, 2, 3], false),
-            (b"r\0\0\0\0\0\0\0\x05", &wrong_key, false),
-            (b"r\x05", &wrong_key, false),
-            (b"z", &[REGISTRY_FORMAT], false),
-            (b"g\x05", &encode(&Hlc(1)), false),
-            (b"h", &[0, 0], false),
-            (b"h", &[REGISTRY_FORMAT + 1, 0], true),
-        ];
-        for (key, value, is_newer) in cases {
-            let dir = tempfile::tempdir().unwrap();
-            let (registry, _) = Registry::open(dir.path()).unwrap();
-            registry.db.put(key, value).unwrap();
-            drop(registry);
-            match Registry::open(dir.path()).map(drop) {
-                Err(RegistryError::NewerFormat { .. }) => assert!(is_newer, "{key:?}"),
-                Err(RegistryError::Damaged { .. }) => assert!(!is_newer, "{key:?}"),
-                other => panic!("{key:?} gave {other:?}"),
-            }
-        }
-    }
-
-    #[test]
-    fn ten_thousand_replicas_load_fast() {
-        let dir = tempfile::tempdir().unwrap();
-        let (registry, _) = Registry::open(dir.path()).unwrap();
-        let mut batch = RegistryBatch::new();
-        for tablet in 1..=10_000 {
-            batch.put_replica(&replica(tablet));
-        }
-        registry.commit(batch).unwrap();
-        drop(registry);
-        let started = std::time::Instant::now();
-        let (_, content) = Registry::open(dir.path()).unwrap();
-        assert_eq!(content.replicas.len(), 10_000);
-        assert!(started.elapsed().as_millis() < 1_000, "took {:?}", started.elapsed());
-    }
-
-    #[test]
-    fn worked_bytes_of_the_documentation() {
-        let text = include_str!("../../docs/formats.md");
-        crate::documented::check(text, "registry-replica-key", &replica_key(TabletId(5)));
-        crate::documented::check(text, "registry-replica", &encode(&replica(5)));
-        crate::documented::check(text, "registry-hlc-bound", &encode(&Hlc::new(1, 2)));
-        let newest = MetaVersion { reign: Reign(0x0102), index: 80 };
-        crate::documented::check(text, "registry-newest-metadata", &encode(&newest));
-    }
-}
+mod tests;

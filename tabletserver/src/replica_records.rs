@@ -10,9 +10,10 @@ use crate::registry::{
 };
 use ebla_failpoints::failpoint;
 use ebla_kernel::entry::LogEnd;
-use ebla_kernel::ids::{Epoch, ReplicaId, TabletId};
+use ebla_kernel::ids::{Epoch, ReplicaId, Seq, TabletId};
 use ebla_kernel::meta::{MetaVersion, TableKind};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::transaction::Checkpoint;
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -90,6 +91,18 @@ pub struct Flushed {
     pub rows: u64,
     /// Their bytes, about.
     pub bytes: u64,
+}
+
+/// The open prepares and commit records of one copy.
+pub struct Checkpointed {
+    /// The tablet.
+    pub tablet: TabletId,
+    /// Its copy.
+    pub replica: ReplicaId,
+    /// Once they are stored, no transaction needs the entries up to here.
+    pub upto: Seq,
+    /// None if it never had any.
+    pub checkpoint: Option<Arc<Checkpoint>>,
 }
 
 impl ReplicaRecords {
@@ -237,7 +250,7 @@ impl ReplicaRecords {
             }
         }
         for child in &switch.children {
-            batch.put_replica(child);
+            batch.put_replica(child).put_checkpoint(child, None);
         }
         failpoint!("split.switch");
         self.registry.commit(batch)?;
@@ -331,7 +344,7 @@ impl ReplicaRecords {
     }
 
     /// Notes that a copy is built: its rows and its log are those of the source up to `end`.
-    /// None when the record is no longer that of this try.
+    /// It gets the checkpoint of `tried`. None when the record is no longer that of this try.
     ///
     /// # Errors
     /// When that is not durable; then it is built again.
@@ -350,6 +363,7 @@ impl ReplicaRecords {
             if let Some(record) = record.filter(is_meant) {
                 record.state = ReplicaState::Active;
                 record.flushed = built.end;
+                record.checkpoint.clone_from(&tried.checkpoint);
                 record.built = Some(Built { at: built.end.pos, tokens_from_ms });
                 record.epochs = latest(&built.epochs);
                 (record.rows_estimate, record.bytes_estimate) = (built.rows, built.bytes);
@@ -433,6 +447,33 @@ impl ReplicaRecords {
             }
         });
         stored.map(|()| self.cuts() == cuts)
+    }
+
+    /// Stores the checkpoints that have changed. The rows up to their positions are flushed.
+    ///
+    /// # Errors
+    /// When they are not stored: then nothing may be purged because of them.
+    pub fn checkpointed(&self, all: &[Checkpointed]) -> Result<(), RegistryError> {
+        let is_new = |copy: &&Checkpointed| {
+            self.lock().get(&copy.tablet).is_some_and(|record| record.checkpoint != copy.checkpoint)
+        };
+        let changed: Vec<&Checkpointed> = all.iter().filter(is_new).collect();
+        if changed.is_empty() {
+            return Ok(());
+        }
+        failpoint!("checkpoint.write");
+        self.change(|records, touched| {
+            for Checkpointed { tablet, replica, checkpoint, .. } in changed {
+                if let Some(record) = records.get_mut(tablet)
+                    && (record.replica, record.state) == (*replica, ReplicaState::Active)
+                {
+                    record.checkpoint.clone_from(checkpoint);
+                    touched.push(*tablet);
+                }
+            }
+        })?;
+        failpoint!("checkpoint.written");
+        Ok(())
     }
 
     /// Notes cuts before anything of them is done: the last entry that stays, how far its rows
@@ -545,7 +586,7 @@ impl ReplicaRecords {
         drop(records);
         let mut batch = RegistryBatch::new();
         for record in touched.iter().filter_map(|tablet| changed.get(tablet)) {
-            batch.put_replica(record);
+            batch.put_replica(record).put_checkpoint(record, self.get(record.tablet).as_ref());
         }
         if !batch.is_empty() {
             self.registry.commit(batch)?;
@@ -577,7 +618,7 @@ mod tests {
     use super::*;
     use crate::limits::EPOCHS_PER_REPLICA_MAX;
     use bytes::Bytes;
-    use ebla_kernel::ids::{Seq, TableId};
+    use ebla_kernel::ids::TableId;
     use std::fs;
     use std::os::unix::fs::symlink;
     use std::thread::sleep;

@@ -56,6 +56,8 @@ pub struct TableInfo {
     pub shape: Shape,
     /// Its definitions.
     pub definitions: Definitions,
+    /// That of its schema definition; 0 for none.
+    pub schema_version: u64,
     /// Its dialect, once an edit has needed it.
     pub dialect: OnceLock<OpenDialect>,
     /// The check of its schema, once a call has needed it.
@@ -236,6 +238,7 @@ impl Routes {
 pub fn table_info(table: &v1::Table) -> TableInfo {
     let spec = table.spec.unwrap_or_default();
     let ack = convert::ack(spec.ack.as_ref()).ok().flatten();
+    let definitions = ebla_proto::definition::definitions(table);
     TableInfo {
         id: TableId(table.id),
         ack: ack.unwrap_or(AckLevel::Leader),
@@ -249,7 +252,8 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
         // A word of a newer version: the safe one of those that are known.
         eviction: ebla_proto::meta::eviction(spec.eviction).unwrap_or_default(),
         shape: ebla_proto::shape::shape(&spec),
-        definitions: ebla_proto::definition::definitions(table),
+        schema_version: ebla_proto::hooks::schema_of(&definitions).map_or(0, |schema| schema.version),
+        definitions,
         dialect: OnceLock::new(),
         check: OnceLock::new(),
         table: table.clone(),

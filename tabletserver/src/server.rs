@@ -50,6 +50,7 @@ use crate::store::Store;
 use crate::store::cache::RowCache;
 use crate::store::gc::ReadPins;
 use crate::tickets::Tickets;
+use crate::transactions::Transactions;
 use crate::upkeep::{Flusher, Janitor, MemoryKeeper, Regulator, Sweeper, rest};
 use crate::watch::Watches;
 use arc_swap::ArcSwap;
@@ -251,6 +252,7 @@ impl TabletServer {
             scrub: Arc::clone(&scrub),
             replication: replication.clone(),
         };
+        self.keep(Transactions::of(&node).keep(config.memory));
         self.spawn(services.serve(incoming.grpc, self.ending.subscribe()));
         self.keep(Lines { node: Arc::clone(&node), tickets }.serve(incoming.lines));
         self.keep(replication.serve_lines(incoming.peer_lines));
@@ -459,6 +461,7 @@ fn start_stages(
         stores: opened.cut_stores(),
         disk: LogDisk { gauge, syncs: Arc::clone(syncs), slow },
         outward,
+        outbox: node.extensions.get(),
         group_bytes_max: config.memory.group_bytes(config.sequencers),
     });
     let mut threads = vec![

@@ -51,6 +51,7 @@ pub(crate) fn open_sequencing_server(settings: &Config) -> (Opened, Node, Sequen
         memory_log: channel::unbounded().0,
         orders: channel::unbounded().0,
         cuts: channel::unbounded().0,
+        outbox: Arc::default(),
         outward: mpsc::unbounded_channel().0,
         clock: Arc::clone(&node.clock),
         leases: Arc::clone(&node.leases),

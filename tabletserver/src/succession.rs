@@ -54,9 +54,9 @@ pub fn stage(
 /// Cuts range tombstones that reach over several children. Done twice it changes nothing, and
 /// after an abort two neighbours do what one did.
 fn cut_tombstones(handle: &TabletHandle, store: &dyn Store, seal: &SealRecord) -> Result<(), StoreError> {
-    let parts = store_parts(handle.table, &handle.tombstones.load(), store, seal)?;
+    let parts = store_parts(handle.table, &handle.overlay.tombstones.load(), store, seal)?;
     if !parts.is_empty() {
-        handle.tombstones.rcu(|known| {
+        handle.overlay.tombstones.rcu(|known| {
             let mut known = RangeTombstones::clone(known);
             known.extend(parts.iter().cloned());
             known
@@ -151,7 +151,7 @@ fn parts(known: &RangeTombstones, ranges: &[KeyRange]) -> Vec<RangeTombstone> {
 pub fn tombstones_of(parents: &[Arc<TabletHandle>], range: &KeyRange) -> RangeTombstones {
     let mut own = RangeTombstones::new();
     for parent in parents {
-        add_tombstones(&mut own, &parent.tombstones.load(), range);
+        add_tombstones(&mut own, &parent.overlay.tombstones.load(), range);
     }
     own
 }
@@ -306,7 +306,7 @@ fn put(
     if own.is_empty() {
         return Ok(());
     }
-    let applied = |change| Applied { table, ts: entry.ts, change };
+    let applied = |change| Applied { table, ts: entry.version_ts(), change };
     store.apply(&own.iter().map(applied).collect::<Vec<_>>())
 }
 
@@ -329,7 +329,7 @@ fn own_changes(entry: &Entry, range: &KeyRange) -> Vec<Change> {
             Change::Put { key, .. } => own.extend(range.contains(key).then(|| change.clone())),
             Change::RangeTombstone { from, to } => {
                 let whole = KeyRange::new(from.clone(), to.clone());
-                deleted.extend(whole.map(|range| RangeTombstone { range, ts: entry.ts }));
+                deleted.extend(whole.map(|range| RangeTombstone { range, ts: entry.version_ts() }));
             }
         }
     }

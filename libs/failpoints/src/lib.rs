@@ -20,6 +20,21 @@ pub const ALL: &[&str] = &[
     // A server's log, whatever is written to it.
     "log.append",
     "log.appended",
+    // A transaction across tablets, in the logs of its participants and its home.
+    "transaction.prepare",
+    "transaction.prepared",
+    "transaction.decide",
+    "transaction.decided",
+    "transaction.resolve",
+    "transaction.resolved",
+    "transaction.forget",
+    "transaction.forgotten",
+    // The open prepares and commit records of a log that is to be purged.
+    "checkpoint.write",
+    "checkpoint.written",
+    // A prepare that aborts after an unclean election.
+    "abort.ledger",
+    "abort.recorded",
     // A split, on every server that has a copy; the middle two on masters.
     "split.seal",
     "split.sealed",

@@ -216,7 +216,7 @@ impl Filling {
             return Err(Stop::GivenUp);
         }
         incoming.install(tombstones)?;
-        self.handle.tombstones.store(Arc::new(tombstones.iter().cloned().collect()));
+        self.handle.overlay.tombstones.store(Arc::new(tombstones.iter().cloned().collect()));
         // Versions that are older than the table's retention may be garbage already.
         self.handle.size.may_have_garbage();
         self.handle.size.first_expiry_ms.store(0, Ordering::Relaxed);

@@ -6,11 +6,11 @@
 //!     record Bootstrapping (sync)
 //!     ── Bootstrap(tablet, copy) ─────────▶ P: the last entry that is safe, and in the store
 //!     ◀── manifest: entry P, epochs, .. ─── pin the versions at P
-//!     ◀── tokens ──────────────────────────
+//!     ◀── open transactions at P, tokens ──
 //!     ◀── versions at or below P, in parts ─ at a bounded rate; each part with its sha256
 //!     clear · flush · ingest · range tombstones · flush
 //!     the tokens, and the log: entry P alone (sync)
-//!     record Active, flushed up to P (sync)
+//!     record Active, flushed up to P, with the open transactions (sync)
 //!     the copy says Hello, and is sent what follows P
 //! ```
 //!

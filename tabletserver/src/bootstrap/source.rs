@@ -4,12 +4,13 @@ use super::log_pins::{LogPin, LogPins};
 use super::{chunk, delivery};
 use crate::limits;
 use crate::oplog::Oplog;
-use crate::pipeline::Control;
+use crate::pipeline::{Control, RecordsQuery};
+use crate::registry::kept_checkpoint;
 use crate::request::Node;
 use crate::store::gc::ReadPin;
 use crate::store::{Cursor, StoreError};
 use crate::tablets::TabletHandle;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use ebla_backup::Rate;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::hlc::Hlc;
@@ -17,8 +18,9 @@ use ebla_kernel::ids::{Epoch, Pos, ReplicaId, Seq, ServerRun, TabletId};
 use ebla_kernel::key;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::{RangeTombstone, within};
-use ebla_kernel::tablet::base_of_copy;
 use ebla_kernel::tablet::token::TokenTable;
+use ebla_kernel::tablet::{Tablet, base_of_copy};
+use ebla_kernel::transaction::Checkpoint;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::bootstrap_response::Message;
@@ -49,7 +51,7 @@ struct Sending {
     /// The entry that the versions go up to.
     base: Entry,
     /// Of the log up to there; none when the stream continues where another broke.
-    tokens: Option<TokenTable>,
+    past: Option<(Checkpoint, TokenTable)>,
     after: Vec<u8>,
     epoch: Epoch,
     answers: Answers,
@@ -79,31 +81,20 @@ impl BootstrapService for Source {
         })?;
         let log_pin = self.node.extensions.get::<LogPins>().pin(handle.id, ReplicaId(request.replica_id));
         let resumed = self.resumed(&handle, request.resume.as_ref()).await;
-        let (base, tokens, after) = match (resumed, request.resume) {
+        let (base, past, after) = match (resumed, request.resume) {
             (Some(base), Some(resume)) => (base, None, resume.after.to_vec()),
             _ => {
-                let base = self.base(&handle).await?;
+                let (base, checkpoint) = self.base(&handle).await?;
                 let tokens = self.tokens(handle.id, base.seq()).await?;
-                (base, Some(tokens), Vec::new())
+                (base, Some((checkpoint, tokens)), Vec::new())
             }
         };
         log_pin.raise(base.seq());
         let (answers, out) = mpsc::channel(limits::BOOTSTRAP_CHUNKS_WAITING);
         let (node, rate, pin) = (Arc::clone(&self.node), Arc::clone(&self.rate), self.node.pins.pin(base.ts));
         info!(tablet = %handle.id, to = %run.server, upto = %base.pos, "sending a copy");
-        let sending = Sending {
-            node,
-            rate,
-            handle,
-            base,
-            tokens,
-            after,
-            epoch,
-            answers,
-            pin,
-            log_pin,
-            _permit: permit,
-        };
+        let sending =
+            Sending { node, rate, handle, base, past, after, epoch, answers, pin, log_pin, _permit: permit };
         tokio::task::spawn_blocking(move || sending.run());
         Ok(Response::new(ReceiverStream::new(out)))
     }
@@ -165,32 +156,39 @@ impl Source {
 
     /// The entry at which the log of the new copy begins. If an in-sync copy is silent for long, it is the last
     /// entry that the survivors of a failover hold.
-    async fn base(&self, handle: &Arc<TabletHandle>) -> Result<Entry, ApiError> {
+    async fn base(&self, handle: &Arc<TabletHandle>) -> Result<(Entry, Checkpoint), ApiError> {
         let since = Instant::now();
         while since.elapsed() < limits::REPLICA_READ_PATIENCE {
-            let held = handle.held_by_survivors();
-            let base = base_of_copy(held, handle.everywhere());
-            if let Some(entry) = self.base_at(handle, base).await {
-                return Ok(entry);
+            let everywhere =
+                |core: &Tablet| base_of_copy(core.held_by_survivors(), core.everywhere().map(|pos| pos.seq));
+            if let Some(base) = self.base_at(handle, everywhere).await {
+                return Ok(base);
             }
             if since.elapsed() > limits::REPLICA_READ_PATIENCE / 2
-                && let Some(entry) = self.base_at(handle, held).await
+                && let Some(base) = self.base_at(handle, Tablet::held_by_survivors).await
             {
-                return Ok(entry);
+                return Ok(base);
             }
             tokio::time::sleep(limits::REPLICA_READ_LOOK_EVERY).await;
         }
         Err(ApiError::new(Reason::Unavailable, "the tablet has no entries on enough copies yet: try again"))
     }
 
-    /// An entry that stands, if it is in log and store.
-    async fn base_at(&self, handle: &Arc<TabletHandle>, seq: Seq) -> Option<Entry> {
+    /// An entry that stands, if it is in log and store, and the transactions that are open after it (x15).
+    async fn base_at(
+        &self,
+        handle: &TabletHandle,
+        position: fn(&Tablet) -> Seq,
+    ) -> Option<(Entry, Checkpoint)> {
+        let (answer, answered) = oneshot::channel();
+        self.node.sequencers.send(handle.id, Control::Records(RecordsQuery::At(handle.id, position, answer)));
+        let (seq, checkpoint) = answered.await.ok()??;
         if seq == Seq(0) || handle.applied_seq() < seq {
             return None;
         }
         let entry = self.entry(handle.id, seq).await?;
         // A copy must know of every seal, and this one would begin behind it (m25).
-        (!handle.is_sealed()).then_some(entry)
+        (!handle.is_sealed()).then_some((entry, checkpoint))
     }
 
     async fn entry(&self, tablet: TabletId, seq: Seq) -> Option<Entry> {
@@ -238,9 +236,13 @@ impl Sending {
         // What is cleared after the cursor was made does not concern it.
         self.check_here()?;
         self.send_manifest(tombstones)?;
-        let tokens = self.tokens.take().map(|tokens| tokens.encode(limits::BOOTSTRAP_TOKENS_BYTES_MAX));
-        for chunk in tokens.unwrap_or_default().chunks(limits::BOOTSTRAP_TOKENS_CHUNK_BYTES) {
-            self.send(Message::Tokens(chunk.to_vec().into()))?;
+        if let Some((checkpoint, tokens)) = self.past.take() {
+            // First, so that whole tokens prove that no checkpoint is missing.
+            if let Some(checkpoint) = kept_checkpoint(checkpoint) {
+                let bytes = borsh::to_vec(&*checkpoint).expect("writing to a vector does not fail");
+                self.send_chunks(&bytes, Message::Checkpoint)?;
+            }
+            self.send_chunks(&tokens.encode(limits::BOOTSTRAP_TOKENS_BYTES_MAX), Message::Tokens)?;
         }
         if self.after.is_empty() {
             cursor.seek_first();
@@ -251,6 +253,11 @@ impl Sending {
         let routes = self.node.routes.now();
         let collected = routes.table_of(self.handle.table).map(|table| self.node.collected_until(table));
         self.send(Message::End(v1::BootstrapEnd { collected_ts: collected.map_or(0, |ts| ts.0) }))
+    }
+
+    fn send_chunks(&self, bytes: &[u8], message: fn(Bytes) -> Message) -> Result<(), Ended> {
+        let mut chunks = bytes.chunks(limits::BOOTSTRAP_TOKENS_CHUNK_BYTES);
+        chunks.try_for_each(|chunk| self.send(message(Bytes::copy_from_slice(chunk))))
     }
 
     fn check_here(&self) -> Result<(), Ended> {

@@ -26,6 +26,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::{RangeTombstone, within};
 use ebla_kernel::tablet::token::TokenTable;
 use ebla_kernel::tablet::{PeerInput, PeerMessage, PeerRun, Seals};
+use ebla_kernel::transaction::Checkpoint;
 use ebla_proto::convert::non_empty;
 use ebla_proto::v1;
 use ebla_proto::v1::bootstrap_response::Message;
@@ -81,6 +82,8 @@ struct Base {
     size: (u64, u64),
     /// The tokens of what the versions contain.
     tokens: TokenTable,
+    /// The transactions that are open after the entry.
+    checkpoint: Option<Arc<Checkpoint>>,
     /// The source may have collected versions that were replaced up to here.
     collected: Hlc,
 }
@@ -89,6 +92,7 @@ struct Base {
 struct Progress {
     base: Base,
     probe: PeerInput,
+    checkpoint: BytesMut,
     tokens: BytesMut,
     /// Last stored key of the parts that came in whole.
     after: Bytes,
@@ -194,8 +198,8 @@ impl Target {
         let tombstones = base.tombstones.into_iter().collect();
         let (end, epochs, tokens) = (base.entry.end(), base.epochs, base.tokens);
         // A sealed tablet is not sent: no seal is in force at its base.
-        let (seals, staged) = (Seals::default(), None);
-        let replica = RecoveredReplica { record, end, epochs, tokens, tombstones, seals, staged };
+        let (seals, staged, records) = (Seals::default(), None, record.records());
+        let replica = RecoveredReplica { record, end, epochs, tokens, records, tombstones, seals, staged };
         Ok(Some(Arrived { replica, probe }))
     }
 
@@ -218,14 +222,16 @@ impl Target {
             }
             Some(_) | None => {
                 let (tokens, after, writer) = (BytesMut::new(), Bytes::new(), self.writer(record));
-                progress.insert(Progress { base, probe, tokens, after, bytes: 0, writer })
+                let checkpoint = BytesMut::new();
+                progress.insert(Progress { base, probe, checkpoint, tokens, after, bytes: 0, writer })
             }
         };
         let mut part = Part::default();
         loop {
             match next(&mut stream).await? {
                 Message::Manifest(_) => return Err(Broken::Anew("a second manifest")),
-                Message::Tokens(tokens) => known.add_tokens(&tokens)?,
+                Message::Checkpoint(chunk) => add_chunk(&mut known.checkpoint, &chunk)?,
+                Message::Tokens(chunk) => add_chunk(&mut known.tokens, &chunk)?,
                 Message::Versions(chunk) => part.add(chunk)?,
                 Message::Part(end) => known.add_part(std::mem::take(&mut part), &end).await?,
                 Message::End(end) if part.chunks.is_empty() => {
@@ -338,21 +344,22 @@ impl Target {
         self.oplog.append_group(&[append], Fsync::Now)?;
         let (rows, bytes) = base.size;
         let built = Flushed { tablet, replica: record.replica, end, epochs: base.epochs, rows, bytes };
+        let record = ReplicaRecord { checkpoint: base.checkpoint, ..record.clone() };
         // From here on the copy acknowledges what it has.
-        let ended = self.replicas.end_bootstrap(record, &built, base.tokens.unknown_from_ms())?;
+        let ended = self.replicas.end_bootstrap(&record, &built, base.tokens.unknown_from_ms())?;
         Ok(ended.map_or(Installed::Superseded, |record| Installed::Yes(Box::new(record))))
     }
 }
 
-impl Progress {
-    fn add_tokens(&mut self, tokens: &[u8]) -> Result<(), Broken> {
-        if self.tokens.len() + tokens.len() > limits::BOOTSTRAP_TOKENS_BYTES_MAX {
-            return Err(Broken::Anew("more tokens than a server remembers"));
-        }
-        self.tokens.extend_from_slice(tokens);
-        Ok(())
+fn add_chunk(known: &mut BytesMut, chunk: &[u8]) -> Result<(), Broken> {
+    if known.len() + chunk.len() > limits::BOOTSTRAP_TOKENS_BYTES_MAX {
+        return Err(Broken::Anew("more tokens or prepares than a server remembers"));
     }
+    known.extend_from_slice(chunk);
+    Ok(())
+}
 
+impl Progress {
     async fn add_part(&mut self, part: Part, end: &v1::BootstrapPart) -> Result<(), Broken> {
         let bytes = part.bytes as u64;
         let versions = part.end(end)?;
@@ -366,9 +373,13 @@ impl Progress {
         Ok(())
     }
 
-    /// Everything came in. None when a stream broke within the tokens.
+    /// Everything came in. None when a stream broke before the end of the tokens.
     fn end(self, record: &ReplicaRecord) -> Option<Fetched> {
-        let Self { base, probe, tokens, writer, .. } = self;
+        let Self { mut base, probe, checkpoint, tokens, writer, .. } = self;
+        if !checkpoint.is_empty() {
+            let fits = |checkpoint: &Checkpoint| checkpoint.as_of <= base.entry.seq();
+            base.checkpoint = Some(Arc::new(borsh::from_slice(&checkpoint).ok().filter(fits)?));
+        }
         let tokens = TokenTable::decode(&tokens)?;
         Some(Fetched { record: record.clone(), tokens, base, probe, writer })
     }
@@ -456,6 +467,7 @@ fn read_manifest(
             tombstones,
             size,
             tokens: TokenTable::default(),
+            checkpoint: None,
             collected: Hlc::MIN,
         },
         probe,

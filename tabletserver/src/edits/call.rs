@@ -158,7 +158,7 @@ impl CheckedEdits {
         let at = self.reads.flatten();
         let _pin = at.map(|at| node.pin(&self.table, at)).transpose()?;
         if let Some(at) = at {
-            node.reach(&self.tablet, at).await?;
+            node.reach(&self.tablet, &self.tablet.range, at).await?;
         }
         let (call, node) = (Arc::clone(self), Arc::clone(node));
         let read = from_file(move || match at {

@@ -8,7 +8,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Pos;
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::sequence::{Evidence, Reject};
-use ebla_kernel::tablet::{Answer, Refusal};
+use ebla_kernel::tablet::{Answer, Patience, Refusal};
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -69,7 +69,7 @@ async fn write(
     }
     node.note_writes(tablet, &write.ops);
     let evidence = Evidence { follows: Some(follows), ..node.evidence_anywhere(tablet, &write.ops).await? };
-    let ask = Ask::Write { ops: write.ops, level, token: None, evidence, sealer };
+    let ask = Ask::Write { ops: write.ops, level, token: None, evidence, sealer, patience: Patience::Waits };
     let (reply, answer) = oneshot::channel();
     node.submit(vec![Request {
         tablet: tablet.id,
@@ -80,7 +80,7 @@ async fn write(
     }])?;
     match answer.await.unwrap_or(Answer::Unknown) {
         Answer::Committed(committed) => Ok(Outcome::Committed(committed.pos, committed.ts)),
-        Answer::Unknown | Answer::Reached => Ok(Outcome::Unknown),
+        Answer::Unknown | Answer::Reached | Answer::Transaction(_) => Ok(Outcome::Unknown),
         Answer::Refused(Refusal::Rejected(Reject::Overtaken | Reject::ReadAgain)) => Ok(Outcome::Overtaken),
         Answer::Refused(refusal) => Err(node.refusal(tablet, refusal)),
         Answer::Reverted => {

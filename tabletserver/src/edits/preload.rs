@@ -48,7 +48,7 @@ impl Preloader {
             return Preloaded::default();
         }
         // Before the rows: garbage collection removes a range tombstone after what it hid, never before.
-        let tombstones = tablet.tombstones.load();
+        let tombstones = tablet.overlay.tombstones.load();
         let versions = reader.small_rows().multi_get(tablet.table, &keys);
         if versions.len() < MULTI_GET_ROWS_MIN {
             self.skipped.store(MULTI_GETS_SKIPPED, Ordering::Relaxed);
@@ -94,7 +94,7 @@ mod tests {
         // Only cached blocks are read here.
         keys.iter().for_each(|key| drop(reader.store.get(TABLE, key.as_bytes(), Hlc::MAX)));
         let deleted = RangeTombstone { range: KeyRange::prefix("002".into()), ts: at(2) };
-        tablet.tombstones.store(Arc::new([deleted].into_iter().collect()));
+        tablet.overlay.tombstones.store(Arc::new([deleted].into_iter().collect()));
 
         let preloader = Preloader::default();
         let preloaded_rows = |stride: usize| {

@@ -89,7 +89,7 @@ impl<'a> TabletRows<'a> {
         match newest {
             Some(version) if sees_newest(at, version.ts) => Ok(Some(version)),
             // Only a later range tombstone can hide a version that this read sees.
-            None if !tablet.tombstones.load().hides(key, at, Hlc::MAX) => Ok(None),
+            None if !tablet.overlay.tombstones.load().hides(key, at, Hlc::MAX) => Ok(None),
             Some(_) | None if may_wait => Ok(reader.at(tablet, key, at)?),
             Some(_) | None => reader.at_in_memory(tablet, key, at),
         }
@@ -127,7 +127,7 @@ impl Stored for TabletRows<'_> {
             Order::Forward => scan::Order::Forward,
             Order::Reverse => scan::Order::Reverse,
         };
-        let (table, tombstones) = (self.tablet.table, self.tablet.tombstones.load());
+        let (table, tombstones) = (self.tablet.table, self.tablet.overlay.tombstones.load());
         let spec = ScanSpec {
             table,
             range: range.clone(),
@@ -165,7 +165,7 @@ pub(super) fn scope<'a>(table: &'a TableInfo, tablet: &'a TabletHandle, now_ms: 
     Scope {
         tablet: &tablet.range,
         tablet_bytes: tablet.size.get().1,
-        range_tombstones: tablet.tombstones.load().len(),
+        range_tombstones: tablet.overlay.tombstones.load().len(),
         // The metadata accepts no dialect without groups.
         groups: table.definitions.groups().unwrap_or(RowGroups::by_slashes(0)),
         now_ms,

@@ -428,6 +428,7 @@ impl CopyJournal {
                     Payload::EpochStart { .. }
                     | Payload::Write(_)
                     | Payload::TokenFence { .. }
+                    | Payload::Transaction(_)
                     | Payload::Revert { .. }
                     | Payload::Close
                     | Payload::Seal(_)
@@ -459,6 +460,7 @@ impl CopyJournal {
                     | Payload::EpochStart { .. }
                     | Payload::Write(_)
                     | Payload::TokenFence { .. }
+                    | Payload::Transaction(_)
                     | Payload::Revert { .. }
                     | Payload::Close => {}
                 }

@@ -211,7 +211,9 @@ impl CopyJournal {
                     leading.refused_on = Some(Instant::now());
                 }
                 // The epoch is over, and its successor finds out what became of the entry.
-                Ok(Answer::Reverted | Answer::Unknown | Answer::Reached) => open.leading = None,
+                Ok(Answer::Reverted | Answer::Unknown | Answer::Reached | Answer::Transaction(_)) => {
+                    open.leading = None
+                }
             }
         });
         self.news.notify_one();

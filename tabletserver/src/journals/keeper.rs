@@ -275,7 +275,7 @@ fn replay(node: &Node, oplog: &Oplog, handle: &TabletHandle, upto: Seq) -> Resul
         let entries = read.iter().filter(|entry| entry.seq() <= upto);
         let changes: Vec<Applied<'_>> = entries
             .flat_map(|entry| {
-                let applied = move |change| Applied { table: handle.table, ts: entry.ts, change };
+                let applied = move |change| Applied { table: handle.table, ts: entry.version_ts(), change };
                 entry.changes().iter().map(applied)
             })
             .collect();

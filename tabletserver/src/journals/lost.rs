@@ -33,6 +33,7 @@ pub(super) fn enter(ledger: &Ledger, owner: Owner, operations: &[Operation]) -> 
         writes: operations.len() as u64,
         rows: operations.iter().map(|operation| operation.changes.len() as u64).sum(),
         time_ms: wall_ms(),
+        transaction: None,
     };
     let mut parts = operations.chunks(limits::NAMED_TOGETHER);
     let next = || Ok::<_, LedgerError>(parts.next().unwrap_or_default().iter().map(as_entry).collect());
@@ -57,6 +58,7 @@ pub(super) fn enter_damaged(ledger: &Ledger, owner: Owner, numbers: &[u64]) {
         writes: records as u64,
         rows: 0,
         time_ms: wall_ms(),
+        transaction: None,
     };
     if let Err(error) = ledger.record(summary, || Ok::<_, LedgerError>(Vec::new())) {
         warn!(%tablet, %error, "cannot record writes that are lost");

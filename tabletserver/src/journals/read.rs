@@ -50,7 +50,7 @@ impl Node {
         self.note_read(&tablet, &request.key, shown.as_ref());
         Ok(shown.map_or_else(v1::GetResponse::default, |version| {
             let (value, counter) = body_to_wire(version.body);
-            v1::GetResponse { found: true, value, ts: version.ts.0, counter, at_ts: 0, value_bytes: 0 }
+            v1::GetResponse { found: true, value, ts: version.ts.0, counter, ..v1::GetResponse::default() }
         }))
     }
 

@@ -227,7 +227,7 @@ impl Node {
             bytes_max: usize::MAX,
             work_max: usize::MAX,
         };
-        let page = scan_page(&*self.reader.store, &tablet.tombstones.load(), &spec, &limits);
+        let page = scan_page(&*self.reader.store, &tablet.overlay.tombstones.load(), &spec, &limits);
         Ok(page.map_err(store_error)?.rows.into_iter().map(|row| row.key).collect())
     }
 

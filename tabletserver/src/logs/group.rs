@@ -253,7 +253,7 @@ impl Task {
         let began = Instant::now();
         while began.elapsed() < limits::GROUP_BEAT {
             let Batch { entries, upto } = feed.next().await.map_err(|error| feed_error(&error))?;
-            let Some(end) = upto else { return Ok(()) };
+            let Some(end) = upto.map(|upto| upto.end) else { return Ok(()) };
             if let Some(first) = entries.first() {
                 self.closed(first.entry.ts.prev());
             }

@@ -118,7 +118,7 @@ pub(super) fn scan(
     limits: &PageLimits,
 ) -> Result<Page, ApiError> {
     let spec = ScanSpec { table: tablet.table, range, at, order, projection, skips_hidden: false };
-    scan_page(&*node.reader.store, &tablet.tombstones.load(), &spec, limits).map_err(store_error)
+    scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, limits).map_err(store_error)
 }
 
 /// Begins to read a topic; its messages come out of the channel.

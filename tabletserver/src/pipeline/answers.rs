@@ -4,18 +4,18 @@
 //! the stream's task, which would send it in a frame of its own. The client would then ask again in several
 //! frames, and groups would stay small.
 //!
-//! A group of separate clients has an answer for each of many streams. Waking their tasks would cost the sequencer
+//! A group of separate clients has an answer for each of many streams or tasks. Waking them would cost the sequencer
 //! more than ordering the writes, so one task of the runtime does it.
 
 use super::messages::{Answered, Reply};
 use ebla_kernel::tablet::Answer;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// How many streams are searched for the one of an answer: most answers of a group go to few.
 const STREAMS_LOOKED_AT: usize = 8;
 
-/// How many streams the sequencer wakes itself.
+/// How many streams and tasks the sequencer wakes itself.
 const STREAMS_WOKEN_MAX: usize = 4;
 
 /// A stream, and its answers.
@@ -24,20 +24,19 @@ type ForStream = (mpsc::UnboundedSender<Answered>, Answered);
 /// Answers that gather until [`Self::leave`].
 pub(super) struct Answers {
     streams: Vec<ForStream>,
+    tasks: Vec<(oneshot::Sender<Answer>, Answer)>,
     runtime: Option<Handle>,
 }
 
 impl Answers {
     /// Without a runtime, the sequencer wakes every stream itself.
     pub(super) fn new(runtime: Option<Handle>) -> Self {
-        Self { streams: Vec::new(), runtime }
+        Self { streams: Vec::new(), tasks: Vec::new(), runtime }
     }
 
-    /// Adds an answer. One for a task of its own leaves at once.
     pub(super) fn add(&mut self, reply: Reply, answer: Answer) {
         let (call, to) = match reply {
-            // A client that went away hears nothing.
-            Reply::Once(to) => return drop(to.send(answer)),
+            Reply::Once(to) => return self.tasks.push((to, answer)),
             Reply::Stream { call, to } => (call, to),
         };
         let mut latest = self.streams.iter_mut().rev().take(STREAMS_LOOKED_AT);
@@ -50,18 +49,19 @@ impl Answers {
     /// Lets everything leave.
     pub(super) fn leave(&mut self) {
         match &self.runtime {
-            Some(runtime) if self.streams.len() > STREAMS_WOKEN_MAX => {
-                let streams = std::mem::take(&mut self.streams);
-                runtime.spawn(async move { streams.into_iter().for_each(send) });
+            Some(runtime) if self.streams.len() + self.tasks.len() > STREAMS_WOKEN_MAX => {
+                let (streams, tasks) = (std::mem::take(&mut self.streams), std::mem::take(&mut self.tasks));
+                runtime.spawn(async move { Self { streams, tasks, runtime: None }.send() });
             }
-            Some(_) | None => self.streams.drain(..).for_each(send),
+            Some(_) | None => self.send(),
         }
     }
-}
 
-fn send((to, answers): ForStream) {
-    // A client that went away hears nothing.
-    let _ = to.send(answers);
+    /// A client that went away hears nothing.
+    fn send(&mut self) {
+        self.streams.drain(..).for_each(|(to, answers)| drop(to.send(answers)));
+        self.tasks.drain(..).for_each(|(to, answer)| drop(to.send(answer)));
+    }
 }
 
 #[cfg(test)]
@@ -84,6 +84,19 @@ mod tests {
             let calls: Vec<u64> = line.try_recv().unwrap().into_iter().map(|(call, _)| call).collect();
             assert_eq!(calls, [first, first + 2, first + 4]);
             assert!(line.try_recv().is_err());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_task_answers_many_tasks() {
+        let mut answers = Answers::new(Some(Handle::current()));
+        let (senders, waiting): (Vec<_>, Vec<_>) =
+            (0..=STREAMS_WOKEN_MAX).map(|_| oneshot::channel()).unzip();
+        senders.into_iter().for_each(|to| answers.add(Reply::Once(to), Answer::Reached));
+        answers.leave();
+        assert!(waiting.iter().all(oneshot::Receiver::is_empty), "the task has not run yet");
+        for from in waiting {
+            assert_eq!(from.await, Ok(Answer::Reached));
         }
     }
 

@@ -277,7 +277,11 @@ impl Apply {
             .flat_map(|(handle, entries)| {
                 let table = handle.table;
                 entries.iter().map(|logged| &(*logged).borrow().entry).flat_map(move |entry| {
-                    entry.changes().iter().map(move |change| Applied { table, ts: entry.ts, change })
+                    entry.changes().iter().map(move |change| Applied {
+                        table,
+                        ts: entry.version_ts(),
+                        change,
+                    })
                 })
             })
             .collect();
@@ -312,13 +316,13 @@ impl Apply {
         // Copies that do not lead are hardly read.
         let may_enter = handle.note_put(entry.ts) && handle.leading().is_some();
         // The cache does not know which rows a range tombstone hides.
-        let knows_rows = is_cached && handle.tombstones.load().is_empty();
+        let knows_rows = is_cached && handle.overlay.tombstones.load().is_empty();
         let mut written = Written::default();
         for change in entry.changes() {
             let Change::Put { key, body, expires_ms } = change else { continue };
             let is_row = !matches!(body, Body::Tombstone(_));
             let replace = || {
-                let version = Version { ts: entry.ts, body: body.clone(), expires_ms: *expires_ms };
+                let version = Version { ts: entry.version_ts(), body: body.clone(), expires_ms: *expires_ms };
                 self.cache.after_apply(
                     handle.cached_as,
                     key,
@@ -331,7 +335,7 @@ impl Apply {
                 Some(bytes) if knows_rows => written.replace(bytes, body.bytes()),
                 Some(_) | None => written.put(change.bytes()),
             }
-            note_end(handle, (body, *expires_ms), entry.ts);
+            note_end(handle, (body, *expires_ms), entry.version_ts());
         }
         handle.size.note(&written, handle.only_follows());
     }
@@ -400,7 +404,7 @@ pub(super) fn remove_versions(
     store.remove(&rows.iter().map(name).collect::<Vec<_>>())?;
     keys().for_each(|key| cache.after_remove(handle.cached_as, key));
     if rows.iter().any(|(_, row)| matches!(row, RevertedRow::Range { .. })) {
-        handle.tombstones.rcu(|known| {
+        handle.overlay.tombstones.rcu(|known| {
             let mut left = RangeTombstones::clone(known);
             for (ts, row) in rows {
                 if let RevertedRow::Range { from } = row {
@@ -460,12 +464,12 @@ fn add_range_tombstones<'a>(handle: &TabletHandle, entries: impl Iterator<Item =
         return;
     }
     handle.size.doubt_all();
-    handle.tombstones.rcu(|known| {
+    handle.overlay.tombstones.rcu(|known| {
         let mut known = RangeTombstones::clone(known);
         for entry in entries.clone() {
             for change in entry.changes().iter().filter(is_range) {
                 if let Change::RangeTombstone { from, to } = change {
-                    known.insert(from.clone(), to.clone(), entry.ts);
+                    known.insert(from.clone(), to.clone(), entry.version_ts());
                 }
             }
         }
@@ -473,6 +477,6 @@ fn add_range_tombstones<'a>(handle: &TabletHandle, entries: impl Iterator<Item =
     });
     // After they are known: a garbage pass that has begun before may not know them.
     for entry in entries.filter(|entry| entry.changes().iter().any(|change| is_range(&change))) {
-        handle.size.gone_from(entry.ts);
+        handle.size.gone_from(entry.version_ts());
     }
 }

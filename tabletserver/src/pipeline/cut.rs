@@ -11,6 +11,9 @@
 //! split has cut it. The versions that these had replaced count again: the store ensures that no compaction
 //! takes them for garbage (`store::leftovers`). Many tablets are cut together: one flush serves them all. On
 //! a full disk each step waits until there is space.
+//!
+//! A cut prepare has not voted, and the leader repeats a cut resolve. So neither is a loss, except in two cases: a
+//! commit is cut together with its prepare, or the tail may have been safe.
 
 use super::apply::{Order, remove_versions};
 use super::messages::Control;
@@ -33,7 +36,8 @@ use ebla_kernel::ids::{Pos, ReplicaId, Seq, TableId, TabletId};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use ebla_kernel::tablet::truncate::Cut;
-use std::collections::BTreeSet;
+use ebla_kernel::transaction::{Notice, Prepare, Record};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tracing::{error, info, warn};
 
@@ -62,6 +66,8 @@ pub enum Work {
         /// Durable end of the log.
         last: Pos,
     },
+    /// A prepare into the loss ledger, and then the notice that aborts it back to its tablet (x18).
+    Lose(Arc<TabletHandle>, Arc<Prepare>, Box<Notice>),
 }
 
 /// The cut thread.
@@ -103,10 +109,38 @@ struct Doomed {
 /// What is known of a tail before it goes.
 struct Looked {
     first: Pos,
+    /// Prepares from this timestamp on are gone.
+    gone_from: Hlc,
+    /// The prepares of the tail that it does not resolve.
+    undecided: BTreeMap<Hlc, Prepare>,
     writes: u64,
     rows: u64,
     /// Nothing above this counts as applied afterwards.
     applied_max: Seq,
+}
+
+impl Looked {
+    fn note(&mut self, entry: &Entry) {
+        self.gone_from = self.gone_from.min(entry.ts);
+        if let Payload::Transaction(record) = &entry.payload {
+            match record {
+                Record::Prepare(prepare) => drop(self.undecided.insert(entry.ts, Prepare::clone(prepare))),
+                Record::Resolve { prepare, .. } => drop(self.undecided.remove(prepare)),
+                Record::Forget(_) | Record::Handover(_) => {}
+            }
+        }
+        if self.is_lost(entry) {
+            self.writes += u64::from(matches!(entry.payload, Payload::Write(_) | Payload::Transaction(_)));
+            self.rows += entry.changes().len() as u64;
+        }
+    }
+
+    /// Whether the record of the cut has this entry.
+    fn is_lost(&self, entry: &Entry) -> bool {
+        let Payload::Transaction(record) = &entry.payload else { return true };
+        let lacks_prepare = matches!(record, Record::Resolve { prepare, .. } if *prepare >= self.gone_from);
+        lacks_prepare && !entry.changes().is_empty()
+    }
 }
 
 impl Cutter {
@@ -122,6 +156,7 @@ impl Cutter {
                     Work::Cut(job) => jobs.push(job),
                     Work::Locate(handle, seq) => located.extend(self.locate(&handle, seq)?),
                     Work::Enter { handle, keep, last } => self.enter(&handle, keep, last),
+                    Work::Lose(handle, prepare, then) => self.lose(&handle, &prepare, *then),
                 }
             }
             self.sequencers.send_each(located, Control::Located);
@@ -166,13 +201,23 @@ impl Cutter {
         }
     }
 
+    /// While the ledger fails, the prepare stays open and its core asks again.
+    fn lose(&self, handle: &TabletHandle, prepare: &Prepare, then: Notice) {
+        match self.stores.enter_prepare(handle.id, handle.replica, prepare) {
+            Ok(()) => self.sequencers.send_each(vec![(handle.id, then)], Control::Notices),
+            Err(error) => error!(tablet = %handle.id, %error, "cannot record a lost prepare yet"),
+        }
+    }
+
     /// Cuts logs; false when an apply thread is gone.
     fn cut(&self, jobs: &[Job]) -> Result<bool, Error> {
         let doomed: Vec<Doomed> = jobs.iter().map(Doomed::of).collect();
         let mut looked = Vec::new();
         let mut intents = Vec::new();
         for (job, tail) in jobs.iter().zip(&doomed) {
-            let seen = self.stores.look(tail)?;
+            let seen = self.stores.look(tail, Hlc::MAX)?;
+            // Before the intent, because a start does not know which epochs were unclean.
+            self.with_room(|| self.stores.enter_undecided(tail, &seen, false))?;
             let flushed =
                 self.stores.lower(tail.tablet, self.stores.replicas.flushed_end(tail.tablet), &seen)?;
             let applied = self.stores.lower(tail.tablet, job.handle.applied_end(), &seen)?;
@@ -220,7 +265,7 @@ pub fn finish(stores: &CutStores) -> Result<(), Error> {
         let tail = Doomed { tablet, table, range, replica, keep, last };
         if stores.oplog.bounds(tail.tablet).is_some_and(|(_, end)| end > keep.pos.seq) {
             warn!(tablet = %tail.tablet, keep = %keep.pos, "finishing a truncation after a crash");
-            let seen = stores.look(&tail)?;
+            let seen = stores.look(&tail, Hlc::MAX)?;
             stores.enter(&tail, &seen)?;
             stores.undo(&tail, |rows| {
                 let name = |(ts, row): &(Hlc, RevertedRow)| version_name(tail.table, *ts, row);
@@ -251,7 +296,7 @@ impl CutStores {
     /// When the log cannot be read or the record is not durable.
     pub fn enter_only_here(&self, handle: &TabletHandle, keep: Seq, last: Pos) -> Result<(), Error> {
         let keep = LogEnd { pos: Pos { seq: keep, ..last }, ..LogEnd::default() };
-        self.enter_whole(&Doomed::behind(handle, keep, last))
+        self.enter_whole(&Doomed::behind(handle, keep, last), Hlc::MAX, handle.diverged_behind().is_some())
     }
 
     /// Enters the entries from `first` to `last` of a log that its copy does not continue.
@@ -263,14 +308,53 @@ impl CutStores {
         let Some(last) = last else { return Ok(()) };
         let keep = LogEnd { pos: Pos { seq: Seq(first.0.saturating_sub(1)), ..last }, ..LogEnd::default() };
         let ReplicaRecord { tablet, table, range, replica, .. } = record.clone();
-        self.enter_whole(&Doomed { tablet, table, range, replica, keep, last })
+        let tail = Doomed { tablet, table, range, replica, keep, last };
+        self.enter_whole(&tail, record.flushed.ts.next(), true)
     }
 
-    fn enter_whole(&self, tail: &Doomed) -> Result<(), Error> {
-        let seen = self.look(tail)?;
+    fn enter_whole(&self, tail: &Doomed, gone_from: Hlc, may_be_safe: bool) -> Result<(), Error> {
+        let seen = self.look(tail, gone_from)?;
+        self.enter_undecided(tail, &seen, may_be_safe)?;
         metrics::counter!("ebla_lost_entries_total").increment(tail.last.seq.0 - tail.keep.pos.seq.0);
         metrics::counter!("ebla_lost_writes_total").increment(seen.writes);
         self.enter(tail, &seen)
+    }
+
+    /// Enters the undecided prepares that may have voted: all of them, or those from before an unclean election.
+    fn enter_undecided(&self, tail: &Doomed, seen: &Looked, may_be_safe: bool) -> Result<(), Error> {
+        let unclean = self.ledger.unclean_epochs().get(&tail.tablet).copied().unwrap_or_default();
+        let writing = seen.undecided.values().filter(|prepare| !prepare.changes.is_empty());
+        let mut lost = writing.filter(|prepare| may_be_safe || prepare.id.epoch < unclean);
+        lost.try_for_each(|prepare| self.enter_prepare(tail.tablet, tail.replica, prepare))
+    }
+
+    /// Enters a prepare, once, as the resolve that would have committed it. Its index in the log is unknown.
+    fn enter_prepare(&self, tablet: TabletId, replica: ReplicaId, prepare: &Prepare) -> Result<(), Error> {
+        let (pos, ts, token) = (Pos::new(prepare.id.epoch, Seq(0)), prepare.id.ts, prepare.attempt.token);
+        let summary = LossSummary {
+            tablet,
+            table: prepare.id.address.table,
+            replica,
+            first: pos,
+            last: pos,
+            writes: 1,
+            rows: prepare.changes.len() as u64,
+            time_ms: wall_ms(),
+            transaction: Some(token),
+        };
+        if self.ledger.has(&summary) {
+            return Ok(());
+        }
+        let changes = prepare.changes.clone();
+        let payload =
+            Payload::Transaction(Record::Resolve { prepare: ts, token, committed: Some(ts), changes });
+        let mut entries = vec![Entry { pos, prev: pos, hash: 0, ts, payload, annex: None }];
+        failpoint!("abort.ledger");
+        self.ledger.record::<Error>(summary, || Ok(std::mem::take(&mut entries)))?;
+        failpoint!("abort.recorded");
+        metrics::counter!("ebla_lost_writes_total").increment(1);
+        warn!(%tablet, %token, "a part of a transaction is lost, and others may have committed: see `ebla lost list`");
+        Ok(())
     }
 
     /// Walks the entries that go, oldest first, in bounded batches.
@@ -287,9 +371,10 @@ impl CutStores {
         }
     }
 
-    fn look(&self, doomed: &Doomed) -> Result<Looked, Error> {
-        let keep = doomed.keep.pos.seq;
-        let mut looked = Looked { first: doomed.last, writes: 0, rows: 0, applied_max: keep };
+    /// Reads a tail. If the log has a gap before it, `gone_from` is where that begins.
+    fn look(&self, doomed: &Doomed, gone_from: Hlc) -> Result<Looked, Error> {
+        let (applied_max, undecided) = (doomed.keep.pos.seq, BTreeMap::new());
+        let mut looked = Looked { first: doomed.last, gone_from, undecided, writes: 0, rows: 0, applied_max };
         let mut tail = self.tail(doomed);
         let mut is_first = true;
         loop {
@@ -299,10 +384,7 @@ impl CutStores {
                 looked.first = first.pos;
             }
             looked.applied_max = looked.applied_max.min(Cut::of(&entries).applied_max);
-            for entry in &entries {
-                looked.writes += u64::from(matches!(entry.payload, Payload::Write(_)));
-                looked.rows += entry.changes().len() as u64;
-            }
+            entries.iter().for_each(|entry| looked.note(entry));
         }
     }
 
@@ -334,8 +416,18 @@ impl CutStores {
             writes: looked.writes,
             rows: looked.rows,
             time_ms: wall_ms(),
+            transaction: None,
         };
-        self.ledger.record(summary, self.tail(doomed)).map(drop)
+        let mut tail = self.tail(doomed);
+        let lost = || loop {
+            let mut entries = tail()?;
+            let is_end = entries.is_empty();
+            entries.retain(|entry| looked.is_lost(entry));
+            if is_end || !entries.is_empty() {
+                return Ok(entries);
+            }
+        };
+        self.ledger.record(summary, lost).map(drop)
     }
 
     fn undo(
@@ -405,5 +497,77 @@ pub(super) fn version_name(table: TableId, ts: Hlc, row: &RevertedRow) -> Versio
     match row {
         RevertedRow::Row { key } => VersionName::Row { table, key: key.clone(), ts },
         RevertedRow::Range { from } => VersionName::RangeTombstone { table, from: from.clone(), ts },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oplog::{Append, Fsync, Logged, Tail};
+    use crate::shared_by_tests::settings;
+    use crate::tablets::HandleSpec;
+    use ebla_kernel::ids::Epoch;
+    use ebla_kernel::op::{Body, Change, Token};
+    use ebla_kernel::range::RangeSet;
+    use ebla_kernel::transaction::{Address, AttemptId, Owner, PrepareId};
+
+    const TABLET: TabletId = TabletId(4);
+
+    fn token(seq: u64) -> Token {
+        Token { issued_ms: 1, client: 7, seq }
+    }
+
+    fn changes() -> Vec<Change> {
+        vec![Change::Put { key: "k".into(), body: Body::Counter(1), expires_ms: None }]
+    }
+
+    fn prepare(seq: u64) -> Record {
+        let (ts, epoch, address) = (Hlc(seq), Epoch(1), Address { table: TableId(2), key: "k".into() });
+        Record::Prepare(Box::new(Prepare {
+            attempt: AttemptId { ts, epoch, token: token(seq), home: address.clone() },
+            id: PrepareId { ts, epoch, address },
+            owner: Owner::coordinator(1),
+            reads: RangeSet::default(),
+            changes: changes(),
+            with_ttl: Vec::new(),
+        }))
+    }
+
+    fn commit(seq: u64) -> Record {
+        Record::Resolve {
+            prepare: Hlc(seq),
+            token: token(seq),
+            committed: Some(Hlc(seq)),
+            changes: changes(),
+        }
+    }
+
+    /// The token of each record and the versions in it, when a log of three transactions loses its tail.
+    fn lost_after(keep: u64, unclean: u64) -> Vec<(Option<Token>, Vec<Hlc>)> {
+        let dir = tempfile::tempdir().unwrap();
+        let stores = crate::recovery::open(&settings(dir.path())).unwrap().cut_stores();
+        let mut end = LogEnd::default();
+        let log = [prepare(1), commit(1), prepare(3), commit(3), prepare(5)].map(|record| {
+            let entry = end.follow(Epoch(1), end.ts.next(), Payload::Transaction(record));
+            end = entry.end();
+            Arc::new(Logged::from(entry))
+        });
+        let append = Append::new(TABLET, Tail::Continue, log.iter().collect());
+        stores.oplog.append_group(&[append], Fsync::Now).unwrap();
+        stores.ledger.unclean_epochs().insert(TABLET, Epoch(unclean));
+        let handle = TabletHandle::new(HandleSpec::blank(TABLET, TableId(2), ReplicaId(9)));
+        for _ in 0..2 {
+            stores.enter_only_here(&handle, Seq(keep), end.pos).unwrap();
+        }
+        let ledger = Ledger::open(&dir.path().join("lost")).unwrap();
+        let versions = |id| ledger.read(id).unwrap().1.map(|entry| entry.unwrap().version_ts()).collect();
+        ledger.list().into_iter().map(|(id, summary)| (summary.transaction, versions(id))).collect()
+    }
+
+    #[test]
+    fn a_commit_is_lost_only_with_its_prepare_and_a_prepare_only_in_an_unclean_election() {
+        assert_eq!(lost_after(3, 1), []);
+        assert_eq!(lost_after(1, 0), [(None, vec![Hlc(3)])]);
+        assert_eq!(lost_after(3, 2), [(Some(token(5)), vec![Hlc(5)])]);
     }
 }

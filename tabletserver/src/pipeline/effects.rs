@@ -80,6 +80,7 @@ impl Sequencer {
                 // may be at a timestamp below what it wrote.
                 self.clock.raise(slot.tablet.end().ts);
                 slot.handle.set_serving(Some(epoch));
+                self.with_transactions.insert(id);
                 self.serving_changed = true;
             }
             Effect::StopServing { epoch, successor } => {
@@ -89,6 +90,10 @@ impl Sequencer {
                 slot.handle.set_everywhere(None);
                 slot.handle.set_wanted(None);
                 self.serving_changed = true;
+            }
+            Effect::Notify(notice) => self.outbox.post(*notice),
+            Effect::RecordLoss { prepare, then } => {
+                let _ = self.cuts.send(Work::Lose(Arc::clone(&slot.handle), prepare, then));
             }
             Effect::Reply { request, answer } => {
                 if let Some(reply) = self.waiting.remove(&request) {

@@ -198,6 +198,7 @@ mod tests {
     use ebla_kernel::ids::{TabletId, Tick};
     use ebla_kernel::op::{AckLevel, Action, Cause, Op};
     use ebla_kernel::sequence::Evidence;
+    use ebla_kernel::tablet::Patience;
     use std::path::Path;
     use tokio::sync::oneshot;
 
@@ -274,7 +275,14 @@ mod tests {
         for _ in 0..3 {
             let action = Action::Delete { key: "k".into(), cause: Cause::Deleted };
             let (ops, evidence) = (vec![Op { condition: None, action }], Evidence::default());
-            let ask = Ask::Write { ops, level: AckLevel::Leader, token: None, evidence, sealer: None };
+            let ask = Ask::Write {
+                ops,
+                level: AckLevel::Leader,
+                token: None,
+                evidence,
+                sealer: None,
+                patience: Patience::Waits,
+            };
             let reply = Reply::Once(oneshot::channel().0);
             node.submit(vec![Request {
                 tablet: TABLET,

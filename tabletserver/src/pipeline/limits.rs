@@ -36,3 +36,6 @@ pub const DEPARTURES_KEPT_MAX: usize = 1_024;
 
 /// Conditions of leases that the sequencer keeps for tablets to share. It compares new ones with each of them.
 pub const LEASES_SHARED_MAX: usize = 32;
+
+/// Notices of transactions that wait for their delivery. More are dropped, and the cores repeat them.
+pub const NOTICES_WAITING_MAX: usize = 65_536;

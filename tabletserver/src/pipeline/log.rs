@@ -14,8 +14,9 @@ use crate::oplog::{Append, Fsync, Oplog, OplogError, Tail};
 use crate::slow_log::SlowLog;
 use crossbeam::channel::{Receiver, Select, Sender, TrySendError};
 use ebla_failpoints::failpoint;
-use ebla_kernel::entry::Payload;
+use ebla_kernel::entry::{Entry, Payload};
 use ebla_kernel::ids::TabletId;
+use ebla_kernel::transaction::Record;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Instant;
@@ -138,10 +139,22 @@ impl Log {
     }
 
     fn append(&self, groups: &[Group], parts: &[Append<'_>]) -> Result<(), OplogError> {
+        let has = |kind: fn(&Entry) -> bool| {
+            let mut items = groups.iter().flat_map(|group| &group.parts).flat_map(|part| &part.items);
+            items.any(|item| kind(&item.logged.entry))
+        };
         failpoint!("log.append");
-        failpoint!("split.seal", if groups.iter().any(has_seal));
+        failpoint!("split.seal", if has(is_seal));
+        failpoint!("transaction.prepare", if has(is_prepare));
+        failpoint!("transaction.decide", if has(is_decision));
+        failpoint!("transaction.resolve", if has(is_resolve));
+        failpoint!("transaction.forget", if has(is_forget));
         self.oplog.append_group(parts, Fsync::Now)?;
-        failpoint!("split.sealed", if groups.iter().any(has_seal));
+        failpoint!("split.sealed", if has(is_seal));
+        failpoint!("transaction.prepared", if has(is_prepare));
+        failpoint!("transaction.decided", if has(is_decision));
+        failpoint!("transaction.resolved", if has(is_resolve));
+        failpoint!("transaction.forgotten", if has(is_forget));
         failpoint!("log.appended");
         Ok(())
     }
@@ -182,9 +195,24 @@ impl LogOutlet {
     }
 }
 
-fn has_seal(group: &Group) -> bool {
-    let mut items = group.parts.iter().flat_map(|part| &part.items);
-    items.any(|item| matches!(item.logged.entry.payload, Payload::Seal(_)))
+fn is_seal(entry: &Entry) -> bool {
+    matches!(entry.payload, Payload::Seal(_))
+}
+
+fn is_prepare(entry: &Entry) -> bool {
+    matches!(entry.payload, Payload::Transaction(Record::Prepare(_)))
+}
+
+fn is_decision(entry: &Entry) -> bool {
+    entry.commit_record().is_some()
+}
+
+fn is_resolve(entry: &Entry) -> bool {
+    matches!(entry.payload, Payload::Transaction(Record::Resolve { .. }))
+}
+
+fn is_forget(entry: &Entry) -> bool {
+    matches!(entry.payload, Payload::Transaction(Record::Forget(_)))
 }
 
 /// After a failed append it is unknown which entries are in the log: the next append cuts there.

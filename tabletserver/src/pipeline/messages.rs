@@ -1,12 +1,14 @@
 //! Messages to the sequencer and its answers.
 
+use super::records::RecordsQuery;
+use super::transactions::Survey;
 use crate::checked::Checked;
 use crate::copy_record::CopyRecord;
 use crate::limits;
 use ebla_kernel::entry::{LogEnd, SealRecord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{
-    Attempt, ConfigVersion, Epoch, Incarnation, ReplicaId, Seq, ServerId, TabletId, Tick,
+    Attempt, ConfigVersion, Epoch, Incarnation, ReplicaId, RequestId, Seq, ServerId, TabletId, Tick,
 };
 use ebla_kernel::journal::marks::Record;
 use ebla_kernel::meta::TableKind;
@@ -14,7 +16,11 @@ use ebla_kernel::op::{AckLevel, Action, Op, Token};
 use ebla_kernel::sealing::Sealer;
 use ebla_kernel::sequence::Evidence;
 use ebla_kernel::tablet::token::TokenTable;
-use ebla_kernel::tablet::{Answer, FenceAnswer, Membership, PeerInput, Proposal, SuccessionProposal, Tablet};
+use ebla_kernel::tablet::{
+    Answer, CallRequest, FenceAnswer, FoldRequest, Input, Membership, Patience, PeerInput, Proposal,
+    SuccessionProposal, Tablet, WriteRequest,
+};
+use ebla_kernel::transaction::{Call, Found, Method, Notice};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -54,7 +60,11 @@ pub enum Ask {
         evidence: Evidence,
         /// Seals what the log gets of an encrypted table.
         sealer: Option<Sealer>,
+        /// What it does when a transaction holds one of its rows.
+        patience: Patience,
     },
+    /// A call of a transaction.
+    Call(Box<CoreCall>),
     /// Put what was folded out of journals into the log.
     Fold {
         /// The epoch that the copy led when it was folded.
@@ -69,6 +79,86 @@ pub enum Ask {
         /// The write.
         token: Token,
     },
+}
+
+impl Ask {
+    /// Whether it can make versions with its timestamp.
+    pub(super) fn may_write(&self) -> bool {
+        match self {
+            Self::Write { .. } | Self::Fold { .. } => true,
+            Self::Call(core) => matches!(core.call.method, Method::Prepare(..) | Method::Commit { .. }),
+            Self::Barrier | Self::GetOutcome { .. } => false,
+        }
+    }
+
+    /// Whether it is the write of one caller, which gains from sharing a round with others.
+    pub(super) fn is_single_write(&self) -> bool {
+        match self {
+            Self::Write { ops, .. } => ops.len() == 1,
+            Self::Call(core) => self.may_write() && core.steps() == 1,
+            Self::Fold { .. } | Self::Barrier | Self::GetOutcome { .. } => false,
+        }
+    }
+
+    #[inline]
+    pub(super) fn into_input(self, request: RequestId, ts: Hlc, wall_ms: u64, deadline: Tick) -> Input {
+        match self {
+            Self::Write { ops, level, token, evidence, sealer, patience } => Input::Write(WriteRequest {
+                request,
+                ops,
+                level,
+                token,
+                evidence,
+                ts,
+                wall_ms,
+                deadline,
+                sealer,
+                patience,
+            }),
+            Self::Call(core) => {
+                let CoreCall { call, evidence, found, sealer } = *core;
+                Input::Call(Box::new(CallRequest {
+                    request,
+                    call,
+                    evidence,
+                    found,
+                    ts,
+                    wall_ms,
+                    deadline,
+                    sealer,
+                }))
+            }
+            Self::Fold { epoch, record } => Input::Fold(FoldRequest { request, epoch, record, ts }),
+            Self::Barrier => Input::Barrier { request, ts, deadline },
+            Self::GetOutcome { token } => Input::GetOutcome { request, token, wall_ms, ts, deadline },
+        }
+    }
+}
+
+/// A call of a transaction, with what the core needs to run it.
+#[derive(Debug)]
+pub struct CoreCall {
+    /// The call, within the limits.
+    pub call: Call,
+    /// What was read for its operations.
+    pub evidence: Evidence,
+    /// What was read for its checks.
+    pub found: Vec<Found>,
+    /// Seals what the log gets of an encrypted table.
+    pub sealer: Option<Sealer>,
+}
+
+impl CoreCall {
+    fn steps(&self) -> usize {
+        match &self.call.method {
+            Method::Prepare(_, part)
+            | Method::Commit { part, .. }
+            | Method::Validate(part)
+            | Method::Observe(part) => 1 + part.bytes() / limits::STEP_BYTES,
+            Method::Lock(locks) | Method::Seize(locks) | Method::TryLock(locks, _) => locks.len(),
+            Method::Begin(_) | Method::End(_) | Method::Renew(_) | Method::Unlock(_) | Method::Reach(..) => 1,
+        }
+    }
 }
 
 /// A client's request.
@@ -155,6 +245,12 @@ pub enum Control {
     /// The tokens of the log up to an entry, for a copy that begins there; none when the tablet
     /// is not here.
     Tokens(TabletId, Seq, oneshot::Sender<Option<TokenTable>>),
+    /// Leaders say something about prepares.
+    Notices(Vec<(TabletId, Notice)>),
+    /// Show the tablets that lead transactions.
+    Survey(Survey),
+    /// A question about prepares and commit records.
+    Records(RecordsQuery),
     /// A reader of a copy wants that nothing up to here can follow.
     CloseWanted(TabletId, Hlc),
     /// Entries of a group up to these are durable, and some of them are about to be applied.
@@ -224,6 +320,8 @@ pub struct Appointed {
     pub membership: Membership,
     /// No attempt up to this one to retire the tablet will be committed.
     pub aborted: Attempt,
+    /// The last epoch that may lack safe entries of earlier ones.
+    pub unclean: Epoch,
 }
 
 /// A request of a core to the rest of the server.
@@ -285,6 +383,7 @@ impl Requests {
     pub(super) fn steps(&self) -> usize {
         let steps = |request: &Request| match &request.ask {
             Ask::Write { ops, .. } => 1 + ops.iter().map(bytes_of).sum::<usize>() / limits::STEP_BYTES,
+            Ask::Call(core) => core.steps(),
             // Its caller may hold a journal, which a round looks at.
             Ask::Fold { .. } => usize::MAX,
             Ask::Barrier | Ask::GetOutcome { .. } => 1,

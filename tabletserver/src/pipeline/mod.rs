@@ -36,6 +36,8 @@
 //! | `effects.rs` | carries out the effects of the cores, all in one place |
 //! | `answers.rs` | answers on their way to clients |
 //! | `departures.rs` | messages on their way to other servers |
+//! | `transactions.rs` | notices on their way to other leaders; surveys of prepares and locks |
+//! | `records.rs` | checkpoints of transactions for the flusher and for new copies; the drain before a drop |
 //! | `orders.rs` | orders on their way to the apply thread |
 //! | `lane.rs` | the group that gathers for a log, on disk or in memory |
 //! | `leaving.rs` | copies that were let go, until nothing of them is under way |
@@ -60,21 +62,25 @@ mod log;
 mod messages;
 mod orders;
 mod quota;
+mod records;
 mod router;
 mod sequencer;
 mod slot;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod unapplied;
 mod wiring;
 
 pub use cut::{CutStores, finish as finish_cuts};
 pub use log::LogDisk;
 pub use messages::{
-    Answered, Appointed, Ask, Control, Fenced, Outward, PeerMessages, Reply, Request, Requests, Staging,
-    SubmitError,
+    Answered, Appointed, Ask, Control, CoreCall, Fenced, Outward, PeerMessages, Reply, Request, Requests,
+    Staging, SubmitError,
 };
+pub use records::RecordsQuery;
 pub use router::Sequencers;
+pub use transactions::Outbox;
 pub use wiring::{Stages, Surroundings, Wiring};
 #[cfg(test)]
 pub use {
@@ -90,7 +96,6 @@ use crate::oplog::{Logged, Record};
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::{Seq, TabletId};
 use ebla_kernel::meta::TableKind;
-use ebla_kernel::op::Change;
 use ebla_kernel::tablet::ApplyWhen;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
@@ -107,7 +112,7 @@ impl Item {
     /// Bytes of its keys and values.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.logged.entry.changes().iter().map(Change::bytes).sum()
+        self.logged.entry.bytes()
     }
 }
 

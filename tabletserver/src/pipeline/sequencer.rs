@@ -21,6 +21,7 @@ use super::messages::{
 use super::orders::Orders;
 use super::quota::Quota;
 use super::slot::{SharedLeases, Slot};
+use super::transactions::{Outbox, Survey, is_surveyed};
 use crate::clock::Clock;
 use crate::id_map::{IdMap, IdSet};
 use crate::leases::Leases;
@@ -33,9 +34,10 @@ use ebla_kernel::ids::{Epoch, ReplicaId, RequestId, Seq, TabletId, Tick};
 use ebla_kernel::limits::{SEAL_CONTACT_MS, TOKEN_WINDOW_MS};
 use ebla_kernel::meta::TableKind;
 use ebla_kernel::tablet::{
-    Answer, Appointment, Effect, FenceAnswer, FoldRequest, Input, PeerInput, PeerMessage, Proposal, Refusal,
-    SuccessionProposal, Tablet, WriteRequest,
+    Answer, Appointment, Effect, FenceAnswer, Input, PeerInput, PeerMessage, Proposal, Refusal,
+    SuccessionProposal, Tablet,
 };
+use ebla_kernel::transaction::Notice;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -60,6 +62,8 @@ pub struct SequencerParts {
     pub cuts: Sender<Work>,
     /// Where news for the rest of the server go.
     pub outward: mpsc::UnboundedSender<Outward>,
+    /// Where notices of transactions go.
+    pub outbox: Arc<Outbox>,
     /// Timestamps.
     pub clock: Arc<Clock>,
     /// Promises between servers.
@@ -82,6 +86,7 @@ pub struct Sequencer {
     pub(super) orders: Orders,
     pub(super) cuts: Sender<Work>,
     outward: mpsc::UnboundedSender<Outward>,
+    pub(super) outbox: Arc<Outbox>,
     pub(super) clock: Arc<Clock>,
     pub(super) leases: Arc<Leases>,
     pub(super) peers: Arc<Peers>,
@@ -115,6 +120,8 @@ pub struct Sequencer {
     /// Tablets that keep entries in memory for other copies.
     pub(super) with_tails: IdSet<TabletId>,
     tails_swept: Tick,
+    /// Tablets that may lead transactions.
+    pub(super) with_transactions: IdSet<TabletId>,
     /// Until then so many tablets are written that copies hear of safe entries with the next ones.
     crowded_until: Tick,
     /// Questions for copies that may be about to come.
@@ -144,6 +151,7 @@ impl Sequencer {
             orders,
             cuts,
             outward,
+            outbox,
             clock,
             leases,
             peers,
@@ -162,6 +170,7 @@ impl Sequencer {
             orders: Orders::new(orders),
             cuts,
             outward,
+            outbox,
             clock,
             leases,
             peers,
@@ -186,6 +195,7 @@ impl Sequencer {
             touched: Vec::new(),
             with_tails: IdSet::default(),
             tails_swept: Tick(0),
+            with_transactions: IdSet::default(),
             crowded_until: Tick(0),
             early_probes: EarlyProbes::default(),
             departures: Departures::default(),
@@ -338,6 +348,9 @@ impl Sequencer {
                 // The task that asked may have ended.
                 let _ = answer.send(tokens);
             }
+            Control::Notices(notices) => notices.into_iter().for_each(|(id, notice)| self.notice(id, notice)),
+            Control::Survey(survey) => self.survey(survey),
+            Control::Records(query) => query.answer(&mut self.slots),
             Control::CloseWanted(tablet, ts) => self.close_wanted(tablet, ts),
             Control::Persisted(kind, ends) => self.persisted(kind, ends),
             Control::Held(kind, ends) => {
@@ -433,12 +446,12 @@ impl Sequencer {
                 error!("cannot persist the timestamp bound; the server refuses to lead more tablets");
                 return;
             };
-            let Appointed { epoch, replica, incarnation, membership, aborted } = appointed;
+            let Appointed { epoch, replica, incarnation, membership, aborted, unclean } = appointed;
             if let Some(slot) = self.slots.get_mut(&tablet) {
                 slot.learn(&membership);
             }
             let news = membership.clone();
-            let appointment = Appointment { epoch, replica, incarnation, membership, ts };
+            let appointment = Appointment { epoch, replica, incarnation, membership, unclean, ts };
             // The core takes an appointment once; afterwards only the set is news.
             self.step(tablet, Input::Appoint(appointment));
             self.step(tablet, Input::InSync { epoch, membership: news });
@@ -483,6 +496,18 @@ impl Sequencer {
         {
             self.step(tablet, Input::CloseWanted { ts, fresh });
         }
+    }
+
+    fn notice(&mut self, tablet: TabletId, notice: Notice) {
+        if let Ok(ts) = self.clock.issue() {
+            self.step(tablet, Input::Notice { notice: Box::new(notice), ts });
+        }
+    }
+
+    fn survey(&mut self, survey: Survey) {
+        self.with_transactions.retain(|id| self.slots.get(id).is_some_and(|slot| is_surveyed(&slot.tablet)));
+        let slots = self.with_transactions.iter().filter_map(|id| self.slots.get(id));
+        survey(&slots.map(|slot| (&*slot.handle, &*slot.tablet)).collect::<Vec<_>>());
     }
 
     fn persisted(&mut self, kind: TableKind, ends: Vec<(TabletId, Seq)>) {
@@ -581,49 +606,19 @@ impl Sequencer {
         let Some(slot) = self.slots.get(&tablet) else {
             return self.answers.add(reply, Answer::Refused(Refusal::NotLeader));
         };
-        let id = self.next_request.next();
-        self.next_request = id;
-        let input = match ask {
-            Ask::Barrier => {
-                let Ok(ts) = self.clock.issue() else {
-                    return self.answers.add(reply, Answer::Refused(Refusal::NotLeader));
-                };
-                Input::Barrier { request: id, ts, deadline }
-            }
-            Ask::Write { ops, level, token, evidence, sealer } => {
-                // First, so that no read at a later timestamp overlooks the write.
-                slot.handle.set_in_flight(true);
-                let Ok(ts) = self.clock.issue() else {
-                    return self.answers.add(reply, Answer::Refused(Refusal::NotLeader));
-                };
-                self.issued = ts;
-                Input::Write(WriteRequest {
-                    request: id,
-                    ops,
-                    level,
-                    token,
-                    evidence,
-                    ts,
-                    wall_ms,
-                    deadline,
-                    sealer,
-                })
-            }
-            Ask::Fold { epoch, record } => {
-                slot.handle.set_in_flight(true);
-                let Ok(ts) = self.clock.issue() else {
-                    return self.answers.add(reply, Answer::Refused(Refusal::NotLeader));
-                };
-                self.issued = ts;
-                Input::Fold(FoldRequest { request: id, epoch, record, ts })
-            }
-            Ask::GetOutcome { token } => {
-                let Ok(ts) = self.clock.issue() else {
-                    return self.answers.add(reply, Answer::Refused(Refusal::NotLeader));
-                };
-                Input::GetOutcome { request: id, token, wall_ms, ts, deadline }
-            }
+        if ask.may_write() {
+            // First, so that no read at a later timestamp overlooks the write.
+            slot.handle.set_in_flight(true);
+        }
+        let Ok(ts) = self.clock.issue() else {
+            return self.answers.add(reply, Answer::Refused(Refusal::NotLeader));
         };
+        if matches!(ask, Ask::Call(_)) {
+            self.with_transactions.insert(tablet);
+        }
+        let id = self.next_request.next();
+        (self.next_request, self.issued) = (id, ts);
+        let input = ask.into_input(id, ts, wall_ms, deadline);
         self.waiting.insert(id, reply);
         self.step(tablet, input);
     }
@@ -754,9 +749,9 @@ impl Rounds for Sequencer {
     }
 
     fn takes_after_sync(&self, requests: &Requests) -> bool {
-        let [Request { tablet, ask: Ask::Write { ops, .. }, .. }] = &requests.all[..] else { return false };
+        let [Request { tablet, ask, .. }] = &requests.all[..] else { return false };
         let is_on_disk = || self.slots.get(tablet).is_some_and(|slot| slot.handle.kind == TableKind::Durable);
-        ops.len() == 1 && self.lanes.disk.is_syncing() && is_on_disk()
+        ask.is_single_write() && self.lanes.disk.is_syncing() && is_on_disk()
     }
 
     fn begin_rest(&mut self) -> Duration {

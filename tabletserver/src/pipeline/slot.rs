@@ -31,7 +31,8 @@ pub(super) struct Slot {
 
 impl Slot {
     /// A copy of which no other copies are known yet.
-    pub(super) fn new(tablet: Box<Tablet>, handle: Arc<TabletHandle>) -> Self {
+    pub(super) fn new(mut tablet: Box<Tablet>, handle: Arc<TabletHandle>) -> Self {
+        publish_prepared(&mut tablet, &handle);
         Self {
             tablet,
             handle,
@@ -73,6 +74,7 @@ impl Slot {
 
     /// Publishes the state of the copy to readers and to the rest of the server.
     pub(super) fn publish(&mut self) {
+        publish_prepared(&mut self.tablet, &self.handle);
         let (handle, tablet) = (&self.handle, &self.tablet);
         handle.set_in_flight(tablet.has_in_flight());
         handle.set_sealed(tablet.sealed().map(|(_, seal)| seal.pos.seq));
@@ -88,6 +90,13 @@ impl Slot {
         handle.set_kept(self.held_by_survivors.at(tablet.held_by_survivors(), tablet.end()));
         self.safe.at(tablet.safe(), tablet.end());
         handle.set_safe_end(self.safe.reached);
+    }
+}
+
+/// Readers must know a prepare before they learn that the copy serves, or that its entry is applied or safe.
+fn publish_prepared(tablet: &mut Tablet, handle: &TabletHandle) {
+    if let Some(prepared) = tablet.take_prepared() {
+        handle.overlay.set_prepared(prepared, tablet.stable().max(tablet.records().floor()));
     }
 }
 

@@ -167,7 +167,7 @@ impl Bench {
     fn rows(&self) -> Vec<String> {
         let seen = |key: &&str| {
             let version = self.store.get(TABLE, key.as_bytes(), Hlc::MAX).unwrap()?;
-            if self.handle.tombstones.load().hides(key.as_bytes(), version.ts, Hlc::MAX) {
+            if self.handle.overlay.tombstones.load().hides(key.as_bytes(), version.ts, Hlc::MAX) {
                 return None;
             }
             match version.body {
@@ -340,7 +340,7 @@ fn what_is_not_in_memory_comes_from_the_log_with_equal_results() {
     // The target of the second revert is applied already: its version goes.
     stages.settle(&bench, 5);
     assert_eq!(bench.rows(), ["b=2"]);
-    assert!(bench.handle.tombstones.load().is_empty());
+    assert!(bench.handle.overlay.tombstones.load().is_empty());
     stages.stop();
 }
 

@@ -12,7 +12,6 @@ use super::Item;
 use crate::oplog::Logged;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::ids::Seq;
-use ebla_kernel::op::Change;
 use ebla_kernel::tablet::ApplyWhen;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -160,7 +159,7 @@ impl Unapplied {
 }
 
 fn bytes_of(entry: &Entry) -> usize {
-    ENTRY_BYTES + entry.changes().iter().map(Change::bytes).sum::<usize>()
+    ENTRY_BYTES + entry.bytes()
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use super::messages::Outward;
 use super::quota::Quota;
 use super::router::Sequencers;
 use super::sequencer::{Sequencer, SequencerParts};
+use super::transactions::Outbox;
 use super::{Control, Requests};
 use crate::clock::Clock;
 use crate::id_map::IdMap;
@@ -39,6 +40,8 @@ pub struct Surroundings {
     pub disk: LogDisk,
     /// Where news for the rest of the server go.
     pub outward: mpsc::UnboundedSender<Outward>,
+    /// Where notices of transactions go.
+    pub outbox: Arc<Outbox>,
     /// Bytes of a group past which its sequencer takes no more requests.
     pub group_bytes_max: usize,
 }
@@ -75,7 +78,7 @@ impl Wiring {
     /// Makes the stages behind these ways.
     #[must_use]
     pub fn into_stages(self, surroundings: Surroundings) -> Stages {
-        let Surroundings { clock, leases, peers, cache, stores, disk, outward, group_bytes_max } =
+        let Surroundings { clock, leases, peers, cache, stores, disk, outward, outbox, group_bytes_max } =
             surroundings;
         let (router, count) = (self.sequencers(), self.0.len());
         // One place for each sequencer: its next group grows until the log has ended the one before.
@@ -99,6 +102,7 @@ impl Wiring {
                 orders: orders.clone(),
                 cuts: cuts.clone(),
                 outward: outward.clone(),
+                outbox: Arc::clone(&outbox),
                 clock: Arc::clone(&clock),
                 leases: Arc::clone(&leases),
                 peers: Arc::clone(&peers),

@@ -27,7 +27,7 @@ use crate::pipeline::Control;
 use crate::request::Node;
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::{Epoch, Pos, ReplicaId, ServerId, TabletId};
-use ebla_kernel::meta::TableKind;
+use ebla_kernel::meta::{ClusterVersion, TableKind};
 use ebla_kernel::pace::Word;
 use ebla_proto::v1;
 use prost::Message as _;
@@ -127,6 +127,7 @@ impl Resumption {
             }
             Time::Unknown => return,
         }
+        node.cluster_version.fetch_max(record.version.map_or(0, |version| version.0), Ordering::Relaxed);
         node.keys.take(v1::KeyList::decode(&record.keys[..]).unwrap_or_default());
         let sole = record.copies.values().filter(|copy| copy.sole.is_some()).count();
         // The map may be from the middle of an election.
@@ -268,6 +269,9 @@ impl Resumption {
         let Some(run) = self.registered_run().filter(|_| !state.is_refused) else { return Ok(()) };
         let (record, wall_ms) = (&mut state.record, wall_ms());
         let is_old = record.run != run || record.wall_ms.abs_diff(wall_ms) >= limits::TIME_STORED_EVERY_MS;
+        let version = ClusterVersion(self.node.cluster_version.load(Ordering::Relaxed));
+        let version = (version >= ClusterVersion::FOURTH).then_some(version);
+        state.is_dirty |= std::mem::replace(&mut record.version, version) != version;
         if !state.is_dirty && !is_old {
             return Ok(());
         }

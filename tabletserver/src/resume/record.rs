@@ -8,6 +8,7 @@ use crate::durable_file;
 use borsh::{BorshDeserialize, BorshSerialize};
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::clock::whole_ms;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -36,6 +37,9 @@ pub(super) struct Record {
     pub keys: Vec<u8>,
     /// The copies on disk.
     pub copies: BTreeMap<TabletId, CopyRecord>,
+    /// The finalized version, from the fourth on. It ends the file, which earlier releases then cannot read.
+    #[borsh(skip)]
+    pub version: Option<ClusterVersion>,
 }
 
 /// How far a wall clock tells the cluster's time.
@@ -74,8 +78,9 @@ impl Record {
         };
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let content = durable_file::content(FORMAT, &bytes).ok_or(ErrorKind::InvalidData)?;
-        let (written_as, mut record): (FileId, Self) = borsh::from_slice(content)?;
+        let mut content = durable_file::content(FORMAT, &bytes).ok_or(ErrorKind::InvalidData)?;
+        let (written_as, mut record) = <(FileId, Self)>::deserialize(&mut content)?;
+        record.version = (!content.is_empty()).then(|| borsh::from_slice(content)).transpose()?;
         if written_as != file_id(&file)? {
             record.forget_sole();
         }
@@ -85,7 +90,8 @@ impl Record {
     /// Replaces the file; durable on return.
     pub(super) fn write(&self, data_dir: &Path) -> io::Result<()> {
         durable_file::replace_private_with(&data_dir.join(FILE), |file| {
-            let content = borsh::to_vec(&(file_id(file)?, self))?;
+            let mut content = borsh::to_vec(&(file_id(file)?, self))?;
+            self.version.map_or(Ok(()), |version| version.serialize(&mut content))?;
             file.write_all(&durable_file::frame(FORMAT, &content))
         })
     }

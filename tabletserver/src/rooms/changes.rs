@@ -118,7 +118,9 @@ impl Rooms {
             };
             for logged in &batch.entries {
                 for event in events_of(&logged.entry, &tablet.range) {
-                    if let Err(error) = self.publish_change((tablet.table, table), event, logged.entry.ts) {
+                    if let Err(error) =
+                        self.publish_change((tablet.table, table), event, logged.entry.version_ts())
+                    {
                         tracing::warn!(tablet = %tablet.id, %error, "a change was not published");
                     }
                 }

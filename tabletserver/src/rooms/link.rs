@@ -4,9 +4,9 @@
 //! have been carried out. Calls wait while a connection is being made. A server that is silent for three
 //! seconds is *down*: calls to it fail at once, until a message from it arrives.
 
-use super::mailbox::{FrameLimits, Frames, Mailbox};
 use super::publish::{Flight, Publication};
 use crate::limits;
+use crate::mailbox::{FrameLimits, Frames, Mailbox};
 use crate::replication::connect_peer;
 use crate::request::Node;
 use ebla_kernel::ids::ServerId;

@@ -1,6 +1,6 @@
 //! Who is in a room on this server, small for the common room of one.
 
-use super::mailbox::{Mailbox, NotTaken};
+use crate::mailbox::{Mailbox, NotTaken};
 use bytes::Bytes;
 use ebla_kernel::ids::TableId;
 use ebla_proto::error::{ApiError, Reason};

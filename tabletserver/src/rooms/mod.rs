@@ -20,13 +20,12 @@
 //! | `bits.rs` | the bits of this server in rows of rooms, and those of others in rows that are led here |
 //! | `sweep.rs` | removes bits of server runs that are over |
 //! | `who.rs` | counts the subscribers of a room |
-//! | `link.rs`, `mailbox.rs` | streams to other servers; a bounded queue that becomes frames |
+//! | `link.rs` | streams to other servers |
 //! | `changes.rs` | publishes the changes of tables with `--publish-changes` |
 
 mod bits;
 mod changes;
 mod link;
-mod mailbox;
 mod members;
 mod publish;
 mod registry;
@@ -35,7 +34,6 @@ mod sweep;
 mod who;
 
 pub use link::FRAME;
-pub use mailbox::{Frames, Held, Mailbox};
 pub use members::{Message, Parcel, Subscriber};
 pub use publish::{Publication, Publisher, Unpublished};
 pub use registry::{Joined, Registry, RoomLimits};

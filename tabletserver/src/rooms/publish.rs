@@ -11,9 +11,9 @@
 
 use super::Rooms;
 use super::link::{CallFailed, FailedPublications, Waiting};
-use super::mailbox::{Held, Mailbox};
 use super::members::Message;
 use crate::limits;
+use crate::mailbox::{Held, Mailbox};
 use crate::request::store_error;
 use bytes::Bytes;
 use ebla_kernel::ids::{Ordinal, ServerId, TableId};

@@ -1,9 +1,9 @@
 //! The rooms of this server: their names, who is in them, and the core that decides about their
 //! bits. One lock, held for lookups and steps of the core and never while something is sent.
 
-use super::mailbox::Mailbox;
 use super::members::{Member, Members, Message, Parcel, Subscriber};
 use crate::limits;
+use crate::mailbox::Mailbox;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::room::SubSeq;
 use ebla_kernel::room::subscriptions::{Effect, Input, RoomId, Subscriptions};

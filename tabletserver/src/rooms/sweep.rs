@@ -85,7 +85,7 @@ impl Rooms {
             bytes_max: usize::MAX,
             work_max: limits::ROOM_SWEEP_ROWS,
         };
-        let page = scan_page(&*self.node.reader.store, &tablet.tombstones.load(), &spec, &limits);
+        let page = scan_page(&*self.node.reader.store, &tablet.overlay.tombstones.load(), &spec, &limits);
         let page = page.map_err(store_error)?;
         let has_dead = |body: &ebla_kernel::op::Body| {
             RoomRow::of(Some(body)).bits().any(|(ordinal, stamp)| runs.is_over(ordinal, stamp.incarnation))

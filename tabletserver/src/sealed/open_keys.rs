@@ -215,6 +215,12 @@ impl OpenKeys {
         }
     }
 
+    /// The keys of all tables that are open here.
+    pub(super) fn all_open(&self) -> Vec<Arc<TableKeys>> {
+        let open = |keys: &Keys| if let Keys::Open(keys) = keys { Some(Arc::clone(keys)) } else { None };
+        self.tables.load().values().filter_map(open).collect()
+    }
+
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -70,17 +70,26 @@ impl OpenKeys {
         self.of(table)?.open_message(room, sealed).map_err(|error| closed(&error))
     }
 
-    /// The results of a write in the clear, as the log remembers them.
+    /// Opens the results of a write, and tells whether all are in the clear.
     ///
-    /// # Errors
-    /// As [`Self::open`].
-    pub fn open_results(&self, table: TableId, results: Vec<OpResult>) -> Result<Vec<OpResult>, ApiError> {
-        if !results.iter().any(|result| matches!(result, OpResult::Sealed(_))) {
-            return Ok(results);
+    /// Those of a transaction do not name their tables. Only the right keys open one, and those are tried first for
+    /// the next.
+    pub fn open_results(&self, results: &mut [OpResult]) -> bool {
+        let (mut candidates, mut are_open) = (None, true);
+        for result in results.iter_mut().filter(|result| matches!(result, OpResult::Sealed(_))) {
+            let candidates = candidates.get_or_insert_with(|| self.all_open());
+            match (0..)
+                .zip(&*candidates)
+                .find_map(|(at, keys)| Some((at, keys.open_result(result.clone()).ok()?)))
+            {
+                Some((at, clear)) => {
+                    *result = clear;
+                    candidates[..=at].rotate_right(1);
+                }
+                None => are_open = false,
+            }
         }
-        let keys = self.of(table)?;
-        let opened = results.into_iter().map(|result| keys.open_result(result));
-        opened.collect::<Result<_, _>>().map_err(|error| closed(&error))
+        are_open
     }
 
     /// Opens the rows whose values the sequencer will compare or add to.

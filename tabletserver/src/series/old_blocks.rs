@@ -107,7 +107,7 @@ fn find(node: &Node, tablet: &TabletHandle, at: Hlc, first: u32) -> Result<Vec<K
             projection: Projection::Keys,
             skips_hidden: false,
         };
-        let page = scan_page(&*node.reader.store, &tablet.tombstones.load(), &spec, &FIRST);
+        let page = scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, &FIRST);
         if !page.map_err(store_error)?.rows.is_empty() {
             found.push(range);
         }

@@ -97,7 +97,7 @@ async fn run<T: Send + 'static>(
     node.meters.scan();
     let part = Part::new(node, range.ok_or_else(no_range)?)?;
     let _pin = part.node.pin(&part.table, part.at)?;
-    part.node.reach(&part.tablet, part.at).await?;
+    part.node.reach(&part.tablet, &part.tablet.range, part.at).await?;
     let reading = tokio::task::spawn_blocking(move || {
         let found = read(&part);
         (part, found)

@@ -13,6 +13,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Action, Op};
 use ebla_kernel::shape::series::{check_name, spreads};
 use ebla_kernel::shape::spread::{Spread, Spreads, spread_route};
+use ebla_kernel::tablet::Patience;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::sync::Arc;
@@ -63,6 +64,7 @@ pub async fn spread(
         sealer: node.keys.sealer(&table)?,
         delay: None,
         until: None,
+        patience: Patience::Waits,
     };
     let written = node.run_write(write).await?;
     if written.outcome != v1::WriteOutcome::Committed as i32 {
@@ -86,7 +88,7 @@ async fn read(
     let range = spreads();
     let _pin = node.pin(table, at)?;
     let tablet = node.locate_at(table, range.start(), at)?;
-    node.reach(&tablet, at).await?;
+    node.reach(&tablet, &range, at).await?;
     let mut rows = Vec::new();
     let spec = ScanSpec {
         table: table.id,
@@ -98,7 +100,7 @@ async fn read(
     };
     let mut rest = Some(spec);
     while let Some(spec) = rest {
-        let page = scan_page(&*node.reader.store, &tablet.tombstones.load(), &spec, &SCAN_PAGE);
+        let page = scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, &SCAN_PAGE);
         let page = page.map_err(store_error)?;
         rows.extend(page.rows.into_iter().map(|row| row.key));
         rest = page.next.and_then(|next| spec.resume(&next));

@@ -132,7 +132,7 @@ impl Walk<'_> {
     /// The first key from `from` on.
     fn first_from(&self, from: Bytes) -> Result<Option<Bytes>, ApiError> {
         let mut rest = KeyRange::new(from, self.range.end().cloned()).ok();
-        let tombstones = self.tablet.tombstones.load();
+        let tombstones = self.tablet.overlay.tombstones.load();
         while let Some(range) = rest {
             let spec = self.spec(range, Projection::Keys);
             let page =
@@ -153,7 +153,7 @@ impl Walk<'_> {
         take: &mut impl FnMut(ChunkRuns) -> Result<bool, ApiError>,
     ) -> Result<Option<Bytes>, ApiError> {
         let (end, spec) = (range.end().cloned(), self.spec(range, Projection::Rows));
-        let tombstones = self.tablet.tombstones.load();
+        let tombstones = self.tablet.overlay.tombstones.load();
         let mut scanner = Scanner::open(&*self.node.reader.store, &tombstones, &spec).map_err(store_error)?;
         let mut open: Option<ChunkRuns> = None;
         loop {

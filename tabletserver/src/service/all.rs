@@ -3,6 +3,7 @@
 use super::change::Changes;
 use super::edit::Edit;
 use super::fragment::Fragments;
+use super::transaction::Transaction;
 use super::{
     Digest, HeatReport, Kv, Lost, Metadata, Room, RoomPeer, Route, Series, Split, Topics, Verify, Watch,
 };
@@ -18,6 +19,7 @@ use crate::request::Node;
 use crate::rooms::Rooms;
 use crate::scrub::Scrub;
 use crate::tickets::Tickets;
+use crate::transactions::Transactions;
 use crate::watch::Watches;
 use ebla_inspect::Inspection;
 use ebla_proto::access::{AuditLog, Caller, OPEN_REQUEST_BYTES_MAX, RightsCheck};
@@ -42,6 +44,7 @@ use ebla_proto::v1::room_service_server::RoomServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::series_service_server::SeriesServiceServer;
 use ebla_proto::v1::split_service_server::SplitServiceServer;
+use ebla_proto::v1::transaction_service_server::TransactionServiceServer;
 use ebla_proto::v1::verify_service_server::VerifyServiceServer;
 use ebla_proto::v1::watch_service_server::WatchServiceServer;
 use std::sync::Arc;
@@ -112,6 +115,9 @@ impl Services {
         let edit = EditServiceServer::new(Edit { node: Arc::clone(&node), watches: Arc::clone(&watches) })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
+        let transaction = TransactionServiceServer::new(Transaction { node: Arc::clone(&node) })
+            .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
+        let transaction_peer = Transactions::of(&node).peer_service();
         let changes =
             ChangeServiceServer::new(Changes { node: Arc::clone(&node), watches: Arc::clone(&watches) })
                 .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
@@ -154,6 +160,8 @@ impl Services {
             .add_routes(super::edit::handed_services(node))
             .add_service(kv)
             .add_service(edit)
+            .add_service(transaction)
+            .add_service(transaction_peer)
             .add_service(changes)
             .add_service(fragments)
             .add_service(route)

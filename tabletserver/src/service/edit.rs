@@ -6,7 +6,7 @@ use crate::request::Node;
 use crate::watch::{self, Kind, Watches};
 use ebla_proto::access::Caller;
 use ebla_proto::v1::edit_service_server::EditService;
-use ebla_proto::v1::{EditFrame, WatchEditsRequest, WatchResponse};
+use ebla_proto::v1::{EditFrame, TransactionFrame, WatchEditsRequest, WatchResponse};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use std::sync::Arc;
@@ -28,7 +28,14 @@ impl EditService for Edit {
 
     async fn edit(&self, request: Request<Streaming<EditFrame>>) -> Result<Response<Pipe>, Status> {
         let caller = Caller::of(&request)?;
-        Ok(Response::new(Pipe::with_edits(Arc::clone(&self.node), caller, request.into_inner())))
+        let widen = |EditFrame { calls, message_bytes_max, edits }| TransactionFrame {
+            calls,
+            message_bytes_max,
+            edits,
+            transactions: Vec::new(),
+        };
+        let frames = request.into_inner().map(move |frame| frame.map(widen));
+        Ok(Response::new(Pipe::with_transactions(Arc::clone(&self.node), caller, frames)))
     }
 
     async fn watch_edits(

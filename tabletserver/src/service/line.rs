@@ -16,7 +16,7 @@ use crate::tickets::Tickets;
 use ebla_proto::access::Caller;
 use ebla_proto::line::{self, Incoming, Outgoing};
 use ebla_proto::page;
-use ebla_proto::v1::{EditFrame, PipeResponse};
+use ebla_proto::v1::{PipeResponse, TransactionFrame};
 use ebla_tls::Connection;
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
@@ -53,7 +53,7 @@ impl Lines {
         let incoming = Incoming::new(from, limits::MESSAGE_BYTES_MAX, LINE_SILENCE_MAX);
         let mut outgoing = Outgoing::new(to, LINE_SILENCE_MAX);
         let calls = stream::try_unfold(incoming, next_frame);
-        let mut answers = Pipe::with_edits(Arc::clone(&self.node), caller.clone(), calls);
+        let mut answers = Pipe::with_transactions(Arc::clone(&self.node), caller.clone(), calls);
         let mut ended = pin!(caller.clone().line_ended());
         let mut beat = line::beat();
         loop {
@@ -86,9 +86,9 @@ impl Lines {
 }
 
 /// The next frame of calls; none when the client sends no more.
-async fn next_frame(mut incoming: Calls) -> Result<Option<(EditFrame, Calls)>, Status> {
+async fn next_frame(mut incoming: Calls) -> Result<Option<(TransactionFrame, Calls)>, Status> {
     let Some(frame) = incoming.next().await.map_err(broken)? else { return Ok(None) };
-    let frame = EditFrame::decode(frame)
+    let frame = TransactionFrame::decode(frame)
         .map_err(|error| Status::invalid_argument(format!("a frame is malformed: {error}")))?;
     Ok(Some((frame, incoming)))
 }
@@ -198,7 +198,7 @@ mod tests {
             let get = GetRequest { table: table.to_owned(), key: "k".into(), ..GetRequest::default() };
             PipeCall { id: table.len() as u64, call: Some(Call::Get(get)) }
         };
-        let frame = EditFrame { calls: vec![get("own"), get("other")], ..EditFrame::default() };
+        let frame = TransactionFrame { calls: vec![get("own"), get("other")], ..TransactionFrame::default() };
         Outgoing::new(to, PATIENCE).send(&frame).await.unwrap();
         let mut reasons = Vec::new();
         while reasons.len() < 2 {

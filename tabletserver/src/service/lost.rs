@@ -4,11 +4,13 @@ use super::rights::{needed, table_name};
 use crate::ledger::{Ledger, LedgerError, LossSummary};
 use crate::limits;
 use crate::request::Node;
-use ebla_kernel::entry::Entry;
+use ebla_kernel::entry::{Entry, Payload};
 use ebla_kernel::ids::TableId;
-use ebla_kernel::op::{Body, Change};
+use ebla_kernel::op::{Body, Change, Token};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::transaction::Record;
 use ebla_proto::access::{Action, Caller, Keys, Object};
+use ebla_proto::convert::token_to_wire;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::message::{Filling, MESSAGE_BYTES};
 use ebla_proto::v1;
@@ -211,6 +213,7 @@ fn record_to_wire(id: u64, server_id: u64, summary: &LossSummary) -> v1::LostRec
         writes: summary.writes,
         rows: summary.rows,
         time_ms: summary.time_ms,
+        transaction: summary.transaction.map(token_to_wire),
     }
 }
 
@@ -222,8 +225,17 @@ fn entry_to_wire(entry: &Entry, reader: &Reader) -> Result<Option<v1::LostEntry>
     let readable = changes.iter().filter(|change| reader.may_read(change) && !is_large(change));
     let rows = readable.map(|change| row_to_wire(change, reader)).collect::<Result<Vec<_>, _>>()?;
     let is_hidden = rows.is_empty() && !changes.is_empty();
-    let (epoch, seq, ts) = (entry.pos.epoch.0, entry.pos.seq.0, entry.ts.0);
-    Ok((!is_hidden).then_some(v1::LostEntry { epoch, seq, ts, rows }))
+    let (epoch, seq, ts) = (entry.pos.epoch.0, entry.pos.seq.0, entry.version_ts().0);
+    let transaction = transaction_of(entry).filter(|_| !rows.is_empty()).map(token_to_wire);
+    Ok((!is_hidden).then_some(v1::LostEntry { epoch, seq, ts, rows, transaction }))
+}
+
+/// The transaction across tablets of which an entry writes a part.
+fn transaction_of(entry: &Entry) -> Option<Token> {
+    if let Payload::Transaction(Record::Resolve { token, .. }) = entry.payload {
+        return Some(token);
+    }
+    entry.commit_record().map(|commit| commit.attempt.token)
 }
 
 fn row_to_wire(change: &Change, reader: &Reader) -> Result<v1::LostRow, ApiError> {
@@ -255,7 +267,7 @@ fn ledger_error(error: LedgerError) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ebla_kernel::entry::{LogEnd, Payload, WriteRecord};
+    use ebla_kernel::entry::{LogEnd, WriteRecord};
     use ebla_kernel::hlc::Hlc;
     use ebla_kernel::ids::{Epoch, Pos, ReplicaId, Seq, TabletId};
     use ebla_kernel::op::AckLevel;
@@ -284,6 +296,7 @@ mod tests {
             writes: 4,
             rows: 6,
             time_ms: 9,
+            transaction: None,
         };
         let seen = |prefix: &[u8]| {
             let may_read =

@@ -1,5 +1,5 @@
 //! The gRPC services of a tablet server. Others lie beside their work: `replication/service.rs`,
-//! `bootstrap/source.rs`, `promises/answering.rs` and `backup/mod.rs`.
+//! `bootstrap/source.rs`, `promises/answering.rs`, `transactions/peer.rs` and `backup/mod.rs`.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -10,6 +10,7 @@
 //! | `line.rs` | the same without gRPC |
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
 //! | `scan_alone.rs` | scans of what the copy here shows alone |
+//! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
 //! | `route.rs` | `RouteService` from the cached map |
 //! | `watch.rs` | `WatchService`; the work is in `watch/` |
 //! | `room.rs`, `room_peer.rs` | `RoomService` for clients, `RoomPeerService` for other servers; the work is in `rooms/` |
@@ -49,6 +50,7 @@ mod scan_call;
 mod scan_messages;
 mod series;
 mod split;
+mod transaction;
 mod verify;
 mod watch;
 

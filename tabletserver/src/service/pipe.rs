@@ -14,9 +14,10 @@
 //! taken. The connection asks for a frame of answers once the one before has space to leave, so none of them
 //! waits here.
 //!
-//! `pipe/edits.rs` takes the edits of a frame.
+//! `pipe/edits.rs` takes the edits of a frame, and `pipe/transactions.rs` its commits and locks.
 
 mod edits;
+mod transactions;
 
 use super::pipe_delays::{Delays, PipedWrite};
 use super::pipe_frames::Frame;
@@ -35,8 +36,8 @@ use ebla_proto::message::ReaderLimit;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::pipe_call::Call;
 use ebla_proto::v1::{
-    Consistency, EditCall, EditFrame, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse,
-    ScanRequest, WriteRequest,
+    Consistency, EditCall, GetRequest, LockRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse,
+    ScanRequest, TransactionCall, TransactionFrame, WriteRequest,
 };
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -52,7 +53,7 @@ use tonic::Status;
 pub struct Pipe {
     node: Arc<Node>,
     caller: Caller,
-    frames: BoxStream<'static, Result<EditFrame, Status>>,
+    frames: BoxStream<'static, Result<TransactionFrame, Status>>,
     /// No frame follows.
     has_ended: bool,
     /// Why there will be no more answers.
@@ -60,6 +61,7 @@ pub struct Pipe {
     /// Calls of the last frame that are still to be taken.
     calls: std::vec::IntoIter<PipeCall>,
     edits: std::vec::IntoIter<EditCall>,
+    transactions: std::vec::IntoIter<TransactionCall>,
     /// What scans may still do here, before a frame comes or leaves.
     at_once: AtOnce,
     /// The time for the edits that read meanwhile. The clock has a lock, which all connections share.
@@ -119,6 +121,7 @@ enum Read {
     GetFromFile(GetRequest),
     Scan(ScanRequest, Option<Box<Prepared>>),
     Edits(Arc<CheckedEdits>),
+    Lock(Caller, LockRequest),
 }
 
 impl Read {
@@ -127,6 +130,9 @@ impl Read {
         let read = match self {
             Self::Get(get) => node.get_fitting(get).await.map(WireAnswer::Get),
             Self::GetFromFile(get) => node.get_fitting_from_file(get).await.map(WireAnswer::Get),
+            Self::Lock(caller, lock) => {
+                return Box::pin(node.lock(caller, lock.clone())).await.map(transactions::encoded);
+            }
             Self::Edits(edits) => edits.read(node).await.map(WireAnswer::Edit),
             Self::Scan(scan, prepared) => {
                 scan_call::page(node, scan, prepared.take()).await.map(WireAnswer::Scan)
@@ -194,19 +200,19 @@ impl Pipe {
         caller: Caller,
         frames: impl Stream<Item = Result<PipeRequest, Status>> + Send + 'static,
     ) -> Self {
-        let widen = |PipeRequest { calls, message_bytes_max }| EditFrame {
+        let widen = |PipeRequest { calls, message_bytes_max }| TransactionFrame {
             calls,
             message_bytes_max,
-            edits: Vec::new(),
+            ..TransactionFrame::default()
         };
-        Self::with_edits(node, caller, frames.map(move |frame| frame.map(widen)))
+        Self::with_transactions(node, caller, frames.map(move |frame| frame.map(widen)))
     }
 
-    /// The same for frames that can carry edits.
-    pub fn with_edits(
+    /// The same for frames that can carry edits, commits and locks.
+    pub fn with_transactions(
         node: Arc<Node>,
         caller: Caller,
-        frames: impl Stream<Item = Result<EditFrame, Status>> + Send + 'static,
+        frames: impl Stream<Item = Result<TransactionFrame, Status>> + Send + 'static,
     ) -> Self {
         Self {
             node,
@@ -216,6 +222,7 @@ impl Pipe {
             failed: None,
             calls: Vec::new().into_iter(),
             edits: Vec::new().into_iter(),
+            transactions: Vec::new().into_iter(),
             at_once: AtOnce::default(),
             now_ms: None,
             waiting: 0,
@@ -236,7 +243,7 @@ impl Pipe {
     }
 
     fn has_calls(&self) -> bool {
-        self.calls.len() + self.edits.len() > 0
+        self.calls.len() + self.edits.len() + self.transactions.len() > 0
     }
 
     fn is_full(&self, frame: &Frame) -> bool {
@@ -290,6 +297,8 @@ impl Pipe {
                     self.take(call)
                 } else if let Some(call) = self.edits.next() {
                     self.take_edits(call)
+                } else if let Some(call) = self.transactions.next() {
+                    self.take_transaction(call)
                 } else {
                     break;
                 };
@@ -327,7 +336,7 @@ impl Pipe {
         self.submit_gathered();
     }
 
-    fn begin(&mut self, frame: EditFrame) -> Result<(), Status> {
+    fn begin(&mut self, frame: TransactionFrame) -> Result<(), Status> {
         if frame.message_bytes_max != 0 {
             self.frame_bytes_max = ReaderLimit::new(frame.message_bytes_max)?.together;
             self.message_bytes_max = frame.message_bytes_max;
@@ -343,6 +352,7 @@ impl Pipe {
             self.node.prefetch(targets.map(|target| (target.table, target.key)));
         }
         (self.calls, self.edits) = (frame.calls.into_iter(), frame.edits.into_iter());
+        self.transactions = frame.transactions.into_iter();
         (self.at_once, self.now_ms) = (AtOnce::default(), None);
         Ok(())
     }
@@ -397,7 +407,7 @@ impl Pipe {
         }
         let read = match self.node.get_fitting_at_once(&get) {
             Err(Unread::InFile) => return self.read_later(id, Read::GetFromFile(get)),
-            Err(Unread::Failed(_)) if self.node.awaits_successor_for(&get) => {
+            Err(Unread::Failed(error)) if self.node.should_wait(&get, &error) => {
                 return self.read_later(id, Read::Get(get));
             }
             Err(Unread::Failed(error)) => Err(error),
@@ -574,7 +584,7 @@ async fn read(node: &Arc<Node>, long_permits: &Arc<Semaphore>, id: u64, mut what
 fn reads_replica(get: &GetRequest) -> bool {
     match Consistency::try_from(get.consistency) {
         Ok(Consistency::Unspecified | Consistency::Linearizable) => false,
-        Ok(Consistency::Bounded | Consistency::Session) | Err(_) => true,
+        Ok(Consistency::Bounded | Consistency::Session | Consistency::Snapshot) | Err(_) => true,
     }
 }
 

@@ -2,11 +2,9 @@
 
 use super::rights::{check_joins, may_hear};
 use crate::limits;
+use crate::mailbox::{Frames, Held, Mailbox};
 use crate::request::Node;
-use crate::rooms::{
-    FRAME, Frames, Held, Joined, Mailbox, Message, PARCEL_BYTES, Parcel, Publication, Publisher, Rooms,
-    Subscriber,
-};
+use crate::rooms::{FRAME, Joined, Message, PARCEL_BYTES, Parcel, Publication, Publisher, Rooms, Subscriber};
 use bytes::Bytes;
 use ebla_kernel::room::check_name;
 use ebla_proto::access::{Action, Caller, Object};

@@ -1,9 +1,8 @@
 //! `RoomPeerService`: calls of other servers about rooms.
 
 use crate::limits;
-use crate::rooms::{
-    FRAME, Frames, Mailbox, Message, PARCEL_BYTES, Publication, Publisher, Rooms, Unpublished,
-};
+use crate::mailbox::{Frames, Mailbox};
+use crate::rooms::{FRAME, Message, PARCEL_BYTES, Publication, Publisher, Rooms, Unpublished};
 use ebla_kernel::ids::{Incarnation, TableId};
 use ebla_kernel::room::{Stamp, SubSeq};
 use ebla_proto::error::{ApiError, Reason};

@@ -23,6 +23,7 @@
 //! | `short_scan.rs` | a single page, from the range cache where that has its rows |
 //! | `page_rows.rs`, `page_bytes.rs` | where the rows of a page go; the bytes of those that are kept |
 //! | `changes.rs`, `expired.rs` | changes between two timestamps; expired rows |
+//! | `summary.rs` | whether a range has changed or is empty, for transactions |
 //! | `damage.rs` | damaged files, from the moment that they were met |
 //! | `manifests.rs` | how far the engines are durable, to detect a store that went back |
 //! | `digest.rs` | what a read at a timestamp sees, to be compared with other copies |
@@ -57,6 +58,7 @@ pub mod sample;
 pub mod scan;
 pub mod short_scan;
 pub mod split_points;
+pub mod summary;
 mod value;
 
 #[cfg(test)]

@@ -144,7 +144,7 @@ impl Counter {
             projection: Projection::Rows,
             skips_hidden: false,
         };
-        let (store, tombstones) = (node.reader.small_rows(), handle.tombstones.load());
+        let (store, tombstones) = (node.reader.small_rows(), handle.overlay.tombstones.load());
         let (mut count, is_new) = match self.under_way.remove(&handle.id) {
             Some(count) => (count, false),
             None => (Count::begin(handle), true),

@@ -2,7 +2,7 @@
 //!
 //! The order matters. The flusher notes positions *before* a flush begins, and records them after it has
 //! returned. It purges only entries below a recorded position. RocksDB's own flushes do no harm, because
-//! replaying exact versions is idempotent.
+//! replaying exact versions is idempotent. Checkpoints of transactions follow the same order.
 //!
 //! The log of a retired tablet is removed when a flush that began after the switch has returned and its
 //! tokens are out of their window, or when no tablet here continues from it.
@@ -13,12 +13,13 @@ use crate::error::Error;
 use crate::garbage_notes::GarbageNotes;
 use crate::limits;
 use crate::oplog::{Oplog, OplogError};
+use crate::pipeline::{Control, RecordsQuery};
 use crate::registry::EpochSpan;
-use crate::replica_records::{Flushed, ReplicaRecords};
+use crate::replica_records::{Checkpointed, Flushed, ReplicaRecords};
 use crate::request::Node;
 use crate::tablets::{Directory, TabletHandle};
 use ebla_failpoints::failpoint;
-use ebla_kernel::ids::{Seq, TabletId};
+use ebla_kernel::ids::{ReplicaId, Seq, TabletId};
 use ebla_kernel::limits::TOKEN_WINDOW_MS;
 use ebla_kernel::meta::{ClusterVersion, TableKind};
 use ebla_proto::v1;
@@ -64,6 +65,8 @@ pub struct Flusher {
 #[derive(Default)]
 struct Progress {
     flushed: Seq,
+    /// Whose checkpoint is stored, and up to which entry.
+    checkpointed: Option<(ReplicaId, Seq)>,
     /// First entry that is still in the log.
     kept: Seq,
     /// When which position had been flushed, oldest first.
@@ -174,8 +177,9 @@ impl Flusher {
 
     fn flush(&self, marks: &mut Marks) -> Result<(), Error> {
         self.publish_unfinished();
-        let progress = &mut marks.tablets;
         let cuts = self.replicas.cuts();
+        let checkpoints = self.checkpoints();
+        let progress = &mut marks.tablets;
         let retired = self.replicas.retired();
         let unflushed_retired: Vec<TabletId> =
             retired.iter().filter(|retired| retired.flushed != retired.seal).map(|r| r.tablet).collect();
@@ -210,19 +214,38 @@ impl Flusher {
             debug!(tablets = unflushed.len(), ms = started.elapsed().as_millis(), "flushed");
         }
         for flushed in &unflushed {
-            let progress = progress.entry(flushed.tablet).or_default();
-            progress.flushed = flushed.end.pos.seq;
-            progress.marks.push_back((Instant::now(), progress.flushed));
-            if progress.marks.len() > MARKS_PER_TABLET_MAX {
-                progress.marks.remove(1);
-            }
+            progress.entry(flushed.tablet).or_default().raise(flushed.end.pos.seq);
         }
+        self.store_checkpoints(checkpoints, progress)?;
         failpoint!("flush.purge");
         self.purge(&directory, marks);
         failpoint!("flush.done");
         self.tokens.release();
         if !retired.is_empty() {
             self.release_retired(&mut marks.retired)?;
+        }
+        Ok(())
+    }
+
+    /// The checkpoints at positions that are applied now. The last flush finds no sequencer any more.
+    fn checkpoints(&self) -> Vec<Checkpointed> {
+        if self.stop.load(Ordering::Relaxed) {
+            return Vec::new();
+        }
+        let (answer, answers) = crossbeam::channel::unbounded();
+        self.node.sequencers.send_all(move || Control::Records(RecordsQuery::Stable(answer.clone())));
+        std::iter::from_fn(|| answers.recv_timeout(limits::CHECKPOINTS_PATIENCE).ok()).flatten().collect()
+    }
+
+    fn store_checkpoints(
+        &self,
+        mut all: Vec<Checkpointed>,
+        progress: &mut HashMap<TabletId, Progress>,
+    ) -> Result<(), Error> {
+        all.retain(|copy| progress.get(&copy.tablet).is_some_and(|known| copy.upto <= known.flushed));
+        self.replicas.checkpointed(&all)?;
+        for copy in all {
+            progress.entry(copy.tablet).or_default().checkpointed = Some((copy.replica, copy.upto));
         }
         Ok(())
     }
@@ -313,8 +336,9 @@ impl Flusher {
             };
             // A journal learns from the log what was folded.
             let followed = tablet.journal().map_or(Seq(u64::MAX), |journal| journal.needs_above());
+            let limit = tablet.held_by_survivors().min(followed).min(progress.checkpointed(tablet));
             // The last entry stays: it proves where the log ends.
-            let upto = upto.map(|upto| upto.min(tablet.held_by_survivors()).min(followed));
+            let upto = upto.map(|upto| upto.min(limit));
             if let Some(keep) = upto.filter(|keep| *keep > progress.kept) {
                 progress.kept = keep;
                 compact.push((*id, keep));
@@ -398,9 +422,28 @@ impl DiskLog {
 }
 
 impl Progress {
+    /// Rows up to `flushed` are durable.
+    fn raise(&mut self, flushed: Seq) {
+        self.flushed = flushed;
+        self.marks.push_back((Instant::now(), flushed));
+        if self.marks.len() > MARKS_PER_TABLET_MAX {
+            self.marks.remove(1);
+        }
+    }
+
+    /// A start finds the open transactions without the entries up to here.
+    fn checkpointed(&self, tablet: &TabletHandle) -> Seq {
+        match (tablet.kind, self.checkpointed) {
+            (TableKind::Durable, Some((replica, upto))) if replica == tablet.replica => upto,
+            (TableKind::Durable, _) => Seq(0),
+            (TableKind::Memory, _) => Seq(u64::MAX),
+        }
+    }
+
     /// Rows above `applied` were reverted.
     fn lower(&mut self, applied: Seq) {
         self.flushed = self.flushed.min(applied);
+        self.checkpointed.take_if(|(_, upto)| *upto > applied);
         self.marks.retain(|(_, seq)| *seq <= applied);
     }
 
@@ -524,7 +567,7 @@ mod tests {
     fn a_short_window_lets_go_what_no_copy_needs() {
         let ago = |seconds| Instant::now().checked_sub(Duration::from_secs(seconds)).unwrap();
         let marks = || VecDeque::from([(ago(60), Seq(10)), (ago(30), Seq(20)), (ago(1), Seq(30))]);
-        let progress = || Progress { flushed: Seq(30), kept: Seq(0), marks: marks() };
+        let progress = || Progress { flushed: Seq(30), marks: marks(), ..Progress::default() };
         assert_eq!(progress().out_of_window(Seq(u64::MAX), TOKEN_WINDOW), None);
         assert_eq!(progress().out_of_window(Seq(u64::MAX), limits::OPLOG_SHORT_WINDOW), Some(Seq(20)));
         assert_eq!(progress().out_of_window(Seq(15), limits::OPLOG_SHORT_WINDOW), Some(Seq(10)));

@@ -186,7 +186,8 @@ impl Janitor {
 
     fn collect_tablet(&self, tablet: &Arc<TabletHandle>) -> Result<(), StoreError> {
         let floor = self.node.floors.floor(tablet.table);
-        let mut pass = GcPass::new(tablet.table, tablet.range.clone(), floor, &tablet.tombstones.load());
+        let mut pass =
+            GcPass::new(tablet.table, tablet.range.clone(), floor, &tablet.overlay.tombstones.load());
         while self.is_here(tablet) {
             let progress = pass.step(&*self.node.reader.store, limits::GC_STEP_VERSIONS);
             for key in pass.take_removed() {
@@ -248,7 +249,7 @@ fn forget(tablet: &TabletHandle, gone: &[(Bytes, Hlc)]) {
         return;
     }
     debug!(tablet = %tablet.id, tombstones = gone.len(), "removed range tombstones");
-    tablet.tombstones.rcu(|known| {
+    tablet.overlay.tombstones.rcu(|known| {
         let mut left = RangeTombstones::clone(known);
         for (from, ts) in gone {
             left.remove(from, *ts);
@@ -344,13 +345,13 @@ mod tests {
         assert!(is_seen() && node.reader.cache.get(copy.cached_as, b"k").is_some());
         let deletion = Change::RangeTombstone { from: Bytes::new(), to: None };
         node.reader.store.apply(&[Applied { table: TABLE, ts: Hlc(5), change: &deletion }]).unwrap();
-        copy.tombstones.store(self::copy().tombstones.load_full());
+        copy.overlay.tombstones.store(self::copy().overlay.tombstones.load_full());
         assert!(!is_seen());
         serve(&node, &copy);
         node.floors.raise(TABLE, Hlc(9));
         let janitor = Janitor { node: Arc::clone(&node), gc_interval: Duration::ZERO, stop: Arc::default() };
         janitor.collect_garbage().unwrap();
-        assert!(copy.tombstones.load().is_empty() && !is_seen());
+        assert!(copy.overlay.tombstones.load().is_empty() && !is_seen());
     }
 
     #[test]
@@ -382,7 +383,7 @@ mod tests {
         assert_eq!(left(), 1, "the table is being restored");
         restored_by(0);
         janitor.collect_garbage().unwrap();
-        assert_eq!((left(), copy.tombstones.load().len()), (0, 0));
+        assert_eq!((left(), copy.overlay.tombstones.load().len()), (0, 0));
     }
 
     fn floor(safe_ts: Hlc, oldest_read: Hlc, undecided: Hlc) -> TableGarbage {

@@ -24,7 +24,7 @@ use ebla_kernel::ids::{TableId, TabletId};
 use ebla_kernel::meta::{Eviction, is_system_name};
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::tablet::Answer;
+use ebla_kernel::tablet::{Answer, Patience};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -70,7 +70,11 @@ impl Hand {
                     self.freeing.push_back((committed.ts, bytes));
                 }
                 // A client wrote a row meanwhile, or another server leads: later rounds find other rows.
-                Answer::Refused(_) | Answer::Reverted | Answer::Unknown | Answer::Reached => {}
+                Answer::Refused(_)
+                | Answer::Reverted
+                | Answer::Unknown
+                | Answer::Reached
+                | Answer::Transaction(_) => {}
             }
         }
         self.freeing.retain(|(ts, _)| *ts > floor);
@@ -235,7 +239,7 @@ impl MemoryKeeper {
                 let ops: Vec<Op> = batch.iter().map(eviction).collect();
                 let Ok(evidence) = self.node.evidence(&handle, &ops) else { continue };
                 let (level, token, sealer) = (AckLevel::Leader, None, None);
-                let ask = Ask::Write { ops, level, token, evidence, sealer };
+                let ask = Ask::Write { ops, level, token, evidence, sealer, patience: Patience::Waits };
                 let reply = Reply::Stream { call: bytes, to: hand.answer_to.clone() };
                 let deadline = self.node.deadline(0);
                 if self

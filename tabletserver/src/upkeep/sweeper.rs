@@ -19,6 +19,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::journal::operation::Row;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
+use ebla_kernel::tablet::Patience;
 use ebla_proto::error::{ApiError, Reason};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -114,7 +115,8 @@ async fn find(node: &Arc<Node>, tablet: &Arc<TabletHandle>, from: Bytes) -> Resu
         work_max: limits::SWEEP_WORK_MAX,
     };
     let (store, tablet) = (Arc::clone(&node.reader.store), Arc::clone(tablet));
-    let found = tokio::task::spawn_blocking(move || expired(&*store, &tablet.tombstones.load(), &spec)).await;
+    let found =
+        tokio::task::spawn_blocking(move || expired(&*store, &tablet.overlay.tombstones.load(), &spec)).await;
     let found = found.map_err(|error| ApiError::new(Reason::Internal, format!("a read failed: {error}")))?;
     found.map_err(store_error)
 }
@@ -173,6 +175,7 @@ async fn run(node: &Node, tablet: &Arc<TabletHandle>, ops: Vec<Op>) -> Result<()
         sealer: None,
         delay: None,
         until: None,
+        patience: Patience::Waits,
     };
     node.run_write(write).await.map(|_| ())
 }

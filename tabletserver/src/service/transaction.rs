@@ -1,0 +1,63 @@
+//! `TransactionService`: wire in, wire out; everything between is [`crate::transactions`].
+
+use super::pipe::Pipe;
+use crate::request::Node;
+use crate::transactions::Transactions;
+use ebla_proto::access::Caller;
+use ebla_proto::v1::transaction_service_server::TransactionService;
+use ebla_proto::v1::{
+    CommitRequest, CommitResponse, ListTransactionsRequest, ListTransactionsResponse, LockRequest,
+    LockResponse, RenewRequest, RenewResponse, TransactionFrame, UnlockRequest, UnlockResponse,
+};
+use std::sync::Arc;
+use tokio::sync::oneshot;
+use tonic::{Request, Response, Status, Streaming};
+
+/// The service.
+pub struct Transaction {
+    /// The server behind it.
+    pub node: Arc<Node>,
+}
+
+#[tonic::async_trait]
+impl TransactionService for Transaction {
+    type PipeStream = Pipe;
+
+    async fn pipe(&self, request: Request<Streaming<TransactionFrame>>) -> Result<Response<Pipe>, Status> {
+        let caller = Caller::of(&request)?;
+        Ok(Response::new(Pipe::with_transactions(Arc::clone(&self.node), caller, request.into_inner())))
+    }
+
+    async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
+        let (node, caller, request) = (Arc::clone(&self.node), Caller::of(&request)?, request.into_inner());
+        let (reply, answer) = oneshot::channel();
+        // A client that disconnects must not leave its commit half done.
+        self.node.spawn(async move { drop(reply.send(node.commit(&caller, request).await)) });
+        // Without a reason, because that would say that nothing was written.
+        let lost = |_| Status::unavailable("the server has ended during the commit: ask for its outcome");
+        Ok(Response::new(answer.await.map_err(lost)??))
+    }
+
+    async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        Ok(Response::new(self.node.lock(&caller, request.into_inner()).await?))
+    }
+
+    async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        Ok(Response::new(self.node.renew(&caller, request.into_inner()).await?))
+    }
+
+    async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        Ok(Response::new(self.node.unlock(&caller, request.into_inner()).await?))
+    }
+
+    async fn list_transactions(
+        &self,
+        request: Request<ListTransactionsRequest>,
+    ) -> Result<Response<ListTransactionsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        Ok(Response::new(Transactions::of(&self.node).list(caller, request.get_ref()).await?))
+    }
+}

@@ -1,0 +1,155 @@
+//! A coordinator's call at the leader of its key. A part gets the checks of every write, by this server's map.
+
+use super::Transactions;
+use super::evidence::Reads;
+use super::message::Answered;
+use super::request::check_shape;
+use crate::checked::Checked;
+use crate::hooks::check_values;
+use crate::pipeline::{Ask, CoreCall};
+use crate::request::{CheckedWrite, check_writable};
+use crate::routes::TableInfo;
+use crate::store::memory_tables::Reserved;
+use crate::tablets::TabletHandle;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::Tick;
+use ebla_kernel::meta::{ClusterVersion, TableKind};
+use ebla_kernel::sequence::Reject;
+use ebla_kernel::tablet::{Answer, Refusal};
+use ebla_kernel::transaction::{Address, AttemptId, Call, Lock, Method, Part, Test};
+use ebla_proto::error::{ApiError, Reason};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+impl Transactions {
+    /// Runs a call at a tablet that serves here. An error says that it has not run.
+    pub(super) async fn lead(
+        &self,
+        tablet: &Arc<TabletHandle>,
+        call: &Call,
+        deadline: Tick,
+    ) -> Result<Answered, ApiError> {
+        let _checked = self.node.routes.checked.enter();
+        let Some(table) = self.table_of(call).filter(|_| !self.node.stopping.load(Ordering::Relaxed)) else {
+            return Ok(Answered::NO_LEADER);
+        };
+        check_shape(&table)?;
+        check_kind(&table, tablet, &call.method)?;
+        if let Method::Prepare(_, part) = &call.method {
+            self.state.usage.hold_for_commit(&self.node, part.bytes()).await?;
+        } else if let Method::Lock(locks) | Method::Seize(locks) = &call.method {
+            self.state.usage.hold_for_commit(&self.node, locks.iter().map(Lock::bytes).sum()).await?;
+        }
+        let answer = match call.method.part() {
+            Some(part) => {
+                let admitted = self.admit((&table, tablet), &call.method, deadline).await;
+                let _memory = admitted.map_err(|error| renumber(part, error))?;
+                self.sequence((&table, tablet), (call, part), deadline).await?
+            }
+            None => Box::pin(self.node.call_core(tablet, call.clone(), deadline)).await?,
+        };
+        Ok(Answered { answer, tablet: tablet.id, lineage: tablet.ancestry.lineage })
+    }
+
+    /// The table of a call, once the map has every table that its record names. A missing one would count as dropped.
+    fn table_of(&self, call: &Call) -> Option<Arc<TableInfo>> {
+        let routes = self.node.routes.look();
+        let lacks = |address: &Address| routes.table_of(address.table).is_none();
+        let is_behind = matches!(&call.method, Method::Prepare(attempt, _) if lacks(&attempt.home))
+            || matches!(&call.method, Method::Commit { votes, .. } if votes.iter().any(|vote| lacks(&vote.prepare.address)));
+        routes.table_of(call.to.table).filter(|_| !is_behind).cloned()
+    }
+
+    /// Checks the operations of a part, and waits if compaction is behind. Gives their memory in an in-memory table.
+    async fn admit(
+        &self,
+        (table, tablet): (&Arc<TableInfo>, &TabletHandle),
+        method: &Method,
+        deadline: Tick,
+    ) -> Result<Option<Reserved>, ApiError> {
+        let (Method::Prepare(AttemptId { token, .. }, part) | Method::Commit { token, part, .. }) = method
+        else {
+            return Ok(None);
+        };
+        if part.ops.is_empty() {
+            return Ok(None);
+        }
+        let node = &self.node;
+        node.meters.write(1);
+        check_writable(table)?;
+        // The coordinator may have heard of the version first.
+        let version =
+            ClusterVersion(node.cluster_version.load(Ordering::Relaxed)).max(ClusterVersion::FOURTH);
+        check_values(&node.extensions, version, table, &part.ops)?;
+        crate::hidden::check(&table.definitions, &part.ops)?;
+        let (table, ops, checked) = (Arc::clone(table), part.ops.clone(), Checked::default());
+        let write =
+            CheckedWrite { table, ops, level: part.level, token: *token, deadline, calls: 1, checked };
+        let memory = node.admit(tablet, &write)?;
+        if let Some(delay) = node.delay_of(tablet, &write)? {
+            Box::pin(delay.pass()).await;
+        }
+        node.note_writes(tablet, &part.ops);
+        Ok(memory)
+    }
+
+    /// Asks the core, and again as often as it finds the evidence too old.
+    async fn sequence(
+        &self,
+        (table, tablet): (&TableInfo, &Arc<TabletHandle>),
+        (call, part): (&Call, &Part),
+        deadline: Tick,
+    ) -> Result<Answer, ApiError> {
+        let (node, began) = (&self.node, Instant::now());
+        let sealer = node.keys.sealer(table)?;
+        // The commit follows its snapshots, and needs every tombstone above them.
+        snapshots(part).max().map_or(Ok(()), |at| node.observe(at))?;
+        let oldest = snapshots(part).min();
+        let _pin = oldest.map(|at| node.pin(table, at)).transpose()?;
+        let mut reads = Reads::of(node, (table, tablet), part, deadline).await?;
+        let read = began.elapsed();
+        loop {
+            oldest.map_or(Ok(()), |at| node.check_floor(table, at))?;
+            let (evidence, found) = (reads.evidence.clone(), reads.found.clone());
+            let call = Box::new(CoreCall { call: call.clone(), evidence, found, sealer: sealer.clone() });
+            let answer = node.ask(tablet.id, Ask::Call(call), deadline).await?;
+            if let Answer::Committed(committed) = &answer {
+                node.note_write_ended(tablet, (began, read), Ok(committed.ts.0));
+            }
+            if answer != Answer::Refused(Refusal::Rejected(Reject::ReadAgain))
+                || node.clock.tick() >= deadline
+            {
+                return Ok(answer);
+            }
+            Box::pin(reads.catch_up()).await?;
+        }
+    }
+}
+
+fn snapshots(part: &Part) -> impl Iterator<Item = Hlc> {
+    part.checks
+        .iter()
+        .filter_map(|check| if let Test::Unchanged { at, .. } = check.test { Some(at) } else { None })
+}
+
+/// A restart would lose the prepares and commit records of an in-memory table.
+fn check_kind(table: &TableInfo, tablet: &TabletHandle, method: &Method) -> Result<(), ApiError> {
+    if tablet.kind == TableKind::Durable || !matches!(method, Method::Begin(_) | Method::Prepare(..)) {
+        return Ok(());
+    }
+    let hint = format!(
+        "table {:?} is in memory, so a transaction with it must stay in one tablet; nothing was written: \
+         use a table on disk",
+        table.table.name
+    );
+    Err(ApiError::new(Reason::WrongShape, hint))
+}
+
+/// Names the operation of an error by its number in the whole transaction.
+fn renumber(part: &Part, error: ApiError) -> ApiError {
+    match error.metadata.get("op").and_then(|op| part.indexes.get(op.parse::<usize>().ok()?)) {
+        Some(index) => error.with("op", index),
+        None => error,
+    }
+}

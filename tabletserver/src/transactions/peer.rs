@@ -1,0 +1,97 @@
+//! `TransactionPeerService`: the calls and notices of other servers, and the drain before a drop.
+
+use super::Transactions;
+use super::limits::{FRAME, TRANSACTION_BYTES_MAX};
+use super::message::{Answered, Message, encode};
+use super::request::bad_request;
+use crate::mailbox::{Frames, Mailbox};
+use crate::pipeline::{Control, RecordsQuery};
+use ebla_kernel::ids::{TableId, Tick};
+use ebla_kernel::transaction::Call;
+use ebla_kernel::transaction::limits::DROP_CLOSED_MS;
+use ebla_proto::v1::transaction_peer_service_server::{TransactionPeerService, TransactionPeerServiceServer};
+use ebla_proto::v1::{DrainTableRequest, DrainTableResponse, RelayRequest, RelayResponse, RelayedAnswer};
+use futures::stream::BoxStream;
+use prost::Message as _;
+use std::sync::Arc;
+use tonic::{Request, Response, Status, Streaming};
+
+type Answers = Arc<Mailbox<RelayedAnswer>>;
+
+#[tonic::async_trait]
+impl TransactionPeerService for Transactions {
+    type RelayStream = BoxStream<'static, Result<RelayResponse, Status>>;
+
+    async fn relay(
+        &self,
+        request: Request<Streaming<RelayRequest>>,
+    ) -> Result<Response<Self::RelayStream>, Status> {
+        let mut frames = request.into_inner();
+        let greeting = frames.message().await?.and_then(|frame| frame.greeting);
+        self.node
+            .peers
+            .check_address(&greeting.ok_or_else(|| bad_request("begin the stream with a greeting"))?)?;
+        let (this, answers) = (self.clone(), Mailbox::new(TRANSACTION_BYTES_MAX));
+        let responses = Frames::new(Arc::clone(&answers), FRAME, |answers| RelayResponse { answers });
+        self.node.spawn(async move { answers.end(this.take_frames(frames, &answers).await.err()) });
+        Ok(Response::new(Box::pin(responses)))
+    }
+
+    async fn drain_table(
+        &self,
+        request: Request<DrainTableRequest>,
+    ) -> Result<Response<DrainTableResponse>, Status> {
+        let (table, until) =
+            (TableId(request.get_ref().table_id), self.node.clock.tick().plus_ms(DROP_CLOSED_MS));
+        let drain = |answer| Control::Records(RecordsQuery::Drain(table, until, answer));
+        let records = self.node.sequencers.ask_all(drain).await.into_iter().flatten().sum();
+        let is_known = self.node.routes.look().table_of(table).is_some();
+        Ok(Response::new(DrainTableResponse { records, is_known }))
+    }
+}
+
+impl Transactions {
+    /// The service for other servers.
+    #[must_use]
+    pub fn peer_service(self) -> TransactionPeerServiceServer<Self> {
+        TransactionPeerServiceServer::new(self).max_decoding_message_size(TRANSACTION_BYTES_MAX)
+    }
+
+    async fn take_frames(
+        &self,
+        mut frames: Streaming<RelayRequest>,
+        answers: &Answers,
+    ) -> Result<(), Status> {
+        while let Some(frame) = frames.message().await? {
+            let (mut calls, mut notices, now_ms) = (Vec::new(), Vec::new(), self.node.clock.now_ms());
+            for bytes in frame.messages {
+                let hint = "a message about a transaction is malformed: compare the releases of the servers";
+                match Message::decode(&bytes, now_ms).ok_or_else(|| bad_request(hint))? {
+                    Message::Call { id, timeout_ms, call } => {
+                        calls.push((id, call, self.node.deadline(timeout_ms.max(1))))
+                    }
+                    Message::Notice(notice) => notices.push(notice),
+                }
+            }
+            // First, because they release rows that the calls may need.
+            self.take_notices(notices);
+            for (id, call, deadline) in calls {
+                self.node.spawn(self.clone().answer(id, call, deadline, Arc::clone(answers)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn answer(self, id: u64, call: Call, deadline: Tick, answers: Answers) {
+        let answered = match self.served(call.to.table, &call.to.key) {
+            Some(tablet) => self.lead(&tablet, &call, deadline).await,
+            None => Ok(Answered::NO_LEADER),
+        };
+        let answer = match answered {
+            Ok(answered) => RelayedAnswer { id, answer: encode(&answered), error: None },
+            Err(error) => RelayedAnswer { id, error: Some(error.into()), ..RelayedAnswer::default() },
+        };
+        let bytes = answer.encoded_len();
+        answers.put_or_end(answer, bytes);
+    }
+}

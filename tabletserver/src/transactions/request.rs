@@ -1,0 +1,221 @@
+//! Requests of clients: their rights, their limits, and their kernel types.
+
+use super::limits::BOUND_BYTES_MAX;
+use crate::request::{Node, check_level, check_not_large, stopping};
+use crate::routes::TableInfo;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::{Epoch, TableId};
+use ebla_kernel::limits::BATCH_OPS_MAX;
+use ebla_kernel::meta::{ClusterVersion, is_system_name};
+use ebla_kernel::op::{self, AckLevel, BadRequest, Condition, Op};
+use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::Shape;
+use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, CHECKS_MAX};
+use ebla_kernel::transaction::{Check, Owner, Part, Test};
+use ebla_proto::access::{Action, Caller, Keys, Object};
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1::span_check::Test as WireTest;
+use ebla_proto::v1::write_op::Op as WireOp;
+use ebla_proto::{convert, v1};
+use ring::digest::{SHA256, digest};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// The kernel numbers checks like operations, from here on.
+pub(super) const FIRST_CHECK: usize = BATCH_OPS_MAX;
+
+pub(super) fn bad_request(hint: impl Into<String>) -> ApiError {
+    ApiError::new(Reason::BadRequest, hint)
+}
+
+/// Refuses transactions while the server stops, or while a server of an older release may return.
+pub(super) fn check_available(node: &Node) -> Result<(), ApiError> {
+    if node.stopping.load(Ordering::Relaxed) {
+        return Err(stopping());
+    }
+    let (reason, step) = match node.cluster_version.load(Ordering::Relaxed) {
+        version if ClusterVersion(version) >= ClusterVersion::FOURTH => return Ok(()),
+        0 => (Reason::Unavailable, "no master has told this server the version yet: try again"),
+        _ => (Reason::NotFinalized, "the cluster has an older one: run `ebla upgrade finalize` first"),
+    };
+    Err(ApiError::new(reason, format!("transactions need cluster version 4, and {step}")))
+}
+
+/// The table of this name, if it has transactions.
+pub(super) fn table(node: &Node, name: &str) -> Result<Arc<TableInfo>, ApiError> {
+    if is_system_name(name) {
+        return Err(bad_request(format!("table {name} belongs to the system: use a table of yours")));
+    }
+    let table = node.table(name)?;
+    check_shape(&table)?;
+    Ok(table)
+}
+
+pub(super) fn check_shape(table: &TableInfo) -> Result<(), ApiError> {
+    if table.shape == Shape::Rows {
+        return Ok(());
+    }
+    let (name, shape) = (&table.table.name, table.definitions.dialect().unwrap_or(table.shape.name()));
+    let hint = format!(
+        "table {name:?} has the shape {shape}, which has no transactions: use a table with the shape rows"
+    );
+    Err(ApiError::new(Reason::WrongShape, hint).with("shape", shape))
+}
+
+/// The owner that a secret token stands for. Waiters and operators learn its id, and cannot act as the owner with it.
+pub(super) fn owner(secret: Option<&v1::Token>) -> Result<Owner, ApiError> {
+    let secret =
+        convert::token(secret)?.ok_or_else(|| bad_request("the locks have no owner: give a token"))?;
+    let hash = digest(&SHA256, &[&secret.client.to_be_bytes()[..], &secret.seq.to_be_bytes()].concat());
+    let id = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
+    Ok(Owner { began_ms: secret.issued_ms.min(Owner::coordinator(id).began_ms - 1), id })
+}
+
+pub(super) fn span(wire: &v1::Span) -> Result<KeyRange, ApiError> {
+    let Some(to) = &wire.to else {
+        op::check_key(&wire.key)?;
+        return Ok(KeyRange::only(&wire.key));
+    };
+    match wire.key.len().max(to.len()) {
+        ..=BOUND_BYTES_MAX => convert::range(wire.key.clone(), to.clone()),
+        bytes => Err(BadRequest::KeyTooLong { bytes }.into()),
+    }
+}
+
+pub(super) fn check_right(
+    caller: &Caller,
+    action: Action,
+    table: &str,
+    span: &KeyRange,
+) -> Result<(), ApiError> {
+    caller
+        .check(action, Object::Table(table, span.only_key().map_or(Keys::Range(span), |key| Keys::One(key))))
+}
+
+/// Checks the rights to all parts, before an answer can tell anything about their tables.
+pub(super) fn check_rights(caller: &Caller, parts: &[v1::CommitPart]) -> Result<(), ApiError> {
+    if caller.is_free() {
+        return Ok(());
+    }
+    for v1::CommitPart { table, ops, checks, reads, table_id: _, schema_version: _ } in parts {
+        caller.check_write(&v1::WriteRequest {
+            table: table.clone(),
+            ops: ops.clone(),
+            ..Default::default()
+        })?;
+        // A malformed span is refused later, with its number.
+        let mut spans = checks.iter().chain(reads).filter_map(|check| span(check.span.as_ref()?).ok());
+        spans.try_for_each(|span| check_right(caller, Action::Read, table, &span))?;
+    }
+    Ok(())
+}
+
+/// The parts of a commit within the limits. Their tables are yet to be looked up.
+pub(super) fn parts(wire: Vec<v1::CommitPart>) -> Result<BTreeMap<String, Part>, ApiError> {
+    let ops: usize = wire.iter().map(|part| part.ops.len()).sum();
+    let spans: usize = wire.iter().map(|part| part.checks.len() + part.reads.len()).sum();
+    if ops + spans == 0 {
+        return Err(bad_request("the transaction is empty: give at least one operation or check"));
+    }
+    if ops > BATCH_OPS_MAX {
+        return Err(BadRequest::TooManyOps { ops }.into());
+    }
+    check_limit(spans, CHECKS_MAX, "reads and checks")?;
+    let (mut parts, mut op_numbers, mut check_numbers) = (BTreeMap::new(), 0.., 0..);
+    for v1::CommitPart { table, ops, checks, reads, table_id: _, schema_version: _ } in wire {
+        let part = parts.entry(table).or_insert_with(|| Part::new(Part::SAFE));
+        for (wire, number) in ops.into_iter().zip(&mut op_numbers) {
+            part.push(number, operation(wire).map_err(|error| error.with("op", number))?);
+        }
+        for (wire, number) in checks.into_iter().zip(&mut check_numbers) {
+            part.checks
+                .push(check(wire, Some(FIRST_CHECK + number)).map_err(|error| error.with("check", number))?);
+        }
+        for wire in reads {
+            part.checks.push(check(wire, None)?);
+        }
+    }
+    if ops > 1 {
+        op::check_batch(&parts.values().flat_map(|part| &part.ops).cloned().collect::<Vec<_>>())?;
+    }
+    let bytes = parts.values().flat_map(|part| &part.checks).map(Check::bytes).sum();
+    check_limit(bytes, CHECKS_BYTES_MAX, "bytes of reads and checks")?;
+    Ok(parts)
+}
+
+pub(super) fn check_limit(count: usize, limit: usize, what: &str) -> Result<(), ApiError> {
+    if count <= limit {
+        return Ok(());
+    }
+    Err(bad_request(format!("{count} {what} are above the limit of {limit}: name ranges in place of keys")))
+}
+
+/// Whether each table still has the schema that its part was made for.
+pub(super) fn check_schemas(node: &Node, parts: &[v1::CommitPart]) -> Result<(), ApiError> {
+    for part in parts {
+        if let Some(version) = part.schema_version
+            && table(node, &part.table)?.schema_version != version
+        {
+            let hint = "a table has another schema now; nothing was written: run the transaction again";
+            return Err(ApiError::new(Reason::Conflict, hint));
+        }
+    }
+    Ok(())
+}
+
+/// Gives each part its table and its level. The tables must include those of `ids`.
+pub(super) fn place(
+    node: &Node,
+    parts: BTreeMap<String, Part>,
+    ids: &[TableId],
+    asked: Option<AckLevel>,
+) -> Result<BTreeMap<TableId, Part>, ApiError> {
+    let place = |(name, part): (String, Part)| {
+        let table = table(node, &name)?;
+        let level = match asked {
+            _ if part.ops.is_empty() => Part::SAFE,
+            Some(level) => check_level(level, &table)?,
+            None => table.ack.max(Part::SAFE),
+        };
+        Ok((table.id, Part { level, ..part }))
+    };
+    let placed = parts.into_iter().map(place).collect::<Result<BTreeMap<_, _>, ApiError>>()?;
+    if ids.iter().all(|id| placed.contains_key(id)) {
+        return Ok(placed);
+    }
+    let hint = "a table was dropped and created again; nothing was written: run the transaction again";
+    Err(ApiError::new(Reason::Conflict, hint))
+}
+
+fn operation(wire: v1::WriteOp) -> Result<Op, ApiError> {
+    if matches!(wire.op, Some(WireOp::Append(_) | WireOp::Points(_))) {
+        let hint = "a transaction takes no messages and no points: write them separately";
+        return Err(ApiError::new(Reason::WrongShape, hint));
+    }
+    let mut ops = convert::ops(vec![wire], Shape::Rows)?;
+    check_not_large(&ops)?;
+    Ok(ops.remove(0))
+}
+
+fn check(wire: v1::SpanCheck, index: Option<usize>) -> Result<Check, ApiError> {
+    let span = span(&wire.span.unwrap_or_default())?;
+    let test = match wire.test {
+        None | Some(WireTest::Absent(false) | WireTest::Exists(false)) => {
+            return Err(bad_request(
+                "a check is empty: set one of absent, exists, if_ts, if_value, unchanged_since",
+            ));
+        }
+        Some(WireTest::Absent(true)) => Test::Empty,
+        Some(WireTest::UnchangedSince(read)) => {
+            Test::Unchanged { at: Hlc(read.ts), epoch: Epoch(read.epoch) }
+        }
+        Some(_) if span.only_key().is_none() => {
+            return Err(bad_request("a range can only be absent or unchanged: check a single key instead"));
+        }
+        Some(WireTest::Exists(true)) => Test::Exists,
+        Some(WireTest::IfTs(ts)) => Test::Holds(Condition::TsIs(Hlc(ts))),
+        Some(WireTest::IfValue(value)) => Test::Holds(Condition::ValueIs(value)),
+    };
+    Ok(Check { span, test, index })
+}

@@ -1,0 +1,179 @@
+//! What transactions use of a server: its memory, and their metrics.
+//!
+//! Prepares and locks end inside the cores. So their memory is what the last survey has found, and everything that was
+//! admitted since. Only a new survey refuses.
+
+use super::limits::{GAUGES_EVERY, ITEM_BYTES, TRANSACTION_BYTES_MAX};
+use crate::pipeline::Control;
+use crate::request::{Node, stopping};
+use crate::tablets::TabletHandle;
+use ebla_kernel::tablet::Tablet;
+use ebla_kernel::transaction::Part;
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1;
+use metrics::{Counter, counter, gauge};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use tokio::sync::oneshot;
+
+/// The counts of one server. Memory is in bytes.
+#[derive(Default)]
+pub(super) struct Usage {
+    /// The limit of `buffered`, and that of `held`. One request may exceed it.
+    share: AtomicUsize,
+    /// The commits that this server coordinates.
+    buffered: AtomicUsize,
+    /// Prepares and locks, at most.
+    held: AtomicUsize,
+    recounting: tokio::sync::Mutex<()>,
+    pub commits: AtomicU64,
+    pub conflicts: AtomicU64,
+    outcomes: Outcomes,
+}
+
+struct Outcomes([Counter; 4]);
+
+impl Default for Outcomes {
+    fn default() -> Self {
+        Self(
+            ["committed", "conflict", "deadlock", "other"]
+                .map(|outcome| counter!("ebla_transactions_total", "outcome" => outcome)),
+        )
+    }
+}
+
+/// The memory of one commit, until it is dropped.
+pub(super) struct Buffered<'a>(&'a Usage, usize);
+
+impl Drop for Buffered<'_> {
+    fn drop(&mut self) {
+        self.0.buffered.fetch_sub(self.1, Relaxed);
+    }
+}
+
+impl Usage {
+    pub fn set_share(&self, bytes: usize) {
+        self.share.store(bytes, Relaxed);
+    }
+
+    /// Admits a commit.
+    pub fn buffer<'a>(&self, parts: impl Iterator<Item = &'a Part>) -> Result<Buffered<'_>, ApiError> {
+        let bytes = parts.map(|part| part.bytes() + ITEM_BYTES * (part.ops.len() + part.checks.len())).sum();
+        let (others, buffered) = (self.buffered.fetch_add(bytes, Relaxed), Buffered(self, bytes));
+        if others > self.share.load(Relaxed) { Err(overloaded("commits")) } else { Ok(buffered) }
+    }
+
+    /// Admits locks of a client.
+    pub async fn hold_for_client(&self, node: &Node, bytes: usize) -> Result<(), ApiError> {
+        self.hold(node, bytes, self.share.load(Relaxed)).await
+    }
+
+    /// Admits a prepare, or locks of a coordinator. They have a reserve, so that the holders of locks can commit.
+    pub async fn hold_for_commit(&self, node: &Node, bytes: usize) -> Result<(), ApiError> {
+        self.hold(node, bytes, self.share.load(Relaxed) + TRANSACTION_BYTES_MAX).await
+    }
+
+    async fn hold(&self, node: &Node, bytes: usize, limit: usize) -> Result<(), ApiError> {
+        if self.held.load(Relaxed) > limit && Box::pin(self.recount(node, limit)).await? > limit {
+            return Err(overloaded("row locks and prepared transactions"));
+        }
+        self.held.fetch_add(bytes, Relaxed);
+        Ok(())
+    }
+
+    /// Corrects `held` if it is still above `limit`, and gives it.
+    async fn recount(&self, node: &Node, limit: usize) -> Result<usize, ApiError> {
+        let _alone = self.recounting.lock().await;
+        let before = self.held.load(Relaxed);
+        if before <= limit {
+            return Ok(before);
+        }
+        let found = survey(node, |sum: &mut usize, _, tablet| *sum += bytes_of(tablet)).await?;
+        self.held.fetch_add(found.wrapping_sub(before), Relaxed);
+        Ok(found)
+    }
+
+    /// Counts the outcome of a commit.
+    pub fn count(&self, response: &Result<v1::CommitResponse, ApiError>) {
+        let [committed, conflict, deadlock, other] = &self.outcomes.0;
+        let outcome =
+            response.as_ref().map(|response| response.write.as_ref().map(v1::WriteResponse::outcome));
+        match outcome.map_err(|error| error.reason) {
+            Ok(Some(v1::WriteOutcome::Committed)) => {
+                self.commits.fetch_add(1, Relaxed);
+                committed.increment(1);
+            }
+            Err(Reason::Conflict) => {
+                self.conflicts.fetch_add(1, Relaxed);
+                conflict.increment(1);
+            }
+            Err(Reason::Deadlock) => deadlock.increment(1),
+            Ok(_) | Err(_) => other.increment(1),
+        }
+    }
+}
+
+/// Sets the gauges until the server ends.
+pub(super) async fn keep_gauges(node: &Node) {
+    let mut was_idle = false;
+    loop {
+        let now_ms = node.clock.now_ms();
+        let Ok(counts) = survey(node, move |counts, _, tablet| tally(counts, tablet, now_ms)).await else {
+            return;
+        };
+        let is_idle = counts == v1::TransactionCounts::default();
+        // The servers of one process share the gauges, so an idle one leaves them alone.
+        if !(std::mem::replace(&mut was_idle, is_idle) && is_idle) {
+            gauge!("ebla_transactions_prepared").set(counts.prepared as f64);
+            gauge!("ebla_transaction_oldest_prepare_seconds").set(counts.oldest_prepared_ms as f64 / 1e3);
+            gauge!("ebla_row_locks").set(counts.locks as f64);
+            gauge!("ebla_row_lock_waiters").set(counts.waiters as f64);
+        }
+        tokio::time::sleep(GAUGES_EVERY).await;
+    }
+}
+
+/// Folds the tablets that lead transactions here. `visit` runs in their sequencers.
+pub(super) async fn survey<T: Default + Send + 'static>(
+    node: &Node,
+    visit: impl Fn(&mut T, &TabletHandle, &Tablet) + Send + Sync + 'static,
+) -> Result<T, ApiError> {
+    let shared = Arc::new((Mutex::new(T::default()), visit));
+    let ask = |done: oneshot::Sender<()>| {
+        let shared = Arc::clone(&shared);
+        Control::Survey(Box::new(move |tablets| {
+            let (sum, visit) = &*shared;
+            let mut sum = sum.lock().expect("no holder of this lock panics");
+            tablets.iter().for_each(|(handle, tablet)| visit(&mut sum, handle, tablet));
+            // The task that asked may have ended.
+            let _ = done.send(());
+        }))
+    };
+    node.sequencers.ask_all(ask).await.ok_or_else(stopping)?;
+    Ok(std::mem::take(&mut *shared.0.lock().expect("no holder of this lock panics")))
+}
+
+/// Adds a tablet to the counts.
+pub(super) fn tally(counts: &mut v1::TransactionCounts, tablet: &Tablet, now_ms: u64) {
+    let records = tablet.records();
+    let oldest_ms = records.prepares().next().map_or(0, |prepare| now_ms.saturating_sub(prepare.id.ts.ms()));
+    counts.oldest_prepared_ms = counts.oldest_prepared_ms.max(oldest_ms);
+    counts.prepared += records.prepares().len() as u64;
+    counts.commit_records += records.commits().len() as u64;
+    if let Some(locks) = tablet.locks() {
+        counts.locks += locks.len() as u64;
+        counts.waiters += locks.waiters().count() as u64;
+    }
+}
+
+fn bytes_of(tablet: &Tablet) -> usize {
+    let locks = tablet.locks().map(|locks| locks.bytes() + locks.wanted_bytes());
+    tablet.records().prepares().map(|prepare| prepare.bytes()).chain(locks).sum()
+}
+
+fn overloaded(what: &str) -> ApiError {
+    let hint = format!(
+        "{what} have used up their share of the server's memory: try again a little later, or raise --memory"
+    );
+    ApiError::new(Reason::Overloaded, hint)
+}
