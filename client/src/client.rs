@@ -7,7 +7,7 @@ use crate::joined;
 use crate::limits::{COPY_SILENCE_MAX, MESSAGE_BYTES_MAX, TABLES_CACHED_MAX, TIMEOUT_DEFAULT};
 use crate::nearest::Distances;
 use crate::outcome::{Committed, Outcome, Ticket};
-use crate::pipe::{Call, Pipes, expect_get};
+use crate::pipe::{Call, Pipes, Service, expect_get};
 use crate::read::Consistency;
 use crate::remembered;
 use crate::retry::{Backoff, Deadline};
@@ -158,6 +158,7 @@ pub(crate) struct Shared {
     pub(crate) channels: Channels,
     pub(crate) pipes: Pipes,
     pub(crate) edit_pipes: Pipes,
+    pub(crate) transaction_pipes: Pipes,
     pub(crate) routes: RouteCache,
     pub(crate) spreads: SpreadCache,
     pub(crate) distances: Distances,
@@ -184,7 +185,8 @@ impl Shared {
             endpoints,
             channels,
             pipes: Pipes::default(),
-            edit_pipes: Pipes::for_edits(),
+            edit_pipes: Pipes::of(Service::Edit),
+            transaction_pipes: Pipes::of(Service::Transaction),
             routes: RouteCache::default(),
             spreads: SpreadCache::default(),
             distances: Distances::default(),
@@ -271,14 +273,19 @@ impl Shared {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner).remove(table);
     }
 
-    /// A name for one write of this client.
-    pub(crate) fn new_token(&self) -> Token {
+    /// The time of the cluster as far as it is known, in milliseconds since 1970.
+    pub(crate) fn now_ms(&self) -> u64 {
         let time = *self.time.lock().unwrap_or_else(PoisonError::into_inner);
         let now = time.map_or_else(
             || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
             |(at, ms)| Duration::from_millis(ms) + at.elapsed(),
         );
-        let issued_ms = whole_ms(now);
+        whole_ms(now)
+    }
+
+    /// A name for one write of this client.
+    pub(crate) fn new_token(&self) -> Token {
+        let issued_ms = self.now_ms();
         Token { issued_ms, client: self.client_id, seq: self.next_seq.fetch_add(1, Ordering::Relaxed) }
     }
 
@@ -567,10 +574,20 @@ impl Client {
         taker: Taker,
         how: &v1::GetRequest,
     ) -> Result<Option<Cell>, Error> {
-        let ask = |sent: Sent, deadline| async move {
+        Cell::from_wire(self.get_response(row, taker, how).await?)
+    }
+
+    /// The same, with the whole answer.
+    pub(crate) fn get_response(
+        &self,
+        row: (&str, &Bytes),
+        taker: Taker,
+        how: &v1::GetRequest,
+    ) -> impl Future<Output = Result<v1::GetResponse, Error>> {
+        let ask = move |sent: Sent, deadline| async move {
             self.on_pipe(row, &sent, deadline, Call::get((row.0, row.1), how)).await.map(expect_get)
         };
-        Cell::from_wire(self.until_answered(row, taker, ask).await?)
+        self.until_answered(row, taker, ask)
     }
 
     /// As [`Self::get`], by a call of its own instead of a frame. Slower; there to compare.
@@ -610,14 +627,11 @@ impl Client {
         let response = self.at_server(&ticket.table, &ticket.key, Taker::AnyCopy, call).await?;
         Ok(match response.outcome() {
             v1::WriteOutcome::Committed => Outcome::Committed(Committed {
-                ts: Hlc(response.ts),
                 epoch: response.epoch,
                 seq: response.seq,
-                level: None,
-                tablet_id: 0,
                 counters: response.results.iter().map(|result| result.counter).collect(),
-                session: None,
                 place: joined::first_of_ticket(&ticket.key),
+                ..Committed::at(Hlc(response.ts))
             }),
             v1::WriteOutcome::Reverted => Outcome::Reverted,
             v1::WriteOutcome::Unknown | v1::WriteOutcome::Unspecified => Outcome::Unknown(ticket.clone()),
@@ -654,7 +668,7 @@ impl Client {
     }
 
     /// Lets `ask` try one server after the other, until one answers or refuses for good, or the deadline passes.
-    async fn until_answered<T, F>(
+    pub(crate) async fn until_answered<T, F>(
         &self,
         (table, key): (&str, &Bytes),
         taker: Taker,

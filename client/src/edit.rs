@@ -144,7 +144,7 @@ fn response(answer: Answer, count: usize) -> Result<EditResponse, Error> {
         Answer::Read(answer) => {
             EditResponse { results: vec![EditResult { answer, error: None }], ..EditResponse::default() }
         }
-        Answer::Get(_) | Answer::Write(_) | Answer::Scan(_) | Answer::Error(_) => {
+        Answer::Get(_) | Answer::Write(_) | Answer::Scan(_) | Answer::Error(_) | Answer::Transaction(_) => {
             return Err(mismatch().indefinite());
         }
     };

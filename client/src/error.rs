@@ -142,6 +142,9 @@ impl Error {
             | Reason::FeedBehind
             | Reason::ClaimEnded
             | Reason::UploadEnded
+            | Reason::Conflict
+            | Reason::Deadlock
+            | Reason::Locked
             | Reason::FileChanged
             | Reason::FileNotFound
             | Reason::HashMismatch
@@ -164,6 +167,11 @@ impl Error {
     /// Whether too few copies are in sync.
     pub(crate) fn lacks_replicas(&self) -> bool {
         self.reason == Reason::NotEnoughReplicas
+    }
+
+    /// Whether a batch was refused for its tablets, and not for its row groups.
+    pub(crate) fn spans_tablets(&self) -> bool {
+        self.reason == Reason::BatchSpansTablets && self.fact("groups").is_none()
     }
 
     /// Whether the route that led here is in doubt.

@@ -82,7 +82,7 @@ impl Job {
         after: Option<KeyRange>,
     ) -> Result<First, Error> {
         let is_cut = !answer.resume.is_empty();
-        let ts = Hlc(answer.ts);
+        let (ts, schema_version) = (Hlc(answer.ts), Some(answer.schema_version));
         let keys_only = self.scan.keys_only;
         let rows = answer.rows.into_iter().map(|row| Row::from_wire(row, keys_only));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
@@ -97,13 +97,13 @@ impl Job {
             None => None,
         };
         let Some(rest) = rest else {
-            return Ok(First { page: Page { rows, count, ts, last: true }, more: None });
+            return Ok(First { page: Page { rows, count, ts, schema_version, last: true }, more: None });
         };
         if self.scan.at.is_none() && ts != Hlc::MIN && self.key_per_leader(&range).len() > 1 {
             return Ok(self.by_streams(range, None));
         }
         let more = self.stream(Rest { range: rest, left, at: Some(ts), deadline: None });
-        Ok(First { page: Page { rows, count, ts, last: false }, more: Some(more) })
+        Ok(First { page: Page { rows, count, ts, schema_version, last: false }, more: Some(more) })
     }
 
     /// Lets streams read all of `range`.

@@ -1,15 +1,18 @@
 //! What layers need beside rows: a table's definitions, and code that runs at its leaders.
 
 use crate::channel::Lane;
-use crate::client::Client;
+use crate::client::{Client, Taker};
 use crate::error::Error;
-use crate::limits::FRAGMENT_OUTPUT_BYTES_MAX;
+use crate::limits::{DEFINITION_PATIENCE, FRAGMENT_OUTPUT_BYTES_MAX};
+use crate::read::Consistency;
 use crate::retry::Deadline;
 use bytes::Bytes;
+use ebla_kernel::op::check_key;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
 use ebla_proto::v1::fragment_service_client::FragmentServiceClient;
 use ebla_proto::v1::run_request::Input;
+use futures::future::join_all;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -34,6 +37,21 @@ impl Client {
         let unknown =
             || Error::new(crate::Reason::StaleRoute, format!("table {name:?} has just changed: try again"));
         self.shared.routes.table(name).ok_or_else(unknown)
+    }
+
+    /// The same without any call. None unless its routes are cached.
+    #[must_use]
+    pub fn known_table(&self, name: &str) -> Option<Arc<v1::Table>> {
+        self.shared.routes.table(name)
+    }
+
+    /// As [`Self::get`], with the expiry of the row and the version of the table's schema.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    pub async fn get_with_metadata(&self, table: &str, key: &Bytes) -> Result<v1::GetResponse, Error> {
+        check_key(key)?;
+        self.get_response((table, key), Taker::AnyCopy, &Consistency::Linearizable.to_wire()).await
     }
 
     /// A text that no other table has, in this cluster or another one. A restored table gets a new one.
@@ -80,16 +98,33 @@ impl Client {
     pub async fn confirm_definition(&self, table: &str, version: u64) -> Result<(), Error> {
         let mut key = Bytes::new();
         loop {
-            let request = &v1::ConfirmRequest { table: table.to_owned(), key, version };
-            let call = |address: String| async move {
-                let mut service =
-                    FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
-                Ok(service.confirm(request.clone()).await?.into_inner())
-            };
-            key = self.at_leader(table, &request.key, call).await?.end;
+            key = self.confirm(&v1::ConfirmRequest { table: table.to_owned(), key, version }).await?;
             if key.is_empty() {
                 return Ok(());
             }
         }
+    }
+
+    /// Waits until the leaders of a table have its current definitions. It skips one that does not answer soon.
+    pub async fn await_definitions(&self, table: &str) {
+        let all = async {
+            self.current_table(table).await.ok()?;
+            let routes = &self.shared.routes;
+            let version = routes.version(table);
+            let confirm = |key| async move {
+                self.confirm(&v1::ConfirmRequest { table: table.to_owned(), key, version }).await
+            };
+            Some(join_all(routes.key_per_leader(table, &KeyRange::all()).into_iter().map(confirm)).await)
+        };
+        _ = tokio::time::timeout(DEFINITION_PATIENCE, Box::pin(all)).await;
+    }
+
+    /// Gives the end of the tablet.
+    async fn confirm(&self, request: &v1::ConfirmRequest) -> Result<Bytes, Error> {
+        let call = |address: String| async move {
+            let mut service = FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
+            Ok(service.confirm(request.clone()).await?.into_inner())
+        };
+        Ok(self.at_leader(&request.table, &request.key, call).await?.end)
     }
 }

@@ -13,9 +13,7 @@
 //!   carries a token, so that trying it again never runs it twice.
 //! - A write ends as committed, reverted or unknown; never as an error that pretends that
 //!   nothing happened.
-//! - **A batch is atomic inside one tablet only.** [`Client::write`] refuses nothing, but a
-//!   server refuses a batch whose rows lie in several tablets; [`Client::write_split`] cuts
-//!   such a batch and reports per part.
+//! - A batch is atomic, also across tablets. [`Client::transact`] adds reads and further tables.
 
 // Which file holds what:
 // - `client.rs`, `channel.rs`: the client, its connections, calls to the leader of a key
@@ -25,6 +23,7 @@
 // - `write.rs`, `split.rs`, `outcome.rs`: writes, batches cut by tablet, how they ended
 // - `joined.rs`, `held.rs`: writes of several callers that leave as one batch, and wait for each other
 // - `undated.rs`: writes under names of the caller
+// - `transaction/`: transactions and row locks
 // - `edit.rs`: edits, on which layers such as wide rows stand
 // - `query.rs`, `fragment.rs`: SQL at a worker; definitions and fragments, for layers
 // - `workers.rs`, `changes.rs`: searches and other calls of workers; what feeds read and write
@@ -75,6 +74,7 @@ mod silence;
 mod split;
 mod spreads;
 mod survey;
+mod transaction;
 mod undated;
 mod watch;
 mod watch_piece;
@@ -87,6 +87,7 @@ pub use admin::inspect::{Files, InspectOptions, Inspected, InspectedProcess};
 pub use admin::lost::{LostPage, LostPlace, LostRecords};
 pub use admin::metadata::KeptMetadata;
 pub use admin::replay::Replayed;
+pub use admin::transactions::Transactions;
 pub use admin::upgrade::RestartCheck;
 pub use admin::{Admin, job};
 pub use bytes::Bytes;
@@ -100,7 +101,7 @@ pub use ebla_kernel::shape::run::Points;
 pub use ebla_kernel::shape::series::Names;
 pub use ebla_kernel::shape::sums::{Column, Histogram, StepSums, Sums};
 pub use ebla_proto::error::Reason;
-pub use ebla_proto::v1;
+pub use ebla_proto::v1::{self, LockMode};
 pub use ebla_tls::{Mode as TlsMode, TlsSettings};
 #[doc(hidden)]
 pub use endpoints::Endpoints;
@@ -119,5 +120,6 @@ pub use scan::{Scan, ScanCount, ScanStream};
 pub use series::SeriesQuery;
 pub use session::{MalformedSession, SessionToken};
 pub use split::Part;
+pub use transaction::{Check, LockWait, Locked, ReadSet, RowLocks, Transaction};
 pub use watch::{MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken};
 pub use write::{Batch, WriteOptions};

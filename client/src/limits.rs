@@ -1,5 +1,6 @@
 //! Every bound of the client, each with its reason.
 
+use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, LOCK_RENEW_MS};
 use std::time::Duration;
 
 /// Deadline of a request when the caller gives none.
@@ -40,6 +41,9 @@ pub const ROUTE_NEWS_EVERY: Duration = Duration::from_millis(500);
 /// Age of a table's route at which it begins to be watched: a short-lived client, such as
 /// one command of the command line, never pays for a stream.
 pub const ROUTE_WATCH_AFTER: Duration = Duration::from_millis(500);
+
+/// How long a change of a schema waits for its leaders. It has taken effect, so a failover must not make it fail.
+pub const DEFINITION_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Most tables whose routes are kept and watched. Above it the client still fetches routes, and drops those
 /// of the table that was used longest ago.
@@ -335,3 +339,21 @@ pub(crate) const RIGHTS_KEPT: Duration = Duration::from_millis(100);
 
 /// Granted rights that a client remembers.
 pub(crate) const RIGHTS_KEPT_MAX: usize = 64;
+
+/// Runs of a transaction before it takes locks. One conflict may be chance, and a second one means contention.
+pub(crate) const OPTIMISTIC_RUNS: u32 = 2;
+
+/// Keys of a read set before its spans are joined. The rest of the limit is left to checks.
+pub(crate) const READ_SET_BYTES_MAX: usize = CHECKS_BYTES_MAX / 2;
+
+/// How often row locks are renewed. A renewal or an unlock may take as long.
+pub(crate) const LOCK_RENEW_EVERY: Duration = Duration::from_millis(LOCK_RENEW_MS);
+
+/// Spans in one call for locks. With the longest keys they still fit into 4 MiB.
+pub(crate) const LOCK_CALL_SPANS_MAX: usize = 500;
+
+/// Concurrent gets of locked rows that did not fit into the answer. So many share a frame.
+pub(crate) const LOCKED_ROW_READS: usize = 64;
+
+/// A commit leaves one part in this many of its timeout for the answer, so that `LOCKED` does not arrive too late.
+pub(crate) const COMMIT_ANSWER_SHARE: u64 = 10;

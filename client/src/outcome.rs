@@ -7,6 +7,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Token};
 use ebla_proto::error::Reason;
 use ebla_proto::hex::{from_hex, to_hex};
+use ebla_proto::{convert, v1};
 use std::fmt;
 use std::str::FromStr;
 
@@ -40,6 +41,28 @@ pub struct Committed {
     pub session: Option<SessionToken>,
     /// Its first operation in the batch that the client made of several writes.
     pub(crate) place: u16,
+    /// Of a transaction: one for each tablet that it wrote.
+    pub(crate) sessions: Vec<v1::CommitSession>,
+}
+
+impl Committed {
+    /// A commit of which only the timestamp is known.
+    pub(crate) fn at(ts: Hlc) -> Self {
+        let (counters, sessions) = (Vec::new(), Vec::new());
+        Self { ts, epoch: 0, seq: 0, level: None, counters, tablet_id: 0, session: None, place: 0, sessions }
+    }
+
+    /// As `session`, for one row of a transaction. It also tells if an unclean election has dropped the write.
+    #[must_use]
+    pub fn session_for(&self, table: &str, key: impl AsRef<[u8]>) -> Option<SessionToken> {
+        let has_key = |span: &v1::Span| match span.to.clone() {
+            Some(to) => convert::range(span.key.clone(), to).is_ok_and(|span| span.contains(key.as_ref())),
+            None => span.key == key.as_ref(),
+        };
+        let part =
+            self.sessions.iter().find(|part| part.table == table && part.span.as_ref().is_some_and(has_key));
+        part.and_then(|part| part.session).map(SessionToken::from_wire).or(self.session)
+    }
 }
 
 impl Outcome {

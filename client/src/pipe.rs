@@ -36,7 +36,7 @@ mod frames;
 mod line;
 mod pending;
 
-pub(crate) use calls::{Call, EncodedWrite, KeyHash, WriteCall};
+pub(crate) use calls::{Call, EncodedWrite, KeyHash, Scope, WriteCall};
 
 use crate::channel::{Channels, Lane};
 use crate::error::Error;
@@ -53,6 +53,7 @@ use ebla_proto::v1::kv_service_client::KvServiceClient;
 use ebla_proto::v1::pipe_answer::Answer;
 use hashbrown::HashMap;
 use pending::Pending;
+use prost::Message as _;
 use std::collections::VecDeque;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -64,7 +65,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::{Request, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 /// How a call on a pipe failed.
 #[derive(Clone, Debug)]
@@ -91,16 +92,44 @@ pub(crate) type Told = Result<Answer, Failure>;
 pub(crate) struct Pipes {
     open: Arc<Open>,
     is_crowded: Arc<AtomicBool>,
-    /// They carry edits, which `KvService.Pipe` does not take.
-    are_for_edits: bool,
+    service: Service,
+}
+
+/// Whose stream a pipe opens. A released frame gains no field, so each new kind of call has its own.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) enum Service {
+    #[default]
+    Kv,
+    Edit,
+    Transaction,
+}
+
+impl Service {
+    fn path(self) -> &'static str {
+        match self {
+            Self::Kv => "/ebla.v1.KvService/Pipe",
+            Self::Edit => "/ebla.v1.EditService/Edit",
+            Self::Transaction => "/ebla.v1.TransactionService/Pipe",
+        }
+    }
+
+    /// What a server has said instead of taking any call.
+    fn refusal(self, status: &Status) -> Option<Error> {
+        if self == Self::Transaction && status.code() == Code::Unimplemented {
+            let hint =
+                "transactions need release 0.4.0: upgrade all servers, then run `ebla upgrade finalize`";
+            return Some(Error::new(Reason::NotFinalized, hint));
+        }
+        Some(Error::from_status(status)).filter(Error::is_definite)
+    }
 }
 
 /// Those that take calls, by address.
 type Open = RwLock<HashMap<String, Arc<Entrance>>>;
 
 impl Pipes {
-    pub(crate) fn for_edits() -> Self {
-        Self { are_for_edits: true, ..Self::default() }
+    pub(crate) fn of(service: Service) -> Self {
+        Self { service, ..Self::default() }
     }
 
     /// Prepares a call at `address`. A write that is joinable may leave together with others, and then has the
@@ -156,8 +185,7 @@ impl Pipes {
             tokio::spawn(close_when_idle(places.clone()));
         }
         tokio::spawn(change_to_line(places, address.to_owned(), opening, lines));
-        let path = if self.are_for_edits { "/ebla.v1.EditService/Edit" } else { "/ebla.v1.KvService/Pipe" };
-        tokio::spawn(run(channel, path, Answers::new(&pipe, address)));
+        tokio::spawn(run(channel, self.service, Answers::new(&pipe, address)));
         open.insert(address.to_owned(), Arc::clone(&entrance));
         Ok(entrance)
     }
@@ -378,11 +406,11 @@ async fn change_to_line(
 }
 
 /// Drives one stream from its opening to its end.
-async fn run(channel: Line, path: &'static str, mut answers: Answers) {
-    let end = match open_stream(channel, path, frames::Frames::new(&answers.pipe)).await {
+async fn run(channel: Line, service: Service, mut answers: Answers) {
+    let end = match open_stream(channel, service.path(), frames::Frames::new(&answers.pipe)).await {
         Ok(stream) => answers.deliver(stream).await,
         Err(status) => {
-            answers.refusal = Some(Error::from_status(&status)).filter(Error::is_definite);
+            answers.refusal = service.refusal(&status);
             status
         }
     };
@@ -456,14 +484,30 @@ pub(crate) fn expect_get(told: Told) -> Result<v1::GetResponse, Error> {
     match told.map_err(Failure::of_read)? {
         Answer::Get(get) => Ok(get),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
-        Answer::Write(_) | Answer::Scan(_) | Answer::Edit(_) | Answer::Read(_) => Err(mismatch()),
+        Answer::Write(_) | Answer::Scan(_) | Answer::Edit(_) | Answer::Read(_) | Answer::Transaction(_) => {
+            Err(mismatch())
+        }
     }
 }
 
-/// The answer to a write.
-pub(crate) fn expect_write(answer: Answer) -> Result<v1::WriteResponse, Error> {
+/// The answer to a call for locks, which may run twice.
+pub(crate) fn expect_lock(told: Told) -> Result<v1::LockResponse, Error> {
+    match told.map_err(Failure::of_read)? {
+        Answer::Transaction(lock) => v1::LockResponse::decode(lock).map_err(|_| mismatch()),
+        Answer::Error(error) => Err(error.into()),
+        Answer::Get(_) | Answer::Write(_) | Answer::Scan(_) | Answer::Edit(_) | Answer::Read(_) => {
+            Err(mismatch())
+        }
+    }
+}
+
+/// The answer to a write or a commit.
+pub(crate) fn expect_write(answer: Answer) -> Result<v1::CommitResponse, Error> {
     match answer {
-        Answer::Write(write) => Ok(write),
+        Answer::Write(write) => Ok(v1::CommitResponse { write: Some(write), sessions: Vec::new() }),
+        Answer::Transaction(commit) => {
+            v1::CommitResponse::decode(commit).map_err(|_| mismatch().indefinite())
+        }
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
         Answer::Get(_) | Answer::Scan(_) | Answer::Edit(_) | Answer::Read(_) => Err(mismatch().indefinite()),
     }
@@ -477,7 +521,9 @@ fn expect_scan(told: Told) -> Result<v1::ScanResponse, Error> {
             Error::new(Reason::Internal, hint)
         }),
         Answer::Error(error) => Err(Error::from_api(ApiError::from(error))),
-        Answer::Get(_) | Answer::Write(_) | Answer::Edit(_) | Answer::Read(_) => Err(mismatch()),
+        Answer::Get(_) | Answer::Write(_) | Answer::Edit(_) | Answer::Read(_) | Answer::Transaction(_) => {
+            Err(mismatch())
+        }
     }
 }
 

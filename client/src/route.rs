@@ -11,6 +11,7 @@ use crate::nearest::Holder;
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
+use ebla_proto::convert::tablet_range;
 use ebla_proto::definition::definitions;
 use ebla_proto::v1;
 use hashbrown::HashMap;
@@ -176,6 +177,26 @@ impl RouteCache {
         }
         let tablet = routes.find(key, false)?;
         Some((map.servers.get(&tablet.leader_server_id)?.clone(), tablet.id))
+    }
+
+    /// The tablet of `key`, if that is known.
+    pub(crate) fn tablet_id(&self, table: &str, key: &Bytes) -> Option<u64> {
+        let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
+        Some(map.tables.get(table)?.find(key, false)?.id)
+    }
+
+    /// Cuts `range` by tablet, with the epoch of each leader; 0 where none is known.
+    pub(crate) fn epochs(&self, table: &str, range: &KeyRange) -> Vec<(KeyRange, u64)> {
+        let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
+        let (mut pieces, mut rest) = (Vec::new(), Some(range.clone()));
+        while let Some(range) = rest {
+            let tablet = map.tables.get(table).and_then(|routes| routes.find(range.start(), false));
+            let keys = tablet.and_then(|tablet| tablet_range(tablet).ok()).unwrap_or_default();
+            let epoch = tablet.filter(|tablet| tablet.leader_server_id != 0).map_or(0, |tablet| tablet.epoch);
+            pieces.extend(range.intersect(&keys).map(|piece| (piece, epoch)));
+            rest = range.without(&keys).next();
+        }
+        pieces
     }
 
     /// Every copy of a tablet, in sync or not.

@@ -28,7 +28,8 @@ use crate::silence::Sent;
 use bytes::Bytes;
 use ebla_kernel::clocks::latest;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::key::successor;
+use ebla_kernel::key::{LARGE_MARK, successor};
+use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_kernel::op::BadRequest;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -83,7 +84,7 @@ impl Scan {
     }
 
     /// The keys that it covers; none when prefix and range have no key in common.
-    fn bounds(&self) -> Result<Option<KeyRange>, Error> {
+    pub(crate) fn bounds(&self) -> Result<Option<KeyRange>, Error> {
         let range = KeyRange::new(self.from.clone(), non_empty(self.to.clone()))
             .map_err(|_| BadRequest::InvertedRange)?;
         if self.limit == Some(0) {
@@ -122,7 +123,7 @@ impl Client {
                 Job { client: self.clone(), table: table.to_owned(), scan, wanted: Wanted::Rows, merged };
             Source::First(Mutex::new(job.first_page(range).boxed()))
         });
-        Ok(ScanStream { source, rows: Vec::new().into_iter(), ts: None })
+        Ok(ScanStream { source, rows: Vec::new().into_iter(), ts: None, schema_version: None })
     }
 
     /// Counts the rows of a range without sending them.
@@ -183,6 +184,13 @@ impl Client {
         latest(join_all(times).await.into_iter().flatten().flatten().collect())
     }
 
+    /// A key in the tablet of `key` that cannot have a row. So a read of it waits for no prepared row.
+    fn reserved_key_near(&self, table: &str, key: &Bytes) -> Option<Bytes> {
+        let (near, routes) = (Bytes::from([key, &[0; 16][..], LARGE_MARK].concat()), &self.shared.routes);
+        (near.len() < KEY_BYTES_MAX && routes.tablet_id(table, &near) == routes.tablet_id(table, key))
+            .then_some(near)
+    }
+
     /// The time of the server that leads the tablet of `key`.
     async fn time_at(&self, table: &str, key: Bytes) -> Result<Hlc, Error> {
         let told = match self.known_shape(table) {
@@ -191,6 +199,7 @@ impl Client {
             Shape::Log { .. } | Shape::Crdt { .. } => self.log_time(table, &key).await,
             Shape::Dialect => self.edit_time(table, key).await,
             Shape::Rows => {
+                let key = self.reserved_key_near(table, &key).unwrap_or(key);
                 let end = successor(&key);
                 self.count(table, Scan::range(key, end)).await.map(|counted| counted.ts)
             }
@@ -243,6 +252,8 @@ pub(crate) struct Page {
     pub(crate) rows: Vec<Row>,
     pub(crate) count: u64,
     pub(crate) ts: Hlc,
+    /// None unless a server has sent the page.
+    pub(crate) schema_version: Option<u64>,
     /// Nothing follows.
     pub(crate) last: bool,
 }
@@ -273,6 +284,7 @@ pub struct ScanStream {
     source: Option<Source>,
     rows: std::vec::IntoIter<Row>,
     ts: Option<Hlc>,
+    schema_version: Option<u64>,
 }
 
 enum Source {
@@ -316,6 +328,12 @@ impl ScanStream {
     pub fn ts(&self) -> Option<Hlc> {
         self.ts
     }
+
+    /// The highest version of the table's schema definition that its servers have reported; 0 for no schema.
+    #[must_use]
+    pub fn schema_version(&self) -> Option<u64> {
+        self.schema_version
+    }
 }
 
 impl futures::Stream for ScanStream {
@@ -340,6 +358,7 @@ impl futures::Stream for ScanStream {
             if page.ts != Hlc::MIN {
                 self.ts.get_or_insert(page.ts);
             }
+            self.schema_version = self.schema_version.max(page.schema_version);
             self.rows = page.rows.into_iter();
         }
     }
@@ -630,7 +649,7 @@ impl Reader {
         if page.ts != 0 {
             self.at.get_or_insert(Hlc(page.ts));
         }
-        let ts = self.at.unwrap_or_default();
+        let (ts, schema_version) = (self.at.unwrap_or_default(), Some(page.schema_version));
         if self.job.wanted == Wanted::Count {
             self.counted_here += page.count;
         }
@@ -642,12 +661,13 @@ impl Reader {
         }
         let Some(last) = rows.last() else {
             // Even an empty page tells the timestamp, for which the next tablet waits.
-            return Ok(out.send(Ok(Page { ts, ..Page::default() })).await.is_ok());
+            return Ok(out.send(Ok(Page { ts, schema_version, ..Page::default() })).await.is_ok());
         };
         self.rest = self.rest.as_ref().and_then(|rest| beyond(rest, &last.key, self.job.scan.reverse));
         let count = rows.len() as u64;
         self.left = self.left.map(|left| left.saturating_sub(count));
-        Ok(out.send(Ok(Page { rows, count, ts, last: false })).await.is_ok() && self.left != Some(0))
+        Ok(out.send(Ok(Page { rows, count, ts, schema_version, last: false })).await.is_ok()
+            && self.left != Some(0))
     }
 }
 

@@ -18,7 +18,6 @@ use ebla_kernel::op::{Action, BadRequest, Op, check_batch};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::convert::non_empty;
-use ebla_proto::error::Reason;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -65,7 +64,7 @@ fn add_cut<'a>(cuts: &'a mut BTreeMap<Bytes, Cut>, route: TabletRoute, key: &[u8
 
 /// Whether the tablet of a part was split after the batch was cut; nothing of it was written.
 fn was_split_meanwhile(part: &Part) -> bool {
-    matches!(&part.result, Err(error) if error.reason() == Reason::BatchSpansTablets && error.fact("groups").is_none())
+    part.result.as_ref().is_err_and(Error::spans_tablets)
 }
 
 /// The pieces of a delete range before and behind the `end` of the tablet in which it begins; none for what lies in
@@ -124,7 +123,7 @@ impl Client {
             let cut = self.cut(table, std::mem::take(&mut left), deadline).await?;
             let cut = by_group(cut, &self.shared.routes.groups(table).unwrap_or_default());
             let writes = cut.into_iter().map(|(start, Cut { tablet_id, ops, places, .. })| async move {
-                let result = self.write(table, Batch { ops: ops.clone() }, options).await;
+                let result = self.write_in_one_tablet(table, Batch { ops: ops.clone() }, options).await;
                 (start, Part { tablet_id, ops: places, result }, ops)
             });
             let mut writes = stream::iter(writes).buffered(PARTS_IN_FLIGHT);

@@ -41,13 +41,23 @@ impl Client {
                         UUID of version 7";
             return Err(Error::new(Reason::BadRequest, hint));
         }
-        let [last, present] = tokens(name, self.shared.new_token().issued_ms);
         let key = convert::route_key(&batch.ops).clone();
+        self.once_under(name, (table, key), |token| self.write_as(table, batch, options, token)).await
+    }
+
+    /// Runs `write` with the present token of `name`, unless it has run at this row under the last one.
+    pub(crate) async fn once_under<F: Future<Output = Result<Outcome, Error>>>(
+        &self,
+        name: u128,
+        (table, key): (&str, Bytes),
+        write: impl FnOnce(Token) -> F,
+    ) -> Result<Outcome, Error> {
+        let [last, present] = tokens(name, self.shared.now_ms());
         // The first key of a table is none.
         let key = if key.is_empty() { Bytes::from_static(b"\0") } else { key };
         // If there was no write under this token, there never will be one.
         match self.outcome(&Ticket { token: last, table: table.to_owned(), key }).await? {
-            Outcome::Reverted => self.write_as(table, batch, options, present).await,
+            Outcome::Reverted => write(present).await,
             ended @ (Outcome::Committed(_) | Outcome::Unknown(_)) => Ok(ended),
         }
     }

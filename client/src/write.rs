@@ -4,6 +4,8 @@
 //! ends as an outcome: an answer to a later try under the same token, what `GetOutcome` says
 //! (it fences the token, so that it is final), or [`Outcome::Unknown`].
 //!
+//! A batch whose rows lie in several tablets continues as a commit, under the same token.
+//!
 //! Where every copy takes writes, a set or delete is repeated at any of them. An add is repeated only where
 //! it may have run, because another copy would count it again.
 
@@ -12,13 +14,14 @@ use crate::error::Error;
 use crate::joined::{self, Part};
 use crate::limits::COPY_SILENCE_MAX;
 use crate::outcome::{Committed, Outcome, Ticket};
-use crate::pipe::{Call, EncodedWrite, Failure, WriteCall, expect_write};
+use crate::pipe::{Call, EncodedWrite, Failure, Scope, WriteCall, expect_write};
 use crate::retry::Deadline;
 use crate::session::SessionToken;
 use crate::silence::Unanswered;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op, Token, check_batch};
+use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
@@ -28,7 +31,7 @@ use ebla_proto::v1;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Operations that take effect together or not at all. All rows must lie in one tablet.
+/// Operations that take effect together or not at all.
 ///
 /// ```no_run
 /// use ebla_client::{Action, Batch, Bytes, Cause, Client, Condition, Error, Reason, WriteOptions};
@@ -140,16 +143,21 @@ struct Asked {
     is_joining: bool,
     /// Its place in the batch that its token names, if that is one with writes of others.
     part: Option<Part>,
+    /// The refusal that has made a commit of it.
+    spans_tablets: Option<Box<Error>>,
 }
 
 impl Asked {
     fn new(write: EncodedWrite, ticket: Ticket, named: Named) -> Self {
         let may_join = named == Named::Here && write.is_plain;
-        Self { write: Arc::new(write), ticket, may_join, is_joining: false, part: None }
+        Self { write: Arc::new(write), ticket, may_join, is_joining: false, part: None, spans_tablets: None }
     }
 
     /// The next try. `tablet_id` is known if the leader alone takes the write.
     fn call(&mut self, tablet_id: Option<u64>, timeout_ms: u64) -> Call {
+        if self.write.scope == Scope::Transaction {
+            return Call::commit(&self.write, self.ticket.token, timeout_ms);
+        }
         let joins_at = tablet_id.filter(|_| self.may_join);
         self.is_joining = joins_at.is_some();
         if self.is_joining && !self.write.fate.is_open() {
@@ -178,6 +186,19 @@ impl Asked {
         (self.part, self.ticket.token) = (None, token);
     }
 
+    /// Continues as a commit if only the ends of tablets were in its way. Where there are no transactions, that first
+    /// refusal stands.
+    fn fall_back(&mut self, refusal: Error, shape: Shape) -> Result<(), Error> {
+        if matches!(refusal.reason(), Reason::NotFinalized | Reason::WrongShape) {
+            return Err(self.spans_tablets.take().map_or(refusal, |first| *first));
+        }
+        if self.write.scope != Scope::Table || shape != Shape::Rows || !refusal.spans_tablets() {
+            return Err(refusal);
+        }
+        (self.write, self.spans_tablets) = (Arc::new(self.write.to_commit()?), Some(Box::new(refusal)));
+        Ok(())
+    }
+
     /// With it, its caller asks for the outcome.
     fn ticket(&self) -> Ticket {
         let mut ticket = self.ticket.clone();
@@ -203,14 +224,25 @@ impl Asked {
 }
 
 impl Client {
-    /// Writes a batch. All its rows must lie in one tablet, where it is atomic; see
-    /// [`Self::write_split`] for others. A delete range that is alone deletes the rows of the tablet in which it
+    /// Writes a batch. It is atomic: over several tablets it becomes a transaction, which costs more than
+    /// [`Self::write_split`]. A delete range that is alone deletes the rows of the tablet in which it
     /// begins; see [`Self::delete_range`].
     ///
     /// # Errors
-    /// A definite error: nothing was written. What may have been written is an outcome.
+    /// A definite error: nothing was written. What may have been written is an outcome. `BATCH_SPANS_TABLETS`
+    /// for several row groups, and for several tablets of a table without transactions.
     pub async fn write(&self, table: &str, batch: Batch, options: WriteOptions) -> Result<Outcome, Error> {
-        self.write_named(table, batch, options, (self.shared.new_token(), Named::Here)).await
+        self.write_named(table, batch, options, (self.shared.new_token(), Named::Here), Scope::Table).await
+    }
+
+    /// As [`Self::write`], but never a transaction.
+    pub(crate) async fn write_in_one_tablet(
+        &self,
+        table: &str,
+        batch: Batch,
+        options: WriteOptions,
+    ) -> Result<Outcome, Error> {
+        self.write_named(table, batch, options, (self.shared.new_token(), Named::Here), Scope::Tablet).await
     }
 
     /// As [`Self::write`], with a token that the caller has chosen. Sent again with the same token, also by
@@ -226,7 +258,7 @@ impl Client {
         options: WriteOptions,
         token: Token,
     ) -> Result<Outcome, Error> {
-        self.write_named(table, batch, options, (token, Named::ByCaller)).await
+        self.write_named(table, batch, options, (token, Named::ByCaller), Scope::Table).await
     }
 
     async fn write_named(
@@ -235,6 +267,7 @@ impl Client {
         batch: Batch,
         options: WriteOptions,
         (token, named): (Token, Named),
+        scope: Scope,
     ) -> Result<Outcome, Error> {
         check_batch(&batch.ops)?;
         if batch.ops.len() > 1 {
@@ -246,7 +279,9 @@ impl Client {
         }
         let key = convert::route_key(&batch.ops).clone();
         let ticket = Ticket { token, table: table.to_owned(), key };
-        let write = EncodedWrite::new(table, options.ack, batch.ops.into_iter().map(convert::op_to_wire))?;
+        let mut write =
+            EncodedWrite::new(table, options.ack, batch.ops.into_iter().map(convert::op_to_wire))?;
+        write.scope = scope;
         self.write_until_known(write, ticket, named).await
     }
 
@@ -292,11 +327,18 @@ impl Client {
                 }
                 Err(NoOutcome::Refused(error)) if error.is_worth_a_retry() => error,
                 Err(NoOutcome::Refused(error)) if deadline.waits_for_copies(&error) => error,
-                Err(NoOutcome::Refused(error)) if may_have_run => {
+                Err(NoOutcome::Refused(error)) => {
+                    let Err(error) = asked.fall_back(error, self.known_shape(&asked.ticket.table)) else {
+                        continue;
+                    };
+                    if !may_have_run {
+                        return Err(error);
+                    }
                     let settled = Box::pin(self.settle(&asked.ticket(), error, deadline)).await;
                     return settled.map(|outcome| asked.own(outcome));
                 }
-                Err(NoOutcome::Refused(error)) => return Err(error),
+                // A commit without operations changes nothing.
+                Err(NoOutcome::Lost(error)) if asked.write.count == 0 => error,
                 Err(NoOutcome::Lost(error)) => {
                     (may_have_run, asked.may_join) = (true, false);
                     if has_adds {
@@ -342,7 +384,11 @@ impl Client {
     }
 
     /// One try: to the leader and back.
-    async fn write_once(&self, asked: &mut Asked, tries: &mut Tries) -> Result<v1::WriteResponse, NoOutcome> {
+    async fn write_once(
+        &self,
+        asked: &mut Asked,
+        tries: &mut Tries,
+    ) -> Result<v1::CommitResponse, NoOutcome> {
         let (deadline, ticket) = (tries.deadline, &asked.ticket);
         let Some(sent) = self.leader_in_time(&ticket.table, &ticket.key, tries).await else {
             return Err(NoOutcome::Refused(Error::new(Reason::TimedOut, "found no route in time")));
@@ -369,7 +415,9 @@ impl Client {
         };
         match expect_write(answer) {
             // Not decided there: the same token elsewhere, or later, settles it.
-            Ok(response) if response.outcome == v1::WriteOutcome::Unknown as i32 => {
+            Ok(v1::CommitResponse { write: Some(write), .. })
+                if write.outcome == v1::WriteOutcome::Unknown as i32 =>
+            {
                 Err(NoOutcome::Lost(undecided()))
             }
             Ok(response) => Ok(response),
@@ -457,7 +505,8 @@ fn undecided() -> Error {
     Error::new(Reason::Unavailable, "the server stopped before it reported the outcome")
 }
 
-fn outcome(response: v1::WriteResponse, ticket: &Ticket) -> Result<Outcome, Error> {
+fn outcome(response: v1::CommitResponse, ticket: &Ticket) -> Result<Outcome, Error> {
+    let (response, sessions) = (response.write.unwrap_or_default(), response.sessions);
     Ok(match response.outcome() {
         v1::WriteOutcome::Committed => Outcome::Committed(Committed {
             ts: Hlc(response.ts),
@@ -469,6 +518,7 @@ fn outcome(response: v1::WriteResponse, ticket: &Ticket) -> Result<Outcome, Erro
             counters: response.results.iter().map(|result| result.counter).collect(),
             session: response.session.map(SessionToken::from_wire),
             place: 0,
+            sessions,
         }),
         v1::WriteOutcome::Reverted => Outcome::Reverted,
         v1::WriteOutcome::Unknown | v1::WriteOutcome::Unspecified => Outcome::Unknown(ticket.clone()),

@@ -89,26 +89,25 @@ impl Client {
             }
             // The servers themselves name the right that a question needs.
             Err(error) if error.is_retryable() || error.reason() == Reason::PermissionDenied => {
-                let sources = self.shared.sources();
-                let known = join_all(sources.iter().map(|source| self.servers_known_to(source))).await;
-                Ok(distinct(sources.into_iter().chain(known.into_iter().flatten())))
+                let known = self.maps_of_sources().await.into_iter().flat_map(|map| {
+                    let masters = map.masters.into_iter().map(|master| master.address);
+                    masters.chain(map.servers.into_iter().map(|server| server.address))
+                });
+                Ok(distinct(self.shared.sources().into_iter().chain(known)))
             }
             Err(error) => Err(error),
         }
     }
 
-    /// All masters and tablet servers in the map of one of them; none if it does not answer.
-    async fn servers_known_to(&self, source: &str) -> Vec<String> {
-        let Ok(mut routes) = route_client(&self.shared.channels, source) else { return Vec::new() };
-        let request = v1::GetRoutesRequest { paged: true, reads_old_ms: true, ..Default::default() };
-        match tokio::time::timeout(ROUTE_FETCH_TIMEOUT, routes.get_routes(request)).await {
-            Ok(Ok(response)) => {
-                let map = response.into_inner().routes.unwrap_or_default();
-                let masters = map.masters.into_iter().map(|master| master.address);
-                masters.chain(map.servers.into_iter().map(|server| server.address)).collect()
-            }
-            Ok(Err(_)) | Err(_) => Vec::new(),
-        }
+    /// The first page of the map of each source that answers. It has all masters and tablet servers.
+    pub(super) async fn maps_of_sources(&self) -> Vec<v1::RouteMap> {
+        let ask = |source: String| async move {
+            let mut routes = route_client(&self.shared.channels, &source).ok()?;
+            let request = v1::GetRoutesRequest { paged: true, reads_old_ms: true, ..Default::default() };
+            let answer = tokio::time::timeout(ROUTE_FETCH_TIMEOUT, routes.get_routes(request)).await;
+            answer.ok()?.ok()?.into_inner().routes
+        };
+        join_all(self.shared.sources().into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
     async fn audit_log_of(&self, server: &str, lines: u32, follow: bool) -> Result<Part, Error> {

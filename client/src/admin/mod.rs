@@ -8,6 +8,7 @@
 //! | `backup.rs`, `verify.rs`, `recover.rs` | backups; comparison of copies; unclean recovery |
 //! | `access.rs`, `audit.rs` | access tokens; the audit logs of all servers |
 //! | `inspect.rs`, `heat.rs` | metrics, logs and profiles of all processes; busy tablets and keys |
+//! | `transactions.rs` | the prepared transactions and row locks of all tablet servers |
 //! | `lost.rs` | the loss ledgers of all tablet servers |
 //! | `replay.rs`, `lost_messages.rs`, `lost_points.rs` | replay of lost rows, messages and points |
 //! | `metadata.rs` | the copies of the masters' metadata that tablet servers keep |
@@ -29,6 +30,7 @@ pub(crate) mod metadata;
 mod moves;
 mod recover;
 pub(crate) mod replay;
+pub(crate) mod transactions;
 pub(crate) mod upgrade;
 mod verify;
 

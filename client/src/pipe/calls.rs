@@ -11,7 +11,9 @@
 
 use crate::error::Error;
 use crate::joined::Fate;
-use crate::limits::{EDIT_INLINE_BYTES, GET_INLINE_BYTES, REQUEST_BYTES_MAX, WRITES_JOINED_MAX};
+use crate::limits::{
+    COMMIT_ANSWER_SHARE, EDIT_INLINE_BYTES, GET_INLINE_BYTES, REQUEST_BYTES_MAX, WRITES_JOINED_MAX,
+};
 use bytes::{Buf, BufMut};
 use ebla_kernel::op::{AckLevel, Token};
 use ebla_proto::error::Reason;
@@ -24,9 +26,12 @@ use smallvec::{SmallVec, smallvec};
 use std::hash::BuildHasher as _;
 use std::sync::{Arc, LazyLock};
 
-// Fields of `EditFrame`, `EditCall` and `PipeCall`.
+// Fields of `TransactionFrame` and its calls.
 const CALLS: u32 = 1;
 const EDITS: u32 = 3;
+const TRANSACTIONS: u32 = 4;
+const COMMIT: u32 = 2;
+const LOCK: u32 = 3;
 const REQUEST: u32 = 2;
 const ID: u32 = 1;
 const GET: u32 = 2;
@@ -64,6 +69,18 @@ pub(crate) enum Call {
     Write(WriteCall),
     Scan(Vec<u8>),
     Edit(SmallVec<[u8; EDIT_INLINE_BYTES]>),
+    Commit(Vec<u8>),
+    Lock(Vec<u8>),
+}
+
+/// Where the rows of a write may lie.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Scope {
+    Tablet,
+    /// It becomes a transaction if a server finds them in several tablets.
+    Table,
+    /// It is encoded as a commit.
+    Transaction,
 }
 
 /// One try of a write.
@@ -83,6 +100,7 @@ pub(crate) struct WriteCall {
 pub(crate) struct EncodedWrite {
     bytes: Vec<u8>,
     ops_at: usize,
+    pub(crate) scope: Scope,
     /// How many operations it has.
     pub(crate) count: usize,
     /// The rows that it sets or deletes, if it is plain. Messages get keys of their own.
@@ -119,6 +137,7 @@ impl EncodedWrite {
         Ok(Self {
             bytes,
             ops_at,
+            scope: Scope::Tablet,
             count: ops.len(),
             keys: if is_plain { ops.iter().filter_map(key_of).collect() } else { SmallVec::new() },
             is_plain,
@@ -126,6 +145,34 @@ impl EncodedWrite {
             waits_for_copies: ack.map(|ack| matches!(ack, AckLevel::Copies(_))),
             fate: Fate::default(),
         })
+    }
+
+    /// Encodes a commit. Each try adds its token and timeout.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub(crate) fn commit(request: v1::CommitRequest) -> Result<Self, Error> {
+        let request = v1::CommitRequest { token: None, timeout_ms: 0, ..request };
+        check_length(request.encoded_len() + WRITE_END_BYTES_MAX)?;
+        Ok(Self {
+            bytes: request.encode_to_vec(),
+            ops_at: 0,
+            scope: Scope::Transaction,
+            count: request.parts.iter().map(|part| part.ops.len()).sum(),
+            keys: SmallVec::new(),
+            is_plain: false,
+            has_adds: false,
+            waits_for_copies: Some(true),
+            fate: Fate::default(),
+        })
+    }
+
+    /// A write as the commit of a transaction.
+    pub(crate) fn to_commit(&self) -> Result<Self, Error> {
+        let v1::WriteRequest { table, ops, ack, .. } =
+            Message::decode(&self.bytes[..]).expect("it was encoded here");
+        let parts = vec![v1::CommitPart { table, ops, ..v1::CommitPart::default() }];
+        Self::commit(v1::CommitRequest { parts, ack, is_batch: true, ..v1::CommitRequest::default() })
     }
 
     /// Whether both are for the same table and level.
@@ -193,6 +240,16 @@ impl Call {
         Self::Edit(bytes)
     }
 
+    /// One try of a commit.
+    pub(crate) fn commit(commit: &EncodedWrite, token: Token, timeout_ms: u64) -> Self {
+        let (token, timeout_ms) =
+            (Some(convert::token_to_wire(token)), timeout_ms - timeout_ms / COMMIT_ANSWER_SHARE);
+        let mut bytes = Vec::with_capacity(commit.bytes.len() + WRITE_END_BYTES_MAX);
+        bytes.extend_from_slice(&commit.bytes);
+        v1::CommitRequest { token, timeout_ms, ..v1::CommitRequest::default() }.encode_raw(&mut bytes);
+        Self::Commit(bytes)
+    }
+
     pub(crate) fn scan(scan: &v1::ScanRequest) -> Self {
         Self::Scan(scan.encode_to_vec())
     }
@@ -202,14 +259,16 @@ impl Call {
         match self {
             Self::Get(get, _) => get.len(),
             Self::Write(call) => call.write.bytes.len() + WRITE_END_BYTES_MAX,
-            Self::Scan(scan) => scan.len(),
+            Self::Scan(request) | Self::Commit(request) | Self::Lock(request) => request.len(),
             Self::Edit(edit) => edit.len(),
         }
     }
 
     fn request_bytes(&self) -> usize {
         match self {
-            Self::Get(..) | Self::Scan(_) | Self::Edit(_) => self.bytes_max(),
+            Self::Get(..) | Self::Scan(_) | Self::Edit(_) | Self::Commit(_) | Self::Lock(_) => {
+                self.bytes_max()
+            }
             Self::Write(call) => call.pieces().map(<[u8]>::len).sum::<usize>() + call.end().encoded_len(),
         }
     }
@@ -217,16 +276,19 @@ impl Call {
     /// Writes it as one of the calls of a frame.
     fn put(&self, id: u64, frame: &mut impl BufMut) {
         let request_bytes = self.request_bytes();
-        put_head(
-            if matches!(self, Self::Edit(_)) { EDITS } else { CALLS },
-            call_bytes(id, request_bytes),
-            frame,
-        );
+        let list = match self {
+            Self::Get(..) | Self::Write(_) | Self::Scan(_) => CALLS,
+            Self::Edit(_) => EDITS,
+            Self::Commit(_) | Self::Lock(_) => TRANSACTIONS,
+        };
+        put_head(list, call_bytes(id, request_bytes), frame);
         encoding::uint64::encode(ID, &id, frame);
         match self {
             Self::Get(get, _) => put_field(GET, get, frame),
             Self::Scan(scan) => put_field(SCAN, scan, frame),
             Self::Edit(edit) => put_field(REQUEST, edit, frame),
+            Self::Commit(commit) => put_field(COMMIT, commit, frame),
+            Self::Lock(lock) => put_field(LOCK, lock, frame),
             Self::Write(call) => {
                 put_head(WRITE, request_bytes, frame);
                 call.pieces().for_each(|piece| frame.put_slice(piece));
@@ -236,7 +298,7 @@ impl Call {
     }
 }
 
-/// Calls with their numbers. They travel as a `PipeRequest`, or with edits as an `EditFrame`.
+/// Calls with their numbers. They travel as a `PipeRequest`, an `EditFrame` or a `TransactionFrame`.
 #[derive(Default, Debug)]
 pub(super) struct Frame(pub(super) Vec<(u64, Call)>);
 

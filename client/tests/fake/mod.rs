@@ -251,9 +251,7 @@ impl Server {
         }
         let state = self.state.lock().unwrap();
         Ok(match state.version(&request.key, request.at_ts) {
-            Some((ts, value)) => {
-                v1::GetResponse { found: true, value, ts, counter: false, at_ts: 0, value_bytes: 0 }
-            }
+            Some((ts, value)) => v1::GetResponse { found: true, value, ts, ..Default::default() },
             None => v1::GetResponse::default(),
         })
     }
@@ -381,7 +379,7 @@ impl Server {
             let count = chunk.len() as u64;
             let resume = chunk.last().unwrap().key.clone();
             let rows = if request.count_only { Vec::new() } else { chunk.to_vec() };
-            pages.push(Ok(v1::ScanResponse { rows, resume, count, ts, tablet_done: false }));
+            pages.push(Ok(v1::ScanResponse { rows, resume, count, ts, ..Default::default() }));
         }
         pages.push(Ok(v1::ScanResponse { ts, tablet_done: true, ..Default::default() }));
         if state.faults.broken_scans > 0 {

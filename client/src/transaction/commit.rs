@@ -1,0 +1,69 @@
+//! Sends a commit to the leader of its home key. Its tries are those of a write, so only a fence makes a refusal
+//! definite after a lost answer (x14).
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::outcome::{Outcome, Ticket};
+use crate::pipe::EncodedWrite;
+use crate::write::Named;
+use bytes::Bytes;
+use ebla_proto::error::Reason;
+use ebla_proto::v1::write_op::Op;
+use ebla_proto::{convert, v1};
+
+impl Client {
+    /// Commits a transaction that the caller has assembled, within the client's timeout. A token in the request works
+    /// as in [`Self::write_as`].
+    ///
+    /// # Errors
+    /// As [`Self::write`]: nothing was written. `CONFLICT` if a read is out of date; `DEADLOCK` or `LOCKED` if other
+    /// transactions hold its rows.
+    pub async fn commit(&self, request: v1::CommitRequest) -> Result<Outcome, Error> {
+        let Some((table, key)) = written_keys(&request).chain(checked_keys(&request)).next() else {
+            let hint = "the transaction is empty: give at least one set, delete, add or check";
+            return Err(Error::new(Reason::BadRequest, hint));
+        };
+        let (token, named) = match convert::token(request.token.as_ref())? {
+            Some(token) => (token, Named::ByCaller),
+            None => (self.shared.new_token(), Named::Here),
+        };
+        let ticket = Ticket { token, table: table.to_owned(), key: key.clone() };
+        self.write_until_known(EncodedWrite::commit(request)?, ticket, named).await
+    }
+
+    /// As [`Self::commit`], under a name as in [`Self::write_undated`].
+    ///
+    /// # Errors
+    /// As [`Self::commit`].
+    pub async fn commit_undated(&self, request: v1::CommitRequest, name: u128) -> Result<Outcome, Error> {
+        let home = written_keys(&request).next().map(|(table, key)| (table.to_owned(), key.clone()));
+        let Some((table, key)) = home else { return self.commit(request).await };
+        let commit =
+            |token| self.commit(v1::CommitRequest { token: Some(convert::token_to_wire(token)), ..request });
+        self.once_under(name, (&table, key), commit).await
+    }
+}
+
+/// The table and first key of each operation.
+pub(super) fn written_keys(request: &v1::CommitRequest) -> impl Iterator<Item = (&str, &Bytes)> {
+    request.parts.iter().flat_map(|part| part.ops.iter().filter_map(key_of).map(|key| (&part.table[..], key)))
+}
+
+/// The same of each check and read.
+pub(super) fn checked_keys(request: &v1::CommitRequest) -> impl Iterator<Item = (&str, &Bytes)> {
+    request.parts.iter().flat_map(|part| {
+        let spans = part.checks.iter().chain(&part.reads).filter_map(|check| check.span.as_ref());
+        spans.map(|span| (&part.table[..], &span.key))
+    })
+}
+
+fn key_of(op: &v1::WriteOp) -> Option<&Bytes> {
+    match op.op.as_ref()? {
+        Op::Set(v1::SetOp { key, .. })
+        | Op::Delete(v1::DeleteOp { key })
+        | Op::Add(v1::AddOp { key, .. })
+        | Op::Replay(v1::ReplayOp { key, .. })
+        | Op::DeleteRange(v1::DeleteRangeOp { from: key, .. }) => Some(key),
+        Op::Append(_) | Op::Points(_) => None,
+    }
+}

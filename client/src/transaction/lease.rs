@@ -1,0 +1,163 @@
+//! Renews and releases the row locks of one owner.
+//!
+//! Calls go to keys, so they follow splits, merges and moves. None reports a failure: a lock that is not released
+//! expires, and a commit validates the rows of one that was not renewed.
+
+use crate::channel::Lane;
+use crate::client::Client;
+use crate::error::Error;
+use crate::limits::{LOCK_CALL_SPANS_MAX, LOCK_RENEW_EVERY, PARTS_IN_FLIGHT};
+use crate::retry::Deadline;
+use crate::scan::cut_at_tablet;
+use ebla_kernel::range::KeyRange;
+use ebla_proto::convert::span_to_wire;
+use ebla_proto::v1::transaction_service_client::TransactionServiceClient;
+use ebla_proto::v1::{self, LockMode};
+use futures::stream::{self, StreamExt as _};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+/// Locks by table.
+pub(super) type Held = BTreeMap<String, BTreeSet<(KeyRange, LockMode)>>;
+
+#[derive(Debug)]
+pub(super) struct Lease {
+    client: Client,
+    pub(super) owner: v1::Token,
+    /// With those that it has asked for.
+    held: Mutex<Held>,
+}
+
+/// What the leaders of some locks are told.
+#[derive(Debug)]
+pub(super) enum Notice {
+    /// With whom the owner waits for, if that has changed.
+    Renew(Option<v1::LockWait>),
+    Unlock(LockMode),
+    UnlockAll,
+}
+
+/// The spans of locks, cut by table and tablet.
+pub(super) type Pieces = BTreeMap<(String, u64), Vec<KeyRange>>;
+
+impl Lease {
+    /// A lease, and the task that renews it until that is aborted.
+    pub(super) fn start(client: &Client, owner: v1::Token) -> (Arc<Self>, JoinHandle<()>) {
+        let lease =
+            Arc::new(Self { client: client.with_timeout(LOCK_RENEW_EVERY), owner, held: Mutex::default() });
+        let renewed = Arc::clone(&lease);
+        let task = tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(LOCK_RENEW_EVERY).await;
+                Box::pin(renewed.renew(None)).await;
+            }
+        });
+        (lease, task)
+    }
+
+    pub(super) fn held(&self) -> MutexGuard<'_, Held> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) async fn renew(&self, wait: Option<v1::LockWait>) {
+        let pieces = self.cut_all(&self.held());
+        self.tell(pieces, &Notice::Renew(wait)).await;
+    }
+
+    /// Begins to renew locks, and keeps in `spans` those that are new.
+    pub(super) fn note(&self, table: &str, spans: &mut Vec<KeyRange>, mode: LockMode) {
+        let mut held = self.held();
+        let held = held.entry(table.to_owned()).or_default();
+        spans.retain(|span| held.insert((span.clone(), mode)));
+    }
+
+    /// Stops renewing all locks, and says where they are.
+    pub(super) fn forget_all(&self) -> Pieces {
+        self.cut_all(&std::mem::take(&mut self.held()))
+    }
+
+    /// The same for some locks.
+    pub(super) fn forget(&self, table: &str, mut spans: Vec<KeyRange>, mode: LockMode) -> Pieces {
+        let mut pieces = Pieces::new();
+        if let Some(held) = self.held().get_mut(table) {
+            spans.retain(|span| held.remove(&(span.clone(), mode)));
+            self.cut(table, spans, &mut pieces);
+        }
+        pieces
+    }
+
+    fn cut_all(&self, held: &Held) -> Pieces {
+        let mut pieces = Pieces::new();
+        for (table, locks) in held {
+            self.cut(table, locks.iter().map(|(span, _)| span.clone()), &mut pieces);
+        }
+        pieces
+    }
+
+    /// Spans without a known route get the tablet 0.
+    fn cut(&self, table: &str, spans: impl IntoIterator<Item = KeyRange>, pieces: &mut Pieces) {
+        for span in spans {
+            let mut rest = Some(span);
+            while let Some(span) = rest {
+                let route = self.client.shared.routes.find(table, span.start());
+                let (piece, after) =
+                    route.as_ref().map_or((span.clone(), None), |route| cut_at_tablet(&span, route, false));
+                pieces
+                    .entry((table.to_owned(), route.map_or(0, |route| route.tablet_id)))
+                    .or_default()
+                    .push(piece);
+                rest = after;
+            }
+        }
+    }
+
+    /// Tells each tablet. Where another tablet answers, it cuts those spans again and repeats the notice once.
+    pub(super) async fn tell(&self, pieces: Pieces, notice: &Notice) {
+        let (began, mut again) = (Instant::now(), Pieces::new());
+        for ((table, _), spans) in self.tell_once(pieces, notice).await {
+            if self.client.shared.refresh(&table, began, Deadline::after(self.client.timeout)).await.is_ok() {
+                self.cut(&table, spans, &mut again);
+            }
+        }
+        self.tell_once(again, notice).await;
+    }
+
+    /// Gives the pieces for which another tablet has answered.
+    async fn tell_once(&self, pieces: Pieces, notice: &Notice) -> Pieces {
+        let calls = pieces.into_iter().map(|((table, tablet_id), spans)| async move {
+            let size = if matches!(notice, Notice::Unlock(_)) { LOCK_CALL_SPANS_MAX } else { usize::MAX };
+            let mut has_moved = false;
+            for spans in spans.chunks(size) {
+                let call = |address| self.call(address, &table, spans, notice);
+                has_moved |= self.client.at_leader(&table, spans[0].start(), call).await.ok()? != tablet_id;
+            }
+            has_moved.then_some(((table, tablet_id), spans))
+        });
+        stream::iter(calls).buffer_unordered(PARTS_IN_FLIGHT).filter_map(std::future::ready).collect().await
+    }
+
+    /// Gives the tablet that has answered.
+    async fn call(
+        &self,
+        address: String,
+        table: &str,
+        spans: &[KeyRange],
+        notice: &Notice,
+    ) -> Result<u64, Error> {
+        let mut service =
+            TransactionServiceClient::new(self.client.shared.channels.get(&address, Lane::Calls)?);
+        let (table, owner, key) = (table.to_owned(), Some(self.owner.clone()), spans[0].start().clone());
+        let (spans, mode) = match notice {
+            Notice::Renew(wait) => {
+                let request = v1::RenewRequest { table, owner, key, wait: wait.clone() };
+                return Ok(service.renew(request).await?.into_inner().tablet_id);
+            }
+            Notice::Unlock(mode) => (spans.iter().map(span_to_wire).collect(), *mode),
+            Notice::UnlockAll => (Vec::new(), LockMode::Unspecified),
+        };
+        let request = v1::UnlockRequest { table, owner, key, spans, mode: mode.into() };
+        Ok(service.unlock(request).await?.into_inner().tablet_id)
+    }
+}

@@ -1,0 +1,401 @@
+//! The row locks of one transaction, in any tablets and tables.
+
+use super::commit::{checked_keys, written_keys};
+use super::lease::{Lease, Notice};
+use crate::client::{Client, Taker};
+use crate::error::Error;
+use crate::limits::{LOCK_CALL_SPANS_MAX, LOCKED_ROW_READS};
+use crate::outcome::Outcome;
+use crate::pipe::{Call, expect_lock, mismatch};
+use crate::row::Cell;
+use crate::scan::cut_at_tablet;
+use crate::silence::Sent;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::op::Token;
+use ebla_kernel::range::KeyRange;
+use ebla_kernel::transaction::DeadlockDetector;
+use ebla_kernel::transaction::limits::LOCKED_SPANS_MAX;
+use ebla_proto::convert;
+use ebla_proto::error::Reason;
+use ebla_proto::v1::{self, LockMode};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+/// What to do about a span that another transaction holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum LockWait {
+    /// Queue for it. The deadline, if any, is checked every 200 ms.
+    Until(Option<Instant>),
+    /// Fail with `LOCKED`.
+    Never,
+    /// Skip it, and lock at most this many spans, in their order.
+    Skip(usize),
+}
+
+/// The result of [`RowLocks::lock`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Locked {
+    /// Which of the spans are locked, rising from 0.
+    pub granted: Vec<usize>,
+    /// The newest row for each of those; none for a range. Empty if the caller may not read them.
+    pub rows: Vec<Option<Cell>>,
+    /// A read at this timestamp sees the newest versions of the locked spans.
+    pub ts: Hlc,
+    /// The lowest epoch of the leaders that have answered.
+    pub(super) epoch: u64,
+}
+
+/// Row locks, for layers that assemble their own commits. They are renewed until this is dropped.
+///
+/// A failover loses locks, and a plain write breaks them after a second. So a commit must validate locked rows too.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct RowLocks {
+    client: Client,
+    began_ms: u64,
+    /// From the first lock on, with the task that renews it.
+    lease: Option<(Arc<Lease>, JoinHandle<()>)>,
+    /// An unlock in flight. A later call must not overtake it.
+    unlocking: Option<JoinHandle<()>>,
+}
+
+/// What is the same for all spans of a call.
+#[derive(Clone, Copy)]
+struct Wish<'a> {
+    table: &'a str,
+    mode: LockMode,
+    wait: LockWait,
+    with_rows: bool,
+}
+
+/// What the leaders have answered.
+struct Grant {
+    /// The locked spans by number, each with its row if that came along.
+    rows: BTreeMap<usize, Option<v1::GetResponse>>,
+    ts: Hlc,
+    epoch: u64,
+}
+
+impl Client {
+    /// An owner of row locks. It calls no server before its first lock.
+    #[must_use]
+    pub fn row_locks(&self) -> RowLocks {
+        RowLocks { client: self.clone(), began_ms: self.shared.now_ms(), lease: None, unlocking: None }
+    }
+}
+
+impl RowLocks {
+    /// Another owner of the same age.
+    pub(super) fn successor(&self) -> Self {
+        Self { client: self.client.clone(), began_ms: self.began_ms, lease: None, unlocking: None }
+    }
+
+    /// Locks keys or ranges, and reads the rows of the keys. Above 10,000 locks in a table it locks one range that covers
+    /// them. A call that is refused or dropped while it waits releases what it has taken, and keeps earlier locks.
+    ///
+    /// # Errors
+    /// `LOCKED` as `wait` says, `DEADLOCK` for the youngest transaction of a cycle, or as [`Client::get`].
+    pub async fn lock(
+        &mut self,
+        table: &str,
+        spans: Vec<KeyRange>,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Result<Locked, Error> {
+        let mut wish = Wish { table, mode, wait, with_rows: true };
+        let Grant { rows, ts, epoch } = loop {
+            match self.take(&spans, wish).await {
+                Err(error) if wish.with_rows && error.reason() == Reason::PermissionDenied => {
+                    wish.with_rows = false
+                }
+                grant => break grant?,
+            }
+        };
+        let (granted, client, spans) = (rows.keys().copied().collect(), &self.client, &spans);
+        let rows = if wish.with_rows { rows } else { BTreeMap::new() };
+        let reads = rows.into_iter().map(|(index, row)| async move {
+            match (spans[index].only_key(), row) {
+                (None, _) => Ok(None),
+                (Some(_), Some(row)) => Cell::from_wire(row),
+                (Some(key), None) => client.get_at(table, key.clone(), ts).await,
+            }
+        });
+        let rows = stream::iter(reads).buffered(LOCKED_ROW_READS).try_collect().await?;
+        Ok(Locked { granted, rows, ts, epoch })
+    }
+
+    /// As [`Self::lock`], and gives only the timestamp.
+    pub(super) async fn lock_without_rows(
+        &mut self,
+        table: &str,
+        spans: &[KeyRange],
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Result<Hlc, Error> {
+        Ok(self.take(spans, Wish { table, mode, wait, with_rows: false }).await?.ts)
+    }
+
+    /// Takes the spans, or one range in place of too many locks.
+    async fn take(&mut self, spans: &[KeyRange], wish: Wish<'_>) -> Result<Grant, Error> {
+        if let Some((range, covered)) = self.escalation(spans, wish) {
+            match Box::pin(Acquisition::run(self, &[range], wish)).await {
+                Ok(grant) => {
+                    self.unlock(wish.table, covered, wish.mode).await;
+                    return Ok(Grant {
+                        rows: (0..spans.len()).map(|index| (index, None)).collect(),
+                        ..grant
+                    });
+                }
+                // The caller may not write the keys between them.
+                Err(error) if error.reason() == Reason::PermissionDenied => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Acquisition::run(self, spans, wish).await
+    }
+
+    /// The range to lock instead of `spans`, and the locks that it replaces.
+    fn escalation(&mut self, spans: &[KeyRange], wish: Wish<'_>) -> Option<(KeyRange, Vec<KeyRange>)> {
+        let held = self.lease().held();
+        let held = held.get(wish.table);
+        if held.map_or(0, BTreeSet::len) + spans.len() <= LOCKED_SPANS_MAX
+            || matches!(wish.wait, LockWait::Skip(_))
+        {
+            return None;
+        }
+        let held = held.into_iter().flatten().filter(|(_, mode)| *mode == wish.mode).map(|(span, _)| span);
+        let range = held.clone().chain(spans).cloned().reduce(|all, span| all.hull(&span))?;
+        let covered = held.filter(|span| **span != range).cloned().collect();
+        Some((range, covered))
+    }
+
+    fn lease(&mut self) -> &Arc<Lease> {
+        // The name is a secret, and the tokens of writes show the client's id.
+        let owner =
+            || convert::token_to_wire(Token { issued_ms: self.began_ms, client: rand::random(), seq: 0 });
+        &self.lease.get_or_insert_with(|| Lease::start(&self.client, owner())).0
+    }
+
+    /// Releases the locks with exactly these spans and this mode.
+    pub async fn unlock(&mut self, table: &str, spans: Vec<KeyRange>, mode: LockMode) {
+        self.settle().await;
+        let lease = Arc::clone(self.lease());
+        let pieces = lease.forget(table, spans, mode);
+        self.in_background(async move { lease.tell(pieces, &Notice::Unlock(mode)).await });
+        self.settle().await;
+    }
+
+    /// Commits as the owner of the locks, and releases them whatever the result.
+    ///
+    /// # Errors
+    /// As [`Client::commit`].
+    pub async fn commit(mut self, request: v1::CommitRequest) -> Result<Outcome, Error> {
+        self.finish(request).await
+    }
+
+    pub(super) async fn finish(&mut self, mut request: v1::CommitRequest) -> Result<Outcome, Error> {
+        self.settle().await;
+        request.owner = self.lease.as_ref().map(|(lease, _)| lease.owner.clone());
+        // A commit releases the locks in its tablets, unless it only repeats an earlier one.
+        let mut named = BTreeSet::new();
+        if request.owner.is_some() && request.token.is_none() {
+            for (table, key) in written_keys(&request).chain(checked_keys(&request)) {
+                named.extend(self.client.shared.routes.tablet_id(table, key));
+            }
+        }
+        let outcome = self.client.commit(request).await;
+        if !matches!(outcome, Ok(Outcome::Committed(_))) {
+            named.clear();
+        }
+        self.end_lease(&named);
+        self.settle().await;
+        outcome
+    }
+
+    /// Releases all locks, and waits for that.
+    pub async fn release(mut self) {
+        self.release_all().await;
+    }
+
+    pub(super) async fn release_all(&mut self) {
+        self.settle().await;
+        self.end_lease(&BTreeSet::new());
+        self.settle().await;
+    }
+
+    /// Stops the renewals, and unlocks in all tablets but `released`.
+    fn end_lease(&mut self, released: &BTreeSet<u64>) {
+        let Some((lease, renewals)) = self.lease.take() else { return };
+        renewals.abort();
+        let mut pieces = lease.forget_all();
+        pieces.retain(|(_, tablet_id), _| !released.contains(tablet_id));
+        if !pieces.is_empty() {
+            self.in_background(async move { lease.tell(pieces, &Notice::UnlockAll).await });
+        }
+    }
+
+    /// Lets an unlock outlive its caller. Outside of a runtime, the locks expire.
+    fn in_background(&mut self, unlock: impl Future<Output = ()> + Send + 'static) {
+        self.unlocking = Handle::try_current().ok().map(|runtime| runtime.spawn(unlock));
+    }
+
+    async fn settle(&mut self) {
+        if let Some(unlocking) = &mut self.unlocking {
+            // It fails only when its runtime ends.
+            let _ = unlocking.await;
+            self.unlocking = None;
+        }
+    }
+}
+
+impl Drop for RowLocks {
+    fn drop(&mut self) {
+        self.end_lease(&BTreeSet::new());
+    }
+}
+
+/// One call for locks, tablet after tablet. Dropped before its end, it leaves the queue and releases its locks.
+struct Acquisition<'a> {
+    locks: &'a mut RowLocks,
+    lease: Arc<Lease>,
+    wish: Wish<'a>,
+    /// What is still to lock of each span, with its number.
+    queue: VecDeque<(usize, KeyRange)>,
+    /// The spans that the owner did not hold before.
+    fresh: Vec<KeyRange>,
+    /// The owner's other locks say whom it waits for.
+    has_waited: bool,
+}
+
+/// The spans of one request, and the rest of the last one if that continues in the next tablet.
+type Cut = (Vec<KeyRange>, Option<KeyRange>);
+
+impl<'a> Acquisition<'a> {
+    async fn run(locks: &'a mut RowLocks, spans: &[KeyRange], wish: Wish<'a>) -> Result<Grant, Error> {
+        locks.settle().await;
+        let (lease, mut fresh) = (Arc::clone(locks.lease()), spans.to_vec());
+        lease.note(wish.table, &mut fresh, wish.mode);
+        let mut queue: Vec<_> = spans.iter().cloned().enumerate().collect();
+        if !matches!(wish.wait, LockWait::Skip(_)) {
+            // Key order takes the fewest calls, and avoids deadlocks.
+            queue.sort_by(|(_, a), (_, b)| a.cmp(b));
+        }
+        let mut acquisition = Self { locks, lease, wish, queue: queue.into(), fresh, has_waited: false };
+        let grant = acquisition.take_all().await?;
+        let granted: BTreeSet<_> = grant.rows.keys().map(|index| &spans[*index]).collect();
+        let skipped = acquisition.fresh.drain(..).filter(|span| !granted.contains(span));
+        // A skipped range may be locked in its first tablets.
+        let (keys, ranges) = skipped.partition(|span| span.only_key().is_some());
+        acquisition.lease.forget(wish.table, keys, wish.mode);
+        acquisition.fresh = ranges;
+        Ok(grant)
+    }
+
+    async fn take_all(&mut self) -> Result<Grant, Error> {
+        let mut grant = Grant { rows: BTreeMap::new(), ts: Hlc::MIN, epoch: u64::MAX };
+        let wanted = if let LockWait::Skip(limit) = self.wish.wait { limit } else { usize::MAX };
+        while !self.queue.is_empty() && grant.rows.len() < wanted {
+            let ((spans, mut rest), response) = self.take_next(wanted - grant.rows.len()).await?;
+            if self.wish.wait == LockWait::Never && response.granted.len() < spans.len() {
+                return Err(self.refusal(Reason::Locked, "another transaction holds"));
+            }
+            (grant.ts, grant.epoch) = (grant.ts.max(Hlc(response.ts)), grant.epoch.min(response.epoch));
+            let asked: Vec<usize> = self.queue.drain(..spans.len()).map(|(index, _)| index).collect();
+            let mut rows = response.rows.into_iter();
+            for place in response.granted {
+                let index = *asked.get(place as usize).ok_or_else(mismatch)?;
+                match rest.take_if(|_| asked.last() == Some(&index)) {
+                    Some(rest) => self.queue.push_front((index, rest)),
+                    None => drop(grant.rows.insert(index, rows.next())),
+                }
+            }
+        }
+        Ok(grant)
+    }
+
+    /// Asks the tablet of the next span until the wait ends.
+    async fn take_next(&mut self, limit: usize) -> Result<(Cut, v1::LockResponse), Error> {
+        let mut detector = DeadlockDetector::default();
+        loop {
+            let (cut, mut response) = self.ask(limit).await?;
+            let Some(wait) = response.wait.take() else { return Ok((cut, response)) };
+            if detector.is_victim(wait.is_cycle) {
+                return Err(
+                    self.refusal(Reason::Deadlock, "deadlock: a transaction that waits for this one holds")
+                );
+            }
+            if matches!(self.wish.wait, LockWait::Until(Some(deadline)) if deadline <= Instant::now()) {
+                return Err(self.refusal(Reason::Locked, "at the timeout, another transaction still holds"));
+            }
+            self.has_waited = true;
+            Box::pin(self.lease.renew(Some(wait))).await;
+        }
+    }
+
+    async fn ask(&self, limit: usize) -> Result<(Cut, v1::LockResponse), Error> {
+        let (client, Wish { table, mode, wait, with_rows }) = (&self.locks.client, self.wish);
+        let row = (table, self.queue[0].1.start());
+        let ask = |sent: Sent, deadline| async move {
+            // Each try cuts again, because the tablet may have split.
+            let cut = self.cut();
+            let limit = if matches!(wait, LockWait::Until(_)) { 0 } else { limit.min(cut.0.len()) };
+            let request = v1::LockRequest {
+                table: table.to_owned(),
+                owner: Some(self.lease.owner.clone()),
+                spans: cut.0.iter().map(convert::span_to_wire).collect(),
+                mode: mode.into(),
+                skip_locked_limit: u32::try_from(limit).unwrap_or(u32::MAX),
+                with_rows,
+            };
+            let told = client.on_pipe(row, &sent, deadline, Call::Lock(request.encode_to_vec())).await?;
+            Ok(expect_lock(told).map(|response| (cut, response)))
+        };
+        client.until_answered(row, Taker::Leader, ask).await
+    }
+
+    /// The next spans, as far as they lie in one tablet.
+    fn cut(&self) -> Cut {
+        let first = &self.queue[0].1;
+        let Some(route) = self.locks.client.shared.routes.find(self.wish.table, first.start()) else {
+            return (vec![first.clone()], None);
+        };
+        let ((tablet, _), mut spans) = (cut_at_tablet(&KeyRange::all(), &route, false), Vec::new());
+        for (_, span) in
+            self.queue.iter().take(LOCK_CALL_SPANS_MAX).take_while(|(_, span)| tablet.contains(span.start()))
+        {
+            spans.extend(span.intersect(&tablet));
+            if !tablet.covers(span) {
+                return (spans, span.without(&tablet).next());
+            }
+        }
+        (spans, None)
+    }
+
+    fn refusal(&self, reason: Reason, who: &str) -> Error {
+        let table = self.wish.table;
+        let hint = format!(
+            "{who} a row of table {table:?}: run the transaction again, or see `ebla transaction list`"
+        );
+        Error::new(reason, hint)
+    }
+}
+
+impl Drop for Acquisition<'_> {
+    fn drop(&mut self) {
+        let (lease, mode, has_waited) = (Arc::clone(&self.lease), self.wish.mode, self.has_waited);
+        let pieces = lease.forget(self.wish.table, std::mem::take(&mut self.fresh), mode);
+        if has_waited || !pieces.is_empty() {
+            self.locks.in_background(async move {
+                lease.tell(pieces, &Notice::Unlock(mode)).await;
+                lease.renew(Some(v1::LockWait::default())).await;
+            });
+        }
+    }
+}
