@@ -202,6 +202,10 @@ groups:
         expr: max by (id) (ebla_status_warnings_count{id="tablets-lost"}) > 0
         labels: {severity: critical}
         annotations: {summary: "Tablets have lost every copy of their data."}
+      - alert: EblaTransactionInDoubt
+        expr: ebla_transaction_oldest_prepare_seconds >= 60
+        labels: {severity: critical}
+        annotations: {summary: "Rows have been waiting for the decision of a transaction for a minute: see `ebla transaction list`."}
       - alert: EblaFeedBehind
         expr: max by (feed) (ebla_feed_lag_seconds) > 60
         for: 2m

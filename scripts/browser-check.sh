@@ -38,7 +38,8 @@ console() {
     # The files that have types.
     tsc --project "$tests"
     biome lint --error-on-warnings ebla/console/feeds.js ebla/console/search.js ebla/console/sql.js \
-        ebla/console/files.js ebla/console/upload.js ebla/console/cell.js ebla/console/cells.js
+        ebla/console/files.js ebla/console/upload.js ebla/console/cell.js ebla/console/cells.js \
+        ebla/console/transactions.js
     node "$tests/console_test.mjs" "$EBLA_BIN" "$browser"
 }
 

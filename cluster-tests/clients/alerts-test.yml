@@ -64,3 +64,16 @@ tests:
           - exp_labels: {severity: warning, feed: revenue}
             exp_annotations: {summary: "A feed is more than a minute behind its table: see `ebla feed describe`."}
       - {eval_time: 7m, alertname: EblaFeedBehind, exp_alerts: []}
+  # A prepare that waits for an election raises no alert.
+  - interval: 1m
+    input_series:
+      - {series: 'ebla_transaction_oldest_prepare_seconds{instance="s1"}', values: '0 12 72 0'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: EblaTransactionInDoubt, exp_alerts: []}
+      - eval_time: 2m
+        alertname: EblaTransactionInDoubt
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: s1}
+            exp_annotations:
+              summary: "Rows have been waiting for the decision of a transaction for a minute: see `ebla transaction list`."
+      - {eval_time: 3m, alertname: EblaTransactionInDoubt, exp_alerts: []}

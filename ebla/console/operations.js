@@ -10,6 +10,7 @@ import { openServers } from '/console/servers.js'
 import { noTable, openTables } from '/console/tables.js'
 import { rangeOf, tabletCard } from '/console/tablet.js'
 import { openTokens } from '/console/tokens.js'
+import { openTransactions } from '/console/transactions.js'
 import { bytes, count } from '/console/words.js'
 
 export const title = 'Operations'
@@ -22,6 +23,7 @@ const PARTS = {
   jobs: { name: 'Jobs', open: jobs },
   tables: { name: 'Tables', open: openTables },
   tablets: { name: 'Tablets', open: tablets },
+  transactions: { name: 'Transactions', open: openTransactions },
   feeds: { name: 'Feeds', open: openFeeds },
   servers: { name: 'Servers', open: openServers },
   backups: { name: 'Backups', open: openBackups },

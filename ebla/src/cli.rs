@@ -31,6 +31,7 @@ mod sql;
 mod table;
 mod tablet;
 mod tls;
+mod transaction;
 mod upgrade;
 mod web;
 mod wide;
@@ -65,6 +66,7 @@ pub use sql::{ProtoFiles, Queries, Schema, Sql, Work, Worker, Workers};
 pub use table::Table;
 pub use tablet::{RecoverTablets, Tablet, VerifyTablet};
 pub use tls::Tls;
+pub use transaction::{CommitTransaction, Transaction};
 pub use upgrade::{FinalizeUpgrade, Upgrade};
 pub use web::Web;
 pub use wide::{Bigtable, Cells, Family, OneCell};
@@ -197,6 +199,9 @@ pub enum Command {
     DeleteRange(DeleteRange),
     /// Increment or decrement a counter atomically
     Add(Add),
+    /// Commit a transaction from a file, and list prepared transactions and row locks
+    #[command(subcommand)]
+    Transaction(Transaction),
     /// Read rows in key order
     Range(Range),
     /// Stream changes as they are committed

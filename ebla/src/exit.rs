@@ -25,8 +25,19 @@ const INTERRUPTED: u8 = 130;
 
 /// What an error may tell beside its message and programs want to continue with: the token of a watch
 /// that was cut off, the tablets that took another's place, the job that is in the way.
-const FACTS: [&str; 10] =
-    ["field", "misfits", "sqlstate", "line", "column", "changed", "unknown", "token", "successors", "job"];
+const FACTS: [&str; 11] = [
+    "field",
+    "misfits",
+    "sqlstate",
+    "line",
+    "column",
+    "changed",
+    "unknown",
+    "token",
+    "successors",
+    "job",
+    "element",
+];
 
 /// An error of the binary itself, with its exit code.
 #[derive(Debug)]
@@ -108,7 +119,7 @@ pub fn described(error: &anyhow::Error) -> (u8, Json) {
 fn fact_json(name: &str, fact: &str) -> serde_json::Value {
     match name {
         "successors" => fact.split(',').filter_map(|id| id.parse::<u64>().ok()).collect(),
-        "job" | "misfits" | "line" | "column" | "changed" | "unknown" => {
+        "job" | "misfits" | "line" | "column" | "changed" | "unknown" | "element" => {
             fact.parse::<u64>().map_or_else(|_| fact.into(), Into::into)
         }
         _ => fact.into(),
@@ -188,6 +199,9 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::TabletRetired
         | Reason::ClaimEnded
         | Reason::UploadEnded
+        | Reason::Conflict
+        | Reason::Deadlock
+        | Reason::Locked
         | Reason::FileChanged
         | Reason::HashMismatch
         | Reason::PageTooOld

@@ -44,6 +44,7 @@ pub fn start(cli: &Cli) {
         | Command::Delete(_)
         | Command::DeleteRange(_)
         | Command::Add(_)
+        | Command::Transaction(_)
         | Command::Range(_)
         | Command::Load(_)
         | Command::Export(_)

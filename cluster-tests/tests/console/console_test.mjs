@@ -570,6 +570,24 @@ const steps = {
     await page.goto(`${web}/#/data?table=products`)
     await page.locator('.quiet', { hasText: 'Refused' }).waitFor()
   },
+  async 'transactions are counted, and what they hold is listed'(page) {
+    await call('POST', 'transactions', [{ type: 'delete', table: 'demo', key: 'none' }])
+    await page.goto(`${web}/#/operations/transactions`)
+    await page.getByText('No row locks.').waitFor()
+    insist(Number(await page.locator('dd').first().textContent()) > 0, 'no commit is counted')
+    // A browser can neither hold a lock nor stall a commit.
+    const lock = { table: 'demo', key: '<b>', to: null, mode: 'update', owner: 'a'.repeat(16), age_ms: 2_000, blocked_by: [] }
+    const prepared = [{ table: 'demo', tablet: 3, key: 'k', changes: 1, age_ms: 61_000, home_table: 'products', home_tablet: 7 }]
+    const waiters = [{ ...lock, to: '', owner: 'b'.repeat(16), blocked_by: [lock.owner] }]
+    const counts = { ...(await get('transactions')).counts, locks: 200 }
+    await page.route('**/v1/transactions', route => route.fulfill({ json: { counts, prepared, locks: [lock], waiters, unreachable: [2] } }))
+    await page.reload()
+    for (const text of ['tablet 7 of products', '<b> to (end)', 'oldest 1 of 200', 'No answer from s2']) await page.getByText(text).waitFor()
+    await page.locator('.warn', { hasText: '61 s' }).waitFor()
+    await look(page, 'transactions')
+    await page.getByRole('link', { name: 'rows wait for a transaction' }).click()
+    await page.getByRole('heading', { name: 'Rows wait for a transaction' }).waitFor()
+  },
   async 'a log shows its messages, and takes one'(page) {
     await page.goto(`${web}/#/data?table=shop`)
     await page.getByRole('cell', { name: 'order 12' }).waitFor()

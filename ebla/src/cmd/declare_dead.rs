@@ -1,5 +1,6 @@
 //! `ebla server declare-dead`: gives up servers that are gone for good, and names what that costs.
 
+use super::recover::PARTIAL_TRANSACTIONS;
 use super::{confirm, context, note};
 use crate::cli::Global;
 use crate::operations::server::{Cost, DeclareDead, declare_dead};
@@ -19,8 +20,11 @@ pub async fn run(global: &Global, args: DeclareDead, out: &mut Output) -> anyhow
     let servers = format!("{} {names}", if ids.len() == 1 { "server" } else { "servers" });
     let loses = if planned.costs.is_empty() { "loses no data" } else { "costs this:" };
     let copies = counted(planned.copies, "copy", "copies");
-    let plan =
+    let mut plan =
         format!("declaring {servers} dead gives up {copies} and {loses}{}", cost_lines(&planned.costs));
+    if planned.costs.iter().any(|cost| matches!(cost.kind, "rows" | "writes")) {
+        plan = format!("{plan}\n{PARTIAL_TRANSACTIONS}");
+    }
     if args.dry_run {
         out.one(&planned, || plan)?;
         note("nothing was changed: run the command again without --dry-run");

@@ -10,7 +10,7 @@ use crate::operations::server::resolve;
 use crate::output::{Field, Output, counted};
 use crate::parse::ServerName;
 use ebla_client::{Client, Hlc, LostPage, LostPlace, Reason, Replayed, Value, Watch, WatchChange, v1};
-use ebla_proto::convert::time_text;
+use ebla_proto::convert::{time_text, token};
 use ebla_proto::shape::shape;
 use futures::TryStreamExt as _;
 use serde_json::{Value as Json, json};
@@ -53,7 +53,9 @@ async fn list(global: &Global, args: ListLost) -> anyhow::Result<()> {
     objects.extend(listed.awaited.iter().map(awaited_json));
     objects.extend(listed.tablets.iter().filter_map(emptied_json));
     objects.extend(listed.tablets.iter().filter_map(unclean_json));
-    let columns = ["id", "server", "table", "tablet", "state", "first", "last", "writes", "rows", "time"];
+    let mut columns =
+        vec!["id", "server", "table", "tablet", "state", "first", "last", "writes", "rows", "time"];
+    columns.extend(lost.records.iter().any(|record| record.transaction.is_some()).then_some("token"));
     output(global).list(&columns, &objects)?;
     if let Some(LostPlace { server_id, id }) = followed {
         note(&format!("more records follow: `--after {server_id}/{id}` lists them"));
@@ -77,7 +79,7 @@ fn name_of(summary: v1::TableSummary) -> Option<(u32, String)> {
 }
 
 fn record_json(record: &v1::LostRecord, names: &BTreeMap<u32, String>) -> Json {
-    json!({
+    let mut object = json!({
         "id": record.id,
         "server": record.server_id,
         // A table that is dropped has no name any more.
@@ -90,7 +92,17 @@ fn record_json(record: &v1::LostRecord, names: &BTreeMap<u32, String>) -> Json {
         "writes": record.writes,
         "rows": record.rows,
         "time": time_text(record.time_ms),
-    })
+    });
+    if let Some(token) = token_text(record.transaction.as_ref()) {
+        let position = Json::from(format!("{}:?", record.first_epoch));
+        (object["first"], object["last"]) = (position.clone(), position);
+        (object["state"], object["token"]) = ("part of a transaction".into(), token.into());
+    }
+    object
+}
+
+fn token_text(wire: Option<&v1::Token>) -> Option<String> {
+    Some(token(wire).ok()??.to_string())
 }
 
 /// A server that led a tablet and is offline: what it alone had is not known.
@@ -287,13 +299,15 @@ fn row_json(out: &Output, entry: &v1::LostEntry, row: &v1::LostRow) -> Json {
         Some(Change::Deleted(_)) | None => ("deleted", Field::Other(true.into())),
         Some(Change::DeletedTo(to)) => ("deleted_to", Field::Bytes(to)),
     };
-    out.object(vec![
+    let mut fields = vec![
         ("key", Field::Bytes(&row.key)),
         change,
         ("ts", Field::Other(entry.ts.to_string().into())),
         ("epoch", Field::Other(entry.epoch.into())),
         ("seq", Field::Other(entry.seq.into())),
-    ])
+    ];
+    fields.extend(token_text(entry.transaction.as_ref()).map(|token| ("token", Field::Other(token.into()))));
+    out.object(fields)
 }
 
 fn row_line(out: &Output, entry: &v1::LostEntry, row: &v1::LostRow) -> String {

@@ -58,6 +58,7 @@ mod table;
 mod tablet;
 mod token;
 mod top;
+mod transaction;
 mod upgrade;
 mod verify;
 mod watch;
@@ -110,6 +111,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Delete(args) => Box::pin(delete::run(&global, args)),
         Command::DeleteRange(args) => Box::pin(delete_range::run(&global, args)),
         Command::Add(args) => Box::pin(add::run(&global, args)),
+        Command::Transaction(command) => Box::pin(transaction::run(&global, command)),
         Command::Range(args) => Box::pin(range::run(&global, args)),
         Command::Watch(args) => Box::pin(watch::run(&global, args)),
         Command::Export(args) => Box::pin(export::run(&global, args)),

@@ -6,6 +6,10 @@ use crate::output::Output;
 use ebla_client::v1;
 use serde_json::{Value as Json, json};
 
+/// What a loss of acknowledged writes means for other tablets.
+pub(super) const PARTIAL_TRANSACTIONS: &str = "a transaction across tablets can become partial: its parts in other \
+    tablets stay, and `ebla lost list` shows the lost parts that a server still has";
+
 /// Says what would be lost, and with `--yes` does it.
 pub async fn run(global: &Global, args: RecoverTablets, out: &mut Output) -> anyhow::Result<()> {
     let admin = connect(global, args.wait).await?.admin();
@@ -18,6 +22,7 @@ pub async fn run(global: &Global, args: RecoverTablets, out: &mut Output) -> any
         list(out, &planned, "found")?;
     }
     planned.iter().for_each(|recovery| note(&what_is_lost(recovery)));
+    note(PARTIAL_TRANSACTIONS);
     confirm(args.yes, &format!("continuing without these copies, for {} tablets,", planned.len()))?;
     let ids = planned.iter().filter_map(|recovery| Some(tablet(recovery)?.id)).collect();
     let recovered = admin.recover_unclean(ids).await?;

@@ -3,6 +3,7 @@
 use super::{context, output};
 use crate::cli::{Global, Wait};
 use crate::operations::cluster;
+use crate::operations::transaction::TransactionCounts;
 use std::process::ExitCode;
 
 /// Prints who is there, what they serve, and what to look at.
@@ -22,6 +23,9 @@ pub async fn run(global: &Global, wait: Wait) -> anyhow::Result<ExitCode> {
     out.list(&["id", "address", "zone", "state", "duty", "tablets", "leaders"], &status.servers)?;
     if !status.backup_schedules.is_empty() {
         out.list(&["url", "every_s", "last_id", "next", "failures"], &status.backup_schedules)?;
+    }
+    if let Some(counts) = status.transactions.filter(|counts| *counts != TransactionCounts::default()) {
+        out.one(&status, || counts.to_string())?;
     }
     // A master of an older version tells no ids.
     let ids = status.warning_ids.iter().map(|id| format!(" [{id}]")).chain(std::iter::repeat(String::new()));

@@ -163,6 +163,7 @@ async fn run(route: &Route, call: Call, body: Body) -> Answer {
         Handler::Rows(returns) => scan::rows(returns, call).await,
         Handler::Watch => events::watch(call).await,
         Handler::WriteBatch(returns) => writes::answer(returns, batch::write(call, body).await?),
+        Handler::Commit(returns) => writes::answer(returns, batch::commit(call, body).await?),
         Handler::Load(returns) => Ok(json(returns, &load::load(call, body).await?)),
         Handler::File => Ok(files::guard(files::get(call).await)),
         Handler::PutFile(returns) => Ok(files::guard(files::put(returns, call, body).await)),

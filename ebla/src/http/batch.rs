@@ -1,24 +1,19 @@
-//! A batch: operations that take effect together or not at all, as a JSON array.
-//!
-//! ```json
-//! [{"type":"set","key":"seat/4","value":"ann","if":{"absent":true}},
-//!  {"type":"delete","key":"seat/2","if":{"value":"ann"}}]
-//! ```
-//!
-//! Operations look like the events of a watch. Bytes that are no text are written as those are, as `\xNN` in
-//! an object with `"escaped":true`.
+//! Batches and transactions: operations that take effect together or not at all.
 
 use super::api::Call;
 use super::limits::BATCH_BODY_BYTES_MAX;
 use super::trouble::Trouble;
-use crate::operations::batch::{If, Wanted};
+use crate::operations::batch::Wanted;
+use crate::operations::commit::{Commit, Indexes};
 use crate::parse;
 use axum::body::Body;
-use axum::http::StatusCode;
 use bytes::Bytes;
-use ebla_client::{Action, Batch, Cause, Condition, Hlc, Outcome, Reason};
-use ebla_kernel::text::{escape, unescape};
-use ebla_proto::clock::whole_ms;
+use ebla_client::{AckLevel, Action, Batch, Condition, Outcome, Reason, Shape, v1};
+use ebla_kernel::op::Op;
+use ebla_proto::convert::{ack_to_wire, op_to_wire};
+
+/// The refusals of a commit where a batch must stay in one tablet.
+const NO_TRANSACTIONS: [Reason; 2] = [Reason::NotFinalized, Reason::WrongShape];
 
 /// Writes a batch.
 pub async fn write(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
@@ -28,35 +23,48 @@ pub async fn write(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
     let body = call.site.bodies().take(body, BATCH_BODY_BYTES_MAX).await?;
     let client = call.client().await?;
     // Asked first, so that a missing table is the error of every batch.
-    let _ = client.shape(&table).await?;
-    let operations = read(&body.bytes).map_err(Trouble::bad_request)?;
-    for (at, (_, action)) in operations.iter().enumerate() {
-        if let Action::DeleteRange { from, to } = action
-            && let Some(end) = cut_at(client.route(&table, from).await?.end, to.as_ref())
-        {
-            let hint = format!(
-                "operation {at} deletes rows of several tablets; nothing was written: delete up to \"{}\" \
-                 first, or use `ebla delete-range`",
-                escape(&end)
-            );
-            // The first try may have committed before a split. Only the server knows that. It refuses such a range
-            // beside any other operation, so a lone range goes twice.
-            let doubled = batch(operations.iter().cycle().take(operations.len().max(2)).cloned().collect());
-            return call.write(&table, doubled, ack, &[&body.bytes[..]]).await.map_err(|trouble| {
-                let spans = trouble.object()["reason"] == Reason::BatchSpansTablets.as_str();
-                if spans {
-                    Trouble::new(StatusCode::CONFLICT, Reason::BatchSpansTablets, hint)
-                } else {
-                    trouble
-                }
-            });
+    let shape = client.shape(&table).await?;
+    let mut operations = read(&body.bytes).map_err(Trouble::bad_request)?;
+    // A write cuts a lone range short at the end of its tablet, which may just have split. A commit does not.
+    if let ([(_, range @ Action::DeleteRange { .. })], Shape::Rows) = (&operations[..], shape) {
+        let commit = as_commit(&*client.cached_table(&table).await?, range.clone(), ack);
+        match call.commit(commit, &body.bytes).await {
+            Err(trouble)
+                if NO_TRANSACTIONS.iter().any(|reason| trouble.object()["reason"] == reason.as_str()) => {}
+            ended => return ended,
         }
+    }
+    // Sent as two, a range over several tablets is refused, unless its first try committed before a split.
+    if let [(_, Action::DeleteRange { from, to })] = &mut operations[..]
+        && let Some(end) = cut_at(client.route(&table, from).await?.end, to.as_ref())
+    {
+        let rest = Action::DeleteRange { to: to.replace(end.clone()), from: end };
+        operations.push((None, rest));
     }
     call.write(&table, batch(operations), ack, &[&body.bytes[..]]).await
 }
 
-/// The end of the first tablet of a range, if the range has rows of a second one. A server would delete only the
-/// rows of the first.
+/// Commits a transaction.
+pub async fn commit(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
+    let ack = call.query.take("ack", parse::ack)?;
+    call.query.end()?;
+    let body = call.site.bodies().take(body, BATCH_BODY_BYTES_MAX).await?;
+    let commit = Commit::parse(&body.bytes, ack).map_err(Trouble::bad_request)?;
+    call.commit(commit, &body.bytes).await
+}
+
+/// One operation as a transaction. Within one tablet it keeps the level of a write.
+fn as_commit(table: &v1::Table, action: Action, ack: Option<AckLevel>) -> Commit {
+    let ops = vec![op_to_wire(Op { condition: None, action })];
+    let parts = vec![v1::CommitPart { table: table.name.clone(), ops, ..Default::default() }];
+    let ack = ack.map(ack_to_wire).or_else(|| table.spec.as_ref()?.ack);
+    Commit {
+        request: v1::CommitRequest { parts, ack, is_batch: true, ..Default::default() },
+        indexes: Indexes::default(),
+    }
+}
+
+/// The end of the first tablet of a range, if the range has rows of a second one.
 fn cut_at(end: Bytes, to: Option<&Bytes>) -> Option<Bytes> {
     Some(end).filter(|end| !end.is_empty() && to.is_none_or(|to| to > end))
 }
@@ -72,55 +80,10 @@ fn read(text: &[u8]) -> Result<Vec<(Option<Condition>, Action)>, String> {
     wanted.into_iter().enumerate().map(read).collect()
 }
 
-impl Wanted {
-    fn read(self) -> Result<(Option<Condition>, Action), String> {
-        Ok(match self {
-            Self::Set { key, value, ttl, r#if, escaped, .. } => {
-                let (key, value) = (bytes(key, escaped)?, bytes(value, escaped)?);
-                let ttl = ttl.map(|ttl| parse::duration(&ttl)).transpose()?;
-                let ttl_ms = ttl.map(whole_ms);
-                (condition(r#if, escaped)?, Action::Set { key, value, ttl_ms })
-            }
-            Self::Delete { key, r#if, escaped, .. } => {
-                let key = bytes(key, escaped)?;
-                (condition(r#if, escaped)?, Action::Delete { key, cause: Cause::Deleted })
-            }
-            Self::Add { key, delta, r#if, escaped, .. } => {
-                (condition(r#if, escaped)?, Action::Add { key: bytes(key, escaped)?, delta })
-            }
-            Self::DeleteRange { from, to, escaped, .. } => {
-                let to = Some(bytes(to, escaped)?).filter(|to| !to.is_empty());
-                (None, Action::DeleteRange { from: bytes(from, escaped)?, to })
-            }
-        })
-    }
-}
-
-fn condition(wanted: Option<If>, escaped: bool) -> Result<Option<Condition>, String> {
-    Ok(match wanted {
-        None => None,
-        Some(If::Absent(true)) => Some(Condition::Absent),
-        Some(If::Absent(false)) => return Err("`absent` must be true or omitted".to_owned()),
-        Some(If::Ts(ts)) => Some(Condition::TsIs(Hlc(parse::version_ts(&ts)?))),
-        Some(If::Value(value)) => Some(Condition::ValueIs(bytes(value, escaped)?)),
-    })
-}
-
-/// A text of JSON as bytes.
-///
-/// # Errors
-/// For an escape that is none.
-pub fn bytes(text: String, escaped: bool) -> Result<Bytes, String> {
-    if !escaped {
-        return Ok(text.into());
-    }
-    let hint = "a backslash that does not begin \\xNN: write one as \\x5c";
-    unescape(&text).map(Bytes::from).ok_or_else(|| hint.to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ebla_client::{Cause, Hlc};
 
     #[test]
     fn a_range_that_goes_on_in_another_tablet_is_noticed() {

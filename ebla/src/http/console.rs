@@ -63,6 +63,7 @@ static FILES: &[(&str, &str)] = &[
     ("tables.js", include_str!("../../console/tables.js")),
     ("tablet.js", include_str!("../../console/tablet.js")),
     ("tokens.js", include_str!("../../console/tokens.js")),
+    ("transactions.js", include_str!("../../console/transactions.js")),
     ("upload.js", include_str!("../../console/upload.js")),
     ("words.js", include_str!("../../console/words.js")),
     ("runbook.md", include_str!("../../../docs/runbook.md")),

@@ -15,7 +15,6 @@
 
 use super::answers::Answer;
 use super::api::Call;
-use super::batch::bytes;
 use super::body::Capacity;
 use super::deliveries::{Deliveries, Named, Outgoing};
 use super::limits::{
@@ -24,7 +23,8 @@ use super::limits::{
 use super::trouble::Trouble;
 use super::websocket::frame::{Closing, Heard, PING, Reader, pong};
 use super::websocket::{Handshake, closing_for, error, id_of, told};
-use crate::operations::{batch::whole, log};
+use crate::operations::batch::{bytes, whole};
+use crate::operations::log;
 use crate::output::Notation;
 use crate::parse;
 use bytes::{Buf as _, Bytes, BytesMut};

@@ -3,9 +3,9 @@
 
 use super::answers::Answer;
 use super::api::Call;
-use super::batch::bytes;
 use super::limits::ORDER_BODY_BYTES_MAX;
 use super::trouble::Trouble;
+use crate::operations::batch::bytes;
 use crate::operations::{self, Context, Location, Route, field_name, fields};
 use crate::output::Notation;
 use axum::body::Body;

@@ -1,6 +1,7 @@
 //! Every bound of the HTTP server, each with its reason. Those of all gateways are in `ebla_gateway`.
 
-use ebla_kernel::limits::{BATCH_BYTES_MAX, ROOM_MESSAGE_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::operations::batch::BATCH_JSON_BYTES_MAX;
+use ebla_kernel::limits::{ROOM_MESSAGE_BYTES_MAX, VALUE_BYTES_MAX};
 use std::time::Duration;
 
 /// Bytes of the address and the headers of a request. The token of a watch is among them when a browser
@@ -30,9 +31,8 @@ pub const DELTA_BODY_BYTES_MAX: usize = 64;
 /// that another client was faster.
 pub const CONDITION_LOOKS_MAX: usize = 10;
 
-/// Longest body with a batch: twice as long as its keys and values may be, because JSON writes some bytes
-/// with several letters.
-pub const BATCH_BODY_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
+/// Longest body with a batch or a transaction: the same as for a file of the command line.
+pub const BATCH_BODY_BYTES_MAX: usize = BATCH_JSON_BYTES_MAX;
 
 /// Longest body with a digest. It is in memory until it is verified, also if it is a file. No other body in
 /// memory is longer.

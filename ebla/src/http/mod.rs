@@ -30,7 +30,7 @@
 //! | `cells.rs` | what the routes for rows do on a wide table |
 //! | `rows.rs`, `scan.rs` | single rows; rows of a range |
 //! | `files/` | the files of buckets |
-//! | `batch.rs`, `load.rs` | writes that belong together; files of rows |
+//! | `batch.rs`, `load.rs` | batches and transactions; files of rows |
 //! | `messages.rs`, `consumer.rs` | topics and messages of logs; one consumer |
 //! | `deliveries.rs` | the messages that a consumer has |
 //! | `points.rs`, `series.rs` | queries of series; points as InfluxDB and Prometheus send them |

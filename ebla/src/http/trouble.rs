@@ -140,6 +140,9 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::TabletRetired
         | Reason::ClaimEnded
         | Reason::UploadEnded
+        | Reason::Conflict
+        | Reason::Deadlock
+        | Reason::Locked
         | Reason::FileChanged
         | Reason::ReadOnly
         | Reason::JobConflict

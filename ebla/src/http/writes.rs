@@ -7,6 +7,7 @@ use super::limits::CONDITION_LOOKS_MAX;
 use super::session::token_of;
 use super::trouble::Trouble;
 use crate::operations::Returns;
+use crate::operations::commit::Commit;
 use crate::operations::rows::Written;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
@@ -14,6 +15,8 @@ use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use ebla_client::{AckLevel, Action, Batch, Committed, Condition, Hlc, Outcome, Reason, Token, WriteOptions};
 use ebla_proto::access::claimed_holder;
+use ebla_proto::convert::token_to_wire;
+use ebla_proto::v1::CommitRequest;
 use ring::digest::{Context, SHA256};
 use uuid::Uuid;
 
@@ -97,6 +100,22 @@ impl Call {
             Some(Name::Undated(name)) => client.write_undated(table, batch, options, name).await?,
             None => client.write(table, batch, options).await?,
         })
+    }
+
+    /// Commits a transaction in the name of the caller. `body` is that of the request.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub async fn commit(&self, Commit { request, indexes }: Commit, body: &[u8]) -> Result<Outcome, Trouble> {
+        let client = self.client().await?;
+        let outcome = match Name::of(&self.headers, &self.target, &[body]) {
+            Some(Name::Dated(token)) => {
+                client.commit(CommitRequest { token: Some(token_to_wire(token)), ..request }).await
+            }
+            Some(Name::Undated(name)) => client.commit_undated(request, name).await,
+            None => client.commit(request).await,
+        };
+        Ok(outcome.map_err(|error| indexes.locate(error))?)
     }
 
     /// Writes one row if the headers of the request allow it. `body` is that of the request.

@@ -3,7 +3,8 @@
 use super::flags::Wait;
 use super::schedule::Schedule;
 use super::server::Server;
-use super::{Context, Route};
+use super::transaction::{self, TransactionCounts};
+use super::{Context, Route, feed};
 use ebla_client::{InspectOptions, InspectedProcess, v1};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,11 +23,12 @@ pub fn routes() -> Vec<Route> {
 
 /// `ebla status`.
 pub async fn status(context: &Context, _: &Wait) -> anyhow::Result<Status> {
-    let mut status = Status::from(context.admin().status().await?);
-    for warning in super::feed::warnings(&context.client).await {
-        status.warnings.push(warning);
-        status.warning_ids.push("feed-behind".to_owned());
-    }
+    let (client, status) = (&context.client, context.admin().status().await?);
+    let (behind, transactions) =
+        tokio::join!(feed::warnings(client), transaction::counts(client, &status.servers));
+    let mut status = Status { transactions, ..status.into() };
+    status.warn("feed-behind", behind);
+    status.warn("transaction-in-doubt", transactions.and_then(TransactionCounts::warning));
     Ok(status)
 }
 
@@ -45,6 +47,18 @@ pub struct Status {
     pub warning_ids: Vec<String>,
     pub backup_schedules: Vec<Schedule>,
     members: Vec<Member>,
+    /// Null if no tablet server has answered.
+    pub transactions: Option<TransactionCounts>,
+}
+
+impl Status {
+    /// Adds warnings that the masters do not know.
+    fn warn(&mut self, id: &str, warnings: impl IntoIterator<Item = String>) {
+        for warning in warnings {
+            self.warnings.push(warning);
+            self.warning_ids.push(id.to_owned());
+        }
+    }
 }
 
 /// A master, as the status lists it.
@@ -74,6 +88,7 @@ impl From<v1::GetStatusResponse> for Status {
             warning_ids: status.warning_ids,
             backup_schedules: status.backup_schedules.iter().map(Schedule::from).collect(),
             members: status.members.iter().map(Member::from).collect(),
+            transactions: None,
         }
     }
 }

@@ -13,6 +13,9 @@ const DESCRIPTION: &str = "Rows, events and operations of an Ebla cluster. Respo
     has only their handshakes: docs/http.md describes `/v1/rooms`, docs/logs.md `/v1/tables/{table}/consume`, \
     and docs/replica-protocol.md `/v1/tables/{table}/replica`.";
 
+/// What the name of a table looks like.
+pub const TABLE_PATTERN: &str = "^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,40}$";
+
 /// Status, name and description of each error response.
 const ERRORS: [(&str, &str, &str); 10] = [
     ("400", "BadRequest", "The request is invalid."),
@@ -131,7 +134,7 @@ fn response(declared: &Response, schemas: &mut SchemaGenerator) -> Json {
 fn path_parameter(name: &str) -> Parameter {
     let string = |description| Parameter::new(Location::Path, name, description);
     match name {
-        "table" => string("Name of the table.").pattern("^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,40}$"),
+        "table" => string("Name of the table.").pattern(TABLE_PATTERN),
         "key" => string(
             "Up to 4,096 arbitrary bytes, percent-encoded, including `/`. Clients remove `.` and `..` from a \
              path: for such a key, put `-` here and the key in the query parameter `key`.",

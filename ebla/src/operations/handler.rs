@@ -26,6 +26,7 @@ pub enum Handler {
     Rows(Returns<RowObject>),
     Watch,
     WriteBatch(Returns<Written>),
+    Commit(Returns<Written>),
     Load(Returns<LoadReport>),
     File,
     PutFile(Returns<StoredObject>),

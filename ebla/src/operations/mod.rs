@@ -26,6 +26,7 @@
 //! | `backup.rs`, `backup_list.rs`, `schedule.rs` | backups and restores; the backups at a target; schedules |
 //! | `token.rs` | access tokens and browser sessions |
 //! | `rows.rs`, `batch.rs`, `load.rs` | rows and watches; batches; files of rows |
+//! | `commit.rs`, `transaction.rs` | a transaction as JSON; prepared transactions and row locks |
 //! | `files.rs` | the files and uploads of buckets |
 //! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
 //! | `replica.rs` | offline replicas |
@@ -38,6 +39,7 @@ pub mod balancer;
 pub mod batch;
 pub mod cells;
 pub mod cluster;
+pub mod commit;
 pub mod document;
 pub mod family;
 pub mod feed;
@@ -67,6 +69,7 @@ pub mod table_create;
 pub mod table_set;
 pub mod tablet;
 pub mod token;
+pub mod transaction;
 pub mod wire;
 
 pub use fields::{field_name, fields};
@@ -101,6 +104,8 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         token::routes,
         rows::routes,
         batch::routes,
+        commit::routes,
+        transaction::routes,
         load::routes,
         files::routes,
         log::routes,

@@ -198,7 +198,7 @@ pub struct DeadServers {
 /// Something that is lost with a server.
 #[derive(Serialize, JsonSchema)]
 pub struct Cost {
-    kind: &'static str,
+    pub kind: &'static str,
     pub table: Option<String>,
     pub tablets: Vec<u64>,
     /// The kind, explained in a sentence.

@@ -70,7 +70,7 @@ pub struct CreateTable {
     /// Pre-split the table at this key; may be repeated
     #[arg(long, allow_hyphen_values = true, value_name = "KEY")]
     pub split_at: Vec<OsString>,
-    /// Keep rows whose keys agree up to the Nth `/` in one tablet, so that batches over them always work; 0 for all rows
+    /// Keep rows whose keys agree up to the Nth `/` in one tablet, so that a batch over them is one write; 0 for all rows
     #[arg(long, value_parser = clap::value_parser!(u8).range(..=16), value_name = "N")]
     pub together: Option<u8>,
     /// Publish every committed change of key K to the room TABLE/K

@@ -7,8 +7,8 @@
 //!
 //! Names and messages that are no text are escaped as everywhere, in an object with `"escaped":true`.
 
-use crate::http::batch::bytes;
 use crate::http::websocket::id_of;
+use crate::operations::batch::bytes;
 use bytes::Bytes;
 use ebla_kernel::room::check_name;
 use serde::Deserialize;
