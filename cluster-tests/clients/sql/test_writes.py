@@ -104,10 +104,9 @@ class Writes(unittest.TestCase):
         self.db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; INSERT INTO bank SELECT 7 FROM bank")
         self.assertEqual(self.ebla.ebla("sql", "UPDATE bank SET n = 2")["changed"], 1)
         self.assertEqual(self.db.execute("SELECT sum(n) FROM bank").fetchone(), (8,))
-        self.db.execute("UPDATE bank SET n = n + 1")
-        self.assertRaises(errors.SerializationFailure, self.db.execute, "COMMIT")
+        self.assertRaises(errors.SerializationFailure, self.db.execute, "UPDATE bank SET n = n + 1")
+        self.assertEqual(self.db.execute("COMMIT").statusmessage, "ROLLBACK")
         self.assertEqual([self.ebla.rows("SELECT n FROM bank", *at) for at in [(), ("--at", before)]], [[[2]], [[1]]])
-        self.assertRaises(errors.FeatureNotSupported, self.db.execute, "BEGIN ISOLATION LEVEL SERIALIZABLE")
         self.assertRaises(errors.ActiveSqlTransaction, self.db.execute, "BEGIN; DROP TABLE bank")
 
     def test_an_upsert_in_a_snapshot_loses_no_update(self):
@@ -120,11 +119,11 @@ class Writes(unittest.TestCase):
             "INSERT INTO upsert VALUES (1, 1) ON CONFLICT (id) DO UPDATE SET n = 1",
         )
 
-    def test_a_write_over_several_tablets_is_refused_or_says_how_far_it_came(self):
+    def test_a_write_over_several_tablets_is_atomic_or_says_how_far_it_came(self):
         self.ebla.typed("spread", "id bigint", "{id:2}", "--split-at", "50")
         self.db.execute("INSERT INTO spread VALUES (60)")
         sql = "INSERT INTO spread VALUES (1), (2), (60)"
-        self.assertEqual(self.ebla.refusal("sql", sql)["reason"], "BATCH_SPANS_TABLETS")
+        self.assertEqual(self.ebla.refusal("sql", sql)["reason"], "CONDITION_FAILED")
         self.assertEqual(self.ebla.rows("SELECT count(*) FROM spread"), [[1]])
         refusal = self.ebla.refusal("sql", sql, "--partial")
         self.assertEqual((refusal["changed"], refusal["unknown"], refusal["definite"]), (2, 0, False))

@@ -101,7 +101,7 @@ pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSigna
             Err(error) if sqlstate(&error) == "08006" => return Err(error),
             Err(error) => {
                 connection.wire.report("ERROR", &with_committed(error, connection.committed));
-                connection.session.fail();
+                connection.session.fail().await;
                 awaits_sync = true;
             }
             Ok(()) => {}

@@ -111,6 +111,8 @@ pub async fn set_schema(
         report.check(client, name, checked_at).await?;
     }
     report.store(client, name).await?;
+    // SQL uses a cached schema until a leader reports another one.
+    client.await_definitions(name).await;
     Ok(report)
 }
 
@@ -125,11 +127,9 @@ pub async fn drop_schema(client: &Client, name: &str) -> Result<bool, Error> {
         return Ok(false);
     }
     crate::used::check(&table, None, None)?;
-    client
-        .admin()
-        .define(v1::DefineRequest { table: name.to_owned(), definition, remove: true })
-        .await
-        .map(|_| true)
+    client.admin().define(v1::DefineRequest { table: name.to_owned(), definition, remove: true }).await?;
+    client.await_definitions(name).await;
+    Ok(true)
 }
 
 fn overtaken() -> Error {

@@ -74,10 +74,15 @@ impl Answer {
         Self { reading: Some(Arc::clone(reading)), ..self }
     }
 
+    /// The last rows are printed after the statement has ended.
+    pub(crate) fn detached(mut self) -> Self {
+        Arc::make_mut(&mut self.context).interrupt = Interrupt::default();
+        self
+    }
+
     /// Sends the answer to its caller, and then its rows.
     pub(crate) async fn deliver(mut self, caller: oneshot::Sender<Self>, idle: Idle) -> Result<()> {
-        // The last rows are printed after the statement has ended.
-        Arc::make_mut(&mut self.context).interrupt = Interrupt::default();
+        self = self.detached();
         let Rest::Planned(mut batches) = std::mem::take(&mut self.rest) else {
             _ = caller.send(self);
             return Ok(());

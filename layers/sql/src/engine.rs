@@ -2,9 +2,10 @@
 
 use crate::arrays::UTC;
 use crate::error::Result;
+use crate::fast_path::tables::Tables;
 use crate::governor::slots::Slots;
 use crate::governor::{self, checkpoints, threads};
-use crate::limits::{JOINED_VALUES_MAX, SPILL_BYTES_MAX};
+use crate::limits::{FAST_MEMORY_BYTES, JOINED_VALUES_MAX, SPILL_BYTES_MAX};
 use crate::memory::{Account, StatementPool};
 use datafusion::execution::disk_manager::{DiskManager, DiskManagerMode};
 use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool};
@@ -33,6 +34,7 @@ pub struct Engine {
     pub(crate) query_bytes: usize,
     disk: Arc<DiskManager>,
     pub(crate) slots: Slots,
+    pub(crate) tables: Tables,
     /// For serial and for parallel plans. The first statement builds them.
     states: [OnceLock<SessionState>; 2],
 }
@@ -48,7 +50,16 @@ impl Engine {
             .with_mode(DiskManagerMode::Directories(vec![spill_dir]))
             .with_max_temp_directory_size(SPILL_BYTES_MAX);
         let disk = Arc::new(disk.build().expect("it creates its folder only with the first file"));
-        Arc::new(Self { feeds, memory, account, query_bytes, disk, slots, states: Default::default() })
+        Arc::new(Self {
+            feeds,
+            memory,
+            account,
+            query_bytes,
+            disk,
+            slots,
+            tables: Tables::default(),
+            states: Default::default(),
+        })
     }
 
     /// Whether statements make folders of this name in the spill directory.
@@ -83,6 +94,10 @@ impl Engine {
 
     pub(crate) fn statement_memory(&self) -> Arc<Account> {
         Account::new(self.query_bytes, Some(Arc::clone(&self.account)))
+    }
+
+    pub(crate) fn fast_path_memory(&self) -> Arc<Account> {
+        Account::with_limit(FAST_MEMORY_BYTES, Some(Arc::clone(&self.account)))
     }
 
     pub(crate) fn state(&self, is_parallel: bool) -> &SessionState {

@@ -12,6 +12,11 @@ use std::fmt::Display;
 /// The fact of an error that holds its SQLSTATE.
 pub const SQLSTATE: &str = "sqlstate";
 
+/// The SQLSTATE of a transaction whose rows have changed since it read them.
+pub(crate) const CONFLICT: &str = "40001";
+
+pub(crate) const DEADLOCK: &str = "40P01";
+
 /// An error into which those of the client, the parser and the engine convert.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure(pub(crate) Error);
@@ -46,6 +51,11 @@ pub(crate) fn overflow() -> Failure {
     failed("22003", "overflow: a number is out of range for its type: cast it to decimal or double")
 }
 
+pub(crate) fn changed() -> Failure {
+    let hint = "a row of the transaction has changed or expired, and nothing was written: run it again";
+    failure(Reason::ConditionFailed, CONFLICT, hint)
+}
+
 pub(crate) fn panicked() -> Failure {
     failure(
         Reason::SqlUnsupported,
@@ -63,7 +73,9 @@ pub fn sqlstate(error: &Error) -> &str {
         Reason::TableNotFound => "42P01",
         Reason::TableExists => "42P07",
         Reason::SchemaMismatch => "23514",
-        Reason::ConditionFailed | Reason::Reverted => "40001",
+        Reason::ConditionFailed | Reason::Conflict | Reason::Reverted => CONFLICT,
+        Reason::Deadlock => DEADLOCK,
+        Reason::Locked => "55P03",
         Reason::BatchSpansTablets => "0A000",
         Reason::WrongShape => "42809",
         Reason::BadRequest => "22023",

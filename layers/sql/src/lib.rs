@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   text ─ syntax/ ─▶ binder/ ─▶ optimizer/ ─▶ pushdown.rs ─▶ read/ ══ fragments ══▶ leaders: fragment/
-//!                         └─▶ write/ ══ one conditional batch ══▶ a leader
+//!                         └─▶ write/ ══ locks, and one commit ══▶ leaders
 //! ```
 //!
 //! A [`Session`] reads and writes through its caller's client, so the servers alone decide rights. It asks them too
@@ -13,7 +13,9 @@
 //! | `engine.rs`, `memory.rs` | what all statements of a worker share; their memory |
 //! | `governor/` | stops, pauses and queues statements; measures their batches |
 //! | `session.rs`, `transaction.rs`, `settings/` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
+//! | `locks.rs` | the row locks of a transaction |
 //! | `prepared.rs`, `parameters.rs`, `lookup.rs` | types before execution; parameters; a read by key as a get |
+//! | `fast_path/` | statements on a few rows, without the optimizer |
 //! | `answer.rs`, `error.rs` | the rows of a statement; its errors |
 //! | `syntax/` | parses statements |
 //! | `typed/`, `functions/` | expressions with PostgreSQL's types; vectorized kernels and DataFusion's functions |
@@ -38,11 +40,13 @@ mod derived;
 mod engine;
 mod error;
 mod extensions;
+mod fast_path;
 mod fragment;
 mod functions;
 mod governor;
 pub mod json_forms;
 pub mod limits;
+mod locks;
 mod lookup;
 mod memory;
 mod optimizer;

@@ -79,6 +79,28 @@ pub(crate) const THREADS_PER_CORE: usize = 2;
 pub(crate) const INLINE_TEXT_BYTES: usize = 4 << 10;
 pub(crate) const INLINE_VALUE_BYTES: usize = 256 << 10;
 
+/// The text, the parameters and the memory of a statement on the fast path. It runs on a thread of the runtime.
+pub(crate) const FAST_TEXT_BYTES: usize = 16 << 10;
+pub(crate) const FAST_PARAMETER_BYTES: usize = 64 << 10;
+pub(crate) const FAST_MEMORY_BYTES: usize = 2 << 20;
+
+/// The rows of a range that it reads. If there are more, it has wasted a fraction of the time of planning.
+pub(crate) const FAST_ROWS_MAX: usize = 200;
+
+/// The single keys that it reads or inserts, and those that it reads at once. Each value may have 8 MiB.
+pub(crate) const FAST_KEYS_MAX: usize = 32;
+pub(crate) const FAST_KEYS_AT_ONCE: usize = 4;
+
+/// Statements of a transaction whose `COMMIT` takes the fast path. They bound its locks and its read set.
+pub(crate) const FAST_STATEMENTS_MAX: u64 = 64;
+
+/// Decoded tables that a worker keeps, and tables for which a session keeps a recent key.
+pub(crate) const FAST_TABLES_MAX: usize = 1_024;
+pub(crate) const RECENT_KEYS_MAX: usize = 64;
+
+/// How long a leader may take to confirm a cached schema. The statement may not need that leader, so it then asks a master.
+pub(crate) const SCHEMA_PROBE_TIMEOUT: Duration = Duration::from_millis(250);
+
 /// The time of a statement, including the time that its caller takes to read the rows.
 pub(crate) const TIMEOUT_DEFAULT: &str = "1min";
 
@@ -202,6 +224,15 @@ pub(crate) const FRAGMENT_HELD_BYTES_MAX: usize = 32 << 20;
 
 /// Gets in flight, when a write looks for existing rows.
 pub(crate) const GETS_AT_ONCE: usize = 256;
+
+/// How long a transaction keeps its row locks after a statement. A forgotten session must not block others for ever.
+pub(crate) const IDLE_LOCKS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Rows beyond its limit that a locking query reads at first, because other transactions take some.
+pub(crate) const CANDIDATES_SPARE: usize = 64;
+
+/// If those do not suffice, it reads so many times more. Each round runs the whole query.
+pub(crate) const CANDIDATES_GROWTH: usize = 16;
 
 /// Longest pause before a write runs again, because another one changed its rows.
 pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);

@@ -4,23 +4,23 @@ use crate::arrays::Row;
 use crate::error::Result;
 use crate::fragment::decoder::Decoder;
 use crate::parameters;
-use crate::read::wire_row;
 use crate::run::{Relation, Run};
 use crate::syntax::{folded, select, table_name};
 use crate::table::Table;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, SelectItem, Statement, TableFactor, TableWithJoins,
+    BinaryOperator, Expr, LimitClause, SelectItem, Statement, TableFactor, TableWithJoins, Value,
 };
-use ebla_client::Client;
+use ebla_client::v1;
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Context, input};
 use ebla_schema::{Datum, Type};
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 /// `SELECT columns FROM table WHERE a = $1 AND b = $2`, where `a` and `b` are the whole key.
 #[derive(Debug)]
 pub(crate) struct Lookup {
-    table: Arc<Table>,
+    pub(crate) table: Arc<Table>,
     /// The parameter of each column of the key.
     key: Vec<usize>,
     decoder: Decoder,
@@ -39,9 +39,9 @@ impl Lookup {
             return None;
         };
         let Ok(Relation::Table(table)) = run.relations.get(&table_name(name).ok()?)? else { return None };
-        let has_other_clauses =
-            *query != select(body.projection.clone(), body.from.clone(), body.selection.clone());
-        if has_other_clauses
+        let mut plain = select(body.projection.clone(), body.from.clone(), body.selection.clone());
+        plain.limit_clause = query.limit_clause.clone().filter(keeps_one_row);
+        if *query != plain
             || !joins.is_empty()
             || !table.has_rows()
             || alias.iter().any(|alias| !alias.columns.is_empty())
@@ -66,7 +66,7 @@ impl Lookup {
             .iter()
             .map(|part| equal.iter().find(|(name, _)| name == part).map(|(_, index)| *index))
             .collect::<Option<_>>()?;
-        // A get does not tell when a row expires.
+        // A get of release 0.3.0 does not tell when a row expires.
         let decoder = Decoder::new(table.layout.clone(), table.schema.clone(), |name| {
             name != "_expires" && names.iter().any(|wanted| wanted == name)
         });
@@ -74,39 +74,20 @@ impl Lookup {
         (key.len() == equal.len()).then(|| Self { table: Arc::clone(table), key, decoder, output })
     }
 
-    /// None if the statement must be planned after all: its table has changed, or the values make no key.
-    pub(crate) async fn get(
+    /// The result for the row of its key.
+    pub(crate) fn result(&self, row: &v1::Row) -> Result<Row> {
+        let mut columns = Vec::with_capacity(self.output.len());
+        self.decoder.stored(&[row.into()], |_, value| columns.push(std::mem::take(value)))?;
+        Ok(self.output.iter().map(|place| columns[*place].clone().into_owned()).collect())
+    }
+
+    /// None if the values make no key.
+    pub(crate) fn key(
         &self,
-        client: &Client,
         types: &[Type],
         values: &[Option<String>],
         context: &Context,
-    ) -> Result<Option<Vec<Row>>> {
-        let key = self.key(types, values, context).filter(|key| ebla_kernel::op::check_key(key).is_ok());
-        let (Some(key), true) = (key, self.is_current(client).await?) else { return Ok(None) };
-        let found = client.get(&self.table.name, key.clone()).await;
-        // The get may have been routed to a new table of the same name.
-        if !self.is_current(client).await? {
-            return Ok(None);
-        }
-        let Some(cell) = found? else { return Ok(Some(Vec::new())) };
-        let row = wire_row(key, cell.value, cell.ts, None);
-        let mut columns = Vec::with_capacity(self.output.len());
-        self.decoder.stored(&[(&row).into()], |_, value| columns.push(std::mem::take(value)))?;
-        Ok(Some(vec![self.output.iter().map(|place| columns[*place].clone().into_owned()).collect()]))
-    }
-
-    /// Whether the cached routes still have the table and the schema that it was prepared for.
-    async fn is_current(&self, client: &Client) -> Result<bool> {
-        let identity = |table: &ebla_client::v1::Table| {
-            let schema = table.definitions.iter().find(|it| it.kind == ebla_proto::hooks::SCHEMA);
-            (table.id, schema.map(|it| it.version))
-        };
-        let current = client.cached_table(&self.table.name).await?;
-        Ok(self.table.stored.as_deref().map(identity) == Some(identity(&current)))
-    }
-
-    fn key(&self, types: &[Type], values: &[Option<String>], context: &Context) -> Option<bytes::Bytes> {
+    ) -> Option<bytes::Bytes> {
         let value = |index: usize, column: &Type| {
             let kind = Some(&types[index]).filter(|kind| compares_as(kind, column))?;
             input(values[index].as_deref()?, kind, context).ok()
@@ -126,6 +107,11 @@ impl Lookup {
         }
         Some(key.into())
     }
+}
+
+fn keeps_one_row(clause: &LimitClause) -> bool {
+    matches!(clause, LimitClause::LimitOffset { limit: Some(Expr::Value(count)), offset: None, .. }
+        if matches!(&count.value, Value::Number(digits, _) if digits.parse::<NonZeroU32>().is_ok()))
 }
 
 /// Whether a parameter is compared with a column as a value of the column's type.

@@ -30,7 +30,11 @@ pub(crate) struct Account {
 
 impl Account {
     pub(crate) fn new(pool_bytes: usize, worker: Option<Arc<Self>>) -> Arc<Self> {
-        Arc::new(Self { used: AtomicUsize::new(0), limit: pool_bytes.saturating_add(WORKING_BYTES), worker })
+        Self::with_limit(pool_bytes.saturating_add(WORKING_BYTES), worker)
+    }
+
+    pub(crate) fn with_limit(limit: usize, worker: Option<Arc<Self>>) -> Arc<Self> {
+        Arc::new(Self { used: AtomicUsize::new(0), limit, worker })
     }
 
     /// For the expressions of a fragment or a feed.

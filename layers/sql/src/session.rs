@@ -1,26 +1,35 @@
 //! Runs the statements of one caller.
 
+mod fast;
+
 use crate::answer::Answer;
 use crate::binder::Purpose;
 use crate::catalog::long_names;
 use crate::engine::Engine;
-use crate::error::{Failure, Result, bad_query, failure, panicked, refuse_if, unsupported};
+use crate::error::{
+    CONFLICT, DEADLOCK, Failure, Result, bad_query, failure, panicked, refuse_if, unsupported,
+};
+use crate::fast_path::{FastPath, gives_up};
 use crate::governor::scratch;
-use crate::governor::statement::{Terms, is_probe};
-use crate::limits::{INLINE_TEXT_BYTES, RETRY_PAUSE_MAX};
+use crate::governor::statement::{Idle, Terms, is_probe};
+use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES, RETRY_PAUSE_MAX};
+use crate::locks::{Locker, Locks};
 use crate::pages::Page;
 use crate::parameters::{Parameters, are_plainly_valid, from_json_forms, widened};
 use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::Reading;
 use crate::run::Run;
 use crate::settings::{
-    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, READ_ONLY, Settings,
-    TIMEOUT, search_path,
+    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
+    search_path,
 };
 use crate::syntax::{Statement, parse, parse_lenient};
-use crate::transaction::{State, Status};
-use crate::write::changes::{CONFLICT, Progress};
+use crate::transaction::{State, Status, Transaction};
+use crate::write::changes::Progress;
+use crate::write::commit::{Commit, Scope};
 use crate::write::{Write, definitions, is_write};
+use bytes::Bytes;
+use datafusion::common::runtime::SpawnedTask;
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_pgtypes::Context;
@@ -28,8 +37,9 @@ use ebla_pgtypes::session::Session as _;
 use ebla_schema::{Datum, Type};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, Notify, oneshot};
 
 /// The settings and the transaction of one caller.
@@ -46,6 +56,13 @@ pub struct Session {
     ago_ms: u64,
     /// Those of the current statement.
     parameters: Parameters,
+    /// Releases the row locks unless another statement comes in time.
+    lock_expiry: Option<SpawnedTask<()>>,
+    /// While the current statement is on it.
+    fast_path: Option<Arc<FastPath>>,
+    reports_timestamp: bool,
+    /// A key that it has used in each table. The leader of that key confirms a cached schema.
+    recent_keys: HashMap<String, Bytes>,
 }
 
 impl Session {
@@ -63,6 +80,10 @@ impl Session {
             page: None,
             ago_ms: 0,
             parameters: Parameters::default(),
+            lock_expiry: None,
+            fast_path: None,
+            reports_timestamp: false,
+            recent_keys: HashMap::new(),
         }
     }
 
@@ -83,7 +104,7 @@ impl Session {
         let is_control =
             State::default().control(&statement.tree)?.is_some_and(|answer| answer.columns.is_empty());
         refuse_if(is_control, "a transaction or setting outside of the Postgres port")?;
-        (self.page, self.ago_ms) = (Page::of(&request)?, request.ago_ms);
+        (self.page, self.ago_ms, self.reports_timestamp) = (Page::of(&request)?, request.ago_ms, true);
         let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
         for (name, value) in [
             (AT, at),
@@ -130,11 +151,29 @@ impl Session {
     }
 
     /// Fails the open transaction. The caller must do that after every error.
-    pub fn fail(&mut self) {
+    pub async fn fail(&mut self) {
         match &mut self.state.transaction {
             Some(open) => open.has_failed = true,
             None => self.state.end(false),
         }
+        self.settle(self.locks()).await;
+    }
+
+    fn locks(&self) -> Option<Arc<Locks>> {
+        self.state.transaction.as_ref().map(|open| Arc::clone(&open.locks))
+    }
+
+    /// Releases those of a transaction's locks that it no longer needs.
+    async fn settle(&mut self, locks: Option<Arc<Locks>>) {
+        let Some(locks) = locks else { return };
+        let open = self.state.transaction.as_ref().filter(|open| Arc::ptr_eq(&open.locks, &locks));
+        locks.release_after(open.map_or(0, Transaction::last_valid_statement)).boxed().await;
+        self.lock_expiry = locks.are_held().then(|| {
+            SpawnedTask::spawn(async move {
+                tokio::time::sleep(IDLE_LOCKS_TIMEOUT).await;
+                locks.abandon().await;
+            })
+        });
     }
 
     /// Ends the implicit transaction. The caller must do that after each message or pipeline.
@@ -231,6 +270,9 @@ impl Session {
             let (start, caller) = (statement.start, Some(self.state.caller.describing()));
             // The caller counts the statements that it keeps.
             let statement = Statement { _memory: None, ..statement };
+            if let Some(prepared) = self.prepare_fast(&statement, &types).await {
+                return Ok(prepared);
+            }
             let work = Prepared::new(Run { caller, ..self.begin() }, statement, types).boxed();
             Ok(self
                 .terms(true)
@@ -268,38 +310,36 @@ impl Session {
             );
             return Err(bad_query("42P02", hint).into());
         }
+        (self.lock_expiry, self.fast_path) = (None, None);
+        let locks = self.locks();
+        let answer = self.dispatch(prepared, values).await;
+        self.settle(locks).await;
+        Ok(answer?)
+    }
+
+    async fn dispatch(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Answer> {
         if let Some(answer) = self.state.control(&prepared.statement.tree)? {
             return Ok(answer);
         }
         metrics::counter!("ebla_sql_statements_total").increment(1);
         self.state.note_query();
-        if let Some(answer) = self.look_up(prepared, values).await? {
+        // A cancel request counts from here on, also if the fast path gives up.
+        let (began, cancelled) = (Instant::now(), self.canceller().notified_owned());
+        if let Some(answer) = self.run_fast(prepared, values).await? {
+            metrics::counter!("ebla_sql_fast_path_total").increment(1);
             return Ok(answer);
         }
-        Ok(self.until_interrupted(prepared, values).await?)
-    }
-
-    /// Runs a read by key as a get, if that gives the same answer.
-    async fn look_up(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Option<Answer>> {
-        let settings = self.state.settings();
-        let reads_newest = settings.at() == 0
-            && self.state.snapshot().is_none()
-            && self.state.transaction.as_ref().is_none_or(|open| open.changes.is_empty());
-        let Some(lookup) = prepared.lookup.as_ref().filter(|_| reads_newest && settings.searches_public())
-        else {
-            return Ok(None);
-        };
-        let context = Context { style: settings.style().clone(), ..Context::default() };
-        let rows = self
-            .terms(true)
-            .wait_for(lookup.get(&self.client, &prepared.parameters, values, &context))
-            .await?;
-        Ok(rows.map(|rows| Answer::of("SELECT", Arc::clone(&prepared.columns), rows)))
+        self.state.transaction.iter_mut().for_each(|open| open.has_planned = true);
+        // The statements in the slots may be waiting for its locks.
+        let skips_queue =
+            is_probe(&prepared.statement.tree) || self.locks().is_some_and(|locks| locks.are_held());
+        let terms = Terms { spent: began.elapsed(), cancelled, ..self.terms(skips_queue) };
+        self.until_interrupted(prepared, values, terms).await
     }
 
     fn terms(&self, skips_queue: bool) -> Terms {
         let (timeout, cancelled) = (self.state.settings().timeout(), self.canceller().notified_owned());
-        Terms { engine: Arc::clone(&self.engine), timeout, cancelled, skips_queue }
+        Terms { engine: Arc::clone(&self.engine), timeout, spent: Duration::ZERO, cancelled, skips_queue }
     }
 
     /// The copy in which a statement runs. The transaction counts as failed until the copy's state comes back.
@@ -309,15 +349,19 @@ impl Session {
             (open.changes, open.has_failed) = (Arc::default(), true);
         }
         Self {
-            engine: Arc::clone(&self.engine),
-            client: self.client.clone(),
             state,
-            reported: None,
             cancel: self.canceller(),
-            progress: Progress::default(),
             page: self.page.take(),
             ago_ms: self.ago_ms,
             parameters,
+            engine: Arc::clone(&self.engine),
+            client: self.client.clone(),
+            reported: None,
+            progress: Progress::default(),
+            lock_expiry: None,
+            fast_path: None,
+            reports_timestamp: self.reports_timestamp,
+            recent_keys: HashMap::new(),
         }
     }
 
@@ -325,18 +369,19 @@ impl Session {
         &'a mut self,
         prepared: &'a Prepared,
         values: &'a [Option<String>],
+        terms: Terms,
     ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
             let Statement { tree, start, .. } = &prepared.statement;
             let parameters = prepared.with_values(values);
             let (columns, statement) = (Arc::clone(&prepared.columns), prepared.statement.clone());
             let copy = Prepared { parameters: Vec::new(), columns, statement, lookup: None, style: None };
-            let (terms, fork) = (self.terms(is_probe(tree)), Arc::new(Mutex::new(self.fork(parameters))));
+            let fork = Arc::new(Mutex::new(self.fork(parameters)));
             let (mut session, (sender, mut answered)) =
                 (Arc::clone(&fork).lock_owned().await, oneshot::channel());
             let mut running = terms.start(|idle| {
                 Box::pin(async move {
-                    let answer = session.run(&copy).await?;
+                    let answer = session.run_with_locks(&copy, idle.clone()).await?;
                     drop((session, copy));
                     answer.deliver(sender, idle).await
                 })
@@ -363,17 +408,24 @@ impl Session {
         })
     }
 
-    fn begin(&mut self) -> Run {
+    fn begin(&self) -> Run {
+        self.begin_on(self.fast_path.as_ref())
+    }
+
+    fn begin_on(&self, fast_path: Option<&Arc<FastPath>>) -> Run {
         let settings = self.state.settings();
         let ts = Some(settings.at())
             .filter(|at| *at > 0)
-            .or(self.state.snapshot().map(|open| open.ts))
+            .or(self.state.snapshot().and_then(|snapshot| snapshot.get()).map(|ts| ts.0))
             .unwrap_or(0);
         let uncommitted =
             self.state.transaction.as_ref().map(|open| Arc::clone(&open.changes)).unwrap_or_default();
         let summary = v1::QuerySummary { ts, ..Default::default() }.into();
+        let read_set = self.state.transaction.as_ref().map(|open| Arc::clone(&open.reads));
         let reading = Reading {
+            read_set: settings.is_serializable().then(|| read_set.unwrap_or_default()),
             uncommitted,
+            fast_path: fast_path.cloned(),
             summary,
             ..Reading::new(self.client.clone(), &self.engine.feeds, settings)
         };
@@ -381,27 +433,43 @@ impl Session {
             ago_ms: self.ago_ms,
             caller: Some(self.state.caller.clone()),
             parameters: self.parameters.clone(),
+            snapshot: self.state.snapshot().cloned(),
             ..Run::of(&self.engine, Arc::new(reading))
         }
     }
 
-    async fn keep_time(&mut self, run: &Run) -> Result<()> {
-        if let Some(open) = self.state.snapshot().filter(|open| open.ts == 0) {
-            open.ts = run.snapshot_time().await?.0;
+    /// Outside of `BEGIN`, the locks end with the statement, and the victim of a deadlock runs again.
+    async fn run_with_locks(&mut self, prepared: &Prepared, idle: Idle) -> Result<Answer> {
+        let (open, clock) = (self.state.transaction.as_ref(), self.state.caller.clock.clone());
+        let (locks, statement) = (self.locks().unwrap_or_default(), open.map_or(1, |open| open.statements));
+        let locker = Locker { locks, statement, idle, clock };
+        let retries = open.is_none() && !self.state.settings().is_on(PARTIAL);
+        loop {
+            let answer = self.run(prepared, &locker).await;
+            if self.state.transaction.is_none() {
+                locker.locks.release_after(0).await;
+            }
+            match answer {
+                Err(failure) if retries && failure.is(DEADLOCK) => scratch::remove_constants(usize::MAX),
+                // The transaction may go on after `ROLLBACK TO`.
+                Err(_) if self.savepoint_count() > 0 => {
+                    return self.begin().ensure_snapshot().await.and(answer);
+                }
+                answer => return answer,
+            }
         }
-        Ok(())
     }
 
     /// Only these statements run. The engine sees nothing but queries.
-    async fn run(&mut self, prepared: &Prepared) -> Result<Answer> {
+    async fn run(&mut self, prepared: &Prepared, locker: &Locker) -> Result<Answer> {
         let statement = &*prepared.statement.tree;
         if !self.state.settings().searches_public() {
             search_path::check_qualified(self.begin(), statement).await?;
         }
         if let Some((query, analyzes)) = explained(statement)? {
-            let mut run = self.begin();
+            let mut run = Run { locker: analyzes.then(|| locker.clone()), ..self.begin() };
             let plan = run.plan(&query, Purpose::Result).await?.plan;
-            self.keep_time(&run).await?;
+            run.ensure_snapshot().await?;
             let lines = run
                 .explain(plan, analyzes)
                 .await?
@@ -411,10 +479,19 @@ impl Session {
             return Ok(Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading));
         }
         match statement {
-            _ if is_write(statement) => self.write(statement, prepared).await,
-            ast::Statement::Query(query) => prepared.check_columns(self.select(query).await?),
+            _ if is_write(statement) => self.write(prepared, locker).await,
+            ast::Statement::Query(query) => prepared.check_columns(self.select(query, locker).await?),
             ast::Statement::Commit { chain, .. } => {
-                self.state.take_changes().commit(&self.client, &mut self.progress).await?;
+                let reading = self.begin().reading;
+                // The transaction becomes an implicit one, so an error ends it.
+                self.state.transaction = None;
+                let commit = Commit {
+                    changes: &reading.uncommitted,
+                    reading: &reading,
+                    locker,
+                    scope: Scope::Transaction,
+                };
+                commit.run(&mut self.progress).await?;
                 Ok(self.state.finish(true, *chain))
             }
             ast::Statement::CreateTable(_)
@@ -422,7 +499,7 @@ impl Session {
             | ast::Statement::CreateView(_)
             | ast::Statement::CreateIndex(_)
             | ast::Statement::Drop { .. } => {
-                self.check_writable()?;
+                self.begin().check_writable()?;
                 if self.state.transaction.is_some() {
                     let hint = "CREATE, ALTER and DROP cannot be rolled back, so they cannot run in a transaction: use autocommit";
                     return Err(failure(Reason::SqlUnsupported, "25001", hint));
@@ -444,12 +521,19 @@ impl Session {
         }
     }
 
-    async fn select(&mut self, query: &Query) -> Result<Answer> {
-        let mut run = self.begin();
+    async fn select(&mut self, query: &Query, locker: &Locker) -> Result<Answer> {
+        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
         let planned = run.plan(query, Purpose::Result).await?;
-        self.keep_time(&run).await?;
+        run.ensure_snapshot().await?;
         match self.page.take() {
             Some(page) => page.read(&run, planned).await,
+            None if let Some(path) = &self.fast_path => {
+                let rows = run.collect(planned.plan).await?;
+                path.confirm(&self.client).await?;
+                Ok(Answer::of("SELECT", planned.columns, rows)
+                    .with_context(run.context())
+                    .with_statistics(&run.reading))
+            }
             // Constants need no optimizer.
             None if let Some(rows) = planned.constant_rows() => {
                 Ok(Answer::of("SELECT", planned.columns, rows)
@@ -462,50 +546,46 @@ impl Session {
         }
     }
 
-    fn check_writable(&self) -> Result<(), Failure> {
-        if self.state.settings().is_on(READ_ONLY)
-            || self.state.settings().is_on(BOUNDED)
-            || self.state.settings().at() > 0
-            || self.ago_ms > 0
-        {
-            return Err(failure(
-                Reason::BadRequest,
-                "25006",
-                "a read-only transaction or a read of the past cannot write: send the write separately",
-            ));
+    /// Outside of `BEGIN`, it runs without locks first, and with them after a conflict.
+    async fn write(&mut self, prepared: &Prepared, locker: &Locker) -> Result<Answer> {
+        if self.state.transaction.is_some() {
+            return self.try_write(prepared, locker, Scope::Transaction).await;
         }
-        Ok(())
-    }
-
-    async fn write(&mut self, statement: &ast::Statement, prepared: &Prepared) -> Result<Answer> {
-        self.check_writable()?;
-        let (is_partial, mut pause) = (
-            self.state.settings().is_on(PARTIAL) && self.state.transaction.is_none(),
-            Duration::from_millis(2),
-        );
+        let (mut scope, mut pause) = (Scope::OptimisticStatement, Duration::from_millis(2));
         loop {
-            let mut run = self.begin();
-            let write = Write::new(&mut run, statement.clone()).await?;
-            if is_partial {
-                return write.in_parts(&mut run, &mut self.progress).await;
+            match self.try_write(prepared, locker, scope).await {
+                Err(failure) if failure.is(CONFLICT) && !self.state.settings().is_on(PARTIAL) => {}
+                ended => return ended,
             }
-            let (changes, answer) = write.at_once(&mut run, self.state.transaction.is_some()).await?;
-            let answer = prepared.check_columns(answer)?.with_context(run.context());
-            self.keep_time(&run).await?;
-            if let Some(open) = &mut self.state.transaction {
-                // The transaction's writes are copied if the run still shares them.
-                drop(run);
-                return Arc::make_mut(&mut open.changes).append(changes).map(|()| answer);
-            }
-            match changes.commit(&self.client, &mut self.progress).await {
-                Err(failure) if failure.is(CONFLICT) => {
-                    tokio::time::sleep(pause.mul_f64(rand::random())).await
+            if scope == Scope::LockingStatement {
+                // The cached table may be the cause.
+                if self.fast_path.is_some() {
+                    return Err(gives_up());
                 }
-                committed => return committed.map(|()| answer.with_statistics(&run.reading)),
+                tokio::time::sleep(pause.mul_f64(rand::random())).await;
             }
             scratch::remove_constants(usize::MAX);
-            pause = RETRY_PAUSE_MAX.min(2 * pause);
+            (scope, pause) = (Scope::LockingStatement, RETRY_PAUSE_MAX.min(2 * pause));
         }
+    }
+
+    async fn try_write(&mut self, prepared: &Prepared, locker: &Locker, scope: Scope) -> Result<Answer> {
+        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
+        run.check_writable()?;
+        let write = Write::new(&mut run, (*prepared.statement.tree).clone()).await?;
+        if scope != Scope::Transaction && run.reading.settings.is_on(PARTIAL) {
+            return write.in_parts(&mut run, &mut self.progress).await;
+        }
+        let (changes, answer) = write.at_once(&mut run, scope != Scope::OptimisticStatement).await?;
+        let answer = prepared.check_columns(answer)?.with_context(run.context());
+        run.ensure_snapshot().await?;
+        if let Some(open) = &mut self.state.transaction {
+            // The transaction's writes are copied if the run still shares them.
+            drop(run);
+            return Arc::make_mut(&mut open.changes).append(changes).map(|()| answer);
+        }
+        Commit { changes: &changes, reading: &run.reading, locker, scope }.run(&mut self.progress).await?;
+        Ok(answer.with_statistics(&run.reading))
     }
 }
 

@@ -107,6 +107,11 @@ impl Table {
         self.columns.iter().any(|column| has_nested_array(&column.kind) && !column.is_rectangular)
     }
 
+    /// That of its definition; 0 for none.
+    pub(crate) fn schema_version(&self) -> u64 {
+        self.schema.as_ref().map_or(0, |schema| schema.revision())
+    }
+
     pub(crate) fn key_pattern(&self) -> Option<&KeyPattern> {
         self.schema.as_ref()?.key()
     }

@@ -1,7 +1,7 @@
 //! The statements that change a session: transactions and settings.
 //!
-//! A transaction collects its writes at the worker. Nothing reaches a tablet before `COMMIT`, so `ROLLBACK` and a lost
-//! connection have nothing to undo.
+//! A transaction collects its writes at the worker. Before `COMMIT` the tablets have only its row locks, so `ROLLBACK`
+//! and a lost connection have nothing to undo.
 //!
 //! Outside of `BEGIN`, the statements of one message or pipeline form an implicit transaction. Each commits its own
 //! writes, but they share `now()` and local settings, and an error undoes their settings.
@@ -9,11 +9,13 @@
 use crate::answer::Answer;
 use crate::error::{Failure, Result, bad_query, failure, refuse_if};
 use crate::limits::SAVEPOINTS_MAX;
+use crate::locks::{Clock, Locks};
+use crate::read::read_set::Reads;
 use crate::settings::{Saved, Settings, Shared};
 use crate::syntax::folded;
 use crate::write::changes::Changes;
 use datafusion::sql::sqlparser::ast::{CloseCursor, DiscardObject, Ident, Statement};
-use ebla_client::Reason;
+use ebla_client::{Hlc, Reason};
 use ebla_pgtypes::Context;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -33,9 +35,16 @@ pub enum Status {
 #[derive(Clone, Default)]
 pub(crate) struct Transaction {
     pub(crate) changes: Arc<Changes>,
+    pub(crate) locks: Arc<Locks>,
+    /// A rollback to a savepoint keeps them, because the caller has seen the rows.
+    pub(crate) reads: Arc<Reads>,
+    /// Its queries and writes that are not rolled back. Each lock has the number of the one that took it.
+    pub(crate) statements: u64,
     pub(crate) has_failed: bool,
-    /// The timestamp of its first query; 0 before.
-    pub(crate) ts: u64,
+    /// Whether a statement has run outside of the fast path.
+    pub(crate) has_planned: bool,
+    /// The timestamp of its first query, even if that fails.
+    snapshot: Arc<OnceLock<Hlc>>,
     savepoints: Vec<Savepoint>,
 }
 
@@ -43,6 +52,7 @@ pub(crate) struct Transaction {
 struct Savepoint {
     name: String,
     changes: Arc<Changes>,
+    statements: u64,
     settings: Saved,
 }
 
@@ -50,6 +60,7 @@ struct Savepoint {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
     pub(crate) settings: Arc<Shared>,
+    pub(crate) clock: Clock,
     /// What `now()` returns: the time of `BEGIN`, or else of the first statement. It is derived from that statement's
     /// timestamp, because the worker's wall clock may be wrong.
     transaction_us: Arc<OnceLock<i64>>,
@@ -107,16 +118,17 @@ impl State {
         self.transaction.as_ref().map_or(0, |open| open.savepoints.len())
     }
 
-    /// The open transaction, if all of its reads have one timestamp.
-    pub(crate) fn snapshot(&mut self) -> Option<&mut Transaction> {
-        self.transaction.as_mut().filter(|_| self.caller.settings.current().is_repeatable())
+    /// That of the open transaction, if all of its reads have one timestamp.
+    pub(crate) fn snapshot(&self) -> Option<&Arc<OnceLock<Hlc>>> {
+        self.transaction.as_ref().filter(|_| self.settings().is_repeatable()).map(|open| &open.snapshot)
     }
 
     /// Notes that a statement begins which reads or writes.
     pub(crate) fn note_query(&mut self) {
         let now = Instant::now();
         self.caller.age = now - *self.began.get_or_insert(now);
-        if self.transaction.is_some() {
+        if let Some(open) = &mut self.transaction {
+            open.statements += 1;
             self.caller.settings.note_query();
         }
     }
@@ -124,11 +136,6 @@ impl State {
     fn begin(&mut self) {
         self.began.get_or_insert_with(Instant::now);
         self.transaction.get_or_insert_default();
-    }
-
-    /// The writes to commit. The transaction becomes an implicit one, so an error ends it.
-    pub(crate) fn take_changes(&mut self) -> Arc<Changes> {
-        self.transaction.take().map(|ended| ended.changes).unwrap_or_default()
     }
 
     /// Ends the transaction, whether it is implicit or not.
@@ -220,7 +227,12 @@ impl State {
             &format!("a transaction with more than {SAVEPOINTS_MAX} savepoints"),
         )?;
         let (changes, settings) = (Arc::clone(&open.changes), self.caller.settings.save());
-        open.savepoints.push(Savepoint { name: folded(name), changes, settings });
+        open.savepoints.push(Savepoint {
+            name: folded(name),
+            changes,
+            statements: open.statements,
+            settings,
+        });
         Ok(())
     }
 
@@ -235,12 +247,18 @@ impl State {
         let savepoint = open.unwind(name)?;
         self.caller.settings.restore(&savepoint.settings);
         (open.changes, open.has_failed) = (Arc::clone(&savepoint.changes), false);
+        open.statements = savepoint.statements;
         open.savepoints.push(savepoint);
         Ok(())
     }
 }
 
 impl Transaction {
+    /// The last statement whose locks it still needs. An error releases those since the last savepoint.
+    pub(crate) fn last_valid_statement(&self) -> u64 {
+        if self.has_failed { self.savepoints.last().map_or(0, |it| it.statements) } else { self.statements }
+    }
+
     /// Takes the newest savepoint of this name, and removes the later ones.
     fn unwind(&mut self, name: &Ident) -> Result<Savepoint> {
         let place = self.savepoints.iter().rposition(|savepoint| savepoint.name == folded(name));

@@ -4,7 +4,7 @@
 //! one item with two aliases.
 
 use super::containers::row_syntax;
-use super::scope::Allows;
+use super::scope::{Allows, Lockable};
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, unsupported};
 use crate::optimizer::trees;
@@ -19,6 +19,9 @@ impl Binder<'_> {
     /// `WHERE` is bound first, so it decides the types of parameters.
     pub(super) fn change(&mut self, select: &Select, columns: &[Column]) -> Result<Rows> {
         let input = self.from(&select.from)?;
+        if let Some(Lockable::Rows(_, scan)) = input.scope.ranges.first().map(|range| &range.lockable) {
+            self.target = Some(scan.clone());
+        }
         self.nested(input.scope, |binder| {
             let condition = binder.clause(select.selection.as_ref(), Allows::Scalars)?;
             let mut plan = trees::filter(input.plan, condition)?;

@@ -1,6 +1,6 @@
 //! The items of `FROM`: tables, views and subqueries.
 
-use super::scope::{Range, Scope};
+use super::scope::{Lockable, Range, Scope};
 use super::table_functions::Expansion;
 use super::{Binder, Item, Rows};
 use crate::arrays::data_type;
@@ -105,14 +105,20 @@ impl Binder<'_> {
             TableFactor::Derived { lateral, subquery, alias, sample: None } => {
                 let visible = if *lateral { before.clone() } else { Scope::default() };
                 let rows = self.nested(visible, |binder| binder.query(subquery))?;
-                self.derived(rows, Range::default(), alias.as_ref())
+                let lockable = if trees::reads_table(&rows.plan) {
+                    Lockable::Refused("a subquery")
+                } else {
+                    Lockable::Ignored
+                };
+                self.derived(rows, Range { lockable, ..Range::default() }, alias.as_ref())
             }
             TableFactor::NestedJoin { table_with_joins, alias: None } => {
                 self.joined(table_with_joins, before)
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 let Input { plan, scope, .. } = self.joined(table_with_joins, before)?;
-                Input::named(plan, Range { items: scope.items, ..Range::default() }, alias.as_ref())
+                let lockable = Lockable::Refused("a join with an alias");
+                Input::named(plan, Range { items: scope.items, lockable, ..Range::default() }, alias.as_ref())
             }
             _ => Err(unsupported("this form of FROM")),
         }
@@ -181,7 +187,7 @@ impl Binder<'_> {
                 Rows::new(plan, items)
             }
         };
-        self.derived(rows, range, alias)
+        self.derived(rows, Range { lockable: Lockable::Refused("a view"), ..range }, alias)
     }
 
     fn qualifier(&mut self, name: &str) -> TableReference {
@@ -202,6 +208,10 @@ impl Binder<'_> {
         let source = Source::new(Arc::clone(&table), Arc::clone(&self.run.reading), shows_hidden);
         let qualifier =
             self.qualifier(&alias.map_or_else(|| range.name.clone(), |alias| folded(&alias.name)));
+        range.lockable = match table.has_rows() {
+            true => Lockable::Rows(table.name.clone(), qualifier.clone()),
+            false => Lockable::Refused("this kind of table"),
+        };
         let plan =
             LogicalPlanBuilder::scan(qualifier, provider_as_source(Arc::new(source)), None)?.build()?;
         let columns =

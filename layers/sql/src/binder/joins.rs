@@ -1,7 +1,7 @@
 //! Joins. A right side that reads the left one becomes a `Subquery` node.
 
 use super::from::Input;
-use super::scope::{Allows, Scope, find, no_column};
+use super::scope::{Allows, Lockable, Scope, find, no_column};
 use super::{Binder, Item, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::optimizer::trees::{self, connect};
@@ -182,6 +182,9 @@ impl Binder<'_> {
     fn with_presence(&mut self, Input { plan, mut scope, .. }: Input) -> Result<Input> {
         let mut added = Vec::new();
         for range in &mut scope.ranges {
+            if let Lockable::Rows(..) = range.lockable {
+                range.lockable = Lockable::Refused("the nullable side of an outer join");
+            }
             if range.presence.is_none() && !range.is_scalar && self.mentioned.contains(&range.name) {
                 added.push(self.define("present", range.presence.insert(lit(true))));
             }

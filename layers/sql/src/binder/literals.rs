@@ -243,6 +243,9 @@ impl Binder<'_> {
         if trees::contains(&value.expr, |node| matches!(node, Expr::Placeholder(_))) {
             return Ok(Datum::Null);
         }
+        if self.run.reading.fast_path.is_some() {
+            return Err(crate::fast_path::gives_up());
+        }
         let (expr, schema) = (
             ExprSimplifier::new(SimplifyContext::builder().build()).simplify(value.expr)?,
             DFSchema::empty(),

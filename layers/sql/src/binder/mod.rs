@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `query.rs`, `with.rs`, `sharing.rs` | set operations, `VALUES` and `LIMIT`; common table expressions; those that run once |
 //! | `select.rs`, `order.rs`, `grouping.rs` | the select list; `ORDER BY` and `DISTINCT`; `GROUP BY` |
-//! | `changes.rs` | the query of an `UPDATE` or `DELETE` |
+//! | `changes.rs`, `locking.rs` | the query of an `UPDATE` or `DELETE`; `FOR UPDATE` |
 //! | `from.rs`, `joins.rs`, `table_functions.rs` | tables and views; joins; set-returning functions |
 //! | `scope.rs`, `names.rs` | what a name refers to; the names of result columns |
 //! | `expressions.rs`, `literals.rs` | operators and special syntax; constants, parameters, casts and assignments |
@@ -30,6 +30,7 @@ mod from;
 mod grouping;
 mod joins;
 mod literals;
+pub(crate) mod locking;
 mod names;
 mod nodes;
 mod order;
@@ -57,11 +58,13 @@ use crate::settings::LENIENT;
 use crate::syntax::{growth, references};
 use crate::typed::{Typed, Typer};
 use crate::view::Inputs;
+use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
 use datafusion::sql::sqlparser::ast::{Query, SetExpr};
 use ebla_pgtypes::{Context, Volatility};
 use ebla_schema::{Column, Type};
+use locking::LockingQuery;
 use scope::{Allows, Level, Scope};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -75,6 +78,10 @@ pub(crate) struct Planned {
     pub(crate) volatility: Volatility,
     /// The types of the parameters, including those that the query has decided.
     pub(crate) parameters: Vec<Type>,
+    /// Its first locking query that has not run. The plan reads those rows without locks.
+    pub(crate) locking: Option<Box<LockingQuery>>,
+    /// The scan whose rows an `UPDATE` or `DELETE` changes.
+    pub(crate) target: Option<TableReference>,
 }
 
 /// What the rows of a query are for.
@@ -127,6 +134,9 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
         is_inherited: matches!(purpose, Purpose::Inherited(_)),
         inputs: Inputs::new(),
         counts: Counts::default(),
+        locking: Vec::new(),
+        target: None,
+        next_subquery: (run.rechecks && matches!(purpose, Purpose::Change(_))).then_some(0),
     };
     let rows = binder.statement(query, purpose)?;
     let Rows { plan, items, .. } = binder.project(rows)?;
@@ -135,6 +145,8 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
         table.provide(plan)
     })?;
     check_size(&plan)?;
+    let Binder { locking, target, .. } = binder;
+    let locking = locking.into_iter().find(|query| query.is_needed_by(&plan)).map(Box::new);
     let mut columns: Vec<_> = items.iter().map(Item::column).collect();
     let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == trees::one_row());
     typer.settings.check(&columns, is_one_row)?;
@@ -142,7 +154,14 @@ fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> R
         column.is_rectangular =
             matches!(purpose, Purpose::Result | Purpose::Returning) && typer.is_rectangular(&column.kind);
     }
-    Ok(Planned { plan, columns, volatility: typer.highest_volatility(), parameters: typer.parameters.take() })
+    Ok(Planned {
+        plan,
+        columns,
+        volatility: typer.highest_volatility(),
+        parameters: typer.parameters.take(),
+        locking,
+        target,
+    })
 }
 
 fn check_size(plan: &LogicalPlan) -> Result<()> {
@@ -160,6 +179,7 @@ fn check_size(plan: &LogicalPlan) -> Result<()> {
 impl Planned {
     /// A feed must compute the same at any time and in any session.
     pub(crate) fn check_immutable(&self) -> Result<()> {
+        refuse_if(self.locking.is_some(), "a FOR clause in a stored query")?;
         if self.volatility == Volatility::Immutable {
             return Ok(());
         }
@@ -263,6 +283,12 @@ struct Binder<'a> {
     /// Those of the view whose query is being bound.
     inputs: Inputs,
     counts: Counts,
+    /// Those that have not run. Each comes after the ones that it reads.
+    locking: Vec<LockingQuery>,
+    /// That of [`Planned`].
+    target: Option<TableReference>,
+    /// Numbers the subqueries of a write that locks. None within them, and in other statements.
+    next_subquery: Option<usize>,
 }
 
 /// What the statement has used so far.

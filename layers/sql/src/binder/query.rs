@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 impl Binder<'_> {
     pub(super) fn query(&mut self, query: &Query) -> Result<Rows> {
-        self.query_into(query, None)
+        self.once(|binder| binder.query_into(query, None))
     }
 
     /// `into` are the columns of the `INSERT` whose source it is.
@@ -36,6 +36,9 @@ impl Binder<'_> {
                 Some(_) => return Err(unsupported("this form of ORDER BY")),
             };
             let rows = match &*query.body {
+                SetExpr::Select(select) if !query.locks.is_empty() => {
+                    binder.locking_query(query, select, order)?
+                }
                 SetExpr::Select(select) => binder.lenient_select(select, order)?,
                 SetExpr::Values(values) if order.is_empty() => binder.values(values, into)?,
                 SetExpr::Query(inner) if order.is_empty() => binder.query_into(inner, into)?,
@@ -51,7 +54,7 @@ impl Binder<'_> {
                     binder.order_result(rows, order, matches!(body, SetExpr::Values(_)))?
                 }
             };
-            let mut rows = binder.limit(rows, query)?;
+            let mut rows = if query.locks.is_empty() { binder.limit(rows, query)? } else { rows };
             if let Some(columns) = into {
                 for (column, item) in filled(columns, rows.items.len())?.iter().zip(&mut rows.items) {
                     item.value = binder.assign(item.value.clone(), column)?;
@@ -69,7 +72,7 @@ impl Binder<'_> {
     ) -> Result<Rows> {
         let Query {
             with,
-            body: _,
+            body,
             order_by: _,
             limit_clause: _,
             fetch: _,
@@ -79,7 +82,10 @@ impl Binder<'_> {
             format_clause,
             pipe_operators,
         } = query;
-        refuse_if(!locks.is_empty() || for_clause.is_some(), "a FOR clause")?;
+        refuse_if(
+            (!locks.is_empty() && body.as_select().is_none()) || for_clause.is_some(),
+            "a FOR clause here",
+        )?;
         refuse_if(
             settings.is_some() || format_clause.is_some() || !pipe_operators.is_empty(),
             "this form of query",
@@ -94,6 +100,7 @@ impl Binder<'_> {
     pub(super) fn body(&mut self, body: &SetExpr) -> Result<Rows> {
         match body {
             SetExpr::Select(select) => self.select(select, &[], Allows::Sets),
+            SetExpr::Query(query) if !query.locks.is_empty() => Err(unsupported("a FOR clause here")),
             SetExpr::Query(query) => self.query(query),
             SetExpr::Values(values) => self.values(values, None),
             SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right }
@@ -228,7 +235,7 @@ impl Binder<'_> {
         Ok(Rows::new(LogicalPlan::Values(Values { schema, values }), items))
     }
 
-    fn limit(&mut self, mut rows: Rows, query: &Query) -> Result<Rows> {
+    pub(super) fn limit(&mut self, mut rows: Rows, query: &Query) -> Result<Rows> {
         let (limit, offset) = match &query.limit_clause {
             None => (None, None),
             Some(LimitClause::LimitOffset { limit, offset, limit_by }) if limit_by.is_empty() => {

@@ -5,6 +5,7 @@ use crate::aggregates::Window;
 use crate::arrays::field;
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::typed::{Bound, Typed};
+use datafusion::common::TableReference;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_pgtypes::resolve;
@@ -30,6 +31,18 @@ pub(super) struct Range {
     pub(super) is_scalar: bool,
     /// A column that is NULL where an outer join has found no row of it.
     pub(super) presence: Option<Expr>,
+    pub(super) lockable: Lockable,
+}
+
+/// What a locking clause does with an item of `FROM`.
+#[derive(Clone, Default)]
+pub(super) enum Lockable {
+    /// As in PostgreSQL, it passes over functions and common tables.
+    #[default]
+    Ignored,
+    /// A table, and the qualifier of its scan.
+    Rows(String, TableReference),
+    Refused(&'static str),
 }
 
 /// The names that some items of `FROM` provide.

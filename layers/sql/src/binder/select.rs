@@ -1,5 +1,6 @@
 //! `SELECT`: its list, and the order in which its clauses are computed.
 
+use super::locking::versions;
 use super::names::column_name;
 use super::scope::{Allows, Level, Scope};
 use super::subqueries::as_filter;
@@ -12,7 +13,7 @@ use crate::syntax::{folded, parts};
 use crate::typed::Bound;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
-    self, OrderByExpr, Select, SelectFlavor, SelectItem, SelectItemQualifiedWildcardKind,
+    self, LockClause, OrderByExpr, Select, SelectFlavor, SelectItem, SelectItemQualifiedWildcardKind,
     WildcardAdditionalOptions,
 };
 
@@ -29,6 +30,17 @@ pub(super) struct Targets<'q> {
 impl Binder<'_> {
     /// `allows` applies to the select list.
     pub(super) fn select(&mut self, select: &Select, order: &[OrderByExpr], allows: Allows) -> Result<Rows> {
+        self.select_locking(select, order, allows, &[])
+    }
+
+    /// The result is followed by the versions of the rows that `locks` name.
+    pub(super) fn select_locking(
+        &mut self,
+        select: &Select,
+        order: &[OrderByExpr],
+        allows: Allows,
+        locks: &[LockClause],
+    ) -> Result<Rows> {
         refuse_if(select.into.is_some(), "SELECT INTO")?;
         refuse_if(!is_standard(select), "this form of SELECT")?;
         if select.projection.is_empty()
@@ -47,6 +59,8 @@ impl Binder<'_> {
             }
             let mut having = binder.clause(select.having.as_ref(), Allows::Aggregates)?;
             let mut qualify = binder.clause(select.qualify.as_ref(), Allows::Windows)?;
+            targets.items.extend(versions(&binder.level().scope, locks)?);
+            let width = targets.items.len();
             let keys = binder.sort_keys(order, &mut targets)?;
             let grouping = binder.grouping(&select.group_by, &mut targets)?;
             let unique = binder.uniqueness(select.distinct.as_ref(), &keys, &mut targets)?;
@@ -55,7 +69,16 @@ impl Binder<'_> {
                 scope, mut sets, mut lifted, mut window_keys, aggregate_keys, has_aggregates, ..
             } = std::mem::take(binder.level());
             let mut plan = trees::filter(input.plan, condition)?;
-            if grouping.is_some() || has_aggregates || having.is_some() {
+            let is_grouped = grouping.is_some() || has_aggregates || having.is_some();
+            if !locks.is_empty() {
+                let has_windows = qualify.is_some() || targets.items.iter().any(has_window);
+                refuse_if(
+                    is_grouped || has_windows || !sets.is_empty(),
+                    "a FOR clause with groups, windows or sets",
+                )?;
+                targets.width = width;
+            }
+            if is_grouped {
                 let grouping = grouping.unwrap_or_default();
                 plan = binder.expand_sets(plan, grouping.take_sets(&mut sets))?;
                 plan = nodes::extend(plan, aggregate_keys)?;
@@ -137,6 +160,10 @@ fn computed<'a>(
 ) -> impl Iterator<Item = &'a mut Expr> {
     let arguments = sets.iter_mut().flat_map(|(_, call)| &mut call.arguments);
     targets.items.iter_mut().map(|item| &mut item.value).chain(arguments).map(|value| &mut value.expr)
+}
+
+fn has_window(item: &Item) -> bool {
+    trees::contains(&item.value.expr, |node| matches!(node, Expr::WindowFunction(_)))
 }
 
 /// Whether it has no clause of another dialect. Optimizer hints are comments.

@@ -25,7 +25,7 @@ pub(super) fn depends_on_order(plan: &LogicalPlan) -> bool {
 }
 
 /// The nodes of a plan and of its subqueries that pass a test.
-fn count_nodes(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) -> usize {
+pub(super) fn count_nodes(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) -> usize {
     let mut count = 0;
     let _ = plan.apply_with_subqueries(|node| {
         count += usize::from(test(node));

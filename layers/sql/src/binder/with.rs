@@ -143,7 +143,7 @@ impl Binder<'_> {
         let (levels, tables) = (self.levels.split_off(table.levels), self.common_tables.split_off(visible));
         let before = self.typer.volatility.take();
         let rows = if index < visible {
-            self.recursive(index, &definition.query)
+            self.once(|binder| binder.recursive(index, &definition.query))
         } else {
             self.query(&definition.query)
         };

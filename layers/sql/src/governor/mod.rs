@@ -1,7 +1,7 @@
 //! Bounds the time, the CPU share and the memory of statements, fragments and feeds.
 //!
-//! A statement never computes on a thread of the async runtime, so timers, connections and cancel requests are always
-//! served. Its threads know it as their current [`Activity`]. At a [`checkpoint`] they pause or fail.
+//! A statement computes on a thread of the async runtime for at most one turn, so timers, connections and cancel requests
+//! are always served. Its threads know it as their current [`Activity`]. At a [`checkpoint`] they pause or fail.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -24,6 +24,7 @@ mod watchdog;
 pub(crate) mod windows;
 
 use crate::error::Result;
+use crate::limits::TURN;
 use crate::memory::{Account, Charge};
 use ebla_pgtypes::{Interrupt, Supervisor};
 use std::sync::atomic::Ordering::Relaxed;
@@ -41,6 +42,8 @@ pub(crate) enum Until {
     Deadline(Instant),
     /// After so many checkpoints. Unlike a deadline, this does not depend on the load.
     Steps(u64),
+    /// Once it has computed for a whole turn without waiting.
+    EndOfTurn,
 }
 
 /// A statement, or one batch of a fragment or a feed.
@@ -52,6 +55,7 @@ pub(crate) struct Activity {
     parent: Option<Arc<Self>>,
     /// The alerts that it has met. With a deadline, these are the turns in which it really got a core.
     steps: AtomicU64,
+    turn_began: Mutex<Instant>,
     memory: Arc<Account>,
     /// The large constants of its plan.
     constants: Mutex<Charge>,
@@ -70,6 +74,7 @@ impl Activity {
             until,
             parent: Self::current(),
             steps: AtomicU64::new(0),
+            turn_began: Mutex::new(Instant::now()),
             constants: Mutex::new(Charge::to(&memory)),
             memory,
             threads: AtomicUsize::new(0),
@@ -79,7 +84,7 @@ impl Activity {
         });
         match until {
             Until::Deadline(deadline) => watchdog::watch(&activity, deadline),
-            Until::Steps(_) => activity.interrupt.set_alert(true),
+            Until::Steps(_) | Until::EndOfTurn => activity.interrupt.set_alert(true),
         }
         activity
     }
@@ -119,9 +124,12 @@ impl Activity {
         }
         let steps = self.steps.fetch_add(1, Relaxed);
         let has_stopped = |parent| CURRENT.sync_scope(parent, checkpoint).is_err();
-        if matches!(self.until, Until::Steps(most) if steps >= most)
-            || self.parent.clone().is_some_and(has_stopped)
-        {
+        let is_over = match self.until {
+            Until::Deadline(_) => false,
+            Until::Steps(most) => steps >= most,
+            Until::EndOfTurn => lock(&self.turn_began).elapsed() > TURN,
+        };
+        if is_over || self.parent.clone().is_some_and(has_stopped) {
             self.interrupt.raise();
         }
     }

@@ -2,13 +2,16 @@
 
 use super::slots::Slots;
 use super::threads::offload;
-use super::{Activity, Until};
+use super::{Activity, Until, lock};
 use crate::engine::Engine;
 use crate::error::{Failure, Result, failure, panicked};
+use crate::fast_path::gives_up;
 use crate::limits::{SLOT_GRACE, TURNS_WITHOUT_SLOT};
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use ebla_client::Reason;
-use futures::future::BoxFuture;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, poll_fn};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -20,6 +23,8 @@ use tokio::task::JoinHandle;
 pub(crate) struct Terms {
     pub(crate) engine: Arc<Engine>,
     pub(crate) timeout: Duration,
+    /// The part of it that the fast path has used.
+    pub(crate) spent: Duration,
     pub(crate) cancelled: OwnedNotified,
     /// Whether it begins without a slot. It needs one after [`TURNS_WITHOUT_SLOT`].
     pub(crate) skips_queue: bool,
@@ -31,7 +36,7 @@ pub(crate) fn is_probe(statement: &ast::Statement) -> bool {
         if matches!(&*query.body, SetExpr::Select(select) if select.from.is_empty()))
 }
 
-/// A statement sets it while it waits for its caller to read rows.
+/// A statement sets it while it waits for its caller to read rows, or for a row lock.
 pub(crate) type Idle = watch::Sender<bool>;
 
 /// A statement that is queued or running. Dropping it stops the statement.
@@ -74,7 +79,7 @@ impl Terms {
         idle: Idle,
     ) -> Result<T> {
         let (engine, skips_queue, timeout) = (Arc::clone(&self.engine), self.skips_queue, self.timeout);
-        let deadline = Instant::now() + timeout;
+        let deadline = Instant::now() + timeout.saturating_sub(self.spent);
         let run = async {
             let slot = if skips_queue { None } else { Some(engine.slots.acquire().await?) };
             let activity = Activity::new(Until::Deadline(deadline), engine.statement_memory());
@@ -90,13 +95,28 @@ impl Terms {
         self.wait_for(run).await
     }
 
+    /// Runs a statement of the fast path in the caller's task. It gives up once it has computed for a whole turn.
+    pub(crate) async fn inline<T>(self, work: BoxFuture<'_, Result<T>>) -> Result<T> {
+        let activity = Activity::new(Until::EndOfTurn, self.engine.fast_path_memory());
+        let mut work = AssertUnwindSafe(work).catch_unwind();
+        let turns = poll_fn(|context| {
+            *lock(&activity.turn_began) = Instant::now();
+            activity.enter(|| work.poll_unpin(context))
+        });
+        let ended = turns.map(|ended| match ended.map_err(|_| panicked())? {
+            Err(_) if activity.is_stopped() => Err(gives_up()),
+            ended => ended,
+        });
+        self.wait_for(ended).await
+    }
+
     /// Applies only the timeout and the cancellation. That is enough for work that does not compute.
     pub(crate) async fn wait_for<T>(self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
             ended = work => ended,
             () = self.cancelled => Err(failure(Reason::TimedOut, "57014", "the statement was cancelled")),
-            () = tokio::time::sleep(self.timeout) => Err(late(self.timeout)),
+            () = tokio::time::sleep(self.timeout.saturating_sub(self.spent)) => Err(late(self.timeout)),
         }
     }
 }

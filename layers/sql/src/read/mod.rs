@@ -11,6 +11,8 @@
 //! | `joined.rs` | conditions from the other side of a join |
 //! | `shapes.rs` | the pieces of tablets that a scan reads |
 //! | `piece.rs`, `rows.rs` | runs a fragment over one piece; over all of them |
+//! | `point.rs` | a query of one row, without the optimizer |
+//! | `read_set.rs` | the ranges that a serializable transaction has read |
 
 mod computed;
 mod conditions;
@@ -19,7 +21,9 @@ mod joined;
 mod operands;
 mod ordered;
 mod piece;
+pub(crate) mod point;
 pub(crate) mod ranges;
+pub(crate) mod read_set;
 mod rows;
 mod seeks;
 mod shapes;
@@ -29,10 +33,13 @@ pub(crate) use piece::wire_row;
 pub(crate) use source::{Source, guard_limits};
 
 use crate::error::Result;
+use crate::fast_path::FastPath;
 use crate::fragment::Fragment;
+use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
 use crate::settings::{PUSHDOWN, Settings};
 use crate::table::Table;
 use crate::write::changes::Changes;
+use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::{Expr, SortExpr};
@@ -40,7 +47,10 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::batch_filter;
 use ebla_client::{Client, Hlc, v1};
 use ebla_feed::Feeds;
+use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use read_set::Reads;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// What all scans of a statement share.
@@ -51,6 +61,9 @@ pub(crate) struct Reading {
     pub(crate) settings: Settings,
     /// The writes of the transaction so far. Scans show them.
     pub(crate) uncommitted: Arc<Changes>,
+    /// Only a serializable transaction has one.
+    pub(crate) read_set: Option<Arc<Reads>>,
+    pub(crate) fast_path: Option<Arc<FastPath>>,
     /// Whether filters, aggregates and top rows run at the leaders.
     pub(crate) pushes_down: bool,
     /// The timestamp, and the counts of rows.
@@ -67,6 +80,8 @@ impl Reading {
             pushes_down: settings.is_on(PUSHDOWN),
             settings,
             uncommitted,
+            read_set: None,
+            fast_path: None,
             summary,
         }
     }
@@ -89,7 +104,42 @@ impl Reading {
         Hlc(self.summary().ts)
     }
 
-    fn count(&self, read: u64, sent: u64, misfits: u64) {
+    /// The rows of these keys as the transaction sees them now, whatever its snapshot.
+    pub(crate) async fn newest(&self, table: &str, keys: Vec<Bytes>) -> Result<Vec<Option<v1::Row>>> {
+        let reads: Vec<_> = keys.into_iter().map(|key| self.newest_row(table, key)).collect();
+        let at_once = if self.fast_path.is_some() { FAST_KEYS_AT_ONCE } else { GETS_AT_ONCE };
+        stream::iter(reads).buffered(at_once).try_collect().await
+    }
+
+    async fn newest_row(&self, table: &str, key: Bytes) -> Result<Option<v1::Row>> {
+        if let Some(change) = self.uncommitted.get(table, &key) {
+            return Ok((!change.deletes).then(|| change.row.clone()));
+        }
+        let row = match &self.fast_path {
+            Some(path) if path.gets_expiry() => path.get(&self.client, &key).await?,
+            _ => {
+                let only = ebla_client::Scan::range(key.clone(), successor(&key));
+                let row = self.client.scan(table, only)?.try_next().await?;
+                row.map(|row| wire_row(row.key, row.value, row.ts, row.expires_ms))
+            }
+        };
+        if let (Some(reads), Some(row)) = (&self.read_set, &row) {
+            reads.note_row(table, key, Hlc(row.ts)).await;
+        }
+        Ok(row)
+    }
+
+    /// Adds ranges to the read set of a serializable transaction, before they are read.
+    pub(crate) async fn note_scan(&self, table: &Table, ranges: &[KeyRange]) -> Result<()> {
+        let (Some(reads), Some(stored)) = (&self.read_set, &table.stored) else { return Ok(()) };
+        reads.note_table(stored).await;
+        for range in ranges {
+            Box::pin(reads.note_range(&self.client, &table.name, range.clone(), self.at())).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn count(&self, read: u64, sent: u64, misfits: u64) {
         let mut summary = self.summary();
         summary.rows_read += read;
         summary.rows_sent += sent;
@@ -97,7 +147,7 @@ impl Reading {
     }
 }
 
-fn scan_of(range: &KeyRange, at: Hlc) -> ebla_client::Scan {
+pub(crate) fn scan_of(range: &KeyRange, at: Hlc) -> ebla_client::Scan {
     ebla_client::Scan {
         at: Some(at),
         ..ebla_client::Scan::range(range.start().clone(), range.end().cloned().unwrap_or_default())

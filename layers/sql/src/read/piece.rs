@@ -218,20 +218,20 @@ impl Job {
         })
     }
 
+    /// How many stored rows fill the limit, if no filter drops any.
+    fn rows_needed(&self) -> Option<usize> {
+        self.scan.fragment.first_rows().filter(|_| self.scan.fragment.filters.is_empty())
+    }
+
     fn wide_read(&self, Piece { range, .. }: &Piece) -> ReadRows {
-        let Scan { reading, fragment, .. } = &*self.scan;
+        let Scan { reading, .. } = &*self.scan;
         let filter = match self.program.decoder.reads_fields() {
             true => Filter::CellsPerColumn(1),
             false => Filter::Chain(vec![Filter::CellsPerRow(1), Filter::StripValue]),
         };
         let read = ReadRows::default().range(range.start().clone(), range.end().cloned());
         let read = read.filter(filter).at(reading.at());
-        read.limit(
-            fragment
-                .first_rows()
-                .filter(|_| fragment.filters.is_empty())
-                .map_or(u64::MAX, |rows| rows as u64),
-        )
+        read.limit(self.rows_needed().map_or(u64::MAX, |rows| rows as u64))
     }
 
     async fn fetch(&self, piece: &Piece) -> Result<(Output, State)> {
@@ -257,7 +257,9 @@ impl Job {
 
     async fn next_rows(&self, mut scan: ScanStream) -> Result<(Output, State)> {
         let (Scan { table, reading, .. }, mut rows, mut bytes) = (&*self.scan, Vec::new(), 0);
-        while rows.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+        // A row beyond the limit may be in doubt.
+        let rows_max = self.rows_needed().map_or(BATCH_ROWS, |rows| rows.clamp(1, BATCH_ROWS));
+        while rows.len() < rows_max && bytes < BATCH_BYTES {
             let Some(row) = scan.try_next().await? else {
                 return Ok((self.run_on(&rows).await?, State::Done));
             };

@@ -30,7 +30,7 @@ fn only(key: Bytes) -> Option<KeyRange> {
 }
 
 /// The ranges to read, in order and disjoint.
-pub(super) fn key_ranges(table: &Table, conditions: &[Expr]) -> Vec<KeyRange> {
+pub(crate) fn key_ranges(table: &Table, conditions: &[Expr]) -> Vec<KeyRange> {
     let parts = table.key_columns();
     let range = |mut comparisons: Vec<Comparison<'_>>| {
         // The columns of a key that does not fit are NULL, wherever it lies.

@@ -1,6 +1,7 @@
 //! Runs the pieces of a scan side by side, and joins their outputs.
 
 use super::piece::{Job, Output, Outputs, Piece, count};
+use super::ranges::key_ranges;
 use super::{Scan, computed, indexed, shapes};
 use crate::arrays::{Row, batch};
 use crate::builder::array;
@@ -29,8 +30,22 @@ pub(super) fn batches(scan: Arc<Scan>, keeps_order: bool) -> BoxStream<'static, 
         .boxed()
 }
 
+/// A scan counts with all of its ranges, also if an index or a limit lets it read less.
+async fn note_in_read_set(Scan { table, reading, conditions, .. }: &Scan) -> Result<()> {
+    let Some(reads) = &reading.read_set else { return Ok(()) };
+    match table.content {
+        Content::Given(_) | Content::Listed(_) => {}
+        Content::Tablets if table.has_rows() => {
+            reading.note_scan(table, &key_ranges(table, conditions)).await?
+        }
+        Content::Tablets | Content::Groups(..) | Content::Hits(_) => reads.note_unsupported(&table.name),
+    }
+    Ok(())
+}
+
 async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
     let Scan { table, reading, fragment, .. } = &*scan;
+    note_in_read_set(&scan).await?;
     let job = match &table.content {
         Content::Listed(rows) => return Ok(stream::iter([listed(&scan, rows)]).boxed()),
         Content::Given(rows) => return Ok(stream::iter([Job::new(&scan)?.run_on(rows).await]).boxed()),

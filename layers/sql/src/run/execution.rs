@@ -3,11 +3,12 @@
 use super::Run;
 use crate::arrays::{Row, rows};
 use crate::error::Result;
+use crate::fast_path::pipeline;
 use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
 use crate::optimizer::trees::any_node;
 use crate::pushdown::{push_down, sees_order};
-use crate::read::{AnyOrder, guard_limits};
+use crate::read::{AnyOrder, guard_limits, point};
 use chrono::DateTime;
 use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -99,12 +100,21 @@ impl Run {
     }
 
     pub(crate) async fn stream(&self, plan: LogicalPlan) -> Result<SendableRecordBatchStream> {
-        Ok(self.start(plan).await?.1)
+        match point::result(&plan) {
+            Some(batches) => Ok(batches),
+            None => Ok(self.start(plan).await?.1),
+        }
     }
 
     /// All rows of a plan. They count against the statement's memory.
     pub(crate) async fn collect(&self, plan: LogicalPlan) -> Result<Vec<Row>> {
-        let (Executable { task, .. }, mut batches) = self.start(plan).await?;
+        if let Some(path) = &self.reading.fast_path {
+            return pipeline::collect(self, path, &plan).await;
+        }
+        let (task, mut batches) = match point::result(&plan) {
+            Some(batches) => (self.engine.task(self.engine.state(false), false)?, batches),
+            None => self.start(plan).await.map(|(started, batches)| (started.task, batches))?,
+        };
         let (memory, mut all) = (MemoryConsumer::new("result").register(task.memory_pool()), Vec::new());
         while let Some(batch) = batches.try_next().await? {
             for column in batch.columns() {

@@ -4,18 +4,23 @@
 //! |---|---|
 //! | `timestamp.rs` | chooses the timestamp at which it reads |
 //! | `execution.rs` | optimizes and executes its plans |
+//! | `locking.rs` | locks the rows that it has found |
 
 mod execution;
+mod locking;
 mod timestamp;
 
+use crate::arrays::Row;
+use crate::binder::locking::Place;
 use crate::binder::{Planned, Purpose, bind};
 use crate::catalog;
 use crate::engine::Engine;
-use crate::error::{Failure, Result, bad_query, too_complex};
+use crate::error::{Failure, Result, bad_query, failure, too_complex};
 use crate::limits::{ESTIMATE_TIMEOUT, RELATIONS_MAX};
+use crate::locks::Locker;
 use crate::parameters::Parameters;
 use crate::read::Reading;
-use crate::settings::Settings;
+use crate::settings::{BOUNDED, READ_ONLY, Settings};
 use crate::syntax::references;
 use crate::table::Table;
 use crate::transaction::Caller;
@@ -25,9 +30,10 @@ use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Client, Hlc, Reason, v1};
 use ebla_feed::{Feed, Kind};
 use ebla_kernel::range::KeyRange;
+use ebla_pgtypes::Volatility;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// What a name in `FROM` stands for.
 #[derive(Clone)]
@@ -51,6 +57,14 @@ pub(crate) struct Run {
     pub(crate) parameters: Parameters,
     /// None for a stored query, which must not depend on a session.
     pub(crate) caller: Option<Caller>,
+    /// None for a statement that does not run.
+    pub(crate) locker: Option<Locker>,
+    /// The results of its locking queries.
+    pub(crate) locked: BTreeMap<Place, Vec<Row>>,
+    /// Whether it is an `UPDATE` or `DELETE` that evaluates changed rows again.
+    pub(crate) rechecks: bool,
+    /// That of its transaction, if all reads of that have one timestamp.
+    pub(crate) snapshot: Option<Arc<OnceLock<Hlc>>>,
 }
 
 pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
@@ -63,15 +77,21 @@ impl Run {
     }
 
     pub(crate) fn of(engine: &Arc<Engine>, reading: Arc<Reading>) -> Self {
+        let cached = reading.fast_path.iter().map(|path| Arc::clone(&path.table));
+        let relations = cached.map(|table| (table.name.clone(), Ok(Relation::Table(table)))).collect();
         Self {
             engine: Arc::clone(engine),
             reading,
             ago_ms: 0,
-            relations: BTreeMap::new(),
+            relations,
             listed: None,
             catalog: catalog::load::catalog(None),
             parameters: Parameters::default(),
             caller: None,
+            locker: None,
+            locked: BTreeMap::new(),
+            rechecks: false,
+            snapshot: None,
         }
     }
 
@@ -240,7 +260,7 @@ impl Run {
         })
     }
 
-    /// The plan of a query that will run.
+    /// The plan of a query that will run. Its locking queries run now.
     pub(crate) fn plan<'a>(
         &'a mut self,
         query: &'a Query,
@@ -251,9 +271,32 @@ impl Run {
             if self.tables().count() > 1 && self.tables().all(|table| table.rows_estimate.is_none()) {
                 self.estimate_sizes().await;
             }
-            self.choose_time().await?;
-            bind(self, query, purpose)
+            let mut defers_time = self.may_defer_time(purpose);
+            loop {
+                if !defers_time {
+                    Box::pin(self.choose_time()).await?;
+                }
+                let planned = bind(self, query, purpose)?;
+                if defers_time && planned.volatility != Volatility::Immutable {
+                    defers_time = false;
+                    continue;
+                }
+                let (Some(locking), Some(_)) = (&planned.locking, &self.locker) else { return Ok(planned) };
+                self.check_writable()?;
+                let rows = self.locked_rows(locking).await?;
+                self.locked.insert(locking.place, rows);
+            }
         })
+    }
+
+    pub(crate) fn check_writable(&self) -> Result<()> {
+        let settings = &self.reading.settings;
+        if settings.is_on(READ_ONLY) || settings.is_on(BOUNDED) || settings.at() > 0 || self.ago_ms > 0 {
+            let hint =
+                "a read-only transaction or a read of the past cannot write or lock: send that separately";
+            return Err(failure(Reason::BadRequest, "25006", hint));
+        }
+        Ok(())
     }
 
     /// What functions know of the session and the statement. The time is provisional until its tables have a timestamp.

@@ -1,6 +1,7 @@
 //! Chooses the timestamp at which a statement reads.
 
 use super::Run;
+use crate::binder::Purpose;
 use crate::derived::index::Index;
 use crate::derived::materialized::Materialized;
 use crate::error::Result;
@@ -14,8 +15,8 @@ use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 impl Run {
-    /// Chooses a timestamp that is above every acknowledged write of its tables, unless it has one.
-    pub(super) async fn choose_time(&self) -> Result<()> {
+    /// Chooses a timestamp that is above every acknowledged write of its tables and its session, unless it has one.
+    pub(crate) async fn choose_time(&self) -> Result<()> {
         if self.reading.at() == Hlc::MIN {
             let of_views = self.time_of_views().await?;
             let times: Vec<_> = self.tables().map(|table| self.reading.client.now(&table.name)).collect();
@@ -23,20 +24,42 @@ impl Run {
                 if self.ago_ms == 0 { now } else { Hlc::new(now.ms().saturating_sub(self.ago_ms), u16::MAX) }
             };
             let latest = try_join_all(times).await?.into_iter().chain(of_views).max();
+            let latest =
+                latest.map(|now| self.caller.as_ref().map_or(now, |caller| caller.clock.observe(now)));
             self.reading.summary().ts = latest.map_or(0, |now| past(now).min(self.bounded(now)).0);
         }
+        self.offer_snapshot(self.reading.at());
         Ok(())
     }
 
-    /// The timestamp for a transaction that begins with this statement. If that has no table, any may follow.
-    pub(crate) async fn snapshot_time(&self) -> Result<Hlc> {
-        self.choose_time().await?;
-        if self.reading.at() > Hlc::MIN || self.reading.settings.is_on(BOUNDED) {
-            return Ok(self.reading.at());
+    /// Whether a query can leave the choice to its read, unless it depends on the time.
+    pub(super) fn may_defer_time(&self, purpose: Purpose<'_>) -> bool {
+        let Reading { fast_path: Some(path), settings, .. } = &*self.reading else { return false };
+        let is_needed =
+            settings.is_repeatable() || path.reports_timestamp && matches!(purpose, Purpose::Returning);
+        self.reading.at() == Hlc::MIN && !is_needed
+    }
+
+    fn offer_snapshot(&self, ts: Hlc) {
+        if let Some(snapshot) = self.snapshot.as_ref().filter(|_| ts > Hlc::MIN) {
+            snapshot.get_or_init(|| ts);
         }
+    }
+
+    /// Gives its transaction a snapshot, if that needs one. If the statement has no table, any may follow.
+    pub(crate) async fn ensure_snapshot(&self) -> Result<()> {
+        if self.snapshot.as_ref().is_none_or(|snapshot| snapshot.get().is_some()) {
+            return Ok(());
+        }
+        self.choose_time().await?;
         // The transaction may never read a table that is unavailable. Its next statement chooses then.
-        let latest = tokio::time::timeout(SNAPSHOT_TIMEOUT, self.time_of_all_tables()).await;
-        Ok(latest.ok().and_then(Result::ok).unwrap_or(Hlc::MIN))
+        if self.reading.at() == Hlc::MIN
+            && !self.reading.settings.is_on(BOUNDED)
+            && let Ok(Ok(latest)) = tokio::time::timeout(SNAPSHOT_TIMEOUT, self.time_of_all_tables()).await
+        {
+            self.offer_snapshot(latest);
+        }
+        Ok(())
     }
 
     async fn time_of_all_tables(&self) -> Result<Hlc> {

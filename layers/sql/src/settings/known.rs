@@ -1,8 +1,9 @@
 //! The names, defaults and valid values of settings.
 
 use super::{
-    AT, BOUNDED, BYTEA_OUTPUT, DEFERRABLE, FLOAT_DIGITS, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT,
-    INDEX_SCAN, ISOLATION, LENIENT, PARTIAL, PUSHDOWN, READ_ONLY, SEARCH_PATH, TIMEOUT, numbers, search_path,
+    AT, BOUNDED, BYTEA_OUTPUT, DEFERRABLE, FAST_PATH, FLOAT_DIGITS, FRESH, IDLE_TIMEOUT,
+    IDLE_TRANSACTION_TIMEOUT, INDEX_SCAN, ISOLATION, LENIENT, LOCK_TIMEOUT, PARTIAL, PUSHDOWN, READ_ONLY,
+    SEARCH_PATH, TIMEOUT, numbers, search_path,
 };
 use crate::limits::TIMEOUT_DEFAULT;
 use ebla_pgtypes::objects::names::truncated;
@@ -19,7 +20,6 @@ pub(super) enum Kind {
     Text,
     /// Printable ASCII, as long as an identifier.
     Label,
-    Isolation,
     Encoding,
     Path,
     Timestamp,
@@ -37,18 +37,20 @@ type Setting = (&'static str, &'static str, Kind);
 pub(super) const KNOWN: &[Setting] = &[
     (AT, "now", Kind::Timestamp),
     (BOUNDED, "off", Kind::Switch),
+    (FAST_PATH, "on", Kind::Switch),
     (FRESH, "off", Kind::Switch),
     (LENIENT, "off", Kind::Switch),
     (PARTIAL, "off", Kind::Switch),
     (PUSHDOWN, "on", Kind::Switch),
     (INDEX_SCAN, "on", Kind::Switch),
     (TIMEOUT, TIMEOUT_DEFAULT, Kind::Duration),
+    (LOCK_TIMEOUT, "0", Kind::Duration),
     (IDLE_TIMEOUT, "0", Kind::Duration),
     (IDLE_TRANSACTION_TIMEOUT, "0", Kind::Duration),
-    (ISOLATION, "read committed", Kind::Isolation),
+    (ISOLATION, "read committed", ISOLATION_LEVELS),
     (READ_ONLY, "off", Kind::Switch),
     (DEFERRABLE, "off", Kind::Switch),
-    ("default_transaction_isolation", "read committed", Kind::Isolation),
+    ("default_transaction_isolation", "read committed", ISOLATION_LEVELS),
     ("default_transaction_read_only", "off", Kind::Switch),
     ("default_transaction_deferrable", "off", Kind::Switch),
     (SEARCH_PATH, "\"$user\", public", Kind::Path),
@@ -64,7 +66,6 @@ pub(super) const KNOWN: &[Setting] = &[
     ("check_function_bodies", "on", Kind::Switch),
     ("escape_string_warning", "on", Kind::Switch),
     ("jit", "off", Kind::Switch),
-    ("lock_timeout", "0", Kind::Duration),
     ("row_security", "on", Kind::Switch),
     ("synchronize_seqscans", "on", Kind::Switch),
     ("xmloption", "content", Kind::Choice(&["content", "document"])),
@@ -116,6 +117,9 @@ pub(super) const REPORTED: [&str; 13] = [
 /// The names of PostgreSQL's other settings: those that a session can change, and those of the server.
 const OF_SESSIONS: &str = include_str!("of_sessions.txt");
 const OF_SERVERS: &str = include_str!("of_servers.txt");
+
+const ISOLATION_LEVELS: Kind =
+    Kind::Choice(&["read committed", "read uncommitted", "repeatable read", "serializable"]);
 
 const MESSAGE_LEVELS: [&str; 11] =
     ["debug5", "debug4", "debug3", "debug2", "debug1", "debug", "log", "info", "notice", "warning", "error"];
@@ -187,9 +191,6 @@ impl Kind {
                 .bytes()
                 .map(|byte| if matches!(byte, b' '..=b'~') { byte.into() } else { '?' })
                 .collect()),
-            Self::Isolation if folded == "serializable" => Err(refused()),
-            Self::Isolation => Self::Choice(&["read committed", "read uncommitted", "repeatable read"])
-                .read(name, default, value),
             Self::Encoding => match folded.replace(|c: char| !c.is_ascii_alphanumeric(), "").as_str() {
                 // Old versions of JDBC expect this spelling back.
                 _ if value == "UNICODE" => Ok(value.to_owned()),

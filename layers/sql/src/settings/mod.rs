@@ -28,6 +28,7 @@ use std::time::Duration;
 
 pub(crate) const PARTIAL: &str = "ebla.partial";
 pub(crate) const PUSHDOWN: &str = "ebla.pushdown";
+pub(crate) const FAST_PATH: &str = "ebla.fast_path";
 pub(crate) const FRESH: &str = "ebla.fresh";
 pub(crate) const BOUNDED: &str = "ebla.bounded";
 /// Accepts the casts and overloads of release 0.3.0 in a statement that PostgreSQL rejects.
@@ -35,6 +36,7 @@ pub(crate) const LENIENT: &str = "ebla.lenient";
 pub(crate) const INDEX_SCAN: &str = "enable_indexscan";
 pub(crate) const AT: &str = "ebla.at";
 pub(crate) const TIMEOUT: &str = "statement_timeout";
+pub(crate) const LOCK_TIMEOUT: &str = "lock_timeout";
 pub(crate) const IDLE_TIMEOUT: &str = "idle_session_timeout";
 pub(crate) const IDLE_TRANSACTION_TIMEOUT: &str = "idle_in_transaction_session_timeout";
 pub(crate) const READ_ONLY: &str = "transaction_read_only";
@@ -124,8 +126,13 @@ impl Settings {
         self.value(name) == "on"
     }
 
+    /// Whether a transaction reads at one snapshot.
     pub(crate) fn is_repeatable(&self) -> bool {
-        self.value(ISOLATION) == "repeatable read"
+        self.value(ISOLATION) == "repeatable read" || self.is_serializable()
+    }
+
+    pub(crate) fn is_serializable(&self) -> bool {
+        self.value(ISOLATION) == "serializable"
     }
 
     /// The timestamp of reads; 0 for now.

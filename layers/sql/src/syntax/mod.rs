@@ -7,6 +7,7 @@
 //! | `keywords.rs` | reserved words |
 //! | `spellings.rs` | clauses that sqlparser lacks |
 //! | `exclusions.rs` | `EXCLUDE` in a window frame |
+//! | `locking.rs` | `FOR UPDATE` and its weaker forms |
 //! | `dialect.rs` | joins our expressions to sqlparser's statements |
 //! | `operators.rs` | operators and their precedence |
 //! | `operands.rs` | constants, names, calls and subqueries |
@@ -24,6 +25,7 @@ mod exclusions;
 pub(crate) mod growth;
 mod keywords;
 mod lexer;
+pub(crate) mod locking;
 mod nodes;
 mod operands;
 mod operators;
@@ -61,6 +63,8 @@ const RECURSION_MAX: usize = 4 * LEVELS_MAX;
 pub struct Statement {
     pub(crate) tree: Arc<ast::Statement>,
     pub(crate) start: Location,
+    /// The length of the whole text that it is a part of.
+    pub(crate) text_bytes: usize,
     /// That of all trees of its text.
     pub(crate) _memory: Option<Arc<Charge>>,
 }
@@ -87,7 +91,7 @@ fn parse_all(sql: &str) -> Result<Vec<Statement>, Error> {
         let tree = parse_tree(tokens).map_err(|failure| {
             spellings::refusal(tokens).unwrap_or_else(|| failure.at(end.line, end.column))
         })?;
-        Ok(Statement { tree, start, _memory: Some(Arc::clone(&memory)) })
+        Ok(Statement { tree, start, text_bytes: sql.len(), _memory: Some(Arc::clone(&memory)) })
     };
     tokens
         .split(|token| token.token == Token::SemiColon)
@@ -108,7 +112,7 @@ fn parse_tree(tokens: &[TokenWithSpan]) -> Result<Arc<ast::Statement>> {
     let grammar = dialect::Grammar::default();
     let mut parser = Parser::new(&grammar)
         .with_recursion_limit(RECURSION_MAX)
-        .with_tokens_with_locations(spellings::respell(tokens)?);
+        .with_tokens_with_locations(locking::respell(&spellings::respell(tokens)?));
     let tree = parser.parse_statement()?;
     parser.expect_token(&Token::EOF)?;
     Ok(Arc::new(tree))
@@ -135,7 +139,12 @@ pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
         Err(error) => may_be_released(crate::error::sqlstate(error)),
     };
     if needs_other_grammar && let Ok(trees) = blocking_if(true, || parse_released(sql)) {
-        let statement = |tree| Statement { tree: Arc::new(tree), start: Location::new(1, 1), _memory: None };
+        let statement = |tree| Statement {
+            tree: Arc::new(tree),
+            start: Location::new(1, 1),
+            text_bytes: sql.len(),
+            _memory: None,
+        };
         return Ok(trees.into_iter().map(statement).collect());
     }
     parsed

@@ -1,16 +1,15 @@
 //! Changes of rows, each on the condition that its row still has the version that was read.
 
-use crate::error::{Failure, Result, SQLSTATE, failure};
+use crate::error::{Failure, Result, SQLSTATE, changed, failure};
 use bytes::Bytes;
-use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Outcome, Reason, WriteOptions, v1};
+use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Reason, v1};
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
+use ebla_kernel::op::Op;
+use ebla_kernel::range::KeyRange;
 use ebla_schema::is_seeded;
 use std::collections::BTreeMap;
 
-/// The SQLSTATE of a write whose rows have changed since it read them.
-pub(crate) const CONFLICT: &str = "40001";
-
-const PERMIT_PARTS: &str =
+pub(super) const PERMIT_PARTS: &str =
     "or permit several batches with --partial or SET ebla.partial = on, outside of a transaction";
 
 /// What a row must be for its change to apply.
@@ -42,14 +41,6 @@ impl Change {
     }
 }
 
-pub(super) fn changed() -> Failure {
-    failure(
-        Reason::ConditionFailed,
-        CONFLICT,
-        "another write has changed a row of the transaction, and nothing was written: run it again",
-    )
-}
-
 pub(super) fn duplicate(key: &[u8]) -> Failure {
     let hint =
         format!("duplicate key {:?}: give another key, or use ON CONFLICT", String::from_utf8_lossy(key));
@@ -57,10 +48,10 @@ pub(super) fn duplicate(key: &[u8]) -> Failure {
 }
 
 /// Servers count a time to live from the cluster's time, which may differ from the clock of this machine.
-pub(super) async fn batch(client: &Client, table: &str, changes: Vec<&Change>) -> Result<Batch> {
+pub(super) async fn operations(client: &Client, table: &str, changes: Vec<&Change>) -> Result<Vec<Op>> {
     let expires = changes.iter().any(|change| !change.deletes && change.row.expires_ms > 0);
     let now_ms = if expires { client.now(table).await?.ms() } else { 0 };
-    Ok(changes.into_iter().fold(Batch::new(), |batch, Change { expected, row, deletes }| {
+    let operation = |Change { expected, row, deletes }: &Change| {
         let (key, ttl_ms) =
             (row.key.clone(), (row.expires_ms > 0).then(|| row.expires_ms.saturating_sub(now_ms).max(1)));
         let action = if *deletes {
@@ -73,8 +64,13 @@ pub(super) async fn batch(client: &Client, table: &str, changes: Vec<&Change>) -
             Expected::Version(ts) => Some(Condition::TsIs(*ts)),
             Expected::Unique | Expected::Absent => Some(Condition::Absent),
         };
-        batch.op(condition, action)
-    }))
+        Op { condition, action }
+    };
+    Ok(changes.into_iter().map(operation).collect())
+}
+
+pub(super) fn batch(operations: Vec<Op>) -> Batch {
+    operations.into_iter().fold(Batch::new(), |batch, op| batch.op(op.condition, op.action))
 }
 
 /// The operation whose condition has failed.
@@ -86,47 +82,45 @@ pub(super) fn failed_operation(error: &Error) -> Option<usize> {
         .ok()
 }
 
-/// The changes of a statement or a transaction. They fit one atomic batch.
+/// The changes of a statement or a transaction. They fit one commit.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
-    table: String,
-    rows: BTreeMap<Bytes, Change>,
+    pub(super) tables: BTreeMap<String, BTreeMap<Bytes, Change>>,
+    /// The id that each table had at its first change.
+    pub(super) table_ids: BTreeMap<String, u32>,
+    pub(crate) rows: usize,
     bytes: usize,
 }
 
 impl Changes {
     pub(crate) fn is_empty(&self) -> bool {
-        self.rows.is_empty()
+        self.rows == 0
     }
 
     pub(crate) fn touch(&self, table: &str) -> bool {
-        self.table == table
+        self.tables.contains_key(table)
     }
 
     pub(crate) fn get(&self, table: &str, key: &[u8]) -> Option<&Change> {
-        self.rows.get(key).filter(|_| self.touch(table))
+        self.tables.get(table)?.get(key)
     }
 
     /// The rows that they write to a table.
     pub(crate) fn rows_of(&self, table: &str) -> Vec<v1::Row> {
-        self.rows
-            .values()
-            .filter(|change| self.touch(table) && !change.deletes)
-            .map(|change| change.row.clone())
-            .collect()
+        self.rows_in(table, &KeyRange::all())
+    }
+
+    /// The same within a range.
+    pub(crate) fn rows_in(&self, table: &str, range: &KeyRange) -> Vec<v1::Row> {
+        let later = self.tables.get(table).into_iter().flat_map(|rows| rows.range(range.start().clone()..));
+        let changes = later.map_while(|(key, change)| range.contains(key).then_some(change));
+        changes.filter(|change| !change.deletes).map(|change| change.row.clone()).collect()
     }
 
     /// A later change of a row keeps the condition of the first one.
     pub(super) fn add(&mut self, table: &str, mut change: Change) -> Result<()> {
-        if !self.is_empty() && !self.touch(table) {
-            let hint = format!(
-                "a transaction is atomic within one tablet, and this one has written table {:?}: commit first",
-                self.table
-            );
-            return Err(Error::new(Reason::BatchSpansTablets, hint).into());
-        }
-        table.clone_into(&mut self.table);
-        if let Some(earlier) = self.rows.get(&change.row.key) {
+        let rows = self.tables.entry(table.to_owned()).or_default();
+        if let Some(earlier) = rows.get(&change.row.key) {
             if change.expected == Expected::Unique && !earlier.deletes {
                 return Err(change.conflict());
             }
@@ -134,36 +128,21 @@ impl Changes {
             self.bytes -= earlier.bytes();
         }
         self.bytes += change.bytes();
-        self.rows.insert(change.row.key.clone(), change);
-        if self.rows.len() > BATCH_OPS_MAX || self.bytes > BATCH_BYTES_MAX {
+        self.rows += usize::from(rows.insert(change.row.key.clone(), change).is_none());
+        if self.rows > BATCH_OPS_MAX || self.bytes > BATCH_BYTES_MAX {
             return Err(too_large());
         }
         Ok(())
     }
 
     pub(crate) fn append(&mut self, later: Self) -> Result<()> {
-        later.rows.into_values().try_for_each(|change| self.add(&later.table, change))
-    }
-
-    /// Writes all of them, or none.
-    pub(crate) async fn commit(&self, client: &Client, progress: &mut Progress) -> Result<()> {
-        if self.is_empty() {
-            return Ok(());
+        for (table, id) in later.table_ids {
+            self.table_ids.entry(table).or_insert(id);
         }
-        let batch = batch(client, &self.table, self.rows.values().collect()).await?;
-        progress.unknown = self.rows.len();
-        let written =
-            client.write(&self.table, batch, WriteOptions::default()).await.and_then(Outcome::committed);
-        progress.settle(self.rows.len(), written.as_ref().err());
-        written.map(drop).map_err(|error| match failed_operation(&error).and_then(|place| self.rows.values().nth(place)) {
-            Some(change) => change.conflict(),
-            None if error.reason() == Reason::BatchSpansTablets => {
-                let hint = format!("the rows lie in several tablets or row groups, and nothing was written: change fewer rows, {PERMIT_PARTS}");
-                Error::new(error.reason(), hint).into()
-            }
-            None if !error.is_definite() => error.with_fact(SQLSTATE, "40003").into(),
-            None => error.into(),
-        })
+        for (table, rows) in later.tables {
+            rows.into_values().try_for_each(|change| self.add(&table, change))?;
+        }
+        Ok(())
     }
 }
 

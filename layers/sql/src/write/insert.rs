@@ -1,19 +1,17 @@
 //! The rows of an `INSERT`, and what happens to those whose keys exist.
 
-use super::changes::{Expected, changed, duplicate};
+use super::changes::{Expected, duplicate};
 use super::statement::{Assignments, Kind, Write};
 use super::target::Edit;
 use super::{assigned, batches};
 use crate::arrays::Row;
 use crate::binder::{Planned, Purpose, miscounted};
-use crate::error::{Result, failed};
-use crate::limits::GETS_AT_ONCE;
-use crate::read::{Reading, wire_row};
+use crate::error::{Failure, Result, changed, failed};
+use crate::locks::Granted;
 use crate::run::Run;
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::Query;
-use ebla_client::{Scan, v1};
-use ebla_kernel::key::successor;
+use ebla_client::v1::{self, LockMode};
 use ebla_schema::Column;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -58,17 +56,38 @@ impl Insert {
     }
 }
 
+/// Whether a row is newer than the one snapshot of its transaction.
+fn is_unseen(run: &Run, row: &v1::Row) -> bool {
+    run.reading.settings.is_repeatable() && (1..row.ts).contains(&run.reading.at().0)
+}
+
+/// The error of a write that needs the key of this row.
+pub(super) fn key_taken(run: &Run, row: &v1::Row) -> Failure {
+    if run.reading.settings.is_serializable() && is_unseen(run, row) {
+        changed()
+    } else {
+        duplicate(&row.key)
+    }
+}
+
 impl Write {
-    /// Drops repeated rows, and applies `ON CONFLICT`. A transaction learns of duplicates now, and not at its commit.
+    pub(super) fn has_on_conflict(&self) -> bool {
+        matches!(
+            self.kind,
+            Kind::Insert(Insert { on_conflict: OnConflict::Skip | OnConflict::Update(_), .. })
+        )
+    }
+
+    /// Drops repeated rows, and applies `ON CONFLICT`. If it `locks`, it finds duplicates before the commit.
     pub(super) async fn resolve(
         &self,
         run: &mut Run,
         edits: Vec<Edit>,
         seen: &mut HashSet<Bytes>,
-        is_in_transaction: bool,
+        locks: bool,
     ) -> Result<Vec<Edit>> {
         let Kind::Insert(Insert { on_conflict: OnConflict::Update(_), .. }) = &self.kind else {
-            return self.resolve_together(run, edits, seen, is_in_transaction).await;
+            return self.resolve_together(run, edits, seen, locks).await;
         };
         // A key may repeat until its row has changed, so a repetition waits for the outcome of the rows before it.
         let (mut edits, mut resolved) = (edits.into_iter().peekable(), Vec::new());
@@ -76,9 +95,35 @@ impl Write {
             let mut keys = HashSet::new();
             let distinct =
                 std::iter::from_fn(|| edits.next_if(|edit| keys.insert(edit.key().clone()))).collect();
-            resolved.extend(self.resolve_together(run, distinct, seen, is_in_transaction).await?);
+            resolved.extend(self.resolve_together(run, distinct, seen, locks).await?);
         }
         Ok(resolved)
+    }
+
+    /// Waits for the transactions that write these keys. A transaction's snapshot precedes that wait.
+    async fn lock_keys(&self, run: &Run, keys: Vec<Bytes>) -> Result<Vec<Granted>> {
+        if run.reading.settings.is_repeatable() {
+            run.choose_time().await?;
+        }
+        self.lock(run, keys, LockMode::NoKeyUpdate).await
+    }
+
+    /// The rows that have these keys. Only `DO UPDATE` keeps the locks that it has `taken` on them.
+    async fn existing(&self, run: &Run, keys: Vec<Bytes>, taken: &[Granted]) -> Result<Vec<Option<v1::Row>>> {
+        let table = &self.target.0.name;
+        let is_free = |lock: &Granted| {
+            lock.version.is_none() && run.reading.uncommitted.get(table, &lock.key).is_none()
+        };
+        if taken.len() == keys.len() && taken.iter().all(is_free) {
+            return Ok(vec![None; keys.len()]);
+        }
+        let found = run.reading.newest(table, keys).await?;
+        if let (Some(locker), []) = (&run.locker, self.assigned()) {
+            let unused = taken.iter().filter(|lock| lock.is_new && found[lock.place].is_some());
+            let keys = unused.map(|lock| lock.key.clone()).collect();
+            locker.unlock(table, LockMode::NoKeyUpdate, keys).await;
+        }
+        Ok(found)
     }
 
     /// `seen` has the keys of the rows that the statement has changed.
@@ -87,7 +132,7 @@ impl Write {
         run: &mut Run,
         mut edits: Vec<Edit>,
         seen: &mut HashSet<Bytes>,
-        is_in_transaction: bool,
+        locks: bool,
     ) -> Result<Vec<Edit>> {
         let mut repeated = None;
         edits.retain(|edit| {
@@ -96,20 +141,26 @@ impl Write {
             repeated = repeated.take().or_else(|| (!is_new).then(|| key.clone()));
             is_new
         });
-        let Kind::Insert(Insert { on_conflict, .. }) = &self.kind else { return Ok(edits) };
+        let Kind::Insert(Insert { on_conflict, .. }) = &self.kind else {
+            return Ok(edits);
+        };
         match (on_conflict, repeated) {
             (OnConflict::Fail, Some(key)) => return Err(duplicate(&key)),
             (OnConflict::Update(_), Some(_)) => {
                 return Err(failed("21000", "ON CONFLICT cannot update a row twice: give each key once"));
             }
-            (OnConflict::Fail, None) if !is_in_transaction => return Ok(edits),
+            (OnConflict::Fail, None) if !locks => return Ok(edits),
             (OnConflict::Fail | OnConflict::Skip | OnConflict::Update(_), _) => {}
         }
-        let reads: Vec<_> = edits
-            .iter()
-            .map(|edit| newest(&run.reading, &self.target.0.name, edit.change.row.key.clone()))
-            .collect();
-        let found: Vec<_> = stream::iter(reads).buffered(GETS_AT_ONCE).try_collect().await?;
+        let keys: Vec<_> = edits.iter().map(|edit| edit.key().clone()).collect();
+        let taken = if locks { self.lock_keys(run, keys.clone()).await? } else { Vec::new() };
+        let found = match self.existing(run, keys, &taken).await {
+            // A caller that may only write learns of a duplicate at the commit.
+            Err(failure) if failure.is("42501") && matches!(on_conflict, OnConflict::Fail) => {
+                return Ok(edits);
+            }
+            found => found?,
+        };
         let places: HashMap<_, usize> = edits.iter().map(|edit| edit.key().clone()).zip(0..).collect();
         let (mut resolved, mut existing, mut excluded) = (Vec::new(), Vec::new(), Vec::new());
         for (mut edit, found) in edits.into_iter().zip(found) {
@@ -118,14 +169,8 @@ impl Write {
                     edit.change.expected = Expected::Absent;
                     resolved.push(edit);
                 }
-                (Some(row), OnConflict::Fail) => return Err(duplicate(&row.key)),
-                (Some(row), _)
-                    if is_in_transaction
-                        && run.reading.settings.is_repeatable()
-                        && (1..row.ts).contains(&run.reading.at().0) =>
-                {
-                    return Err(changed());
-                }
+                (Some(row), OnConflict::Fail) => return Err(key_taken(run, &row)),
+                (Some(row), _) if is_unseen(run, &row) => return Err(changed()),
                 (Some(row), OnConflict::Skip) => drop(seen.remove(&row.key)),
                 (Some(row), OnConflict::Update(_)) => {
                     seen.remove(&row.key);
@@ -146,13 +191,4 @@ impl Write {
         }
         Ok(resolved)
     }
-}
-
-/// The row as the transaction sees it now. Unlike a get, a scan tells when it expires.
-pub(super) async fn newest(reading: &Reading, table: &str, key: Bytes) -> Result<Option<v1::Row>> {
-    if let Some(change) = reading.uncommitted.get(table, &key) {
-        return Ok((!change.deletes).then(|| change.row.clone()));
-    }
-    let row = reading.client.scan(table, Scan::range(key.clone(), successor(&key)))?.try_next().await?;
-    Ok(row.map(|row| wire_row(row.key, row.value, row.ts, row.expires_ms)))
 }

@@ -1,19 +1,22 @@
 //! Statements that write. Each runs queries for its rows, and turns those into conditional changes.
 //!
-//! `UPDATE` and `DELETE` change a row only if it still has the version that they read. Otherwise they read it again.
-//! So they lose no concurrent write, and hold no lock.
+//! `UPDATE` and `DELETE` change a row only if it still has the version that they read, so they lose no concurrent write.
+//! Row locks only keep that condition from failing.
 //!
 //! | File | What it holds |
 //! |---|---|
 //! | `statement.rs` | `INSERT`, `UPDATE` and `DELETE` as queries |
 //! | `target.rs` | the rows of those queries as keys and values |
 //! | `insert.rs` | `VALUES` and `ON CONFLICT` |
-//! | `changes.rs` | conditional changes, and their commit |
+//! | `locking.rs` | their row locks |
+//! | `changes.rs`, `commit.rs` | conditional changes; their commit |
 //! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
 
 pub(crate) mod changes;
+pub(crate) mod commit;
 pub(crate) mod definitions;
 mod insert;
+mod locking;
 mod statement;
 mod target;
 
@@ -23,13 +26,13 @@ pub(crate) use target::STORED;
 use crate::answer::Answer;
 use crate::arrays::{Row, rows};
 use crate::binder::Purpose;
-use crate::error::{Result, refuse_if};
+use crate::error::{Result, changed, refuse_if};
 use crate::governor::sizes;
 use crate::limits::BATCH_ROWS;
 use crate::read::Reading;
 use crate::run::Run;
 use bytes::Bytes;
-use changes::{Change, Changes, Expected, Progress, batch, failed_operation, too_large};
+use changes::{Change, Changes, Expected, Progress, batch, failed_operation, operations, too_large};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Outcome, WriteOptions};
@@ -45,6 +48,9 @@ use target::Edit;
 
 /// The rows of a plan, batch by batch.
 async fn batches(run: &Run, plan: LogicalPlan) -> Result<BoxStream<'static, Result<Vec<Row>>>> {
+    if run.reading.fast_path.is_some() {
+        return Ok(stream::iter([run.collect(plan).await]).boxed());
+    }
     Ok(run
         .stream(plan)
         .await?
@@ -63,6 +69,10 @@ async fn assigned(
     batches(run, plan).await
 }
 
+fn size(edits: &[Edit]) -> usize {
+    edits.iter().map(|edit| edit.change.row.value.len() + sizes::of_values(&edit.returned)).sum()
+}
+
 impl Write {
     /// The edits that the statement proposes, or those of some `keys`.
     async fn edits(&self, run: &mut Run, keys: Option<&[Bytes]>) -> Result<BoxStream<'_, Result<Vec<Edit>>>> {
@@ -74,48 +84,79 @@ impl Write {
             Kind::Update(set) => (assigned(run, self.matching(keys), &set.columns).await?, &set.columns[..]),
             Kind::Delete => (assigned(run, self.matching(keys), &[]).await?, &[][..]),
         };
-        let edit = move |row| match &self.kind {
-            Kind::Insert(_) => self.target.inserted(columns, row),
-            Kind::Update(_) => self.target.updated(columns, row),
-            Kind::Delete => Ok(target::deleted(row)),
-        };
-        let edits = rows.map_ok(move |rows| stream::iter(rows).map(edit)).try_flatten();
+        let edits =
+            rows.map_ok(move |rows| stream::iter(rows).map(move |row| self.edit(columns, row))).try_flatten();
         Ok(edits.try_ready_chunks(BATCH_ROWS).map_err(|error| error.1).boxed())
     }
 
-    /// The changes of the statement as one batch, and its answer if they are committed.
+    /// The edit for a row of its query, which has new values for `columns`.
+    fn edit(&self, columns: &[Column], row: Row) -> Result<Edit> {
+        match &self.kind {
+            Kind::Insert(_) => self.target.inserted(columns, row),
+            Kind::Update(_) => self.target.updated(columns, row),
+            Kind::Delete => Ok(target::deleted(row)),
+        }
+    }
+
+    /// The edits that remain after [`Self::resolve`], if they fit one commit.
+    async fn resolved_edits(&self, run: &mut Run, locks: bool) -> Result<Vec<Edit>> {
+        let (mut all, mut seen, mut bytes) = (Vec::new(), HashSet::new(), 0);
+        let mut chunks = self.edits(run, None).await?.fuse();
+        while let Some(mut proposed) = chunks.try_next().await? {
+            // Chunks arrive in any order. One call for all keys locks in key order, which avoids deadlocks.
+            let mut proposed_bytes = size(&proposed);
+            while locks
+                && proposed.len() < BATCH_OPS_MAX
+                && proposed_bytes < BATCH_BYTES_MAX
+                && let Some(more) = chunks.try_next().await?
+            {
+                proposed_bytes += size(&more);
+                proposed.extend(more);
+            }
+            let (count, edits) = (proposed.len(), self.resolve(run, proposed, &mut seen, locks).await);
+            // The commit meets only the writers of rows that change. `ON CONFLICT` must wait for the others too.
+            if !locks && self.has_on_conflict() && !edits.as_ref().is_ok_and(|edits| edits.len() == count) {
+                return Err(changed());
+            }
+            let edits = edits?;
+            bytes += size(&edits);
+            all.extend(edits);
+            if all.len() > BATCH_OPS_MAX || bytes > BATCH_BYTES_MAX {
+                return Err(too_large());
+            }
+        }
+        Ok(all)
+    }
+
+    /// All changes of the statement, and its answer if they are committed.
     pub(crate) fn at_once<'a>(
         &'a self,
         run: &'a mut Run,
-        is_in_transaction: bool,
+        locks: bool,
     ) -> BoxFuture<'a, Result<(Changes, Answer)>> {
         Box::pin(async move {
-            let (mut all, mut seen, mut bytes, mut chunks) =
-                (Vec::new(), HashSet::new(), 0, self.edits(run, None).await?);
-            while let Some(edits) = chunks.try_next().await? {
-                let edits = self.resolve(run, edits, &mut seen, is_in_transaction).await?;
-                bytes += edits
-                    .iter()
-                    .map(|edit| edit.change.row.value.len() + sizes::of_values(&edit.returned))
-                    .sum::<usize>();
-                all.extend(edits);
-                if all.len() > BATCH_OPS_MAX || bytes > BATCH_BYTES_MAX {
-                    return Err(too_large());
+            run.rechecks = locks && !matches!(self.kind, Kind::Insert(_));
+            let mut all = self.resolved_edits(run, locks).await?;
+            if run.rechecks {
+                all = self.lock_rows(run, all).await?;
+            }
+            if locks {
+                self.lock_new_keys(run, &all).await?;
+            }
+            if let Some(path) = &run.reading.fast_path {
+                all.iter().take(1).for_each(|edit| path.note_key(edit.key()));
+                // Otherwise the commit follows at once, and names the version.
+                if locks || all.is_empty() {
+                    path.confirm(&run.reading.client).await?;
                 }
             }
             let mut changes = Changes::default();
+            let written = self.target.0.stored.as_ref().filter(|_| !all.is_empty());
+            changes.table_ids.extend(written.map(|table| (table.name.clone(), table.id)));
             // A row can take a key that another one leaves.
-            let ordered: Vec<_> =
-                all.iter().flat_map(|edit| &edit.leaves).chain(all.iter().map(|edit| &edit.change)).collect();
-            for change in ordered {
-                let (table, key) = (&self.target.0.name, &change.row.key);
-                let takes_key = is_in_transaction
-                    && change.expected == Expected::Unique
-                    && changes.get(table, key).is_none();
-                if takes_key && insert::newest(&run.reading, table, key.clone()).await?.is_some() {
-                    return Err(change.conflict());
-                }
-                changes.add(table, change.clone())?;
+            for change in all.iter().flat_map(|edit| &edit.leaves).chain(all.iter().map(|edit| &edit.change))
+            {
+                changes.add(&self.target.0.name, change.clone())?;
             }
             let (count, mut answer) = (all.len(), Answer::done(self.command()));
             if let Some(columns) = &self.joined_columns {
@@ -193,7 +234,7 @@ impl Write {
                 bytes <= BATCH_BYTES_MAX
             };
             let sent: Vec<_> = changes.drain(..changes.iter().take_while(fits).count().max(1)).collect();
-            let batch = batch(&reading.client, &self.target.0.name, sent.iter().collect()).await?;
+            let batch = batch(operations(&reading.client, &self.target.0.name, sent.iter().collect()).await?);
             progress.unknown += sent.len();
             let parts = reading.client.write_split(&self.target.0.name, batch, WriteOptions::default()).await;
             let mut failure = None;

@@ -135,7 +135,7 @@ impl Write {
         Ok(Some(columns))
     }
 
-    fn assigned(&self) -> &[Column] {
+    pub(super) fn assigned(&self) -> &[Column] {
         self.set().map_or(&[], |set| &set.columns)
     }
 

@@ -28,6 +28,14 @@ impl Edit {
     pub(super) fn key(&self) -> &Bytes {
         &self.leaves.as_ref().unwrap_or(&self.change).row.key
     }
+
+    /// The version that an `UPDATE` or `DELETE` has read.
+    pub(super) fn version(&self) -> Hlc {
+        match self.leaves.as_ref().unwrap_or(&self.change).expected {
+            Expected::Version(ts) => ts,
+            Expected::Unique | Expected::Absent => Hlc::MIN,
+        }
+    }
 }
 
 pub(super) struct Target(pub(super) Arc<Table>);

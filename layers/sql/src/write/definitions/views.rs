@@ -104,7 +104,9 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
         }
         return if create.if_not_exists { Ok(()) } else { Err(exists(&name)) };
     }
-    view.columns = run.describe(&create.query, Purpose::Result).await?.columns;
+    let planned = run.describe(&create.query, Purpose::Result).await?;
+    refuse_if(planned.locking.is_some(), "a FOR clause in a view")?;
+    view.columns = planned.columns;
     view.sources = view.columns.iter().map(|column| column.name.clone()).collect();
     view.inputs = inputs(run);
     (view.style, view.created_us) = (StoredStyle::of(&run.reading.settings), run.context().transaction_us);

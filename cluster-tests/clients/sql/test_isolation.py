@@ -1,0 +1,264 @@
+"""Isolation levels and row locks.
+
+Each paragraph of `schedules.txt` runs in Ebla and in PostgreSQL. Its steps must wait and end alike. A line begins with
+its session: a, b and c are in transactions, which commit at the end in this order, and x is in autocommit.
+The anomalies have the names of Adya's thesis and of Kleppmann's Hermitage.
+"""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import psycopg
+import pytest
+from psycopg import errors
+
+from harness import Dev, postgres, shared, wait
+from harness.resources import scopes
+
+from .oracle import Failure, outcome
+
+LEVELS = "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"
+TABLES = "CREATE TABLE pot (id int PRIMARY KEY, n int); CREATE TABLE lid (id int PRIMARY KEY, pot int)"
+ROWS = """DELETE FROM pot; INSERT INTO pot VALUES (1, 10), (2, 20), (9, 90);
+DELETE FROM lid; INSERT INTO lid VALUES (1, 1), (2, 9), (3, 9)"""
+
+
+def schedules():
+    for paragraph in Path(__file__).with_name("schedules.txt").read_text().split("\n\n"):
+        title, *lines = paragraph.splitlines()
+        name = title.removesuffix(", at each level")
+        for level in LEVELS[:1] if name == title else LEVELS:
+            yield pytest.param(level, [line.split(" ", 1) for line in lines], id=f"{name}, {level}")
+
+
+@pytest.fixture(scope="module")
+def ebla():
+    ebla = Dev()
+    shared(postgres).execute(TABLES)
+    with ebla.connect() as db:
+        db.execute(TABLES)
+    wait(lambda: ebla.ebla("tablet", "split", ebla.ebla("tablet", "list", "pot")[0]["id"], "--at", "0000000005"))
+    return ebla
+
+
+@pytest.fixture
+def db(ebla):
+    return owned(ebla.connect()).execute(ROWS).connection
+
+
+@pytest.fixture
+def pool():
+    with ThreadPoolExecutor(8) as pool:
+        yield pool
+
+
+def owned(connection):
+    connection.execute("SET statement_timeout = '20s'")
+    return scopes[-1].cleanups.enter_context(closing(connection))
+
+
+def wait_for_waiters(ebla, count):
+    wait(lambda: len(ebla.http("transactions")["waiters"]) == count)
+
+
+class Session:
+    """A connection to each system, and the step that both are running."""
+
+    def __init__(self, ebla):
+        self.connections = owned(ebla.connect()), owned(psycopg.connect(shared(postgres).info.dsn, autocommit=True))
+        self.pid = self.connections[1].info.backend_pid
+
+    def start(self, pool, sql):
+        self.sql = sql
+        self.ours, self.theirs = (pool.submit(outcome, connection, sql) for connection in self.connections)
+
+    def is_blocked(self):
+        """Whether the step waits in PostgreSQL. Otherwise it must end alike in Ebla."""
+        while not self.theirs.done():
+            if shared(postgres).execute("SELECT pg_blocking_pids(%s)", [self.pid]).fetchone()[0]:
+                return True
+        assert self.ours.result() == self.theirs.result(), self.sql
+        return False
+
+
+@pytest.mark.usefixtures("db")
+@pytest.mark.parametrize(("level", "steps"), list(schedules()))
+def test_a_schedule_runs_as_in_postgresql(ebla, pool, level, steps):
+    shared(postgres).execute(ROWS)
+    names = sorted({name for name, _ in steps} - {"x"})
+    sessions, blocked = {name: Session(ebla) for name in [*names, "x"]}, []
+    begins, commits = ([(name, sql) for name in names] for sql in [f"BEGIN ISOLATION LEVEL {level}", "COMMIT"])
+    for name, sql in [*begins, *steps, *commits, ("x", "TABLE pot"), ("x", "TABLE lid")]:
+        assert sessions[name] not in blocked, sql
+        sessions[name].start(pool, sql)
+        if blocked := [session for session in [sessions[name], *blocked] if session.is_blocked()]:
+            wait_for_waiters(ebla, len(blocked))
+
+
+def test_the_younger_transaction_of_a_deadlock_fails(ebla, db, pool):
+    younger = owned(ebla.connect())
+    db.execute("BEGIN; UPDATE pot SET n = 0; TABLE pot")
+    younger.execute("BEGIN; DELETE FROM lid")
+    victim = pool.submit(outcome, younger, "DELETE FROM pot")
+    assert db.execute("DELETE FROM lid; COMMIT").rowcount == 3
+    assert victim.result() == Failure("40P01")
+
+
+@pytest.mark.parametrize("begin", ["", "BEGIN;"])
+def test_a_wait_ends_at_a_cancel_request_or_timeout(ebla, db, pool, begin):
+    other, sql = owned(ebla.connect()), f"{begin} UPDATE pot SET n = 0"
+    db.execute("BEGIN; SELECT FROM pot WHERE id = 9 FOR SHARE")
+    waiter = pool.submit(outcome, other, sql)
+    wait_for_waiters(ebla, 1)
+    other.cancel()
+    assert waiter.result() == Failure("57014")
+    assert outcome(other, f"ROLLBACK; SET lock_timeout = 50; {sql}") == Failure("55P03")
+    db.close()
+    assert ebla.rows("SELECT n FROM pot FOR UPDATE") == [[10], [20], [90]]
+
+
+def test_a_commit_notices_a_broken_lock(ebla, db):
+    db.execute("BEGIN; SELECT FROM pot WHERE id = 1 FOR SHARE; DELETE FROM lid")
+    ebla.ebla("sql", "UPDATE pot SET n = 0", "--partial")
+    with pytest.raises(errors.SerializationFailure):
+        db.execute("COMMIT")
+    assert db.execute("SELECT count(*) FROM lid").fetchone() == (3,)
+
+
+def test_a_commit_names_an_expired_row(ebla, db):
+    db.execute("UPDATE pot SET _expires = now() + interval '2s' WHERE id = 1")
+    db.execute("BEGIN; TABLE pot FOR UPDATE")
+    wait(lambda: not ebla.rows("SELECT n FROM pot WHERE id = 1"))
+    with pytest.raises(errors.SerializationFailure, match="expired"):
+        db.execute("COMMIT")
+
+
+def test_a_commit_notices_a_new_table_of_the_same_name(ebla, db):
+    db.execute("CREATE TABLE cup (id int PRIMARY KEY); BEGIN; INSERT INTO cup VALUES (1)")
+    owned(ebla.connect()).execute("DROP TABLE cup; CREATE TABLE cup (id int PRIMARY KEY)")
+    assert outcome(db, "COMMIT") == Failure("40001")
+    assert ebla.rows("TABLE cup") == []
+
+
+def test_a_serializable_commit_notices_that_a_table_it_read_was_replaced(ebla, db):
+    db.execute("CREATE TABLE jug (id int PRIMARY KEY); INSERT INTO jug VALUES (1)")
+    db.execute("BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE jug; DELETE FROM pot")
+    owned(ebla.connect()).execute("DROP TABLE jug; CREATE TABLE jug (id int PRIMARY KEY)")
+    assert outcome(db, "COMMIT") == Failure("40001")
+
+
+def test_many_locks_do_not_conflict_with_the_writes_that_they_permit(ebla):
+    a, x = Session(ebla), Session(ebla)
+    for session, sql in [
+        (x, "CREATE TABLE heap (id int PRIMARY KEY, n int); INSERT INTO heap SELECT generate_series(1, 9000)"),
+        (x, "INSERT INTO heap SELECT generate_series(9001, 10100)"),
+        (x, "BEGIN; DELETE FROM heap WHERE id = 50"),
+        (a, "BEGIN; SELECT count(*) FROM (TABLE heap FOR KEY SHARE SKIP LOCKED) locked"),
+        (x, "UPDATE heap SET n = 1 WHERE id = 1; COMMIT"),
+        (a, "COMMIT"),
+    ]:
+        ours, theirs = (outcome(connection, sql) for connection in session.connections)
+        assert ours == theirs, sql
+
+
+def test_an_upsert_in_memory_may_leave_a_row_of_another_tablet_unchanged(ebla, db):
+    ebla.ebla("table", "create", "cache", "--kind", "memory", "--split-at", "k")
+    insert = "INSERT INTO cache (key, value) VALUES ('z', '1')"
+    db.execute(f"{insert}; BEGIN; {insert}, ('a', '1') ON CONFLICT (key) DO UPDATE SET value = '2' WHERE false; COMMIT")
+    assert ebla.rows("SELECT count(*) FROM cache") == [[2]]
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "SELECT FROM pot JOIN ({}) v(i) ON id = i ORDER BY id DESC FOR UPDATE OF pot",
+        "INSERT INTO pot {} ON CONFLICT (id) DO UPDATE SET n = 0",
+    ],
+)
+def test_a_statement_locks_in_key_order(ebla, db, pool, sql):
+    keys = "SELECT generate_series(1100, 1, -1)"
+    db.execute(f"DELETE FROM pot; INSERT INTO pot {keys}; BEGIN; SELECT FROM pot WHERE id = 1 FOR UPDATE")
+    waiter = pool.submit(owned(ebla.connect()).execute, f"BEGIN; {sql.format(keys)}; ROLLBACK")
+    wait_for_waiters(ebla, 1)
+    assert db.execute("SELECT FROM pot WHERE id > 5 FOR UPDATE SKIP LOCKED; COMMIT").rowcount == 1095
+    waiter.result()
+
+
+def test_identical_updates_do_not_deadlock(ebla, db, pool):
+    def update(_):
+        with ebla.connect() as own:
+            for _ in range(6):
+                own.execute("BEGIN; UPDATE pot SET n = n + 1 FROM (VALUES (1), (2), (9)) v(i) WHERE id = i; COMMIT")
+
+    list(pool.map(update, range(4)))
+    assert db.execute("SELECT n FROM pot").fetchall() == [(34,), (44,), (114,)]
+
+
+@pytest.mark.parametrize("sql", ["UPDATE pot SET n = 0", "TABLE pot FOR UPDATE"])
+def test_a_statement_in_autocommit_survives_a_deadlock(ebla, db, pool, sql):
+    db.execute("BEGIN; UPDATE pot SET n = 1 WHERE id = 9")
+    victim = pool.submit(owned(ebla.connect()).execute, sql)
+    wait_for_waiters(ebla, 1)
+    db.execute("UPDATE pot SET n = 1 WHERE id = 1; COMMIT")
+    assert victim.result().rowcount == 3
+
+
+def test_a_serializable_statement_runs_again_if_its_key_was_taken(ebla, db, pool):
+    def append(_):
+        with ebla.connect() as own:
+            own.execute("SET default_transaction_isolation = serializable")
+            for _ in range(3):
+                own.execute("INSERT INTO pot SELECT unnest(ARRAY[min(id) - 1, 11 - min(id)]) FROM pot WHERE id < 5")
+            return outcome(own, "INSERT INTO pot VALUES (1)")
+
+    assert list(pool.map(append, range(4))) == [Failure("23505")] * 4
+    assert db.execute("SELECT max(id) FROM pot").fetchone() == (21,)
+
+
+def test_a_serializable_change_of_a_key_runs_again_too(ebla, db, pool):
+    other = owned(ebla.connect()).execute("SET default_transaction_isolation = serializable")
+    db.execute("BEGIN; INSERT INTO pot VALUES (10)")
+    moved = pool.submit(other.execute, "UPDATE pot SET id = (SELECT max(id) + 1 FROM pot) WHERE id = 1 RETURNING id")
+    wait_for_waiters(ebla, 1)
+    db.execute("COMMIT")
+    assert moved.result().fetchone() == (11,)
+
+
+def test_locks_need_the_right_to_write_and_inserts_no_other():
+    admin = Dev("--secure")
+    admin.ebla("sql", "CREATE TABLE pot (id int PRIMARY KEY)")
+    tokens = (admin.ebla("token", "create", it, "--allow", f"{it} pot")["secret"] for it in ["read", "write"])
+    reader, writer = (owned(admin.connect(password=it, sslmode="verify-full", sslrootcert=admin.ca)) for it in tokens)
+    insert = "BEGIN; INSERT INTO pot VALUES (1)"
+    writer.execute(f"{insert}; COMMIT")
+    assert outcome(writer, f"{insert}; COMMIT") == Failure("23505")
+    assert [outcome(reader, sql) for sql in ["TABLE pot FOR SHARE", insert]] == [Failure("42501")] * 2
+
+
+def test_each_job_is_taken_once(ebla, db, pool):
+    db.execute("DELETE FROM pot; INSERT INTO pot SELECT i, 0 FROM generate_series(1, 16) i")
+    job = "SELECT id FROM pot WHERE n = 0 ORDER BY id LIMIT %s FOR UPDATE SKIP LOCKED"
+    take = f"UPDATE pot SET n = 1 WHERE id = ({job}) RETURNING id"
+
+    def work(_):
+        with ebla.connect() as own:
+            return list(iter(lambda: own.execute(take, [1]).fetchone(), None))
+
+    assert sorted(job for jobs in pool.map(work, range(4)) for (job,) in jobs) == list(range(1, 17))
+
+
+def test_transfers_need_no_retry_and_indexes_and_views_show_them_whole(ebla, db, pool):
+    db.execute("CREATE INDEX amounts ON pot (n); CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM pot")
+
+    def transfer():
+        with ebla.connect() as own:
+            for _ in range(10):
+                own.execute("BEGIN; UPDATE pot SET n = n + 1 WHERE id = 1; UPDATE pot SET n = n - 1 WHERE id = 9; END")
+
+    transfers = [pool.submit(transfer) for _ in range(4)]
+    while not all(it.done() for it in transfers):
+        for sql in "TABLE total", "SELECT sum(n) FROM pot WHERE n > 0":
+            assert db.execute(sql).fetchone() == (120,), sql
+    assert [it.exception() for it in transfers] == [None] * 4
+    assert ebla.rows("SELECT n FROM pot") == [[50], [20], [50]]

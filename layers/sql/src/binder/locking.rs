@@ -1,0 +1,196 @@
+//! Queries with `FOR UPDATE` or a weaker form. Each runs before its statement, which is then bound to its rows.
+//!
+//! So does a volatile subquery of a write that locks. It must give the same rows when a changed row is evaluated again.
+
+use super::scope::{Allows, Lockable, Range, Scope};
+use super::sharing::count_nodes;
+use super::{Binder, Item, Rows, nodes};
+use crate::error::{Result, bad_query, failed, refuse_if, unsupported};
+use crate::fragment::layout::KEY_BYTES;
+use crate::locks::Wait;
+use crate::subqueries::reads_work_table;
+use crate::syntax::locking::meaning;
+use crate::table::{Content, Table};
+use crate::typed::Typed;
+use datafusion::common::TableReference;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::sql::sqlparser::ast::{Distinct, LockClause, NonBlock, OrderByExpr, Query, Select};
+use datafusion::sql::sqlparser::tokenizer::Location;
+use ebla_client::v1::LockMode;
+use ebla_pgtypes::Volatility;
+use ebla_schema::{Datum, Type};
+use std::sync::Arc;
+
+/// The columns that identify a version of a row.
+pub(crate) const VERSION: [&str; 2] = [KEY_BYTES, "_ts"];
+
+/// Identifies a query each time that its statement is bound.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Place {
+    /// Where its text begins.
+    Text(Location),
+    /// Its number among the outermost subqueries of a write.
+    Subquery(usize),
+}
+
+/// A query whose rows are not locked yet. A volatile subquery has no marks.
+pub(crate) struct LockingQuery {
+    pub(crate) place: Place,
+    /// Without its limit. The result columns are followed by the [`VERSION`] of each mark.
+    pub(crate) plan: LogicalPlan,
+    pub(crate) marks: Vec<RowMark>,
+    pub(crate) offset: usize,
+    pub(crate) limit: Option<usize>,
+}
+
+impl LockingQuery {
+    /// A common table that nothing refers to locks nothing.
+    pub(super) fn is_needed_by(&self, statement: &LogicalPlan) -> bool {
+        self.marks.iter().all(|RowMark { scan, .. }| {
+            count_nodes(
+                statement,
+                |node| matches!(node, LogicalPlan::TableScan(it) if it.table_name == *scan),
+            ) > 0
+        })
+    }
+}
+
+/// A scan whose rows are locked.
+pub(crate) struct RowMark {
+    pub(crate) table: String,
+    pub(crate) scan: TableReference,
+    pub(crate) mode: LockMode,
+    pub(crate) wait: Wait,
+    version: Vec<Item>,
+}
+
+/// If several clauses name a table, the strongest mode and the shortest wait apply.
+fn row_marks(scope: &Scope, clauses: &[LockClause]) -> Result<Vec<RowMark>> {
+    let mut marks = Vec::<RowMark>::new();
+    for clause in clauses {
+        let (mode, name) = meaning(clause)?;
+        let wait = clause.nonblock.map_or(Wait::Block, |option| match option {
+            NonBlock::SkipLocked => Wait::Skip,
+            NonBlock::Nowait => Wait::Fail,
+        });
+        let is_named = |range: &&Range| name.as_ref().is_none_or(|name| range.name == *name);
+        if let (Some(name), None) = (&name, scope.ranges.iter().find(is_named)) {
+            return Err(bad_query("42P01", format!("FROM has no {name:?} to lock: give its name or alias")));
+        }
+        for range in scope.ranges.iter().filter(is_named) {
+            match range.lockable.clone() {
+                Lockable::Ignored => refuse_if(name.is_some(), "locking the rows of anything but a table")?,
+                Lockable::Refused(what) => return Err(unsupported(format!("locking the rows of {what}"))),
+                Lockable::Rows(_, scan) if let Some(mark) = marks.iter_mut().find(|it| it.scan == scan) => {
+                    (mark.mode, mark.wait) = (mark.mode.max(mode), mark.wait.max(wait));
+                }
+                Lockable::Rows(table, scan) => {
+                    let column = |name| range.hidden.iter().find(|item| item.name == name).cloned();
+                    let version = VERSION.into_iter().filter_map(column).collect();
+                    marks.push(RowMark { table, scan, mode, wait, version });
+                }
+            }
+        }
+    }
+    Ok(marks)
+}
+
+/// The columns that a query with these clauses selects after its result.
+pub(super) fn versions(scope: &Scope, clauses: &[LockClause]) -> Result<Vec<Item>> {
+    Ok(row_marks(scope, clauses)?.into_iter().flat_map(|mark| mark.version).collect())
+}
+
+impl Binder<'_> {
+    pub(super) fn locking_query(
+        &mut self,
+        query: &Query,
+        select: &Select,
+        order: &[OrderByExpr],
+    ) -> Result<Rows> {
+        refuse_if(!matches!(select.distinct, None | Some(Distinct::All)), "a FOR clause with DISTINCT")?;
+        refuse_if(query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties), "a FOR clause with ties")?;
+        self.mentioned.insert(KEY_BYTES.to_owned());
+        let candidates = self.select_locking(select, order, Allows::Sets, &query.locks)?;
+        let (marks, place) =
+            (row_marks(&candidates.scope, &query.locks)?, Place::Text(select.select_token.0.span.start));
+        let mut rows = self.limit(candidates.clone(), query)?;
+        rows.items.truncate(rows.items.len() - VERSION.len() * marks.len());
+        if let Some(locked) = self.run.locked.get(&place) {
+            return self.scan_locked(rows.items, Content::Listed(locked.clone()));
+        }
+        if !marks.is_empty() {
+            let (offset, limit) = match &rows.plan {
+                LogicalPlan::Limit(node) => (node.skip.as_deref(), node.fetch.as_deref()),
+                _ => (None, None),
+            };
+            let (offset, limit) = (self.count(offset, "2201X")?.unwrap_or(0), self.count(limit, "2201W")?);
+            let plan = self.standalone(candidates, true)?;
+            let plan = plan.ok_or_else(|| unsupported("a FOR clause in a correlated or recursive query"))?;
+            self.locking.push(LockingQuery { place, plan, marks, offset, limit });
+        }
+        Ok(rows)
+    }
+
+    /// Binds a subquery. In a write that locks, a volatile one runs before the statement unless it is correlated.
+    pub(super) fn once(&mut self, bind: impl FnOnce(&mut Self) -> Result<Rows>) -> Result<Rows> {
+        let Some(number) = self.next_subquery.take() else { return bind(self) };
+        let (place, before) = (Place::Subquery(number), self.typer.volatility.take());
+        let (rows, is_volatile) = (bind(self), self.typer.volatility.get() == Volatility::Volatile);
+        self.typer.volatility.update(|own| own.max(before));
+        self.next_subquery = Some(number + 1);
+        let rows = rows?;
+        if let Some(kept) = self.run.locked.get(&place) {
+            return self.scan_locked(rows.items, Content::Listed(kept.clone()));
+        }
+        if is_volatile && let Some(plan) = self.standalone(rows.clone(), false)? {
+            self.locking.push(LockingQuery { place, plan, marks: Vec::new(), offset: 0, limit: None });
+        }
+        Ok(rows)
+    }
+
+    /// A plan that runs without the statement around it. None if it is correlated or part of a recursion.
+    fn standalone(&mut self, mut rows: Rows, locks: bool) -> Result<Option<LogicalPlan>> {
+        for item in rows.items.iter_mut().filter(|item| item.value.kind == Type::Unknown) {
+            item.value = nodes::null();
+        }
+        let mut plan = self.project(rows)?.plan;
+        if !nodes::subquery(plan.clone())?.outer_ref_columns.is_empty() || reads_work_table(&plan) {
+            return Ok(None);
+        }
+        for table in self.shared_tables.iter().rev() {
+            let provided = table.provide(plan.clone())?;
+            refuse_if(
+                locks && table.is_volatile && provided != plan,
+                "a FOR clause with a volatile common table",
+            )?;
+            plan = provided;
+        }
+        Ok(Some(plan))
+    }
+
+    /// Reads the values of `items` from the rows that were locked. An untyped literal still waits for its use.
+    fn scan_locked(&mut self, mut items: Vec<Item>, content: Content) -> Result<Rows> {
+        let mut columns: Vec<_> = items.iter().map(Item::column).collect();
+        for (column, item) in columns.iter_mut().zip(&items) {
+            column.name = self.fresh(&item.name);
+            column.is_rectangular = !self.typer.lists.are_source_of(&item.value);
+        }
+        let range = Range { name: "locked rows".to_owned(), ..Range::default() };
+        let input =
+            self.scan(Arc::new(Table::computed(range.name.clone(), columns, content)), range, None)?;
+        for (item, read) in items.iter_mut().zip(input.scope.items) {
+            if item.value.kind != Type::Unknown {
+                item.value.expr = read.value.expr;
+            }
+        }
+        Ok(Rows::new(input.plan, items))
+    }
+
+    /// The value of `LIMIT` or `OFFSET`. A negative one fails with `state`.
+    fn count(&self, count: Option<&Expr>, state: &str) -> Result<Option<usize>> {
+        let value =
+            |count: &Expr| self.evaluate(Typed::new(count.clone(), Type::Bigint), "this LIMIT or OFFSET");
+        let Some(Datum::Integer(count)) = count.map(value).transpose()? else { return Ok(None) };
+        count.try_into().map(Some).map_err(|_| failed(state, "a count of rows is negative: give 0 or more"))
+    }
+}

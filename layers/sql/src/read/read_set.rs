@@ -1,0 +1,59 @@
+//! What a serializable transaction has read. Its commit fails if any of that has changed.
+
+use crate::error::{Result, unsupported};
+use bytes::Bytes;
+use ebla_client::{Client, Hlc, ReadSet, v1};
+use ebla_kernel::range::KeyRange;
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use tokio::sync::Mutex;
+
+#[derive(Debug, Default)]
+pub(crate) struct Reads {
+    spans: Mutex<ReadSet>,
+    /// The id that each table had at its first scan.
+    table_ids: Mutex<BTreeMap<String, u32>>,
+    /// A relation that was read, and that no commit can validate.
+    unsupported: OnceLock<String>,
+}
+
+impl Reads {
+    pub(super) async fn note_range(
+        &self,
+        client: &Client,
+        table: &str,
+        range: KeyRange,
+        at: Hlc,
+    ) -> Result<()> {
+        Ok(self.spans.lock().await.note_range(client, table, range, at).await?)
+    }
+
+    pub(super) async fn note_table(&self, table: &v1::Table) {
+        self.table_ids.lock().await.entry(table.name.clone()).or_insert(table.id);
+    }
+
+    /// Makes the commit conflict if a scanned table was dropped and created again.
+    pub(crate) async fn identify_tables(&self, parts: &mut [v1::CommitPart]) {
+        let ids = self.table_ids.lock().await;
+        for part in parts {
+            part.table_id = ids.get(&part.table).copied().unwrap_or_default();
+        }
+    }
+
+    pub(super) fn note_unsupported(&self, relation: &str) {
+        self.unsupported.get_or_init(|| relation.to_owned());
+    }
+
+    pub(super) async fn note_row(&self, table: &str, key: Bytes, version: Hlc) {
+        self.spans.lock().await.note_row(table, key, version);
+    }
+
+    pub(crate) async fn take(&self) -> Result<ReadSet> {
+        match self.unsupported.get() {
+            Some(name) => {
+                Err(unsupported(format!("this read of {name:?} in a serializable transaction that writes")))
+            }
+            None => Ok(std::mem::take(&mut *self.spans.lock().await)),
+        }
+    }
+}

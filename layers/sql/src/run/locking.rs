@@ -1,0 +1,164 @@
+//! Locks the rows that a query has found at its snapshot, and evaluates it again for those that have changed since.
+//!
+//! As in PostgreSQL, only the locked scans see the new versions. All other scans stay at the snapshot.
+
+use super::Run;
+use crate::arrays::{Row, bytes};
+use crate::binder::locking::{LockingQuery, RowMark, VERSION};
+use crate::error::{Result, changed, unsupported};
+use crate::limits::{BATCH_ROWS, CANDIDATES_GROWTH, CANDIDATES_SPARE};
+use crate::locks::{Granted, Request, Wait};
+use crate::read::Source;
+use crate::settings::LOCK_TIMEOUT;
+use crate::table::{Content, Table};
+use bytes::Bytes;
+use datafusion::common::TableReference;
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use ebla_client::Hlc;
+use ebla_client::v1::LockMode;
+use ebla_schema::Datum;
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+/// A row of a locking query.
+struct Candidate {
+    row: Row,
+    /// The key and the version of the stored row of each mark.
+    keys: Vec<Bytes>,
+    versions: Vec<Hlc>,
+    /// A join can repeat these keys. It counts the earlier rows that have them.
+    repetition: usize,
+    is_outdated: bool,
+}
+
+impl Candidate {
+    fn id(&self) -> (Vec<Bytes>, usize) {
+        (self.keys.clone(), self.repetition)
+    }
+}
+
+impl Run {
+    /// None if there are no row locks: before `upgrade finalize`, or in this kind of table.
+    pub(crate) async fn lock(&self, request: Request<'_>) -> Result<Option<Vec<Granted>>> {
+        let Some(locker) = &self.locker else { return Ok(None) };
+        locker.lock(&self.reading.client, self.reading.settings.duration(LOCK_TIMEOUT), request).await
+    }
+
+    /// Whether a locked row must be evaluated again. A transaction with one snapshot fails instead.
+    pub(crate) fn is_outdated(&self, table: &str, read: Hlc, lock: &Granted) -> Result<bool> {
+        let is_outdated =
+            lock.version != Some(read) && self.reading.uncommitted.get(table, &lock.key).is_none();
+        if is_outdated && self.reading.settings.is_repeatable() { Err(changed()) } else { Ok(is_outdated) }
+    }
+
+    /// The plan in which one scan of `table` reads only the newest versions of `keys`.
+    pub(crate) async fn with_newest(
+        &self,
+        plan: LogicalPlan,
+        (table, scan): (&str, &TableReference),
+        keys: &BTreeSet<Bytes>,
+    ) -> Result<LogicalPlan> {
+        let rows = self.reading.newest(table, keys.iter().cloned().collect()).await?;
+        let content = Content::Given(rows.into_iter().flatten().collect());
+        let replaced = plan.transform_up(|mut node| {
+            if let LogicalPlan::TableScan(found) = &mut node
+                && let Some(source) = Source::undecided(found).filter(|_| found.table_name == *scan)
+            {
+                let (content, rows_estimate) = (content.clone(), Some(keys.len()));
+                let table = Arc::new(Table { content, rows_estimate, ..(*source.table).clone() });
+                found.source = provider_as_source(Arc::new(Source { table, ..(*source).clone() }));
+                return Ok(Transformed::yes(node));
+            }
+            Ok(Transformed::no(node))
+        });
+        Ok(replaced?.data)
+    }
+
+    /// Locks rows in the order of the query until its limit is met. Those of `OFFSET` are locked too.
+    pub(super) async fn locked_rows(&self, query: &LockingQuery) -> Result<Vec<Row>> {
+        let wanted = match query.limit {
+            Some(0) => 0,
+            limit => limit.unwrap_or(usize::MAX).saturating_add(query.offset),
+        };
+        let (mut rows, mut tried, mut window) =
+            (Vec::new(), HashSet::new(), wanted.saturating_add(CANDIDATES_SPARE));
+        let mut has_more = true;
+        while has_more && rows.len() < wanted {
+            let mut plan = query.plan.clone();
+            if u32::try_from(window).is_ok() {
+                plan = LogicalPlanBuilder::from(plan).limit(0, Some(window))?.build()?;
+            }
+            let mut candidates = self.candidates(plan, &query.marks).await?;
+            (has_more, window) = (candidates.len() == window, window.saturating_mul(CANDIDATES_GROWTH));
+            candidates.retain(|candidate| tried.insert(candidate.id()));
+            while rows.len() < wanted && !candidates.is_empty() {
+                let locked = self.lock_next(&mut candidates, &query.marks, wanted - rows.len()).await?;
+                rows.extend(self.recheck(query, locked).await?);
+            }
+        }
+        Ok(rows.into_iter().skip(query.offset).collect())
+    }
+
+    async fn candidates(&self, plan: LogicalPlan, marks: &[RowMark]) -> Result<VecDeque<Candidate>> {
+        let mut counts = HashMap::new();
+        let candidate = |mut row: Row| {
+            let version = |pair: &[Datum<'static>]| {
+                let ts = if let Datum::Integer(ts) = pair[1] { ts.cast_unsigned() } else { 0 };
+                (bytes(&pair[0]).unwrap_or_default(), Hlc(ts))
+            };
+            let hidden = row.split_off(row.len() - VERSION.len() * marks.len());
+            let (keys, versions): (Vec<_>, _) = hidden.chunks(VERSION.len()).map(version).unzip();
+            let repetition = *counts.entry(keys.clone()).and_modify(|count| *count += 1).or_insert(0);
+            Candidate { row, keys, versions, repetition, is_outdated: false }
+        };
+        Ok(self.collect(plan).await?.into_iter().map(candidate).collect())
+    }
+
+    /// Takes candidates from the front, and returns at most `limit` whose rows are all locked.
+    async fn lock_next(
+        &self,
+        candidates: &mut VecDeque<Candidate>,
+        marks: &[RowMark],
+        limit: usize,
+    ) -> Result<Vec<Candidate>> {
+        // One call for all wanted rows locks in key order, which avoids deadlocks.
+        let mut chosen: Vec<_> = candidates.drain(..candidates.len().min(limit.max(BATCH_ROWS))).collect();
+        for (index, &RowMark { ref table, mode, wait, .. }) in marks.iter().enumerate() {
+            let asked = if wait == Wait::Skip { chosen.len() } else { limit };
+            let keys = chosen.iter().take(asked).map(|candidate| candidate.keys[index].clone()).collect();
+            let granted = self.lock(Request { table, keys, mode, wait, limit, is_explicit: true }).await?;
+            let granted = granted.ok_or_else(|| {
+                unsupported("a FOR clause on this kind of table, or before `ebla upgrade finalize`,")
+            })?;
+            if let Some(last) = granted.get(limit - 1) {
+                chosen.drain(last.place + 1..).rev().for_each(|untried| candidates.push_front(untried));
+            }
+            for lock in granted.iter().filter(|lock| mode != LockMode::KeyShare || lock.version.is_none()) {
+                let candidate = &mut chosen[lock.place];
+                candidate.is_outdated |= self.is_outdated(table, candidate.versions[index], lock)?;
+            }
+            let mut are_granted =
+                (0..).map(|place| granted.binary_search_by_key(&place, |it| it.place).is_ok());
+            chosen.retain(|_| are_granted.next() == Some(true));
+        }
+        Ok(chosen)
+    }
+
+    /// A changed row keeps its place in the order, if it still meets the conditions.
+    async fn recheck(&self, query: &LockingQuery, locked: Vec<Candidate>) -> Result<Vec<Row>> {
+        let (outdated, mut newer): (Vec<_>, _) =
+            (locked.iter().filter(|it| it.is_outdated).collect(), HashMap::new());
+        if !outdated.is_empty() {
+            let mut plan = query.plan.clone();
+            for (index, mark) in query.marks.iter().enumerate() {
+                let keys = outdated.iter().map(|candidate| candidate.keys[index].clone()).collect();
+                plan = self.with_newest(plan, (&mark.table, &mark.scan), &keys).await?;
+            }
+            newer.extend(self.candidates(plan, &query.marks).await?.into_iter().map(|it| (it.id(), it.row)));
+        }
+        let current = |it: Candidate| if it.is_outdated { newer.remove(&it.id()) } else { Some(it.row) };
+        Ok(locked.into_iter().filter_map(current).collect())
+    }
+}

@@ -1,0 +1,176 @@
+//! Writes all changes of a statement or a transaction, or none.
+
+use super::changes::{Changes, Expected, PERMIT_PARTS, Progress, batch, failed_operation, operations};
+use crate::error::{CONFLICT, Failure, Result, SQLSTATE, changed, failure};
+use crate::limits::RETRY_PAUSE_MAX;
+use crate::locks::{Held, Locker, lacks_transactions};
+use crate::read::Reading;
+use ebla_client::{Client, Error, Outcome, ReadSet, Reason, WriteOptions, v1};
+use ebla_proto::convert::op_to_wire;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+
+/// What a commit ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// A statement that has not locked its rows. Another's lock is a conflict, because a commit that waits cannot be
+    /// cancelled.
+    OptimisticStatement,
+    LockingStatement,
+    Transaction,
+}
+
+pub(crate) struct Commit<'a> {
+    pub(crate) changes: &'a Changes,
+    pub(crate) reading: &'a Reading,
+    pub(crate) locker: &'a Locker,
+    pub(crate) scope: Scope,
+}
+
+impl<'a> Commit<'a> {
+    /// It releases the locks, whatever its result. Without writes and locks it validates nothing.
+    pub(crate) fn run(self, progress: &'a mut Progress) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let mut held = self.locker.locks.take().await;
+            if self.changes.is_empty() && held.tables().is_empty() {
+                return Ok(());
+            }
+            let request = self.request(&mut held).await?;
+            if request.parts.is_empty() {
+                if let Some(owner) = held.owner {
+                    owner.release().await;
+                }
+                return Ok(());
+            }
+            progress.unknown = self.changes.rows;
+            let committed = self.send(request, held).await.and_then(Outcome::committed);
+            progress.settle(self.changes.rows, committed.as_ref().err());
+            self.locker.clock.observe(committed.map_err(|error| self.failure(error))?.ts);
+            Ok(())
+        })
+    }
+
+    /// A table of the changes. Locks do not keep it from being dropped, so the servers compare its id again.
+    async fn table(&self, name: &str) -> Result<Arc<v1::Table>> {
+        let (client, id) = (&self.reading.client, self.changes.table_ids.get(name));
+        let mut table = client.cached_table(name).await?;
+        if id != Some(&table.id) {
+            table = client.current_table(name).await?;
+        }
+        if id == Some(&table.id) {
+            return Ok(table);
+        }
+        let hint = format!(
+            "table {name:?} was dropped and created again, and nothing was written: run the transaction again"
+        );
+        Err(failure(Reason::ConditionFailed, CONFLICT, hint))
+    }
+
+    async fn involves_memory(&self, held: &Held) -> Result<bool> {
+        for table in held.tables() {
+            let spec = self.reading.client.cached_table(table).await?.spec;
+            if spec.is_some_and(|spec| spec.kind() == v1::TableKind::Memory) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn request(&self, held: &mut Held) -> Result<v1::CommitRequest> {
+        let Reading { client, read_set, fast_path, .. } = self.reading;
+        let mut request =
+            v1::CommitRequest { nowait: self.scope == Scope::OptimisticStatement, ..Default::default() };
+        for (table, rows) in &self.changes.tables {
+            let v1::Table { id: table_id, spec, .. } = *self.table(table).await?;
+            let ops = operations(client, table, rows.values().collect()).await?.into_iter().map(op_to_wire);
+            request.parts.push(v1::CommitPart {
+                table: table.clone(),
+                table_id,
+                schema_version: fast_path.as_ref().and_then(|path| path.unconfirmed_version()),
+                ops: ops.collect(),
+                ..Default::default()
+            });
+            // Within one tablet, a statement keeps the level of its table.
+            if self.scope != Scope::Transaction {
+                request.ack = spec.and_then(|spec| spec.ack);
+            }
+        }
+        // Such a commit must stay in one tablet. A row that a write has left unchanged may lie in another.
+        if self.involves_memory(held).await? {
+            held.retain_explicit();
+        }
+        let reads = if let Some(reads) = read_set { reads.take().await? } else { ReadSet::default() };
+        let is_expected = |table: &str, key: &[u8], version| {
+            self.changes.get(table, key).is_some_and(|change| change.expected == Expected::Version(version))
+        };
+        let mut validation = held.validation(client, reads, is_expected).await?;
+        if let Some(reads) = read_set {
+            reads.identify_tables(&mut validation).await;
+        }
+        request.parts.extend(validation);
+        Ok(request)
+    }
+
+    /// Where there are no transactions, the changes of one tablet are a plain batch.
+    async fn send(&self, request: v1::CommitRequest, held: Held) -> Result<Outcome, Error> {
+        let (client, tables) = (&self.reading.client, &self.changes.tables);
+        let only_writes = request.parts.len() == tables.len()
+            && request.parts.iter().all(|part| part.schema_version.is_none());
+        let outcome = match held.owner.unwrap_or_else(|| client.row_locks()).commit(request).await {
+            Err(error) if only_writes && lacks_transactions(&error) => {
+                let (Some((table, rows)), 1) = (tables.first_key_value(), tables.len()) else {
+                    return Err(Error::new(Reason::BatchSpansTablets, error.message()));
+                };
+                let batch = batch(operations(client, table, rows.values().collect()).await?);
+                client.write(table, batch, WriteOptions::default()).await.map_err(with_hint)?
+            }
+            outcome => outcome?,
+        };
+        Ok(resolve(client, outcome).await)
+    }
+
+    fn failure(&self, error: Error) -> Failure {
+        let mut changes = self.changes.tables.values().flat_map(|rows| rows.values());
+        match failed_operation(&error).and_then(|place| changes.nth(place)) {
+            // Only the run with locks can tell whether a duplicate key is newer than the snapshot.
+            Some(_) if self.scope == Scope::OptimisticStatement && self.reading.read_set.is_some() => {
+                changed()
+            }
+            Some(change) => {
+                // A leader compares the schema version first.
+                self.reading.fast_path.iter().for_each(|path| path.note_confirmed());
+                change.conflict()
+            }
+            None if !error.is_definite() => error.with_fact(SQLSTATE, "40003").into(),
+            None if error.reason() == Reason::Locked && self.scope == Scope::OptimisticStatement => changed(),
+            None if error.reason() == Reason::Conflict => {
+                error.context("a row has changed or expired").into()
+            }
+            None => error.into(),
+        }
+    }
+}
+
+fn with_hint(error: Error) -> Error {
+    if error.reason() != Reason::BatchSpansTablets {
+        return error;
+    }
+    let hint = format!(
+        "the rows lie in several tablets or row groups, which needs a table on disk and `ebla upgrade finalize`, and \
+         nothing was written: change fewer rows, {PERMIT_PARTS}"
+    );
+    Error::new(error.reason(), hint)
+}
+
+/// Asks for an unknown outcome until the statement is interrupted.
+async fn resolve(client: &Client, mut outcome: Outcome) -> Outcome {
+    while let Outcome::Unknown(ticket) = &outcome {
+        tokio::time::sleep(RETRY_PAUSE_MAX).await;
+        match client.outcome(ticket).await {
+            Ok(told) => outcome = told,
+            Err(error) if error.is_retryable() || error.reason() == Reason::TimedOut => {}
+            Err(_) => break,
+        }
+    }
+    outcome
+}

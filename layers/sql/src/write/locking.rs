@@ -1,0 +1,57 @@
+//! The row locks of statements that write.
+
+use super::insert::key_taken;
+use super::statement::{Kind, Write};
+use super::target::Edit;
+use crate::binder::Purpose;
+use crate::error::Result;
+use crate::locks::{Granted, Request, Wait};
+use crate::run::Run;
+use bytes::Bytes;
+use ebla_client::v1::LockMode;
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+impl Write {
+    /// Where there are no row locks, the conditions of the changes alone protect the rows.
+    pub(super) async fn lock(&self, run: &Run, keys: Vec<Bytes>, mode: LockMode) -> Result<Vec<Granted>> {
+        let (table, limit) = (&self.target.0.name, keys.len());
+        let request = Request { table, keys, mode, wait: Wait::Block, limit, is_explicit: false };
+        Ok(run.lock(request).await?.unwrap_or_default())
+    }
+
+    /// Locks the rows of an `UPDATE` or `DELETE`. Those that have changed since the snapshot are evaluated again.
+    pub(super) async fn lock_rows(&self, run: &mut Run, edits: Vec<Edit>) -> Result<Vec<Edit>> {
+        let mode = if matches!(self.kind, Kind::Delete) { LockMode::Update } else { LockMode::NoKeyUpdate };
+        let (table, mut outdated) = (&self.target.0.name, BTreeSet::new());
+        for lock in self.lock(run, edits.iter().map(|edit| edit.key().clone()).collect(), mode).await? {
+            if run.is_outdated(table, edits[lock.place].version(), &lock)? {
+                outdated.insert(lock.key);
+            }
+        }
+        if outdated.is_empty() {
+            return Ok(edits);
+        }
+        let planned = run.plan(&self.matching(None), Purpose::Change(self.assigned())).await?;
+        let scan = planned.target.expect("the target of a write has rows");
+        let mut newer = HashMap::new();
+        for row in run.collect(run.with_newest(planned.plan, (table, &scan), &outdated).await?).await? {
+            let edit = self.edit(self.assigned(), row)?;
+            newer.entry(edit.key().clone()).or_insert(edit);
+        }
+        let current =
+            |edit: Edit| if outdated.contains(edit.key()) { newer.remove(edit.key()) } else { Some(edit) };
+        Ok(edits.into_iter().filter_map(current).collect())
+    }
+
+    /// Locks both keys of the rows that change their key. The new one must be free, or be left by another row.
+    pub(super) async fn lock_new_keys(&self, run: &Run, edits: &[Edit]) -> Result<()> {
+        let moved: Vec<_> = edits.iter().filter(|edit| edit.leaves.is_some()).collect();
+        let left: HashSet<_> = moved.iter().map(|edit| edit.key()).collect();
+        let mut taken: Vec<_> = moved.iter().map(|edit| edit.change.row.key.clone()).collect();
+        taken.retain(|key| !left.contains(key));
+        self.lock(run, moved.iter().map(|edit| edit.key().clone()).collect(), LockMode::Update).await?;
+        self.lock(run, taken.clone(), LockMode::NoKeyUpdate).await?;
+        let rows = run.reading.newest(&self.target.0.name, taken).await?;
+        rows.iter().flatten().next().map_or(Ok(()), |row| Err(key_taken(run, row)))
+    }
+}
