@@ -126,9 +126,10 @@ class Answers(unittest.TestCase):
                 self.assertEqual(outcome(PLAIN, sql, binary=True), outcome(THEIRS, sql, binary=True))
 
     def test_generated_queries(self):
+        ways = OURS, PLAIN, self.enterContext(EBLA.connect(options="-c ebla.fast_path=off"))
         for seed in range(int(os.environ.get("SEEDS", "150"))):
             with self.subTest(sql := query(random.Random(seed))):
-                self.assertEqual([outcome(OURS, sql), outcome(PLAIN, sql)], [outcome(THEIRS, sql)] * 2)
+                self.assertEqual([outcome(db, sql) for db in ways], [outcome(THEIRS, sql)] * 3)
 
     def test_generated_joins(self):
         for seed in range(int(os.environ.get("SEEDS", "100"))):

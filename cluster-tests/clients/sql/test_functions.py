@@ -26,6 +26,8 @@ class Comparison:
 
     def compare(self, sql, values=()):
         got = outcome(self.ours, sql, values)
+        if " WHERE id = " in sql and (planned := outcome(self.ours, f"SET LOCAL ebla.fast_path = off; {sql}")) != got:
+            self.faults.append(f"{sql}\n  fast path {got}\n  planner {planned}")
         # What is too large for Ebla would keep PostgreSQL busy.
         expected = None if is_refusal(got) and got.state != "0A000" else outcome(self.theirs, sql, values)
         if got == expected:

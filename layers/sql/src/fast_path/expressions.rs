@@ -1,0 +1,79 @@
+//! Compiles the bound expressions that need neither DataFusion's analyzer nor its optimizer.
+
+use super::require;
+use crate::error::Result;
+use crate::governor::checkpoint;
+use crate::optimizer::effects::{lazy_condition, lazy_value};
+use crate::optimizer::trees::contains;
+use crate::typed::routine::Routine;
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::logical_expr::execution_props::ExecutionProps;
+use datafusion::logical_expr::{Case, Expr, Operator};
+use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
+use std::sync::{Arc, LazyLock};
+
+/// Other functions than these and the listed ones have no checkpoints.
+const KERNELS: [&str; 6] = ["add", "subtract", "multiply", "divide", "mod", "coalesce"];
+
+/// Without options, each call would build its own.
+static PROPS: LazyLock<ExecutionProps> =
+    LazyLock::new(|| ExecutionProps { config_options: Some(Arc::default()), ..ExecutionProps::new() });
+
+pub(super) type Compiled = Arc<dyn PhysicalExpr>;
+
+pub(super) fn value(expr: &Expr, input: &DFSchema) -> Result<Compiled> {
+    match expr {
+        Expr::Alias(alias) => value(&alias.expr, input),
+        Expr::Column(_) | Expr::Literal(..) => physical(expr, input),
+        _ => physical(&lazy_value(lowered(expr)?)?, input),
+    }
+}
+
+pub(super) fn condition(expr: &Expr, input: &DFSchema) -> Result<Compiled> {
+    physical(&lazy_condition(lowered(expr)?)?, input)
+}
+
+fn physical(expr: &Expr, input: &DFSchema) -> Result<Compiled> {
+    Ok(create_physical_expr(expr, input, &PROPS, &Default::default())?)
+}
+
+/// DataFusion runs `coalesce` only as a `CASE`.
+fn lowered(expr: &Expr) -> Result<Expr> {
+    require(!contains(expr, |node| !is_supported(node)))?;
+    let lowered = expr.clone().transform_up(|node| match node {
+        Expr::ScalarFunction(call) if call.name() == "coalesce" => {
+            checkpoint()?;
+            let branch = |value: Expr| (Box::new(value.clone().is_not_null()), Box::new(value));
+            Ok(Transformed::yes(Expr::Case(Case::new(
+                None,
+                call.args.into_iter().map(branch).collect(),
+                None,
+            ))))
+        }
+        node => Ok(Transformed::no(node)),
+    });
+    Ok(lowered?.data)
+}
+
+fn is_supported(node: &Expr) -> bool {
+    use Operator::{And, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq, Or};
+    match node {
+        Expr::Column(_) | Expr::Literal(..) | Expr::Cast(_) | Expr::Case(_) | Expr::InList(_) => true,
+        Expr::Not(_) | Expr::IsNull(_) | Expr::IsNotNull(_) | Expr::Like(_) => true,
+        Expr::IsTrue(_) | Expr::IsNotTrue(_) | Expr::IsFalse(_) | Expr::IsNotFalse(_) => true,
+        Expr::BinaryExpr(both) => {
+            matches!(
+                both.op,
+                And | Or | Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom
+            )
+        }
+        // The statement may run twice, so a call must have no effect.
+        Expr::ScalarFunction(call) if node.is_volatile_node() => call.name() == "gen_random_uuid",
+        // The binder leaves a constant that fails. The optimizer decides whether that counts without any row.
+        Expr::ScalarFunction(call) => {
+            node.any_column_refs() && (Routine::of(node).is_some() || KERNELS.contains(&call.name()))
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,113 @@
+//! Runs a statement on a few rows of one table without a master, the optimizer or another thread.
+//!
+//! It has the binder, expressions, locks and commit of any other statement. Only these parts differ:
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `candidates.rs` | the statements that try this path |
+//! | `tables.rs` | cached tables |
+//! | `pipeline.rs`, `expressions.rs` | runs a bound plan on one batch; compiles its expressions |
+//! | `fetch.rs` | reads that batch |
+//!
+//! A statement [`gives_up`] wherever it meets something else, always before it has had an effect. It then runs again
+//! in the usual way. A leader must confirm the cached schema before the statement returns or commits.
+
+pub(crate) mod candidates;
+mod expressions;
+mod fetch;
+pub(crate) mod pipeline;
+pub(crate) mod tables;
+
+use crate::error::{Failure, Result, sqlstate, unsupported};
+use crate::limits::SCHEMA_PROBE_TIMEOUT;
+use crate::table::Table;
+use bytes::Bytes;
+use ebla_client::{Client, Reason, v1};
+use ebla_kernel::key::successor;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+/// The error that leaves the fast path. No caller sees it.
+pub(crate) fn gives_up() -> Failure {
+    unsupported("this statement on the fast path")
+}
+
+fn require(holds: bool) -> Result<()> {
+    if holds { Ok(()) } else { Err(gives_up()) }
+}
+
+/// One statement on the fast path.
+#[derive(Debug)]
+pub(crate) struct FastPath {
+    pub(crate) table: Arc<Table>,
+    /// Whether the caller is told the timestamp of its read. A get has none.
+    pub(crate) reports_timestamp: bool,
+    /// The first key that it has used.
+    key: OnceLock<Bytes>,
+    is_confirmed: AtomicBool,
+}
+
+impl FastPath {
+    pub(crate) fn new(table: Arc<Table>, reports_timestamp: bool) -> Arc<Self> {
+        Arc::new(Self { table, reports_timestamp, key: OnceLock::new(), is_confirmed: false.into() })
+    }
+
+    pub(crate) fn key(&self) -> Option<&Bytes> {
+        self.key.get()
+    }
+
+    pub(crate) fn note_key(&self, key: &Bytes) {
+        self.key.get_or_init(|| Bytes::copy_from_slice(key));
+    }
+
+    /// The version of its schema, unless a leader has confirmed it.
+    pub(crate) fn unconfirmed_version(&self) -> Option<u64> {
+        (!self.is_confirmed.load(Relaxed)).then(|| self.table.schema_version())
+    }
+
+    /// Compares the version that a leader has reported. The routes may know more: a version 0 names no table.
+    fn compare(&self, client: &Client, version: Option<u64>) -> Result<()> {
+        let is_current =
+            client.known_table(&self.table.name).is_some_and(|it| tables::is_same(&self.table, &it));
+        require(is_current && version == Some(self.table.schema_version()))?;
+        self.note_confirmed();
+        Ok(())
+    }
+
+    pub(crate) fn note_confirmed(&self) {
+        self.is_confirmed.store(true, Relaxed);
+    }
+
+    /// Whether the usual way might not have this error: it may come from an old schema, or from a row that is not needed.
+    pub(crate) fn is_inconclusive(&self, failure: &Failure) -> bool {
+        match sqlstate(&failure.0) {
+            "23505" => self.unconfirmed_version().is_some(),
+            _ if failure.0.reason() == Reason::NotFinalized => true,
+            state => ["0A", "22", "23", "42", "532", "XX"].iter().any(|class| state.starts_with(class)),
+        }
+    }
+
+    /// Asks a leader for the version, unless a read has brought it. The probed key seldom has a row.
+    pub(crate) async fn confirm(&self, client: &Client) -> Result<()> {
+        if self.unconfirmed_version().is_none() {
+            return Ok(());
+        }
+        let key = successor(self.key().map_or(&[][..], |key| key));
+        let probe = Box::pin(tokio::time::timeout(SCHEMA_PROBE_TIMEOUT, self.get(client, &key))).await;
+        require(matches!(probe, Ok(Ok(_))))
+    }
+
+    /// The newest version of a row.
+    pub(crate) async fn get(&self, client: &Client, key: &Bytes) -> Result<Option<v1::Row>> {
+        self.note_key(key);
+        let v1::GetResponse { found, value, ts, counter, expires_ms, schema_version, .. } =
+            client.get_with_metadata(&self.table.name, key).await?;
+        self.compare(client, Some(schema_version))?;
+        Ok(found.then(|| v1::Row { key: key.clone(), value, ts, counter, expires_ms, value_bytes: 0 }))
+    }
+
+    /// A server of release 0.3.0 leaves the expiry out of a get. Only a missing schema version shows such a server.
+    pub(crate) fn gets_expiry(&self) -> bool {
+        self.table.schema_version() > 0
+    }
+}

@@ -1,0 +1,41 @@
+//! The decoded tables of a worker.
+
+use crate::limits::FAST_TABLES_MAX;
+use crate::table::Table;
+use ebla_client::{Client, Shape, v1};
+use ebla_proto::hooks::SCHEMA;
+use std::collections::HashMap;
+use std::sync::{Arc, PoisonError, RwLock};
+
+/// By id. A caller finds only those that are among its own routes.
+#[derive(Debug, Default)]
+pub(crate) struct Tables(RwLock<HashMap<u32, Arc<Table>>>);
+
+impl Tables {
+    /// A table of ordinary rows, as the client last saw it.
+    pub(crate) fn get(&self, client: &Client, name: &str) -> Option<Arc<Table>> {
+        let stored = client.known_table(name)?;
+        if stored.spec.as_ref().map(ebla_proto::shape::shape) != Some(Shape::Rows) {
+            return None;
+        }
+        let id = stored.id;
+        let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        if let Some(table) = known.filter(|table| is_same(table, &stored)) {
+            return Some(table);
+        }
+        let table = Arc::new(Table::of(stored).ok()?);
+        let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= FAST_TABLES_MAX {
+            all.clear();
+        }
+        all.insert(id, Arc::clone(&table));
+        Some(table)
+    }
+}
+
+/// Whether both have the same identity and schema.
+pub(super) fn is_same(decoded: &Table, stored: &v1::Table) -> bool {
+    let version = stored.definitions.iter().find(|it| it.kind == SCHEMA).map_or(0, |it| it.version);
+    decoded.schema_version() == version
+        && decoded.stored.as_ref().is_some_and(|own| (own.id, &own.name) == (stored.id, &stored.name))
+}

@@ -1,0 +1,126 @@
+//! Tries statements on the fast path, in the task of their session.
+
+use super::Session;
+use crate::answer::Answer;
+use crate::error::Result;
+use crate::fast_path::{FastPath, candidates};
+use crate::governor::statement::Idle;
+use crate::limits::{FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, RECENT_KEYS_MAX};
+use crate::prepared::Prepared;
+use crate::run::Run;
+use crate::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
+use crate::syntax::Statement;
+use datafusion::sql::sqlparser::ast;
+use ebla_pgtypes::Context;
+use ebla_schema::Type;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+
+impl Session {
+    fn allows_fast_path(&self) -> bool {
+        let settings = self.state.settings();
+        let reads_present = settings.at() == 0 && self.ago_ms == 0 && !settings.is_on(BOUNDED);
+        settings.is_on(FAST_PATH) && reads_present && self.page.is_none() && settings.searches_public()
+    }
+
+    fn fast_path_of(&self, statement: &Statement) -> Option<Arc<FastPath>> {
+        let settings = self.state.settings();
+        let name = candidates::table_of(statement)
+            .filter(|_| settings.is_on(PUSHDOWN) && !settings.is_on(PARTIAL))?;
+        Some(FastPath::new(self.engine.tables.get(&self.client, &name)?, self.reports_timestamp))
+    }
+
+    /// Describes a statement from its cached table. None after any error.
+    pub(super) async fn prepare_fast(
+        &self,
+        statement: &Statement,
+        types: &[Option<Type>],
+    ) -> Option<Prepared> {
+        let path = self.fast_path_of(statement).filter(|_| self.allows_fast_path())?;
+        self.recent_keys.get(&path.table.name).into_iter().for_each(|key| path.note_key(key));
+        let run = Run { caller: Some(self.state.caller.describing()), ..self.begin_on(Some(&path)) };
+        let work = async {
+            let prepared = Prepared::new(run, statement.clone(), types.to_vec()).await?;
+            path.confirm(&self.client).await.map(|()| prepared)
+        };
+        self.terms(true).inline(work.boxed()).await.ok()
+    }
+
+    /// None if the statement must run in the usual way. It has had no effect then.
+    pub(super) async fn run_fast(
+        &mut self,
+        prepared: &Prepared,
+        values: &[Option<String>],
+    ) -> Result<Option<Answer>> {
+        if !self.allows_fast_path() {
+            return Ok(None);
+        }
+        if let Some(answer) = self.look_up(prepared, values).await? {
+            return Ok(Some(answer));
+        }
+        if let (ast::Statement::Commit { .. }, Some(open)) =
+            (&*prepared.statement.tree, &self.state.transaction)
+            && !open.has_planned
+            && open.statements <= FAST_STATEMENTS_MAX
+            && open.changes.rows <= FAST_ROWS_MAX
+        {
+            return self.run_inline(prepared, values).await.inspect_err(|_| self.state.end(false)).map(Some);
+        }
+        let is_small = values.iter().flatten().map(String::len).sum::<usize>() <= FAST_PARAMETER_BYTES;
+        let Some(path) = self.fast_path_of(&prepared.statement).filter(|_| is_small) else { return Ok(None) };
+        self.fast_path = Some(Arc::clone(&path));
+        match self.run_inline(prepared, values).await {
+            Err(failure) if path.is_inconclusive(&failure) => {
+                if let Some(open) = &self.state.transaction {
+                    open.locks.release_after(open.statements - 1).boxed().await;
+                }
+                Ok(None)
+            }
+            answer => answer.inspect(|_| self.remember_key(&path)).map(Some),
+        }
+    }
+
+    /// The error of a statement that may have written is 40003, which is conclusive.
+    fn run_inline<'a>(
+        &'a mut self,
+        prepared: &'a Prepared,
+        values: &[Option<String>],
+    ) -> BoxFuture<'a, Result<Answer>> {
+        self.parameters = prepared.with_values(values);
+        Box::pin(async move {
+            let answer =
+                self.terms(true).inline(self.run_with_locks(prepared, Idle::new(false)).boxed()).await;
+            (self.fast_path, self.parameters) = Default::default();
+            let progress = std::mem::take(&mut self.progress);
+            answer.map(Answer::detached).map_err(|failure| progress.explain(failure))
+        })
+    }
+
+    /// Runs a prepared read by key as a get, if that gives the same answer.
+    async fn look_up(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Option<Answer>> {
+        let Some(lookup) = prepared.lookup.as_ref().filter(|_| self.state.snapshot().is_none()) else {
+            return Ok(None);
+        };
+        if self.state.transaction.as_ref().is_some_and(|open| open.changes.touch(&lookup.table.name)) {
+            return Ok(None);
+        }
+        let context = Context { style: self.state.settings().style().clone(), ..Context::default() };
+        let path = FastPath::new(Arc::clone(&lookup.table), false);
+        let Some(key) = lookup.key(&prepared.parameters, values, &context) else { return Ok(None) };
+        let row = match self.terms(true).wait_for(path.get(&self.client, &key)).await {
+            Err(failure) if path.is_inconclusive(&failure) => return Ok(None),
+            row => row?,
+        };
+        self.remember_key(&path);
+        let rows = row.iter().map(|row| lookup.result(row)).collect::<Result<_>>()?;
+        Ok(Some(Answer::of("SELECT", Arc::clone(&prepared.columns), rows)))
+    }
+
+    fn remember_key(&mut self, path: &FastPath) {
+        if self.recent_keys.len() > RECENT_KEYS_MAX {
+            self.recent_keys.clear();
+        }
+        self.recent_keys.extend(path.key().map(|key| (path.table.name.clone(), key.clone())));
+    }
+}
