@@ -75,9 +75,9 @@ impl Cluster {
     ///
     /// # Errors
     /// What the masters report.
-    pub async fn create_table(&self, admin: &Admin, name: &str, split_at: &[char]) -> Result<()> {
+    pub async fn create_table(&self, admin: &Admin, name: &str, split_at: &[&'static str]) -> Result<()> {
         let spec = TableSpec { replicas: 3, min_in_sync: 2, ..Default::default() };
-        let split_keys = split_at.iter().map(|key| key.to_string().into()).collect();
+        let split_keys = split_at.iter().map(|&key| key.into()).collect();
         let request = v1::CreateTableRequest { name: name.to_owned(), spec: Some(spec), split_keys };
         admin.create_table(request).await?;
         Ok(())

@@ -11,12 +11,13 @@
 //! | `cluster.rs`, `network.rs` | the processes; their hosts, which are network namespaces |
 //! | `fault.rs`, `operator.rs` | what goes wrong; an operator who splits and moves meanwhile |
 //! | `clients/`, `record.rs` | what the clients do; the history of their calls |
-//! | `judge/`, `linear.rs` | the rules for a history; the search for a linear order of calls |
+//! | `judge/`, `linear.rs`, `graph.rs` | the rules for a history; the searches for a linear order and for a cycle |
 //! | `outage.rs` | how long tablets were not served |
 
 mod clients;
 mod cluster;
 mod fault;
+mod graph;
 mod judge;
 mod linear;
 mod network;
@@ -147,14 +148,14 @@ fn keep(dir: tempfile::TempDir, kept: &Path, seed: u64) -> Result<PathBuf> {
 }
 
 fn show(verdict: &Verdict) {
-    let Verdict { seed, calls, faults, healed_s, outages, violations, .. } = verdict;
+    let Verdict { seed, calls, commits, faults, healed_s, outages, violations, .. } = verdict;
     let worst = |is_of_writes| {
         let gaps = outages.iter().filter(|outage| outage.is_of_writes == is_of_writes);
         gaps.map(|outage| outage.seconds).fold(0.0, f64::max)
     };
     let healed = healed_s.map_or("not healed".to_owned(), |seconds| format!("whole after {seconds:.1} s"));
     println!(
-        "seed {seed}: {calls} calls, {healed}, longest gap of writes {:.1} s, of reads {:.1} s; {}",
+        "seed {seed}: {calls} calls, {commits} commits of several appends, {healed}, longest gap of writes {:.1} s, of reads {:.1} s; {}",
         worst(true),
         worst(false),
         faults.join(", ")

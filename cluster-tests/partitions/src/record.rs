@@ -2,6 +2,7 @@
 //! enough to judge the run again from a file.
 
 use serde::{Deserialize, Serialize};
+use std::fmt;
 use std::sync::LazyLock;
 use std::time::Instant;
 
@@ -30,6 +31,39 @@ pub enum What {
     Add,
     /// An amount from one account to another.
     Transfer,
+    /// Reads of lists and appends to them. A get of a list is a transaction of one step.
+    Transaction,
+    /// Reads of lists at one timestamp, which nothing validates.
+    Snapshot,
+}
+
+/// The row of a list.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Hash, Debug)]
+pub struct List {
+    pub table: String,
+    pub key: String,
+}
+
+/// A read of a list, and perhaps an append to it.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct Step {
+    pub list: List,
+    pub read: Vec<String>,
+    pub appended: Option<String>,
+}
+
+impl Step {
+    /// The elements that it leaves.
+    pub fn after(&self) -> Vec<&str> {
+        self.read.iter().chain(&self.appended).map(String::as_str).collect()
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} [{}]", self.list.table, self.list.key, self.read.join(","))?;
+        self.appended.iter().try_for_each(|element| write!(f, " + {element}"))
+    }
 }
 
 /// How a call ended for its client.
@@ -69,6 +103,8 @@ pub struct Call {
     /// Written or read.
     pub value: Option<String>,
     pub expected: Option<String>,
+    /// Of a transaction or a snapshot.
+    pub steps: Vec<Step>,
     /// Whether more copies than the leader's had to have the write.
     pub is_strong: bool,
     pub end: End,
@@ -101,6 +137,17 @@ impl Call {
 
     pub fn is_write(&self) -> bool {
         matches!(self.what, What::Set | What::Swap | What::Delete | What::Add | What::Transfer)
+            || self.appended().next().is_some()
+    }
+
+    /// Whether it goes to the table of registers and counters.
+    pub fn is_of_registers(&self) -> bool {
+        !matches!(self.what, What::Scan | What::Transfer | What::Transaction | What::Snapshot)
+    }
+
+    /// The elements that it appends to lists.
+    pub fn appended(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter_map(|step| step.appended.as_deref())
     }
 
     /// A write that took effect.

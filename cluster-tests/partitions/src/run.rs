@@ -1,6 +1,6 @@
 //! One run: a cluster, clients, faults out of a seed, healing, and the verdict.
 
-use crate::clients::{BANK, Clients, REGISTERS};
+use crate::clients::{BANK, Clients, LISTS, REGISTERS};
 use crate::cluster::Cluster;
 use crate::fault::{Fault, Kind, Leaders};
 use crate::judge::{self, Violation};
@@ -42,6 +42,8 @@ pub struct Plan<'a> {
 pub struct Verdict {
     pub seed: u64,
     pub calls: usize,
+    /// Transactions that have committed several appends.
+    pub commits: usize,
     pub faults: Vec<String>,
     /// Seconds until all was served and in sync again; none when it was not in time.
     pub healed_s: Option<f64>,
@@ -58,8 +60,11 @@ impl Plan<'_> {
     pub async fn run(&self) -> Result<Verdict> {
         let (cluster, admin) = Cluster::start(Network::new(self.instance), self.binary, self.dir).await?;
         let cluster = Arc::new(cluster);
-        cluster.create_table(&admin, REGISTERS, &['b', 'c', 'd']).await?;
-        cluster.create_table(&admin, BANK, &['y']).await?;
+        cluster.create_table(&admin, REGISTERS, &["b", "c", "d"]).await?;
+        cluster.create_table(&admin, BANK, &["y", "z/3", "z/6"]).await?;
+        for table in LISTS {
+            cluster.create_table(&admin, table, &["c"]).await?;
+        }
         let clients = Clients::start(cluster.masters(), cluster.servers(), self.seed).await?;
         sleep(Duration::from_secs(4)).await;
         let (merges, has_merged) = watch::channel(false);
@@ -80,9 +85,16 @@ impl Plan<'_> {
             let text = format!("not served and in sync within {HEALED_WITHIN:?}");
             violations.push(Violation { rule: "not healed", text });
         }
+        let commits =
+            history.calls.iter().filter(|call| call.stands() && call.appended().count() > 1).count();
+        if commits == 0 {
+            violations
+                .push(Violation { rule: "no progress", text: "no transaction has committed".to_owned() });
+        }
         Ok(Verdict {
             seed: self.seed,
             calls: history.calls.len() + history.probes.len(),
+            commits,
             outages: outages(&faults, &history.probes, end),
             faults: faults.into_iter().map(|(name, _)| name).collect(),
             healed_s: healed.map(|healed| healed.as_secs_f64()),

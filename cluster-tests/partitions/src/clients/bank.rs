@@ -9,8 +9,8 @@ use rand::Rng as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Two banks, a tablet each.
-pub const BANKS: [&str; 2] = ["x", "y"];
+/// Two banks within a tablet each, and one across tablets, whose transfers are transactions.
+pub const BANKS: [&str; 3] = ["x", "y", "z"];
 
 /// Gives every account its money.
 pub async fn open(client: &Client) -> Result<(), Error> {
@@ -29,7 +29,7 @@ pub async fn transfer(world: Arc<World>, client: Client, number: u64) {
     let mut rng = world.rng(7, number);
     let client = client.with_timeout(Duration::from_millis([1_500, 5_000][number as usize % 2]));
     while world.goes_on() {
-        let bank = BANKS[rng.random_range(0..2)];
+        let bank = BANKS[rng.random_range(0..BANKS.len())];
         let (from, to) = (rng.random_range(0..ACCOUNTS), rng.random_range(0..ACCOUNTS));
         let amount = rng.random_range(1..50);
         if from != to {
@@ -48,7 +48,7 @@ pub async fn sum(world: Arc<World>, client: Client, number: u64) {
     let mut rng = world.rng(8, number);
     let mut times = Vec::new();
     while world.goes_on() {
-        let bank = BANKS[rng.random_range(0..2)];
+        let bank = BANKS[rng.random_range(0..BANKS.len())];
         let is_of_the_past = !times.is_empty() && rng.random_bool(0.2);
         let at = is_of_the_past.then(|| times[rng.random_range(0..times.len())]);
         let scanned = scan(&client, bank, at, &who).await;

@@ -1,7 +1,7 @@
 //! The last questions, after all faults have ended: how unknown writes ended, every write at its own time,
 //! every copy, and the loss ledgers.
 
-use super::{BANK, REGISTERS, TABLETS, World, bank, get, only, probes, split};
+use super::{BANK, REGISTERS, TABLETS, World, bank, get, lists, only, probes, split};
 use crate::judge::{ACCOUNTS, rows};
 use crate::record::{Call, End, History, Lost, Said, Seen, What, now};
 use anyhow::{Context as _, Result};
@@ -26,8 +26,9 @@ pub async fn ask(world: &World, client: &Client, mut calls: Vec<Call>) -> Result
     for bank in bank::BANKS {
         calls.push(bank::scan(&client, bank, None, "end").await);
     }
+    calls.push(lists::read_all(world, &client).await.context("the lists cannot be read")?);
     let mut written: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
-    for write in calls.iter().filter(|call| call.stands() && !matches!(call.what, What::Add | What::Transfer))
+    for write in calls.iter().filter(|call| call.stands() && call.is_of_registers() && call.what != What::Add)
     {
         written.entry(&write.key).or_default().insert(write.ts);
     }

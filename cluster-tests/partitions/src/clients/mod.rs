@@ -4,6 +4,7 @@
 //! | File | Its clients |
 //! |---|---|
 //! | `registers.rs`, `counters.rs`, `bank.rs` | write rows and read them back; count; move money |
+//! | `lists.rs` | read lists and append to them in transactions |
 //! | `sessions.rs`, `watches.rs` | read from any copy; watch all rows |
 //! | `probes.rs` | measure how long each tablet is not served |
 //! | `finish.rs` | ask at the end how unknown writes ended, and what every copy holds |
@@ -11,17 +12,18 @@
 mod bank;
 mod counters;
 mod finish;
+mod lists;
 mod probes;
 mod registers;
 mod sessions;
 mod watches;
 
 use crate::judge::rows;
-use crate::record::{Call, End, History, Probe, Told, What, now};
+use crate::record::{Call, End, History, Probe, Said, Told, What, now};
 use anyhow::Result;
 use ebla_client::v1::kv_service_client::KvServiceClient;
 use ebla_client::{
-    AckLevel, Batch, Client, Consistency, Error, Outcome, Reason, SessionToken, Value, WriteOptions,
+    AckLevel, Batch, Client, Consistency, Error, Outcome, Reason, SessionToken, Ticket, Value, WriteOptions,
 };
 use rand::Rng as _;
 use rand::rngs::StdRng;
@@ -35,6 +37,9 @@ use tonic::transport::{Channel, Endpoint};
 /// The table of registers and counters, and that of accounts.
 pub const REGISTERS: &str = "regs";
 pub const BANK: &str = "bank";
+
+/// The tables of lists.
+pub const LISTS: [&str; 2] = ["lists1", "lists2"];
 
 /// First letters of the keys of [`REGISTERS`]: a tablet each.
 pub const TABLETS: [char; 4] = ['a', 'b', 'c', 'd'];
@@ -139,6 +144,9 @@ impl Clients {
         for number in 0..10 {
             working.spawn(registers::write(world.clone(), client(number), number));
         }
+        for number in 0..6 {
+            working.spawn(lists::append(world.clone(), client(number), number));
+        }
         for number in 0..4 {
             working.spawn(sessions::follow(world.clone(), client(number), number));
             working.spawn(registers::hurry(world.clone(), client(number), number));
@@ -149,6 +157,7 @@ impl Clients {
             working.spawn(bank::transfer(world.clone(), client(number + 2), number));
         }
         for number in 0..2 {
+            working.spawn(lists::observe(world.clone(), client(number + 4), number));
             working.spawn(bank::sum(world.clone(), client(number + 3), number));
         }
         for number in 0..world.servers.len() {
@@ -204,6 +213,12 @@ async fn write(client: &Client, batch: Batch, ack: AckLevel, mut call: Call) -> 
     call.is_strong = ack != AckLevel::Leader;
     call.begun = now();
     let written = client.write(table, batch, WriteOptions { ack: Some(ack) }).await;
+    let session = note_outcome(&mut call, written);
+    (call, session)
+}
+
+/// Ends a write or a commit.
+fn note_outcome(call: &mut Call, written: Result<Outcome, Error>) -> Option<SessionToken> {
     call.ended = now();
     let mut session = None;
     match written {
@@ -217,12 +232,26 @@ async fn write(client: &Client, batch: Batch, ack: AckLevel, mut call: Call) -> 
         Ok(Outcome::Reverted) => call.end = End::Reverted,
         Ok(Outcome::Unknown(ticket)) => call.ticket = Some(ticket.to_string()),
         Err(error) => {
-            fails(&mut call, &error);
+            fails(call, &error);
             let is_condition = error.reason() == Reason::ConditionFailed;
             call.end = if is_condition { End::Condition } else { End::Refused };
         }
     }
-    (call, session)
+    session
+}
+
+/// Most often asks at once how a write with an unknown outcome has ended. Then it returns the ticket.
+async fn ask_early(client: &Client, call: &mut Call, rng: &mut StdRng) -> Option<Ticket> {
+    let ticket: Ticket = call.ticket.as_deref()?.parse().ok().filter(|_| rng.random_bool(0.8))?;
+    let patient = client.with_timeout(Duration::from_millis(rng.random_range(300..4_000)));
+    call.early = Some(match patient.outcome(&ticket).await {
+        Ok(Outcome::Committed(committed)) => (Said::Committed, committed.ts.0),
+        Ok(Outcome::Reverted) => (Said::Reverted, 0),
+        Ok(Outcome::Unknown(_)) => (Said::Unknown, 0),
+        Err(_) => (Said::Error, 0),
+    });
+    call.settled = now();
+    Some(ticket)
 }
 
 /// Reads a row of [`REGISTERS`], and notes what was there.

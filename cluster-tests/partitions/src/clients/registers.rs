@@ -1,10 +1,10 @@
 //! Clients that write rows and read them back.
 
-use super::{REGISTERS, World, any, get, only, pause, strong, swap, tablet, write as write_call};
+use super::{REGISTERS, World, any, ask_early, get, only, pause, strong, swap, tablet, write as write_call};
 use crate::clients::counters;
 use crate::judge::rows;
 use crate::record::{Call, End, Said, What, now};
-use ebla_client::{Batch, Client, Outcome, Ticket, v1};
+use ebla_client::{Batch, Client, v1};
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use std::sync::Arc;
@@ -56,23 +56,15 @@ pub async fn hurry(world: Arc<World>, client: Client, number: u64) {
     while world.goes_on() {
         let brief =
             client.with_timeout(Duration::from_millis([3, 8, 20, 60, 200, 700][rng.random_range(0..6)]));
-        let patient = client.with_timeout(Duration::from_millis(rng.random_range(300..4_000)));
         let (batch, call) = some_write(&world, &who, &mut rng);
         let ack = if call.key.contains(rows::ANY) { any(&mut rng) } else { strong(&mut rng) };
         let (mut call, _) = write_call(&brief, batch, ack, call).await;
-        let ticket = call.ticket.as_deref().and_then(|ticket| ticket.parse::<Ticket>().ok());
-        if let Some(ticket) = ticket.filter(|_| rng.random_bool(0.8)) {
-            call.early = Some(match patient.outcome(&ticket).await {
-                Ok(Outcome::Committed(committed)) => (Said::Committed, committed.ts.0),
-                Ok(Outcome::Reverted) => (Said::Reverted, 0),
-                Ok(Outcome::Unknown(_)) => (Said::Unknown, 0),
-                Err(_) => (Said::Error, 0),
-            });
-            call.settled = now();
-            if call.early == Some((Said::Reverted, 0)) && call.what == What::Add {
-                let again = counters::add_by_hand(&world, ticket.token, ack, call.clone(), 2).await;
-                call.has_two_answers |= again.end == End::Done;
-            }
+        if let Some(ticket) = ask_early(&client, &mut call, &mut rng).await
+            && call.early == Some((Said::Reverted, 0))
+            && call.what == What::Add
+        {
+            let again = counters::add_by_hand(&world, ticket.token, ack, call.clone(), 2).await;
+            call.has_two_answers |= again.end == End::Done;
         }
         world.note(call);
         pause(&mut rng, 20..150).await;

@@ -5,9 +5,11 @@
 //! | `registers.rs`, `counters.rs` | rows written above `leader`; counters and sums of money |
 //! | `outcomes.rs`, `losses.rs` | answers about unknown writes; what a failover may drop |
 //! | `copies.rs`, `past.rs`, `watches.rs` | reads from any copy; reads of the past; watches |
+//! | `lists.rs` | transactions and snapshots |
 
 mod copies;
 mod counters;
+mod lists;
 mod losses;
 mod outcomes;
 mod past;
@@ -99,6 +101,7 @@ pub fn judge(history: &History) -> (Vec<Violation>, BTreeMap<String, u64>) {
     }
     registers::judge(&mut case);
     counters::judge(&mut case);
+    lists::judge(&mut case);
     copies::judge(&mut case);
     past::judge(&mut case);
     losses::judge(&mut case);
@@ -110,6 +113,7 @@ pub fn judge(history: &History) -> (Vec<Violation>, BTreeMap<String, u64>) {
 /// A call on one line.
 fn short(call: &Call) -> String {
     let Call { begun, ended, who, what, key, value, expected, end, why, ts, epoch, seq, tablet, .. } = call;
+    let key = call.steps.iter().fold(key.clone(), |text, step| format!("{text}({step})"));
     let why: String = why.chars().take(90).collect();
     format!(
         "{begun}..{ended} {who} {what:?} {key} {value:?} expected {expected:?} -> {end:?} {why} ts {ts} at {epoch}.{seq} of {tablet}, later {:?}",

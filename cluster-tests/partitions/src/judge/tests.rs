@@ -1,7 +1,7 @@
 //! Histories with one wrong answer each: the judge must object, by the right rule.
 
 use super::{judge, kind, rows};
-use crate::record::{Call, End, Event, History, Lost, Said, Seen, Told, What};
+use crate::record::{Call, End, Event, History, List, Lost, Said, Seen, Step, Told, What};
 use std::collections::BTreeSet;
 
 fn call(begun: u64, what: What, key: &str, value: &str, ts: u64) -> Call {
@@ -177,4 +177,79 @@ fn losses_stand_in_a_ledger() {
     let strong = vec![set(1, "a/s1", "x", 5)];
     let past = vec![seen("a/s1", 5, "", 0)];
     expect(&History { calls: strong, past, ..History::default() }, &["acknowledged"]);
+}
+
+/// A committed transaction. The step `x:ab+c` reads the elements a and b of the list x, and appends c.
+fn transaction(steps: &str) -> Call {
+    let step = |text: &str| {
+        let (key, elements) = text.split_once(':').unwrap();
+        let mut parts = elements.split('+');
+        Step {
+            list: List { table: "t".to_owned(), key: key.to_owned() },
+            read: parts.next().unwrap().chars().map(String::from).collect(),
+            appended: parts.next().map(str::to_owned),
+        }
+    };
+    Call { steps: steps.split(' ').map(step).collect(), ..call(1, What::Transaction, "", "", 5) }
+}
+
+#[test]
+fn concurrent_transactions_have_a_serial_order() {
+    let check = |all: &str, wanted| expect_calls(all.split(", ").map(transaction).collect(), wanted);
+    check("x:ac y:b, x:a+c x:ac, x:+a y:+b, x: y:", &[]);
+    check("x: y:+a, y:a x:+b", &[]);
+    check("x:+a, x:+b", &["lost update"]);
+    check("x:+a, x:aa", &["duplicate element"]);
+    check("x:+a x:", &["unrepeatable read"]);
+    let write_skew = "x: y:+a, y: x:+b";
+    let half_a_commit = "x:+a y:+b, x:a y:";
+    let crossed_writes = "x:+a y:c+b, y:+c x:a+d";
+    let crossed_reads = "x:+a y:b, y:+b x:a";
+    let intermediate_read = "x:+a x:a+b, x:a";
+    let long_fork = "x:+a, y:+b, x:a y:, x: y:b";
+    for spoiled in [write_skew, half_a_commit, crossed_writes, crossed_reads, intermediate_read, long_fork] {
+        check(spoiled, &["dependency cycle"]);
+    }
+}
+
+#[test]
+fn the_order_of_transactions_agrees_with_real_time() {
+    let at = |begun, ended, steps| Call { begun, ended, ..transaction(steps) };
+    expect_calls(vec![at(1, 5, "x:+a"), at(3, 4, "z:"), at(5, 6, "x:")], &[]);
+    for spoiled in [
+        vec![at(1, 2, "x:+a"), at(3, 4, "z:"), at(5, 6, "x:")],
+        vec![at(1, 3, "x:+a"), at(3, 4, "z:"), at(5, 6, "x:")],
+        vec![at(1, 2, "x:a"), at(3, 4, "x:+a")],
+        vec![at(1, 9, "x:+a y:+b"), at(2, 3, "x:a"), at(4, 5, "y:")],
+        vec![at(1, 2, "x:+a"), at(3, 4, "y:+b"), at(1, 9, "x: y:b")],
+    ] {
+        expect_calls(spoiled, &["dependency cycle"]);
+    }
+}
+
+#[test]
+fn transactions_take_effect_as_their_outcomes_say() {
+    let check = |end, later, read, wanted| {
+        let write = Call { end, later, settled: 3, ..transaction("x:+a y:+b") };
+        expect_calls(vec![write, Call { begun: 8, ended: 9, ..transaction(read) }], wanted);
+    };
+    check(End::Refused, None, "x: y:", &[]);
+    check(End::Refused, None, "x:a y:b", &["aborted read"]);
+    check(End::Unknown, Some(Said::Reverted), "x:a y:b", &["aborted read"]);
+    check(End::Unknown, Some(Said::Committed), "x: y:", &["dependency cycle"]);
+    check(End::Unknown, None, "x: y:", &[]);
+    check(End::Unknown, None, "x:a y:b", &[]);
+    check(End::Unknown, None, "x:a y:", &["dependency cycle"]);
+}
+
+#[test]
+fn a_snapshot_has_the_commits_up_to_its_timestamp() {
+    let check = |ts, read, wanted| {
+        let snapshot = Call { what: What::Snapshot, ts, ..transaction(read) };
+        expect_calls(vec![transaction("x:+a y:+b"), snapshot], wanted);
+    };
+    check(4, "x: y:", &[]);
+    check(5, "x:a y:b", &[]);
+    check(4, "x:a y:b", &["torn snapshot"]);
+    check(5, "x:a y:", &["torn snapshot"]);
 }

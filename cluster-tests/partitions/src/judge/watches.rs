@@ -41,8 +41,7 @@ fn watched(case: &mut Case<'_>, watch: u64, told: &[&Told], never: &HashSet<&str
         }
     }
     let is_told = |ts: u64| ts > first && ts <= resolved;
-    for write in case.calls().filter(|call| call.stands() && call.what != What::Transfer && is_told(call.ts))
-    {
+    for write in case.calls().filter(|call| call.stands() && call.is_of_registers() && is_told(call.ts)) {
         if !seen.contains(&(write.key.as_str(), write.ts)) && !case.is_lost(&write.key, write.ts) {
             case.violates("watch misses", format!("watch {watch}, resolved {resolved}: {}", short(write)));
         }
