@@ -6,7 +6,6 @@ the protos, and reads, writes and scans.
 
 import importlib
 import queue
-import sys
 import unittest
 
 import grpc
@@ -14,30 +13,15 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
     ProtoReflectionDescriptorDatabase,
 )
-from grpc_tools import protoc
 
-from harness import (
-    ROOT,
-    TIMEOUT_S,
-    Dev,
-    directory,
-)
-
-PROTOS = ROOT / "proto" / "proto"
-
-
-def generate_stubs(out):
-    """Compiles the protos to Python modules below `out` and puts them on the path."""
-    files = [str(path.relative_to(PROTOS)) for path in sorted(PROTOS.rglob("*.proto"))]
-    arguments = ["protoc", f"-I{PROTOS}", f"--python_out={out}", f"--grpc_python_out={out}"]
-    assert protoc.main([*arguments, *files]) == 0, "the protos do not compile"
-    sys.path.insert(0, str(out))
+from harness import TIMEOUT_S, Dev
+from harness.stubs import generate_stubs
 
 
 class ClientTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        generate_stubs(directory())
+        generate_stubs()
         cls.modules = {
             name: importlib.import_module(f"ebla.v1.{name}")
             for service in ("kv", "admin", "route", "room", "watch")
@@ -102,6 +86,7 @@ class ClientTest(unittest.TestCase):
                     "ebla.v1.RouteService",
                     "ebla.v1.WatchService",
                     "ebla.v1.RoomService",
+                    "ebla.v1.TransactionService",
                 },
             ),
         ):

@@ -28,6 +28,9 @@ const SKEW: f64 = 0.99;
 /// Every so many writes one is an add to a counter.
 const ADD_EVERY: u64 = 4;
 
+/// Clients that make transfers: enough to meet the prepares of each other.
+const PAYERS: u64 = 2;
+
 /// How long the clients ask for an outcome that did not come in time, so that the model stays exact.
 const SETTLE_MAX: Duration = Duration::from_secs(60);
 
@@ -138,6 +141,12 @@ impl Load {
         Self { known, tasks }
     }
 
+    /// Adds clients that move amounts between counters. Across tablets, each transfer is a transaction.
+    pub fn add_transfers(&mut self, client: &Client) {
+        let task = |payer| tokio::spawn(Arc::clone(&self.known).transfer(client.clone(), payer));
+        self.tasks.extend((0..PAYERS).map(task));
+    }
+
     /// What clients were told so far.
     #[must_use]
     pub fn known(&self) -> &Arc<Known> {
@@ -216,6 +225,22 @@ impl Known {
                 }
             }
             self.calls.note();
+            tokio::time::sleep(self.shape.pause).await;
+        }
+    }
+
+    async fn transfer(self: Arc<Self>, client: Client, payer: u64) {
+        let mut random = StdRng::seed_from_u64(self.shape.seed.wrapping_add(payer));
+        while !self.stop.load(Ordering::Relaxed) {
+            let [from, to] =
+                [(); 2].map(|()| self.shape.counter(random.random_range(0..self.shape.counters)));
+            let amount: i64 = random.random_range(1..1_000);
+            let batch = Batch::new().add(from.clone(), -amount).add(to.clone(), amount);
+            if from != to && self.write(&client, batch, &from).await.is_some() {
+                let counters = &mut self.told().counters;
+                *counters.entry(from).or_default() -= amount;
+                *counters.entry(to).or_default() += amount;
+            }
             tokio::time::sleep(self.shape.pause).await;
         }
     }

@@ -89,6 +89,7 @@ pub(super) fn check(rig: &mut Rig, case: &Case) -> Result<()> {
         | Workflow::Failover
         | Workflow::Metadata
         | Workflow::CatchUp
+        | Workflow::Orphan
         | Workflow::Replace => Ok(()),
     }
 }

@@ -42,6 +42,8 @@ pub enum Workflow {
     Backup,
     /// A table is brought back from a backup.
     Restore,
+    /// The home of a prepared transaction dies, and its table is dropped.
+    Orphan,
 }
 
 /// Whose process it is.
@@ -68,6 +70,8 @@ pub enum Role {
 /// How a process reaches a failpoint: what the cluster does, and the role of the process.
 pub type Way = (Workflow, Role);
 
+const BY_WRITES: [Way; 2] = [(Workflow::Writes, Role::Leader), (Workflow::Writes, Role::Follower)];
+
 /// Splits and merges pass the same steps.
 const BY_MASTERS: [Way; 4] = [
     (Workflow::Split, Role::MasterLeader),
@@ -90,9 +94,12 @@ const BY_COMMANDS: [Way; 4] = [
 ];
 
 /// The ways to all failpoints whose names begin like this; the first row that fits counts.
-const WAYS: [(&str, &[Way]); 16] = [
-    ("log.", &[(Workflow::Writes, Role::Leader), (Workflow::Writes, Role::Follower)]),
-    ("flush.", &[(Workflow::Writes, Role::Leader), (Workflow::Writes, Role::Follower)]),
+const WAYS: [(&str, &[Way]); 19] = [
+    ("log.", &BY_WRITES),
+    ("flush.", &BY_WRITES),
+    ("transaction.", &BY_WRITES),
+    ("checkpoint.", &BY_WRITES),
+    ("abort.", &[(Workflow::Orphan, Role::Leader)]),
     ("split.commit", &BY_MASTERS),
     ("split.", &BY_COPIES),
     ("retired.", &BY_COPIES),
@@ -172,7 +179,7 @@ fn hits_max(point: &str) -> u32 {
     match point.split('.').next() {
         Some("log") => 300,
         Some("master") if point.starts_with("master.app") => 30,
-        Some("flush") => 3,
+        Some("flush" | "transaction") => 3,
         Some(_) | None => 1,
     }
 }

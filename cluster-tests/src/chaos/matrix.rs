@@ -6,7 +6,7 @@
 //!   ─▶ the table is dropped ─▶ nothing staged, retired, or half built is left
 //! ```
 
-use super::cases::Case;
+use super::cases::{Case, Workflow};
 use super::rig::{Rig, SETTLE_MAX};
 use super::workflow::{self, HIT_MAX};
 use crate::cli::{Output, exit};
@@ -50,9 +50,17 @@ pub fn run(rig: &mut Rig, case: &Case, number: u64) -> Result<Report> {
     rig.wait("every server is up", SETTLE_MAX, Cluster::all_ready)?;
     create(rig, &table, case)?;
     rig.wait_until_whole(copies)?;
-    let load = start_load(rig, &table, number);
+    let mut load = start_load(rig, &table, number);
+    // Transfers must not reach a failpoint of transactions before its process has its role.
+    let transfers_wait = matches!(case.way.0, Workflow::Writes | Workflow::Orphan);
+    if !transfers_wait {
+        add_transfers(rig, &mut load);
+    }
     rig.linger(WARM_UP)?;
     let orders = workflow::prepare(rig, case).context("bringing the process into its role")?;
+    if transfers_wait {
+        add_transfers(rig, &mut load);
+    }
     let outputs = rig.order(orders)?;
     let _ = wait_for_hit(rig);
     rig.wait_until_whole(copies)?;
@@ -82,7 +90,7 @@ fn create(rig: &mut Rig, table: &str, case: &Case) -> Result<()> {
     let replicas = case.way.0.copies().to_string();
     let middle = format!("{:07}", ROWS / 2);
     let mut create = vec!["table", "create", table, "--replicas", &replicas, "--timeout", "30s"];
-    if case.way.0 != super::cases::Workflow::Failover {
+    if case.way.0 != Workflow::Failover {
         create.extend(["--split-at", &middle]);
     }
     let created = rig.cluster.cli().run(&create);
@@ -102,6 +110,11 @@ fn start_load(rig: &Rig, table: &str, seed: u64) -> Load {
     };
     let _runtime = rig.runtime.enter();
     Load::start(&rig.client, shape)
+}
+
+fn add_transfers(rig: &Rig, load: &mut Load) {
+    let _runtime = rig.runtime.enter();
+    load.add_transfers(&rig.client);
 }
 
 /// Waits for a while until the failpoint has acted.

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `cases.rs`, `workflow.rs` | which workflow leads to each failpoint; the workflows |
 //! | `matrix.rs`, `rig.rs` | runs a case and checks what is left; its cluster with one armed process |
-//! | `backup.rs` | backups and restores in the matrix |
+//! | `backup.rs`, `orphan.rs` | backups and restores in the matrix; a prepare that has lost its home |
 //! | `storm.rs` | the storm |
 //! | `renewal.rs` | masters that are replaced and processes that are upgraded, in the storm |
 //!
@@ -18,6 +18,7 @@
 mod backup;
 pub mod cases;
 pub mod matrix;
+mod orphan;
 pub mod renewal;
 pub mod rig;
 pub mod storm;

@@ -165,7 +165,12 @@ pub fn run(plan: Plan) -> Result<()> {
     cluster.wait_until_whole(3, &[])?;
     let load = {
         let _runtime = runtime.enter();
-        Load::start(&client, shape)
+        let mut load = Load::start(&client, shape);
+        // A cluster of two releases is not finalized.
+        if binary::former().is_none() {
+            load.add_transfers(&client);
+        }
+        load
     };
     let mut script = Script::new(&mut cluster, plan.seed);
     let raged = script.rage(plan.time).and_then(|()| script.calm());

@@ -37,6 +37,7 @@ impl Workflow {
             | Self::Failover
             | Self::Metadata
             | Self::CatchUp
+            | Self::Orphan
             | Self::Replace => 3,
         }
     }
@@ -63,6 +64,7 @@ pub fn prepare(rig: &mut Rig, case: &Case) -> Result<Orders> {
         Workflow::Replace => replace_master(rig, case, role),
         Workflow::Backup => super::backup::back_up(rig, case, role),
         Workflow::Restore => super::backup::restore(rig, case, role),
+        Workflow::Orphan => super::orphan::lose_home(rig, case).map(|()| Vec::new()),
     }
 }
 
@@ -71,7 +73,7 @@ pub(super) fn words(words: &[&str]) -> Vec<String> {
 }
 
 /// Places of the servers with a copy of a tablet, the leader first, and of those without.
-fn places(cluster: &Cluster, tablet: &Json) -> Result<(Vec<usize>, Vec<usize>)> {
+pub(super) fn places(cluster: &Cluster, tablet: &Json) -> Result<(Vec<usize>, Vec<usize>)> {
     let ids = cluster.ids()?;
     let leader = tablet["leader"].as_u64().context("the tablet is led")?;
     let holders = servers_in(tablet, "replicas");

@@ -5,7 +5,7 @@
 use crate::kinds::{self, Kind};
 use crate::world::World;
 use crate::{events, setting};
-use Cell::{Empties, Holds as OK, Lags, NoPrefix, NoWorker, Repeats};
+use Cell::{Empties, Holds as OK, Lags, NoPeers, NoPrefix, NoWorker, Repeats};
 use anyhow::Result;
 
 /// What a kind does in an event. Each exception is tested too, and `docs/data-model.md` must name it.
@@ -21,6 +21,8 @@ pub enum Cell {
     Lags,
     /// It cannot be queried, because commands find a worker through the masters.
     NoWorker,
+    /// Writes across servers are refused, because a server talks to others only once a master has registered it.
+    NoPeers,
     /// A right to a prefix allows nothing, because rights cover it only as a whole.
     NoPrefix,
 }
@@ -72,17 +74,18 @@ macro_rules! matrix {
 }
 
 matrix! {
-            [retry   failover clocks reshard restore unclean full_disk damage rollback no_masters export token]
-    Rows    [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Memory  [OK      OK       OK     OK      OK      Empties OK        OK     OK       Empties    OK     OK]
-    Crdt    [Repeats OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Log     [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Series  [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     NoPrefix]
-    Wide    [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Files   [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Typed   [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Index   [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK]
-    View    [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     NoPrefix]
-    Search  [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     OK]
-    Replica [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+                 [retry   failover clocks reshard restore unclean full_disk damage rollback no_masters export token]
+    Rows         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Memory       [OK      OK       OK     OK      OK      Empties OK        OK     OK       Empties    OK     OK]
+    Crdt         [Repeats OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Log          [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Series       [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     NoPrefix]
+    Wide         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Files        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Typed        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Index        [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK]
+    View         [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     NoPrefix]
+    Search       [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     OK]
+    Replica      [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Transactions [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK]
 }

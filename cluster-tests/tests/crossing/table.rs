@@ -6,6 +6,9 @@ use ebla_cluster_tests::observe::servers_in;
 use serde_json::Value as Json;
 use std::fmt;
 
+/// Transactions keep a twin of each row behind this prefix, in a tablet of its own.
+pub const TWINS: &str = "twin/";
+
 /// What a client knows of a table. It prints as its name.
 #[derive(Clone)]
 pub struct Table {
@@ -35,16 +38,20 @@ impl Table {
         Ok(items(&patiently(|| ebla!(self, "tablet list {self}"))?).cloned().collect())
     }
 
+    fn tablets_of_owners(&self) -> Result<Vec<Json>> {
+        Ok(self.tablets()?.into_iter().filter(|tablet| tablet["start"] != TWINS).collect())
+    }
+
     /// Gives each owner a tablet.
     pub fn split(&self) -> Result<()> {
-        eventually(|| match &self.tablets()?[..] {
+        eventually(|| match &self.tablets_of_owners()?[..] {
             [whole] => ebla!(self, "tablet split {} --at b", whole["id"]).map(drop),
             _ => Ok(()),
         })
     }
 
     pub fn merge(&self) -> Result<()> {
-        eventually(|| match &self.tablets()?[..] {
+        eventually(|| match &self.tablets_of_owners()?[..] {
             [left, right] => ebla!(self, "tablet merge {} {}", left["id"], right["id"]).map(drop),
             _ => Ok(()),
         })
@@ -55,6 +62,13 @@ impl Table {
             tablet if servers_in(tablet, "replicas").contains(&to) => Ok(()),
             tablet => ebla!(self, "tablet move {} --from {from} --to {to}", tablet["id"]).map(drop),
         })
+    }
+
+    /// Puts the only copy of the first tablet on one of these servers, apart from that of the last tablet.
+    pub fn spread(&self, [one, other]: [u64; 2]) -> Result<()> {
+        let holders: Vec<_> =
+            self.tablets()?.iter().flat_map(|tablet| servers_in(tablet, "replicas")).collect();
+        self.move_first_tablet(holders[0], if holders.last() == Some(&one) { other } else { one })
     }
 
     /// Lets these servers lead the tablets, in key order.

@@ -1,7 +1,7 @@
 //! One test: a cluster, a subject of each kind, and the cells that have failed.
 
 use crate::kinds::Kind;
-use crate::matrix::{Cell, Event, KINDS};
+use crate::matrix::{Cell, Event, KINDS, UPGRADE};
 use crate::model::Model;
 use crate::rig::Rig;
 use crate::subject::Subject;
@@ -18,6 +18,8 @@ pub struct World {
     pub rig: Rig,
     pub rng: Rng,
     subjects: Vec<Subject>,
+    /// Those that wait for the end of an upgrade.
+    unreleased: Vec<Subject>,
     event: Event,
     /// The second event of a pair, until it happens.
     second: Option<Event>,
@@ -34,8 +36,10 @@ impl World {
         let (rig, mut rng) = (Rig::start(&names)?, Rng::new(seed));
         let is_chosen = |name: &str| env::var("KINDS").map_or(true, |kinds| kinds.contains(name));
         let subjects = KINDS.iter().map(|&kind| subject(kind, &rig, rng.draw()));
-        let subjects = subjects.filter(|subject| is_chosen(&subject.table.name)).collect();
-        let mut world = Self { rig, rng, subjects, event, second, failures: Vec::new(), started };
+        let (subjects, unreleased) = subjects
+            .filter(|subject| is_chosen(&subject.table.name))
+            .partition(|subject| subject.kind.is_released() || event.name != UPGRADE.name);
+        let mut world = Self { rig, rng, subjects, unreleased, event, second, failures: Vec::new(), started };
         if let Err(error) = world.run() {
             world.failures.push(format!("{}: {error:#}", world.event.name));
         }
@@ -55,6 +59,13 @@ impl World {
         self.second_event()?;
         self.each("write after the event", Subject::advance)?;
         self.each("verify copies and feeds", Subject::verify)
+    }
+
+    /// Adds the kinds that the previous release lacks.
+    pub fn add_unreleased(&mut self) -> Result<()> {
+        self.unreleased.iter().try_for_each(|subject| subject.kind.create(&subject.table))?;
+        self.subjects.append(&mut self.unreleased);
+        Ok(())
     }
 
     /// Lets the second event of a pair happen now. If the first event does not call this, it follows that one.

@@ -105,6 +105,8 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
     let get = v1::GetRequest { table: name.clone(), key: key.clone(), ..Default::default() };
     let set = v1::SetOp { key: key.clone(), value: "changed".into(), ttl_ms: 0 };
     let op = v1::WriteOp { op: Some(v1::write_op::Op::Set(set)), condition: None };
+    let part = v1::CommitPart { table: name.clone(), ops: vec![op.clone()], ..Default::default() };
+    let commit = v1::CommitRequest { parts: vec![part], ..Default::default() };
     let write = v1::WriteRequest { table: name.clone(), ops: vec![op], ..Default::default() };
     let scan = v1::ScanRequest { table: name.clone(), ..Default::default() };
     let series = Some(v1::SeriesRange { table: name.clone(), ..Default::default() });
@@ -256,6 +258,23 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         // They all begin with these two fields.
         _ if call.starts_with("FileService.") => {
             v1::DeleteFileRequest { bucket: name, path: "a".into(), ..Default::default() }.encode_to_vec()
+        }
+        "TransactionService.Commit" => commit.encode_to_vec(),
+        "TransactionService.Pipe" => {
+            let call = Some(v1::transaction_call::Call::Commit(commit));
+            v1::TransactionFrame {
+                transactions: vec![v1::TransactionCall { id: 1, call }],
+                ..Default::default()
+            }
+            .encode_to_vec()
+        }
+        "TransactionService.Lock" => {
+            v1::LockRequest { table: name, spans: vec![v1::Span { key, to: None }], ..Default::default() }
+                .encode_to_vec()
+        }
+        // The others begin with their table.
+        _ if call.starts_with("TransactionService.") => {
+            v1::RenewRequest { table: name, key, ..Default::default() }.encode_to_vec()
         }
         "WatchService.WatchCommits" => {
             let watch = Some(v1::WatchRequest { table: name, ..Default::default() });

@@ -8,6 +8,7 @@ mod feeds;
 mod files;
 mod fixture;
 mod schemas;
+mod transactions;
 mod wide;
 mod wide_watch;
 

@@ -25,8 +25,8 @@ async fn calls_of_a_stream_are_counted() -> Result<()> {
     assert!(metric(count)? >= before.0 + 3.0, "each write has its time");
     assert!(metric(sum)? > before.1, "a write takes time");
     let spanning = Batch::new().set("a", "4").set("z", "4");
-    let refused = client.write("t", spanning, WriteOptions::default()).await;
-    assert_eq!(refused.err().context("its rows lie in two tablets")?.reason(), Reason::BatchSpansTablets);
+    // It is refused as a write, and then commits as a transaction.
+    client.write("t", spanning, WriteOptions::default()).await?.committed()?;
     assert!(metric("ebla_kv_refused_total{reason=\"BATCH_SPANS_TABLETS\"}")? >= 1.0);
     let too_old = "ebla_kv_refused_total{reason=\"TIMESTAMP_OUT_OF_RANGE\"}";
     assert!(client.get_at("t", "a", Hlc(1)).await.is_err());

@@ -56,8 +56,9 @@ fn after_a_split() -> Result<()> {
             assert_eq!(site.write(shape, 1, batch), "committed", "{shape}");
         }
         assert_eq!([site.run(&["get", shape, "z"]), site.run(&["get", shape, "c"])], ["5", "later"]);
-        ensure!(site.write(shape, 2, TRANSFER).contains("BATCH_SPANS_TABLETS"));
     }
+    assert_eq!(site.write("rows", 2, TRANSFER), "committed");
+    ensure!(site.write("crdt", 2, TRANSFER).contains("BATCH_SPANS_TABLETS"));
     Ok(())
 }
 

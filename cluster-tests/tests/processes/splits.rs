@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use ebla_client::{AckLevel, Action, Batch, Client, Reason, Scan, WriteOptions};
+use ebla_client::{AckLevel, Action, Batch, Client, Scan, WriteOptions};
 use ebla_cluster_tests::cli::exit;
 use ebla_cluster_tests::cluster::{Cluster, Dev, best_within, eventually};
 use ebla_cluster_tests::process::kills;
@@ -260,18 +260,12 @@ async fn batches_are_cut_again_when_their_tablet_is_split() -> Result<()> {
     for part in parts {
         let _ = part.result?.committed()?;
     }
-    // A client that asks for one atomic batch hears at once that there is none.
-    let began = Instant::now();
-    let refused = client.write("t", rows("five"), WriteOptions::default()).await;
-    let Err(error) = refused else { anyhow::bail!("{refused:?}") };
-    ensure!(error.reason() == Reason::BatchSpansTablets && began.elapsed() < TIMEOUT / 2, "{error}");
-    // So does one that deletes a range: no tablet does a part of it.
+    // An atomic batch becomes a transaction, also with a range over several tablets.
     let range = Action::DeleteRange { from: "20".into(), to: Some("60".into()) };
-    let batch = Batch::new().set("10", "six").op(None, range);
-    let refused = client.write("t", batch, WriteOptions::default()).await;
-    ensure!(refused.is_err_and(|error| error.reason() == Reason::BatchSpansTablets), "a part was deleted");
-    let read = cli.list(&["range", "t"]).context("rows")?;
-    ensure!(read.len() == 100 && read.iter().all(|row| row["value"] == "four"), "{read:?}");
+    let written =
+        client.write("t", rows("five").op(None, range), WriteOptions::default()).await?.committed()?;
+    let read: Vec<_> = client.scan("t", Scan::all())?.try_collect().await?;
+    ensure!(read.len() == 60 && read.iter().all(|row| row.ts == written.ts), "{read:?}");
     Ok(())
 }
 

@@ -7,6 +7,7 @@
 //! `crossing/events/upgrade.rs`, which has workers and every kind of data.
 
 use anyhow::{Result, ensure};
+use ebla_client::{Batch, Client, Reason, WriteOptions};
 use ebla_cluster_tests::binary;
 use ebla_cluster_tests::chaos::renewal::renew;
 use ebla_cluster_tests::cli::{Cli, exit};
@@ -57,6 +58,24 @@ fn use_former_client(cli: &Cli) -> Result<()> {
     Ok(())
 }
 
+/// Before the upgrade is finalized, servers of both releases refuse transactions and batches across tablets.
+async fn expect_no_transactions(client: &Client) -> Result<()> {
+    let batch = || Batch::new().set("0", "early").set("9", "early");
+    let mut tx = client.begin();
+    tx.write("t", batch());
+    let errors = [
+        tx.commit().await.err(),
+        client.begin().get_for_update("t", "0").await.err(),
+        client.write("t", batch(), WriteOptions::default()).await.err(),
+    ];
+    let reasons = errors.iter().flatten().map(ebla_client::Error::reason);
+    ensure!(
+        reasons.eq([Reason::NotFinalized, Reason::NotFinalized, Reason::BatchSpansTablets]),
+        "{errors:?}"
+    );
+    Ok(())
+}
+
 /// The masters refuse features that the old program does not know until the upgrade is finalized. Afterwards
 /// they refuse the old program.
 fn finalize(cluster: &mut Cluster, old: Option<&Path>) -> Result<()> {
@@ -92,7 +111,10 @@ async fn clients_do_not_notice_an_upgrade() -> Result<()> {
     })?;
     let client = cluster.connect(PATIENCE).await?;
     block_in_place(|| {
-        let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
+        let _ = cluster
+            .cli()
+            .run(&["table", "create", "t", "--replicas", "3", "--split-at", "0000150"])
+            .expect(exit::OK);
     });
     let shape = Shape {
         table: "t".to_owned(),
@@ -103,15 +125,21 @@ async fn clients_do_not_notice_an_upgrade() -> Result<()> {
         value_bytes: 64,
         seed: 1,
     };
-    let load = Load::start(&client, shape);
+    let mut load = Load::start(&client, shape);
+    if let Some(old) = old.as_deref() {
+        for program in [None, Some(old)] {
+            block_in_place(|| restart_all(&mut cluster, program, program.is_none()))?;
+            expect_no_transactions(&client).await?;
+        }
+    } else {
+        load.add_transfers(&client);
+    }
     block_in_place(|| {
         restart_all(&mut cluster, None, true)?;
-        if let Some(old) = old.as_deref() {
-            restart_all(&mut cluster, Some(old), false)?;
-            restart_all(&mut cluster, None, true)?;
-        }
         finalize(&mut cluster, old.as_deref())
     })?;
+    load.add_transfers(&client);
+    block_in_place(|| load.wait_for_calls(100))?;
     let known = load.stop().await?;
     let summary = known.summary();
     ensure!(summary.errors == 0, "the load had errors: {:#?}", summary.in_words);

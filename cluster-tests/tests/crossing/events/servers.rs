@@ -1,8 +1,8 @@
 //! Events that change which servers run, lead or hold a tablet, and what time they have.
 
-use super::{expect_no_answer, set_copies};
+use super::{expect_no_answer, is_refused, set_copies};
 use crate::matrix::Cell;
-use crate::model::OWNERS;
+use crate::model::{OWNERS, Write};
 use crate::rig::{Rig, shift_clock, stop};
 use crate::shell::{ebla, eventually};
 use crate::subject::Subject;
@@ -108,6 +108,11 @@ pub fn reshard(world: &mut World) -> Result<()> {
 /// All servers restart while the master is down. The only copy of a tablet serves reads and writes.
 pub fn no_masters(world: &mut World) -> Result<()> {
     set_copies(world, 1)?;
+    let servers = [world.rig.server_id(0)?, world.rig.server_id(1)?];
+    world.each("spread what needs peers", |subject| {
+        if subject.cell == Cell::NoPeers { subject.table.spread(servers) } else { Ok(()) }
+    })?;
+    world.rig.settle()?;
     world.each("change a definition", Subject::redefine)?;
     world.rig.master().process().kill()?;
     for server in &mut world.rig.cluster.servers {
@@ -115,6 +120,12 @@ pub fn no_masters(world: &mut World) -> Result<()> {
         server.start()?;
     }
     world.each("write without a master", |subject| {
+        if subject.cell == Cell::NoPeers {
+            let write = Write::put("ann/latest", &mut subject.rng);
+            subject.check()?;
+            ensure!(is_refused(subject, |subject| subject.try_write(&write))?, "it commits, unlike its cell");
+            return subject.check();
+        }
         if subject.cell == Cell::Empties {
             subject.model.entries.clear();
         } else {

@@ -70,6 +70,7 @@ pub fn upgrade(world: &mut World) -> Result<()> {
     bigtable = gateways.start_bigtable(&world.rig, &new.program)?;
     under_load(world, &gateways, "finalize", |rig| finalize(rig))?;
 
+    world.add_unreleased()?;
     let shell = world.rig.shell.clone();
     world.each("upgrade the clients", |subject| {
         subject.table.shell = shell.clone();

@@ -6,16 +6,19 @@
 //! | `shapes.rs` | logs, series, wide rows and files |
 //! | `derived.rs` | indexes, materialized views and search |
 //! | `replica.rs` | offline replicas |
+//! | `transactions.rs` | rows that transactions write across tablets |
 
 mod derived;
 mod replica;
 mod rows;
 mod shapes;
+mod transactions;
 
 pub use derived::{Index, Search, View};
 pub use replica::Replica;
 pub use rows::{Crdt, Memory, Rows, Typed};
 pub use shapes::{Files, Log, Series, Wide};
+pub use transactions::Transactions;
 
 use crate::matrix::Row;
 use crate::model::{Action, Entry, Model, Write};
@@ -47,6 +50,11 @@ pub trait Kind: Row + Sync {
     /// Text that first travels in the request that commits the write.
     fn marker(&self, write: &Write) -> String {
         write.key.clone()
+    }
+
+    /// Whether the previous release has it. Otherwise it joins an upgrade once that is finalized.
+    fn is_released(&self) -> bool {
+        true
     }
 
     /// The feed that maintains it.

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 132] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 134] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -100,6 +100,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 132] = [
     ("BACKUP_KEEP_MAX", "a schedule"),
     ("BACKUP_TEXT_BYTES_MAX", "URL and name of a backup"),
     ("BATCH_BYTES_MAX", "keys and values of a batch"),
+    ("BATCH_JSON_BYTES_MAX", "JSON of a batch or transaction"),
     ("BATCH_OPS_MAX", "operations in a batch"),
     ("CALL_EDITS_MAX", "edits in one call"),
     ("CHAIN_MAX", "backups in a chain: a full one and those that add to it"),
@@ -169,6 +170,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 132] = [
     ("OUTBOX_BYTES_MAX", "outbox"),
     ("PAGE_ROWS_MAX", "rows of a page, or of a result over HTTP"),
     ("PARAMETER_BYTES_MAX", "the parameters of a portal, as text"),
+    ("PARTS_MAX", "tablets of a batch or transaction"),
     ("PART_BYTES_MIN", "a request at the S3 port"),
     ("PATH_BYTES_MAX", "path of a file"),
     ("PATTERN_BYTES_MAX", "a filter"),
