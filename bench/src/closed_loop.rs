@@ -63,10 +63,10 @@ impl Caller {
         Self { rng, latencies: new_histogram(), begin, end: begin + time }
     }
 
-    /// Notes a call; false when the time is up.
+    /// Notes a call that ends after the warm-up; false when the time is up.
     pub fn note(&mut self, called: Instant) -> bool {
         let now = Instant::now();
-        if called >= self.begin && now <= self.end {
+        if (self.begin..=self.end).contains(&now) {
             let nanos = u64::try_from((now - called).as_nanos()).unwrap_or(u64::MAX);
             self.latencies.saturating_record(nanos);
         }

@@ -53,6 +53,8 @@ enum Suite {
     Series(suites::series::Args),
     /// SQL beside PostgreSQL
     Sql(suites::sql::Args),
+    /// Transactions beside etcd
+    Transactions(suites::peers::transactions::Args),
     /// Wide rows and the Bigtable port beside ordinary rows
     Wide(suites::wide::Args),
     /// The lag of watches
@@ -76,6 +78,7 @@ async fn main() -> anyhow::Result<()> {
         Suite::Rooms(args) => suites::rooms::run(args).await,
         Suite::Search(args) => suites::search::run(args).await,
         Suite::Sql(args) => suites::sql::run(args).await,
+        Suite::Transactions(args) => suites::peers::transactions::run(args).await,
         Suite::Wide(args) => suites::wide::run(args).await,
         Suite::Series(args) => suites::series::run(args).await,
         Suite::Watch(args) => suites::watch::run(args).await,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `rows.rs`, `memory.rs` | a table beside raw RocksDB; a table in memory beside one on disk |
 //! | `wide.rs` | wide rows and the Bigtable port beside ordinary rows |
-//! | `peers/` | gets and sets beside Redis, Kvrocks and etcd |
+//! | `peers/` | gets and sets beside Redis, Kvrocks and etcd; transactions beside etcd |
 //! | `logs.rs`, `rooms.rs`, `series.rs` | logs, rooms and series beside their peers |
 //! | `watch.rs`, `web.rs` | the lag of watches; idle WebSockets |
 //! | `backup.rs`, `ops.rs` | backups beside `cp`; what splits, drains and drops cost other requests |

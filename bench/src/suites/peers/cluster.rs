@@ -60,11 +60,26 @@ impl Link {
         Ok(())
     }
 
+    pub async fn transact(&self, reads: &[Row], writes: &[Row]) -> Result<()> {
+        let transaction = self.client.transact_with(async |tx| {
+            for (key, _) in reads {
+                ensure!(tx.get(TABLE, key.clone()).await?.is_some(), "a row is missing");
+            }
+            tx.write(TABLE, sets(writes.to_vec()));
+            Ok(())
+        });
+        transaction.await
+    }
+
     pub async fn load(&self, rows: Vec<Row>) -> Result<()> {
-        let batch = rows.into_iter().fold(Batch::new(), |batch, (key, value)| batch.set(key, value));
+        let batch = sets(rows);
         for part in self.client.with_timeout(LOAD_TIME_MAX).write_split(TABLE, batch, self.options).await? {
             part.result?.committed()?;
         }
         Ok(())
     }
+}
+
+fn sets(rows: Vec<Row>) -> Batch {
+    rows.into_iter().fold(Batch::new(), |batch, (key, value)| batch.set(key, value))
 }

@@ -3,8 +3,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use rand::RngCore as _;
 use rand::rngs::SmallRng;
+use rand::{Rng as _, RngCore as _};
 
 /// 2^64 divided by the golden ratio. It is odd, so its multiples all differ, and they spread evenly.
 const KEY_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -31,6 +31,17 @@ impl Data {
     /// Keys that cut the rows into equal tablets.
     pub fn split_keys(self) -> Vec<Bytes> {
         (1..self.tablets).map(|part| key_at(u64::MAX / self.tablets * part)).collect()
+    }
+
+    /// Any row of another tablet than that of this row. There must be one.
+    pub fn apart_from(self, number: u64, rng: &mut SmallRng) -> u64 {
+        let tablet = |number: u64| number.wrapping_mul(KEY_STEP) / (u64::MAX / self.tablets);
+        loop {
+            let other = rng.random_range(0..self.rows);
+            if tablet(other) != tablet(number) {
+                return other;
+            }
+        }
     }
 
     /// A row with a new value: its number, then random bytes.

@@ -5,7 +5,7 @@ use super::processes::Processes;
 use super::workload::{Call, Scenario, Workload};
 use super::{cluster, etcd, resp};
 use crate::ebla::LOAD_BATCHES;
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use futures::future::try_join_all;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -23,6 +23,9 @@ pub const LOAD_TIME_MAX: Duration = Duration::from_secs(240);
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
     Ebla,
+    /// An earlier build of Ebla.
+    #[value(skip)]
+    Before,
     Redis,
     Kvrocks,
     Etcd,
@@ -32,6 +35,7 @@ impl Kind {
     pub fn name(self) -> &'static str {
         match self {
             Self::Ebla => "Ebla",
+            Self::Before => "Ebla before",
             Self::Redis => "Redis",
             Self::Kvrocks => "Kvrocks",
             Self::Etcd => "etcd",
@@ -49,11 +53,26 @@ pub struct Database {
 }
 
 impl Database {
-    /// Starts it on empty directories in `dir`, listening on 127.0.0.1.
-    pub async fn start(kind: Kind, program: &Path, dir: &Path, copies: usize, data: Data) -> Result<Self> {
+    /// Starts it on empty directories in `dir`, listening on 127.0.0.1, and writes all rows.
+    pub async fn start_loaded(
+        kind: Kind,
+        program: &Path,
+        dir: &Path,
+        copies: usize,
+        data: Data,
+    ) -> Result<Self> {
+        let name = kind.name();
+        eprintln!("{name}, copies: {copies}: loading {} rows of {} bytes", data.rows, data.value_bytes);
+        let started = Self::start(kind, program, dir, copies, data).await;
+        let database = started.with_context(|| format!("start {name}"))?;
+        database.load().await.with_context(|| format!("load {name}"))?;
+        Ok(database)
+    }
+
+    async fn start(kind: Kind, program: &Path, dir: &Path, copies: usize, data: Data) -> Result<Self> {
         let mut processes = Processes::new(program, dir)?;
         let addresses = match kind {
-            Kind::Ebla => cluster::start(&mut processes, copies, data).await?,
+            Kind::Ebla | Kind::Before => cluster::start(&mut processes, copies, data).await?,
             Kind::Redis => resp::start(&mut processes, resp::REDIS, copies).await?,
             Kind::Kvrocks => resp::start(&mut processes, resp::KVROCKS, copies).await?,
             Kind::Etcd => etcd::start(&mut processes, copies).await?,
@@ -61,8 +80,7 @@ impl Database {
         Ok(Self { kind, processes, data, addresses, is_replicated: copies > 1 })
     }
 
-    /// Writes all rows.
-    pub async fn load(&self) -> Result<()> {
+    async fn load(&self) -> Result<()> {
         let data = self.data;
         let loader = async |place: u64| {
             let mut link = self.connect().await?;
@@ -84,7 +102,7 @@ impl Database {
             etcd::Link::connect(&self.addresses)?.compact().await?;
         }
         Ok(match self.kind {
-            Kind::Ebla if is_shared => {
+            Kind::Ebla | Kind::Before if is_shared => {
                 let link = cluster::Link::connect(&self.addresses, self.is_replicated).await?;
                 vec![link; callers].into_iter().map(Link::Ebla).collect()
             }
@@ -96,7 +114,7 @@ impl Database {
                 resp::Link::share(&self.addresses[0], callers).await?.into_iter().map(Link::Resp).collect()
             }
             // Kvrocks never shares: it would serve all callers with one thread, and sync for each set.
-            Kind::Ebla | Kind::Etcd | Kind::Redis | Kind::Kvrocks => {
+            Kind::Ebla | Kind::Before | Kind::Etcd | Kind::Redis | Kind::Kvrocks => {
                 let mut links = Vec::new();
                 for _ in 0..callers {
                     links.push(self.connect().await?);
@@ -110,7 +128,7 @@ impl Database {
     async fn connect(&self) -> Result<Link> {
         let (addresses, is_replicated) = (&self.addresses, self.is_replicated);
         Ok(match self.kind {
-            Kind::Ebla => Link::Ebla(cluster::Link::connect(addresses, is_replicated).await?),
+            Kind::Ebla | Kind::Before => Link::Ebla(cluster::Link::connect(addresses, is_replicated).await?),
             Kind::Redis | Kind::Kvrocks => {
                 Link::Resp(resp::Link::connect(&addresses[0], is_replicated).await?)
             }
@@ -135,6 +153,22 @@ impl Link {
             (Call::Get, Self::Resp(link)) => data.check(number, link.get(&Data::key(number)).await?),
             (Call::Get, Self::Etcd(link)) => data.check(number, link.get(Data::key(number)).await?),
             (Call::Set | Call::ReplicatedSet, link) => link.set(data.row(number, rng)).await,
+            (Call::Commit, link) => link.transact(&[data.row(number, rng)], false).await,
+            (Call::CommitTwo | Call::Transfer, link) => {
+                let rows = [number, data.apart_from(number, rng)].map(|number| data.row(number, rng));
+                link.transact(&rows, call == Call::Transfer).await
+            }
+            (Call::HotRow, link) => link.transact(&[data.row(0, rng)], true).await,
+        }
+    }
+
+    /// Sets rows in one serializable transaction.
+    async fn transact(&mut self, rows: &[Row], reads_first: bool) -> Result<()> {
+        let reads = if reads_first { rows } else { &[] };
+        match self {
+            Self::Ebla(link) => link.transact(reads, rows).await,
+            Self::Etcd(link) => link.transact(reads, rows).await,
+            Self::Resp(_) => bail!("only Ebla and etcd are measured with transactions"),
         }
     }
 

@@ -18,6 +18,9 @@ use tonic_prost::ProstCodec;
 /// etcd commits its store every 100 ms. After this long it has done so.
 const COMMIT_TIME: Duration = Duration::from_millis(250);
 
+/// The target of a comparison with the revision of a row's last write.
+const MOD_REVISION: i32 = 2;
+
 /// Starts the members. Returns their URLs for clients.
 pub async fn start(processes: &mut Processes, members: usize) -> Result<Vec<String>> {
     let urls = || (0..members).map(|_| Ok(format!("http://{}", free_port()?.0))).collect::<Result<Vec<_>>>();
@@ -54,8 +57,12 @@ impl Link {
     }
 
     pub async fn get(&mut self, key: Bytes) -> Result<Option<Bytes>> {
+        Ok(self.read(key).await?.map(|row| row.value))
+    }
+
+    async fn read(&mut self, key: Bytes) -> Result<Option<KeyValue>> {
         let mut found: RangeResponse = self.call("/etcdserverpb.KV/Range", RangeRequest { key }).await?;
-        Ok(found.kvs.pop().map(|row| row.value))
+        Ok(found.kvs.pop())
     }
 
     /// Returns the revision of the write.
@@ -65,8 +72,24 @@ impl Link {
     }
 
     pub async fn load(&mut self, rows: Vec<Row>) -> Result<()> {
+        self.transact(&[], &rows).await
+    }
+
+    /// Reads rows, and writes if none of them has changed meanwhile. Otherwise it begins again.
+    pub async fn transact(&mut self, reads: &[Row], writes: &[Row]) -> Result<()> {
         let put = |(key, value)| RequestOp { request_put: Some(PutRequest { key, value }) };
-        self.call("/etcdserverpb.KV/Txn", TxnRequest { success: rows.into_iter().map(put).collect() }).await
+        loop {
+            let mut compare = Vec::new();
+            for (key, _) in reads {
+                let mod_revision = self.read(key.clone()).await?.context("a row is missing")?.mod_revision;
+                compare.push(Compare { target: MOD_REVISION, key: key.clone(), mod_revision });
+            }
+            let request = TxnRequest { compare, success: writes.iter().cloned().map(put).collect() };
+            let TxnResponse { succeeded } = self.call("/etcdserverpb.KV/Txn", request).await?;
+            if succeeded {
+                return Ok(());
+            }
+        }
     }
 
     /// Drops all old versions. Without this, reads of etcd 3.4 stay slow after a load.
@@ -104,6 +127,8 @@ struct RangeResponse {
 
 #[derive(Message)]
 struct KeyValue {
+    #[prost(int64, tag = "3")]
+    mod_revision: i64,
     #[prost(bytes = "bytes", tag = "5")]
     value: Bytes,
 }
@@ -130,8 +155,27 @@ struct ResponseHeader {
 
 #[derive(Message)]
 struct TxnRequest {
+    #[prost(message, repeated, tag = "1")]
+    compare: Vec<Compare>,
     #[prost(message, repeated, tag = "2")]
     success: Vec<RequestOp>,
+}
+
+#[derive(Message)]
+struct TxnResponse {
+    #[prost(bool, tag = "2")]
+    succeeded: bool,
+}
+
+/// Tests for equality.
+#[derive(Message)]
+struct Compare {
+    #[prost(int32, tag = "2")]
+    target: i32,
+    #[prost(bytes = "bytes", tag = "3")]
+    key: Bytes,
+    #[prost(int64, tag = "6")]
+    mod_revision: i64,
 }
 
 #[derive(Message)]

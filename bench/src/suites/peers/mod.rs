@@ -9,6 +9,7 @@
 //! | `database.rs`, `processes.rs` | the same calls for every database; the processes of one |
 //! | `cluster.rs`, `resp.rs`, `etcd.rs` | Ebla; Redis and Kvrocks; etcd |
 //! | `turn.rs`, `tables.rs` | the measurement; the result as markdown |
+//! | `transactions.rs` | `ebla-bench transactions`, which uses the same parts |
 
 mod cluster;
 mod data;
@@ -17,20 +18,21 @@ mod etcd;
 pub(super) mod processes;
 mod resp;
 mod tables;
+pub mod transactions;
 mod turn;
 mod workload;
 
 use crate::brokers::{find, version};
 use crate::dev::scratch;
 use crate::report::machine;
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use data::Data;
 use database::{Database, Kind};
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tables::Line;
 use tokio::signal::unix::{SignalKind, signal};
+use turn::{Line, seconds};
 use workload::{Scenario, Workload};
 
 /// Longest wait for the compactions that follow a load.
@@ -82,19 +84,18 @@ pub struct Args {
     dir: PathBuf,
 }
 
-fn seconds(text: &str) -> Result<Duration, &'static str> {
-    let seconds = text.parse::<f64>().ok().filter(|seconds| (0.1..=3600.0).contains(seconds));
-    seconds.map(Duration::from_secs_f64).ok_or("give a number from 0.1 to 3600")
+pub async fn run(args: Args) -> Result<()> {
+    until_signal(Box::pin(compare(&args))).await
 }
 
-pub async fn run(args: Args) -> Result<()> {
+async fn until_signal(comparison: impl Future<Output = Result<()>>) -> Result<()> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     // A comparison that is dropped ends its servers and removes their files.
     tokio::select! {
         biased;
         _ = interrupt.recv() => bail!("interrupted"),
         _ = terminate.recv() => bail!("terminated"),
-        done = Box::pin(compare(&args)) => done,
+        done = comparison => done,
     }
 }
 
@@ -159,12 +160,7 @@ async fn measure(
 ) -> Result<()> {
     let (first, mut databases) = (workloads[0], Vec::new());
     for (kind, program) in programs.iter().filter(|(kind, _)| first.is_for(*kind)) {
-        let (name, copies) = (kind.name(), first.copies());
-        eprintln!("{name}, copies: {copies}: loading {} rows of {} bytes", data.rows, data.value_bytes);
-        let started = Database::start(*kind, program, dir, copies, data).await;
-        let database = started.with_context(|| format!("start {name}"))?;
-        database.load().await.with_context(|| format!("load {name}"))?;
-        databases.push(database);
+        databases.push(Database::start_loaded(*kind, program, dir, first.copies(), data).await?);
     }
     if databases.is_empty() {
         return Ok(());
@@ -173,8 +169,7 @@ async fn measure(
         turn::rest(&databases, REST_AFTER_LOAD).await?;
     }
     for &workload in workloads {
-        let results = turn::take_turns(&mut databases, workload, args.turns.get(), args.seconds).await?;
-        lines.push(Line { workload, data, results });
+        lines.extend(turn::take_turns(&mut databases, &[workload], args.turns.get(), args.seconds).await?);
     }
     Ok(())
 }

@@ -1,23 +1,9 @@
 //! The result as markdown: for each scenario a table of throughput, and one of latency, CPU time and errors.
 
-use super::data::Data;
 use super::database::Kind;
-use super::turn::Turn;
-use super::workload::{Scenario, Workload};
+use super::turn::{Line, Turn};
+use super::workload::Scenario;
 use crate::report::millis;
-
-/// A workload, and the median turn of each database that took part.
-pub struct Line {
-    pub workload: Workload,
-    pub data: Data,
-    pub results: Vec<Turn>,
-}
-
-impl Line {
-    fn per_second(&self, kind: Kind) -> Option<f64> {
-        self.results.iter().find(|turn| turn.kind == kind).map(|turn| turn.measured.per_second())
-    }
-}
 
 /// Prints the tables of all scenarios that have lines.
 pub fn print(lines: &mut [Line], kinds: &[Kind]) {
@@ -32,10 +18,26 @@ pub fn print(lines: &mut [Line], kinds: &[Kind]) {
             Scenario::Shared => "One shared client",
             Scenario::Large => "Large data, separate clients",
         };
-        println!("\n### {title}: {} rows of {} bytes\n", lines[0].data.rows, lines[0].data.value_bytes);
-        let takes_part = |kind: &Kind| lines.iter().any(|line| line.per_second(*kind).is_some());
-        print_throughput(lines, &kinds.iter().copied().filter(takes_part).collect::<Vec<_>>());
-        print_costs(lines);
+        print_section(title, lines, kinds);
+    }
+}
+
+/// Prints throughput and costs of some lines with the same data.
+pub fn print_section(title: &str, lines: &[Line], kinds: &[Kind]) {
+    println!("\n### {title}: {} rows of {} bytes\n", lines[0].data.rows, lines[0].data.value_bytes);
+    let takes_part = |kind: &Kind| lines.iter().any(|line| line.per_second(*kind).is_some());
+    print_throughput(lines, &kinds.iter().copied().filter(takes_part).collect::<Vec<_>>());
+    print_costs(lines);
+}
+
+/// Prints how evenly the callers were served. One that starves has no call.
+pub fn print_fairness(lines: &[Line]) {
+    println!("\n| | | fewest calls of a caller | mean | longest call, ms |\n|---|---|---:|---:|---:|");
+    for Line { workload, results, .. } in lines {
+        for Turn { kind, measured, fewest_calls, longest, .. } in results {
+            let (mean, longest) = (measured.count as f64 / workload.callers as f64, longest.as_millis());
+            println!("| {} | {} | {fewest_calls} | {mean:.1} | {longest} |", workload.name(), kind.name());
+        }
     }
 }
 
@@ -57,7 +59,7 @@ fn print_throughput(lines: &[Line], kinds: &[Kind]) {
 fn print_costs(lines: &[Line]) {
     println!("\n| | | p50 ms | p99 ms | CPU µs per call | errors |\n|---|---|---:|---:|---:|---:|");
     for line in lines {
-        for Turn { kind, measured, cpu_time, errors } in &line.results {
+        for Turn { kind, measured, cpu_time, errors, .. } in &line.results {
             let (p50, p99) = (millis(measured, 50.0), millis(measured, 99.0));
             let cpu_us = cpu_time.as_secs_f64() * 1e6 / measured.count as f64;
             println!(

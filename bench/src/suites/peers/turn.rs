@@ -1,5 +1,6 @@
 //! Turns: the callers of a workload work on one database while the others rest.
 
+use super::data::Data;
 use super::database::{Database, Kind, Link};
 use super::workload::{Call, Workload};
 use crate::closed_loop::{Caller, Measured, WARM_UP, new_histogram};
@@ -35,44 +36,84 @@ pub struct Turn {
     /// Time that its servers worked meanwhile.
     pub cpu_time: Duration,
     pub errors: u64,
+    /// Calls of the caller that was served least.
+    pub fewest_calls: u64,
+    /// The longest call, also of those that outlasted the turn.
+    pub longest: Duration,
 }
 
-/// Returns the median turn of each database by throughput, with the errors of all its turns.
+/// A workload, and the median turn of each database that took part.
+pub struct Line {
+    pub workload: Workload,
+    pub data: Data,
+    pub results: Vec<Turn>,
+}
+
+impl Line {
+    pub fn per_second(&self, kind: Kind) -> Option<f64> {
+        self.results.iter().find(|turn| turn.kind == kind).map(|turn| turn.measured.per_second())
+    }
+}
+
+/// Parses the length of a turn.
+pub fn seconds(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text.parse::<f64>().ok().filter(|seconds| (0.1..=3600.0).contains(seconds));
+    seconds.map(Duration::from_secs_f64).ok_or("give a number from 0.1 to 3600")
+}
+
+/// Returns a line for each workload. They take turns too, and differ only in their call.
 pub async fn take_turns(
     databases: &mut [Database],
-    workload: Workload,
+    workloads: &[Workload],
     count: usize,
     time: Duration,
-) -> Result<Vec<Turn>> {
+) -> Result<Vec<Line>> {
     let mut all = Vec::new();
     for database in databases.iter() {
-        let links = timeout(SILENCE_MAX, open(database, workload)).await.context("no answer");
+        let links = timeout(SILENCE_MAX, open(database, workloads[0])).await.context("no answer");
         let links =
             links.and_then(|links| links).with_context(|| format!("connect to {}", database.kind.name()));
-        all.push((links?, Vec::new()));
+        all.push(links?);
     }
+    let data = databases[0].data;
+    let mut lines: Vec<_> =
+        workloads.iter().map(|&workload| Line { workload, data, results: Vec::new() }).collect();
     for round in 0..count {
-        // Every database gets the same calls, and no round repeats rows that an earlier one left in a cache.
-        let mut seed = DefaultHasher::new();
-        (workload.name(), workload.scenario as u8, round).hash(&mut seed);
-        for (at, (links, turns)) in all.iter_mut().enumerate() {
-            rest(databases, REST_BEFORE_TURN).await?;
-            let (database, name) = (&mut databases[at], workload.name());
-            database.processes.warm_files();
-            let turn =
-                timeout(time + SILENCE_MAX, take(database, links, workload.call, time, seed.finish())).await;
-            database.processes.check()?;
-            let turn = turn.with_context(|| format!("{} does not answer", database.kind.name()))??;
-            eprintln!("{name}, {}: {:.0} per s", turn.kind.name(), turn.measured.per_second());
-            turns.push(turn);
+        for Line { workload, results, .. } in &mut lines {
+            // Every database gets the same calls, and no round repeats rows that an earlier one left in a cache.
+            let mut seed = DefaultHasher::new();
+            (workload.name(), workload.scenario as u8, round).hash(&mut seed);
+            for (at, links) in all.iter_mut().enumerate() {
+                rest(databases, REST_BEFORE_TURN).await?;
+                let (database, name) = (&mut databases[at], workload.name());
+                database.processes.warm_files();
+                let turn =
+                    timeout(time + SILENCE_MAX, take(database, links, workload.call, time, seed.finish()))
+                        .await;
+                database.processes.check()?;
+                let turn = turn.with_context(|| format!("{} does not answer", database.kind.name()))??;
+                eprintln!("{name}, {}: {:.0} per s", turn.kind.name(), turn.measured.per_second());
+                results.push(turn);
+            }
         }
     }
-    let median = |(_, mut turns): (_, Vec<Turn>)| {
-        let errors = turns.iter().map(|turn| turn.errors).sum();
-        turns.sort_by_key(|turn| turn.measured.count);
-        Turn { errors, ..turns.swap_remove((count - 1) / 2) }
-    };
-    Ok(all.into_iter().map(median).collect())
+    for Line { results, .. } in &mut lines {
+        let median_of =
+            |database: &Database| median(results.extract_if(.., |turn| turn.kind == database.kind).collect());
+        *results = databases.iter().map(median_of).collect();
+    }
+    Ok(lines)
+}
+
+/// The median turn by throughput, with the errors and the worst caller and call of all turns.
+fn median(mut turns: Vec<Turn>) -> Turn {
+    turns.sort_by_key(|turn| turn.measured.count);
+    Turn {
+        errors: turns.iter().map(|turn| turn.errors).sum(),
+        fewest_calls: turns.iter().map(|turn| turn.fewest_calls).min().unwrap_or_default(),
+        longest: turns.iter().map(|turn| turn.longest).max().unwrap_or_default(),
+        ..turns.swap_remove((turns.len() - 1) / 2)
+    }
 }
 
 /// Waits until the servers have next to nothing to do, or for `time_max`.
@@ -112,7 +153,7 @@ async fn take(
     for (number, mut link) in (0..).zip(links.drain(..)) {
         tasks.spawn(async move {
             let mut caller = Caller::new(seed.wrapping_add(number), time);
-            let (mut errors, mut last_error) = (0, None);
+            let (mut errors, mut last_error, mut longest) = (0, None, Duration::ZERO);
             loop {
                 let called = Instant::now();
                 let goes_on = match link.call(call, data, &mut caller.rng).await {
@@ -123,8 +164,9 @@ async fn take(
                         Instant::now() < caller.end
                     }
                 };
+                longest = longest.max(called.elapsed());
                 if !goes_on {
-                    return (link, caller.latencies, errors, last_error);
+                    return (link, caller.latencies, errors, last_error, longest);
                 }
             }
         });
@@ -134,13 +176,15 @@ async fn take(
     sleep(time).await;
     let cpu_time = database.processes.cpu_time()?.saturating_sub(before);
     let (mut all, mut errors, mut any_error) = (new_histogram(), 0, None);
-    for (link, latencies, count, error) in tasks.join_all().await {
+    let (mut fewest_calls, mut longest) = (u64::MAX, Duration::ZERO);
+    for (link, latencies, count, error, own_longest) in tasks.join_all().await {
         links.push(link);
+        (fewest_calls, longest) = (fewest_calls.min(latencies.len()), longest.max(own_longest));
         all.add(latencies)?;
         (errors, any_error) = (errors + count, any_error.or(error));
     }
     if let Some(error) = any_error {
         eprintln!("{}: {errors} errors, such as: {error:#}", kind.name());
     }
-    Ok(Turn { kind, measured: Measured::of(all, time), cpu_time, errors })
+    Ok(Turn { kind, measured: Measured::of(all, time), cpu_time, errors, fewest_calls, longest })
 }

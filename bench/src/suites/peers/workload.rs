@@ -23,6 +23,14 @@ pub enum Call {
     Set,
     /// To three copies, two of which have synced it when it returns.
     ReplicatedSet,
+    /// The same as a transaction.
+    Commit,
+    /// A transaction that sets two rows of different tablets.
+    CommitTwo,
+    /// One that first reads both, one after the other. It runs again after a conflict.
+    Transfer,
+    /// One that reads and sets the row that all callers want.
+    HotRow,
 }
 
 /// One line of the result.
@@ -40,6 +48,10 @@ impl Workload {
             Call::Get => "get",
             Call::Set => "set",
             Call::ReplicatedSet => "replicated-set",
+            Call::Commit => "commit",
+            Call::CommitTwo => "commit-two",
+            Call::Transfer => "transfer",
+            Call::HotRow => "hot-row",
         };
         format!("{call}-{}", self.callers)
     }
@@ -57,7 +69,7 @@ impl Workload {
     /// Whether a database takes part.
     pub fn is_for(self, kind: Kind) -> bool {
         match kind {
-            Kind::Ebla | Kind::Kvrocks => true,
+            Kind::Ebla | Kind::Before | Kind::Kvrocks => true,
             Kind::Redis => self.scenario != Scenario::Large,
             Kind::Etcd => self.copies() == 3,
         }
@@ -77,7 +89,10 @@ pub fn choose(scenarios: &[Scenario], names: &[String]) -> Result<Vec<Workload>>
                 (Scenario::Separate, _) => &[1, 16, 256],
                 (Scenario::Shared, _) | (Scenario::Large, Call::Set) => &[256],
                 (Scenario::Large, Call::Get) => &[1, 256],
-                (Scenario::Large, Call::ReplicatedSet) => &[],
+                (
+                    Scenario::Large,
+                    Call::ReplicatedSet | Call::Commit | Call::CommitTwo | Call::Transfer | Call::HotRow,
+                ) => &[],
             };
             all.extend(callers.iter().map(|&callers| Workload { scenario, call, callers }));
         }

@@ -1,11 +1,13 @@
-//! `ebla-bench sql`: queries and reads by key beside PostgreSQL, and what schemas and scans cost other requests.
+//! `ebla-bench sql`: short statements and queries beside PostgreSQL, and what schemas and scans cost other requests.
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `statements.rs` | reads and writes by key |
 //! | `tpch.rs` | the tables and the queries |
 //! | `postgres.rs` | PostgreSQL's server, `psql` and `pgbench` |
 
 pub(super) mod postgres;
+mod statements;
 mod tpch;
 
 use crate::brokers::free_port;
@@ -39,6 +41,9 @@ pub struct Args {
     /// Scale factor; 1 has six million line items
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
+    /// Measure short statements by key instead of queries; scale 1 has a million rows
+    #[arg(long)]
+    statements: bool,
     /// Store JSON with decimals, instead of protobuf with doubles
     #[arg(long)]
     json: bool,
@@ -69,14 +74,16 @@ pub async fn run(args: Args) -> Result<()> {
     )
     .await?;
     let bench = Bench { args: &args, place: place.path(), dev, address, postgres: Postgres::start()? };
+    println!("Scale {}, {}\n", args.scale, machine(place.path())?);
+    if args.statements {
+        return bench.statements().await;
+    }
     tpch::tables().iter().try_for_each(|table| bench.load(table).context(table.name))?;
     // Without it, Q17 and Q20 take hours there.
     bench.theirs("CREATE INDEX ON lineitem (l_partkey)")?;
     bench.theirs("VACUUM ANALYZE")?;
     bench.dev.settle().await?;
-    println!("Scale {}, {}\n", args.scale, machine(place.path())?);
     bench.queries()?;
-    bench.reads_by_key()?;
     bench.other_requests().await
 }
 
@@ -133,24 +140,6 @@ impl Bench<'_> {
         }
         println!("| all | {:.2} | {:.2} | {:.2} |\n", totals[0], totals[1], totals[1] / totals[0]);
         ensure!(wrong.is_empty(), "these answers differ from PostgreSQL's:\n{}", wrong.join("\n"));
-        Ok(())
-    }
-
-    fn reads_by_key(&self) -> Result<()> {
-        let (script, parts) = (self.place.join("read.sql"), (200_000.0 * self.args.scale) as u64);
-        std::fs::write(
-            &script,
-            format!("\\set key random(1, {parts})\nSELECT * FROM part WHERE p_partkey = :key;\n"),
-        )?;
-        for clients in [1, 64] {
-            let rate = |address| self.postgres.pgbench(address, &script, clients);
-            let pairs = (0..PAIRS).map(|_| Ok([rate(&self.address)?, rate(&self.postgres.address)?]));
-            let [ours, theirs] = median(pairs.collect::<Result<_>>()?);
-            println!(
-                "Prepared reads by key, {clients} connections: {ours:.0}/s, PostgreSQL {theirs:.0}/s, ratio {:.2}",
-                ours / theirs
-            );
-        }
         Ok(())
     }
 

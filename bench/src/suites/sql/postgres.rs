@@ -17,6 +17,13 @@ pub fn output(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(done.stdout)?)
 }
 
+/// The protocol mode and the connections of `pgbench`.
+#[derive(Clone, Copy)]
+pub struct Load {
+    pub mode: &'static str,
+    pub clients: u32,
+}
+
 pub struct Postgres {
     programs: PathBuf,
     place: TempDir,
@@ -36,8 +43,7 @@ impl Postgres {
             std::os::unix::fs::chown(server.place.path(), Some(NOBODY), None)?;
         }
         output(server.own("initdb").args(["-U", "postgres", "--locale=C", "-E", "UTF8", "--no-sync"]))?;
-        let settings =
-            format!("-h 127.0.0.1 -p {port} -k . --shared_buffers=2GB --work_mem=128MB --fsync=off");
+        let settings = format!("-h 127.0.0.1 -p {port} -k . --shared_buffers=2GB --work_mem=128MB");
         output(server.own("pg_ctl").args(["start", "-l", "log", "-o", &settings]))?;
         Ok(server)
     }
@@ -61,9 +67,9 @@ impl Postgres {
         ]))
     }
 
-    /// How often per second `clients` connections run a prepared script.
-    pub fn pgbench(&self, address: &str, script: &Path, clients: u32) -> Result<f64> {
-        let flags = format!("-n -M prepared -T 2 -c {clients} postgresql://postgres@{address} -f");
+    /// How often per second a script runs.
+    pub fn pgbench(&self, address: &str, script: &Path, Load { mode, clients }: Load) -> Result<f64> {
+        let flags = format!("-n -M {mode} -T 1 -c {clients} postgresql://postgres@{address} -f");
         let report = output(Command::new(self.programs.join("pgbench")).args(flags.split(' ')).arg(script))?;
         Ok(report
             .split("tps = ")
