@@ -126,7 +126,8 @@ def test_statements_beyond_the_limit_wait_and_a_probe_does_not(dev):
             other.pgconn.send_query(ENDLESS["recursion"].encode())
         wait(lambda: dev.ebla("worker", "list")[0]["queries"] == SLOTS)
         assert outcome(db, "SET statement_timeout = 200; SELECT count(*) FROM notes") == Failure("57014")
-        assert outcome(db, "BEGIN; SET LOCAL statement_timeout = 200; COMMIT") == Failure("57014")
+        planned = "BEGIN; SET LOCAL ebla.fast_path = off; SET LOCAL statement_timeout = 200; COMMIT"
+        assert outcome(db, planned) == Failure("57014")
         assert db.info.transaction_status.name == "IDLE"
         assert outcome(db, "RESET statement_timeout; SELECT 1").rows == [["1"]]
         db.pgconn.send_query(b"SELECT count(*) FROM notes")

@@ -192,16 +192,17 @@ class Secrets(unittest.TestCase):
         admin = Dev("--secure", *master_key())
         place = admin.place
         admin.typed("t", COLUMNS, "{id}", "--encrypt")
-        admin.load("t", {f"{r}/{n}": {"title": "xyzzy", "brand": f"xyzzy{n}"} for r in ("eu", "us") for n in range(150)})
+        # The fast path would read a shorter range without the index.
+        admin.load("t", {f"{r}/{n}": {"title": "xyzzy", "brand": f"xyzzy{n}"} for r in ("eu", "us") for n in range(250)})
         admin.ebla("search", "set", "t", *FIELDS)
         self.assertIn("reveal_equal", str(admin.refusal("sql", "CREATE INDEX i ON t (brand)")))
         admin.ebla("sql", "CREATE INDEX i ON t (brand) WITH (reveal_equal)")
         admin.ebla("sql", "CREATE MATERIALIZED VIEW v WITH (reveal_equal) AS SELECT title, count(*) FROM t GROUP BY 1")
-        self.assertEqual(admin.rows("SELECT * FROM v"), [["xyzzy", 300]])
+        self.assertEqual(admin.rows("SELECT * FROM v"), [["xyzzy", 500]])
 
         Path(place, "eu").write_text(admin.ebla("token", "create", "eu", "--allow", "read t/eu/")["secret"])
         reader = Client(admin.master, "--tls-ca", admin.ca, "--token-file", f"{place}/eu")
-        self.assertEqual(reader.search("t", "xyzzy", "--prefix", "eu/")["total"], 150)
+        self.assertEqual(reader.search("t", "xyzzy", "--prefix", "eu/")["total"], 250)
         result = reader.ebla("sql", "SELECT id FROM t WHERE id LIKE 'eu/%' AND brand = 'xyzzy7'")
         self.assertEqual((result["rows"], result["stats"]["rows_read"]), ([["eu/7"]], 1))
         self.assertEqual(reader.ebla("feed", "list"), [])
