@@ -1,4 +1,4 @@
-//! Runs the statements of one caller.
+//! Runs the statements of one caller. `fast.rs` tries them on the fast path first.
 
 mod fast;
 
