@@ -10,6 +10,7 @@ from pathlib import Path
 
 from harness import (
     Cluster,
+    Dev,
     directory,
     meanwhile,
     wait,
@@ -17,6 +18,21 @@ from harness import (
 
 TOTALS = "SELECT word, count(*), sum(n), max(n) FROM t GROUP BY 1"
 FEEDS = "t.search", "by_n", "totals", "t.migration"
+
+
+class Idle(unittest.TestCase):
+    def test_idle_feeds_share_their_writes_and_still_notice_a_change(self):
+        ebla = Dev()
+        ebla.ebla("sql", "CREATE TABLE t (id int PRIMARY KEY, n int)")
+        ebla.ebla("sql", "CREATE MATERIALIZED VIEW v AS SELECT n, count(*) FROM t GROUP BY 1")
+        for number in range(4):
+            ebla.ebla("sql", f"CREATE INDEX i{number} ON t (n)")
+        # All parts have the same checkpoint.
+        wait(lambda: len({feed["lag_ms"] for feed in ebla.ebla("feed", "list")}) == 1)
+        # One write has stored all their rows.
+        wait(lambda: len({row["ts"] for row in ebla.ebla("range", "ebla.feeds")}) == 1)
+        ebla.ebla("sql", "INSERT INTO t VALUES (1, 7)")
+        wait(lambda: ebla.rows("SELECT * FROM v") == [[7, 1]])
 
 
 class LostSink(unittest.TestCase):

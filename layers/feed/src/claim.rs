@@ -6,7 +6,7 @@
 use crate::bug::{Bug, is_seeded};
 use crate::cluster::{self, Cluster, key_of, value_bytes};
 use crate::definition::{Feed, Kind};
-use crate::limits::{BOUNDED_BYTES, BOUNDED_OPS, CLAIM_MS, RENEW_AFTER_MS};
+use crate::limits::{BOUNDED_BYTES, BOUNDED_OPS, CLAIM_MS, IDLE_RENEW_AFTER_MS, RENEW_AFTER_MS};
 use crate::pure::{Part, later};
 use crate::{Result, lock};
 use ebla_client::{Error, Hlc, Reason, v1};
@@ -33,6 +33,8 @@ struct State {
     written: Hlc,
     /// A write to the sink has been sent, and is not known to have ended.
     is_in_doubt: bool,
+    /// Its last step met no change, and no other has begun to apply one.
+    is_idle: bool,
 }
 
 impl Claim {
@@ -48,7 +50,7 @@ impl Claim {
             cluster,
             feed,
             watermark_checked: OnceLock::new(),
-            state: Mutex::new(State { part, written, is_in_doubt: false }),
+            state: Mutex::new(State { part, written, is_in_doubt: false, is_idle: false }),
             turn: Default::default(),
         };
         claim.update(|part| holder.clone_into(&mut part.holder)).await?;
@@ -87,6 +89,15 @@ impl Claim {
     /// Whether the holder has to leave the part to a later claim (f3).
     pub(crate) fn is_in_doubt(&self) -> bool {
         lock(&self.state).is_in_doubt && !is_seeded(Bug::UnknownOvertaken)
+    }
+
+    fn is_idle(&self) -> bool {
+        lock(&self.state).is_idle
+    }
+
+    /// While it is idle, its row is written less often, and together with others.
+    pub(crate) fn set_idle(&self, is_idle: bool) {
+        lock(&self.state).is_idle = is_idle;
     }
 
     /// Writes to a table of the sink. One such write runs at a time.
@@ -134,8 +145,8 @@ impl Claim {
     }
 
     pub(crate) async fn renew(&self) -> Result<()> {
-        let is_recent =
-            later(self.cluster.now(), CLAIM_MS - RENEW_AFTER_MS) < lock(&self.state).part.claim_ends;
+        let after_ms = if self.is_idle() { IDLE_RENEW_AFTER_MS } else { RENEW_AFTER_MS };
+        let is_recent = later(self.cluster.now(), CLAIM_MS - after_ms) < lock(&self.state).part.claim_ends;
         if is_recent { Ok(()) } else { self.update(|_| ()).await }
     }
 
@@ -150,6 +161,7 @@ impl Claim {
 
     /// Ends the claim at once, unless a write may still arrive. Nothing may be written afterwards.
     pub(crate) async fn release(&self, error: Option<&Error>) -> Result<()> {
+        self.set_idle(false);
         self.store(|part| {
             part.claim_ends = if self.is_in_doubt() { part.claim_ends } else { self.written() };
             part.error = error.map(|error| error.message().to_owned()).unwrap_or_default();
@@ -161,8 +173,12 @@ impl Claim {
         let _turn = self.turn.lock().await;
         let mut part = self.part();
         change(&mut part);
-        let stored =
-            self.cluster.write(FEEDS_TABLE, vec![cluster::store(&part)], (self.written(), Hlc::MAX)).await;
+        let (op, after) = (cluster::store(&part), self.written());
+        let stored = if self.is_idle() {
+            self.cluster.heartbeat(op, after).await
+        } else {
+            self.cluster.write(FEEDS_TABLE, vec![op], (after, Hlc::MAX)).await
+        };
         part.ts = stored.map_err(|error| {
             Error::new(Reason::ClaimEnded, format!("the claim was lost ({error}): another one follows"))
         })?;

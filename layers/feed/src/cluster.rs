@@ -4,6 +4,7 @@ use crate::Result;
 use crate::pure::Part;
 use bytes::Bytes;
 use ebla_client::{Hlc, Row, v1};
+use ebla_kernel::meta::FEEDS_TABLE;
 use ebla_kernel::op::{Action, Cause, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::Token;
@@ -46,6 +47,11 @@ pub(crate) trait Cluster: Send + Sync {
     /// Writes operations on distinct keys, above the first bound and at most at the second. They are atomic only in
     /// `ebla.feeds`. Gives the greatest timestamp. The time to live of a set is its absolute expiry.
     async fn write(&self, table: &str, ops: Vec<Op>, bounds: (Hlc, Hlc)) -> Result<Hlc>;
+
+    /// Writes the row of an idle part above `after`. It may wait for those of other parts.
+    async fn heartbeat(&self, op: Op, after: Hlc) -> Result<Hlc> {
+        self.write(FEEDS_TABLE, vec![op], (after, Hlc::MAX)).await
+    }
 
     async fn get(&self, table: &str, keys: Vec<Bytes>, at: Hlc) -> Result<Vec<Option<Bytes>>>;
 

@@ -10,15 +10,19 @@ use crate::sink::{Batch, Sink};
 use crate::watermark;
 use ebla_client::{Error, Hlc, Reason, v1};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::watch::Token;
 use ebla_proto::hooks::SCHEMA;
 use futures::future::ready;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 
 /// Takes one step, and tells whether it met a change. A failure is noted in the part. An error ends the claim.
-pub(crate) async fn advance(claim: &Claim, sink: &dyn Sink) -> Result<bool> {
+/// The step of a `heartbeat` ends at that timestamp at the latest.
+pub(crate) async fn advance(claim: &Claim, sink: &dyn Sink, heartbeat: Option<Hlc>) -> Result<bool> {
+    claim.set_idle(heartbeat.is_some());
     let part = claim.part();
-    let mut walk = Walk { claim, sink, range: part.range, progress: part.progress, upto: Hlc::MIN };
+    let mut walk =
+        Walk { claim, sink, range: part.range, progress: part.progress, upto: heartbeat.unwrap_or(Hlc::MAX) };
     let error = match walk.step().await {
         Ok(had_changes) => return Ok(had_changes),
         Err(error) => error,
@@ -64,9 +68,7 @@ impl Walk<'_> {
         if let Some((table, keys)) =
             self.sink.table(&self.range).filter(|_| had_changes || self.progress.is_check_due(self.upto))
         {
-            let seen = self.progress.sink_seen.take();
-            self.progress.sink_seen =
-                self.claim.cluster.positions(table, keys, self.claim.written(), seen).await?;
+            self.progress.sink_seen = self.sink_positions(table, keys).await?;
         }
         self.progress.end_step(self.upto, self.claim.cluster.now());
         let (skipped, progress) =
@@ -77,12 +79,27 @@ impl Walk<'_> {
         Ok(had_changes)
     }
 
+    /// Without new writes, it first asks at a timestamp that is closed already. That needs no log entry.
+    async fn sink_positions(&self, table: &str, keys: KeyRange) -> Result<Option<Token>> {
+        let Progress { sink_seen, step, .. } = &self.progress;
+        let positions = |at| self.claim.cluster.positions(table, keys.clone(), at, sink_seen.clone());
+        match sink_seen
+            .as_ref()
+            .and_then(Token::resolved)
+            .filter(|_| step.is_none() && self.claim.part().error.is_empty())
+        {
+            Some(closed) => positions(closed).await,
+            None => positions(self.claim.written()).await,
+        }
+    }
+
     /// Gives the keys that are left.
     async fn begin(&mut self) -> Result<Option<KeyRange>> {
         if self.progress.checkpoint == Hlc::MIN {
             self.sink.clear(self.claim).await?;
         }
-        self.upto = self.progress.step_end(self.claim.cluster.latest(&self.claim.feed.table.name).await?);
+        let latest = self.claim.cluster.latest(&self.claim.feed.table.name).await?;
+        self.upto = self.progress.step_end(latest.min(self.upto));
         Ok(Some(self.range.clone()))
     }
 
@@ -125,6 +142,7 @@ impl Walk<'_> {
     }
 
     async fn record_and_apply(&mut self, keys: Option<KeyRange>, changes: Vec<v1::ChangedRow>) -> Result<()> {
+        self.claim.set_idle(false);
         let (base, expired_by) = (self.claim.written(), keys.is_none().then_some(self.upto));
         let began = self.progress.step.as_ref().map_or(base, |step| step.began);
         self.progress.step = Some(Step { upto: self.upto, began, base, keys });

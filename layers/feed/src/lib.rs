@@ -24,6 +24,7 @@
 //! | `definition.rs`, `control.rs` | what users say of a feed; their commands |
 //! | `pure/` | parts, their placement and their upkeep, without I/O |
 //! | `holder.rs`, `claim.rs` | the steps of one part; its bounded writes |
+//! | `heartbeats.rs` | one write for the progress of all idle parts |
 //! | `watermark.rs` | the check for lost progress |
 //! | `cluster.rs`, `remote.rs` | the I/O of a holder, as a trait; the same with a client |
 //! | `sink.rs`, `sinks/` | the trait; the sinks that write tables |
@@ -35,6 +36,7 @@ mod claim;
 mod cluster;
 pub mod control;
 mod definition;
+mod heartbeats;
 mod holder;
 pub mod limits;
 mod pure;

@@ -25,6 +25,19 @@ pub(crate) const CLAIM_MS: u64 = 5_000;
 /// A claim that nothing else has written for so long is renewed.
 pub(crate) const RENEW_AFTER_MS: u64 = 1_200;
 
+/// An idle part takes a step, its *heartbeat*, at each multiple of this time. All parts of a table then close the same
+/// timestamp, and those of a worker share one write.
+pub(crate) const HEARTBEAT_MS: u64 = 2_000;
+
+/// Its claim is renewed separately only if a heartbeat is late.
+pub(crate) const IDLE_RENEW_AFTER_MS: u64 = HEARTBEAT_MS + 400;
+
+/// How long a heartbeat waits for the others. A reader that needs the next step waits too.
+pub(crate) const HEARTBEAT_LINGER: Duration = Duration::from_millis(50);
+
+/// The rows in their write. A row above its share of [`WRITE_BYTES`] is written alone.
+pub(crate) const HEARTBEATS_PER_WRITE: usize = 256;
+
 /// How long other workers leave a free part to the preferred one.
 pub(crate) const PREFERENCE_MS: u64 = 3_000;
 
@@ -102,5 +115,5 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// `ebla status` warns of a feed that is so far behind.
 pub const LAG_WARNED_MS: u64 = 60_000;
 
-/// How often an idle part checks its sink's table for lost writes. That costs a log entry in each tablet.
-pub(crate) const SINK_CHECK_MS: u64 = 5_000;
+/// How often an idle part checks its sink's table for lost writes.
+pub(crate) const SINK_CHECK_MS: u64 = 2 * HEARTBEAT_MS;

@@ -1,7 +1,8 @@
 //! A real cluster behind [`Cluster`].
 
 use crate::cluster::{Cluster, Page, key_of, value_bytes};
-use crate::limits::{CALLS_AT_ONCE, GETS_AT_ONCE, RETRY_AFTER, WRITE_BYTES, WRITE_OPS};
+use crate::heartbeats::Heartbeats;
+use crate::limits::{CALLS_AT_ONCE, GETS_AT_ONCE, HEARTBEATS_PER_WRITE, RETRY_AFTER, WRITE_BYTES, WRITE_OPS};
 use crate::pure::{Part, later};
 use crate::{Result, lock};
 use bytes::Bytes;
@@ -22,11 +23,16 @@ pub(crate) struct Remote {
     pub client: Client,
     /// The last time that a server has told, and when.
     heard: Mutex<(Hlc, Instant)>,
+    heartbeats: Heartbeats,
 }
 
 impl Remote {
     pub(crate) fn new(client: Client) -> Self {
-        Self { client, heard: Mutex::new((Hlc::new(wall_ms(), 0), Instant::now())) }
+        Self {
+            client,
+            heard: Mutex::new((Hlc::new(wall_ms(), 0), Instant::now())),
+            heartbeats: Heartbeats::default(),
+        }
     }
 
     pub(crate) fn hear(&self, now: Hlc) {
@@ -139,6 +145,15 @@ impl Cluster for Remote {
             }
         }
         Ok(latest)
+    }
+
+    async fn heartbeat(&self, op: Op, after: Hlc) -> Result<Hlc> {
+        if value_bytes(&op) <= WRITE_BYTES / HEARTBEATS_PER_WRITE
+            && let Some(written) = self.heartbeats.write(&self.client, op.clone(), after).await
+        {
+            return written;
+        }
+        self.write(FEEDS_TABLE, vec![op], (after, Hlc::MAX)).await
     }
 
     async fn get(&self, table: &str, keys: Vec<Bytes>, at: Hlc) -> Result<Vec<Option<Bytes>>> {

@@ -2,7 +2,7 @@
 
 use crate::bug::{Bug, is_seeded};
 use crate::definition::Feed;
-use crate::limits::{COPIES_MAX, LOG_KEPT_MS, SINK_CHECK_MS, STEP_MS};
+use crate::limits::{COPIES_MAX, HEARTBEAT_MS, LOG_KEPT_MS, SINK_CHECK_MS, STEP_MS};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -180,6 +180,11 @@ impl Progress {
     pub(crate) fn step_end(&self, now: Hlc) -> Hlc {
         let is_in_log = now < later(self.checkpoint, LOG_KEPT_MS);
         now.clamp(self.checkpoint, if is_in_log { later(self.checkpoint, STEP_MS) } else { Hlc::MAX })
+    }
+
+    /// Where the next step of an idle part ends.
+    pub(crate) fn next_heartbeat(&self) -> Hlc {
+        Hlc::new((self.checkpoint.ms() + 1).next_multiple_of(HEARTBEAT_MS), 0)
     }
 
     /// The oldest timestamp at which it will read its table; none if it has not begun.

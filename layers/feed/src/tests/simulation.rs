@@ -132,8 +132,11 @@ impl Simulation {
                     }
                 };
                 let steps = async {
-                    for _ in (0..10).take_while(|_| !claim.part().is_broken) {
-                        advance(&claim, &*sink).await?;
+                    for step in (0..10).take_while(|_| !claim.part().is_broken) {
+                        let progress = claim.part().progress;
+                        let heartbeat =
+                            (step % 3 == 2 && progress.is_live).then(|| progress.next_heartbeat());
+                        advance(&claim, &*sink, heartbeat).await?;
                     }
                     Ok(())
                 };
@@ -321,7 +324,7 @@ impl Simulation {
             );
             let now = self.now();
             while claim.part().progress.checkpoint < now {
-                advance(&claim, &*sink).await?;
+                advance(&claim, &*sink, None).await?;
             }
             Result::Ok((sink.verify(&claim).await?.differences, claim.part().skipped.count))
         };

@@ -4,20 +4,22 @@ use super::feeds::{Feeds, Held};
 use crate::claim::Claim;
 use crate::definition::{Feed, Kind};
 use crate::holder::advance;
-use crate::limits::{LOOK_EVERY, RETRY_AFTER, STEP_EVERY_MIN, STEP_MS, STEP_TIME_PER_TABLET};
+use crate::limits::{HEARTBEAT_MS, LOOK_EVERY, RETRY_AFTER, STEP_EVERY_MIN, STEP_MS, STEP_TIME_PER_TABLET};
 use crate::pure::{Part, PartId, Placement, describe, is_wanted, later, parts_of};
 use crate::sink::{Opener, Opening};
 use crate::{Result, lock};
 use ebla_client::{Error, Hlc, Reason};
 use ebla_kernel::meta::FEEDS_TABLE;
-use futures::FutureExt as _;
+use ebla_proto::clock::whole_ms;
+use futures::future::ready;
+use futures::{FutureExt as _, StreamExt as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// The state of the loop that claims parts.
 #[derive(Default)]
@@ -199,7 +201,9 @@ impl Feeds {
             claim.update(|part| part.progress = progress).await?;
         }
         held.open.get_or_init(|| (Arc::clone(claim), Arc::clone(&sink)));
+        let mut heartbeat = None;
         loop {
+            let due = heartbeat.take();
             let (began, before) = (Instant::now(), claim.part());
             let is_paused = Feed::all(&client.cached_table(&feed.table.name).await?)
                 .any(|current| current.spec.id == feed.spec.id && current.spec.paused);
@@ -208,7 +212,7 @@ impl Feeds {
                 timeout(RETRY_AFTER, held.hurry.notified()).await.ok();
                 continue;
             }
-            let (had_changes, part) = (advance(claim, &*sink).await?, claim.part());
+            let (had_changes, part) = (advance(claim, &*sink, due).await?, claim.part());
             self.stepped.notify_waiters();
             if !part.error.is_empty() {
                 sleep(RETRY_AFTER).await;
@@ -217,16 +221,37 @@ impl Feeds {
                     .tablet_ranges(&feed.table.name, &part.range)
                     .await
                     .map_or(1, |tablets| tablets.len() as u32);
-                timeout_at(
-                    began + pace(feed.spec.sink, had_changes).max(STEP_TIME_PER_TABLET * tablets),
-                    held.hurry.notified(),
-                )
-                .await
-                .ok();
+                let interval = pace(feed.spec.sink, had_changes).max(STEP_TIME_PER_TABLET * tablets);
+                let is_idle = !had_changes && part.progress.is_live && whole_ms(interval) < HEARTBEAT_MS;
+                heartbeat = tokio::select! {
+                    heartbeat = idle(claim, interval), if is_idle => heartbeat,
+                    () = sleep_until(began + interval), if !is_idle => None,
+                    () = held.hurry.notified() => None,
+                };
                 sleep_until(began + STEP_EVERY_MIN).await;
             }
         }
     }
+}
+
+/// Waits for the next heartbeat, and gives its timestamp. Meanwhile it polls the logs, which writes nothing, and returns
+/// early if they may have a change.
+async fn idle(claim: &Claim, interval: Duration) -> Option<Hlc> {
+    claim.set_idle(true);
+    let Part { progress, range, .. } = claim.part();
+    let due = progress.next_heartbeat();
+    let left_ms = due.ms().saturating_sub(claim.cluster.now().ms()).min(HEARTBEAT_MS);
+    let changed = async {
+        loop {
+            sleep(interval).await;
+            let request = claim.request(progress.checkpoint, Hlc::MIN);
+            let pages = claim.cluster.changes(request, range.clone(), progress.seen.clone());
+            if !pages.all(|page| ready(page.is_ok_and(|page| page.changes.is_empty()))).await {
+                return;
+            }
+        }
+    };
+    timeout(Duration::from_millis(left_ms), changed).await.is_err().then_some(due)
 }
 
 /// The time from one step to the next, while no reader waits.
