@@ -19,8 +19,8 @@ const SHORT_BYTES_MAX: usize = 64 * 1024;
 /// Zeros that share the sync of one batch. They take about as long as that sync alone.
 const AHEAD_BYTES: usize = 256 * 1024;
 
-/// Zeros of one system call.
-static ZEROS: [u8; 64 * 1024] = [0; _];
+/// Zeros of one system call. Linux may cache them as one large page, which each short batch then dirties as a whole.
+static ZEROS: [u8; 16 * 1024] = [0; _];
 
 /// The engine's own file system, with writers that write zeros ahead.
 pub struct ZeroingFiles;
