@@ -432,9 +432,10 @@ impl TabletHandle {
         Some(self.wanted.load(Ordering::Acquire)).filter(|seq| *seq != NOT_LEADING).map(Seq)
     }
 
-    /// Publishes an entry at or below a Q, the newest known.
+    /// Publishes an entry at or below a Q, the newest known. It follows the other positions and the epochs.
     pub fn set_safe_end(&self, end: LogEnd) {
         *self.safe_end.lock().expect("no holder of this lock panics") = end;
+        self.progress.positions.note();
     }
 
     /// Publishes whether a write may be in flight: from before the write gets its timestamp until it is
@@ -471,6 +472,7 @@ impl TabletHandle {
     pub fn set_diverged(&self, keep: Seq) {
         self.diverged_behind.store(keep.0, Ordering::Release);
         self.diverged.store(true, Ordering::Release);
+        self.progress.positions.note();
     }
 
     /// The last entry that a copy which has diverged shares with its leader.
@@ -587,6 +589,7 @@ impl TabletHandle {
         *self.applied_end.lock().expect("no holder of this lock panics") = end;
         self.applied_ts.store(end.ts.0, Ordering::Release);
         self.applied_seq.store(end.pos.seq.0, Ordering::Release);
+        self.progress.positions.note();
         self.progress.moved();
     }
 

@@ -25,7 +25,7 @@ use crate::error::Error;
 use crate::identity::DataDir;
 use crate::pipeline::Control;
 use crate::request::Node;
-use crate::tablets::TabletHandle;
+use crate::tablets::{Directory, TabletHandle};
 use ebla_kernel::ids::{Epoch, Pos, ReplicaId, ServerId, TabletId};
 use ebla_kernel::meta::{ClusterVersion, TableKind};
 use ebla_kernel::pace::Word;
@@ -35,7 +35,7 @@ use record::{Record, Time};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 use tracing::{info, warn};
 
@@ -59,6 +59,8 @@ struct State {
     /// Version and checksum of the map that was stored last.
     map: (u64, u64),
     map_rests_until: Option<Instant>,
+    /// The copies with which all of `record` was compared. While they stay, only those that move are looked at.
+    compared: Weak<Directory>,
 }
 
 /// What the last run has left.
@@ -152,6 +154,7 @@ impl Resumption {
     ) -> Result<(), Error> {
         self.change(move |state| {
             let mut is_urgent = false;
+            state.compared = Weak::new();
             for (tablet, replica, sole) in leaders {
                 let copy = state.record.copies.entry(tablet).or_insert(CopyRecord::blank(replica));
                 if copy.replica != replica {
@@ -248,15 +251,19 @@ impl Resumption {
         if !self.node.has_replicas.load(Ordering::Acquire) && self.node.resumed_server().is_none() {
             return; // the copies are not open yet
         }
-        let is_kept =
-            |copy: &TabletHandle| copy.kind == TableKind::Durable && copy.diverged_behind().is_none();
         let copies = &mut state.record.copies;
         let count = copies.len();
-        copies.retain(|id, known| {
-            directory.tablet(*id).is_some_and(|it| it.replica == known.replica && is_kept(it))
-        });
+        let is_same =
+            std::mem::replace(&mut state.compared, Arc::downgrade(&directory)).ptr_eq(&state.compared);
+        if !is_same {
+            copies.retain(|id, known| directory.tablet(*id).is_some_and(|it| it.replica == known.replica));
+        }
         state.is_dirty |= copies.len() != count;
-        for copy in directory.tablets().filter(|copy| is_kept(copy)) {
+        for copy in directory.tablets().filter(|copy| copy.progress.take_positions() || !is_same) {
+            if copy.kind != TableKind::Durable || copy.diverged_behind().is_some() {
+                state.is_dirty |= copies.remove(&copy.id).is_some();
+                continue;
+            }
             let Some(closed) = copy.definite_end() else { continue };
             let Some(safe) = safe_point(copy) else { continue };
             let known = copies.entry(copy.id).or_insert(CopyRecord::blank(copy.replica));

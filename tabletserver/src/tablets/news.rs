@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Whether something changed of which the masters are to hear. Every change notes itself, so that a heartbeat
+/// Whether something changed that must be reported or stored. Every change notes itself, so that the periodic work
 /// of a server with many tablets looks into few of them.
 pub struct News(AtomicBool);
 

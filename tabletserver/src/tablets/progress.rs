@@ -1,5 +1,6 @@
 //! Wakes watches of clients, and journals, when their tablet moves on.
 
+use super::news::News;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -13,9 +14,17 @@ pub struct Progress {
     /// Whether a watch has said that it will return.
     is_polled: AtomicBool,
     moved: Notify,
+    /// Changes of its safe and applied positions.
+    pub(super) positions: News,
 }
 
 impl Progress {
+    /// Whether its safe or applied position may have changed since the last call.
+    #[must_use]
+    pub fn take_positions(&self) -> bool {
+        self.positions.take()
+    }
+
     /// Whether anything is to hear that the tablet moves.
     #[must_use]
     pub fn is_followed(&self) -> bool {
