@@ -140,6 +140,15 @@ pub enum LogFormat {
     Json,
 }
 
+/// How a tablet server compresses its rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Compression {
+    /// Faster reads.
+    Lz4,
+    /// Smaller files.
+    Zstd,
+}
+
 #[derive(Subcommand, Debug)]
 pub enum Command {
     /// Run a whole cluster in one process
@@ -386,6 +395,9 @@ pub struct Tabletserver {
     /// quarter of the memory of the machine or cgroup
     #[arg(long, env = "EBLA_MEMORY", value_parser = parse::memory, value_name = "BYTES")]
     pub memory: Option<u64>,
+    /// Compression of new data files
+    #[arg(long, value_enum, default_value = "lz4", value_name = "METHOD")]
+    pub compression: Compression,
     /// Maximum time before rows are flushed to data files; `off`: no periodic flush, so crash recovery
     /// replays more of the write-ahead log. No acknowledged write depends on a flush
     #[arg(long, default_value = "60s", value_parser = parse::interval, value_name = "TIME")]

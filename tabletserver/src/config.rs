@@ -12,6 +12,17 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// How the last level of the data store is compressed. It holds nine tenths of the rows. Each block names its own
+/// method, so the setting may change at any start.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Compression {
+    /// Faster reads.
+    #[default]
+    Lz4,
+    /// Smaller files.
+    Zstd,
+}
+
 /// Settings of one tablet server; everything but the first three has a default that serves.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -27,6 +38,8 @@ pub struct Config {
     pub zone: String,
     /// What caches and buffers may take.
     pub memory: MemoryShares,
+    /// That of new data files.
+    pub compression: Compression,
     /// How many threads order writes, at least one. Each has a part of the tablets.
     pub sequencers: usize,
     /// Log bytes from which on old entries go although a token window wants them.
@@ -81,6 +94,7 @@ impl Config {
             memory: MemoryShares::default(),
             sequencers: machine::sequencers(),
             oplog_bytes_max: limits::OPLOG_BYTES_MAX_DEFAULT,
+            compression: Compression::default(),
             flush_interval: Some(limits::FLUSH_INTERVAL_DEFAULT),
             gc_interval: limits::GC_INTERVAL_DEFAULT,
             bootstrap_bytes_per_s: limits::BOOTSTRAP_BYTES_PER_S_DEFAULT,

@@ -135,7 +135,7 @@ mod witness;
 pub use access::had_admin_secrets;
 pub use backup::{BackupRow, BackupTable};
 pub use budget::MemoryShares;
-pub use config::{Config, ScrubRate};
+pub use config::{Compression, Config, ScrubRate};
 pub use error::Error;
 pub use limits::{MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN};
 pub use open_files::OpenFiles;

@@ -157,6 +157,7 @@ pub fn open_in(config: &Config, mut dir: DataDir) -> Result<Opened, Error> {
         write_buffer_bytes: config.memory.memtable_bytes(),
         block_cache_bytes: config.memory.store_bytes,
         disk_bytes: crate::disk::statvfs(&config.data_dir).map_or(0, |(bytes, _)| bytes),
+        compression: config.compression,
         ..RocksConfig::default()
     };
     let disk = RocksStore::open(&data, &rocks, Arc::clone(&floors))?;

@@ -3,7 +3,7 @@
 use super::bigtable::Gateway;
 use super::s3::S3Port;
 use crate::again::Died;
-use crate::cli::{Advertised, Global, Master as MasterArgs, Tabletserver};
+use crate::cli::{Advertised, Compression, Global, Master as MasterArgs, Tabletserver};
 use crate::credential::{Secrets, master_keys, shown, token};
 use crate::exit::Failure;
 use crate::http::{self, Pages};
@@ -198,6 +198,10 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         zone: args.zone,
         memory: MemoryShares::of(args.memory.unwrap_or_else(|| machine::memory_budget(MEMORY_SHARE))),
         sequencers: args.sequencers.map_or_else(machine::sequencers, usize::from),
+        compression: match args.compression {
+            Compression::Lz4 => ebla_tabletserver::Compression::Lz4,
+            Compression::Zstd => ebla_tabletserver::Compression::Zstd,
+        },
         flush_interval: args.flush_interval.0,
         slow_after: args.slow_log.0,
         bootstrap_bytes_per_s: args.bootstrap_rate,

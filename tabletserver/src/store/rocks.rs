@@ -107,7 +107,7 @@ impl RocksStore {
             lookups: Lookups::new(Arc::clone(&db), cache.clone(), config.block_cache_bytes),
             db,
             buffer,
-            file_options: file_options(&cache),
+            file_options: file_options(config, &cache),
             file_bytes: config.file_bytes(),
             debt_scale: DebtScale::of(config),
             wasteful: Mutex::default(),
@@ -703,6 +703,26 @@ mod tests {
         };
         let all: Vec<_> = (1..=40).map(after_flush).map(|it| (it.first_level_files, it.debt)).collect();
         assert_eq!([all[9], all[24], all[39]], [(10, 0), (25, 500), (40, 1_000)]);
+    }
+
+    #[test]
+    fn a_compaction_rewrites_rows_with_the_configured_compression() {
+        use crate::Compression::{Lz4, Zstd};
+        let dir = tempfile::tempdir().unwrap();
+        let digits: String = (0..2_000_u64).map(|number| number.pow(4).to_string()).collect();
+        let change = Change::Put { key: "k".into(), body: Body::Value(digits.into()), expires_ms: None };
+        let [first, second] = [Zstd, Lz4].map(|compression| {
+            let config = RocksConfig { compression, ..RocksConfig::default() };
+            let store = RocksStore::open(dir.path(), &config, Arc::new(Floors::new())).unwrap();
+            if compression == Zstd {
+                store.apply(&[Applied { table: TableId(3), ts: Hlc(1), change: &change }]).unwrap();
+                store.flush().unwrap();
+            }
+            store.compact(TableId(3), &KeyRange::all());
+            assert!(store.get(TableId(3), b"k", Hlc(1)).unwrap().is_some());
+            store.property(properties::LIVE_SST_FILES_SIZE)
+        });
+        assert!(first < second * 3 / 4, "{first} and {second} bytes");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use super::run::row_of;
 use crate::backpressure::DEBT_FULL;
 use crate::budget::MemoryShares;
+use crate::config::Compression;
 use crate::full_disk::ALLOCATED_AHEAD_BYTES;
 use crate::limits::MEMTABLES_MAX;
 use crate::machine;
@@ -43,6 +44,8 @@ pub struct RocksConfig {
     pub file_limit: u64,
     /// Size of the file system; 0 if it is not known.
     pub disk_bytes: u64,
+    /// That of the last level.
+    pub compression: Compression,
 }
 
 impl Default for RocksConfig {
@@ -55,6 +58,7 @@ impl Default for RocksConfig {
             cores: machine::cores(),
             file_limit: machine::file_limit(),
             disk_bytes: 0,
+            compression: Compression::default(),
         }
     }
 }
@@ -83,6 +87,14 @@ impl RocksConfig {
     fn base_level_bytes(&self) -> u64 {
         let DebtScale { first_level_files, memtable_bytes } = DebtScale::of(self);
         (4 * self.file_bytes().max(memtable_bytes)).min(first_level_files.start * memtable_bytes)
+    }
+
+    /// The method of the last level, and its effort. For LZ4, that is an acceleration of 1.
+    fn last_level(&self, zstd_level: i32) -> (DBCompressionType, i32) {
+        match self.compression {
+            Compression::Lz4 => (DBCompressionType::Lz4, -1),
+            Compression::Zstd => (DBCompressionType::Zstd, zstd_level),
+        }
     }
 
     /// Threads for flushes and compactions. The engine gives a quarter of them to flushes.
@@ -186,8 +198,9 @@ pub(super) fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilte
     options.set_compression_type(DBCompressionType::Lz4);
     // The engine takes a level below zero as an acceleration of LZ4.
     options.set_compression_options(DEFAULT_WINDOW_BITS, -UPPER_LEVELS_LZ4_ACCELERATION, 0, 0);
-    options.set_bottommost_compression_type(DBCompressionType::Zstd);
-    options.set_bottommost_compression_options(DEFAULT_WINDOW_BITS, LAST_LEVEL_ZSTD_LEVEL, 0, 0, true);
+    let (method, level) = config.last_level(LAST_LEVEL_ZSTD_LEVEL);
+    options.set_bottommost_compression_type(method);
+    options.set_bottommost_compression_options(DEFAULT_WINDOW_BITS, level, 0, 0, true);
     options.set_prefix_extractor(SliceTransform::create("ebla.row.1", row_of, Some(has_row)));
     options.set_memtable_prefix_bloom_ratio(0.05);
     options.set_compaction_filter_factory(filter);
@@ -210,13 +223,14 @@ fn first_level_files(config: &RocksConfig) -> i32 {
     i32::try_from(files.clamp(FIRST_LEVEL_FILES_MIN, FIRST_LEVEL_FILES_MAX)).expect("the bounds fit 32 bits")
 }
 
-/// Files that are put in look like those that the store writes at its last level, but are compressed with
+/// Files that are put in look like those that the store writes at its last level, but Zstd makes
 /// less effort: restores and new copies wait for it, and a later compaction compresses the rows again.
-pub(super) fn file_options(cache: &Cache) -> Options {
+pub(super) fn file_options(config: &RocksConfig, cache: &Cache) -> Options {
     let mut options = Options::default();
     options.set_bytes_per_sync(DATA_SYNC_BYTES);
-    options.set_compression_type(DBCompressionType::Zstd);
-    options.set_compression_options(DEFAULT_WINDOW_BITS, DATA_FILE_IN_ZSTD_LEVEL, 0, 0);
+    let (method, level) = config.last_level(DATA_FILE_IN_ZSTD_LEVEL);
+    options.set_compression_type(method);
+    options.set_compression_options(DEFAULT_WINDOW_BITS, level, 0, 0);
     options.set_prefix_extractor(SliceTransform::create("ebla.row.1", row_of, Some(has_row)));
     options.set_block_based_table_factory(&table_options(cache));
     options
