@@ -271,15 +271,16 @@ impl Client {
             }
         };
         let (out, events) = mpsc::channel(WATCH_MESSAGES_AHEAD);
-        let coordinator =
+        let mut coordinator =
             Coordinator { kind, ..Coordinator::new(self.clone(), table.to_owned(), range, since) };
         let mut tasks = JoinSet::new();
-        tasks.spawn(coordinator.run(begin, out));
+        tasks.spawn(async move { coordinator.run(begin, out).await });
         Ok(WatchStream { events, ready: VecDeque::new(), ended: false, _tasks: tasks })
     }
 }
 
-type Events = Result<Vec<WatchEvent>, Error>;
+/// A channel always has space for 32 items, so they must be small.
+type Events = Result<Vec<WatchEvent>, Box<Error>>;
 
 /// The changes of a watch. A stream of `Result<WatchEvent, Error>`; after an error it ends.
 #[derive(Debug)]
@@ -298,6 +299,7 @@ impl futures::Stream for WatchStream {
             if let Some(event) = self.ready.pop_front() {
                 return Poll::Ready(Some(Ok(event)));
             }
+            self.ready.shrink_to_fit();
             if self.ended {
                 return Poll::Ready(None);
             }
@@ -305,7 +307,7 @@ impl futures::Stream for WatchStream {
                 Some(Ok(events)) => self.ready = events.into(),
                 Some(Err(error)) => {
                     self.ended = true;
-                    return Poll::Ready(Some(Err(error)));
+                    return Poll::Ready(Some(Err(*error)));
                 }
                 None => self.ended = true,
             }
@@ -328,8 +330,8 @@ struct Coordinator {
     resolved: Hlc,
     told_resolved: Option<Instant>,
     pieces: JoinSet<()>,
-    told: mpsc::Sender<Told>,
-    hearing: mpsc::Receiver<Told>,
+    told: mpsc::Sender<Box<Told>>,
+    hearing: mpsc::Receiver<Box<Told>>,
     go: watch::Sender<bool>,
 }
 
@@ -358,10 +360,10 @@ impl Coordinator {
         }
     }
 
-    async fn run(mut self, begin: Option<Begin>, out: mpsc::Sender<Events>) {
+    async fn run(&mut self, begin: Option<Begin>, out: mpsc::Sender<Events>) {
         self.spawn(self.range.clone(), begin);
         while let Some(told) = self.hearing.recv().await {
-            let events = self.hear(told);
+            let events = self.hear(*told);
             let is_over = events.is_err();
             if events.as_ref().is_ok_and(Vec::is_empty) {
                 continue;
@@ -374,7 +376,7 @@ impl Coordinator {
 
     fn spawn(&mut self, range: KeyRange, begin: Option<Begin>) {
         self.waiting += 1;
-        let piece = Piece {
+        let mut piece = Piece {
             client: self.client.clone(),
             table: self.table.clone(),
             kind: self.kind,
@@ -385,12 +387,12 @@ impl Coordinator {
             go: self.go.subscribe(),
             has_begun: false,
         };
-        self.pieces.spawn(piece.run());
+        self.pieces.spawn(async move { piece.run().await });
     }
 
     fn hear(&mut self, told: Told) -> Events {
         match told {
-            Told::Failed(error) => Err(self.name_token(error)),
+            Told::Failed(error) => Err(self.name_token(error).into()),
             Told::Covered { cover, rest } => {
                 self.begin(&cover);
                 if let Some((range, begin)) = rest {

@@ -18,6 +18,7 @@ use ebla_proto::v1::edit_service_client::EditServiceClient;
 use ebla_proto::v1::watch_request::Begin;
 use ebla_proto::v1::watch_service_client::WatchServiceClient;
 use tokio::sync::{mpsc, watch};
+use tonic::Streaming;
 
 /// Which call a watch makes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,7 +57,7 @@ pub(crate) struct Piece {
     pub(crate) range: KeyRange,
     /// Where to begin; none for now.
     pub(crate) begin: Option<Begin>,
-    pub(crate) out: mpsc::Sender<Told>,
+    pub(crate) out: mpsc::Sender<Box<Told>>,
     /// Becomes true when every piece has shown its rows.
     pub(crate) go: watch::Receiver<bool>,
     pub(crate) has_begun: bool,
@@ -66,7 +67,7 @@ pub(crate) struct Piece {
 struct Enough;
 
 impl Piece {
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(&mut self) {
         let mut tries = self.tries();
         loop {
             let error = match self.stream(&mut tries).await {
@@ -75,16 +76,16 @@ impl Piece {
             };
             let is_held = !*self.go.borrow() && error.reason() == Reason::WatchTooSlow;
             if !error.is_worth_a_retry() && !is_held {
-                let _ = self.out.send(Told::Failed(error)).await;
+                let _ = self.out.send(Box::new(Told::Failed(error))).await;
                 return;
             }
             tracing::debug!(table = self.table, %error, "a watch continues at another server");
-            if tries.again(&self.client.shared, &self.table, &error).await {
+            if Box::pin(tries.again(&self.client.shared, &self.table, &error)).await {
                 continue;
             }
             if !self.has_begun {
                 let error = Error::timed_out("the watch", self.client.timeout, Some(&error));
-                let _ = self.out.send(Told::Failed(error)).await;
+                let _ = self.out.send(Box::new(Told::Failed(error))).await;
                 return;
             }
             // A watch continues when the cluster is back, however long that takes.
@@ -96,7 +97,7 @@ impl Piece {
         Tries::new(Deadline::after(self.client.timeout), Taker::Leader)
     }
 
-    async fn stream(&mut self, tries: &mut Tries) -> Result<Enough, Error> {
+    async fn open(&self, tries: &mut Tries) -> Result<Streaming<v1::WatchResponse>, Error> {
         let address = self.client.leader(&self.table, self.range.start(), tries).await?.address;
         let (channel, request) = (self.client.shared.channels.get(&address, Lane::Watches)?, self.request());
         let (kind, quiet) = (self.kind, self.is_quiet);
@@ -118,7 +119,12 @@ impl Piece {
                 }
             }
         });
-        let mut messages = heard(opening.await)?.into_inner();
+        Ok(heard(opening.await)?.into_inner())
+    }
+
+    /// Its steps are boxed, so that the task of an idle watch is small.
+    async fn stream(&mut self, tries: &mut Tries) -> Result<Enough, Error> {
+        let mut messages = Box::pin(self.open(tries)).await?;
         loop {
             let silence = if self.is_quiet { QUIET_WATCH_SILENCE } else { WATCH_SILENCE };
             let message = heard(tokio::time::timeout(silence, messages.message()).await)?;
@@ -126,7 +132,7 @@ impl Piece {
                 return Err(Error::new(Reason::Unavailable, "the server ended the watch"));
             };
             *tries = self.tries();
-            if !self.take(message).await {
+            if !Box::pin(self.take(message)).await {
                 return Ok(Enough);
             }
         }
@@ -154,7 +160,7 @@ impl Piece {
         let Some(last) = message.events.last() else { return true };
         self.begin = Some(Begin::Token(last.token.clone()));
         let is_resolved = message.events.iter().any(|event| event.r#type() == v1::WatchEventType::Resolved);
-        if self.out.send(Told::Events(self.range.clone(), message.events)).await.is_err() {
+        if self.out.send(Box::new(Told::Events(self.range.clone(), message.events))).await.is_err() {
             return false;
         }
         // Rows come before changes, those of other pieces too.
@@ -176,12 +182,12 @@ impl Piece {
         }
         self.is_quiet &= above.is_none();
         let rest = above.map(|above| (above, begin));
-        self.out.send(Told::Covered { cover, rest }).await.is_ok()
+        self.out.send(Box::new(Told::Covered { cover, rest })).await.is_ok()
             && (self.kind == Kind::Commits || self.tell_begun().await)
     }
 
     async fn tell_begun(&mut self) -> bool {
-        std::mem::replace(&mut self.has_begun, true) || self.out.send(Told::Begun).await.is_ok()
+        std::mem::replace(&mut self.has_begun, true) || self.out.send(Box::new(Told::Begun)).await.is_ok()
     }
 }
 

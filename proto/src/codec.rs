@@ -1,12 +1,19 @@
 //! How messages become bytes and back: as prost does it, in a buffer that has space for the whole message.
 //!
-//! A buffer that grows with a long message copies what is in it several times.
+//! A buffer that grows with a long message copies what is in it several times. Buffers start small, because most calls are
+//! short and most streams are idle.
 
 use prost::Message;
 use std::marker::PhantomData;
 use tonic::Status;
-use tonic::codec::{Codec, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
 use tonic_prost::ProstDecoder;
+
+/// The first size of a buffer. tonic's is 8 KiB.
+const BUFFER_BYTES: usize = 128;
+
+/// Bytes of ready messages that a stream sends together, as in tonic.
+const YIELD_BYTES: usize = 32 << 10;
 
 /// The codec of all services.
 #[derive(Debug)]
@@ -37,13 +44,17 @@ where
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstDecoder::default()
+        ProstDecoder::new(BufferSettings::new(BUFFER_BYTES, YIELD_BYTES))
     }
 }
 
 impl<T: Message> Encoder for WholeEncoder<T> {
     type Item = T;
     type Error = Status;
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
+    }
 
     fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
         buffer.reserve(message.encoded_len());

@@ -139,7 +139,8 @@ impl<T> Mailbox<T> {
             items.push(item);
         }
         state.bytes -= bytes;
-        if state.items.is_empty() && state.items.capacity() > limits.items {
+        // Only a busy stream keeps its memory.
+        if state.items.is_empty() && (state.items.capacity() > limits.items || items.len() == 1) {
             state.items = VecDeque::new();
         }
         Some(items)

@@ -15,7 +15,8 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The sending half of a watch's stream.
 pub(super) struct Messages {
-    out: mpsc::Sender<WatchResponse>,
+    /// A channel always has space for 32 items, so they are boxed.
+    out: mpsc::Sender<Box<WatchResponse>>,
     /// Why the stream ends; told behind everything that was sent.
     end: Option<oneshot::Sender<ApiError>>,
     message: WatchResponse,
@@ -35,7 +36,7 @@ pub(super) enum Unsent {
 
 /// The messages of a watch, then why it ended.
 pub struct Responses {
-    messages: mpsc::Receiver<WatchResponse>,
+    messages: mpsc::Receiver<Box<WatchResponse>>,
     end: Option<oneshot::Receiver<ApiError>>,
 }
 
@@ -52,7 +53,7 @@ impl futures::Stream for Responses {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if let Some(message) = ready!(self.messages.poll_recv(context)) {
-            return Poll::Ready(Some(Ok(message)));
+            return Poll::Ready(Some(Ok(*message)));
         }
         let Some(end) = &mut self.end else { return Poll::Ready(None) };
         let error = ready!(Pin::new(end).poll(context));
@@ -93,7 +94,7 @@ impl Messages {
 
     /// Sends what was added, or that the stream lives.
     pub(super) async fn send(&mut self) -> Result<(), Unsent> {
-        let message = std::mem::take(&mut self.message);
+        let message = Box::new(std::mem::take(&mut self.message));
         self.filling = Filling::new(self.reader.together);
         metrics::counter!("ebla_watch_events_total").increment(message.events.len() as u64);
         let sending = tokio::time::timeout(limits::WATCH_CONSUMER_PATIENCE, self.out.send(message));
@@ -110,7 +111,7 @@ impl Messages {
     }
 
     /// Ends the stream with an error that has the token in it.
-    pub(super) fn fail(mut self, error: ApiError, token: &Token) {
+    pub(super) fn fail(&mut self, error: ApiError, token: &Token) {
         if let Some(end) = self.end.take() {
             // A consumer that is gone needs no reason.
             let _ = end.send(error.with("token", token));

@@ -96,7 +96,8 @@ struct Session {
 }
 
 impl Session {
-    async fn run(plan: Plan, messages: Messages) {
+    /// The task of a watch. Its steps are boxed, so that an idle one is small.
+    fn run(plan: Plan, messages: Messages) -> impl Future<Output = ()> {
         let Plan { slot, table, tablet, range, token, begin, past, log_after, frontier, is_quiet } = plan;
         let cover = WatchCover {
             from: range.start().clone(),
@@ -122,16 +123,27 @@ impl Session {
             slot,
         };
         session.messages.cover(cover);
-        let Err(end) = session.go(past, frontier).await;
-        let error = match end {
-            End::Unsent(Unsent::Gone) => return,
-            End::Unsent(Unsent::TooSlow) => too_slow(),
-            End::Failed(error) => error,
-        };
-        session.messages.fail(error, &session.token);
+        async move {
+            let Err(end) = session.go(past, frontier).await;
+            let error = match end {
+                End::Unsent(Unsent::Gone) => return,
+                End::Unsent(Unsent::TooSlow) => too_slow(),
+                End::Failed(error) => error,
+            };
+            session.messages.fail(error, &session.token);
+        }
     }
 
     async fn go(&mut self, past: Vec<(Past, ReadPin)>, frontier: Frontier) -> Result<Infallible, End> {
+        let parts = Box::pin(self.begin(past, frontier)).await?;
+        loop {
+            if Box::pin(self.follow(&parts)).await? {
+                self.wait().await?;
+            }
+        }
+    }
+
+    async fn begin(&mut self, past: Vec<(Past, ReadPin)>, frontier: Frontier) -> Result<Vec<Part>, End> {
         let began = Instant::now();
         self.show_all_past(past).await?;
         let part =
@@ -147,9 +159,7 @@ impl Session {
             }
             self.beat().await?;
         }
-        loop {
-            self.follow(&parts).await?;
-        }
+        Ok(parts)
     }
 
     /// Shows what comes before the log.
@@ -211,8 +221,8 @@ impl Session {
         Ok(())
     }
 
-    /// Shows what is new, or waits for it.
-    async fn follow(&mut self, parts: &[Part]) -> Result<(), End> {
+    /// Shows what is new, and tells whether that was all.
+    async fn follow(&mut self, parts: &[Part]) -> Result<bool, End> {
         let is_due = self.beat.elapsed() >= self.beat_every;
         // Asked first, so that a watch ends after the last entry that was dispatched.
         let served = self.check_dispatcher();
@@ -224,7 +234,8 @@ impl Session {
                     self.beat().await?;
                     served?;
                 }
-                Ok(self.messages.flush().await?)
+                self.messages.flush().await?;
+                Ok(false)
             }
             Unread::NothingUpto(upto) => {
                 let has_moved = self.feed.skip_to(upto.end.pos.seq.next());
@@ -234,14 +245,18 @@ impl Session {
                     self.beat().await?;
                 }
                 served?;
-                tokio::select! {
-                    () = self.subscription.woken() => Ok(()),
-                    // An abort touches no range.
-                    () = self.feed.wait(limits::WATCH_BEAT), if self.withheld.is_some() => Ok(()),
-                    () = tokio::time::sleep_until((self.beat + self.beat_every).into()) => Ok(()),
-                    () = self.messages.gone() => Err(Unsent::Gone.into()),
-                }
+                Ok(true)
             }
+        }
+    }
+
+    async fn wait(&mut self) -> Result<(), End> {
+        tokio::select! {
+            () = self.subscription.woken() => Ok(()),
+            // An abort touches no range.
+            () = self.feed.wait(limits::WATCH_BEAT), if self.withheld.is_some() => Ok(()),
+            () = tokio::time::sleep_until((self.beat + self.beat_every).into()) => Ok(()),
+            () = self.messages.gone() => Err(Unsent::Gone.into()),
         }
     }
 
