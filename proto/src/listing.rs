@@ -54,7 +54,7 @@ pub fn routes_answer(request: &v1::GetRoutesRequest, mut map: v1::RouteMap) -> v
         .collect();
     placed.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
     let (tablets, resume) = page(placed.into_iter(), &request.resume, map.encoded_len(), |tablet| tablet);
-    v1::GetRoutesResponse { routes: Some(v1::RouteMap { tablets, ..map }), resume, copy: None }
+    v1::GetRoutesResponse { routes: Some(v1::RouteMap { tablets, ..map }), resume, ..Default::default() }
 }
 
 /// A change of the map in as many messages as its watcher wants. The first has everything but the

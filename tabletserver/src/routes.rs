@@ -13,6 +13,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
 use ebla_kernel::meta::{Eviction, is_system_name};
 use ebla_kernel::op::AckLevel;
+use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
@@ -166,12 +167,37 @@ impl Routes {
     /// The map for the wire, of the tables that `wanted` names.
     #[must_use]
     pub fn to_wire(&self, wanted: impl Fn(&TableInfo) -> bool) -> v1::RouteMap {
+        self.part_to_wire(wanted, |_| vec![KeyRange::all()])
+    }
+
+    /// The same with only the tablets that hold the ordered `keys` of each table. It visits no others.
+    #[must_use]
+    pub fn part_to_wire(
+        &self,
+        wanted: impl Fn(&TableInfo) -> bool,
+        keys: impl Fn(&str) -> Vec<KeyRange>,
+    ) -> v1::RouteMap {
         let tables: Vec<_> = self.tables.values().filter(|info| wanted(info)).collect();
-        let ids = tables.iter().filter_map(|info| self.by_start.get(&info.id.0)).flat_map(BTreeMap::values);
+        let mut ids = Vec::new();
+        for (info, by_start) in tables.iter().filter_map(|info| Some((info, self.by_start.get(&info.id.0)?)))
+        {
+            for range in keys(&info.table.name) {
+                let first = by_start.range::<Bytes, _>(..=range.start()).next_back();
+                let rest = by_start
+                    .range::<Bytes, _>(range.start()..)
+                    .take_while(|(start, _)| range.contains(start));
+                ids.extend(first.into_iter().chain(rest).map(|(_, id)| id));
+            }
+        }
+        ids.dedup();
         v1::RouteMap {
             version: self.version,
             cluster_id: self.cluster_id.clone(),
-            tablets: ids.filter_map(|id| self.tablets.get(id)).map(|tablet| (**tablet).clone()).collect(),
+            tablets: ids
+                .into_iter()
+                .filter_map(|id| self.tablets.get(id))
+                .map(|tablet| (**tablet).clone())
+                .collect(),
             tables: tables.iter().map(|info| info.table.clone()).collect(),
             servers: self.servers.values().cloned().collect(),
             masters: self.masters.clone(),

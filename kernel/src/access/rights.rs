@@ -93,7 +93,10 @@ impl Rights {
             known: RangeSet::new(keys.iter().flatten().cloned().collect()),
             keys: keys.map(RangeSet::new),
         });
-        Self { everywhere, tables: tables.collect(), rooms: RangeSet::new(rooms) }
+        // A server keeps the rights of each connected user.
+        let mut tables: Vec<_> = tables.collect();
+        tables.shrink_to_fit();
+        Self { everywhere, tables, rooms: RangeSet::new(rooms) }
     }
 
     /// Whether they allow an action.
@@ -134,11 +137,24 @@ impl Rights {
     /// The part of a tablet of the table `name` that the caller may see: see [`RangeSet::seen_of`].
     #[must_use]
     pub fn seen_of(&self, name: &str, tablet: &KeyRange) -> Option<KeyRange> {
-        let actions = [Action::Read, Action::Write, Action::Operate, Action::Admin];
-        if actions.into_iter().any(|action| self.holds_in_every_table(action, name)) {
+        if self.know_as_every_table(name) {
             return Some(tablet.clone());
         }
         self.table(name)?.known.seen_of(tablet)
+    }
+
+    /// The keys of the table `name` whose tablets the caller may see.
+    #[must_use]
+    pub fn known_keys(&self, name: &str) -> Vec<KeyRange> {
+        if self.know_as_every_table(name) {
+            return vec![KeyRange::all()];
+        }
+        self.table(name).map(|table| table.known.iter().cloned().collect()).unwrap_or_default()
+    }
+
+    fn know_as_every_table(&self, name: &str) -> bool {
+        let actions = [Action::Read, Action::Write, Action::Operate, Action::Admin];
+        actions.into_iter().any(|action| self.holds_in_every_table(action, name))
     }
 
     fn holds_everywhere(&self, action: Action) -> bool {

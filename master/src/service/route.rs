@@ -102,7 +102,8 @@ impl RouteService for Route {
             RouteMap { servers, ..empty_map(&self.shared, &state) }
         };
         narrow(&self.shared, &caller, &mut map);
-        Ok(Response::new(routes_answer(&request, map)))
+        let whole_table = caller.knows_whole(name);
+        Ok(Response::new(GetRoutesResponse { whole_table, ..routes_answer(&request, map) }))
     }
 
     type WatchRoutesStream = Answers<WatchRoutesResponse>;

@@ -190,6 +190,22 @@ impl Caller {
         }
     }
 
+    /// The keys of the table `name` whose tablets the caller may know, in order.
+    #[must_use]
+    pub fn known_keys(&self, name: &str) -> Vec<KeyRange> {
+        match self.asked().filter(|parts| parts.is_limited()).map(|parts| &*parts.identity) {
+            None => vec![KeyRange::all()],
+            Some(Identity::Token(holder)) => holder.rights.known_keys(name),
+            Some(Identity::Anonymous | Identity::Cluster) => Vec::new(),
+        }
+    }
+
+    /// Whether those are all keys.
+    #[must_use]
+    pub fn knows_whole(&self, name: &str) -> bool {
+        !name.is_empty() && self.known_keys(name) == [KeyRange::all()]
+    }
+
     /// Insists that the caller has some right to a table.
     ///
     /// # Errors

@@ -84,14 +84,16 @@ impl RouteService for Route {
         let has_news = request.newer_than == 0 || routes.version > request.newer_than;
         let is_wanted = |info: &TableInfo| has_news && (name.is_empty() || info.table.name == *name);
         let old_ms = self.node.routes.old_ms();
-        let mut map = v1::RouteMap { old_ms, ..routes.to_wire(is_wanted) };
+        let mut map =
+            v1::RouteMap { old_ms, ..routes.part_to_wire(is_wanted, |name| caller.known_keys(name)) };
         narrow(&self.node, &caller, &mut map);
         if request.tablet_id > 0 {
             map.tablets.retain(|tablet| tablet.id == request.tablet_id);
         }
         let tablet = map.tablets.first().filter(|_| request.tablet_id > 0);
         let copy = tablet.and_then(|tablet| copy_here(&self.node, &caller, tablet));
-        Ok(Response::new(GetRoutesResponse { copy, ..routes_answer(&request, map) }))
+        let whole_table = caller.knows_whole(name);
+        Ok(Response::new(GetRoutesResponse { copy, whole_table, ..routes_answer(&request, map) }))
     }
 
     async fn watch_routes(
