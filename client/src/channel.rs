@@ -8,6 +8,7 @@ use crate::limits::{
     CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, POOL_LINES_MAX,
     POOL_STREAMS_MAX, ROOM_STREAM_WINDOW_BYTES, STREAM_WINDOW_BYTES,
 };
+use crate::users::Users;
 use ebla_proto::access::{Credential, Line};
 use ebla_proto::error::Reason;
 use ebla_proto::message::WIRE_FRAME_BYTES;
@@ -38,6 +39,8 @@ pub(crate) struct Channels {
     pool: Arc<Pool>,
     /// The token for connections of the pool; none if this client has its own connections.
     pooled_as: Option<Credential>,
+    /// Whether that token is a JWT.
+    is_user: bool,
 }
 
 /// Connections that clients with different tokens share.
@@ -45,6 +48,7 @@ pub(crate) struct Channels {
 struct Pool {
     open: Mutex<HashMap<(String, Lane), Vec<Line>>>,
     lines: Arc<Semaphore>,
+    users: Users,
 }
 
 impl Pool {
@@ -56,8 +60,8 @@ impl Pool {
         if let Some(line) = connections.iter().find(has_space) {
             return Ok(line.clone());
         }
-        let endpoint =
-            endpoint(address)?.initial_connection_window_size(POOL_STREAMS_MAX * STREAM_WINDOW_BYTES);
+        let endpoint = lane_endpoint(address, lane)?
+            .initial_connection_window_size(POOL_STREAMS_MAX * STREAM_WINDOW_BYTES);
         let line = transport.connect_lazy(&endpoint);
         connections.push(Credential::default().sharing(&line));
         Ok(line)
@@ -67,14 +71,29 @@ impl Pool {
 impl Channels {
     /// Connections of this transport.
     pub(crate) fn new(transport: Transport) -> Self {
-        let pool = Pool { open: Mutex::default(), lines: Arc::new(Semaphore::new(POOL_LINES_MAX)) };
-        Self { transport, open: Mutex::default(), pool: Arc::new(pool), pooled_as: None }
+        let pool = Pool {
+            open: Mutex::default(),
+            lines: Arc::new(Semaphore::new(POOL_LINES_MAX)),
+            users: Users::default(),
+        };
+        Self { transport, open: Mutex::default(), pool: Arc::new(pool), pooled_as: None, is_user: false }
     }
 
     /// Connections of the pool, for the holder of a token.
-    pub(crate) fn pooled_as(&self, credential: Credential) -> Self {
+    pub(crate) fn pooled_as(&self, credential: Credential, is_user: bool) -> Self {
         let transport = self.transport.clone().showing(credential.clone());
-        Self { transport, open: Mutex::default(), pool: Arc::clone(&self.pool), pooled_as: Some(credential) }
+        Self {
+            transport,
+            open: Mutex::default(),
+            pool: Arc::clone(&self.pool),
+            pooled_as: Some(credential),
+            is_user,
+        }
+    }
+
+    /// What the users of a gateway share, if this client is one of them.
+    pub(crate) fn users(&self) -> Option<&Users> {
+        self.is_user.then_some(&self.pool.users)
     }
 
     /// The permits for lines, if this client uses the pool.
@@ -84,20 +103,15 @@ impl Channels {
 
     /// The connection to `address`; made lazily, so this never waits.
     pub(crate) fn get(&self, address: &str, lane: Lane) -> Result<Line, Error> {
-        // A server slows a publisher down by not reading its connection.
-        if let Some(credential) = self.pooled_as.as_ref().filter(|_| lane != Lane::Rooms) {
+        // A server slows a publisher down by not reading its stream. Users have credits instead of a connection.
+        if let Some(credential) = self.pooled_as.as_ref().filter(|_| lane != Lane::Rooms || self.is_user) {
             return Ok(credential.sharing(&self.pool.get(&self.transport, address, lane)?));
         }
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(line) = open.get(&(address.to_owned(), lane)) {
             return Ok(line.clone());
         }
-        let endpoint = endpoint(address)?;
-        let endpoint = match lane {
-            Lane::Calls | Lane::Scans | Lane::Watches => endpoint,
-            Lane::Rooms => endpoint.initial_stream_window_size(ROOM_STREAM_WINDOW_BYTES),
-        };
-        let line = self.transport.connect_lazy(&endpoint);
+        let line = self.transport.connect_lazy(&lane_endpoint(address, lane)?);
         open.insert((address.to_owned(), lane), line.clone());
         Ok(line)
     }
@@ -125,6 +139,14 @@ impl Channels {
             Err(_) => Err(Error::new(Reason::Unavailable, "no answer")),
         }
     }
+}
+
+fn lane_endpoint(address: &str, lane: Lane) -> Result<Endpoint, Error> {
+    let endpoint = endpoint(address)?;
+    Ok(match lane {
+        Lane::Calls | Lane::Scans | Lane::Watches => endpoint,
+        Lane::Rooms => endpoint.initial_stream_window_size(ROOM_STREAM_WINDOW_BYTES),
+    })
 }
 
 fn endpoint(address: &str) -> Result<Endpoint, Error> {
@@ -157,7 +179,8 @@ mod tests {
     #[tokio::test]
     async fn the_pool_opens_another_connection_only_while_the_others_are_full() {
         let gateway = Channels::new(Transport::default());
-        let get = || gateway.pooled_as(Credential::default()).get("127.0.0.1:1", Lane::Watches).unwrap();
+        let get =
+            || gateway.pooled_as(Credential::default(), false).get("127.0.0.1:1", Lane::Watches).unwrap();
         let connections = || gateway.pool.open.lock().unwrap().values().flatten().count();
         (0..POOL_STREAMS_MAX).for_each(|_| drop(get()));
         assert_eq!(connections(), 1);

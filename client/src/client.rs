@@ -20,7 +20,7 @@ use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{AckLevel, Token, check_key};
 use ebla_kernel::shape::Shape;
-use ebla_proto::access::{Credential, Line};
+use ebla_proto::access::{Credential, Line, claimed_expiry_ms};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
 use ebla_proto::error::{ApiError, Reason};
@@ -33,7 +33,7 @@ use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -166,17 +166,17 @@ pub(crate) struct Shared {
     /// The zone of this machine.
     pub(crate) zone: Option<String>,
     /// The last source of routes that answered.
-    last_source: Mutex<Option<String>>,
+    pub(crate) last_source: Mutex<Option<String>>,
     /// When each table's routes were last asked for; its lock lets one ask for many.
     refreshes: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Option<Instant>>>>>,
-    watched: Mutex<HashSet<String>>,
+    pub(crate) watched: Mutex<HashSet<String>>,
     client_id: u128,
     next_seq: AtomicU64,
     /// The time of the cluster, milliseconds since 1970, and when it was that; none while the
     /// clock of this machine does.
     time: Mutex<Option<(Instant, u64)>>,
     /// Dropped with the client. Then its background tasks end.
-    alive: watch::Sender<()>,
+    alive: OnceLock<watch::Sender<()>>,
 }
 
 impl Shared {
@@ -198,7 +198,7 @@ impl Shared {
             client_id: rand::random(),
             next_seq: AtomicU64::new(1),
             time: Mutex::default(),
-            alive: watch::Sender::new(()),
+            alive: OnceLock::new(),
         }
     }
 
@@ -236,41 +236,9 @@ impl Shared {
         &self.endpoints.given
     }
 
-    /// Addresses to ask for routes, the most promising first.
-    pub(crate) fn sources(&self) -> Vec<String> {
-        let last = self.last_source.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let all = last.into_iter().chain(self.endpoints.all()).chain(self.routes.addresses());
-        distinct(all)
-    }
-
-    /// Addresses to ask whether there is anything newer than what is known: masters before servers, which
-    /// hear of it from them.
-    pub(crate) fn sources_of_news(&self) -> Vec<String> {
-        distinct(self.routes.masters().into_iter().chain(self.sources()))
-    }
-
-    /// Addresses that may be masters, the most promising first.
-    pub(crate) fn master_candidates(&self) -> Vec<String> {
-        distinct(self.routes.masters().into_iter().chain(self.endpoints.all()))
-    }
-
-    pub(crate) fn remember_source(&self, address: &str) {
-        *self.last_source.lock().unwrap_or_else(PoisonError::into_inner) = Some(address.to_owned());
-    }
-
     /// Resolves when the client is dropped.
     pub(crate) fn stopped(&self) -> watch::Receiver<()> {
-        self.alive.subscribe()
-    }
-
-    /// Notes that a table is being watched; false when it already was.
-    pub(crate) fn begin_watching(&self, table: &str) -> bool {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner).insert(table.to_owned())
-    }
-
-    /// Notes that a table is watched no longer.
-    pub(crate) fn end_watching(&self, table: &str) {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner).remove(table);
+        self.alive.get_or_init(watch::Sender::default).subscribe()
     }
 
     /// The time of the cluster as far as it is known, in milliseconds since 1970.
@@ -311,7 +279,8 @@ impl Shared {
             return Ok(());
         }
         let now = Instant::now();
-        self.fetch_routes(table, deadline).await?;
+        let sources = if self.routes.knows(table) { Self::sources_of_news } else { Self::sources };
+        self.fetch_routes(table, sources, deadline).await?;
         *asked = Some(now);
         Ok(())
     }
@@ -432,7 +401,8 @@ impl Tries {
         }
         self.passed.clear();
         self.hint = error.fact("leader").filter(|hint| hint.contains(':')).map(str::to_owned);
-        if self.hint.is_some() && self.count == 1 {
+        // No push corrects the routes of a user.
+        if self.hint.is_some() && self.count == 1 && shared.channels.users().is_none() {
             return !self.deadline.has_passed();
         }
         if !self.backoff.pause(self.deadline, error).await {
@@ -471,7 +441,7 @@ impl Client {
     }
 
     /// A client for one caller of a gateway, with that caller's token. All such clients of this one share their
-    /// connections and its certificate, and no cache. An idle one holds no file descriptor, unless it has used rooms.
+    /// connections and its certificate. An idle one holds no file descriptor, unless it has used rooms without a JWT.
     ///
     /// # Errors
     /// `BAD_REQUEST` for a token that cannot be one.
@@ -479,7 +449,8 @@ impl Client {
     pub fn for_caller(&self, token: Option<&str>) -> Result<Self, Error> {
         let credential = token.map(Credential::new).transpose().map_err(Error::from_api)?.unwrap_or_default();
         let Shared { endpoints, channels, zone, .. } = &*self.shared;
-        let shared = Shared::new(endpoints.clone(), channels.pooled_as(credential), zone.clone());
+        let is_user = token.and_then(claimed_expiry_ms).is_some();
+        let shared = Shared::new(endpoints.clone(), channels.pooled_as(credential, is_user), zone.clone());
         Ok(Self { shared: Arc::new(shared), timeout: self.timeout })
     }
 

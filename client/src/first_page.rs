@@ -99,7 +99,7 @@ impl Job {
         let Some(rest) = rest else {
             return Ok(First { page: Page { rows, count, ts, schema_version, last: true }, more: None });
         };
-        if self.scan.at.is_none() && ts != Hlc::MIN && self.key_per_leader(&range).len() > 1 {
+        if self.scan.at.is_none() && ts != Hlc::MIN && self.key_per_leader(&range).len() != 1 {
             return Ok(self.by_streams(range, None));
         }
         let more = self.stream(Rest { range: rest, left, at: Some(ts), deadline: None });

@@ -1,7 +1,7 @@
 //! What layers need beside rows: a table's definitions, and code that runs at its leaders.
 
 use crate::channel::Lane;
-use crate::client::{Client, Taker};
+use crate::client::{Client, Shared, Taker};
 use crate::error::Error;
 use crate::limits::{DEFINITION_PATIENCE, FRAGMENT_OUTPUT_BYTES_MAX};
 use crate::read::Consistency;
@@ -24,7 +24,7 @@ impl Client {
     pub async fn cached_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
         match self.shared.routes.table(name) {
             Some(table) => Ok(table),
-            None => Box::pin(self.current_table(name)).await,
+            None => Box::pin(self.recent_table(name)).await,
         }
     }
 
@@ -33,13 +33,30 @@ impl Client {
     /// # Errors
     /// As [`Self::route`].
     pub async fn current_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
+        if self.shared.channels.users().is_none() {
+            return self.recent_table(name).await;
+        }
+        self.shared.fetch_routes(name, Shared::masters_first, Deadline::after(self.timeout)).await?;
+        self.fetched_table(name)
+    }
+
+    /// The same, but a user of a gateway asks a tablet server.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    #[doc(hidden)]
+    pub async fn recent_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
         self.shared.refresh(name, Instant::now(), Deadline::after(self.timeout)).await?;
+        self.fetched_table(name)
+    }
+
+    fn fetched_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
         let unknown =
             || Error::new(crate::Reason::StaleRoute, format!("table {name:?} has just changed: try again"));
         self.shared.routes.table(name).ok_or_else(unknown)
     }
 
-    /// The same without any call. None unless its routes are cached.
+    /// A table without any call. None unless its routes are cached.
     #[must_use]
     pub fn known_table(&self, name: &str) -> Option<Arc<v1::Table>> {
         self.shared.routes.table(name)

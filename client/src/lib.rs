@@ -30,6 +30,7 @@
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
 // - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
 // - `route.rs`, `route_source.rs`, `survey.rs`: the map of tablets, its sources, what they agree on
+// - `users.rs`: the routes of a gateway's many users
 // - `points.rs`, `series.rs`, `spreads.rs`: points of series written and read; series that lie in several
 //   places
 // - `watch.rs`, `watch_piece.rs`: watches over tablets, and one tablet's part
@@ -76,6 +77,7 @@ mod spreads;
 mod survey;
 mod transaction;
 mod undated;
+mod users;
 mod watch;
 mod watch_piece;
 mod workers;

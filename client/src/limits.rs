@@ -188,6 +188,19 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 /// unread streams hold up no others. HTTP/2 allows less than 2 GiB.
 pub(crate) const POOL_STREAMS_MAX: u32 = 500;
 
+/// How often a user of a gateway asks for the routes that it has used since. It forgets the others.
+pub(crate) const USER_ROUTE_POLL: Duration = Duration::from_secs(1);
+
+/// How long a tablet server may take to check the token of such a user. Then the masters are asked.
+pub(crate) const USER_CHECK_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Fetches of routes that these users run at once. When all reconnect, only so many receive a large map.
+pub(crate) const USER_ROUTE_FETCHES_MAX: usize = 16;
+
+/// Bytes of room names that such a user may have in unanswered requests. A server does not read the requests of a
+/// throttled user, and [`POOL_STREAMS_MAX`] of them must not fill the window of their connection.
+pub(crate) const USER_ROOM_CREDIT_BYTES: usize = 64 << 10;
+
 /// Lines of all callers of a gateway. Each takes a file descriptor at both ends.
 pub(crate) const POOL_LINES_MAX: usize = 512;
 
@@ -198,6 +211,9 @@ pub(crate) const POOL_LINE_LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Its pipe closes after so long without a call, or twice as long. Opening another one costs no round trip.
 pub(crate) const POOL_PIPE_IDLE: Duration = Duration::from_secs(5);
+
+/// A pipe with fewer calls than [`POOL_CALLS_WORTH_A_LINE`] closes sooner. Each replica that connects opens one.
+pub(crate) const POOL_NEW_PIPE_IDLE: Duration = Duration::from_millis(100);
 
 /// Flow control window of a subscriber: one that does not read holds so much of the window of the
 /// connection that it shares with others, and many of them must not fill that.
@@ -268,6 +284,12 @@ pub const SUBSCRIBE_REQUESTS_WAITING: usize = 4;
 
 /// Messages of a publisher that wait for a frame.
 pub const PUBLISH_QUEUE_MAX: usize = 4_096;
+
+/// Leaders of rooms to which a publisher has a stream of its own. With more, its frames would be small.
+pub(crate) const PUBLISH_LEADERS_MAX: usize = 8;
+
+/// How long a new publisher waits for those streams.
+pub(crate) const PUBLISH_LEADER_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Messages of one frame of a publisher.
 pub const PUBLISH_CALLS_MAX: usize = 512;

@@ -42,7 +42,7 @@ use crate::channel::{Channels, Lane};
 use crate::error::Error;
 use crate::limits::{
     LINE_AFTER, MESSAGE_BYTES_MAX, PIPE_UNITS_MAX, POOL_CALLS_WORTH_A_LINE, POOL_LINE_LOOK_EVERY,
-    POOL_PIPE_IDLE,
+    POOL_NEW_PIPE_IDLE, POOL_PIPE_IDLE,
 };
 use callers::{Callers, News, Place};
 use ebla_proto::access::Line;
@@ -59,6 +59,7 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::task::Waker;
+use std::time::Duration;
 use tokio::runtime;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
@@ -182,7 +183,7 @@ impl Pipes {
         let places = (Arc::downgrade(&self.open), Arc::downgrade(&entrance));
         let lines = channels.pooled_lines();
         if lines.is_some() {
-            tokio::spawn(close_when_idle(places.clone()));
+            tokio::spawn(close_when_idle(places.clone(), POOL_NEW_PIPE_IDLE));
         }
         tokio::spawn(change_to_line(places, address.to_owned(), opening, lines));
         tokio::spawn(run(channel, self.service, Answers::new(&pipe, address)));
@@ -348,12 +349,12 @@ fn empty_answer() -> Failure {
 }
 
 /// Lets a pipe go that has had no call for a while. Calls in flight still get their answers.
-async fn close_when_idle((open, pipe): (Weak<Open>, Weak<Entrance>)) {
+async fn close_when_idle((open, pipe): (Weak<Open>, Weak<Entrance>), first_idle: Duration) {
     let mut calls = None;
     while let Some(now) = pipe.upgrade().map(|pipe| pipe.state().calls)
         && calls.replace(now) != Some(now)
     {
-        tokio::time::sleep(POOL_PIPE_IDLE).await;
+        tokio::time::sleep(if now < POOL_CALLS_WORTH_A_LINE { first_idle } else { POOL_PIPE_IDLE }).await;
     }
     if let Some(open) = open.upgrade() {
         open.write()
@@ -385,7 +386,7 @@ async fn change_to_line(
         calls_before = calls;
         tokio::time::sleep(POOL_LINE_LOOK_EVERY).await;
     };
-    let line = match opening.open().await {
+    let line = match Box::pin(opening.open()).await {
         Ok(line) => line,
         Err(error) => {
             tracing::debug!(address, %error, "calls stay on their stream: no line was opened");
@@ -397,11 +398,11 @@ async fn change_to_line(
     let (frames, mut answers) = (frames::Frames::new(&pipe), Answers::new(&pipe, &address));
     let entrance = Arc::new(Entrance(pipe));
     if permit.is_some() {
-        tokio::spawn(close_when_idle((Arc::downgrade(&open), Arc::downgrade(&entrance))));
+        tokio::spawn(close_when_idle((Arc::downgrade(&open), Arc::downgrade(&entrance)), POOL_PIPE_IDLE));
     }
     let before = open.write().unwrap_or_else(PoisonError::into_inner).insert(address, entrance);
     drop((before, open, stream));
-    answers.lost_by = line.run(frames, &answers.pipe).await;
+    answers.lost_by = Box::pin(line.run(frames, &answers.pipe)).await;
     tracing::debug!(address = answers.address, end = answers.lost_by, "a line ended");
 }
 

@@ -1,29 +1,49 @@
 //! The fast path of publishers: messages travel in frames over one stream.
 //!
+//! It also has shortcuts to the leaders of rooms, which save a hop. When one breaks, the first stream takes its messages.
+//!
 //! A frame is made when the transport is ready for one, and takes all messages that wait by then. When
-//! the stream ends, each waiting call fails with the error that its message may have been published, and
-//! the publisher cannot be used again.
+//! a stream ends, each waiting call fails with the error that its message may have been published. Without its first
+//! stream, the publisher cannot be used again.
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::limits::{FRAME_BYTES_MAX, PUBLISH_CALLS_MAX, PUBLISH_QUEUE_MAX};
+use crate::limits::{
+    FRAME_BYTES_MAX, PUBLISH_CALLS_MAX, PUBLISH_LEADER_PATIENCE, PUBLISH_LEADERS_MAX, PUBLISH_QUEUE_MAX,
+};
+use crate::retry::Deadline;
 use crate::room::{Published, bad_room};
 use bytes::Bytes;
-use ebla_kernel::room::check_message;
+use ebla_kernel::range::KeyRange;
+use ebla_kernel::room::{ROOMS_TABLE, check_message};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use futures::Stream;
+use futures::future::join_all;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
 use tonic::Streaming;
 
 /// One stream of messages. Clones share it; many calls may wait at the same time.
 #[derive(Clone, Debug)]
 pub struct RoomPublisher {
+    first: Arc<Outlet>,
+    shortcuts: Arc<[Outlet]>,
+    client: Client,
+}
+
+/// The sending end of a stream.
+#[derive(Debug)]
+struct Outlet {
+    address: String,
     queue: mpsc::Sender<Queued>,
+    /// The task that reads its answers.
+    answers: AbortHandle,
 }
 
 #[derive(Debug)]
@@ -91,13 +111,31 @@ impl Client {
     /// # Errors
     /// `UNAVAILABLE` when no tablet server answers.
     pub async fn publisher(&self) -> Result<RoomPublisher, Error> {
+        let servers = self.room_servers(Deadline::after(self.timeout)).await?;
+        let address =
+            servers.first().ok_or_else(|| Error::new(Reason::Unavailable, "no tablet server is known"))?;
+        let (first, routes) = (Arc::new(self.publish_stream(address).await?), &self.shared.routes);
+        let open = |key: Bytes| async move {
+            let leader = routes.leader(ROOMS_TABLE, &key).filter(|leader| leader != address)?;
+            timeout(PUBLISH_LEADER_PATIENCE, self.publish_stream(&leader)).await.ok()?.ok()
+        };
+        let keys = routes.key_per_leader(ROOMS_TABLE, &KeyRange::all());
+        let shortcuts = join_all(keys.into_iter().take(PUBLISH_LEADERS_MAX).map(open)).await;
+        Ok(RoomPublisher {
+            first,
+            shortcuts: shortcuts.into_iter().flatten().collect(),
+            client: self.clone(),
+        })
+    }
+
+    async fn publish_stream(&self, address: &str) -> Result<Outlet, Error> {
         let (queue, queued) = mpsc::channel(PUBLISH_QUEUE_MAX);
         let waiting = Shared::default();
-        let mut rooms = self.any_rooms().await?;
+        let mut rooms = self.rooms_at(address)?;
         let frames = Frames { queued, waiting: Arc::clone(&waiting) };
         let answers = rooms.publish_stream(frames).await?;
-        tokio::spawn(take_answers(answers.into_inner(), waiting));
-        Ok(RoomPublisher { queue })
+        let answers = tokio::spawn(take_answers(answers.into_inner(), waiting)).abort_handle();
+        Ok(Outlet { address: address.to_owned(), queue, answers })
     }
 }
 
@@ -123,8 +161,17 @@ impl RoomPublisher {
         let (room, message) = (room.into(), message.into());
         check_message(&room, &message).map_err(bad_room)?;
         let (answer, answered) = oneshot::channel();
-        self.queue.send(Queued { room, message, answer }).await.map_err(|_| broken())?;
+        let place = match self.shortcut(&room) {
+            Some(shortcut) if let Ok(place) = shortcut.queue.reserve().await => place,
+            Some(_) | None => self.first.queue.reserve().await.map_err(|_| broken())?,
+        };
+        place.send(Queued { room, message, answer });
         Ok(Sending(answered))
+    }
+
+    fn shortcut(&self, room: &Bytes) -> Option<&Outlet> {
+        let leader = self.client.shared.routes.leader(ROOMS_TABLE, room)?;
+        self.shortcuts.iter().find(|it| it.address == leader && !it.answers.is_finished())
     }
 }
 

@@ -4,7 +4,8 @@ use crate::admin::Kind;
 use crate::channel::Lane;
 use crate::client::Client;
 use crate::error::Error;
-use crate::limits::{ANNOUNCE_TIMEOUT, FRAGMENT_OUTPUT_BYTES_MAX};
+use crate::limits::{ANNOUNCE_TIMEOUT, FRAGMENT_OUTPUT_BYTES_MAX, USER_CHECK_PATIENCE};
+use crate::survey::route_client;
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::Reason;
@@ -190,18 +191,41 @@ impl Client {
     /// # Errors
     /// `UNAUTHENTICATED`, or `UNAVAILABLE` if no server answers.
     pub async fn authenticate(&self) -> Result<(), Error> {
+        if self.shared.channels.users().is_none() {
+            return self.authenticate_at(self.shared.sources()).await;
+        }
+        let (quick, server) = (
+            self.with_timeout(USER_CHECK_PATIENCE),
+            self.shared.sources().into_iter().next().unwrap_or_default(),
+        );
+        match quick.addresses_at(&server).await {
+            Ok(map) if map.old_ms == 0 => {
+                self.shared.remember_source(&server);
+                return Ok(());
+            }
+            // Either that server is cut off and may have old keys, or the masters are down.
+            Ok(_) => quick.authenticate_at(self.shared.masters_first()).await?,
+            Err(_) => self.authenticate_at(self.shared.masters_first()).await?,
+        }
+        *self.shared.last_source() = None;
+        Ok(())
+    }
+
+    /// Learns the addresses of the cluster from a map without tables.
+    async fn addresses_at(&self, source: &str) -> Result<v1::RouteMap, Error> {
+        let request = v1::GetRoutesRequest { newer_than: u64::MAX, reads_old_ms: true, ..Default::default() };
+        let response = self.within(route_client(&self.shared.channels, source)?.get_routes(request)).await?;
+        let map = response.into_inner().routes.unwrap_or_default();
+        self.shared.cluster().put_addresses(&map);
+        Ok(map)
+    }
+
+    async fn authenticate_at(&self, sources: Vec<String>) -> Result<(), Error> {
         let mut last = Error::new(Reason::Unavailable, "no server is known: give an endpoint");
         let mut is_accepted = false;
-        for address in self.shared.sources() {
-            let line = self.shared.channels.get(&address, Lane::Calls)?;
-            let request =
-                v1::GetRoutesRequest { newer_than: u64::MAX, reads_old_ms: true, ..Default::default() };
-            match self
-                .within(v1::route_service_client::RouteServiceClient::new(line).get_routes(request))
-                .await
-            {
-                Ok(response) => {
-                    self.shared.routes.put_table("", response.into_inner().routes.unwrap_or_default());
+        for address in sources {
+            match self.addresses_at(&address).await {
+                Ok(_) => {
                     self.shared.remember_source(&address);
                     return Ok(());
                 }

@@ -14,12 +14,13 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::limits::ROOMS_PER_REQUEST;
+use crate::limits::{ROOMS_PER_REQUEST, USER_ROOM_CREDIT_BYTES};
 use crate::retry::{Backoff, Deadline};
 use crate::room::{Link, RoomMessage, is_refusal, messages};
 use bytes::Bytes;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
+use prost::Message as _;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
@@ -68,8 +69,11 @@ struct Rooms {
     changed: BTreeSet<Bytes>,
     /// Rooms of a request that was refused: one of them may be the reason, so each goes alone.
     alone: VecDeque<Bytes>,
-    /// Rooms to join by the requests that are not answered yet.
-    open: HashMap<u64, Vec<Bytes>>,
+    /// The requests that are not answered yet: their rooms to join, and their bytes.
+    open: HashMap<u64, (Vec<Bytes>, usize)>,
+    open_bytes: usize,
+    /// The most of those bytes, if the stream shares its connection.
+    credit: Option<usize>,
     next_id: u64,
 }
 
@@ -103,7 +107,27 @@ impl Rooms {
     }
 
     fn is_idle(&self) -> bool {
-        self.changed.is_empty() && self.alone.is_empty()
+        (self.changed.is_empty() && self.alone.is_empty()) || !self.has_credit(0)
+    }
+
+    fn has_credit(&self, spent: usize) -> bool {
+        self.credit.is_none_or(|credit| self.open_bytes + spent < credit)
+    }
+
+    /// The rooms of the next request.
+    fn take_changed(&mut self) -> Vec<Bytes> {
+        let (mut rooms, mut bytes) = (Vec::new(), 0);
+        while rooms.len() < ROOMS_PER_REQUEST
+            && self.has_credit(bytes)
+            && let Some(room) = self.changed.pop_first()
+        {
+            bytes += rooms.push_mut(room).len();
+        }
+        if self.changed.is_empty() {
+            // An empty tree keeps its last node.
+            self.changed = BTreeSet::new();
+        }
+        rooms
     }
 
     /// The next request; none when what has changed makes no difference.
@@ -112,7 +136,7 @@ impl Rooms {
         let mut request = v1::SubscribeRequest { id, ..Default::default() };
         let named: Vec<Bytes> = match self.alone.pop_front() {
             Some(alone) => vec![alone],
-            None => std::iter::from_fn(|| self.changed.pop_first()).take(ROOMS_PER_REQUEST).collect(),
+            None => self.take_changed(),
         };
         for room in named {
             let Some(wish) = self.known.get_mut(&room) else { continue };
@@ -131,13 +155,15 @@ impl Rooms {
             return None;
         }
         self.next_id = id;
-        self.open.insert(id, request.join.clone());
+        self.open_bytes += request.encoded_len();
+        self.open.insert(id, (request.join.clone(), request.encoded_len()));
         Some(request)
     }
 
     /// What an answer says of the rooms of its request.
     fn hear(&mut self, answer: v1::SubscribeAnswer) -> Option<RelayEvent> {
-        let mut rooms = self.open.remove(&answer.id)?;
+        let (mut rooms, bytes) = self.open.remove(&answer.id)?;
+        self.open_bytes -= bytes;
         // Others were left since.
         rooms.retain(|room| {
             self.known.get(room).is_some_and(|wish| wish.asked.is_some_and(|asked| asked <= answer.id))
@@ -168,7 +194,7 @@ impl Rooms {
             (wish.told, wish.asked, wish.is_joined) = (0, None, false);
         }
         self.changed = self.known.keys().cloned().collect();
-        (self.alone, self.open) = (VecDeque::new(), HashMap::new());
+        (self.alone, self.open, self.open_bytes) = (VecDeque::new(), HashMap::new(), 0);
     }
 }
 
@@ -194,6 +220,7 @@ impl Client {
     #[must_use]
     pub fn relay(&self) -> (RoomRelay, RelayRooms) {
         let rooms = RelayRooms::default();
+        rooms.rooms().credit = self.shared.channels.users().map(|_| USER_ROOM_CREDIT_BYTES);
         let relay =
             RoomRelay { client: self.clone(), rooms: rooms.clone(), link: None, events: VecDeque::new() };
         (relay, rooms)
@@ -210,12 +237,13 @@ impl RoomRelay {
             if let Some(event) = self.events.pop_front() {
                 return Ok(event);
             }
+            self.events.shrink_to_fit();
             let Some(link) = &mut self.link else {
                 // Without a listener there is nothing to hear.
                 while !self.rooms.rooms().are_wanted() {
                     self.rooms.0.news.notified().await;
                 }
-                self.connect().await?;
+                Box::pin(self.connect()).await?;
                 continue;
             };
             let is_idle = self.rooms.rooms().is_idle();
@@ -225,7 +253,7 @@ impl RoomRelay {
                     Ok(permit) => {
                         let request = self.rooms.rooms().request();
                         if let Some(request) = request {
-                            permit.send(request);
+                            permit.send(Box::new(request));
                         }
                         Turn::Asked
                     }
@@ -311,6 +339,19 @@ mod tests {
         assert_eq!(joined(rooms.hear(accept(request.id))), [name("a"), name("b")]);
         assert!(rooms.set(name("a"), 3), "further listeners hear everything at once");
         assert_eq!(rooms.request().unwrap().listeners, [3]);
+    }
+
+    #[test]
+    fn a_request_waits_for_credit() {
+        let mut rooms = Rooms { credit: Some(4), ..Rooms::default() };
+        for room in ["aa", "bb", "cc"] {
+            rooms.set(name(room), 1);
+        }
+        let first = rooms.request().unwrap();
+        assert!(first.join == [name("aa"), name("bb")] && rooms.is_idle());
+        rooms.hear(accept(first.id));
+        assert!(!rooms.is_idle());
+        assert_eq!(rooms.request().unwrap().join, [name("cc")]);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::room_service_client::RoomServiceClient;
+use futures::StreamExt as _;
 use rand::seq::SliceRandom as _;
 use std::collections::{BTreeSet, VecDeque};
 use tokio::sync::mpsc;
@@ -142,16 +143,7 @@ impl Client {
         }
     }
 
-    /// The first tablet server to which a stream of messages can be opened.
-    pub(crate) async fn any_rooms(&self) -> Result<Rooms, Error> {
-        let deadline = Deadline::after(self.timeout);
-        let servers = self.room_servers(deadline).await?;
-        let first =
-            servers.first().ok_or_else(|| Error::new(Reason::Unavailable, "no tablet server is known"))?;
-        self.rooms_at(first)
-    }
-
-    fn rooms_at(&self, address: &str) -> Result<Rooms, Error> {
+    pub(crate) fn rooms_at(&self, address: &str) -> Result<Rooms, Error> {
         let client = RoomServiceClient::new(self.shared.channels.get(address, Lane::Rooms)?);
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
@@ -221,7 +213,8 @@ pub(crate) fn bad_room(bad: ebla_kernel::room::BadRoom) -> Error {
 #[derive(Debug)]
 pub(crate) struct Link {
     address: String,
-    pub(crate) requests: mpsc::Sender<v1::SubscribeRequest>,
+    /// A channel always has space for 32 items, so they are boxed.
+    pub(crate) requests: mpsc::Sender<Box<v1::SubscribeRequest>>,
     pub(crate) frames: Streaming<v1::SubscribeResponse>,
 }
 
@@ -230,7 +223,8 @@ impl Link {
     pub(crate) async fn open(client: &Client, address: &str, deadline: Deadline) -> Result<Self, Error> {
         let (requests, waiting) = mpsc::channel(SUBSCRIBE_REQUESTS_WAITING);
         let mut rooms = client.rooms_at(address)?;
-        let opening = rooms.subscribe(ReceiverStream::new(waiting));
+        let unboxed = |request: Box<v1::SubscribeRequest>| *request;
+        let opening = rooms.subscribe(ReceiverStream::new(waiting).map(unboxed));
         match tokio::time::timeout_at(deadline.at, opening).await {
             Ok(Ok(response)) => {
                 Ok(Self { address: address.to_owned(), requests, frames: response.into_inner() })
@@ -356,7 +350,7 @@ impl RoomSubscriber {
                         let id = self.next_id;
                         self.next_id += 1;
                         open.insert(id);
-                        permit.send(v1::SubscribeRequest { id, ..request });
+                        permit.send(Box::new(v1::SubscribeRequest { id, ..request }));
                     }
                     continue;
                 }

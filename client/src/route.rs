@@ -18,7 +18,8 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use tokio::sync::watch;
 
 /// Where one tablet is.
@@ -42,23 +43,21 @@ type Start = SmallVec<[u8; 32]>;
 
 /// What a table is made of, in key order.
 #[derive(Clone, Debug)]
-struct TableRoutes {
+pub(crate) struct TableRoutes {
     id: u32,
     /// What the table promises; none when the map does not say.
     spec: Option<v1::TableSpec>,
     /// The encoded rule of its row groups.
     groups: Option<Bytes>,
     /// The table with its definitions.
-    table: Arc<v1::Table>,
-    version: u64,
+    pub(crate) table: Arc<v1::Table>,
+    pub(crate) version: u64,
     by_start: BTreeMap<Start, v1::Tablet>,
     start_of: HashMap<u64, Start>,
-    /// Count of the use before which this table was used last.
-    used: u64,
 }
 
 impl TableRoutes {
-    fn new(id: u32, version: u64) -> Self {
+    pub(crate) fn new(id: u32, version: u64) -> Self {
         Self {
             id,
             spec: None,
@@ -67,7 +66,21 @@ impl TableRoutes {
             version,
             by_start: BTreeMap::new(),
             start_of: HashMap::default(),
-            used: 0,
+        }
+    }
+
+    /// Takes over a fetched map of `version`.
+    pub(crate) fn merge(&mut self, table: &v1::Table, version: u64, tablets: Vec<v1::Tablet>) {
+        self.spec.clone_from(&table.spec);
+        self.groups = definitions(table).groups().map(RowGroups::encode);
+        if self.version <= version {
+            self.table = Arc::new(table.clone());
+        }
+        for tablet in tablets.into_iter().filter(|tablet| tablet.table_id == table.id) {
+            // An older map may only confirm tablets that are still known.
+            if self.version <= version || self.start_of.contains_key(&tablet.id) {
+                self.put(tablet);
+            }
         }
     }
 
@@ -99,17 +112,47 @@ impl TableRoutes {
     }
 }
 
+#[derive(Debug)]
+struct Cached {
+    routes: Arc<TableRoutes>,
+    /// The number of its last fetch.
+    fetched: u64,
+    /// Whether a call has needed it since [`RouteCache::forget_unused`].
+    is_used: AtomicBool,
+}
+
 #[derive(Default, Debug)]
 struct Map {
     cluster_id: String,
-    tables: HashMap<String, TableRoutes>,
+    tables: HashMap<String, Cached>,
     servers: HashMap<u64, String>,
     zones: HashMap<u64, String>,
     masters: Vec<String>,
-    uses: u64,
+    fetches: u64,
 }
 
 impl Map {
+    fn table(&self, name: &str) -> Option<&TableRoutes> {
+        let cached = self.tables.get(name)?;
+        // A store for each call would take the cache line from the other cores.
+        if !cached.is_used.load(Ordering::Relaxed) {
+            cached.is_used.store(true, Ordering::Relaxed);
+        }
+        Some(&cached.routes)
+    }
+
+    /// The routes of the same table, if they have a later version.
+    fn newer(&self, name: &str, id: u32, version: u64) -> Option<&TableRoutes> {
+        Some(&*self.tables.get(name)?.routes).filter(|known| known.id == id && known.version > version)
+    }
+
+    fn insert(&mut self, name: &str, routes: Arc<TableRoutes>) {
+        self.fetches += 1;
+        let is_used = self.tables.remove(name).map_or(true.into(), |cached| cached.is_used);
+        self.evict();
+        self.tables.insert(name.to_owned(), Cached { routes, fetched: self.fetches, is_used });
+    }
+
     fn route(&self, tablet: &v1::Tablet) -> TabletRoute {
         let in_sync = tablet.replicas.iter().filter(|replica| replica.in_sync && !replica.lost);
         TabletRoute {
@@ -140,7 +183,7 @@ impl Map {
         if self.tables.len() < TABLES_CACHED_MAX {
             return;
         }
-        let oldest = self.tables.iter().min_by_key(|(_, table)| table.used).map(|(name, _)| name.clone());
+        let oldest = self.tables.iter().min_by_key(|(_, table)| table.fetched).map(|(name, _)| name.clone());
         if let Some(oldest) = oldest {
             self.tables.remove(&oldest);
         }
@@ -150,9 +193,9 @@ impl Map {
 /// The routes of one client.
 #[derive(Default, Debug)]
 pub(crate) struct RouteCache {
-    map: Arc<RwLock<Map>>,
+    map: RwLock<Map>,
     /// Of masters and tablet servers, sorted.
-    addresses: watch::Sender<Vec<String>>,
+    addresses: OnceLock<watch::Sender<Vec<String>>>,
 }
 
 impl RouteCache {
@@ -164,14 +207,14 @@ impl RouteCache {
     /// HOST:PORT of the server that leads the tablet of `key`, if that is known.
     pub(crate) fn leader(&self, table: &str, key: &Bytes) -> Option<String> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        let tablet = map.tables.get(table)?.find(key, false)?;
+        let tablet = map.table(table)?.find(key, false)?;
         map.servers.get(&tablet.leader_server_id).cloned()
     }
 
     /// The same with the tablet, if only the leader takes reads and writes.
     pub(crate) fn only_leader(&self, table: &str, key: &Bytes) -> Option<(String, u64)> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        let routes = map.tables.get(table)?;
+        let routes = map.table(table)?;
         if routes.spec.is_some_and(|spec| spec.shape == v1::TableShape::Crdt as i32) {
             return None;
         }
@@ -182,7 +225,7 @@ impl RouteCache {
     /// The tablet of `key`, if that is known.
     pub(crate) fn tablet_id(&self, table: &str, key: &Bytes) -> Option<u64> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        Some(map.tables.get(table)?.find(key, false)?.id)
+        Some(map.table(table)?.find(key, false)?.id)
     }
 
     /// Cuts `range` by tablet, with the epoch of each leader; 0 where none is known.
@@ -190,7 +233,7 @@ impl RouteCache {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
         let (mut pieces, mut rest) = (Vec::new(), Some(range.clone()));
         while let Some(range) = rest {
-            let tablet = map.tables.get(table).and_then(|routes| routes.find(range.start(), false));
+            let tablet = map.table(table).and_then(|routes| routes.find(range.start(), false));
             let keys = tablet.and_then(|tablet| tablet_range(tablet).ok()).unwrap_or_default();
             let epoch = tablet.filter(|tablet| tablet.leader_server_id != 0).map_or(0, |tablet| tablet.epoch);
             pieces.extend(range.intersect(&keys).map(|piece| (piece, epoch)));
@@ -202,7 +245,7 @@ impl RouteCache {
     /// Every copy of a tablet, in sync or not.
     pub(crate) fn copies(&self, table: &str, tablet_id: u64) -> Vec<Holder> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        let tablet = map.tables.get(table).and_then(|routes| {
+        let tablet = map.table(table).and_then(|routes| {
             let start = routes.start_of.get(&tablet_id)?;
             routes.by_start.get(start)
         });
@@ -219,7 +262,7 @@ impl RouteCache {
     pub(crate) fn find_below(&self, table: &str, key: &Bytes) -> Option<TabletRoute> {
         if key.is_empty() {
             let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-            let (_, last) = map.tables.get(table)?.by_start.last_key_value()?;
+            let (_, last) = map.table(table)?.by_start.last_key_value()?;
             return last.end.is_empty().then(|| map.route(last));
         }
         self.look_up(table, key, true)
@@ -227,14 +270,14 @@ impl RouteCache {
 
     fn look_up(&self, table: &str, key: &Bytes, below: bool) -> Option<TabletRoute> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        let tablet = map.tables.get(table)?.find(key, below)?;
+        let tablet = map.table(table)?.find(key, below)?;
         Some(map.route(tablet))
     }
 
     /// A key of `range` for each server that leads one of its tablets.
     pub(crate) fn key_per_leader(&self, table: &str, range: &KeyRange) -> Vec<Bytes> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(routes) = map.tables.get(table) else { return Vec::new() };
+        let Some(routes) = map.table(table) else { return Vec::new() };
         let first = routes.find(range.start(), false).map_or_else(Bytes::new, |tablet| tablet.start.clone());
         let mut keys = BTreeMap::new();
         let tablets = routes.by_start.range(Start::from_slice(&first)..).map(|(_, tablet)| tablet);
@@ -255,13 +298,13 @@ impl RouteCache {
     /// Version of the map that the routes of a table are from; 0 when it is not known.
     pub(crate) fn version(&self, table: &str) -> u64 {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        map.tables.get(table).map_or(0, |routes| routes.version)
+        map.tables.get(table).map_or(0, |cached| cached.routes.version)
     }
 
     /// What a known table promises.
     pub(crate) fn spec(&self, table: &str) -> Option<v1::TableSpec> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        map.tables.get(table)?.spec
+        map.table(table)?.spec
     }
 
     /// Addresses that may answer questions for routes: masters, then servers.
@@ -287,17 +330,15 @@ impl RouteCache {
 
     /// Every change of the addresses of masters and tablet servers.
     pub(crate) fn watch_addresses(&self) -> watch::Receiver<Vec<String>> {
-        self.addresses.subscribe()
+        self.addresses.get_or_init(watch::Sender::default).subscribe()
     }
 
     fn tell_addresses(&self, map: &Map) {
-        if self.addresses.receiver_count() == 0 {
-            return;
-        }
+        let Some(addresses) = self.addresses.get() else { return };
         let mut all: Vec<String> = map.masters.iter().chain(map.servers.values()).cloned().collect();
         all.sort();
         all.dedup();
-        self.addresses.send_if_modified(|known| std::mem::replace(known, all.clone()) != all);
+        addresses.send_if_modified(|known| std::mem::replace(known, all.clone()) != all);
     }
 
     /// Takes over a fetched map of one table.
@@ -306,27 +347,26 @@ impl RouteCache {
         map.learn_addresses(&fetched);
         self.tell_addresses(&map);
         let Some(table) = fetched.tables.iter().find(|table| table.name == name) else { return };
-        map.uses += 1;
-        let uses = map.uses;
-        let known =
-            map.tables.get(name).filter(|known| known.id == table.id && known.version > fetched.version);
-        let mut routes = known.cloned().unwrap_or_else(|| TableRoutes::new(table.id, fetched.version));
-        routes.used = uses;
-        routes.spec.clone_from(&table.spec);
-        routes.groups = definitions(table).groups().map(RowGroups::encode);
-        if routes.version <= fetched.version {
-            routes.table = Arc::new(table.clone());
+        let known = map.newer(name, table.id, fetched.version).cloned();
+        let mut routes = known.unwrap_or_else(|| TableRoutes::new(table.id, fetched.version));
+        routes.merge(table, fetched.version, fetched.tablets);
+        map.insert(name, Arc::new(routes));
+    }
+
+    /// The same with routes that other clients have too.
+    pub(crate) fn put_shared(&self, name: &str, fetched: &v1::RouteMap, routes: Arc<TableRoutes>) {
+        let mut map = self.map.write().unwrap_or_else(PoisonError::into_inner);
+        map.learn_addresses(fetched);
+        if map.newer(name, routes.id, routes.version).is_none() {
+            map.insert(name, routes);
         }
-        for tablet in fetched.tablets.into_iter().filter(|tablet| tablet.table_id == table.id) {
-            // An older map may only confirm tablets that are still known.
-            if routes.version <= fetched.version || routes.start_of.contains_key(&tablet.id) {
-                routes.put(tablet);
-            }
-        }
-        if !map.tables.contains_key(name) {
-            map.evict();
-        }
-        map.tables.insert(name.to_owned(), routes);
+    }
+
+    /// Takes over only the addresses of a map.
+    pub(crate) fn put_addresses(&self, fetched: &v1::RouteMap) {
+        let mut map = self.map.write().unwrap_or_else(PoisonError::into_inner);
+        map.learn_addresses(fetched);
+        self.tell_addresses(&map);
     }
 
     /// Takes over one push about the table `name`. False when the table is gone.
@@ -344,7 +384,8 @@ impl RouteCache {
         let mut map = self.map.write().unwrap_or_else(PoisonError::into_inner);
         map.learn_addresses(&routes);
         self.tell_addresses(&map);
-        let Some(table) = map.tables.get_mut(name) else { return false };
+        let Some(cached) = map.tables.get_mut(name) else { return false };
+        let table = Arc::make_mut(&mut cached.routes);
         if push.removed_table_ids.contains(&table.id) {
             map.tables.remove(name);
             return false;
@@ -368,12 +409,29 @@ impl RouteCache {
 
     /// A known table with its definitions.
     pub(crate) fn table(&self, name: &str) -> Option<Arc<v1::Table>> {
-        Some(Arc::clone(&self.map.read().unwrap_or_else(PoisonError::into_inner).tables.get(name)?.table))
+        Some(Arc::clone(&self.map.read().unwrap_or_else(PoisonError::into_inner).table(name)?.table))
     }
 
     /// The encoded rule of a known table's row groups.
     pub(crate) fn groups(&self, table: &str) -> Option<Bytes> {
-        self.map.read().unwrap_or_else(PoisonError::into_inner).tables.get(table)?.groups.clone()
+        self.map.read().unwrap_or_else(PoisonError::into_inner).table(table)?.groups.clone()
+    }
+
+    pub(crate) fn note_use(&self, name: &str) {
+        self.map.read().unwrap_or_else(PoisonError::into_inner).table(name);
+    }
+
+    /// Forgets a table unless it was used since the last such call. Tells whether it is gone.
+    pub(crate) fn forget_unused(&self, name: &str) -> bool {
+        let mut map = self.map.write().unwrap_or_else(PoisonError::into_inner);
+        if map.tables.get_mut(name).is_some_and(|cached| std::mem::take(cached.is_used.get_mut())) {
+            return false;
+        }
+        map.tables.remove(name);
+        if map.tables.is_empty() {
+            *map = Map { cluster_id: std::mem::take(&mut map.cluster_id), ..Map::default() };
+        }
+        true
     }
 
     /// Forgets a table, so that its next use fetches its routes.
@@ -472,6 +530,17 @@ mod tests {
         let push = v1::WatchRoutesResponse { removed_table_ids: vec![1], ..Default::default() };
         assert!(!cache.apply_push("t", push));
         assert_eq!(found(&cache, "z"), None);
+    }
+
+    #[test]
+    fn a_table_is_forgotten_after_a_whole_period_without_use() {
+        let (cache, fetched) = (RouteCache::default(), map(1, vec![tablet(1, "", "", 1)]));
+        cache.put_table("t", fetched.clone());
+        assert!(!cache.forget_unused("t"));
+        assert!(found(&cache, "a").is_some() && !cache.forget_unused("t"));
+        cache.put_table("t", fetched);
+        assert!(cache.forget_unused("t"), "a poll is no use");
+        assert!(!cache.knows("t") && cache.addresses().is_empty());
     }
 
     #[test]

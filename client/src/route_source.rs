@@ -1,25 +1,72 @@
 //! Where routes come from: masters and tablet servers, asked when a route is needed or in doubt, and
 //! one stream of pushes per table in use.
 
-use crate::client::Shared;
+use crate::client::{Shared, distinct};
 use crate::error::Error;
 use crate::limits::{ROUTE_NEWS_EVERY, ROUTE_WATCH_AFTER, WATCH_BACKOFF_MAX};
 use crate::retry::{Backoff, Deadline};
-use crate::survey::{Found, Survey, route_client};
+use crate::route::RouteCache;
+use crate::survey::{Found, Sources, Survey, route_client};
+use crate::users::poll_routes;
 use ebla_proto::v1;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use tokio::time::Instant;
 
 impl Shared {
+    /// The cache that has the addresses of the cluster.
+    pub(crate) fn cluster(&self) -> &RouteCache {
+        self.channels.users().map_or(&self.routes, |users| &users.cluster)
+    }
+
+    pub(crate) fn last_source(&self) -> MutexGuard<'_, Option<String>> {
+        let last = self.channels.users().map_or(&self.last_source, |users| &users.last_source);
+        last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn remember_source(&self, address: &str) {
+        if !self.channels.users().is_some_and(|users| users.is_master(address)) {
+            *self.last_source() = Some(address.to_owned());
+        }
+    }
+
+    /// Addresses to ask for routes, the most promising first.
+    pub(crate) fn sources(&self) -> Vec<String> {
+        let last = self.last_source().clone();
+        let servers = self.channels.users().map(|users| users.servers(last.as_ref())).unwrap_or_default();
+        distinct(
+            servers.into_iter().chain(last).chain(self.endpoints.all()).chain(self.cluster().addresses()),
+        )
+    }
+
+    /// The same with masters before servers, which hear of changes from them.
+    pub(crate) fn masters_first(&self) -> Vec<String> {
+        distinct(self.cluster().masters().into_iter().chain(self.sources()))
+    }
+
+    /// Addresses to ask whether there is anything newer than what is known. After a failover, all users would ask at once.
+    pub(crate) fn sources_of_news(&self) -> Vec<String> {
+        if self.channels.users().is_some() { self.sources() } else { self.masters_first() }
+    }
+
+    /// Addresses that may be masters, the most promising first.
+    pub(crate) fn master_candidates(&self) -> Vec<String> {
+        distinct(self.cluster().masters().into_iter().chain(self.endpoints.all()))
+    }
+
     /// Fetches the routes of `table` until the deadline. Those that are known have led nowhere: a
     /// source that knows nothing newer is not believed alone.
-    pub(crate) async fn fetch_routes(self: &Arc<Self>, table: &str, deadline: Deadline) -> Result<(), Error> {
+    pub(crate) async fn fetch_routes(
+        self: &Arc<Self>,
+        table: &str,
+        sources: Sources,
+        deadline: Deadline,
+    ) -> Result<(), Error> {
         let mut backoff = Backoff::new();
         loop {
-            let sources = if self.routes.knows(table) { self.sources_of_news() } else { self.sources() };
             let survey = Survey::new(table, self.routes.version(table));
-            match survey.ask(&self.channels, sources, deadline).await {
+            match survey.ask(self, sources, deadline).await {
                 Ok(found) => {
+                    self.routes.note_use(table);
                     self.take_routes(table, found);
                     return Ok(());
                 }
@@ -49,30 +96,41 @@ impl Shared {
         }
         *asked = Some(Instant::now());
         let survey = Survey::for_news(table, self.routes.version(table));
-        match survey.ask(&self.channels, self.sources_of_news(), deadline).await {
+        match survey.ask(self, Self::sources_of_news, deadline).await {
             Ok(found) => self.take_routes(table, found),
             Err(error) => tracing::debug!(table, %error, "no server sent new routes"),
         }
     }
 
-    fn take_routes(self: &Arc<Self>, table: &str, found: Option<Found>) {
-        let Some(Found { source, map }) = found else { return };
+    pub(crate) fn take_routes(self: &Arc<Self>, table: &str, found: Option<Found>) {
+        let Some(Found { source, map, shared }) = found else { return };
         if map.old_ms == 0 {
             self.remember_source(&source);
         }
-        let is_new = !self.routes.knows(table);
-        self.routes.put_table(table, map);
-        if is_new {
-            self.watch_later(table);
+        match shared {
+            Some(routes) => self.routes.put_shared(table, &map, routes),
+            None => self.routes.put_table(table, map),
         }
+        self.watch_later(table);
     }
 
     /// Keeps the routes of `table` fresh from soon on, for as long as the client lives and
     /// the table is in use.
     fn watch_later(self: &Arc<Self>, table: &str) {
-        if self.begin_watching(table) {
-            tokio::spawn(watch(Arc::downgrade(self), table.to_owned()));
+        if self.watched.lock().unwrap_or_else(PoisonError::into_inner).insert(table.to_owned()) {
+            let (shared, table) = (Arc::downgrade(self), table.to_owned());
+            match self.channels.users() {
+                Some(_) => tokio::spawn(poll_routes(shared, table)),
+                None => tokio::spawn(watch(shared, table)),
+            };
         }
+    }
+
+    /// Notes that a table is watched no longer, if `forget` removes it. The lock keeps a concurrent fetch from leaving
+    /// routes that nothing watches.
+    pub(crate) fn end_watching_if(&self, table: &str, forget: impl FnOnce() -> bool) -> bool {
+        let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+        forget() && watched.remove(table)
     }
 }
 
@@ -80,8 +138,10 @@ impl Shared {
 async fn watch(shared: Weak<Shared>, table: String) {
     follow_all(&shared, &table).await;
     if let Some(shared) = shared.upgrade() {
-        shared.end_watching(&table);
-        shared.routes.forget(&table);
+        shared.end_watching_if(&table, || {
+            shared.routes.forget(&table);
+            true
+        });
     }
 }
 

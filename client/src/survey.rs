@@ -6,24 +6,32 @@
 //! turn, and a silent one delays the next only for a moment.
 
 use crate::channel::{Channels, Lane};
+use crate::client::Shared;
 use crate::error::Error;
 use crate::limits::{
     MESSAGE_BYTES_MAX, ROUTE_FETCH_TIMEOUT, ROUTE_OLD_OPINIONS, ROUTE_OPINIONS, ROUTE_STAGGER,
 };
 use crate::retry::Deadline;
+use crate::route::TableRoutes;
 use bytes::Bytes;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::route_service_client::RouteServiceClient;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use std::sync::Arc;
 
 /// A map and the source that gave it.
 #[derive(Debug)]
 pub(crate) struct Found {
     pub(crate) source: String,
     pub(crate) map: v1::RouteMap,
+    /// The tablets, in place of those of the map, if users share them.
+    pub(crate) shared: Option<Arc<TableRoutes>>,
 }
+
+/// Gives the addresses to ask, in order.
+pub(crate) type Sources = fn(&Shared) -> Vec<String>;
 
 /// What is asked, and what was answered so far.
 #[derive(Debug)]
@@ -36,6 +44,7 @@ pub(crate) struct Survey<'a> {
     present: Option<Found>,
     old: Option<Found>,
     opinions: usize,
+    opinions_wanted: usize,
     old_opinions: usize,
     missing: Option<Error>,
     /// Why a source answers no question of this client.
@@ -53,6 +62,7 @@ impl<'a> Survey<'a> {
             present: None,
             old: None,
             opinions: 0,
+            opinions_wanted: ROUTE_OPINIONS,
             old_opinions: 0,
             missing: None,
             refused: None,
@@ -65,6 +75,11 @@ impl<'a> Survey<'a> {
         Self { known, ..Self::new(table, known) }
     }
 
+    /// The same without any doubt, so one source is enough.
+    pub(crate) fn for_poll(table: &'a str, known: u64) -> Self {
+        Self { opinions_wanted: 1, ..Self::for_news(table, known) }
+    }
+
     /// Asks `sources` until the question is settled or all have spoken. None: there is nothing new.
     ///
     /// # Errors
@@ -73,20 +88,29 @@ impl<'a> Survey<'a> {
     /// answers.
     pub(crate) async fn ask(
         mut self,
-        channels: &Channels,
-        sources: Vec<String>,
+        client: &Shared,
+        sources: Sources,
         deadline: Deadline,
     ) -> Result<Option<Found>, Error> {
-        let mut line = sources.into_iter();
+        // A silent server soon loses its place as the first source. A silent master would keep it, and all turns.
+        let mut turn = match client.channels.users() {
+            Some(users) if !sources(client).first().is_some_and(|first| users.is_master(first)) => {
+                users.turn(deadline).await
+            }
+            Some(_) | None => None,
+        };
+        let mut line = sources(client).into_iter();
         let mut asked = FuturesUnordered::new();
         loop {
             let next = if deadline.has_passed() { None } else { line.next() };
             let is_last = next.is_none();
-            asked.extend(next.map(|source| ask_one(channels, source, self.request(), deadline)));
+            asked.extend(next.map(|source| ask_one(client, source, self.request(), deadline)));
             if asked.is_empty() {
                 return self.result();
             }
-            let answer = match tokio::time::timeout(ROUTE_STAGGER, asked.next()).await {
+            let answer = tokio::time::timeout(ROUTE_STAGGER, asked.next()).await;
+            drop(turn.take());
+            let answer = match answer {
                 Ok(answer) => answer,
                 // When all were asked, those that have answered are believed before silent ones are
                 // waited for.
@@ -95,7 +119,7 @@ impl<'a> Survey<'a> {
                 Err(_) => continue,
             };
             if let Some((source, answer)) = answer
-                && self.take(source, answer)
+                && self.take(&source, answer)
             {
                 return self.result();
             }
@@ -119,9 +143,9 @@ impl<'a> Survey<'a> {
     }
 
     /// Takes an answer. Whether it settles the question.
-    fn take(&mut self, source: String, answer: Result<v1::RouteMap, Error>) -> bool {
-        let map = match answer {
-            Ok(map) => map,
+    fn take(&mut self, source: &str, answer: Result<Found, Error>) -> bool {
+        let found = match answer {
+            Ok(found) => found,
             Err(error) if error.reason() == Reason::TableNotFound => {
                 self.missing = Some(error);
                 return false;
@@ -146,22 +170,22 @@ impl<'a> Survey<'a> {
                 return false;
             }
         };
-        let (is_old, version) = (map.old_ms > 0, map.version);
-        let has_table = map.tables.iter().any(|table| table.name == self.table);
+        let (is_old, version) = (found.map.old_ms > 0, found.map.version);
+        let has_table = found.map.tables.iter().any(|table| table.name == self.table);
         if !has_table && version > self.newer_than() {
             self.missing = Some(table_not_found(self.table));
             return false;
         }
         let known = if is_old { &mut self.old } else { &mut self.present };
         if has_table && known.as_ref().is_none_or(|known| known.map.version < version) {
-            *known = Some(Found { source, map });
+            *known = Some(found);
         }
         if is_old {
             self.old_opinions += 1;
             return self.old_opinions >= ROUTE_OLD_OPINIONS;
         }
         self.opinions += 1;
-        (has_table && version > self.doubted) || self.opinions >= ROUTE_OPINIONS
+        (has_table && version > self.doubted) || self.opinions >= self.opinions_wanted
     }
 
     fn result(self) -> Result<Option<Found>, Error> {
@@ -175,22 +199,27 @@ impl<'a> Survey<'a> {
 }
 
 async fn ask_one(
-    channels: &Channels,
+    client: &Shared,
     source: String,
     request: v1::GetRoutesRequest,
     deadline: Deadline,
-) -> (String, Result<v1::RouteMap, Error>) {
-    let answer = whole_map(channels, &source, request, deadline).await;
+) -> (String, Result<Found, Error>) {
+    let channels = &client.channels;
+    let own = |(map, _)| Found { source: source.clone(), map, shared: None };
+    let answer = match channels.users() {
+        Some(users) => users.fetch(channels, &source, request, deadline).await,
+        None => all_pages(channels, &source, request, deadline).await.map(own),
+    };
     (source, answer)
 }
 
-/// All pages of a map.
-async fn whole_map(
+/// All pages of a map, and whether the caller may know the whole table.
+pub(crate) async fn all_pages(
     channels: &Channels,
     source: &str,
     mut request: v1::GetRoutesRequest,
     deadline: Deadline,
-) -> Result<v1::RouteMap, Error> {
+) -> Result<(v1::RouteMap, bool), Error> {
     let mut client = route_client(channels, source)?;
     let mut map: Option<v1::RouteMap> = None;
     loop {
@@ -210,7 +239,7 @@ async fn whole_map(
             }
         };
         if answer.resume.is_empty() {
-            return Ok(std::mem::take(map));
+            return Ok((std::mem::take(map), answer.whole_table));
         }
         request.resume = answer.resume;
     }

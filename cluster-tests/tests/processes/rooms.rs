@@ -6,6 +6,7 @@ use ebla_client::{Batch, Client, Reason, RoomEvent, RoomMessage, RoomSubscriber,
 use ebla_cluster_tests::binary;
 use ebla_cluster_tests::cli::{Cli, Running, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
+use ebla_cluster_tests::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
@@ -164,6 +165,31 @@ fn a_server_that_dies_takes_only_its_own_subscribers_away() -> Result<()> {
         for subscriber in &mut subscribers {
             assert_eq!(runtime.block_on(hear(subscriber))?.message, "all");
         }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_publisher_outlives_the_leader_of_its_room() -> Result<()> {
+    let (mut cluster, runtime) = (Cluster::start(1, 3)?, Runtime::new()?);
+    let any = at_process(&runtime, &cluster, 0)?;
+    let route = || runtime.block_on(any.route("ebla.rooms", &"a".into()));
+    eventually("the rooms have three copies", 6 * SOON, || {
+        route().is_ok_and(|route| route.leader.is_some() && route.replicas.len() == 3)
+    })?;
+    let leader = route()?.leader.unwrap_or_default();
+    let leader = cluster.servers.iter().position(|server| server.address == leader).context("no leader")?;
+    let client = at_process(&runtime, &cluster, (leader + 1) % 3)?;
+    let (mut subscriber, publisher) =
+        (runtime.block_on(client.subscriber())?, runtime.block_on(client.publisher())?);
+    runtime.block_on(subscriber.join(["a"]))?;
+    assert_eq!(runtime.block_on(publisher.publish("a", "before"))?.delivered, 1);
+    cluster.servers[leader].process().signal(Signal::Kill)?;
+    eventually("a message arrives", 6 * SOON, || {
+        runtime.block_on(publisher.publish("a", "after")).is_ok_and(|published| published.delivered == 1)
+    })?;
+    for expected in ["before", "after"] {
+        assert_eq!(runtime.block_on(hear(&mut subscriber))?.message, expected);
     }
     Ok(())
 }

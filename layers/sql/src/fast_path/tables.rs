@@ -12,6 +12,11 @@ use std::sync::{Arc, PoisonError, RwLock};
 pub(crate) struct Tables(RwLock<HashMap<u32, Arc<Table>>>);
 
 impl Tables {
+    /// Whether some caller has used a table of this name.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).values().any(|table| table.name == name)
+    }
+
     /// A table of ordinary rows, as the client last saw it.
     pub(crate) fn get(&self, client: &Client, name: &str) -> Option<Arc<Table>> {
         let stored = client.known_table(name)?;

@@ -5,7 +5,9 @@ use crate::answer::Answer;
 use crate::error::Result;
 use crate::fast_path::{FastPath, candidates};
 use crate::governor::statement::Idle;
-use crate::limits::{FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, RECENT_KEYS_MAX};
+use crate::limits::{
+    FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, RECENT_KEYS_MAX, SCHEMA_PROBE_TIMEOUT,
+};
 use crate::prepared::Prepared;
 use crate::run::Run;
 use crate::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
@@ -16,6 +18,7 @@ use ebla_schema::Type;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use tokio::time::timeout;
 
 impl Session {
     fn allows_fast_path(&self) -> bool {
@@ -24,10 +27,14 @@ impl Session {
         settings.is_on(FAST_PATH) && reads_present && self.page.is_none() && settings.searches_public()
     }
 
-    fn fast_path_of(&self, statement: &Statement) -> Option<Arc<FastPath>> {
+    async fn fast_path_of(&self, statement: &Statement) -> Option<Arc<FastPath>> {
         let settings = self.state.settings();
         let name = candidates::table_of(statement)
             .filter(|_| settings.is_on(PUSHDOWN) && !settings.is_on(PARTIAL))?;
+        // An idle user forgets its routes. The planner would fetch them from a master.
+        if self.client.known_table(&name).is_none() && self.engine.tables.has(&name) {
+            timeout(SCHEMA_PROBE_TIMEOUT, self.client.cached_table(&name)).boxed().await.ok()?.ok()?;
+        }
         Some(FastPath::new(self.engine.tables.get(&self.client, &name)?, self.reports_timestamp))
     }
 
@@ -37,7 +44,7 @@ impl Session {
         statement: &Statement,
         types: &[Option<Type>],
     ) -> Option<Prepared> {
-        let path = self.fast_path_of(statement).filter(|_| self.allows_fast_path())?;
+        let path = self.fast_path_of(statement).await.filter(|_| self.allows_fast_path())?;
         self.recent_keys.get(&path.table.name).into_iter().for_each(|key| path.note_key(key));
         let run = Run { caller: Some(self.state.caller.describing()), ..self.begin_on(Some(&path)) };
         let work = async {
@@ -68,7 +75,9 @@ impl Session {
             return self.run_inline(prepared, values).await.inspect_err(|_| self.state.end(false)).map(Some);
         }
         let is_small = values.iter().flatten().map(String::len).sum::<usize>() <= FAST_PARAMETER_BYTES;
-        let Some(path) = self.fast_path_of(&prepared.statement).filter(|_| is_small) else { return Ok(None) };
+        let Some(path) = self.fast_path_of(&prepared.statement).await.filter(|_| is_small) else {
+            return Ok(None);
+        };
         self.fast_path = Some(Arc::clone(&path));
         match self.run_inline(prepared, values).await {
             Err(failure) if path.is_inconclusive(&failure) => {
