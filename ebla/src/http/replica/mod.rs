@@ -34,7 +34,8 @@ use super::api::Call;
 use super::session::token_of;
 use super::trouble::Trouble;
 use super::websocket::{Handshake, Socket};
-use axum::http::header::CONTENT_TYPE;
+use axum::http::HeaderMap;
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use axum::response::IntoResponse as _;
 use ebla_client::{Error, Reason};
 use ebla_replica::limits::{REQUEST_BYTES_MAX, UNSETTLED_WRITES_MAX};
@@ -63,30 +64,38 @@ pub fn declarations() -> Answer {
 pub fn open(mut call: Call) -> Answer {
     let table = call.parameters.next_text()?;
     call.query.end()?;
-    Ok(Handshake::of(&mut call)?.accept(|socket| serve(socket, call, table)))
+    let handshake = Handshake::of(&mut call)?;
+    let call = Box::new(Call { headers: detached(&call.headers), ..call });
+    Ok(handshake.accept(|socket| serve(socket, call, table)))
 }
 
-async fn serve(socket: Socket, call: Call, table: String) {
+/// A copy of the headers that admit a token. The originals would keep the read buffer of their connection.
+fn detached(headers: &HeaderMap) -> HeaderMap {
+    let kept = headers.iter().filter(|(name, _)| [AUTHORIZATION, HOST].contains(name));
+    kept.filter_map(|(name, value)| Some((name.clone(), value.as_bytes().try_into().ok()?))).collect()
+}
+
+async fn serve(socket: Socket, call: Box<Call>, table: String) {
     let (mut input, output) = socket::split(socket, call.site.bodies().clone().into());
     // The socket keeps its place until it is closed.
     let mut place = None;
     let Err(end) = converse((&mut input, &output), &mut place, call, table).await;
-    socket::close(input, output, end).await;
+    Box::pin(socket::close(input, output, end)).await;
 }
 
 async fn converse(
     (input, output): (&mut Input, &Output),
     place: &mut Option<Place>,
-    mut call: Call,
+    mut call: Box<Call>,
     table: String,
 ) -> Result<Infallible, End> {
     let first = timeout(HELLO_TIMEOUT, input.next(output, HELLO_BYTES_MAX)).await;
     let late = |_| Error::new(Reason::TimedOut, "no `hello` came in time: send it when the socket opens");
-    let (Request::Hello(hello), _) = first.map_err(late)?? else {
+    let (Request::Hello(mut hello), _) = first.map_err(late)?? else {
         return Err(Trouble::bad_request("the first message is not `hello`: send that first").into());
     };
     hello.check()?;
-    Box::pin(let_in(&mut call, hello.token.as_deref())).await?;
+    Box::pin(let_in(&mut call, hello.token.take().as_deref())).await?;
     let _counted = Box::pin(count_socket(&call)).await?;
     let place = place.insert(call.site.0.replicas.take(token_of(&call.headers))?);
     input.memory = place.memory(call.site.bodies());
@@ -97,7 +106,7 @@ async fn converse(
     let (haves, had) = mpsc::channel(1);
     let (shown, seen) = watch::channel(0);
     let window = Semaphore::new(UPDATES_UNACKED_MAX);
-    let puller = Puller {
+    let mut puller = Puller {
         site: &call.site,
         table: &table,
         place,
@@ -117,6 +126,7 @@ async fn converse(
         end = puller.run() => end,
         end = output.keep_alive() => end,
     };
+    drop(puller);
     connected.decrement(1);
     if end.is_unauthenticated() && input.is_within_message() {
         tokio::select! {
@@ -148,14 +158,14 @@ async fn count_socket(call: &Call) -> Result<impl Send + use<>, Trouble> {
 async fn dispatch(
     input: &mut Input,
     output: &Output,
-    pushes: mpsc::Sender<(Push, Reserved)>,
-    haves: mpsc::Sender<(Have, Reserved)>,
+    pushes: mpsc::Sender<Box<(Push, Reserved)>>,
+    haves: mpsc::Sender<Box<(Have, Reserved)>>,
     window: &Semaphore,
 ) -> Result<Infallible, End> {
     loop {
         let is_expected = match input.next(output, REQUEST_BYTES_MAX).await? {
-            (Request::Push(push), memory) => pushes.try_send((push, memory)).is_ok(),
-            (Request::Have(have), memory) => haves.try_send((have, memory)).is_ok(),
+            (Request::Push(push), memory) => pushes.try_send(Box::new((push, memory))).is_ok(),
+            (Request::Have(have), memory) => haves.try_send(Box::new((have, memory))).is_ok(),
             (Request::Ack, _) => {
                 window.add_permits(1);
                 window.available_permits() <= UPDATES_UNACKED_MAX

@@ -27,7 +27,7 @@ pub struct Puller<'a> {
     pub output: &'a Output,
     /// A permit for each message that the replica takes now.
     pub window: &'a Semaphore,
-    pub had: mpsc::Receiver<(Have, Reserved)>,
+    pub had: mpsc::Receiver<Box<(Have, Reserved)>>,
     /// The number of the receipt in the last update.
     pub shown: watch::Sender<u64>,
     /// The cursor of the last update.
@@ -35,9 +35,9 @@ pub struct Puller<'a> {
 }
 
 impl<'a> Puller<'a> {
-    pub async fn run(mut self) -> Result<Infallible, End> {
+    pub async fn run(&mut self) -> Result<Infallible, End> {
         let (mut changes, mut cut, mut receipt) = Box::pin(self.begin()).await?;
-        self.output.send(Response::Welcome { id: self.table.id }).await?;
+        Box::pin(self.output.send(Response::Welcome { id: self.table.id })).await?;
         loop {
             let mut sending = Box::pin(self.update(cut, receipt));
             receipt = match timeout(WATCH_UNREAD_MAX, &mut sending).await {
@@ -192,7 +192,7 @@ impl<'a> Puller<'a> {
         let stalled = self.stalled();
         let asking = async {
             self.output.send(Response::Digests(page.digests())).await?;
-            self.had.recv().await.ok_or(End::Lost)
+            self.had.recv().await.map(|had| *had).ok_or(End::Lost)
         };
         let (have, _memory) = tokio::select! {
             have = asking => have?,

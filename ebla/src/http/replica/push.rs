@@ -14,7 +14,7 @@ use tokio::time::sleep;
 pub async fn run(
     table: &Table,
     output: &Output,
-    mut pushes: mpsc::Receiver<(Push, Reserved)>,
+    mut pushes: mpsc::Receiver<Box<(Push, Reserved)>>,
     shown: watch::Receiver<u64>,
 ) -> Result<Infallible, End> {
     let mut written: Option<Receipt> = None;
@@ -23,9 +23,9 @@ pub async fn run(
         let is_unshown = || *shown.borrow() < number;
         tokio::select! {
             next = pushes.recv() => {
-                let (push, _memory) = next.ok_or(End::Lost)?;
+                let (push, _memory) = *next.ok_or(End::Lost)?;
                 let number = written.insert(Box::pin(write(table, &push, written.clone())).await?).number;
-                output.send(Response::Ack { number }).await?;
+                Box::pin(output.send(Response::Ack { number })).await?;
             }
             () = sleep(PUSH_CHECK_INTERVAL), if is_unshown() => {
                 // Otherwise the replica would wait for ever.

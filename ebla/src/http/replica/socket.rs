@@ -4,7 +4,7 @@ use super::limits::{
     LINK_RATE_MIN, MESSAGE_TIMEOUT, PING_INTERVAL, RENEWAL_TIMEOUT, TRANSFER_INTERVAL, UNANNOUNCED_BYTES_MAX,
 };
 use super::places::{Memory, Reserved};
-use crate::http::limits::{SOCKET_FAREWELL, SOCKET_READ_BYTES};
+use crate::http::limits::SOCKET_FAREWELL;
 use crate::http::trouble::Trouble;
 use crate::http::websocket::frame::{self, Closing, Heard, Reader};
 use crate::http::websocket::{self, Socket};
@@ -13,10 +13,11 @@ use ebla_client::Reason;
 use ebla_replica::limits::REQUEST_BYTES_MAX;
 use ebla_replica::protocol::{Request, Response};
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::io::{AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -154,19 +155,17 @@ impl Input {
 
     /// Half of a message must not hold its memory for ever, so the time when it `began` sets a deadline.
     async fn read(&mut self, began: Option<Instant>) -> io::Result<()> {
-        let mut space = [0; SOCKET_READ_BYTES];
-        let reading = self.stream.read(&mut space);
         let deadline = match self.expired {
             Some((since, bytes)) => Some(Instant::now().min(since + transfer_time(bytes)) + RENEWAL_TIMEOUT),
             None => began.map(|began| began + MESSAGE_TIMEOUT + transfer_time(self.reader.held())),
         };
+        let reading = poll_fn(|context| websocket::poll_read(&mut self.stream, &mut self.reader, context));
         let read = match deadline {
             Some(deadline) => timeout_at(deadline, reading).await??,
             None => reading.await?,
         };
         self.expired = self.expired.map(|(since, bytes)| (since, REQUEST_BYTES_MAX.min(bytes + read)));
-        self.reader.put(&space[..read]);
-        if read == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
+        Ok(())
     }
 }
 
@@ -192,10 +191,10 @@ impl Output {
         loop {
             let due = self.writer.lock().await.written + PING_INTERVAL;
             if due <= Instant::now() {
-                self.send(Response::Ping).await?;
+                Box::pin(self.send(Response::Ping)).await?;
             }
             if timeout_at(due, self.receiving.notified()).await.is_ok() {
-                self.send(Response::Transfer { bytes: 0 }).await?;
+                Box::pin(self.send(Response::Transfer { bytes: 0 })).await?;
                 sleep(TRANSFER_INTERVAL).await;
             }
         }
@@ -211,7 +210,7 @@ impl Output {
             (*rest, *written) = (Bytes::new(), Instant::now());
             stream.flush().await
         };
-        timeout(MESSAGE_TIMEOUT + self.transfer_time(), writing).await?
+        Box::pin(timeout(MESSAGE_TIMEOUT + self.transfer_time(), writing)).await?
     }
 }
 

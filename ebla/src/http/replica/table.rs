@@ -35,7 +35,7 @@ impl Table {
     /// Checks that the table allows this replica. A new replica gets its receipt (o7).
     pub async fn open(account: &Account, name: String, hello: &Hello) -> Result<Self, Error> {
         let (client, prefix) = (account.client().await?, Bytes::from(hello.prefix.0.clone()));
-        let described = client.current_table(&name).await?;
+        let described = client.recent_table(&name).await?;
         let is_strict = described.spec.as_ref().is_some_and(|spec| spec.policy() != v1::Policy::Degraded);
         let is_one_group =
             definitions(&described).groups().map(|groups| groups.prefix_len(&prefix).is_some());

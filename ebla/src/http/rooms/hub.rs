@@ -27,10 +27,11 @@ pub struct Hub {
 impl Hub {
     /// A hub without sockets. Call it in a runtime.
     pub fn start(client: &Client) -> Self {
-        let (stream, relay) = client.relay();
+        let (mut stream, relay) = client.relay();
         let rooms = Arc::new(Rooms { relay, ..Rooms::default() });
         let mut relaying = JoinSet::new();
-        relaying.spawn(pass_on(stream, Arc::clone(&rooms)));
+        let served = Arc::clone(&rooms);
+        relaying.spawn(async move { pass_on(&mut stream, &served).await });
         Self { rooms, _relaying: relaying }
     }
 }
@@ -141,10 +142,10 @@ async fn welcome(mut waiting: Vec<(Arc<Mailbox>, Bytes)>) {
 }
 
 /// Brings what comes from the cluster to the sockets.
-async fn pass_on(mut stream: RoomRelay, rooms: Arc<Rooms>) {
+async fn pass_on(stream: &mut RoomRelay, rooms: &Rooms) {
     loop {
         match stream.next().await {
-            Ok(event) => rooms.take(event).await,
+            Ok(event) => Box::pin(rooms.take(event)).await,
             Err(error) => {
                 tracing::debug!(%error, "the rooms of HTTP clients are cut off");
                 if matches!(error.reason(), Reason::Unauthenticated | Reason::PermissionDenied) {

@@ -31,5 +31,5 @@ pub async fn open(mut call: Call) -> Answer {
     let handshake = Handshake::of(&mut call)?;
     let token_end = call.token_end().await?;
     let (hub, account, memory) = (call.account.hub().await?, call.account, call.site.bodies().clone());
-    Ok(handshake.accept(|socket| Talk::new(socket, hub, account, memory).run(token_end)))
+    Ok(handshake.accept(|socket| Box::new(Talk::new(socket, hub, account, memory)).run(token_end)))
 }

@@ -16,10 +16,10 @@ use super::wanted::{self, Wanted};
 use crate::http::accounts::Account;
 use crate::http::body::Capacity;
 use crate::http::limits::{
-    SOCKET_BYTES_WAITING_MAX, SOCKET_FAREWELL, SOCKET_MESSAGE_BYTES_MAX, SOCKET_PING_EVERY,
-    SOCKET_READ_BYTES, SOCKET_ROOMS_MAX,
+    SOCKET_BYTES_WAITING_MAX, SOCKET_FAREWELL, SOCKET_MESSAGE_BYTES_MAX, SOCKET_PING_EVERY, SOCKET_ROOMS_MAX,
 };
 use crate::http::trouble::Trouble;
+use crate::http::websocket;
 use crate::http::websocket::frame::{Closing, Heard, PING, Reader, pong};
 use axum::http::StatusCode;
 use bytes::{Buf as _, Bytes};
@@ -33,7 +33,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
@@ -82,7 +82,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
     }
 
     /// Serves the socket to its end.
-    pub async fn run(mut self, token_end: BoxFuture<'static, Error>) {
+    pub async fn run(mut self: Box<Self>, token_end: BoxFuture<'static, Error>) {
         let mut token_end = token_end.fuse();
         let turns = poll_fn(|context| {
             if let Poll::Ready(refusal) = token_end.poll_unpin(context) {
@@ -101,7 +101,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
                 self.stream.shutdown().await?;
                 tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await
             };
-            let _ = timeout(SOCKET_FAREWELL, farewell).await;
+            let _ = Box::pin(timeout(SOCKET_FAREWELL, farewell)).await;
         }
     }
 
@@ -168,13 +168,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Talk<S> {
     }
 
     fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut space = [0; SOCKET_READ_BYTES];
-        let mut space = ReadBuf::new(&mut space);
-        ready!(Pin::new(&mut self.stream).poll_read(context, &mut space))?;
-        if space.filled().is_empty() {
-            return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
-        }
-        self.reader.put(space.filled());
+        ready!(websocket::poll_read(&mut self.stream, &mut self.reader, context))?;
         if let Err(full) = self.memory.reserve(&mut self.part, self.reader.held()) {
             self.is_closing = true;
             self.mailbox.end(told::error(&full, None), Closing::Later);
@@ -289,7 +283,7 @@ mod tests {
         let (mut client, server) = duplex(100);
         let account = Accounts::new(Cluster { endpoints: Vec::new().into(), tls: None, zone: None }).of(None);
         let talk = Talk::new(server, Arc::default(), account, Capacity::default());
-        tokio::spawn(talk.run(std::future::pending().boxed()));
+        tokio::spawn(Box::new(talk).run(std::future::pending().boxed()));
         let mut heard = Vec::new();
         let (mut reading, mut writing) = tokio::io::split(&mut client);
         let sending = async {

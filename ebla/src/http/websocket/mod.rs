@@ -9,6 +9,7 @@
 pub mod frame;
 
 use super::api::Call;
+use super::limits::SOCKET_READ_BYTES;
 use super::trouble::Trouble;
 use axum::http::header::{
     CONNECTION, HeaderName, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE,
@@ -19,11 +20,15 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use ebla_client::Reason;
-use frame::Closing;
+use frame::{Closing, Reader};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 use serde_json::{Value, json};
+use std::io;
+use std::pin::Pin;
+use std::task::{self, Poll, ready};
+use tokio::io::{AsyncRead, ReadBuf};
 
 /// The protocol appends it to the key of a client, so that the answer proves that it was understood.
 const PROOF: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
@@ -71,6 +76,22 @@ impl Handshake {
         ];
         (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
     }
+}
+
+/// Hands the next bytes to `reader`, and counts them. The buffer is on the stack, so an idle socket has none.
+pub fn poll_read(
+    stream: &mut (impl AsyncRead + Unpin),
+    reader: &mut Reader,
+    context: &mut task::Context<'_>,
+) -> Poll<io::Result<usize>> {
+    let mut space = [0; SOCKET_READ_BYTES];
+    let mut space = ReadBuf::new(&mut space);
+    ready!(Pin::new(stream).poll_read(context, &mut space))?;
+    if space.filled().is_empty() {
+        return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+    }
+    reader.put(space.filled());
+    Poll::Ready(Ok(space.filled().len()))
 }
 
 /// The key of a client that opens a socket.
