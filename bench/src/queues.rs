@@ -38,8 +38,8 @@ const GROUP: &str = concat!(
 /// What is compared.
 #[expect(dead_code, reason = "a server runs until it is dropped")]
 pub enum Queue {
-    /// A log of a cluster.
-    Ebla(Client),
+    /// A log of a cluster, and its copies.
+    Ebla(Client, u32),
     /// JetStream at the first of three servers.
     JetStream {
         /// Its address.
@@ -58,7 +58,8 @@ impl Queue {
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Ebla(_) => "ebla, 3 copies, 2 synced",
+            Self::Ebla(_, 1) => "ebla, 1 copy, always synced",
+            Self::Ebla(..) => "ebla, 3 copies, 2 synced",
             Self::JetStream { is_synced: true, .. } => "NATS JetStream, 3 copies, always synced",
             Self::JetStream { is_synced: false, .. } => "NATS JetStream, 3 copies, synced now and then",
             Self::Redis(..) => "Redis Streams, 1 copy, always synced",
@@ -69,12 +70,12 @@ impl Queue {
     ///
     /// # Errors
     /// When the cluster refuses.
-    pub async fn ebla(client: &Client) -> Result<Self> {
-        let spec = v1::TableSpec { shape: v1::TableShape::Log as i32, replicas: 3, ..Default::default() };
+    pub async fn ebla(client: &Client, replicas: u32) -> Result<Self> {
+        let spec = v1::TableSpec { shape: v1::TableShape::Log as i32, replicas, ..Default::default() };
         let request =
             v1::CreateTableRequest { name: "queue".to_owned(), spec: Some(spec), ..Default::default() };
         client.admin().create_table(request).await?;
-        Ok(Self::Ebla(client.clone()))
+        Ok(Self::Ebla(client.clone(), replicas))
     }
 
     /// Starts three servers and makes a stream; none when they are not installed, or are of a release that
@@ -153,7 +154,7 @@ impl Queue {
     pub async fn appender(&self) -> Result<Appender> {
         let (appends, waiting) = mpsc::channel(BATCH);
         match self {
-            Self::Ebla(client) => return Ok(Appender::Ebla(client.clone())),
+            Self::Ebla(client, _) => return Ok(Appender::Ebla(client.clone())),
             Self::JetStream { address, .. } => {
                 let (read, mut write) = nats(address).await?;
                 write.write_all(b"SUB done.* 1\r\n").await?;
@@ -177,7 +178,7 @@ impl Queue {
     /// When the server refuses.
     pub async fn consumer(&self) -> Result<Consumer> {
         Ok(match self {
-            Self::Ebla(client) => Consumer::Ebla {
+            Self::Ebla(client, _) => Consumer::Ebla {
                 consumer: client.consume("queue", "q", "g", ConsumeOptions::default())?,
                 last: BTreeMap::new(),
                 unacked: 0,

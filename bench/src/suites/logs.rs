@@ -73,7 +73,7 @@ struct Row {
 pub async fn run(args: Args) -> Result<()> {
     let place = scratch(&args.dir)?;
     let dev = Dev::start(&args.ebla, &place.path().join("cluster")).await.context("the cluster")?;
-    let mut rows = vec![measure(&Queue::ebla(&dev.client).await?, &args).await?];
+    let mut rows = vec![measure(&Queue::ebla(&dev.client, 3).await?, &args).await?];
     let mut notes = vec![read_all(&dev.client).await?];
     if args.topics > 0 {
         notes.push(idle_topics(&dev, args.topics).await?);
@@ -86,7 +86,10 @@ pub async fn run(args: Args) -> Result<()> {
         let queue = Queue::jetstream(&args.nats, place.path(), is_synced).await;
         rows.extend(beside(queue, &format!("JetStream, {way} ({nats})"), &args).await);
     }
-    rows.extend(beside(Queue::redis(place.path()).await, "Redis Streams", &args).await);
+    let single = Dev::start_with(&args.ebla, &place.path().join("single"), &["--servers=1"]).await?;
+    let mut unreplicated = vec![measure(&Queue::ebla(&single.client, 1).await?, &args).await?];
+    drop(single);
+    unreplicated.extend(beside(Queue::redis(place.path()).await, "Redis Streams", &args).await);
     notes.extend([Some(nats), version("redis-server")].into_iter().flatten());
 
     println!(
@@ -95,6 +98,8 @@ pub async fn run(args: Args) -> Result<()> {
         args.callers
     );
     print(&rows, args.rate);
+    println!();
+    print(&unreplicated, args.rate);
     println!("\n{}", notes.join("; "));
     Ok(())
 }

@@ -1,29 +1,28 @@
-//! Ebla as it is deployed: one master and three tablet servers, each a process, with one table.
+//! Ebla as it is deployed: one master and its tablet servers, each a process, with one table.
 
 use super::data::{Data, Row};
 use super::database::LOAD_TIME_MAX;
 use super::processes::Processes;
 use crate::brokers::free_port;
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
+use ebla_client::v1::kv_service_client::KvServiceClient;
 use ebla_client::{AckLevel, Batch, Client, WriteOptions, v1};
 
 const TABLE: &str = "bench";
-
-const SERVERS: usize = 3;
 
 /// Starts the cluster and creates the table. Returns the address of the master.
 pub async fn start(processes: &mut Processes, copies: usize, data: Data) -> Result<Vec<String>> {
     let (master, _) = free_port()?;
     processes.start(&["master", "--id", "1", "--peers", &format!("1={master}"), "--data-dir", "data"])?;
-    for _ in 0..SERVERS {
+    for _ in 0..data.servers {
         let (listen, _) = free_port()?;
         let own = ["--listen", &listen, "--data-dir", "data", "--memory", "512MiB"];
         processes.start(&[&["tabletserver", "--masters", &master][..], &own].concat())?;
     }
     let ready = async || {
         let client = Client::builder().endpoints([&master]).connect().await?;
-        ensure!(client.admin().list_servers().await?.len() == SERVERS, "a tablet server is missing");
+        ensure!(client.admin().list_servers().await?.len() == data.servers, "a tablet server is missing");
         Ok(client)
     };
     let client = processes.wait_until(ready).await?;
@@ -57,6 +56,20 @@ impl Link {
 
     pub async fn set(&self, (key, value): Row) -> Result<()> {
         self.client.write(TABLE, Batch::new().set(key, value), self.options).await?.committed()?;
+        Ok(())
+    }
+
+    pub async fn get_unary(&self, key: Bytes) -> Result<Option<Bytes>> {
+        Ok(self.client.get_unary(TABLE, key).await?.map(|cell| cell.value.into_bytes()))
+    }
+
+    pub async fn set_unary(&self, (key, value): Row) -> Result<()> {
+        let leader = self.client.route(TABLE, &key).await?.leader.context("a tablet has no leader")?;
+        let set = v1::write_op::Op::Set(v1::SetOp { key, value, ..Default::default() });
+        let ops = vec![v1::WriteOp { op: Some(set), ..Default::default() }];
+        let request = v1::WriteRequest { table: TABLE.to_owned(), ops, ..Default::default() };
+        let written = KvServiceClient::new(self.client.line_to(&leader)?).write(request).await?;
+        ensure!(written.get_ref().outcome() == v1::WriteOutcome::Committed, "a set was not committed");
         Ok(())
     }
 

@@ -1,5 +1,5 @@
 //! The rows that every database gets. Unlike those of `crate::rows`, their keys are loaded in no order and
-//! their values do not compress, so that no store has an easy case.
+//! their values are random bytes or random words, so that no store has an easy case.
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -8,6 +8,9 @@ use rand::{Rng as _, RngCore as _};
 
 /// 2^64 divided by the golden ratio. It is odd, so its multiples all differ, and they spread evenly.
 const KEY_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// Text has about 2,000 different words.
+const VOCABULARY_BITS: usize = 11;
 
 /// A key and its value.
 pub type Row = (Bytes, Bytes);
@@ -20,6 +23,9 @@ pub struct Data {
     pub value_bytes: usize,
     /// Of Ebla's table.
     pub tablets: u64,
+    /// Ebla's tablet servers.
+    pub servers: usize,
+    pub is_text: bool,
 }
 
 impl Data {
@@ -44,12 +50,16 @@ impl Data {
         }
     }
 
-    /// A row with a new value: its number, then random bytes.
+    /// A row with a new value: its number, then random bytes or words.
     pub fn row(self, number: u64, rng: &mut SmallRng) -> Row {
         let mut value = vec![0; self.value_bytes];
         let (head, rest) = value.split_at_mut(size_of::<u64>());
         head.copy_from_slice(&number.to_le_bytes());
-        rng.fill_bytes(rest);
+        if self.is_text {
+            fill_words(rest, rng)
+        } else {
+            rng.fill_bytes(rest)
+        }
         (Self::key(number), value.into())
     }
 
@@ -63,6 +73,16 @@ impl Data {
         ensure!(is_right, "row {number} has a wrong value");
         Ok(())
     }
+}
+
+/// Words whose frequencies follow Zipf's law. Frequent ones are short, as in a language.
+fn fill_words(text: &mut [u8], rng: &mut SmallRng) {
+    let word = || {
+        let bits = rng.random_range(0..VOCABULARY_BITS);
+        let letters = rng.random_range(1_u64 << bits..2 << bits).wrapping_mul(KEY_STEP).to_be_bytes();
+        letters.into_iter().take(3 + bits / 2).map(|byte| b'a' + byte % 26).chain([b' '])
+    };
+    text.iter_mut().zip(std::iter::repeat_with(word).flatten()).for_each(|(place, byte)| *place = byte);
 }
 
 fn key_at(place: u64) -> Bytes {

@@ -153,6 +153,11 @@ impl Link {
             (Call::Get, Self::Resp(link)) => data.check(number, link.get(&Data::key(number)).await?),
             (Call::Get, Self::Etcd(link)) => data.check(number, link.get(Data::key(number)).await?),
             (Call::Set | Call::ReplicatedSet, link) => link.set(data.row(number, rng)).await,
+            (Call::UnaryGet, Self::Ebla(link)) => {
+                data.check(number, link.get_unary(Data::key(number)).await?)
+            }
+            (Call::UnarySet, Self::Ebla(link)) => link.set_unary(data.row(number, rng)).await,
+            (Call::UnaryGet | Call::UnarySet, _) => bail!("only Ebla is measured with unary calls"),
             (Call::Commit, link) => link.transact(&[data.row(number, rng)], false).await,
             (Call::CommitTwo | Call::Transfer, link) => {
                 let rows = [number, data.apart_from(number, rng)].map(|number| data.row(number, rng));

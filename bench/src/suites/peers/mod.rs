@@ -8,6 +8,7 @@
 //! | `workload.rs`, `data.rs` | scenarios and their workloads; keys and values |
 //! | `database.rs`, `processes.rs` | the same calls for every database; the processes of one |
 //! | `cluster.rs`, `resp.rs`, `etcd.rs` | Ebla; Redis and Kvrocks; etcd |
+//! | `pinning.rs` | one core for the servers, and one for the callers |
 //! | `turn.rs`, `tables.rs` | the measurement; the result as markdown |
 //! | `transactions.rs` | `ebla-bench transactions`, which uses the same parts |
 
@@ -15,6 +16,7 @@ mod cluster;
 mod data;
 mod database;
 mod etcd;
+mod pinning;
 pub(super) mod processes;
 mod resp;
 mod tables;
@@ -28,6 +30,7 @@ use crate::report::machine;
 use anyhow::{Result, bail, ensure};
 use data::Data;
 use database::{Database, Kind};
+use pinning::Pinned;
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -53,7 +56,7 @@ pub struct Args {
     #[arg(long, default_value = "etcd")]
     etcd: String,
     /// Scenarios to run
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "separate,shared,large")]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "separate,shared,large,text,pinned")]
     scenarios: Vec<Scenario>,
     /// Databases to measure
     #[arg(long, value_enum, value_delimiter = ',', default_value = "ebla,redis,kvrocks,etcd")]
@@ -67,10 +70,10 @@ pub struct Args {
     /// Turns of each database in each workload; the median counts
     #[arg(long, default_value = "3", default_value_if("quick", "true", "1"))]
     turns: NonZeroUsize,
-    /// Rows of 100 bytes, for the scenarios separate and shared
+    /// Rows of 100 bytes, for the scenarios separate, shared and pinned
     #[arg(long, default_value = "100000", default_value_if("quick", "true", "5000"))]
     rows: NonZeroU64,
-    /// Rows of 1,000 bytes, for the scenario large
+    /// Rows of 1,000 bytes, for the scenarios large and text
     #[arg(long, default_value = "3000000", default_value_if("quick", "true", "20000"))]
     large_rows: NonZeroU64,
     /// Tablets of Ebla's table
@@ -110,12 +113,23 @@ async fn compare(args: &Args) -> Result<()> {
     println!("{}; servers and callers on one machine.", machine(place.path())?);
     println!("{}.", versions.join("; "));
     println!("Turns of each database: {} of {:?}. The median counts.", args.turns, args.seconds);
-    let small = Data { rows: args.rows.get(), value_bytes: 100, tablets: args.tablets.get() };
+    let small = Data {
+        rows: args.rows.get(),
+        value_bytes: 100,
+        tablets: args.tablets.get(),
+        servers: 3,
+        is_text: false,
+    };
     let large = Data { rows: args.large_rows.get(), value_bytes: 1_000, ..small };
     let mut lines = Vec::new();
     let mut done = Ok(());
     for group in workloads.chunk_by(|one, other| one.setup() == other.setup()) {
-        let data = if group[0].scenario == Scenario::Large { large } else { small };
+        let data = match group[0].scenario {
+            Scenario::Separate | Scenario::Shared => small,
+            Scenario::Large => large,
+            Scenario::Text => Data { is_text: true, ..large },
+            Scenario::Pinned => Data { servers: 1, ..small },
+        };
         done = measure(args, &programs, place.path(), data, group, &mut lines).await;
         if done.is_err() {
             break;
@@ -159,17 +173,23 @@ async fn measure(
     lines: &mut Vec<Line>,
 ) -> Result<()> {
     let (first, mut databases) = (workloads[0], Vec::new());
-    for (kind, program) in programs.iter().filter(|(kind, _)| first.is_for(*kind)) {
+    let pinned = (first.scenario == Scenario::Pinned).then(Pinned::for_servers).transpose()?;
+    for (kind, program) in programs.iter().filter(|(kind, _)| workloads.iter().any(|it| it.is_for(*kind))) {
         databases.push(Database::start_loaded(*kind, program, dir, first.copies(), data).await?);
     }
     if databases.is_empty() {
         return Ok(());
     }
+    pinned.iter().try_for_each(Pinned::for_callers)?;
     if !args.quick {
         turn::rest(&databases, REST_AFTER_LOAD).await?;
     }
     for &workload in workloads {
-        lines.extend(turn::take_turns(&mut databases, &[workload], args.turns.get(), args.seconds).await?);
+        // Ebla comes first, and some workloads are for it alone.
+        if let count @ 1.. = databases.partition_point(|database| workload.is_for(database.kind)) {
+            let databases = &mut databases[..count];
+            lines.extend(turn::take_turns(databases, &[workload], args.turns.get(), args.seconds).await?);
+        }
     }
     Ok(())
 }

@@ -17,6 +17,8 @@ pub fn print(lines: &mut [Line], kinds: &[Kind]) {
             Scenario::Separate => "Separate clients",
             Scenario::Shared => "One shared client",
             Scenario::Large => "Large data, separate clients",
+            Scenario::Text => "Large data of text, separate clients",
+            Scenario::Pinned => "One server on one core, separate clients",
         };
         print_section(title, lines, kinds);
     }

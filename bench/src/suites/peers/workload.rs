@@ -13,14 +13,21 @@ pub enum Scenario {
     Shared,
     /// More data than the caches hold, with separate clients; only Ebla and Kvrocks
     Large,
+    /// The same with text values, which compress
+    Text,
+    /// One server on one core, and separate clients on another
+    Pinned,
 }
 
 /// What each caller does with random rows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Call {
     Get,
+    /// The same as a call of generated gRPC stubs.
+    UnaryGet,
     /// To the only copy, which syncs it.
     Set,
+    UnarySet,
     /// To three copies, two of which have synced it when it returns.
     ReplicatedSet,
     /// The same as a transaction.
@@ -46,7 +53,9 @@ impl Workload {
     pub fn name(self) -> String {
         let call = match self.call {
             Call::Get => "get",
+            Call::UnaryGet => "unary-get",
             Call::Set => "set",
+            Call::UnarySet => "unary-set",
             Call::ReplicatedSet => "replicated-set",
             Call::Commit => "commit",
             Call::CommitTwo => "commit-two",
@@ -58,19 +67,21 @@ impl Workload {
 
     /// Copies of each row. Gets of small rows use three, so that etcd takes part.
     pub fn copies(self) -> usize {
-        if self.scenario == Scenario::Large || self.call == Call::Set { 1 } else { 3 }
+        if self.scenario > Scenario::Shared || self.call == Call::Set { 1 } else { 3 }
     }
 
     /// Workloads for which this is equal share their servers and rows.
-    pub fn setup(self) -> (bool, usize) {
-        (self.scenario == Scenario::Large, self.copies())
+    pub fn setup(self) -> (Scenario, usize) {
+        (self.scenario.max(Scenario::Shared), self.copies())
     }
 
     /// Whether a database takes part.
     pub fn is_for(self, kind: Kind) -> bool {
         match kind {
-            Kind::Ebla | Kind::Before | Kind::Kvrocks => true,
-            Kind::Redis => self.scenario != Scenario::Large,
+            Kind::Ebla | Kind::Before => true,
+            Kind::Redis | Kind::Kvrocks if matches!(self.call, Call::UnaryGet | Call::UnarySet) => false,
+            Kind::Kvrocks => true,
+            Kind::Redis => !matches!(self.scenario, Scenario::Large | Scenario::Text),
             Kind::Etcd => self.copies() == 3,
         }
     }
@@ -84,16 +95,17 @@ impl Workload {
 pub fn choose(scenarios: &[Scenario], names: &[String]) -> Result<Vec<Workload>> {
     let mut all = Vec::new();
     for &scenario in scenarios {
-        for call in [Call::Get, Call::Set, Call::ReplicatedSet] {
-            let callers: &[usize] = match (scenario, call) {
-                (Scenario::Separate, _) => &[1, 16, 256],
-                (Scenario::Shared, _) | (Scenario::Large, Call::Set) => &[256],
-                (Scenario::Large, Call::Get) => &[1, 256],
-                (
-                    Scenario::Large,
-                    Call::ReplicatedSet | Call::Commit | Call::CommitTwo | Call::Transfer | Call::HotRow,
-                ) => &[],
-            };
+        let calls: &[(Call, &[usize])] = match scenario {
+            Scenario::Separate => {
+                &[Call::Get, Call::Set, Call::ReplicatedSet].map(|call| (call, &[1, 16, 256][..]))
+            }
+            Scenario::Shared => &[Call::Get, Call::Set, Call::ReplicatedSet].map(|call| (call, &[256][..])),
+            Scenario::Large | Scenario::Text => &[(Call::Get, &[1, 256]), (Call::Set, &[256])],
+            Scenario::Pinned => {
+                &[Call::Get, Call::UnaryGet, Call::Set, Call::UnarySet].map(|call| (call, &[256][..]))
+            }
+        };
+        for &(call, callers) in calls {
             all.extend(callers.iter().map(|&callers| Workload { scenario, call, callers }));
         }
     }
