@@ -25,7 +25,7 @@ CASES ?= 60
 MINUTES ?= 10
 PAIRS ?= 12
 
-BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search series sql transactions watch web wide)
+BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search series sql transactions users watch web wide)
 
 .PHONY: help deps run build quick fix doc deb released instructions
 .PHONY: test test-deps test-rust test-clients upgrade-test
@@ -138,6 +138,7 @@ bench-search: ## measure search beside tantivy, SQLite FTS5 and Meilisearch, if 
 bench-series: ## measure series beside Prometheus, if installed; ARGS="--days 1"
 bench-sql: ## measure SQL beside Debian's postgresql, which must be installed; ARGS="--scale 0.1"
 bench-transactions: ## measure transactions beside etcd, if installed; ARGS="--before OLD_EBLA"
+bench-users: ## measure idle sockets with a JWT each, and their reconnect storm; ARGS="--users 1000"
 bench-watch: ## measure how long changes take to reach watches; ARGS="--rate 10000 --watches 1"
 bench-web: ## measure 50,000 idle WebSockets, which need 110,000 open files; ARGS="--sockets 5000"
 bench-wide: ## measure wide rows and the Bigtable port beside ordinary rows; ARGS="--rows 1000000"

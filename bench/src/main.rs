@@ -55,6 +55,8 @@ enum Suite {
     Sql(suites::sql::Args),
     /// Transactions beside etcd
     Transactions(suites::peers::transactions::Args),
+    /// Idle sockets with a JWT each
+    Users(suites::users::Args),
     /// Wide rows and the Bigtable port beside ordinary rows
     Wide(suites::wide::Args),
     /// The lag of watches
@@ -79,6 +81,7 @@ async fn main() -> anyhow::Result<()> {
         Suite::Search(args) => suites::search::run(args).await,
         Suite::Sql(args) => suites::sql::run(args).await,
         Suite::Transactions(args) => suites::peers::transactions::run(args).await,
+        Suite::Users(args) => suites::users::run(args).await,
         Suite::Wide(args) => suites::wide::run(args).await,
         Suite::Series(args) => suites::series::run(args).await,
         Suite::Watch(args) => suites::watch::run(args).await,

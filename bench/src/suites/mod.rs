@@ -6,7 +6,7 @@
 //! | `wide.rs` | wide rows and the Bigtable port beside ordinary rows |
 //! | `peers/` | gets and sets beside Redis, Kvrocks and etcd; transactions beside etcd |
 //! | `logs.rs`, `rooms.rs`, `series.rs` | logs, rooms and series beside their peers |
-//! | `watch.rs`, `web.rs` | the lag of watches; idle WebSockets |
+//! | `watch.rs`, `web.rs`, `users.rs` | the lag of watches; idle WebSockets; the same with a JWT each |
 //! | `backup.rs`, `ops.rs` | backups beside `cp`; what splits, drains and drops cost other requests |
 //! | `meta.rs` | the metadata core at the size of a large cluster |
 //! | `sql/` | SQL beside PostgreSQL |
@@ -27,6 +27,7 @@ pub mod rows;
 pub mod search;
 pub mod series;
 pub mod sql;
+pub mod users;
 pub mod watch;
 pub mod web;
 pub mod wide;
