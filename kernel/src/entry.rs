@@ -33,6 +33,9 @@ const HEAD_BYTES: usize = 96;
 /// Space for what a change has beside its key and value: tags, lengths, expiry and result.
 const CHANGE_BYTES: usize = 32;
 
+/// Memory of a packed write beside its key and value. Budgets count such an overhead once for each entry.
+const PACKED_WRITE_BYTES: usize = 160;
+
 /// One record of a tablet's log.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Entry {
@@ -42,7 +45,7 @@ pub struct Entry {
     pub prev: Pos,
     /// Chained hash over the whole log up to and with this entry.
     pub hash: u64,
-    /// Timestamp of its changes; strictly above that of every entry before it.
+    /// Timestamp of its last changes; strictly above that of every entry before it.
     pub ts: Hlc,
     /// What it says.
     pub payload: Payload,
@@ -51,13 +54,26 @@ pub struct Entry {
     pub annex: Option<Box<Annex>>,
 }
 
-/// What transactions add to an entry of any kind.
+/// What format 4 adds to an entry.
 #[derive(Clone, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
 pub struct Annex {
     /// The timestamp of the oldest earlier prepare that has changes and is still open.
     pub oldest_prepare: Option<Hlc>,
     /// Makes a write the decision of a transaction across tablets.
     pub commit: Option<CommitRecord>,
+    /// The tokens of the writes that are packed in front of the entry's own. Each write then has one change.
+    pub packed: Vec<Token>,
+}
+
+/// The changes of an entry that share a timestamp.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Written<'a> {
+    /// The timestamp of their versions.
+    pub ts: Hlc,
+    /// The name of the write, if the entry is a write.
+    pub token: Option<Token>,
+    /// What is put.
+    pub changes: &'a [Change],
 }
 
 /// The content of a log entry.
@@ -179,7 +195,7 @@ pub struct WriteRecord {
     pub token: Option<Token>,
     /// The level that its client waits for.
     pub level: AckLevel,
-    /// What to put, all at the entry's timestamp.
+    /// What to put. [`Entry::versions`] has the timestamps.
     pub changes: Vec<Change>,
     /// What each operation gave, for the answer to a retry.
     pub results: Vec<OpResult>,
@@ -278,7 +294,7 @@ impl Entry {
         LogEnd { pos: self.pos, hash: self.hash, ts: self.ts }
     }
 
-    /// The timestamp of its changes.
+    /// The timestamp of its changes, or of the last one if it is a pack.
     #[must_use]
     pub fn version_ts(&self) -> Hlc {
         if let Payload::Transaction(transaction::Record::Resolve { committed: Some(ts), .. }) = self.payload
@@ -287,6 +303,12 @@ impl Entry {
             return ts;
         }
         self.ts
+    }
+
+    /// The lowest timestamp that it took from its leader's clock.
+    #[must_use]
+    pub fn first_ts(&self) -> Hlc {
+        Hlc(self.ts.0.saturating_sub(self.packed().len() as u64))
     }
 
     /// No later entry has a version at or below this.
@@ -309,7 +331,8 @@ impl Entry {
             return borsh::object_length(record).unwrap_or_default();
         }
         let commit = self.commit_record().and_then(|commit| borsh::object_length(commit).ok());
-        self.changes().iter().map(Change::bytes).chain(commit).sum()
+        self.changes().iter().map(Change::bytes).chain(commit).sum::<usize>()
+            + PACKED_WRITE_BYTES * self.packed().len()
     }
 
     /// Index in the log.
@@ -341,7 +364,8 @@ impl Entry {
             | Payload::Unseal { .. } => ENTRY_FORMAT_PLAIN,
         };
         let changes = self.changes().iter().map(|change| CHANGE_BYTES + change.bytes());
-        let mut out = Vec::with_capacity(head.len() + HEAD_BYTES + changes.sum::<usize>());
+        let mut out =
+            Vec::with_capacity(head.len() + HEAD_BYTES + changes.sum::<usize>() + size_of_val(self.packed()));
         out.extend_from_slice(head);
         (format, self).serialize(&mut out).expect("writing to a vector does not fail");
         if format == ENTRY_FORMAT {
@@ -365,6 +389,47 @@ impl Entry {
             | Payload::Unseal { .. }
             | Payload::Close => &[],
         }
+    }
+
+    /// Its changes, write by write. Only a pack has several writes.
+    pub fn writes(&self) -> impl Iterator<Item = Written<'_>> {
+        let (packed, ts) = (self.packed(), self.version_ts());
+        let (earlier, changes) = self.changes().split_at(packed.len());
+        let token = if let Payload::Write(write) = &self.payload { write.token } else { None };
+        let earlier = (ts.0 - packed.len() as u64..ts.0).zip(packed).zip(earlier.chunks(1));
+        earlier
+            .map(|((ts, token), changes)| Written { ts: Hlc(ts), token: Some(*token), changes })
+            .chain([Written { ts, token, changes }])
+    }
+
+    /// Its changes with their timestamps.
+    pub fn versions(&self) -> impl Iterator<Item = (Hlc, &Change)> {
+        let (packed, last) = (self.packed().len(), self.version_ts());
+        let ts_at = move |place| Hlc(last.0 - packed.saturating_sub(place) as u64);
+        self.changes().iter().enumerate().map(move |(place, change)| (ts_at(place), change))
+    }
+
+    fn packed(&self) -> &[Token] {
+        self.annex.as_ref().map_or(&[], |annex| &annex.packed)
+    }
+
+    fn check_pack(self) -> Result<Self, EntryError> {
+        let packed = self.packed().len();
+        if packed > 0 && (self.changes().len() != packed + 1 || self.version_ts().0 < packed as u64) {
+            return Err(EntryError::Malformed("its tokens do not match its changes".to_owned()));
+        }
+        Ok(self)
+    }
+
+    /// What a revert of it would name.
+    pub(crate) fn revert_targets(&self) -> Vec<RevertTarget> {
+        let target = |Written { ts, token, changes }| RevertTarget {
+            pos: self.pos,
+            ts,
+            token,
+            rows: changes.iter().map(RevertedRow::of).collect(),
+        };
+        self.writes().map(target).collect()
     }
 
     /// The writes that it reverts.
@@ -391,7 +456,7 @@ impl Entry {
         match bytes.split_first() {
             None => Err(EntryError::Empty),
             Some((&ENTRY_FORMAT, body)) => match borsh::from_slice(body) {
-                Ok((entry, annex)) => Ok(Self { annex, ..entry }),
+                Ok((entry, annex)) => Self { annex, ..entry }.check_pack(),
                 Err(error) => Err(EntryError::Malformed(error.to_string())),
             },
             Some((&(ENTRY_FORMAT_SEALED | ENTRY_FORMAT_PLAIN), body)) => {

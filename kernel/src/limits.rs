@@ -276,6 +276,15 @@ pub const PARKED_WRITES_MAX: usize = 4_096;
 /// Most pending writes of one tablet: each is held in memory until its level is reached.
 pub const PENDING_WRITES_MAX: usize = 65_536;
 
+/// Writes that share a log entry. Each is compared with the earlier ones, and more would save little.
+pub const PACK_WRITES_MAX: usize = 32;
+
+/// The longest value of such a write. A longer one costs more than its entry does.
+pub const PACKED_VALUE_BYTES_MAX: usize = 1024;
+
+/// How far the deadlines of such writes may differ, in milliseconds. The earliest one reverts all.
+pub const PACK_DEADLINE_SPREAD_MS: u64 = 100;
+
 /// Epochs that a copy names when it is asked how its log grew; more are sent when a leader
 /// finds none in common.
 pub const HELLO_EPOCHS_MAX: usize = 256;

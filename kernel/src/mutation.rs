@@ -95,6 +95,10 @@ pub enum Mutation {
     AckByLength,
     /// A revert leaves the token of its write as it was.
     RevertedTokensForgotten,
+    /// Only the token of the last write of a pack is remembered.
+    PackedTokensForgotten,
+    /// Only the last write of a pack is sure to get a timestamp above all earlier ones.
+    PackTimeGoesBack,
     /// A follower applies what is durable, safe or not.
     FollowerAppliesEarly,
     /// A write above `leader` is visible as soon as it is durable.
@@ -311,7 +315,7 @@ impl Mutation {
     ];
 
     /// The seeded bugs that the simulator is to find, or not to find.
-    pub const ALL: [Self; 119] = [
+    pub const ALL: [Self; 121] = [
         Self::LowerEpochAccepted,
         Self::AnyIncarnationLeads,
         Self::SharedEpochResumed,
@@ -353,6 +357,8 @@ impl Mutation {
         Self::PromiseInMemoryOnly,
         Self::AckByLength,
         Self::RevertedTokensForgotten,
+        Self::PackedTokensForgotten,
+        Self::PackTimeGoesBack,
         Self::FollowerAppliesEarly,
         Self::PendingShown,
         Self::LeaseUncheckedAtAck,
@@ -517,7 +523,7 @@ mod tests {
 
     #[test]
     fn every_rule_has_a_seeded_bug() {
-        let rules = (1..=39).map(|n| format!("m{n}"));
+        let rules = (1..=40).map(|n| format!("m{n}"));
         let order = (1..=11).map(|n| format!("d{n}"));
         let seeded: BTreeSet<&str> =
             Mutation::ALL.into_iter().flat_map(Mutation::stands_for).copied().collect();

@@ -432,7 +432,7 @@ pub(crate) fn make_node(
         stopping: AtomicBool::new(false),
         has_replicas: AtomicBool::new(false),
         resumed_as: AtomicU64::new(0),
-        cluster_version: 0.into(),
+        cluster_version: Arc::default(),
         tokens: TokenMaker::default(),
         meters: Meters::default(),
         slow: Arc::new(SlowLog::new(config.slow_after)),
@@ -463,6 +463,7 @@ fn start_stages(
         outward,
         outbox: node.extensions.get(),
         group_bytes_max: config.memory.group_bytes(config.sequencers),
+        cluster_version: Arc::clone(&node.cluster_version),
     });
     let mut threads = vec![
         spawn_thread("log", failed, move || {

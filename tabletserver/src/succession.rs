@@ -306,8 +306,7 @@ fn put(
     if own.is_empty() {
         return Ok(());
     }
-    let applied = |change| Applied { table, ts: entry.version_ts(), change };
-    store.apply(&own.iter().map(applied).collect::<Vec<_>>())
+    store.apply(&own.iter().map(|(ts, change)| Applied { table, ts: *ts, change }).collect::<Vec<_>>())
 }
 
 /// The name of a version that was reverted; none of a row outside of `range`. A range tombstone that
@@ -322,18 +321,18 @@ fn name(table: TableId, ts: Hlc, row: &RevertedRow, range: &KeyRange) -> Option<
 }
 
 /// What an entry says of `range`.
-fn own_changes(entry: &Entry, range: &KeyRange) -> Vec<Change> {
+fn own_changes(entry: &Entry, range: &KeyRange) -> Vec<(Hlc, Change)> {
     let (mut own, mut deleted) = (Vec::new(), Vec::new());
-    for change in entry.changes() {
+    for (ts, change) in entry.versions() {
         match change {
-            Change::Put { key, .. } => own.extend(range.contains(key).then(|| change.clone())),
+            Change::Put { key, .. } => own.extend(range.contains(key).then(|| (ts, change.clone()))),
             Change::RangeTombstone { from, to } => {
                 let whole = KeyRange::new(from.clone(), to.clone());
-                deleted.extend(whole.map(|range| RangeTombstone { range, ts: entry.version_ts() }));
+                deleted.extend(whole.map(|range| RangeTombstone { range, ts }));
             }
         }
     }
-    own.extend(within(deleted, range).iter().map(deletion));
+    own.extend(within(deleted, range).iter().map(|tombstone| (tombstone.ts, deletion(tombstone))));
     own
 }
 

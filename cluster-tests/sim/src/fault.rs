@@ -61,6 +61,8 @@ pub struct Profile {
     pub client_skew_ms_max: u64,
     /// Requests of which the task is slow between reading and sequencing, per mille.
     pub slow_task_pm: u64,
+    /// How long a server gathers writes for one round. Without that, no writes are packed.
+    pub round_us: Option<SpanUs>,
     /// How long a slow task takes.
     pub slow_task_us: SpanUs,
     /// Entries above which a log is purged.
@@ -223,6 +225,7 @@ impl Profile {
             client_skew_ms_max: [0, 1_000, 5_000][rng.index(3)],
             slow_task_pm: [0, 20, 200][rng.index(3)],
             slow_task_us: (1_000, 800_000),
+            round_us: None,
             log_entries_max: [5, 50, 100_000][rng.index(3)],
             split_us: (reshapes && rng.chance(750)).then_some((50_000, 400_000 << rng.below(3))),
             merge_us: None,
@@ -250,6 +253,11 @@ impl Profile {
         let machine = rng.index(self.servers + 1).checked_sub(1).map_or(Machine::Meta, Machine::Server);
         let ahead_ms = if rng.chance(500) { 3_600_000 } else { -3_600_000 };
         self.odd_clock = (self.servers > 1 && self.wall_jump_us.is_none()).then_some((machine, ahead_ms));
+    }
+
+    /// Writes gather for rounds, and most of them are plain.
+    pub fn pack_writes(&mut self) {
+        self.round_us = Some((1_000, 30_000));
     }
 
     /// The table is in memory: a process that ends loses its copies, and masters rebuild them.

@@ -140,6 +140,9 @@ const BEREFT_PM: u64 = 400;
 
 /// Of 1,000 seeds, in how many a server that starts serves before a master has answered.
 const RESUMES_PM: u64 = 600;
+
+/// Seeds in a thousand whose writes share log entries.
+const PACKS_PM: u64 = 250;
 /// Of 1,000 seeds with a table on disk, how many have transactions.
 const TRANSACTIONS_PM: u64 = 250;
 
@@ -241,6 +244,9 @@ fn run_and_add(seed: u64, narration: Narration, add: impl FnOnce(&mut Profile)) 
     run_in(seed, narration, |profile| {
         if clocks.chance(ODD_CLOCK_PM) {
             profile.set_odd_clock(&mut clocks);
+        }
+        if Rng::new((!seed).rotate_left(24)).chance(PACKS_PM) {
+            profile.pack_writes();
         }
         if has_older_meta {
             profile.older_meta_us = Some((SECOND_US, 4 * SECOND_US));

@@ -87,6 +87,10 @@ impl Profile {
                 self.patience_us = (20_000, 200_000);
                 self.deadline_ms = (20, 400);
             }
+            Mutation::PackedTokensForgotten | Mutation::PackTimeGoesBack => {
+                self.pack_writes();
+                self.patience_us = (20_000, 200_000);
+            }
             Mutation::LeaseUncheckedAtAck => {
                 self.copies(2, 2);
                 self.cuts();

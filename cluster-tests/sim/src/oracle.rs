@@ -22,7 +22,7 @@ mod losses;
 mod story;
 mod transactions;
 
-pub use story::Story;
+pub use story::{Story, tokens_of, write_of};
 pub use transactions::{Read, Submitted, writer};
 
 use crate::store::{Rows, fold};
@@ -677,9 +677,7 @@ impl Oracle {
         let mut writes: BTreeMap<Token, Vec<(TabletId, &Entry)>> = BTreeMap::new();
         for (tablet, story) in &self.stories {
             for entry in story.entries.values() {
-                if let Payload::Write(write) = &entry.payload
-                    && let Some(token) = write.token
-                {
+                for token in entry.writes().filter_map(|write| write.token) {
                     writes.entry(token).or_default().push((*tablet, entry));
                 }
             }

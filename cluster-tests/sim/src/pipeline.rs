@@ -6,11 +6,10 @@ use super::env::Env;
 use super::server::{Copy, Internal, Server};
 use super::transactions::faults::ambush;
 use crate::invariants::Observation;
-use ebla_kernel::entry::{Entry, Payload};
+use ebla_kernel::entry::Entry;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, ReplicaId, Seq, TabletId};
 use ebla_kernel::mutated;
-use ebla_kernel::op::Token;
 use ebla_kernel::tablet::{ApplyWhen, Input, Tablet};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -357,19 +356,5 @@ impl Server {
 
 /// Above every token of these entries.
 pub fn floor_above<'a>(entries: impl Iterator<Item = &'a Entry>) -> u64 {
-    entries.filter_map(token).map(|token| token.issued_ms + 1).max().unwrap_or_default()
-}
-
-fn token(entry: &Entry) -> Option<Token> {
-    match &entry.payload {
-        Payload::EpochStart { .. }
-        | Payload::Revert { .. }
-        | Payload::Close
-        | Payload::Journal { .. }
-        | Payload::Transaction(_)
-        | Payload::Seal(_)
-        | Payload::Unseal { .. } => None,
-        Payload::Write(write) => write.token,
-        Payload::TokenFence { token } => Some(*token),
-    }
+    entries.flat_map(crate::oracle::tokens_of).map(|token| token.issued_ms + 1).max().unwrap_or_default()
 }

@@ -59,6 +59,8 @@ pub enum Task {
         /// How often it has read.
         reads: u32,
     },
+    /// The writes that have gathered are sequenced together.
+    Round,
     /// It has read a row that the cache did not have.
     Fill {
         /// What was asked.
@@ -291,7 +293,16 @@ impl Server {
 
     pub(super) fn task(&mut self, env: &mut Env, task: Task) {
         match task {
-            Task::Sequence { .. } => self.timed(env, Timed::Task(task)),
+            Task::Sequence { .. }
+                if let (Some(round_us), Some(run)) = (env.profile.round_us, &mut self.run) =>
+            {
+                run.gathered.push(task);
+                if run.gathered.len() == 1 {
+                    let delay = env.rng.between(round_us);
+                    self.after(env, delay, Internal::Task(Task::Round));
+                }
+            }
+            Task::Sequence { .. } | Task::Round => self.timed(env, Timed::Task(task)),
             Task::Fill { request, key, version, changes, epoch } => {
                 let Some(run) = &mut self.run else { return };
                 run.cache.fill(key, version.clone(), changes);
@@ -301,8 +312,22 @@ impl Server {
     }
 
     pub(super) fn sequence(&mut self, env: &mut Env, task: Task, ts: Hlc) {
-        let Task::Sequence { request, evidence, reads } = task else { return };
-        let RequestBody::Write { ops, token, level } = &request.body else { return };
+        let gathered = self.run.as_mut().map(|run| std::mem::take(&mut run.gathered));
+        let mut writes: BTreeMap<TabletId, Vec<WriteRequest>> = BTreeMap::new();
+        for task in gathered.into_iter().flatten().chain([task]) {
+            if let Some((tablet, write)) = self.write_of(env, task, ts) {
+                let earlier = writes.entry(tablet).or_default();
+                // Most clients have the same timeout.
+                let deadline = earlier.first().map_or(write.deadline, |first| first.deadline);
+                earlier.push(WriteRequest { deadline, ..write });
+            }
+        }
+        writes.into_iter().for_each(|(tablet, writes)| self.step(env, tablet, Input::Writes(writes)));
+    }
+
+    fn write_of(&mut self, env: &mut Env, task: Task, ts: Hlc) -> Option<(TabletId, WriteRequest)> {
+        let Task::Sequence { request, evidence, reads } = task else { return None };
+        let RequestBody::Write { ops, token, level } = &request.body else { return None };
         let (ops, token, level, tablet) = (ops.clone(), *token, *level, request.tablet);
         let id = self.wait(Asked { request, reads, at: ts });
         let write = WriteRequest {
@@ -317,7 +342,7 @@ impl Server {
             sealer: None,
             patience: Patience::Waits,
         };
-        self.step(env, tablet, Input::Write(write));
+        Some((tablet, write))
     }
 
     /// Questions and snapshots, once they have a timestamp.

@@ -171,6 +171,8 @@ pub(super) struct Run {
     pub patient: Vec<Patient>,
     /// What waits for a higher bound of the clock.
     for_clock: VecDeque<Timed>,
+    /// Writes that wait for the next round.
+    pub(super) gathered: Vec<Task>,
     pub cache: Cache,
     /// What it owes as a deposed leader.
     pub owed: BTreeMap<TabletId, Owed>,
@@ -399,6 +401,7 @@ impl Server {
             calls: BTreeMap::new(),
             patient: Vec::new(),
             for_clock: VecDeque::new(),
+            gathered: Vec::new(),
             cache: Cache::default(),
             owed: BTreeMap::new(),
             cutting: BTreeMap::new(),

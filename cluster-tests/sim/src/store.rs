@@ -228,11 +228,11 @@ pub fn fold(rows: &mut Rows, entry: &Entry, range: &KeyRange) {
 }
 
 fn put_entry(rows: &mut Rows, entry: &Entry, range: &KeyRange) {
-    for change in entry.changes() {
+    for (ts, change) in entry.versions() {
         match change {
             Change::Put { key, .. } if !range.contains(key) => {}
             Change::Put { key, body, expires_ms } => {
-                let version = Version { ts: entry.version_ts(), body: body.clone(), expires_ms: *expires_ms };
+                let version = Version { ts, body: body.clone(), expires_ms: *expires_ms };
                 rows.entry(key.clone()).or_default().insert(version.ts, version);
             }
             Change::RangeTombstone { .. } => panic!("the workload has too few rows for a range tombstone"),

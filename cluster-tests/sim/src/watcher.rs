@@ -138,11 +138,10 @@ impl Copy<'_> {
             match window.show(entry, self.held.core.applied_seq()) {
                 Shown::NotYet => return,
                 Shown::Void => {}
-                // A late resolve of a commit that the watch has seen by its time.
-                Shown::Yes if entry.version_ts() < entry.ts && entry.version_ts() <= since => {}
                 Shown::Yes => {
-                    let changes =
-                        entry.changes().iter().filter_map(|change| Seen::change(change, entry.version_ts()));
+                    // The watch may have seen a late resolve by its time, or the first writes of a pack.
+                    let unseen = entry.versions().filter(|(ts, _)| *ts == entry.ts || *ts > since);
+                    let changes = unseen.filter_map(|(ts, change)| Seen::change(change, ts));
                     seen.extend(changes.filter(|change| change.is_in(range)));
                 }
             }

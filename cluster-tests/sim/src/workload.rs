@@ -357,6 +357,7 @@ impl Client {
         let set = Action::Set { key: key.clone(), value, ttl_ms: None };
         match env.rng.below(20) {
             0..=5 => plain(set),
+            6..=10 if env.profile.round_us.is_some() => plain(set),
             6..=11 => plain(Action::Add { key: counter_key(n), delta: 1 + env.rng.below(5) as i64 }),
             12..=13 => plain(Action::Delete { key, cause: Cause::Deleted }),
             14 => plain(Action::DeleteRange { from: key, to: Some(row_key(n + 1 + env.rng.below(3))) }),

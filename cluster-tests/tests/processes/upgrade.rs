@@ -7,7 +7,7 @@
 //! `crossing/events/upgrade.rs`, which has workers and every kind of data.
 
 use anyhow::{Result, ensure};
-use ebla_client::{Batch, Client, Reason, WriteOptions};
+use ebla_client::{Batch, Client, Reason, WriteOptions, v1};
 use ebla_cluster_tests::binary;
 use ebla_cluster_tests::chaos::renewal::renew;
 use ebla_cluster_tests::cli::{Cli, exit};
@@ -73,7 +73,32 @@ async fn expect_no_transactions(client: &Client) -> Result<()> {
         reasons.eq([Reason::NotFinalized, Reason::NotFinalized, Reason::BatchSpansTablets]),
         "{errors:?}"
     );
+    ensure!(!are_writes_packed(client).await?, "the former release cannot read a packed entry");
     Ok(())
+}
+
+/// Whether plain writes of one frame share a log entry.
+async fn are_writes_packed(client: &Client) -> Result<bool> {
+    let call = |id| {
+        let op = Some(v1::write_op::Op::Delete(v1::DeleteOp { key: format!("!{id}").into() }));
+        let ops = vec![v1::WriteOp { op, condition: None }];
+        let write = v1::WriteRequest { table: "t".to_owned(), ops, ..Default::default() };
+        v1::PipeCall { id, call: Some(v1::pipe_call::Call::Write(write)) }
+    };
+    let frame = v1::PipeRequest { calls: vec![call(1), call(2)], message_bytes_max: 0 };
+    client.get("t", "!").await?;
+    let leader = client.route("t", &"!".into()).await?.leader.unwrap_or_default();
+    let mut server = v1::kv_service_client::KvServiceClient::new(client.line_to(&leader)?);
+    let (mut frames, mut seqs) =
+        (server.pipe(futures::stream::iter([frame])).await?.into_inner(), Vec::new());
+    while let Some(frame) = frames.message().await? {
+        for answer in frame.answers {
+            if let Some(v1::pipe_answer::Answer::Write(write)) = answer.answer {
+                seqs.push(write.seq);
+            }
+        }
+    }
+    Ok(matches!(seqs[..], [first, second] if first == second && first > 0))
 }
 
 /// The masters refuse features that the old program does not know until the upgrade is finalized. Afterwards

@@ -6,7 +6,6 @@
 
 use super::leader::{Wait, Waiter};
 use super::{Answer, ApplyWhen, Context, Effect, FoldRequest, Refusal, Tablet};
-use crate::entry::{RevertTarget, RevertedRow};
 use crate::ids::Tick;
 use crate::op::{AckLevel, Change, Committed};
 
@@ -47,8 +46,7 @@ impl Tablet {
         if let Some(leader) = &mut self.leader {
             leader.bytes += entry.changes().iter().map(Change::bytes).sum::<usize>() as u64;
             if is_pending {
-                let rows = entry.changes().iter().map(RevertedRow::of).collect();
-                leader.pending.insert(RevertTarget { pos, ts, token: None, rows }, seq, NEVER);
+                leader.pending.insert(&entry, seq, NEVER);
             }
         }
         if is_pending {

@@ -101,6 +101,8 @@ pub enum Input {
     },
     /// A client's batch, already checked against the limits.
     Write(WriteRequest),
+    /// Several of them, in order. They may share an entry, which needs cluster version 4.
+    Writes(Vec<WriteRequest>),
     /// A call of a transaction, already checked against the limits.
     Call(Box<CallRequest>),
     /// Another leader says something about a prepare.

@@ -31,6 +31,7 @@
 //! | `input.rs`, `effect.rs`, `log_view.rs` | the borders: what happens, what is asked for, what is known of the log |
 //! | `leader.rs` | one epoch from its start to its end |
 //! | `write.rs`, `outcome.rs` | what is checked before a write; how a write ended |
+//! | `pack.rs` | which writes share one entry |
 //! | `fold.rs` | what comes into the log out of the journals of all copies |
 //! | `pending.rs` | writes that no reader may see yet, and how they are reverted |
 //! | `replicate.rs`, `follower.rs` | streaming: the leader's side; the follower's side, and where its log is cut |
@@ -68,6 +69,7 @@ mod leader;
 mod log_view;
 mod membership;
 mod outcome;
+mod pack;
 mod pending;
 mod progress;
 mod quorum;
@@ -274,6 +276,7 @@ impl Tablet {
             Input::Purged { to } => self.purged(context, to),
             Input::Distrust { replica } => self.distrust(context, replica, effects),
             Input::Write(request) => self.write(context, request, effects),
+            Input::Writes(requests) => self.write_all(context, requests, effects),
             Input::Call(call) => self.call(context, call, effects),
             Input::Notice { notice, ts } => self.notice(context, *notice, ts, effects),
             Input::Fold(fold) => self.fold(context, fold, effects),

@@ -12,7 +12,7 @@
 
 use super::leader::{Leader, Wait, Waiter};
 use super::{Answer, ApplyWhen, Context, Effect, Tablet};
-use crate::entry::{Payload, RevertTarget};
+use crate::entry::{Entry, Payload, RevertTarget};
 use crate::ids::{Pos, Seq, Tick};
 use crate::limits::ACK_SILENCE_MS;
 use crate::mutated;
@@ -23,6 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 pub(super) struct PendingWrites {
     writes: BTreeMap<Seq, PendingWrite>,
+    /// The writes in these entries. One revert must be able to name them all.
+    count: usize,
     /// The wait of none fails earlier.
     earliest: Option<Tick>,
 }
@@ -30,8 +32,8 @@ pub(super) struct PendingWrites {
 /// A write above `leader`.
 #[derive(Clone, Debug)]
 pub(super) struct PendingWrite {
-    /// Its name and its versions, for a revert.
-    pub target: RevertTarget,
+    /// Its name and its versions, for a revert. A pack has several.
+    pub targets: Vec<RevertTarget>,
     /// First write of those that were sequenced together with it.
     pub group: Seq,
     /// When the wait for copies has failed.
@@ -66,7 +68,7 @@ impl Window {
 
 impl PendingWrites {
     pub(super) fn len(&self) -> usize {
-        self.writes.len()
+        self.count
     }
 
     /// The first write that no reader may see.
@@ -78,11 +80,13 @@ impl PendingWrites {
         self.writes.get(&seq).is_some_and(|write| !write.is_settled)
     }
 
-    pub(super) fn insert(&mut self, target: RevertTarget, group: Seq, fails_at: Tick) {
+    pub(super) fn insert(&mut self, entry: &Entry, group: Seq, fails_at: Tick) {
         self.earliest = Some(self.earliest.map_or(fails_at, |earliest| earliest.min(fails_at)));
         let (is_reverted, is_settled) = (false, false);
-        let write = PendingWrite { group, fails_at, is_reverted, is_settled, target };
-        self.writes.insert(write.target.pos.seq, write);
+        let write =
+            PendingWrite { group, fails_at, is_reverted, is_settled, targets: entry.revert_targets() };
+        self.count += write.targets.len();
+        self.writes.insert(entry.seq(), write);
     }
 
     /// Everything up to `upto` is decided: it is visible, or was reverted.
@@ -91,7 +95,9 @@ impl PendingWrites {
             self.writes.range_mut(..=upto).for_each(|(_, write)| write.is_settled = true);
             return;
         }
-        self.writes = self.writes.split_off(&upto.next());
+        let later = self.writes.split_off(&upto.next());
+        let decided = std::mem::replace(&mut self.writes, later);
+        self.count -= decided.values().map(|write| write.targets.len()).sum::<usize>();
         if self.writes.is_empty() {
             self.earliest = None;
         }
@@ -123,7 +129,7 @@ impl PendingWrites {
         for seq in seqs {
             if let Some(write) = self.writes.get_mut(seq) {
                 write.is_reverted = true;
-                targets.push(write.target.clone());
+                targets.extend_from_slice(&write.targets);
             }
         }
         self.reckon();

@@ -10,7 +10,7 @@
 //! many records are copied or forgotten.
 
 use super::results::Results;
-use crate::entry::{Entry, Payload};
+use crate::entry::{Entry, Payload, Written};
 use crate::hlc::Hlc;
 use crate::ids::{Pos, Seq};
 use crate::limits::TOKEN_WINDOW_MS;
@@ -196,7 +196,7 @@ impl TokenTable {
         Self { floor_ms, ..Self::default() }
     }
 
-    /// Remembers the token of a log entry, if it has one.
+    /// Remembers the tokens of a log entry.
     pub fn note_entry(&mut self, entry: &Entry) {
         match &entry.payload {
             Payload::EpochStart { .. }
@@ -206,10 +206,12 @@ impl TokenTable {
             | Payload::Transaction(_)
             | Payload::Journal { .. } => {}
             Payload::Write(write) => {
-                let Some(token) = write.token else { return };
-                let (level, results) = (write.level, Results::of(&write.results));
-                let (pos, ts) = (entry.pos, entry.ts);
-                self.note(token, TokenRecord::Write { pos, ts, level, results, reverted: None });
+                let is_kept = |own: &Written<'_>| own.ts == entry.ts || !mutated!(PackedTokensForgotten);
+                for Written { ts, token, .. } in entry.writes().filter(is_kept) {
+                    let Some(token) = token else { return };
+                    let (pos, level, results) = (entry.pos, write.level, Results::of(&write.results));
+                    self.note(token, TokenRecord::Write { pos, ts, level, results, reverted: None });
+                }
             }
             Payload::TokenFence { token } => self.note(*token, TokenRecord::Fenced { pos: entry.pos }),
             Payload::Revert { targets } => {

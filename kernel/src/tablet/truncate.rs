@@ -25,9 +25,10 @@ impl Cut {
     pub fn of(tail: &[Entry]) -> Self {
         let keep = tail.first().map_or(Seq(u64::MAX), |first| Seq(first.seq().0 - 1));
         let targets = tail.iter().flat_map(Entry::reverts).map(|target| Seq(target.pos.seq.0 - 1));
-        let undo = tail.iter().rev().flat_map(|entry| {
-            entry.changes().iter().map(|change| (entry.version_ts(), RevertedRow::of(change)))
-        });
+        let undo = tail
+            .iter()
+            .rev()
+            .flat_map(|entry| entry.versions().map(|(ts, change)| (ts, RevertedRow::of(change))));
         Self { undo: undo.collect(), applied_max: targets.min().map_or(keep, |seq| seq.min(keep)) }
     }
 

@@ -3,7 +3,7 @@
 use super::leader::{Leader, Wait, Waiter};
 use super::{Answer, ApplyWhen, Context, Effect, Refusal, Tablet, WriteRequest};
 use crate::edit::is_overtaken;
-use crate::entry::{Entry, Payload, RevertTarget, RevertedRow, WriteRecord};
+use crate::entry::{Entry, Payload, WriteRecord};
 use crate::hlc::Hlc;
 use crate::ids::{Epoch, Pos, RequestId, Seq, Tick};
 use crate::limits::{PARKED_WRITES_MAX, PENDING_WRITES_MAX, REVERT_MARGIN_MS_MAX};
@@ -104,7 +104,7 @@ impl Tablet {
         self.recent.note(entry.seq(), ts, changes, when == ApplyWhen::Safe);
         let committed = Committed { pos: entry.pos, ts, level: write.level, results };
         let wait = Waiter { request: write.request, wait: Wait::Level(committed), deadline: write.deadline };
-        self.append_write(context, entry, when, group, (write.token, write.deadline), effects);
+        self.append_write(context, entry, when, group, write.deadline, effects);
         self.wait(wait);
         Ok(())
     }
@@ -115,7 +115,7 @@ impl Tablet {
         entry: Entry,
         when: ApplyWhen,
         group: Option<Seq>,
-        (token, deadline): (Option<Token>, Tick),
+        deadline: Tick,
         effects: &mut Vec<Effect>,
     ) {
         let (seq, is_pending) = (entry.seq(), when == ApplyWhen::Safe);
@@ -123,9 +123,7 @@ impl Tablet {
             leader.count_bytes(&entry);
             leader.last_write = seq;
             if is_pending {
-                let rows = entry.changes().iter().map(RevertedRow::of).collect();
-                let target = RevertTarget { pos: entry.pos, ts: entry.ts, token, rows };
-                leader.pending.insert(target, group.unwrap_or(seq), fails_at(context.now, deadline));
+                leader.pending.insert(&entry, group.unwrap_or(seq), fails_at(context.now, deadline));
             }
         }
         if is_pending && !mutated!(PendingShown) {

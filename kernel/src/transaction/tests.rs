@@ -143,7 +143,7 @@ proptest! {
                 Some(prepare) => Record::Resolve { prepare, token: TOKEN, committed: Some(prepare.next()), changes: Vec::new() },
                 None => Record::Prepare(Box::new(prepare(ts))),
             });
-            let annex = Annex { oldest_prepare: records.oldest_after(&payload), commit: None };
+            let annex = Annex { oldest_prepare: records.oldest_after(&payload), ..Annex::default() };
             let entry = end.follow_with(Epoch(1), ts, payload, annex);
             prop_assert_eq!(Entry::decode(&entry.encode()), Ok(entry.clone()));
             prop_assert!(log.iter().all(|earlier| !earlier.closed().covers(entry.version_ts())));

@@ -1,6 +1,6 @@
 //! Which events a log entry becomes for a watched range.
 
-use crate::entry::Entry;
+use crate::entry::Written;
 use crate::op::{Body, Cause, Change};
 use crate::range::KeyRange;
 use bytes::Bytes;
@@ -74,9 +74,9 @@ impl Event {
     }
 }
 
-/// The events of `entry` for the keys in `watched`, in its order.
-pub fn events_of<'a>(entry: &'a Entry, watched: &'a KeyRange) -> impl Iterator<Item = Event> + 'a {
-    entry.changes().iter().filter_map(|change| Event::of(change, watched))
+/// The events of a write for the keys in `watched`, in its order.
+pub fn events_of<'a>(write: Written<'a>, watched: &'a KeyRange) -> impl Iterator<Item = Event> + 'a {
+    write.changes.iter().filter_map(|change| Event::of(change, watched))
 }
 
 #[cfg(test)]

@@ -189,7 +189,8 @@ impl Session {
             "read" => return copy.read(rest),
             "restart" => return copy.restart(rest),
             "promise" | "bound" => return copy.promise(verb, rest),
-            "write" => copy.write(rest, ts),
+            "write" => Input::Write(copy.write(rest, ts)),
+            "writes" => Input::Writes(rest.split('|').map(|one| copy.write(one.trim(), ts)).collect()),
             "tx" => self.transactions.input(copy, rest, ts),
             "fold" => fold(rest, ts),
             "resume" => resume(rest),
@@ -504,11 +505,10 @@ impl Copy {
         for target in entry.reverts() {
             target.rows.iter().for_each(|row| self.remove(target.ts, row));
         }
-        for change in entry.changes() {
+        for (ts, change) in entry.versions() {
             match change {
                 Change::Put { key, body, expires_ms } => {
-                    let version =
-                        Version { ts: entry.version_ts(), body: body.clone(), expires_ms: *expires_ms };
+                    let version = Version { ts, body: body.clone(), expires_ms: *expires_ms };
                     self.versions.insert((key.clone(), version.ts), version);
                 }
                 Change::RangeTombstone { .. } => panic!("scripts write small ranges only"),
@@ -558,13 +558,13 @@ impl Copy {
         self.told
     }
 
-    fn write(&mut self, rest: &str, ts: Hlc) -> Input {
+    fn write(&mut self, rest: &str, ts: Hlc) -> WriteRequest {
         let names = ["token", "issued", "level", "within", "evidence", "sealed"];
         let words = Words::of(rest, &names);
         let request = RequestId(number(words.plain.first()).expect("a request"));
         let ops: Vec<Op> = words.plain[1..].join(" ").split(',').map(|op| parse_op(op.trim())).collect();
         let evidence = self.evidence(&ops, words.named.get("evidence").copied());
-        Input::Write(WriteRequest {
+        WriteRequest {
             request,
             ops,
             level: match words.named.get("level").copied() {
@@ -579,7 +579,7 @@ impl Copy {
             deadline: self.now.plus_ms(words.number("within", 1_000)),
             sealer: words.named.contains_key("sealed").then(|| Sealer(Arc::new(Blackening))),
             patience: Patience::Waits,
-        })
+        }
     }
 
     fn outcome(&mut self, rest: &str, ts: Hlc) -> Input {

@@ -275,8 +275,8 @@ fn replay(node: &Node, oplog: &Oplog, handle: &TabletHandle, upto: Seq) -> Resul
         let entries = read.iter().filter(|entry| entry.seq() <= upto);
         let changes: Vec<Applied<'_>> = entries
             .flat_map(|entry| {
-                let applied = move |change| Applied { table: handle.table, ts: entry.version_ts(), change };
-                entry.changes().iter().map(applied)
+                let applied = move |(ts, change)| Applied { table: handle.table, ts, change };
+                entry.versions().map(applied)
             })
             .collect();
         if !changes.is_empty() {

@@ -255,7 +255,7 @@ impl Task {
             let Batch { entries, upto } = feed.next().await.map_err(|error| feed_error(&error))?;
             let Some(end) = upto.map(|upto| upto.end) else { return Ok(()) };
             if let Some(first) = entries.first() {
-                self.closed(first.entry.ts.prev());
+                self.closed(first.entry.first_ts().prev());
             }
             let mut newest: BTreeMap<u16, Offset> = BTreeMap::new();
             for change in entries.iter().flat_map(|logged| logged.entry.changes()) {

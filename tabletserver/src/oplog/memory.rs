@@ -140,6 +140,5 @@ impl TabletLog {
 }
 
 fn size(entry: &Entry) -> u64 {
-    let changes = entry.changes().iter().map(|change| change.bytes() as u64);
-    ENTRY_BYTES + changes.sum::<u64>()
+    ENTRY_BYTES + entry.bytes() as u64
 }

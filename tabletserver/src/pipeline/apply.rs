@@ -277,11 +277,7 @@ impl Apply {
             .flat_map(|(handle, entries)| {
                 let table = handle.table;
                 entries.iter().map(|logged| &(*logged).borrow().entry).flat_map(move |entry| {
-                    entry.changes().iter().map(move |change| Applied {
-                        table,
-                        ts: entry.version_ts(),
-                        change,
-                    })
+                    entry.versions().map(move |(ts, change)| Applied { table, ts, change })
                 })
             })
             .collect();
@@ -318,11 +314,11 @@ impl Apply {
         // The cache does not know which rows a range tombstone hides.
         let knows_rows = is_cached && handle.overlay.tombstones.load().is_empty();
         let mut written = Written::default();
-        for change in entry.changes() {
+        for (ts, change) in entry.versions() {
             let Change::Put { key, body, expires_ms } = change else { continue };
             let is_row = !matches!(body, Body::Tombstone(_));
             let replace = || {
-                let version = Version { ts: entry.version_ts(), body: body.clone(), expires_ms: *expires_ms };
+                let version = Version { ts, body: body.clone(), expires_ms: *expires_ms };
                 self.cache.after_apply(
                     handle.cached_as,
                     key,
@@ -335,7 +331,7 @@ impl Apply {
                 Some(bytes) if knows_rows => written.replace(bytes, body.bytes()),
                 Some(_) | None => written.put(change.bytes()),
             }
-            note_end(handle, (body, *expires_ms), entry.version_ts());
+            note_end(handle, (body, *expires_ms), ts);
         }
         handle.size.note(&written, handle.only_follows());
     }

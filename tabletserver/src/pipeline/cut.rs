@@ -121,7 +121,7 @@ struct Looked {
 
 impl Looked {
     fn note(&mut self, entry: &Entry) {
-        self.gone_from = self.gone_from.min(entry.ts);
+        self.gone_from = self.gone_from.min(entry.first_ts());
         if let Payload::Transaction(record) = &entry.payload {
             match record {
                 Record::Prepare(prepare) => drop(self.undecided.insert(entry.ts, Prepare::clone(prepare))),
@@ -130,7 +130,9 @@ impl Looked {
             }
         }
         if self.is_lost(entry) {
-            self.writes += u64::from(matches!(entry.payload, Payload::Write(_) | Payload::Transaction(_)));
+            if matches!(entry.payload, Payload::Write(_) | Payload::Transaction(_)) {
+                self.writes += entry.writes().count() as u64;
+            }
             self.rows += entry.changes().len() as u64;
         }
     }

@@ -8,7 +8,8 @@
 //! - No input passes an earlier one: inputs leave the channels only while the sequencer is taken, and a courier
 //!   runs no round while one waits there.
 //! - While the log syncs, single writes queue in the channel and wake no thread. The round after the sync takes them
-//!   all. The writes of separate clients therefore share one round, and one message to each follower.
+//!   all. The writes of separate clients therefore share one round, and one message to each follower. Between
+//!   syncs, a busy sequencer lets them queue until the runtime has polled all ready connections.
 //! - A courier waits for no disk. If its round may need a higher bound of the clock, it runs none.
 
 use super::departures::SentNotes;
@@ -21,6 +22,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::{self, Thread};
 use std::time::Duration;
+use tokio::runtime::Handle;
+
+/// Until when single writes wait in the channel, so that they share a round.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Gathering {
+    /// The end of the log's sync.
+    Sync,
+    /// The runtime has polled the connections that are ready.
+    ReadyTasks,
+}
 
 /// What threads do with a sequencer.
 pub trait Rounds: Send {
@@ -36,8 +47,8 @@ pub trait Rounds: Send {
     /// Whether it takes requests now, and has their timestamps without a sync.
     fn takes_requests_at_once(&self) -> bool;
 
-    /// Whether these requests may wait for the end of the log's sync, at which it takes them.
-    fn takes_after_sync(&self, requests: &Requests) -> bool;
+    /// Until when these requests wait for others, if they do.
+    fn gathers(&self, requests: &Requests) -> Option<Gathering>;
 
     /// Says how long its thread may sleep if no input comes.
     fn begin_rest(&mut self) -> Duration;
@@ -116,8 +127,12 @@ impl SequencerHandle {
     pub(super) fn submit(&self, requests: Requests) -> Result<(), SubmitError> {
         if self.places.load(Ordering::Relaxed) <= limits::COURIER_STEPS_MAX
             && let Ok(seat) = self.seat.try_lock()
-            && seat.as_ref().is_some_and(|sequencer| sequencer.takes_after_sync(&requests))
+            && let Some(until) = seat.as_ref().and_then(|sequencer| sequencer.gathers(&requests))
         {
+            // Somebody is already bound to take those that wait.
+            if until == Gathering::ReadyTasks && self.requests.is_empty() {
+                self.run_round_after_ready_tasks();
+            }
             // The seat is held meanwhile, so the sync cannot end unnoticed.
             return self.requests.channel.send(requests).map_err(|_| SubmitError::Stopped);
         }
@@ -125,6 +140,15 @@ impl SequencerHandle {
         let round = |sequencer: &mut dyn Rounds, requests| sequencer.round_for_requests(requests);
         let left = self.deliver(requests.steps(), requests, is_next, round);
         left.map_or(Ok(()), |requests| self.requests.send(requests).map_err(|_| SubmitError::Stopped))
+    }
+
+    fn run_round_after_ready_tasks(&self) {
+        let Ok(runtime) = Handle::try_current() else { return self.requests.wake() };
+        let sequencer = self.clone();
+        runtime.spawn(async move {
+            tokio::task::yield_now().await;
+            sequencer.tell(1, Control::MoreToSend);
+        });
     }
 
     /// Tells the sequencer something that takes about so many steps of cores, and no timestamp. False when the
@@ -321,8 +345,8 @@ mod tests {
             true
         }
 
-        fn takes_after_sync(&self, _: &Requests) -> bool {
-            false
+        fn gathers(&self, _: &Requests) -> Option<Gathering> {
+            None
         }
 
         fn begin_rest(&mut self) -> Duration {

@@ -20,9 +20,9 @@ pub const SEQUENCER_IDLE_MS: u64 = 5_000;
 /// fewer than twice as many.
 pub const GROUP_TABLETS_MAX: usize = 512;
 
-/// Entries in one sync after which the log thread yields. Fewer come from few writers, who would only wait for
+/// Writes in one sync after which the log thread yields. Fewer come from few writers, who would only wait for
 /// unrelated threads.
-pub const LOG_YIELDS_AFTER_ENTRIES: usize = 8;
+pub const LOG_YIELDS_AFTER_WRITES: usize = 8;
 
 /// Bytes of keys and values up to which the sequencer encodes an entry itself. Larger ones would delay its round.
 pub const ENCODED_EARLY_BYTES_MAX: usize = 512;
@@ -39,3 +39,6 @@ pub const LEASES_SHARED_MAX: usize = 32;
 
 /// Notices of transactions that wait for their delivery. More are dropped, and the cores repeat them.
 pub const NOTICES_WAITING_MAX: usize = 65_536;
+
+/// Requests in flight from which a single write waits for those of other ready connections. Fewer callers would find none.
+pub const GATHERS_FROM_REQUESTS: usize = 8;

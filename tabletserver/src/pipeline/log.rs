@@ -4,7 +4,7 @@
 
 use super::handle::SequencerHandle;
 use super::lane::Offer;
-use super::limits::{GROUP_TABLETS_MAX, LOG_YIELDS_AFTER_ENTRIES};
+use super::limits::{GROUP_TABLETS_MAX, LOG_YIELDS_AFTER_WRITES};
 use super::messages::Control;
 use super::router::index_of;
 use super::{Group, TabletEntries};
@@ -69,7 +69,8 @@ impl Log {
         while let Some(groups) = self.next_groups() {
             let parts = || groups.iter().flat_map(|group| &group.parts);
             let tablets = || parts().map(|part| part.handle.id);
-            let entries: usize = parts().map(|part| part.items.len()).sum();
+            let writes: usize =
+                parts().flat_map(|part| &part.items).map(|item| item.logged.entry.writes().count()).sum();
             let goes_on = match self.write(&groups, &uncertain) {
                 Ok(()) => {
                     if !uncertain.is_empty() {
@@ -92,7 +93,7 @@ impl Log {
             if !goes_on {
                 break;
             }
-            if entries >= LOG_YIELDS_AFTER_ENTRIES && self.disk.is_some() {
+            if writes >= LOG_YIELDS_AFTER_WRITES && self.disk.is_some() {
                 // On a busy core, ready connections add their writes to the next sync. On a free one nothing waits.
                 std::thread::yield_now();
             }

@@ -30,6 +30,7 @@
 //! | `router.rs` | which sequencer has a tablet |
 //! | `handle.rs` | the way to one sequencer, and which thread runs its rounds |
 //! | `sequencer.rs` | owns the cores and feeds them, round by round |
+//! | `packs.rs` | plain writes that may share a log entry |
 //! | `deadlines.rs` | when the cores want to be called again |
 //! | `quota.rs` | limits that the sequencers or their apply threads share |
 //! | `slot.rs` | one copy as the sequencer holds it, and what readers are told of it |
@@ -61,6 +62,7 @@ mod limits;
 mod log;
 mod messages;
 mod orders;
+mod packs;
 mod quota;
 mod records;
 mod router;

@@ -12,13 +12,15 @@ use super::cut::Work;
 use super::deadlines::Deadlines;
 use super::departures::{Departures, SentNotes};
 use super::early_probes::EarlyProbes;
-use super::handle::Rounds;
+use super::handle::{Gathering, Rounds};
 use super::lane::{Lane, Lanes, Offer};
 use super::leaving::LeavingCopies;
+use super::limits::GATHERS_FROM_REQUESTS;
 use super::messages::{
     Appointed, Ask, Control, Fenced, Heir, Outward, PeerMessages, Reply, Request, Requests, Staging,
 };
 use super::orders::Orders;
+use super::packs::Packs;
 use super::quota::Quota;
 use super::slot::{SharedLeases, Slot};
 use super::transactions::{Outbox, Survey, is_surveyed};
@@ -39,6 +41,7 @@ use ebla_kernel::tablet::{
 };
 use ebla_kernel::transaction::Notice;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -74,6 +77,8 @@ pub struct SequencerParts {
     pub tokens: Quota,
     /// Bytes of a group past which it takes no more requests.
     pub group_bytes_max: usize,
+    /// The finalized version of the cluster.
+    pub cluster_version: Arc<AtomicU32>,
 }
 
 /// The sequencer.
@@ -83,6 +88,7 @@ pub struct Sequencer {
     sent: SentNotes,
     /// What gathers for the logs.
     pub(super) lanes: Lanes,
+    pub(super) packs: Packs,
     pub(super) orders: Orders,
     pub(super) cuts: Sender<Work>,
     outward: mpsc::UnboundedSender<Outward>,
@@ -157,6 +163,7 @@ impl Sequencer {
             peers,
             tokens,
             group_bytes_max,
+            cluster_version,
         } = parts;
         let leaving = LeavingCopies::new(orders.clone());
         Self {
@@ -167,6 +174,7 @@ impl Sequencer {
                 disk: Lane::new(log, group_bytes_max),
                 memory: Lane::new(memory_log, group_bytes_max),
             },
+            packs: Packs::new(cluster_version),
             orders: Orders::new(orders),
             cuts,
             outward,
@@ -213,6 +221,7 @@ impl Sequencer {
         // First, because what copies say now came later.
         self.note_sent();
         take_inputs(self);
+        self.step_gathered();
         self.note_sent();
         self.flush();
         self.pass_orders_on();
@@ -242,10 +251,10 @@ impl Sequencer {
         self.is_behind = !self.requests.is_empty();
     }
 
-    /// Takes the requests that have waited for the end of a sync, as far as a courier may.
-    fn take_after_sync(&mut self) {
+    /// Takes the requests that have gathered, as far as a courier may.
+    fn take_gathered(&mut self) {
         let mut steps = 0_usize;
-        while !self.lanes.disk.is_busy()
+        while !self.lanes.disk.is_syncing()
             && !self.is_behind
             && steps < limits::COURIER_STEPS_MAX
             && !self.requests.is_empty()
@@ -272,7 +281,7 @@ impl Sequencer {
     }
 
     fn takes_requests(&self) -> bool {
-        self.lanes.disk.bytes() + self.lanes.memory.bytes() < self.group_bytes_max
+        self.lanes.disk.bytes() + self.lanes.memory.bytes() + self.packs.bytes() < self.group_bytes_max
             && self.waiting.len() < limits::REQUESTS_IN_FLIGHT_MAX
     }
 
@@ -289,6 +298,7 @@ impl Sequencer {
     }
 
     fn control(&mut self, control: Control) {
+        self.step_gathered();
         match control {
             Control::Stop => self.stopped = true,
             Control::Install(tablet, handle) => self.install(tablet, handle),
@@ -602,7 +612,7 @@ impl Sequencer {
     }
 
     fn request(&mut self, request: Request, wall_ms: u64) {
-        let Request { tablet, ask, deadline, reply, checked: _checked } = request;
+        let Request { tablet, ask, deadline, reply, checked } = request;
         let Some(slot) = self.slots.get(&tablet) else {
             return self.answers.add(reply, Answer::Refused(Refusal::NotLeader));
         };
@@ -620,7 +630,7 @@ impl Sequencer {
         (self.next_request, self.issued) = (id, ts);
         let input = ask.into_input(id, ts, wall_ms, deadline);
         self.waiting.insert(id, reply);
-        self.step(tablet, input);
+        self.step_or_gather(tablet, input, checked);
     }
 
     fn each<T>(&mut self, what: impl IntoIterator<Item = (TabletId, T)>, input: impl Fn(T) -> Input) {
@@ -635,7 +645,7 @@ impl Sequencer {
         ids.into_iter().for_each(|id| self.step(id, input()));
     }
 
-    fn step(&mut self, id: TabletId, input: Input) {
+    pub(super) fn step(&mut self, id: TabletId, input: Input) {
         if let Some(slot) = self.slots.get_mut(&id)
             && !std::mem::replace(&mut slot.is_touched, true)
         {
@@ -664,6 +674,7 @@ impl Sequencer {
     }
 
     fn tick(&mut self) {
+        self.step_gathered();
         let now = self.clock.tick();
         self.deadlines.due(now).into_iter().for_each(|id| self.step(id, Input::Tick));
         if now.ms_since(self.tails_swept) >= limits::TAIL_SWEEP_MS && !self.with_tails.is_empty() {
@@ -740,7 +751,7 @@ impl Rounds for Sequencer {
     fn round_for(&mut self, control: Control) {
         self.round_with(|sequencer| {
             sequencer.control(control);
-            sequencer.take_after_sync();
+            sequencer.take_gathered();
         });
     }
 
@@ -748,10 +759,13 @@ impl Rounds for Sequencer {
         self.takes_requests() && self.clock.has_bound_ahead()
     }
 
-    fn takes_after_sync(&self, requests: &Requests) -> bool {
-        let [Request { tablet, ask, .. }] = &requests.all[..] else { return false };
-        let is_on_disk = || self.slots.get(tablet).is_some_and(|slot| slot.handle.kind == TableKind::Durable);
-        ask.is_single_write() && self.lanes.disk.is_syncing() && is_on_disk()
+    fn gathers(&self, requests: &Requests) -> Option<Gathering> {
+        let [Request { tablet, ask, .. }] = &requests.all[..] else { return None };
+        self.slots
+            .get(tablet)
+            .filter(|slot| ask.is_single_write() && slot.handle.kind == TableKind::Durable)?;
+        let is_busy = self.waiting.len() >= GATHERS_FROM_REQUESTS;
+        self.lanes.disk.is_syncing().then_some(Gathering::Sync).or(is_busy.then_some(Gathering::ReadyTasks))
     }
 
     fn begin_rest(&mut self) -> Duration {

@@ -19,6 +19,7 @@ use crate::store::cache::RowCache;
 use crossbeam::channel::{self, Receiver};
 use ebla_kernel::limits::TOKENS_PER_SERVER_MAX;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use tokio::sync::mpsc;
 
 /// The ways to sequencers that do not exist yet.
@@ -44,6 +45,8 @@ pub struct Surroundings {
     pub outbox: Arc<Outbox>,
     /// Bytes of a group past which its sequencer takes no more requests.
     pub group_bytes_max: usize,
+    /// The finalized version of the cluster.
+    pub cluster_version: Arc<AtomicU32>,
 }
 
 /// The stages, each for a thread of its own. They end one after the other when the sequencers stop.
@@ -78,8 +81,9 @@ impl Wiring {
     /// Makes the stages behind these ways.
     #[must_use]
     pub fn into_stages(self, surroundings: Surroundings) -> Stages {
-        let Surroundings { clock, leases, peers, cache, stores, disk, outward, outbox, group_bytes_max } =
-            surroundings;
+        let Surroundings {
+            clock, leases, peers, cache, stores, disk, outward, outbox, group_bytes_max, ..
+        } = surroundings;
         let (router, count) = (self.sequencers(), self.0.len());
         // One place for each sequencer: its next group grows until the log has ended the one before.
         let ((log, to_log), (memory_log, to_memory_log)) = (channel::bounded(count), channel::bounded(count));
@@ -108,6 +112,7 @@ impl Wiring {
                 peers: Arc::clone(&peers),
                 tokens: tokens.clone(),
                 group_bytes_max,
+                cluster_version: Arc::clone(&surroundings.cluster_version),
             });
             let apply = Apply {
                 durable: to_apply,

@@ -78,7 +78,7 @@ pub struct Node {
     /// The id of this server while it serves without having reached a master; else 0.
     pub resumed_as: AtomicU64,
     /// The finalized cluster version; 0 until a master has answered.
-    pub cluster_version: AtomicU32,
+    pub cluster_version: Arc<AtomicU32>,
     /// Makes tokens for writes that come without one.
     pub tokens: TokenMaker,
     /// Counts requests.

@@ -116,11 +116,9 @@ impl Rooms {
                     return;
                 }
             };
-            for logged in &batch.entries {
-                for event in events_of(&logged.entry, &tablet.range) {
-                    if let Err(error) =
-                        self.publish_change((tablet.table, table), event, logged.entry.version_ts())
-                    {
+            for write in batch.entries.iter().flat_map(|logged| logged.entry.writes()) {
+                for event in events_of(write, &tablet.range) {
+                    if let Err(error) = self.publish_change((tablet.table, table), event, write.ts) {
                         tracing::warn!(tablet = %tablet.id, %error, "a change was not published");
                     }
                 }

@@ -4,7 +4,7 @@ use super::rights::{needed, table_name};
 use crate::ledger::{Ledger, LedgerError, LossSummary};
 use crate::limits;
 use crate::request::Node;
-use ebla_kernel::entry::{Entry, Payload};
+use ebla_kernel::entry::{Entry, Payload, Written};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::op::{Body, Change, Token};
 use ebla_kernel::range::KeyRange;
@@ -138,8 +138,9 @@ fn count_readable(
 ) -> Option<LossSummary> {
     let mut seen = None;
     for entry in entries {
-        let rows = entry.changes().iter().filter(|change| may_read(change)).count() as u64;
-        if rows > 0 {
+        let readable =
+            |write: Written<'_>| write.changes.iter().filter(|change| may_read(change)).count() as u64;
+        for rows in entry.writes().map(readable).filter(|rows| *rows > 0) {
             let seen = seen.get_or_insert(LossSummary { first: entry.pos, writes: 0, rows: 0, ..summary });
             (seen.last, seen.writes, seen.rows) = (entry.pos, seen.writes + 1, seen.rows + rows);
         }
@@ -152,19 +153,17 @@ fn count_readable(
 fn send(entries: impl Iterator<Item = Result<Entry, LedgerError>>, reader: &Reader, pages: &Pages) {
     let mut page = v1::ShowLostResponse::default();
     let mut filling = Filling::new(MESSAGE_BYTES);
-    for entry in entries {
-        let entry = match entry {
+    let writes = entries.flat_map(|entry| match entry {
+        Ok(entry) => {
+            entry.writes().filter_map(|write| write_to_wire(&entry, write, reader).transpose()).collect()
+        }
+        Err(error) => vec![Err(ledger_error(error))],
+    });
+    for write in writes {
+        let entry = match write {
             Ok(entry) => entry,
             Err(error) => {
                 // The client may have gone.
-                let _ = pages.blocking_send(Err(ledger_error(error).into()));
-                return;
-            }
-        };
-        let entry = match entry_to_wire(&entry, reader) {
-            Ok(Some(entry)) => entry,
-            Ok(None) => continue,
-            Err(error) => {
                 let _ = pages.blocking_send(Err(error.into()));
                 return;
             }
@@ -218,14 +217,18 @@ fn record_to_wire(id: u64, server_id: u64, summary: &LossSummary) -> v1::LostRec
 }
 
 /// None when the reader may read nothing of it.
-fn entry_to_wire(entry: &Entry, reader: &Reader) -> Result<Option<v1::LostEntry>, ApiError> {
-    let changes = entry.changes();
+fn write_to_wire(
+    entry: &Entry,
+    write: Written<'_>,
+    reader: &Reader,
+) -> Result<Option<v1::LostEntry>, ApiError> {
+    let changes = write.changes;
     let is_large =
         |change: &Change| matches!(change, Change::Put { key, .. } if ebla_kernel::key::is_large(key));
     let readable = changes.iter().filter(|change| reader.may_read(change) && !is_large(change));
     let rows = readable.map(|change| row_to_wire(change, reader)).collect::<Result<Vec<_>, _>>()?;
     let is_hidden = rows.is_empty() && !changes.is_empty();
-    let (epoch, seq, ts) = (entry.pos.epoch.0, entry.pos.seq.0, entry.version_ts().0);
+    let (epoch, seq, ts) = (entry.pos.epoch.0, entry.pos.seq.0, write.ts.0);
     let transaction = transaction_of(entry).filter(|_| !rows.is_empty()).map(token_to_wire);
     Ok((!is_hidden).then_some(v1::LostEntry { epoch, seq, ts, rows, transaction }))
 }

@@ -152,12 +152,12 @@ impl Read {
     fn logged_keys(&self, end: Seq) -> Option<Candidates> {
         let upto = if self.upto == Hlc::MIN { Hlc::MAX } else { self.upto };
         let (mut from, mut candidates, mut bytes) = (self.first_after_since(end)?, Candidates::default(), 0);
-        let is_between = |entry: &&Entry| self.since < entry.version_ts() && entry.version_ts() <= upto;
+        let is_between = |(ts, _): &(Hlc, &Change)| self.since < *ts && *ts <= upto;
         while from <= end {
             let entries = self.watches.oplog.read(self.tablet.id, from, WATCH_READ_BYTES).ok()?;
             let last = entries.last()?;
             from = if last.closed().covers(upto) { end.next() } else { last.seq().next() };
-            for change in entries.iter().filter(is_between).flat_map(Entry::changes) {
+            for (_, change) in entries.iter().flat_map(Entry::versions).filter(is_between) {
                 bytes += change.bytes();
                 if let Change::Put { key, .. } = change
                     && self.range.contains(key)

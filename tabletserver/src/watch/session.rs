@@ -69,10 +69,14 @@ struct Part {
     seen_upto: Hlc,
 }
 
-/// What an entry says to a watch.
-fn unseen_events(entry: &Entry, parts: &[Part]) -> Vec<Event> {
-    let unseen = parts.iter().filter(|part| entry.version_ts() > part.seen_upto);
-    unseen.flat_map(|part| events_of(entry, &part.range)).collect()
+/// What an entry says to a watch. Two resolves can share the timestamp of their versions, so their events have that of
+/// the entry here. Only dialects read at this timestamp, and their tables have no resolves.
+fn unseen_events<'a>(entry: &'a Entry, parts: &'a [Part]) -> impl Iterator<Item = (Hlc, Event)> {
+    entry.writes().flat_map(move |write| {
+        let (unseen, ts) =
+            (parts.iter().filter(move |part| write.ts > part.seen_upto), write.ts.max(entry.first_ts()));
+        unseen.flat_map(move |part| events_of(write, &part.range)).map(move |event| (ts, event))
+    })
 }
 
 struct Session {
@@ -284,12 +288,15 @@ impl Session {
                 break;
             }
             is_shown = true;
-            for (at, event) in events.into_iter().enumerate() {
+            for (at, (ts, event)) in events.into_iter().enumerate() {
                 // The place after an entry counts with the last of its events.
                 if at == last {
                     self.move_to(entry.pos, closed, parts);
+                } else if (entry.first_ts()..entry.ts).contains(&ts) {
+                    // Within a pack, the timestamp tells which writes were seen.
+                    self.move_to(entry.prev, self.closed.max(Closed::at(ts)), parts);
                 }
-                self.messages.add(to_wire(event, entry.version_ts(), &self.token)).await?;
+                self.messages.add(to_wire(event, ts, &self.token)).await?;
             }
         }
         // Each replay looks through all safe entries, so a watch that is far behind does not start one for each batch.
@@ -330,9 +337,8 @@ impl Session {
             entries
                 .retain(|logged| logged.entry.seq() < next && !self.closed.covers(logged.entry.version_ts()));
             for (logged, events) in entries.iter().zip(self.open_entries(&entries, parts).await?) {
-                let ts = logged.entry.version_ts();
-                if closed.covers(ts) {
-                    for event in events {
+                if closed.covers(logged.entry.version_ts()) {
+                    for (ts, event) in events {
                         self.messages.add(to_wire(event, ts, &self.token)).await?;
                     }
                 } else if !events.is_empty() {
@@ -349,16 +355,12 @@ impl Session {
         &self,
         entries: &[Arc<Logged>],
         parts: &[Part],
-    ) -> Result<Vec<Vec<Event>>, ApiError> {
-        // Two resolves can share the timestamp of their versions, so that of the entry names it. Only dialects read
-        // at this timestamp, and their tables have no resolves.
-        let unseen = entries.iter().flat_map(|logged| {
-            unseen_events(&logged.entry, parts).into_iter().map(|event| (logged.entry.ts, event))
-        });
-        let mut shown = self.pages.shown(unseen.collect(), None).await?.into_iter().peekable();
+    ) -> Result<Vec<Vec<(Hlc, Event)>>, ApiError> {
+        let unseen: Vec<_> = entries.iter().flat_map(|logged| unseen_events(&logged.entry, parts)).collect();
+        let mut shown = self.pages.shown(unseen, None).await?.into_iter().peekable();
         let of_entry = |logged: &Arc<Logged>| {
-            std::iter::from_fn(|| shown.next_if(|(ts, _)| *ts == logged.entry.ts))
-                .map(|(_, event)| event)
+            std::iter::from_fn(|| shown.next_if(|(ts, _)| *ts <= logged.entry.ts))
+                .map(|(ts, event)| (ts.min(logged.entry.version_ts()), event))
                 .collect()
         };
         Ok(entries.iter().map(of_entry).collect())

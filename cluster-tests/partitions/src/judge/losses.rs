@@ -76,11 +76,12 @@ fn places(case: &mut Case<'_>) {
         }
     }
     for mut log in logs.into_values() {
-        log.sort_by_key(|write| write.seq);
+        log.sort_by_key(|write| (write.seq, write.ts));
         for pair in log.windows(2) {
-            let is_before =
-                pair[0].seq < pair[1].seq && pair[0].ts < pair[1].ts && pair[0].epoch <= pair[1].epoch;
-            if !is_before {
+            let (one, next) = (pair[0], pair[1]);
+            let is_before = one.seq < next.seq && one.epoch <= next.epoch;
+            let is_packed = (one.seq, one.epoch) == (next.seq, next.epoch) && one.key != next.key;
+            if !(is_before || is_packed) || one.ts >= next.ts {
                 case.violates("log order", format!("{} || {}", short(pair[0]), short(pair[1])));
             }
         }

@@ -4,10 +4,10 @@
 
 use super::epoch_has_acks::is_owed;
 use super::{End, Invariant};
-use crate::oracle::{Asked, Operation, Outcome, Trust, Truth};
+use crate::oracle::{Asked, Operation, Outcome, Trust, Truth, write_of};
 use ebla_kernel::entry::{Entry, Payload};
 use ebla_kernel::ids::Pos;
-use ebla_kernel::op::Committed;
+use ebla_kernel::op::{Committed, Token};
 
 /// Nothing to remember.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl Invariant for AckedSurvives {
 fn judge(truth: &Truth<'_>, operation: &Operation, committed: &Committed) -> Result<(), String> {
     let Asked::Write { token, .. } = &operation.asked else { return Ok(()) };
     let entry = truth.story.write(committed.pos, *token);
-    if !entry.is_some_and(|entry| is_as_told(entry, committed)) {
+    if !entry.is_some_and(|entry| is_as_told(entry, *token, committed)) {
         return Err(format!("{operation:?} stands in the log as {entry:?}"));
     }
     if truth.fate.trust == Trust::Nothing {
@@ -63,7 +63,7 @@ fn was_left_behind(truth: &Truth<'_>, pos: Pos) -> bool {
     truth.log.iter().find(later).is_some()
 }
 
-fn is_as_told(entry: &Entry, committed: &Committed) -> bool {
+fn is_as_told(entry: &Entry, token: Token, committed: &Committed) -> bool {
     let same = match &entry.payload {
         Payload::Write(write) => write.results == committed.results,
         Payload::EpochStart { .. }
@@ -75,5 +75,5 @@ fn is_as_told(entry: &Entry, committed: &Committed) -> bool {
         | Payload::Seal(_)
         | Payload::Unseal { .. } => false,
     };
-    entry.pos == committed.pos && entry.ts == committed.ts && same
+    entry.pos == committed.pos && write_of(entry, token).is_some_and(|own| own.ts == committed.ts) && same
 }

@@ -120,8 +120,8 @@ type Positions<'a> = BTreeMap<(&'a Bytes, Hlc), Vec<Pos>>;
 fn positions<'a>(truth: &Truth<'a>) -> Positions<'a> {
     let mut found = Positions::new();
     for entry in truth.story.entries.values() {
-        for key in entry.changes().iter().filter_map(super::key_of) {
-            found.entry((key, entry.version_ts())).or_default().push(entry.pos);
+        for version in entry.versions().filter_map(|(ts, change)| Some((super::key_of(change)?, ts))) {
+            found.entry(version).or_default().push(entry.pos);
         }
     }
     found
@@ -139,9 +139,11 @@ fn sights(truth: &Truth<'_>, rows: &Positions<'_>, operation: &Operation) -> Vec
         (Asked::Get { key } | Asked::Snapshot { key }, Some(Outcome::Row { version, .. })) => {
             saw(key, version.as_ref().map(|version| version.ts)).into_iter().collect()
         }
-        (Asked::Write { token, .. }, Some(Outcome::Committed(committed))) => {
-            truth.story.write(committed.pos, *token).map(|entry| puts(entry)).unwrap_or_default()
-        }
+        (Asked::Write { token, .. }, Some(Outcome::Committed(committed))) => truth
+            .story
+            .write(committed.pos, *token)
+            .map(|entry| puts(entry, committed.ts))
+            .unwrap_or_default(),
         // The first operation of a batch sees nothing of the batch itself.
         (
             Asked::Write { ops, .. },
@@ -154,7 +156,8 @@ fn sights(truth: &Truth<'_>, rows: &Positions<'_>, operation: &Operation) -> Vec
     }
 }
 
-fn puts(entry: &Entry) -> Vec<(Bytes, Sight)> {
-    let sight = Sight { pos: Some(entry.pos), ts: entry.ts, put: true, epoch: entry.pos.epoch };
-    entry.changes().iter().filter_map(super::key_of).map(|key| (key.clone(), sight)).collect()
+fn puts(entry: &Entry, ts: Hlc) -> Vec<(Bytes, Sight)> {
+    let sight = Sight { pos: Some(entry.pos), ts, put: true, epoch: entry.pos.epoch };
+    let own = entry.versions().filter(|(own, _)| *own == ts);
+    own.filter_map(|(_, change)| super::key_of(change)).map(|key| (key.clone(), sight)).collect()
 }

@@ -60,11 +60,14 @@ fn replay_all(
             continue;
         }
         let Payload::Write(write) = &entry.payload else { continue };
-        rows.retain(|key, (ts, _)| expiries.get(&(key.clone(), *ts)).is_none_or(|ms| *ms > entry.ts.ms()));
-        let asked = write.token.and_then(|token| operations.get(&token));
-        let ops = asked.ok_or_else(|| format!("{entry:?} was asked by nobody"))?;
-        replay(&oracle.range_at(tablet, entry.seq()), &mut rows, entry.ts, write, ops)
-            .map_err(|why| format!("{tablet} {entry:?} of {ops:?}: {why}"))?;
+        for own in entry.writes() {
+            rows.retain(|key, (ts, _)| expiries.get(&(key.clone(), *ts)).is_none_or(|ms| *ms > own.ts.ms()));
+            let asked = own.token.and_then(|token| operations.get(&token));
+            let ops = asked.ok_or_else(|| format!("{entry:?} was asked by nobody"))?;
+            let write = WriteRecord { changes: own.changes.to_vec(), ..write.clone() };
+            replay(&oracle.range_at(tablet, entry.seq()), &mut rows, own.ts, &write, ops)
+                .map_err(|why| format!("{tablet} {entry:?} of {ops:?}: {why}"))?;
+        }
     }
     Ok(rows)
 }

@@ -46,14 +46,16 @@ impl Invariant for Serializable {
         }
         let mut rows: BTreeMap<&Bytes, Writers> = BTreeMap::new();
         let (mut times, mut weak) = (BTreeMap::new(), BTreeSet::new());
-        for (range, entry) in end.standing() {
-            let Some(token) = writer(entry) else { continue };
-            times.insert(token, entry.version_ts());
+        let writes =
+            end.standing().flat_map(|(range, entry)| entry.writes().map(move |own| (range, entry, own)));
+        for (range, entry, own) in writes {
+            let Some(token) = own.token.or(writer(entry)) else { continue };
+            times.insert(token, own.ts);
             if matches!(&entry.payload, Payload::Write(write) if write.level == AckLevel::Leader) {
                 weak.insert(token);
             }
-            for key in entry.changes().iter().filter_map(key_of).filter(|key| range.contains(key)) {
-                rows.entry(key).or_default().insert(entry.version_ts(), token);
+            for key in own.changes.iter().filter_map(key_of).filter(|key| range.contains(key)) {
+                rows.entry(key).or_default().insert(own.ts, token);
             }
         }
         let mut graph = Graph::default();

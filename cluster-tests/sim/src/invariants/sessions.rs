@@ -88,7 +88,7 @@ fn own_write<'a>(
     let before = write.client == read.client && *ended_us < read.invoked_us;
     let Asked::Write { token, .. } = &write.asked else { return None };
     let entry = truth.story.write(committed.pos, *token).filter(|_| before)?;
-    let put = entry.changes().iter().any(|change| super::key_of(change) == Some(key));
+    let put = entry.versions().any(|(ts, change)| ts == committed.ts && super::key_of(change) == Some(key));
     // What a failover dropped later may have been gone already when it was read.
     let stands = truth.stands(committed.pos) && truth.fate.trust == Trust::Copies;
     (put && stands && seen < committed.ts).then_some(write)

@@ -55,14 +55,12 @@ fn newest(
     let of_lineage = |epoch: Epoch| truth.story.limit(upto, epoch);
     let entries = truth.story.entries.values().rev();
     let standing = entries.filter(|entry| {
-        entry.version_ts() <= at
-            && of_lineage(entry.pos.epoch).is_some_and(|limit| entry.pos.seq <= limit)
-            && !taken.contains(&entry.pos)
+        of_lineage(entry.pos.epoch).is_some_and(|limit| entry.pos.seq <= limit) && !taken.contains(&entry.pos)
     });
     let versions = standing.flat_map(|entry| {
-        entry.changes().iter().filter_map(|change| match change {
-            Change::Put { key: put, body, expires_ms } if put == key => {
-                Some(Version { ts: entry.version_ts(), body: body.clone(), expires_ms: *expires_ms })
+        entry.versions().filter_map(|(ts, change)| match change {
+            Change::Put { key: put, body, expires_ms } if put == key && ts <= at => {
+                Some(Version { ts, body: body.clone(), expires_ms: *expires_ms })
             }
             Change::Put { .. } | Change::RangeTombstone { .. } => None,
         })

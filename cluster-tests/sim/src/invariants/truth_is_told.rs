@@ -59,9 +59,9 @@ fn row(operation: &Operation) -> Result<&Bytes, String> {
 fn writes<'a>(truth: &Truth<'a>) -> Written<'a> {
     let mut written = Written::new();
     for entry in truth.story.entries.values() {
-        for change in entry.changes() {
+        for (ts, change) in entry.versions() {
             let Some(key) = super::key_of(change) else { continue };
-            written.entry((key, entry.version_ts().0)).or_default().push((entry, change));
+            written.entry((key, ts.0)).or_default().push((entry, change));
         }
     }
     written

@@ -1,5 +1,5 @@
 //! I8: timestamps rise with positions, over failovers too. Versions lie above what was closed before their
-//! entry, and not above the entry's own timestamp (x6, x12).
+//! entry, and not above the entry's own timestamp (x6, x12, m40).
 
 use super::{Invariant, Observation};
 use crate::oracle::Oracle;
@@ -16,8 +16,8 @@ impl Invariant for TsRises {
     fn observe(&mut self, oracle: &Oracle, observation: &Observation<'_>) -> Result<(), String> {
         let Observation::Durable { tablet, entry, .. } = observation else { return Ok(()) };
         match oracle.story(*tablet).entries.get(&entry.prev) {
-            Some(before) if before.ts >= entry.ts => {
-                Err(format!("{tablet} {} at {} after {}", entry.pos, entry.ts, before.ts))
+            Some(before) if before.ts >= entry.first_ts() => {
+                Err(format!("{tablet} {} at {} after {}", entry.pos, entry.first_ts(), before.ts))
             }
             Some(before)
                 if !entry.changes().is_empty()

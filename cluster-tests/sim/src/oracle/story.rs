@@ -1,6 +1,6 @@
 //! The logs of one tablet as they became durable, copy by copy: a tree, and who has which of it.
 
-use ebla_kernel::entry::{Entry, Payload};
+use ebla_kernel::entry::{Entry, Payload, Written};
 use ebla_kernel::ids::{Epoch, Pos, Seq};
 use ebla_kernel::op::Token;
 use std::collections::BTreeMap;
@@ -71,7 +71,7 @@ impl Story {
     /// The entry at `pos`, if it is the write of `token`.
     #[must_use]
     pub fn write(&self, pos: Pos, token: Token) -> Option<&Rc<Entry>> {
-        let is_it = |entry: &&Rc<Entry>| matches!(&entry.payload, Payload::Write(write) if write.token == Some(token));
+        let is_it = |entry: &&Rc<Entry>| write_of(entry, token).is_some();
         self.entries.get(&pos).filter(is_it)
     }
 
@@ -167,4 +167,16 @@ impl Story {
 /// The bit of a server.
 pub(super) fn bit(server: usize) -> u64 {
     1 << server
+}
+
+/// The part of an entry that is the write of `token`.
+#[must_use]
+pub fn write_of(entry: &Entry, token: Token) -> Option<Written<'_>> {
+    entry.writes().find(|write| write.token == Some(token))
+}
+
+/// The tokens that an entry decides.
+pub fn tokens_of(entry: &Entry) -> impl Iterator<Item = Token> {
+    let fenced = if let Payload::TokenFence { token } = entry.payload { Some(token) } else { None };
+    entry.writes().filter_map(|write| write.token).chain(fenced)
 }

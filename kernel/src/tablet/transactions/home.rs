@@ -247,7 +247,7 @@ impl Tablet {
         }
         let entry = self.next_entry_with(epoch, ts, Payload::Write(write), record);
         let committed = Committed { pos: entry.pos, ts, level, results };
-        self.append_write(context, entry, when, commit.group, (token, request.deadline), effects);
+        self.append_write(context, entry, when, commit.group, request.deadline, effects);
         Ok(Answered::After(seq, Wait::Level(committed)))
     }
 

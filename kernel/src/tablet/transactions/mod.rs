@@ -103,12 +103,12 @@ impl Tablet {
         payload: Payload,
         commit: Option<CommitRecord>,
     ) -> Entry {
-        let annex = Annex { oldest_prepare: self.records.oldest_after(&payload), commit };
+        let annex = Annex { oldest_prepare: self.records.oldest_after(&payload), commit, packed: Vec::new() };
         self.log.end().follow_with(epoch, ts, payload, annex)
     }
 
     /// The timestamp of the next entry, which is `least` or above.
-    fn next_ts(&self, least: Hlc) -> Hlc {
+    pub(super) fn next_ts(&self, least: Hlc) -> Hlc {
         least.max(self.log.end().ts.next()).max(self.read_floor.next())
     }
 
@@ -122,7 +122,7 @@ impl Tablet {
         self.append_immediate(entry, effects);
     }
 
-    fn led(&mut self) -> &mut Leader {
+    pub(super) fn led(&mut self) -> &mut Leader {
         self.leader.as_mut().expect("only a leader takes part in transactions")
     }
 
