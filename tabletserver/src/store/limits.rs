@@ -46,7 +46,16 @@ pub const COMPACTION_PENDING_DEBT_MAX: u32 = 600;
 
 /// Size of a data block before compression. A get reads, checks and decompresses a whole block. Smaller blocks
 /// compress worse, and their index is larger.
-pub const BLOCK_BYTES: usize = 8 * 1024;
+pub const BLOCK_BYTES: usize = 4 * 1024;
+
+/// Bits of a Bloom filter for each row. One get in a hundred then reads a block in vain.
+pub const FILTER_BITS_PER_ROW: u8 = 10;
+
+/// Indexes and filters may pin one in so many bytes of the block cache.
+pub const PINNED_INDEXES_SHARE: u64 = 4;
+
+/// An index has about 16 bytes for a block, which compresses to half.
+pub const DATA_BYTES_PER_INDEX_BYTE: u64 = 128;
 
 /// Entries of a file's index that are delta-encoded together. The block cache then holds the index of more data, and a
 /// get decodes half as many entries on average.

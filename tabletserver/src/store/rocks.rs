@@ -16,6 +16,7 @@
 //! | `rocks/multi_get.rs` | reads of many rows that lie close together |
 //! | `rocks/merged.rs` | a cursor over the engine and the buffer |
 //! | `rocks/space.rs` | compacts tablets with much garbage |
+//! | `rocks/pinning.rs` | keeps indexes and filters in memory while they fit |
 //! | `rocks/options.rs` | how the engine is set up |
 
 mod drainer;
@@ -24,6 +25,7 @@ mod lookup;
 mod merged;
 mod multi_get;
 mod options;
+mod pinning;
 mod run;
 mod space;
 
@@ -68,6 +70,7 @@ pub struct RocksStore {
     debt_scale: DebtScale,
     wasteful: Mutex<space::Wasteful>,
     lookups: Lookups,
+    pinning: pinning::Pinning,
     floors: Arc<Floors>,
     leftovers: Arc<Leftovers>,
     damage: Damage,
@@ -104,6 +107,7 @@ impl RocksStore {
         let buffer = InsertBuffer::start(move |run| put_run(&engine, run))
             .map_err(|e| StoreError::Engine { tried: "start its thread", source: e.into() })?;
         Ok(Self {
+            pinning: pinning::Pinning::new(&db, cache.clone(), config.block_cache_bytes),
             lookups: Lookups::new(Arc::clone(&db), cache.clone(), config.block_cache_bytes),
             db,
             buffer,
@@ -414,6 +418,7 @@ impl Store for RocksStore {
 
     fn release(&self) {
         self.lookups.release();
+        self.pinning.adjust(&self.db);
     }
 
     fn stop_waiting(&self) {

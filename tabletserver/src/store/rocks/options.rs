@@ -11,9 +11,10 @@ use crate::store::gc::FloorFilterFactory;
 use crate::store::limits::{
     BLOCK_BYTES, BLOCK_CACHE_SHARD_BITS, BLOCK_CACHE_SHARD_BYTES, COMPACTION_PENDING_BYTES,
     COMPACTION_PENDING_DEBT_MAX, DATA_FILE_BYTES, DATA_FILE_BYTES_MAX, DATA_FILE_IN_ZSTD_LEVEL,
-    DATA_FILE_OPEN_BYTES, DATA_FILES_OPEN_MIN, DATA_FILES_OPEN_SHARE, DATA_SYNC_BYTES, FIRST_LEVEL_BYTES_MAX,
-    FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN, INDEX_RESTART_INTERVAL, LAST_LEVEL_ZSTD_LEVEL,
-    MEMTABLE_PART_BYTES, MEMTABLE_PARTS_MAX, STORE_THREADS, UPPER_LEVELS_LZ4_ACCELERATION,
+    DATA_FILE_OPEN_BYTES, DATA_FILES_OPEN_MIN, DATA_FILES_OPEN_SHARE, DATA_SYNC_BYTES, FILTER_BITS_PER_ROW,
+    FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN, INDEX_RESTART_INTERVAL,
+    LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES, MEMTABLE_PARTS_MAX, STORE_THREADS,
+    UPPER_LEVELS_LZ4_ACCELERATION,
 };
 use ebla_kernel::key;
 use rocksdb::{
@@ -241,7 +242,7 @@ fn table_options(cache: &Cache) -> BlockBasedOptions {
     options.set_block_cache(cache);
     options.set_block_size(BLOCK_BYTES);
     options.set_format_version(6);
-    options.set_bloom_filter(10.0, false);
+    options.set_bloom_filter(FILTER_BITS_PER_ROW.into(), false);
     options.set_whole_key_filtering(false);
     // Indexes and filters are cached in small partitions. So the cache bounds their memory, and a get that misses
     // them reads kilobytes instead of megabytes.
