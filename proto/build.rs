@@ -26,6 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "bootstrap",
         "lost",
         "split",
+        "subscription",
         "upgrade",
         "verify",
         "heat",

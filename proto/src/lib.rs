@@ -13,7 +13,8 @@
 //! | `message.rs`, `listing.rs` | how large a message may become; long lists in several |
 //! | `codec.rs`, `fields.rs` | how messages become bytes; reads one in place |
 //! | `page.rs` | rows of scans, straight into bytes and out of them |
-//! | `line.rs` | frames on connections without gRPC |
+//! | `line.rs`, `local_line.rs` | frames on connections without gRPC; frames within a process |
+//! | `subscription.rs` | the paths and bounds of subscriptions that share a stream |
 //! | `access/` | tokens, the right that each call needs, the gate before all services, the audit log |
 //! | `hex.rs` | bytes as hexadecimal digits |
 //! | `address.rs`, `shell.rs` | free ports, and why an address cannot be bound; words of commands that people paste |
@@ -35,6 +36,7 @@ pub mod hooks;
 pub mod keys;
 pub mod line;
 pub mod listing;
+pub mod local_line;
 pub mod masters;
 pub mod message;
 pub mod meta;
@@ -44,6 +46,7 @@ pub mod replication;
 pub mod shape;
 pub mod shell;
 pub mod split;
+pub mod subscription;
 
 /// Generated messages, clients and servers of package `ebla.v1`.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]

@@ -85,6 +85,12 @@ impl Transport {
         Self { network, ..self }
     }
 
+    /// Whether it belongs to an embedded database.
+    #[must_use]
+    pub fn is_embedded(&self) -> bool {
+        self.network.is_some()
+    }
+
     /// Runs a task of a server until it ends or the server's network closes. Without a network, it may run until
     /// the process ends.
     pub fn spawn(&self, task: BoxFuture<'static, ()>) -> JoinHandle<()> {

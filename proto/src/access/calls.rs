@@ -19,6 +19,8 @@ pub struct Call {
     pub listens: bool,
     /// Whether its messages carry calls, each of which may be refused on its own.
     pub has_calls: bool,
+    /// Whether it carries calls with their own tokens. Its own token only opens it.
+    pub has_tokens: bool,
     /// Whether it changes what operators look after: the audit log has each of them.
     pub is_act: bool,
     /// Whether only masters and tablet servers make it.
@@ -61,6 +63,7 @@ impl Call {
             streams: false,
             listens: false,
             has_calls: false,
+            has_tokens: false,
             is_act: false,
             is_between_servers: false,
         }
@@ -80,6 +83,10 @@ impl Call {
 
     const fn carrying_calls(self) -> Self {
         Self { has_calls: true, ..self }
+    }
+
+    const fn carrying_tokens(self) -> Self {
+        Self { has_tokens: true, ..self }
     }
 
     const fn act(self) -> Self {
@@ -276,6 +283,9 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.ServerControlService/MayBeginAnew"),
     Call::between_servers("/ebla.v1.ServerControlService/Session").streaming(),
     Call::new("/ebla.v1.SplitService/SuggestSplit", Named(Operate), TABLETS),
+    Call::new("/ebla.v1.SubscriptionService/Multiplex", Token, "each subscription has its own token")
+        .streaming()
+        .carrying_tokens(),
     Call::between_servers("/ebla.v1.TransactionPeerService/DrainTable"),
     Call::between_servers("/ebla.v1.TransactionPeerService/Relay").streaming(),
     Call::new(

@@ -54,6 +54,12 @@ impl Credential {
         self.0.is_none()
     }
 
+    /// The value of its header; empty without a token.
+    #[must_use]
+    pub fn authorization(&self) -> &[u8] {
+        self.0.as_ref().map_or(&[], HeaderValue::as_bytes)
+    }
+
     /// A connection whose calls show the token.
     #[must_use]
     pub fn on(&self, channel: Channel) -> Line {

@@ -83,6 +83,9 @@ where
                 Ok(known) => known,
                 Err(error) => return Ok(Status::from(error).into_http()),
             };
+            if call.has_tokens {
+                return services.call(request).await;
+            }
             request.extensions_mut().insert(caller.clone());
             let request = metered_request(call, &caller, request);
             let act = Act { caller: call.is_act.then(|| caller.clone()), result: "unknown" };
@@ -109,7 +112,7 @@ where
 
 /// Lets a call in that its token allows, and its connection out of the lobby. A call that needs no token
 /// stays there, and keeps its place.
-async fn let_in(
+pub(super) async fn let_in(
     gate: &Gate,
     call: &'static Call,
     shown: Shown,

@@ -21,6 +21,7 @@
 //! | `usage.rs`, `fair_use.rs` | what a token uses of this server, and what happens at its limits |
 //! | `metered.rs` | requests and answers whose bytes count for a token |
 //! | `line.rs` | the same for lines, whose frames pass no layer |
+//! | `inner_calls.rs` | calls with their own tokens within a stream |
 //! | `page.rs` | pages of the HTTP port that need the right of a call |
 //! | `lobby.rs` | connections on which no call was allowed yet |
 //! | `secret.rs`, `admin.rs` | the text of a token; secrets of the masters' file |
@@ -38,6 +39,7 @@ mod claimed;
 mod credential;
 mod fair_use;
 mod gate;
+mod inner_calls;
 mod jwt;
 mod layer;
 mod limits;
@@ -64,6 +66,7 @@ pub use claimed::{claimed_expiry_ms, claimed_holder};
 pub use credential::{Credential, Line};
 pub use ebla_kernel::access::{Action, Keys, Object};
 pub use gate::{Gate, GateSettings, Mode, Peer, Proof};
+pub use inner_calls::InnerCalls;
 pub use layer::{GateLayer, Gated};
 pub use limits::{LOBBY_PLACES_DEFAULT, OPEN_REQUEST_BYTES_MAX};
 pub use lobby::{Closed, Lobby, Newcomer, Visitor};
