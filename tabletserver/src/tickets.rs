@@ -63,7 +63,7 @@ impl<T> Tickets<T> {
     }
 
     /// Takes a ticket back; gives its holder if it still counts.
-    fn take(&self, ticket: &Ticket, now: Instant) -> Option<T> {
+    pub fn take(&self, ticket: &Ticket, now: Instant) -> Option<T> {
         let mut given = self.given(now);
         let at = given.iter().position(|given| given.ticket == *ticket)?;
         given.remove(at).map(|given| given.holder)

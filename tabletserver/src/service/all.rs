@@ -1,8 +1,10 @@
 //! The gRPC server of a tablet server: all services behind one gate.
 
 use super::change::Changes;
+use super::connections;
 use super::edit::Edit;
 use super::fragment::Fragments;
+use super::subscription::Subscriptions;
 use super::transaction::Transaction;
 use super::{
     Digest, HeatReport, Kv, Lost, Metadata, Room, RoomPeer, Route, Series, Split, Topics, Verify, Watch,
@@ -23,7 +25,6 @@ use crate::transactions::Transactions;
 use crate::watch::Watches;
 use ebla_inspect::Inspection;
 use ebla_proto::access::{AuditLog, Caller, OPEN_REQUEST_BYTES_MAX, RightsCheck};
-use ebla_proto::message::WIRE_FRAME_BYTES;
 use ebla_proto::v1::audit_service_server::AuditServiceServer;
 use ebla_proto::v1::backup_service_server::BackupServiceServer;
 use ebla_proto::v1::bootstrap_service_server::BootstrapServiceServer;
@@ -44,11 +45,13 @@ use ebla_proto::v1::room_service_server::RoomServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::series_service_server::SeriesServiceServer;
 use ebla_proto::v1::split_service_server::SplitServiceServer;
+use ebla_proto::v1::subscription_service_server::SubscriptionServiceServer;
 use ebla_proto::v1::transaction_service_server::TransactionServiceServer;
 use ebla_proto::v1::verify_service_server::VerifyServiceServer;
 use ebla_proto::v1::watch_service_server::WatchServiceServer;
 use std::sync::Arc;
 use tokio::sync::watch;
+use tower::Layer as _;
 
 /// The parts that the services need.
 pub struct Services {
@@ -121,7 +124,12 @@ impl Services {
         let changes =
             ChangeServiceServer::new(Changes { node: Arc::clone(&node), watches: Arc::clone(&watches) })
                 .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
-        let watch = WatchServiceServer::new(Watch { node: Arc::clone(&node), watches })
+        let subscriptions = Subscriptions {
+            room: Arc::new(Room { rooms: Arc::clone(&rooms) }),
+            watch: Arc::new(Watch { node: Arc::clone(&node), watches }),
+            ended: ended.clone(),
+        };
+        let watch = WatchServiceServer::from_arc(Arc::clone(&subscriptions.watch))
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let log = LogServiceServer::new(Topics { groups })
@@ -141,7 +149,7 @@ impl Services {
         let split = SplitServiceServer::new(Split { node: Arc::clone(&node) });
         let series = SeriesServiceServer::new(Series { node: Arc::clone(&node) })
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
-        let room = RoomServiceServer::new(Room { rooms: Arc::clone(&rooms) })
+        let room = RoomServiceServer::from_arc(Arc::clone(&subscriptions.room))
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let room_peer = RoomPeerServiceServer::new(RoomPeer { rooms })
@@ -150,15 +158,7 @@ impl Services {
         let gate = node.access.gate.clone();
         let audit = AuditServiceServer::new(AuditLog { audit: gate.audit().clone() });
         let route = RouteServiceServer::new(Route::new(Arc::clone(&node)));
-        tonic::transport::Server::builder()
-            .http2_keepalive_interval(Some(limits::KEEPALIVE_INTERVAL))
-            .initial_connection_window_size(super::limits::CONNECTION_WINDOW_BYTES)
-            .http2_max_pending_accept_reset_streams(Some(super::limits::EARLY_RESETS_MAX))
-            .max_frame_size(WIRE_FRAME_BYTES)
-            .layer(transport.guard())
-            .layer(gate.layer())
-            .add_routes(super::edit::handed_services(node))
-            .add_service(kv)
+        let others = super::edit::handed_services(node)
             .add_service(edit)
             .add_service(transaction)
             .add_service(transaction_peer)
@@ -175,6 +175,10 @@ impl Services {
             .add_service(verify)
             .add_service(room)
             .add_service(room_peer)
+            .add_service(
+                SubscriptionServiceServer::new(subscriptions)
+                    .max_decoding_message_size(limits::MESSAGE_BYTES_MAX),
+            )
             .add_service(replication)
             .add_service(source)
             .add_service(backups)
@@ -185,10 +189,11 @@ impl Services {
             .add_service(health_service.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX))
             .add_service(reflection_v1.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX))
             .add_service(reflection_v1alpha.max_decoding_message_size(OPEN_REQUEST_BYTES_MAX))
-            .serve_with_incoming_shutdown(transport.welcome(incoming.into_stream()), async move {
-                let _ = ended.wait_for(|ended| *ended).await;
-            })
-            .await?;
+            .prepare();
+        let (guard, gate) = (transport.guard(), gate.layer());
+        let (kv, others) = (guard.layer(gate.layer(kv)), guard.layer(gate.layer(others)));
+        let ended = async move { ended.wait_for(|ended| *ended).await.is_ok() };
+        connections::serve(transport.welcome(incoming.into_stream()), kv, others, ended).await;
         Ok(())
     }
 }

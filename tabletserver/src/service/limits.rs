@@ -34,3 +34,9 @@ pub(super) const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 /// Streams that a connection may cancel before they are accepted. More end the connection, which all callers of a
 /// gateway share, and hundreds of them may leave at once.
 pub(super) const EARLY_RESETS_MAX: usize = 1_024;
+
+/// Responses that wait for a stream which subscriptions share. They take turns for these places.
+pub const SUBSCRIPTION_RESPONSES_WAITING: usize = 32;
+
+/// Requests of one such subscription that wait for its token's rate limit. A gateway's own credit is far lower.
+pub const SUBSCRIPTION_REQUEST_BYTES_MAX: usize = 512 << 10;

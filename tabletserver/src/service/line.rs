@@ -13,6 +13,7 @@ use crate::front_door::Unclaimed;
 use crate::limits;
 use crate::request::Node;
 use crate::tickets::Tickets;
+use bytes::Bytes;
 use ebla_proto::access::Caller;
 use ebla_proto::line::{self, Incoming, Outgoing};
 use ebla_proto::page;
@@ -42,6 +43,8 @@ impl Lines {
     pub async fn serve(self, arrivals: Unclaimed) {
         let lines = Arc::new(self);
         let transport = lines.node.transport.clone();
+        // An embedded server must release its files, whatever the runtimes of its clients do.
+        let _local = (!transport.is_embedded()).then(|| lines.listen_locally());
         arrivals.serve_each(&transport, move |line| Arc::clone(&lines).run(line)).await;
     }
 
@@ -88,16 +91,19 @@ impl Lines {
 /// The next frame of calls; none when the client sends no more.
 async fn next_frame(mut incoming: Calls) -> Result<Option<(TransactionFrame, Calls)>, Status> {
     let Some(frame) = incoming.next().await.map_err(broken)? else { return Ok(None) };
-    let frame = TransactionFrame::decode(frame)
-        .map_err(|error| Status::invalid_argument(format!("a frame is malformed: {error}")))?;
-    Ok(Some((frame, incoming)))
+    Ok(Some((decode(frame)?, incoming)))
+}
+
+pub(super) fn decode(frame: Bytes) -> Result<TransactionFrame, Status> {
+    TransactionFrame::decode(frame)
+        .map_err(|error| Status::invalid_argument(format!("a frame is malformed: {error}")))
 }
 
 /// One of the lines that the metric shows.
-struct Counted;
+pub(super) struct Counted;
 
 impl Counted {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         metrics::gauge!("ebla_kv_lines").increment(1.0);
         Self
     }

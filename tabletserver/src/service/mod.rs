@@ -7,12 +7,14 @@
 //! | `kv.rs` | `KvService`: reads, writes, outcomes; the work is in `request/` |
 //! | `edit.rs` | edits, in frames as `pipe.rs` serves them |
 //! | `pipe.rs`, `pipe_frames.rs`, `pipe_delays.rs` | its fast path: many calls in a frame, frames that their client takes, delayed writes |
-//! | `line.rs` | the same without gRPC |
+//! | `connections.rs` | the HTTP/2 server below all services |
+//! | `line.rs`, `local_line.rs` | the same without gRPC; the same without a socket |
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
 //! | `scan_alone.rs` | scans of what the copy here shows alone |
 //! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
 //! | `route.rs` | `RouteService` from the cached map |
 //! | `watch.rs` | `WatchService`; the work is in `watch/` |
+//! | `subscription.rs` | `SubscriptionService`: rooms and watches of many users on one stream |
 //! | `room.rs`, `room_peer.rs` | `RoomService` for clients, `RoomPeerService` for other servers; the work is in `rooms/` |
 //! | `log.rs` | `LogService`: topics and consumer groups; the work is in `logs/` |
 //! | `series.rs` | `SeriesService`; the work is in `series/` |
@@ -27,12 +29,14 @@
 
 mod all;
 mod change;
+mod connections;
 mod edit;
 mod fragment;
 mod heat;
 mod kv;
 mod limits;
 mod line;
+mod local_line;
 mod log;
 mod lost;
 mod metadata;
@@ -50,6 +54,7 @@ mod scan_call;
 mod scan_messages;
 mod series;
 mod split;
+mod subscription;
 mod transaction;
 mod verify;
 mod watch;

@@ -77,7 +77,7 @@ pub struct Pipe {
     answers: Ends<Answered>,
     /// The last of them that came, as far as they are in no frame.
     arrived: std::vec::IntoIter<(u64, Answer)>,
-    /// Calls that wait for an editor. They do too little to be worth a task each.
+    /// Calls that wait for an editor, and local commits of one row. They do too little to be worth a task each.
     editing: FuturesUnordered<BoxFuture<'static, PipeAnswer>>,
     /// Calls that had a task of their own.
     done: Ends<Done>,
@@ -91,6 +91,8 @@ pub struct Pipe {
     left_over: Option<PipeAnswer>,
     /// A full frame has just left, and what sends it may run before the next calls.
     gives_way: bool,
+    /// Its client is in this process, and always reads its answers.
+    is_local: bool,
 }
 
 /// Both ends of a channel.
@@ -239,6 +241,7 @@ impl Pipe {
             frame_bytes_max: ReaderLimit::default().together,
             left_over: None,
             gives_way: false,
+            is_local: false,
         }
     }
 

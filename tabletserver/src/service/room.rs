@@ -11,6 +11,8 @@ use ebla_proto::access::{Action, Caller, Object};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::room_service_server::RoomService;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,7 +26,28 @@ pub struct Room {
     pub rooms: Arc<Rooms>,
 }
 
+type Requests = BoxStream<'static, Result<v1::SubscribeRequest, Status>>;
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+impl Room {
+    /// Serves a subscriber until its responses are dropped.
+    pub(super) fn join(
+        &self,
+        caller: Caller,
+        requests: Requests,
+    ) -> Result<Answers<v1::SubscribeResponse>, Status> {
+        if self.rooms.node.stopping.load(Ordering::Relaxed) {
+            return Err(ApiError::new(Reason::Draining, "this server is stopping: use another one").into());
+        }
+        let rooms = Arc::clone(&self.rooms);
+        let subscriber = rooms.registry().subscriber();
+        let mailbox = Arc::clone(&subscriber.mailbox);
+        self.rooms.node.spawn(serve(Arc::clone(&rooms), caller.clone(), subscriber, requests));
+        let frames =
+            Frames::new(mailbox, FRAME, move |parcels| subscribe_frame(&rooms.node, &caller, parcels));
+        Ok(Box::pin(frames))
+    }
+}
 
 #[tonic::async_trait]
 impl RoomService for Room {
@@ -35,16 +58,7 @@ impl RoomService for Room {
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        if self.rooms.node.stopping.load(Ordering::Relaxed) {
-            return Err(ApiError::new(Reason::Draining, "this server is stopping: use another one").into());
-        }
-        let (caller, rooms) = (Caller::of(&request)?, Arc::clone(&self.rooms));
-        let subscriber = rooms.registry().subscriber();
-        let mailbox = Arc::clone(&subscriber.mailbox);
-        self.rooms.node.spawn(serve(Arc::clone(&rooms), caller.clone(), subscriber, request.into_inner()));
-        let frames =
-            Frames::new(mailbox, FRAME, move |parcels| subscribe_frame(&rooms.node, &caller, parcels));
-        Ok(Response::new(Box::pin(frames)))
+        self.join(Caller::of(&request)?, request.into_inner().boxed()).map(Response::new)
     }
 
     async fn publish(
@@ -93,23 +107,18 @@ fn subscribe_frame(node: &Node, caller: &Caller, parcels: Vec<Parcel>) -> v1::Su
 }
 
 /// Takes the requests of a subscriber until it is gone.
-async fn serve(
-    rooms: Arc<Rooms>,
-    caller: Caller,
-    subscriber: Arc<Subscriber>,
-    mut requests: Streaming<v1::SubscribeRequest>,
-) {
+async fn serve(rooms: Arc<Rooms>, caller: Caller, subscriber: Arc<Subscriber>, mut requests: Requests) {
     let mut joined = Joined::default();
     loop {
         let request = tokio::select! {
-            request = requests.message() => request,
+            request = requests.next() => request.transpose().map(|request| request.map(Box::new)),
             () = subscriber.mailbox.ended() => break,
         };
         match request {
             Ok(Some(request)) => {
                 tokio::select! {
                     biased;
-                    _ = caller.take_turn() => {}
+                    _ = Box::pin(caller.take_turn()) => {}
                     () = subscriber.mailbox.ended() => break,
                 }
                 take_request(&rooms, &caller, &subscriber, &mut joined, &request);

@@ -27,30 +27,36 @@ impl WatchService for Watch {
     type WatchCommitsStream = Responses;
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Responses>, Status> {
-        self.begin(Caller::of(&request)?, request.get_ref(), Kind::Rows).await
+        self.rows(&Caller::of(&request)?, request.get_ref()).await.map(Response::new)
     }
 
     async fn watch_commits(
         &self,
         request: Request<WatchCommitsRequest>,
     ) -> Result<Response<Responses>, Status> {
-        let (caller, WatchCommitsRequest { watch, quiet }) = (Caller::of(&request)?, request.into_inner());
-        self.begin(caller, &watch.unwrap_or_default(), Kind::Commits { quiet }).await
+        self.commits(&Caller::of(&request)?, request.into_inner()).await.map(Response::new)
     }
 }
 
 impl Watch {
-    async fn begin(
+    pub(super) async fn rows(&self, caller: &Caller, asked: &WatchRequest) -> Result<Responses, Status> {
+        self.begin(caller, asked, Kind::Rows).await
+    }
+
+    pub(super) async fn commits(
         &self,
-        caller: Caller,
-        asked: &WatchRequest,
-        kind: Kind,
-    ) -> Result<Response<Responses>, Status> {
+        caller: &Caller,
+        asked: WatchCommitsRequest,
+    ) -> Result<Responses, Status> {
+        self.begin(caller, &asked.watch.unwrap_or_default(), Kind::Commits { quiet: asked.quiet }).await
+    }
+
+    async fn begin(&self, caller: &Caller, asked: &WatchRequest, kind: Kind) -> Result<Responses, Status> {
         caller.check_watch(asked)?;
         if let Keys::All = needed(&self.node.routes.now(), &asked.table, Keys::One(&asked.key)) {
             caller.check(Action::Read, Object::Table(&asked.table, Keys::All))?;
         }
         let responses = watch(&self.watches, asked, kind).await?;
-        Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
+        Ok(responses.map(|response| response.map_err(Status::from)).boxed())
     }
 }

@@ -1,15 +1,34 @@
 //! The commits and locks of a frame.
 
 use super::{Done, Pipe, Read, answer};
+use crate::request::Node;
+use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::transaction_call::Call;
-use ebla_proto::v1::{PipeAnswer, TransactionCall};
+use ebla_proto::v1::write_op::Op;
+use ebla_proto::v1::{CommitPart, CommitRequest, PipeAnswer, TransactionCall, TransactionFrame, WriteOp};
+use futures::{Stream, StreamExt as _};
 use prost::Message;
 use std::sync::Arc;
+use tonic::Status;
 
 impl Pipe {
-    /// Refuses a call at once, or gives it a task that outlives its client.
+    /// Serves a line within this process.
+    pub fn local(
+        node: Arc<Node>,
+        caller: Caller,
+        frames: impl Stream<Item = Result<TransactionFrame, Status>> + Send + 'static,
+    ) -> Self {
+        Self { is_local: true, ..Self::with_transactions(node, caller, frames) }
+    }
+
+    /// Takes out the commits that have no task. They may hold locks, so they must run to their end.
+    pub fn take_unfinished(&mut self) -> impl Future<Output = usize> + use<> {
+        std::mem::take(&mut self.editing).count()
+    }
+
+    /// Refuses a call at once, or lets it wait. A commit outlives its client.
     pub(super) fn take_transaction(
         &mut self,
         TransactionCall { id, call }: TransactionCall,
@@ -19,17 +38,29 @@ impl Pipe {
         let caller = self.caller.clone();
         match call.inspect(|call| caller.count_admitted(|| call.encoded_len())) {
             Ok(Call::Commit(commit)) => {
-                let node = Arc::clone(&self.node);
+                let (node, needs_task) = (Arc::clone(&self.node), !self.is_local || !is_one_write(&commit));
                 // Boxed, because each future around it would copy it.
-                self.spawn(Box::pin(async move {
-                    Done::Answer(answer(id, node.commit(&caller, commit).await.map(encoded)), None)
-                }));
+                let commit =
+                    Box::pin(async move { answer(id, node.commit(&caller, commit).await.map(encoded)) });
+                if needs_task {
+                    self.spawn(async { Done::Answer(commit.await, None) });
+                } else {
+                    self.waiting += 1;
+                    self.editing.push(Box::pin(tokio::task::coop::unconstrained(commit)));
+                }
                 None
             }
             Ok(Call::Lock(lock)) => self.read_later(id, Read::Lock(caller, lock)),
             Err(error) => Some(answer(id, Err(error))),
         }
     }
+}
+
+/// Whether a commit is about one row, so that it prepares nothing.
+fn is_one_write(commit: &CommitRequest) -> bool {
+    let [CommitPart { ops, checks, reads, .. }] = &commit.parts[..] else { return false };
+    let is_one_row = matches!(ops[..], [WriteOp { op: Some(Op::Set(_) | Op::Delete(_)), .. }]);
+    is_one_row && checks.is_empty() && reads.is_empty()
 }
 
 pub(super) fn encoded(response: impl Message) -> WireAnswer {
