@@ -176,6 +176,9 @@ pub const PIPE_UNIT_BYTES: usize = 1_024;
 /// such as one command of the command line, never pays for a second connection.
 pub const LINE_AFTER: Duration = Duration::from_millis(100);
 
+/// Polls of a line in a row, before other tasks run. One that wakes itself again and again wants to yield.
+pub(crate) const LINE_POLLS_MAX: usize = 3;
+
 /// How long it may take to open a line. No call waits for that.
 pub const LINE_OPENING_MAX: Duration = Duration::from_secs(5);
 
@@ -200,6 +203,9 @@ pub(crate) const USER_ROUTE_FETCHES_MAX: usize = 16;
 /// Bytes of room names that such a user may have in unanswered requests. A server does not read the requests of a
 /// throttled user, and [`POOL_STREAMS_MAX`] of them must not fill the window of their connection.
 pub(crate) const USER_ROOM_CREDIT_BYTES: usize = 64 << 10;
+
+/// How long the users of a gateway rely on what one of them has found out about the cluster.
+pub(crate) const USER_FINDING_LASTS: Duration = Duration::from_secs(10);
 
 /// Lines of all callers of a gateway. Each takes a file descriptor at both ends.
 pub(crate) const POOL_LINES_MAX: usize = 512;

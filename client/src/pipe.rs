@@ -29,9 +29,11 @@
 //! | `callers.rs` | the places where callers find their answers |
 //! | `frames.rs` | makes frames of the calls that wait |
 //! | `line.rs` | carries frames without gRPC |
+//! | `driver.rs` | lets a lone caller poll its line |
 
 mod callers;
 mod calls;
+mod driver;
 mod frames;
 mod line;
 mod pending;
@@ -45,6 +47,7 @@ use crate::limits::{
     POOL_NEW_PIPE_IDLE, POOL_PIPE_IDLE,
 };
 use callers::{Callers, News, Place};
+use driver::Driver;
 use ebla_proto::access::Line;
 use ebla_proto::codec::Whole;
 use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
@@ -227,6 +230,8 @@ struct Pipe {
     is_crowded: Arc<AtomicBool>,
     /// The server is of an older release, which knows no scans in frames.
     lacks_scans: AtomicBool,
+    /// None on a stream of gRPC.
+    driver: Option<Arc<Driver>>,
 }
 
 /// What callers and transport share. A caller takes the lock twice, and the transport a few times for each frame.
@@ -272,6 +277,7 @@ impl Pipe {
             runtime: runtime::Handle::current().id(),
             is_crowded,
             lacks_scans: AtomicBool::new(false),
+            driver: None,
         }
     }
 
@@ -281,6 +287,16 @@ impl Pipe {
 
     fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Relaxed)
+    }
+
+    /// Whether this thread belongs to the pipe's runtime. Another runtime may not run at all.
+    fn is_on_its_runtime(&self) -> bool {
+        runtime::Handle::try_current().is_ok_and(|current| current.id() == self.runtime)
+    }
+
+    /// Whether a lone caller on this thread polls the line itself.
+    fn lets_caller_drive(&self) -> bool {
+        self.driver.is_some() && !self.is_crowded.load(Ordering::Relaxed) && self.is_on_its_runtime()
     }
 
     /// Frees the lock, and then wakes those who have news.
@@ -394,7 +410,9 @@ async fn change_to_line(
         }
     };
     let (Some(open), Some(stream)) = (open.upgrade(), wanted()) else { return };
-    let pipe = Arc::new(Pipe::new(Arc::clone(&stream.is_crowded)));
+    let driver = Arc::<Driver>::default();
+    let pipe =
+        Arc::new(Pipe { driver: Some(Arc::clone(&driver)), ..Pipe::new(Arc::clone(&stream.is_crowded)) });
     let (frames, mut answers) = (frames::Frames::new(&pipe), Answers::new(&pipe, &address));
     let entrance = Arc::new(Entrance(pipe));
     if permit.is_some() {
@@ -402,7 +420,7 @@ async fn change_to_line(
     }
     let before = open.write().unwrap_or_else(PoisonError::into_inner).insert(address, entrance);
     drop((before, open, stream));
-    answers.lost_by = Box::pin(line.run(frames, &answers.pipe)).await;
+    answers.lost_by = driver.run(Box::pin(line.run(frames, Arc::clone(&answers.pipe)))).await;
     tracing::debug!(address = answers.address, end = answers.lost_by, "a line ended");
 }
 

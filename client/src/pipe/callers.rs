@@ -90,6 +90,11 @@ impl Callers {
         }
     }
 
+    /// The caller is not woken until it has looked for its answer again.
+    pub(super) fn mute(&mut self, Place(at): Place) {
+        self.places[at].waker = None;
+    }
+
     /// The caller no longer waits. The server may still work on its call.
     pub(super) fn give_up(&mut self, Place(at): Place) {
         let caller = &mut self.places[at];

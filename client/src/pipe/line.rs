@@ -10,18 +10,22 @@ use crate::limits::{
     KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LINE_OPENING_MAX, LONG_FRAME_BYTES, MESSAGE_BYTES_MAX,
 };
 use ebla_proto::line::{self, Incoming, Outgoing};
+use ebla_proto::local_line::{self, LocalLine};
 use ebla_proto::v1::kv_service_client::KvServiceClient;
 use ebla_proto::{access, v1};
 use ebla_tls::{Connection, Transport};
 use futures::StreamExt as _;
 use prost::Message as _;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{ReadHalf, WriteHalf, split};
 use tokio::time::timeout;
 use tonic::transport::Uri;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+const CLOSED: &str = "the server closed it";
 
 /// What is needed to open a line.
 pub(super) struct Opening {
@@ -33,6 +37,13 @@ pub(super) struct Opening {
 }
 
 /// A line that is open.
+pub(super) enum Opened {
+    Remote(Box<Line>),
+    /// To a server of this process.
+    Local(LocalLine),
+}
+
+/// A line on a connection.
 pub(super) struct Line {
     incoming: Incoming<ReadHalf<Connection>>,
     outgoing: Outgoing<WriteHalf<Connection>>,
@@ -43,13 +54,46 @@ impl Opening {
     ///
     /// # Errors
     /// When the server knows no lines, as those of older releases, or anything goes wrong on the way.
-    pub(super) async fn open(mut self) -> Result<Line, BoxError> {
+    pub(super) async fn open(mut self) -> Result<Opened, BoxError> {
         timeout(LINE_OPENING_MAX, self.ask()).await?
     }
 
-    async fn ask(&mut self) -> Result<Line, BoxError> {
+    async fn ask(&mut self) -> Result<Opened, BoxError> {
         let ticket = self.client.open_line(v1::OpenLineRequest {}).await?.into_inner().ticket;
-        Ok(Line::new(self.transport.open_line(&self.uri, &line::PREFACE, &ticket).await?))
+        if let Some(line) = local_line::open(&ticket) {
+            return Ok(Opened::Local(line));
+        }
+        let connection = self.transport.open_line(&self.uri, &line::PREFACE, &ticket).await?;
+        Ok(Opened::Remote(Box::new(Line::new(connection))))
+    }
+}
+
+impl Opened {
+    /// Carries frames there and answers back until one side ends that; gives the reason.
+    pub(super) async fn run(self, frames: Frames, pipe: Arc<Pipe>) -> String {
+        match self {
+            Self::Remote(line) => line.run(frames, &pipe).await,
+            Self::Local(line) => run_local(line, frames, &pipe).await,
+        }
+    }
+}
+
+async fn run_local(line: LocalLine, frames: Frames, pipe: &Pipe) -> String {
+    let mut answers = line(frames.map(|frame| frame.encode_to_vec().into()).boxed());
+    // It returns the line to its task if a lone caller has stopped polling.
+    let mut beat = line::beat();
+    loop {
+        tokio::select! {
+            biased;
+            frame = answers.next() => match frame {
+                Some(Ok(frame)) => pipe.answer_all(frame.answers.into_iter()),
+                Some(Err(status)) => return status.message().to_owned(),
+                None => return CLOSED.to_owned(),
+            },
+            _ = beat.tick() => {}
+        }
+        // No socket makes this loop yield, or that of its caller.
+        tokio::task::coop::consume_budget().await;
     }
 }
 
@@ -61,12 +105,11 @@ impl Line {
         Self { incoming, outgoing: Outgoing::new(to, Duration::MAX) }
     }
 
-    /// Carries frames there and answers back until one side ends that; gives the reason.
-    pub(super) async fn run(mut self, frames: Frames, pipe: &Pipe) -> String {
+    async fn run(mut self, frames: Frames, pipe: &Pipe) -> String {
         tokio::select! {
             biased;
             received = receive(&mut self.incoming, pipe) => match received {
-                Ok(()) => "the server closed it".to_owned(),
+                Ok(()) => CLOSED.to_owned(),
                 Err(error) => error.to_string(),
             },
             Err(error) = send(&mut self.outgoing, frames) => error.to_string(),

@@ -13,7 +13,6 @@ use std::future::poll_fn;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
-use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
 /// A call without an answer. To drop it gives up on the answer only.
@@ -25,6 +24,8 @@ pub(crate) struct Pending {
     bytes: usize,
     /// From then on until its caller has the answer.
     place: Option<Place>,
+    /// Whether its caller polls the line.
+    drives: bool,
 }
 
 /// What a caller finds at its pipe.
@@ -42,14 +43,13 @@ impl Pending {
     pub(super) fn new(pipe: Arc<Entrance>, call: Call) -> Result<Self, Error> {
         let bytes = call.bytes_max();
         check_length(bytes)?;
-        Ok(Self { pipe, call: Some(call), bytes, place: None })
+        Ok(Self { pipe, call: Some(call), bytes, place: None, drives: false })
     }
 
     /// Waits for the answer without a timer, as long as the pipe's alarm rings within `times`. None if the caller has
     /// to go on with [`Self::answer`], and a timer of its own. It never waits beyond `times`.
     pub(crate) async fn answer_within(&mut self, times: RangeInclusive<Instant>) -> Option<Told> {
-        // Another runtime may not run at all.
-        if Handle::try_current().ok()?.id() != self.pipe.runtime {
+        if !self.pipe.is_on_its_runtime() {
             return None;
         }
         self.pipe.permits.try_acquire_many(self.units()).ok()?.forget();
@@ -80,36 +80,69 @@ impl Pending {
 
     /// The first look puts the call into the queue, with the capacity that was taken for it.
     fn look(&mut self, waker: &Waker) -> Found {
-        let Some(place) = self.place else { return self.put(waker.clone()) };
+        let Some(place) = self.place else { return self.put(waker) };
+        if self.drives {
+            self.drive(place, waker, None);
+        }
+        self.take_answer(place, waker)
+    }
+
+    fn take_answer(&mut self, place: Place, waker: &Waker) -> Found {
         let mut state = self.pipe.state();
-        let Some(told) = state.callers.take_answer(place, waker) else { return Found::Alarm(state.alarm) };
+        let Some(told) = state.callers.take_answer(place, waker) else {
+            let (alarm, has_company) = (state.alarm, state.callers.len() > 1);
+            drop(state);
+            // The others must not depend on this caller.
+            if has_company && std::mem::take(&mut self.drives) {
+                self.release_line();
+            }
+            return Found::Alarm(alarm);
+        };
         self.place = None;
         Found::Told(told)
     }
 
-    fn put(&mut self, waker: Waker) -> Found {
-        let (units, pipe) = (self.units(), &self.pipe);
+    fn put(&mut self, waker: &Waker) -> Found {
+        let (units, pipe, own) = (self.units(), &self.pipe, waker.clone());
         let mut state = pipe.state();
         let Some(call) = self.call.take().filter(|_| !pipe.is_closed()) else {
             drop(state);
             pipe.permits.add_permits(units as usize);
             return Found::Told(Err(not_sent()));
         };
-        let place = state.callers.add(units, waker);
+        let place = state.callers.add(units, own);
         self.place = Some(place);
         state.queue.push_back(Queued { call, bytes: self.bytes, place });
         state.calls += 1;
         state.calls_without_alarm += usize::from(state.alarm.is_none());
-        let (alarm, writer) = (state.alarm, state.writer.take());
+        let (alarm, writer, callers) = (state.alarm, state.writer.take(), state.callers.len());
         let is_busy = state.calls_without_alarm == PIPE_CALLS_WORTH_AN_ALARM;
         drop(state);
         if is_busy {
             pipe.busy.notify_one();
         }
-        if let Some(writer) = writer {
-            writer.wake();
+        self.drives = callers == 1 && pipe.lets_caller_drive();
+        if self.drives {
+            self.drive(place, waker, writer);
+            return self.take_answer(place, waker);
         }
+        if callers == 2 {
+            self.release_line();
+        }
+        writer.into_iter().for_each(Waker::wake);
         Found::Alarm(alarm)
+    }
+
+    fn drive(&self, place: Place, waker: &Waker, writer: Option<Waker>) {
+        // A task that wakes itself goes to the end of the runtime's queue, and wakes another thread.
+        self.pipe.state().callers.mute(place);
+        if let Some(driver) = &self.pipe.driver {
+            driver.poll_for(waker, writer);
+        }
+    }
+
+    fn release_line(&self) {
+        self.pipe.driver.iter().for_each(|driver| driver.release());
     }
 }
 
@@ -117,6 +150,9 @@ impl Drop for Pending {
     fn drop(&mut self) {
         if let Some(place) = self.place {
             self.pipe.state().callers.give_up(place);
+        }
+        if self.drives {
+            self.release_line();
         }
     }
 }
