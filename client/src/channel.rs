@@ -29,6 +29,8 @@ pub(crate) enum Lane {
     Rooms,
     /// Streams of changes, which a slow consumer may leave unread.
     Watches,
+    /// The rooms and watches of a gateway's users.
+    Subscriptions,
 }
 
 /// The connections of one client. Bounded by the addresses of the cluster.
@@ -96,6 +98,11 @@ impl Channels {
         self.is_user.then_some(&self.pool.users)
     }
 
+    /// The header with its token, if this client uses the pool.
+    pub(crate) fn authorization(&self) -> bytes::Bytes {
+        self.pooled_as.as_ref().map(Credential::authorization).unwrap_or_default().to_vec().into()
+    }
+
     /// The permits for lines, if this client uses the pool.
     pub(crate) fn pooled_lines(&self) -> Option<Arc<Semaphore>> {
         self.pooled_as.as_ref().map(|_| Arc::clone(&self.pool.lines))
@@ -144,7 +151,7 @@ impl Channels {
 fn lane_endpoint(address: &str, lane: Lane) -> Result<Endpoint, Error> {
     let endpoint = endpoint(address)?;
     Ok(match lane {
-        Lane::Calls | Lane::Scans | Lane::Watches => endpoint,
+        Lane::Calls | Lane::Scans | Lane::Watches | Lane::Subscriptions => endpoint,
         Lane::Rooms => endpoint.initial_stream_window_size(ROOM_STREAM_WINDOW_BYTES),
     })
 }

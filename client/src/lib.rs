@@ -30,7 +30,7 @@
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
 // - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
 // - `route.rs`, `route_source.rs`, `survey.rs`: the map of tablets, its sources, what they agree on
-// - `users.rs`: the routes of a gateway's many users
+// - `users.rs`, `subscriptions.rs`: the routes of a gateway's many users; their rooms and watches
 // - `points.rs`, `series.rs`, `spreads.rs`: points of series written and read; series that lie in several
 //   places
 // - `watch.rs`, `watch_piece.rs`: watches over tablets, and one tablet's part
@@ -74,6 +74,7 @@ mod session;
 mod silence;
 mod split;
 mod spreads;
+mod subscriptions;
 mod survey;
 mod transaction;
 mod undated;

@@ -191,9 +191,9 @@ impl Client {
     /// # Errors
     /// `UNAUTHENTICATED`, or `UNAVAILABLE` if no server answers.
     pub async fn authenticate(&self) -> Result<(), Error> {
-        if self.shared.channels.users().is_none() {
-            return self.authenticate_at(self.shared.sources()).await;
-        }
+        let Some(users) = self.shared.channels.users() else {
+            return self.authenticate_at(self.shared.sources()).await.map(drop);
+        };
         let (quick, server) = (
             self.with_timeout(USER_CHECK_PATIENCE),
             self.shared.sources().into_iter().next().unwrap_or_default(),
@@ -204,8 +204,13 @@ impl Client {
                 return Ok(());
             }
             // Either that server is cut off and may have old keys, or the masters are down.
-            Ok(_) => quick.authenticate_at(self.shared.masters_first()).await?,
-            Err(_) => self.authenticate_at(self.shared.masters_first()).await?,
+            Ok(_) if users.missed_masters.holds() => {}
+            Ok(_) => {
+                if !quick.authenticate_at(self.shared.masters_first()).await? {
+                    users.missed_masters.note();
+                }
+            }
+            Err(_) => _ = self.authenticate_at(self.shared.masters_first()).await?,
         }
         *self.shared.last_source() = None;
         Ok(())
@@ -220,24 +225,26 @@ impl Client {
         Ok(map)
     }
 
-    async fn authenticate_at(&self, sources: Vec<String>) -> Result<(), Error> {
+    /// Tells whether a source has answered that may be up to date.
+    async fn authenticate_at(&self, sources: Vec<String>) -> Result<bool, Error> {
         let mut last = Error::new(Reason::Unavailable, "no server is known: give an endpoint");
-        let mut is_accepted = false;
+        let (mut is_accepted, mut is_throttled) = (false, false);
         for address in sources {
             match self.addresses_at(&address).await {
-                Ok(_) => {
+                Ok(map) => {
                     self.shared.remember_source(&address);
-                    return Ok(());
+                    return Ok(map.old_ms == 0 || is_throttled);
                 }
                 Err(error) if error.reason() == Reason::Unauthenticated => return Err(error),
                 Err(error) => {
                     // A server that started without masters has checked the token, but has no map to send.
                     is_accepted |= error.fact("no_map").is_some();
+                    is_throttled |= error.reason() == Reason::RateLimited;
                     last = error;
                 }
             }
         }
-        if is_accepted { Ok(()) } else { Err(last) }
+        if is_accepted { Ok(is_throttled) } else { Err(last) }
     }
 
     /// Announces a worker to all masters, and tells the clients that share its endpoints where they are.

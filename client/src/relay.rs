@@ -17,13 +17,17 @@ use crate::error::Error;
 use crate::limits::{ROOMS_PER_REQUEST, USER_ROOM_CREDIT_BYTES};
 use crate::retry::{Backoff, Deadline};
 use crate::room::{Link, RoomMessage, is_refusal, messages};
+use crate::subscriptions::Subscription;
+use crate::users::Lately;
 use bytes::Bytes;
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::subscription::ROOMS;
 use ebla_proto::v1;
 use prost::Message as _;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
+use tokio::time::timeout_at;
 
 /// The rooms of a relay. Clones share them.
 #[derive(Clone, Default, Debug)]
@@ -164,6 +168,7 @@ impl Rooms {
     fn hear(&mut self, answer: v1::SubscribeAnswer) -> Option<RelayEvent> {
         let (mut rooms, bytes) = self.open.remove(&answer.id)?;
         self.open_bytes -= bytes;
+        self.open.shrink_to(2 * self.open.len());
         // Others were left since.
         rooms.retain(|room| {
             self.known.get(room).is_some_and(|wish| wish.asked.is_some_and(|asked| asked <= answer.id))
@@ -203,8 +208,54 @@ impl Rooms {
 pub struct RoomRelay {
     client: Client,
     rooms: RelayRooms,
-    link: Option<Link>,
+    link: Option<Stream>,
     events: VecDeque<RelayEvent>,
+}
+
+/// The way to a server.
+#[derive(Debug)]
+enum Stream {
+    Own(Box<Link>),
+    /// That of a gateway's user.
+    Shared(Subscription),
+}
+
+impl Stream {
+    async fn open(client: &Client, address: &str, deadline: Deadline) -> Result<Self, Error> {
+        let shared =
+            timeout_at(deadline.at, Subscription::open(&client.shared.channels, address, ROOMS, &())).await;
+        match shared.map_err(|_| Error::timed_out("the subscription", deadline.timeout, None))?? {
+            Some(subscription) => Ok(Self::Shared(subscription)),
+            None => Ok(Self::Own(Box::new(Link::open(client, address, deadline).await?))),
+        }
+    }
+
+    /// Takes a frame, or sends the next request of `rooms`.
+    async fn turn(&mut self, rooms: &RelayRooms) -> Turn {
+        let is_idle = rooms.rooms().is_idle();
+        let heard = |frame: Result<Option<_>, _>| frame.ok().flatten().map_or(Turn::Lost, Turn::Frame);
+        match self {
+            Self::Shared(subscription) if !is_idle => {
+                rooms.rooms().request().inspect(|request| subscription.request(request));
+                Turn::Asked
+            }
+            Self::Shared(subscription) => tokio::select! {
+                frame = subscription.message() => heard(frame),
+                () = rooms.0.news.notified() => Turn::Asked,
+            },
+            Self::Own(link) => tokio::select! {
+                frame = link.frames.message() => heard(frame),
+                permit = link.requests.reserve(), if !is_idle => {
+                    let Ok(permit) = permit else { return Turn::Lost };
+                    if let Some(request) = rooms.rooms().request() {
+                        permit.send(Box::new(request));
+                    }
+                    Turn::Asked
+                }
+                () = rooms.0.news.notified(), if is_idle => Turn::Asked,
+            },
+        }
+    }
 }
 
 /// One turn of a relay.
@@ -246,22 +297,7 @@ impl RoomRelay {
                 Box::pin(self.connect()).await?;
                 continue;
             };
-            let is_idle = self.rooms.rooms().is_idle();
-            let turn = tokio::select! {
-                frame = link.frames.message() => frame.ok().flatten().map_or(Turn::Lost, Turn::Frame),
-                permit = link.requests.reserve(), if !is_idle => match permit {
-                    Ok(permit) => {
-                        let request = self.rooms.rooms().request();
-                        if let Some(request) = request {
-                            permit.send(Box::new(request));
-                        }
-                        Turn::Asked
-                    }
-                    Err(_) => Turn::Lost,
-                },
-                () = self.rooms.0.news.notified(), if is_idle => Turn::Asked,
-            };
-            match turn {
+            match link.turn(&self.rooms).await {
                 Turn::Frame(mut frame) => {
                     let answers = std::mem::take(&mut frame.answers);
                     let mut rooms = self.rooms.rooms();
@@ -274,15 +310,24 @@ impl RoomRelay {
         }
     }
 
+    /// Users who connect at about the same time share one lookup.
+    async fn servers(&self, is_first_try: bool, deadline: Deadline) -> Result<Vec<String>, Error> {
+        let found = self.client.shared.channels.users().map(|users| &users.found_rooms);
+        if is_first_try && found.is_some_and(Lately::holds) {
+            return Ok(self.client.shared.servers());
+        }
+        self.client.room_servers(deadline).await.inspect(|_| found.into_iter().for_each(Lately::note))
+    }
+
     /// Goes to the first tablet server that can be reached, where all rooms have to be joined again.
     async fn connect(&mut self) -> Result<(), Error> {
         let deadline = Deadline::after(self.client.timeout);
-        let mut backoff = Backoff::new();
+        let (mut backoff, mut is_first_try) = (Backoff::new(), true);
         loop {
             let mut last = Error::new(Reason::Unavailable, "no tablet server is known");
             let mut refused = None;
-            for address in self.client.room_servers(deadline).await? {
-                match Link::open(&self.client, &address, deadline).await {
+            for address in self.servers(std::mem::take(&mut is_first_try), deadline).await? {
+                match Stream::open(&self.client, &address, deadline).await {
                     Ok(link) => {
                         self.rooms.rooms().begin();
                         self.link = Some(link);

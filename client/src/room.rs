@@ -416,8 +416,8 @@ pub(crate) fn messages(frame: v1::SubscribeResponse) -> impl Iterator<Item = Roo
 
 impl crate::client::Shared {
     /// Addresses of tablet servers: those that the client was given, then others in any order.
-    fn servers(&self) -> Vec<String> {
-        let known = self.routes.servers();
+    pub(crate) fn servers(&self) -> Vec<String> {
+        let known = self.cluster().servers();
         let mut others = known.clone();
         others.shuffle(&mut rand::rng());
         let given = self.endpoints().iter().filter(|address| known.contains(address)).cloned();

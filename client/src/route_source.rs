@@ -32,7 +32,11 @@ impl Shared {
     /// Addresses to ask for routes, the most promising first.
     pub(crate) fn sources(&self) -> Vec<String> {
         let last = self.last_source().clone();
-        let servers = self.channels.users().map(|users| users.servers(last.as_ref())).unwrap_or_default();
+        let servers = self
+            .channels
+            .users()
+            .map(|users| users.servers(last.as_ref(), self.endpoints()))
+            .unwrap_or_default();
         distinct(
             servers.into_iter().chain(last).chain(self.endpoints.all()).chain(self.cluster().addresses()),
         )

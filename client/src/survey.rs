@@ -99,6 +99,7 @@ impl<'a> Survey<'a> {
             }
             Some(_) | None => None,
         };
+        // The order may have changed during the wait.
         let mut line = sources(client).into_iter();
         let mut asked = FuturesUnordered::new();
         loop {

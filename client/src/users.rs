@@ -9,9 +9,12 @@
 use crate::channel::Channels;
 use crate::client::Shared;
 use crate::error::Error;
-use crate::limits::{ROUTE_FETCH_TIMEOUT, TABLES_CACHED_MAX, USER_ROUTE_FETCHES_MAX, USER_ROUTE_POLL};
+use crate::limits::{
+    ROUTE_FETCH_TIMEOUT, TABLES_CACHED_MAX, USER_FINDING_LASTS, USER_ROUTE_FETCHES_MAX, USER_ROUTE_POLL,
+};
 use crate::retry::Deadline;
 use crate::route::{RouteCache, TableRoutes};
+use crate::subscriptions::Subscriptions;
 use crate::survey::{Found, Survey, all_pages};
 use ebla_proto::v1;
 use rand::seq::SliceRandom as _;
@@ -31,6 +34,28 @@ pub(crate) struct Users {
     fetches: Semaphore,
     /// The version of the metadata that a server has reported last, and when.
     latest: Mutex<Option<(u64, Instant)>>,
+    pub(crate) subscriptions: Subscriptions,
+    /// A user has found the table of rooms, and with it the present servers.
+    pub(crate) found_rooms: Lately,
+    /// No master has answered the check of a token.
+    pub(crate) missed_masters: Lately,
+}
+
+/// Something that one user has found out, and that the others believe for [`USER_FINDING_LASTS`].
+#[derive(Default, Debug)]
+pub(crate) struct Lately(Mutex<Option<Instant>>);
+
+impl Lately {
+    pub(crate) fn note(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    pub(crate) fn holds(&self) -> bool {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .is_some_and(|at| at.elapsed() < USER_FINDING_LASTS)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -42,16 +67,27 @@ struct WholeTable {
 impl Default for Users {
     fn default() -> Self {
         let (cluster, last_source, tables, latest) = Default::default();
-        Self { cluster, last_source, tables, latest, fetches: Semaphore::new(USER_ROUTE_FETCHES_MAX) }
+        let (subscriptions, found_rooms, missed_masters) = Default::default();
+        Self {
+            cluster,
+            last_source,
+            tables,
+            latest,
+            subscriptions,
+            found_rooms,
+            missed_masters,
+            fetches: Semaphore::new(USER_ROUTE_FETCHES_MAX),
+        }
     }
 }
 
 impl Users {
-    /// The tablet servers, with the last source first. Each gateway settles on a random one.
-    pub(crate) fn servers(&self, last: Option<&String>) -> Vec<String> {
+    /// The tablet servers, with the last source first. Each gateway settles on its `own` server, or on a random one.
+    pub(crate) fn servers(&self, last: Option<&String>, own: &[String]) -> Vec<String> {
         let mut servers = self.cluster.servers();
         servers.shuffle(&mut rand::rng());
-        servers.sort_by_key(|server| Some(server) != last);
+        servers
+            .sort_by_key(|server| (Some(server) != last, own.iter().take_while(|it| *it != server).count()));
         servers
     }
 

@@ -9,16 +9,19 @@ use crate::client::{Client, Taker, Tries};
 use crate::error::Error;
 use crate::limits::{MESSAGE_BYTES_MAX, QUIET_WATCH_SILENCE, WATCH_SILENCE};
 use crate::retry::Deadline;
+use crate::subscriptions::Subscription;
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
+use ebla_proto::access::Line;
 use ebla_proto::convert::non_empty;
 use ebla_proto::error::Reason;
+use ebla_proto::subscription::{WATCH, WATCH_COMMITS};
 use ebla_proto::v1;
 use ebla_proto::v1::edit_service_client::EditServiceClient;
 use ebla_proto::v1::watch_request::Begin;
 use ebla_proto::v1::watch_service_client::WatchServiceClient;
 use tokio::sync::{mpsc, watch};
-use tonic::Streaming;
+use tonic::{Status, Streaming};
 
 /// Which call a watch makes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +66,22 @@ pub(crate) struct Piece {
     pub(crate) has_begun: bool,
 }
 
+/// The stream of a piece.
+enum Responses {
+    Own(Box<Streaming<v1::WatchResponse>>),
+    /// That of a gateway's user.
+    Shared(Subscription),
+}
+
+impl Responses {
+    async fn message(&mut self) -> Result<Option<v1::WatchResponse>, Status> {
+        match self {
+            Self::Own(stream) => stream.message().await,
+            Self::Shared(subscription) => subscription.message().await,
+        }
+    }
+}
+
 /// The consumer is gone.
 struct Enough;
 
@@ -97,29 +116,36 @@ impl Piece {
         Tries::new(Deadline::after(self.client.timeout), Taker::Leader)
     }
 
-    async fn open(&self, tries: &mut Tries) -> Result<Streaming<v1::WatchResponse>, Error> {
+    async fn open(&self, tries: &mut Tries) -> Result<Responses, Error> {
         let address = self.client.leader(&self.table, self.range.start(), tries).await?.address;
-        let (channel, request) = (self.client.shared.channels.get(&address, Lane::Watches)?, self.request());
-        let (kind, quiet) = (self.kind, self.is_quiet);
-        let watches = |channel| WatchServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let opening = tokio::time::timeout(WATCH_SILENCE, async move {
-            match kind {
-                Kind::Rows => watches(channel).watch(request).await,
-                Kind::Commits => {
-                    watches(channel)
-                        .watch_commits(v1::WatchCommitsRequest { watch: Some(request), quiet })
-                        .await
-                }
-                Kind::Edits(dialect) => {
-                    let request = v1::WatchEditsRequest { dialect: dialect.to_owned(), watch: Some(request) };
-                    EditServiceClient::new(channel)
-                        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                        .watch_edits(request)
-                        .await
+        let line = self.client.shared.channels.get(&address, Lane::Watches)?;
+        heard(tokio::time::timeout(WATCH_SILENCE, self.call(&address, line)).await)
+    }
+
+    async fn call(&self, address: &str, line: Line) -> Result<Responses, Status> {
+        let (channels, request) = (&self.client.shared.channels, self.request());
+        let watches = |line| WatchServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let own = match self.kind {
+            Kind::Rows => match Subscription::open(channels, address, WATCH, &request).await? {
+                Some(shared) => return Ok(Responses::Shared(shared)),
+                None => watches(line).watch(request).await?,
+            },
+            Kind::Commits => {
+                let request = v1::WatchCommitsRequest { watch: Some(request), quiet: self.is_quiet };
+                match Subscription::open(channels, address, WATCH_COMMITS, &request).await? {
+                    Some(shared) => return Ok(Responses::Shared(shared)),
+                    None => watches(line).watch_commits(request).await?,
                 }
             }
-        });
-        Ok(heard(opening.await)?.into_inner())
+            Kind::Edits(dialect) => {
+                let request = v1::WatchEditsRequest { dialect: dialect.to_owned(), watch: Some(request) };
+                EditServiceClient::new(line)
+                    .max_decoding_message_size(MESSAGE_BYTES_MAX)
+                    .watch_edits(request)
+                    .await?
+            }
+        };
+        Ok(Responses::Own(Box::new(own.into_inner())))
     }
 
     /// Its steps are boxed, so that the task of an idle watch is small.
@@ -191,7 +217,7 @@ impl Piece {
     }
 }
 
-fn heard<T>(result: Result<Result<T, tonic::Status>, tokio::time::error::Elapsed>) -> Result<T, Error> {
+fn heard<T>(result: Result<Result<T, Status>, tokio::time::error::Elapsed>) -> Result<T, Error> {
     match result {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(status)) => Err(status.into()),

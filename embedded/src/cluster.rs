@@ -71,6 +71,12 @@ impl Cluster {
         self.masters.first().expect("a cluster has started with most of its masters")
     }
 
+    /// The first tablet server that runs.
+    #[must_use]
+    pub fn server(&self) -> Option<&TabletServer> {
+        self.servers.first()
+    }
+
     pub(crate) fn settings(&self) -> &Settings {
         &self.settings
     }

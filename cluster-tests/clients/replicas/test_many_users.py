@@ -152,3 +152,10 @@ def test_users_follow_a_split_and_a_failover_and_need_no_master(site, keep):
         write("without a master")
     finally:
         site.processes[site.master].send_signal(signal.SIGCONT)
+
+
+def test_a_user_gets_more_messages_than_one_window_holds(site, keep):
+    socket = keep(site.join(signed("app", "reader")))
+    for n in range(8):
+        site.ebla("room", "publish", "chat", f"{n}" * 100_000)
+        assert receive(socket)["message"] == f"{n}" * 100_000

@@ -112,7 +112,8 @@ async fn run_plan(
         cluster: &reach,
         token,
     })?;
-    pages.set_gate(cluster.master().gate());
+    // As in a cluster, the masters do no work for users.
+    pages.set_gate(cluster.server().map_or(cluster.master().gate(), |server| server.gate()));
     let (web, url) = door.serve(args, &plan.advertised(args)?, &protection, &pages)?.unzip();
     let ended = {
         let running = async {

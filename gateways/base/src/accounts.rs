@@ -21,7 +21,8 @@ pub struct Accounts<A = LazyClient> {
 /// The client of one token. All tokens share their connections, which open at their first use.
 pub struct LazyClient {
     cluster: Arc<Cluster>,
-    token: Option<String>,
+    /// Its token, until the client has that. There may be a million of them.
+    token: Mutex<Option<String>>,
     client: OnceCell<Client>,
     check: TokenCheck,
 }
@@ -87,9 +88,9 @@ impl<A: From<LazyClient>> Accounts<A> {
         let (cluster, client) = (Arc::clone(&self.cluster), OnceCell::new());
         let account = Arc::new(A::from(LazyClient {
             cluster,
-            token: token.clone(),
+            token: token.clone().into(),
             client,
-            check: TokenCheck::default(),
+            check: TokenCheck::of(token.as_deref()),
         }));
         cached.accounts.insert(token, Cached { account: Arc::clone(&account), used: now });
         account
@@ -110,15 +111,14 @@ impl LazyClient {
     /// # Errors
     /// As [`Self::get`].
     pub async fn token_end(&self) -> Result<TokenEnd, Error> {
-        Ok(self.check.join(self.get().await?, self.token.as_deref()))
+        Ok(self.check.join(self.get().await?))
     }
 
     async fn connect(&self) -> Result<Client, Error> {
-        self.cluster
-            .client
-            .get_or_try_init(|| self.cluster.connect())
-            .await?
-            .for_caller(self.token.as_deref())
+        let shared = self.cluster.client.get_or_try_init(|| self.cluster.connect()).await?;
+        let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
+        // It succeeds only once.
+        shared.for_caller(token.as_deref()).inspect(|_| *token = None)
     }
 }
 
@@ -167,7 +167,7 @@ mod tests {
         let tls = TlsSettings::new("ca.pem").certificate("node.pem", "node.key");
         let accounts: Accounts = Accounts::new(Vec::new(), Some(tls), None);
         let client = accounts.of(Some("ebla_1".to_owned()));
-        assert_eq!(client.token.as_deref(), Some("ebla_1"));
+        assert_eq!(client.token.lock().unwrap().as_deref(), Some("ebla_1"));
         assert_eq!(client.cluster.tls, Some(TlsSettings::new("ca.pem")));
     }
 }

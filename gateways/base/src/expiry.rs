@@ -13,15 +13,28 @@ use std::time::Duration;
 pub type TokenEnd = Shared<BoxFuture<'static, Error>>;
 
 /// One check for all connections of a token. It runs only while one of them waits for it.
-#[derive(Default)]
-pub(crate) struct TokenCheck(Mutex<Option<WeakShared<BoxFuture<'static, Error>>>>);
+pub(crate) struct TokenCheck {
+    has_token: bool,
+    expires_ms: Option<u64>,
+    running: Mutex<Option<WeakShared<BoxFuture<'static, Error>>>>,
+}
 
 impl TokenCheck {
-    pub fn join(&self, client: Client, token: Option<&str>) -> TokenEnd {
-        let Some(token) = token else { return pending().boxed().shared() };
-        let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn of(token: Option<&str>) -> Self {
+        Self {
+            has_token: token.is_some(),
+            expires_ms: token.and_then(claimed_expiry_ms),
+            running: Mutex::default(),
+        }
+    }
+
+    pub fn join(&self, client: Client) -> TokenEnd {
+        if !self.has_token {
+            return pending().boxed().shared();
+        }
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let end = running.as_ref().and_then(WeakShared::upgrade).filter(|end| end.peek().is_none());
-        let end = end.unwrap_or_else(|| refusal(client, claimed_expiry_ms(token)).boxed().shared());
+        let end = end.unwrap_or_else(|| refusal(client, self.expires_ms).boxed().shared());
         *running = end.downgrade();
         end
     }

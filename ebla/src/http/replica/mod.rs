@@ -100,6 +100,8 @@ async fn converse(
     let place = place.insert(call.site.0.replicas.take(token_of(&call.headers))?);
     input.memory = place.memory(call.site.bodies());
     let token_end = Box::pin(call.token_end()).await?;
+    // An idle socket keeps its token only in its client.
+    call.headers.remove(AUTHORIZATION);
     let table = Box::pin(Table::open(&call.account, table, &hello)).await?;
 
     let (pushes, pushed) = mpsc::channel(UNSETTLED_WRITES_MAX as usize);
