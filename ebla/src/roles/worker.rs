@@ -25,14 +25,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 /// By default a worker takes one in so many bytes of the memory, and a statement that share of the worker's.
 const MEMORY_SHARE: u64 = 4;
 
-/// Statements yield the CPU to tablet servers on the same machine.
+/// Planned statements and feeds yield the CPU to short statements, and to tablet servers on the same machine.
 const NICENESS: i32 = 5;
 
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
@@ -100,12 +100,28 @@ pub struct Worker {
     feeds: Arc<Feeds>,
     /// Dropping the sender ends the task of the feeds.
     following: (oneshot::Sender<()>, JoinHandle<()>),
-    _threads: Threads,
+    _threads: [Threads; 2],
     _lock: File,
 }
 
-/// Statements have their own runtime: they need deep stacks, and must not delay the rest of the process.
+/// Statements have their own runtimes: they need deep stacks, and must not delay the rest of the process.
 struct Threads(Option<Runtime>);
+
+impl Threads {
+    fn start(name: &str, niceness: Option<i32>) -> std::io::Result<Self> {
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        runtime.enable_all().thread_name(name).thread_stack_size(ebla_sql::limits::STACK_BYTES);
+        runtime.max_blocking_threads(ebla_sql::limits::THREADS_MAX);
+        if let Some(niceness) = niceness {
+            runtime.on_thread_start(move || _ = rustix::process::setpriority_process(None, niceness));
+        }
+        Ok(Self(Some(runtime.build()?)))
+    }
+
+    fn handle(&self) -> &Handle {
+        self.0.as_ref().expect("it runs until it is dropped").handle()
+    }
+}
 
 impl Drop for Threads {
     fn drop(&mut self) {
@@ -139,20 +155,17 @@ impl Worker {
             tls.as_ref().is_some_and(TlsSettings::proves_servers),
         );
 
-        let mut runtime = tokio::runtime::Builder::new_multi_thread();
-        runtime.enable_all().thread_name("sql").thread_stack_size(ebla_sql::limits::STACK_BYTES);
-        runtime.max_blocking_threads(ebla_sql::limits::THREADS_MAX);
-        let threads = Threads(Some(
-            runtime.on_thread_start(|| _ = rustix::process::setpriority_process(None, NICENESS)).build()?,
-        ));
-        let entered = threads.0.as_ref().map(Runtime::enter);
+        let (background, sessions) =
+            (Threads::start("sql", Some(NICENESS))?, Threads::start("sql-port", None)?);
+        engine.compute_on(background.handle().clone());
+        let entered = sessions.handle().enter();
         let openers = plan.does.iter().filter_map(|work| match work {
             Work::Sql => None,
             Work::Feeds => Some(Arc::new(Sinks(Arc::clone(&engine))) as Arc<dyn Opener>),
             Work::Search => Some(Arc::clone(&search) as _),
         });
         let (stop, stopped) = oneshot::channel();
-        let following = (stop, tokio::spawn(Arc::clone(&feeds).run(openers.collect(), stopped)));
+        let following = (stop, background.handle().spawn(Arc::clone(&feeds).run(openers.collect(), stopped)));
         let services = Services {
             engine: plan.does.contains(&Work::Sql).then(|| Arc::clone(&engine)),
             feeds: Arc::clone(&feeds),
@@ -183,7 +196,16 @@ impl Worker {
             (zone.unwrap_or_else(|| "default".to_owned()), env!("CARGO_PKG_VERSION").to_owned());
         let does = plan.does.iter().map(|work| format!("{work:?}").to_lowercase()).collect();
         let about = v1::Worker { address: plan.advertised, zone, driver_address, version, queries: 0, does };
-        Ok(Self { about, engine, accounts, ports, feeds, following, _threads: threads, _lock: lock })
+        Ok(Self {
+            about,
+            engine,
+            accounts,
+            ports,
+            feeds,
+            following,
+            _threads: [sessions, background],
+            _lock: lock,
+        })
     }
 
     pub async fn announce(&self, leaves: bool) -> Result<(), Error> {

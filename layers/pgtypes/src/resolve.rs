@@ -52,18 +52,26 @@ pub fn resolve(name: &str, types: &[Type], names: &[String]) -> Result<Resolved>
         return vectors::resolve(name, types, names);
     }
     let bases: Vec<_> = types.iter().map(base).collect();
-    let mut candidates: Vec<_> =
-        overloads(name).iter().filter_map(|function| Candidate::of(function, types.len(), names)).collect();
+    let (all, candidate) = (overloads(name), |function| Candidate::of(function, types.len(), names));
     let assumed = match &bases[..] {
         [Type::Unknown, known] | [known, Type::Unknown] if is_operator(name) => &vec![known.clone(); 2],
         _ => &bases,
     };
-    if let Some(exact) =
-        candidates.iter().find(|candidate| candidate.count(assumed, Pattern::is) == types.len())
-    {
+    // An operator has dozens of overloads. Its positional arguments rule out most of them, without an allocation.
+    let positional = &assumed[..types.len().saturating_sub(names.len())];
+    let begins_exactly = |function: &&Function| {
+        function
+            .signature
+            .parameters
+            .iter()
+            .zip(positional)
+            .all(|(parameter, kind)| parameter.pattern.is(kind))
+    };
+    let mut likely = all.iter().filter(begins_exactly).filter_map(candidate);
+    if let Some(exact) = likely.find(|candidate| candidate.count(assumed, Pattern::is) == types.len()) {
         return exact.resolved(types);
     }
-    candidates.retain(|candidate| candidate.accepts(&bases));
+    let mut candidates: Vec<_> = all.iter().filter_map(candidate).filter(|it| it.accepts(&bases)).collect();
     narrow(&mut candidates, &bases);
     match &candidates[..] {
         [only] => only.resolved(types),

@@ -16,6 +16,7 @@ use datafusion::prelude::SessionConfig;
 use ebla_feed::Feeds;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use tokio::runtime::Handle;
 
 /// Each partition of a plan should have this much of a statement's memory, to sort and merge.
 const PARTITION_BYTES: usize = 64 << 20;
@@ -35,6 +36,7 @@ pub struct Engine {
     disk: Arc<DiskManager>,
     pub(crate) slots: Slots,
     pub(crate) tables: Tables,
+    pub(crate) pool: OnceLock<Handle>,
     /// For serial and for parallel plans. The first statement builds them.
     states: [OnceLock<SessionState>; 2],
 }
@@ -58,8 +60,14 @@ impl Engine {
             disk,
             slots,
             tables: Tables::default(),
+            pool: OnceLock::new(),
             states: Default::default(),
         })
+    }
+
+    /// Lets planned statements compute on the blocking pool of another runtime than that of their sessions.
+    pub fn compute_on(&self, pool: Handle) {
+        self.pool.get_or_init(|| pool);
     }
 
     /// Whether statements make folders of this name in the spill directory.

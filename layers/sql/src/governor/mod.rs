@@ -29,8 +29,9 @@ use crate::memory::{Account, Charge};
 use ebla_pgtypes::{Interrupt, Supervisor};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
+use tokio::runtime::Handle;
 
 tokio::task_local! {
     static CURRENT: Arc<Activity>;
@@ -65,6 +66,8 @@ pub(crate) struct Activity {
     is_queued: AtomicBool,
     is_paused: Mutex<bool>,
     resumed: Condvar,
+    /// The runtime whose blocking pool polls it, if that is not the current one.
+    pool: OnceLock<Handle>,
 }
 
 impl Activity {
@@ -81,6 +84,7 @@ impl Activity {
             is_queued: AtomicBool::new(false),
             is_paused: Mutex::new(false),
             resumed: Condvar::new(),
+            pool: OnceLock::new(),
         });
         match until {
             Until::Deadline(deadline) => watchdog::watch(&activity, deadline),

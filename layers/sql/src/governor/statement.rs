@@ -83,6 +83,9 @@ impl Terms {
         let run = async {
             let slot = if skips_queue { None } else { Some(engine.slots.acquire().await?) };
             let activity = Activity::new(Until::Deadline(deadline), engine.statement_memory());
+            if let Some(pool) = engine.pool.get() {
+                activity.pool.get_or_init(|| pool.clone());
+            }
             let _stop = StopOnDrop(Arc::clone(&activity));
             tokio::select! {
                 biased;

@@ -1,4 +1,4 @@
-//! Polls the futures of statements on the runtime's blocking pool. One poll of an operator can take minutes.
+//! Polls the futures of statements on a blocking pool. One poll of an operator can take minutes.
 //!
 //! A future holds a thread only while it is polled. Its timers and sockets stay with the runtime.
 
@@ -34,7 +34,7 @@ impl Wake for Task {
     fn wake(self: Arc<Self>) {
         if self.wakes.fetch_add(1, Ordering::AcqRel) == 0 {
             let task = Arc::clone(&self);
-            self.runtime.spawn_blocking(move || task.run());
+            self.activity.pool.get().unwrap_or(&self.runtime).spawn_blocking(move || task.run());
         }
     }
 }

@@ -44,7 +44,10 @@ impl Session {
         statement: &Statement,
         types: &[Option<Type>],
     ) -> Option<Prepared> {
-        let path = self.fast_path_of(statement).await.filter(|_| self.allows_fast_path())?;
+        if !self.allows_fast_path() {
+            return None;
+        }
+        let path = self.fast_path_of(statement).await?;
         self.recent_keys.get(&path.table.name).into_iter().for_each(|key| path.note_key(key));
         let run = Run { caller: Some(self.state.caller.describing()), ..self.begin_on(Some(&path)) };
         let work = async {
@@ -74,8 +77,10 @@ impl Session {
         {
             return self.run_inline(prepared, values).await.inspect_err(|_| self.state.end(false)).map(Some);
         }
-        let is_small = values.iter().flatten().map(String::len).sum::<usize>() <= FAST_PARAMETER_BYTES;
-        let Some(path) = self.fast_path_of(&prepared.statement).await.filter(|_| is_small) else {
+        if values.iter().flatten().map(String::len).sum::<usize>() > FAST_PARAMETER_BYTES {
+            return Ok(None);
+        }
+        let Some(path) = self.fast_path_of(&prepared.statement).await else {
             return Ok(None);
         };
         self.fast_path = Some(Arc::clone(&path));

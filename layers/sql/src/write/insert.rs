@@ -188,6 +188,8 @@ impl Write {
             }
             // Applications match the rows of `RETURNING` with those of `VALUES` by position.
             resolved.sort_by_key(|edit| places.get(edit.key()));
+        } else if run.reading.fast_path.is_some() {
+            self.check_conflict_action(run).await?;
         }
         Ok(resolved)
     }

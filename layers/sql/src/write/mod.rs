@@ -78,7 +78,10 @@ impl Write {
     async fn edits(&self, run: &mut Run, keys: Option<&[Bytes]>) -> Result<BoxStream<'_, Result<Vec<Edit>>>> {
         let (rows, columns) = match &self.kind {
             Kind::Insert(insert) => {
-                self.check_conflict_action(run).await?;
+                // The fast path has one row, and binds the action once it knows whether that row exists.
+                if run.reading.fast_path.is_none() {
+                    self.check_conflict_action(run).await?;
+                }
                 insert.rows(run).await?
             }
             Kind::Update(set) => (assigned(run, self.matching(keys), &set.columns).await?, &set.columns[..]),
