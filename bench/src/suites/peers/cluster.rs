@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ebla_client::v1::kv_service_client::KvServiceClient;
 use ebla_client::{AckLevel, Batch, Client, WriteOptions, v1};
 
-const TABLE: &str = "bench";
+pub const TABLE: &str = "bench";
 
 /// Starts the cluster and creates the table. Returns the address of the master.
 pub async fn start(processes: &mut Processes, copies: usize, data: Data) -> Result<Vec<String>> {
@@ -48,6 +48,11 @@ impl Link {
         let client = Client::builder().endpoints(masters).connect().await?;
         let level = if is_replicated { AckLevel::Copies(2) } else { AckLevel::Leader };
         Ok(Self { client, options: WriteOptions { ack: Some(level) } })
+    }
+
+    /// A thin client with the same level.
+    pub async fn thin(&self, data: Data) -> Result<super::thin::Link> {
+        super::thin::Link::connect(&self.client, data, self.options.ack.unwrap_or(AckLevel::Leader)).await
     }
 
     pub async fn get(&self, key: Bytes) -> Result<Option<Bytes>> {

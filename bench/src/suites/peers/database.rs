@@ -3,7 +3,7 @@
 use super::data::{Data, Row};
 use super::processes::Processes;
 use super::workload::{Call, Scenario, Workload};
-use super::{cluster, etcd, resp};
+use super::{cluster, etcd, resp, thin};
 use crate::ebla::LOAD_BATCHES;
 use anyhow::{Context as _, Result, bail};
 use futures::future::try_join_all;
@@ -106,6 +106,14 @@ impl Database {
                 let link = cluster::Link::connect(&self.addresses, self.is_replicated).await?;
                 vec![link; callers].into_iter().map(Link::Ebla).collect()
             }
+            Kind::Ebla | Kind::Before if workload.scenario == Scenario::Thin => {
+                let (link, mut links) =
+                    (cluster::Link::connect(&self.addresses, self.is_replicated).await?, Vec::new());
+                for _ in 0..callers {
+                    links.push(Link::Thin(link.thin(self.data).await?));
+                }
+                links
+            }
             Kind::Etcd if is_shared => {
                 vec![etcd::Link::connect(&self.addresses)?; callers].into_iter().map(Link::Etcd).collect()
             }
@@ -140,6 +148,7 @@ impl Database {
 /// One caller's way to a database. A write returns when the only copy, or two of three, have synced it.
 pub enum Link {
     Ebla(cluster::Link),
+    Thin(thin::Link),
     Resp(resp::Link),
     Etcd(etcd::Link),
 }
@@ -150,6 +159,7 @@ impl Link {
         let number = rng.random_range(0..data.rows);
         match (call, self) {
             (Call::Get, Self::Ebla(link)) => data.check(number, link.get(Data::key(number)).await?),
+            (Call::Get, Self::Thin(link)) => data.check(number, link.get(Data::key(number)).await?),
             (Call::Get, Self::Resp(link)) => data.check(number, link.get(&Data::key(number)).await?),
             (Call::Get, Self::Etcd(link)) => data.check(number, link.get(Data::key(number)).await?),
             (Call::Set | Call::ReplicatedSet, link) => link.set(data.row(number, rng)).await,
@@ -173,13 +183,14 @@ impl Link {
         match self {
             Self::Ebla(link) => link.transact(reads, rows).await,
             Self::Etcd(link) => link.transact(reads, rows).await,
-            Self::Resp(_) => bail!("only Ebla and etcd are measured with transactions"),
+            Self::Thin(_) | Self::Resp(_) => bail!("only Ebla and etcd are measured with transactions"),
         }
     }
 
     async fn set(&mut self, row: Row) -> Result<()> {
         match self {
             Self::Ebla(link) => link.set(row).await,
+            Self::Thin(link) => link.set(row).await,
             Self::Resp(link) => link.set(row).await,
             Self::Etcd(link) => link.set(row).await.map(drop),
         }
@@ -188,6 +199,7 @@ impl Link {
     async fn load(&mut self, rows: Vec<Row>) -> Result<()> {
         match self {
             Self::Ebla(link) => link.load(rows).await,
+            Self::Thin(_) => bail!("a thin client sends no batches"),
             Self::Resp(link) => link.load(rows).await,
             Self::Etcd(link) => link.load(rows).await,
         }

@@ -8,6 +8,7 @@
 //! | `workload.rs`, `data.rs` | scenarios and their workloads; keys and values |
 //! | `database.rs`, `processes.rs` | the same calls for every database; the processes of one |
 //! | `cluster.rs`, `resp.rs`, `etcd.rs` | Ebla; Redis and Kvrocks; etcd |
+//! | `thin.rs` | Ebla without its client library |
 //! | `pinning.rs` | one core for the servers, and one for the callers |
 //! | `turn.rs`, `tables.rs` | the measurement; the result as markdown |
 //! | `transactions.rs` | `ebla-bench transactions`, which uses the same parts |
@@ -20,6 +21,7 @@ mod pinning;
 pub(super) mod processes;
 mod resp;
 mod tables;
+mod thin;
 pub mod transactions;
 mod turn;
 mod workload;
@@ -46,6 +48,9 @@ pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: String,
+    /// An earlier build of Ebla, to measure in turns with this one
+    #[arg(long)]
+    before: Option<PathBuf>,
     /// The Redis server: a path, or a name on PATH
     #[arg(long, default_value = "redis-server")]
     redis: String,
@@ -56,7 +61,7 @@ pub struct Args {
     #[arg(long, default_value = "etcd")]
     etcd: String,
     /// Scenarios to run
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "separate,shared,large,text,pinned")]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "separate,thin,shared,large,text,pinned")]
     scenarios: Vec<Scenario>,
     /// Databases to measure
     #[arg(long, value_enum, value_delimiter = ',', default_value = "ebla,redis,kvrocks,etcd")]
@@ -70,7 +75,7 @@ pub struct Args {
     /// Turns of each database in each workload; the median counts
     #[arg(long, default_value = "3", default_value_if("quick", "true", "1"))]
     turns: NonZeroUsize,
-    /// Rows of 100 bytes, for the scenarios separate, shared and pinned
+    /// Rows of 100 bytes, for the scenarios separate, thin, shared and pinned
     #[arg(long, default_value = "100000", default_value_if("quick", "true", "5000"))]
     rows: NonZeroU64,
     /// Rows of 1,000 bytes, for the scenarios large and text
@@ -125,7 +130,7 @@ async fn compare(args: &Args) -> Result<()> {
     let mut done = Ok(());
     for group in workloads.chunk_by(|one, other| one.setup() == other.setup()) {
         let data = match group[0].scenario {
-            Scenario::Separate | Scenario::Shared => small,
+            Scenario::Separate | Scenario::Thin | Scenario::Shared => small,
             Scenario::Large => large,
             Scenario::Text => Data { is_text: true, ..large },
             Scenario::Pinned => Data { servers: 1, ..small },
@@ -160,6 +165,9 @@ fn programs(args: &Args) -> Result<Vec<(Kind, PathBuf)>> {
         println!("{} is skipped, because {hint}.", kind.name());
     }
     ensure!(!found.is_empty(), "none of the chosen databases is installed");
+    if let Some(before) = &args.before {
+        found.insert(usize::from(found[0].0 == Kind::Ebla), (Kind::Before, std::path::absolute(before)?));
+    }
     Ok(found)
 }
 

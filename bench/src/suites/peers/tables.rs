@@ -15,6 +15,7 @@ pub fn print(lines: &mut [Line], kinds: &[Kind]) {
     for lines in lines.chunk_by(|one, other| one.workload.scenario == other.workload.scenario) {
         let title = match lines[0].workload.scenario {
             Scenario::Separate => "Separate clients",
+            Scenario::Thin => "Separate thin clients",
             Scenario::Shared => "One shared client",
             Scenario::Large => "Large data, separate clients",
             Scenario::Text => "Large data of text, separate clients",

@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 pub enum Scenario {
     /// Each caller has its own client and connections, as a separate program does
     Separate,
+    /// The same with a client for Ebla that is as thin as the one for Redis
+    Thin,
     /// All callers share one client
     Shared,
     /// More data than the caches hold, with separate clients; only Ebla and Kvrocks
@@ -82,7 +84,7 @@ impl Workload {
             Kind::Redis | Kind::Kvrocks if matches!(self.call, Call::UnaryGet | Call::UnarySet) => false,
             Kind::Kvrocks => true,
             Kind::Redis => !matches!(self.scenario, Scenario::Large | Scenario::Text),
-            Kind::Etcd => self.copies() == 3,
+            Kind::Etcd => self.copies() == 3 && self.scenario != Scenario::Thin,
         }
     }
 }
@@ -99,7 +101,9 @@ pub fn choose(scenarios: &[Scenario], names: &[String]) -> Result<Vec<Workload>>
             Scenario::Separate => {
                 &[Call::Get, Call::Set, Call::ReplicatedSet].map(|call| (call, &[1, 16, 256][..]))
             }
-            Scenario::Shared => &[Call::Get, Call::Set, Call::ReplicatedSet].map(|call| (call, &[256][..])),
+            Scenario::Thin | Scenario::Shared => {
+                &[Call::Get, Call::Set, Call::ReplicatedSet].map(|call| (call, &[256][..]))
+            }
             Scenario::Large | Scenario::Text => &[(Call::Get, &[1, 256]), (Call::Set, &[256])],
             Scenario::Pinned => {
                 &[Call::Get, Call::UnaryGet, Call::Set, Call::UnarySet].map(|call| (call, &[256][..]))
