@@ -207,7 +207,12 @@ impl Cluster {
         for tablet in self.tablets() {
             if tablet["leader"].as_u64() != Some(server) {
                 let (id, to) = (tablet["id"].to_string(), server.to_string());
-                let _ = self.cli().run(&["tablet", "transfer-leader", &id, "--to", &to]).expect(exit::OK);
+                // A copy that has just restarted can still leave the in-sync set for a moment.
+                let is_led = || {
+                    let output = self.cli().run(&["tablet", "transfer-leader", &id, "--to", &to]);
+                    !output.stderr.contains("is not in sync") && output.expect(exit::OK).code == exit::OK
+                };
+                eventually("the copy is in sync", WHOLE_MAX, is_led).expect("it catches up");
             }
         }
     }
