@@ -41,7 +41,7 @@ use crate::resume::Resumption;
 use crate::scrub::{doubtful, first_damage};
 use crate::store::Store;
 use crate::succession::stage;
-use crate::tablets::TabletHandle;
+use crate::tablets::{LastScan, TabletHandle};
 use ebla_kernel::ids::{
     Attempt, ConfigVersion, Epoch, Generation, Incarnation, ReplicaId, ServerId, TabletId,
 };
@@ -254,6 +254,8 @@ pub struct Link {
     pub reports: mpsc::UnboundedReceiver<Report>,
     /// What was last told of each tablet.
     pub told: HashMap<TabletId, v1::TabletReport>,
+    /// For news of the tablets.
+    pub last_scan: LastScan,
 }
 
 /// A message of the session to a master, besides heartbeats.
@@ -486,10 +488,14 @@ impl Link {
 
     /// The tablets that changed since the last heartbeat.
     fn changed_tablets(&mut self) -> Vec<v1::TabletReport> {
-        let mut tablets = Vec::new();
-        for tablet in self.node.directory.load().tablets() {
+        let (mut tablets, directory) = (Vec::new(), self.node.directory.load());
+        if !self.last_scan.is_outdated(&directory) {
+            return tablets;
+        }
+        for tablet in directory.tablets() {
             // What does not fit is told next time.
             if tablets.len() >= limits::REPORTS_PER_MESSAGE {
+                self.last_scan = LastScan::default();
                 break;
             }
             if !tablet.take_news() {

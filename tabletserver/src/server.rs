@@ -659,6 +659,7 @@ async fn link(linking: Linking) -> Result<(), Error> {
         incarnation,
         reports: reports_received,
         told: HashMap::new(),
+        last_scan: Default::default(),
     };
     tokio::select! {
         result = link.run(session) => result,

@@ -29,6 +29,7 @@ mod successor_wait;
 mod tail;
 
 pub use entries::entries;
+pub use news::LastScan;
 pub use size::{GarbageDue, Written};
 
 use self::load::TabletLoad;
@@ -654,6 +655,11 @@ impl Directory {
     #[must_use]
     pub fn table(&self, id: TableId) -> Option<&TableTablets> {
         self.by_table.get(&id)
+    }
+
+    /// The tables that have a copy here, in no order.
+    pub fn tables(&self) -> impl Iterator<Item = TableId> {
+        self.by_table.keys().copied()
     }
 
     /// Every copy, in no order.

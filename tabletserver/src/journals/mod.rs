@@ -95,7 +95,9 @@ impl Journals {
             self.finished().iter().map(|copy| copy.table).filter(|id| routes.table_of(*id).is_some()),
         );
         let directory = node.directory.load();
-        tables.extend(directory.tablets().filter(|copy| copy.journal().is_some()).map(|copy| copy.table));
+        if directory.tables().any(|id| routes.table_of(id).is_none_or(|table| table.shape.is_crdt())) {
+            tables.extend(directory.tablets().filter(|copy| copy.journal().is_some()).map(|copy| copy.table));
+        }
         tables
     }
 

@@ -25,7 +25,7 @@ use crate::error::Error;
 use crate::identity::DataDir;
 use crate::pipeline::Control;
 use crate::request::Node;
-use crate::tablets::{Directory, TabletHandle};
+use crate::tablets::{Directory, LastScan, TabletHandle};
 use ebla_kernel::ids::{Epoch, Pos, ReplicaId, ServerId, TabletId};
 use ebla_kernel::meta::{ClusterVersion, TableKind};
 use ebla_kernel::pace::Word;
@@ -61,6 +61,7 @@ struct State {
     map_rests_until: Option<Instant>,
     /// The copies with which all of `record` was compared. While they stay, only those that move are looked at.
     compared: Weak<Directory>,
+    last_scan: LastScan,
 }
 
 /// What the last run has left.
@@ -255,6 +256,9 @@ impl Resumption {
         let count = copies.len();
         let is_same =
             std::mem::replace(&mut state.compared, Arc::downgrade(&directory)).ptr_eq(&state.compared);
+        if !state.last_scan.is_outdated(&directory) && is_same {
+            return;
+        }
         if !is_same {
             copies.retain(|id, known| directory.tablet(*id).is_some_and(|it| it.replica == known.replica));
         }

@@ -181,8 +181,15 @@ fn a_renamed_file_keeps_its_name() {
 
 /// Where a tablet server starts tasks that end in another way: with the server, with their connection, with the
 /// runtime of promises, or with a result that somebody awaits.
-const SPAWNS: &[&str] =
-    &["assignments/removing.rs", "front_door.rs", "promises/", "server.rs", "service/connections.rs", "service/log.rs", "service/subscription.rs"];
+const SPAWNS: &[&str] = &[
+    "assignments/removing.rs",
+    "front_door.rs",
+    "promises/",
+    "server.rs",
+    "service/connections.rs",
+    "service/log.rs",
+    "service/subscription.rs",
+];
 
 /// A task that outlives an embedded server would keep its files open.
 #[test]
