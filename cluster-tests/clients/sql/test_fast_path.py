@@ -54,9 +54,9 @@ def statement(rng):
     )
 
 
-def spelled(template, rng):
+def spelled(template, has_parameters):
     """The text, with literals or with parameters, and the values of those."""
-    values, has_parameters = [], rng.random() < 0.5
+    values = []
 
     def value(match):
         if not has_parameters:
@@ -85,11 +85,54 @@ def test_generated_statements(ebla):
         level = rng.choice([None, None, "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
         if level:
             compare(f"BEGIN ISOLATION LEVEL {level}")
-        answered += sum(compare(*spelled(statement(rng), rng)) for _ in range(4))
+        answered += sum(compare(*spelled(statement(rng), rng.random() < 0.5)) for _ in range(4))
         if level:
             compare(rng.choice(["COMMIT", "COMMIT", "ROLLBACK"]))
+        # Other values for one text use its generic plan.
+        sql, values = spelled(statement(rng), True)
+        for _ in range(3):
+            compare(sql, [rng.choice([value] * 6 + [None, "0", "-1", "17", "2147483647"]) for value in values])
     compare("TABLE {t}")
     assert fast_statements(ebla) - before > answered / 2
+
+
+KEYS = {
+    "int": ["-2147483648", "-10", "-9", "0", "9", "10", "2147483647"],
+    "text": ["''", "' '", "'a'", "'a '", "'a/b'", "'a%'", "'b'", "'ä'"],
+    "char(2)": ["''", "'a'", "'a!'", "'b'"],
+    "numeric(4,1)": ["-1", "2", "2.5", "10"],
+    "uuid": [f"'{digit * 32}'" for digit in "09Af"],
+    "timestamp(0)": ["'-infinity'", "'1969-12-31'", "'2020-01-01 00:00:00.4'", "'infinity'"],
+}
+
+
+@pytest.mark.parametrize("kind", KEYS)
+def test_plain_columns_of_a_key_range(ebla, kind):
+    sides, rng, table = [owned(ebla.connect()), postgres()], random.Random(kind), f"range_{kind[:3]}"
+    rows = ", ".join(f"({a}, {b}, {rng.random()})" for a in KEYS[kind] for b in KEYS[kind])
+    for db in sides:
+        db.execute(f"CREATE TABLE {table} (a {kind}, b {kind}, n decimal(12,11), PRIMARY KEY (a, b))")
+        db.execute(f"INSERT INTO {table} VALUES {rows}")
+    for _ in range(60):
+        x, y, z = (f"<<{rng.choice(KEYS[kind])}>>" for _ in range(3))
+        op, other = rng.choices(["=", "<", "<=", ">", ">="], k=2)
+        condition = rng.choice([f"a {op} {x}", f"b {op} {y} AND a = {x}", f"a = {x} AND b {op} {y} AND t.b {other} {z}"])
+        items, order = rng.choice(["*", "n, t.b AS c", "n AS b"]), rng.choice(["a, b", "a DESC, b DESC", "a, t.b DESC"])
+        template = f"SELECT {items} FROM {table} t WHERE {condition} ORDER BY {order} LIMIT <<3>>"
+        sql, values = spelled(template, rng.random() < 0.5)
+        ours, theirs = (outcome(db, sql, values) for db in sides)
+        assert ours == theirs, (sql, values)
+
+
+def test_a_generic_plan_takes_the_time_and_the_settings_of_its_statement(ebla):
+    db = owned(ebla.connect())
+    db.execute("CREATE TABLE generic (id int PRIMARY KEY, at timestamptz, note text); INSERT INTO generic VALUES (1)")
+    update = "UPDATE generic SET at = $1, note = '2020-01-01 12:00'::timestamptz WHERE id = $2"
+    for zone, offset in ("UTC", "+00"), ("Asia/Tokyo", "+09"), ("UTC", "+00"):
+        db.execute(f"BEGIN; SET LOCAL timezone = '{zone}'")
+        outcome(db, update, ["now", "1"])
+        assert db.execute("SELECT at = now(), note FROM generic").fetchall() == [(True, f"2020-01-01 12:00:00{offset}")]
+        db.execute("COMMIT")
 
 
 @pytest.mark.parametrize(
@@ -98,6 +141,7 @@ def test_generated_statements(ebla):
         "SELECT * FROM t WHERE id = 1",
         "SELECT * FROM t WHERE id = $1",
         "SELECT * FROM t WHERE id > 5",
+        "SELECT * FROM t WHERE id > 5 LIMIT 2",
         "SELECT * FROM t WHERE id = 1 LIMIT 0 FOR UPDATE",
         "UPDATE t SET n = 2 WHERE id = 7 RETURNING *",
         "INSERT INTO t VALUES (2, 2) RETURNING *",

@@ -2,6 +2,7 @@
 
 use crate::arrays::UTC;
 use crate::error::Result;
+use crate::fast_path::plans::Plans;
 use crate::fast_path::tables::Tables;
 use crate::governor::slots::Slots;
 use crate::governor::{self, checkpoints, threads};
@@ -36,6 +37,7 @@ pub struct Engine {
     disk: Arc<DiskManager>,
     pub(crate) slots: Slots,
     pub(crate) tables: Tables,
+    pub(crate) plans: Plans,
     pub(crate) pool: OnceLock<Handle>,
     /// For serial and for parallel plans. The first statement builds them.
     states: [OnceLock<SessionState>; 2],
@@ -60,6 +62,7 @@ impl Engine {
             disk,
             slots,
             tables: Tables::default(),
+            plans: Plans::default(),
             pool: OnceLock::new(),
             states: Default::default(),
         })

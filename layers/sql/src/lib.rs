@@ -14,7 +14,7 @@
 //! | `governor/` | stops, pauses and queues statements; measures their batches |
 //! | `session.rs`, `transaction.rs`, `settings/` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
 //! | `locks.rs` | the row locks of a transaction |
-//! | `prepared.rs`, `parameters.rs`, `lookup.rs` | types before execution; parameters; a read by key as a get |
+//! | `prepared.rs`, `parameters.rs` | types before execution; parameters |
 //! | `fast_path/` | statements on a few rows, without the optimizer |
 //! | `answer.rs`, `error.rs` | the rows of a statement; its errors |
 //! | `syntax/` | parses statements |
@@ -47,7 +47,6 @@ mod governor;
 pub mod json_forms;
 pub mod limits;
 mod locks;
-mod lookup;
 mod memory;
 mod optimizer;
 mod pages;

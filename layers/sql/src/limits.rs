@@ -94,6 +94,10 @@ pub(crate) const FAST_KEYS_AT_ONCE: usize = 4;
 /// Statements of a transaction whose `COMMIT` takes the fast path. They bound its locks and its read set.
 pub(crate) const FAST_STATEMENTS_MAX: u64 = 64;
 
+/// The generic plans of a worker, and the estimate for each of their expressions and columns.
+pub(crate) const PLAN_CACHE_BYTES: usize = 32 << 20;
+pub(crate) const PLAN_NODE_BYTES: usize = 2 << 10;
+
 /// Decoded tables that a worker keeps, and tables for which a session keeps a recent key.
 pub(crate) const FAST_TABLES_MAX: usize = 1_024;
 pub(crate) const RECENT_KEYS_MAX: usize = 64;

@@ -3,7 +3,8 @@
 use crate::answer::Answer;
 use crate::binder::Purpose;
 use crate::error::{Result, refuse_if, unsupported};
-use crate::lookup::Lookup;
+use crate::fast_path::candidates;
+use crate::fast_path::lookup::Lookup;
 use crate::parameters::{self, Parameters};
 use crate::run::Run;
 use crate::settings::LENIENT;
@@ -106,8 +107,9 @@ impl Prepared {
             _ => kind.clone(),
         };
         let parameters = run.parameters.types.iter().map(described).collect();
+        let table = candidates::table_of(&statement).and_then(|name| run.tables().find(|it| it.name == name));
         Ok(Self {
-            lookup: Lookup::of(&statement.tree, &run),
+            lookup: table.and_then(|table| Lookup::of(&statement.tree, table)),
             parameters,
             columns: columns.into(),
             statement,

@@ -10,17 +10,17 @@ use ebla_kernel::range::KeyRange;
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
 
-pub(super) struct Fetch<'a> {
-    pub(super) run: &'a Run,
-    pub(super) path: &'a FastPath,
+pub(crate) struct Fetch<'a> {
+    pub(crate) run: &'a Run,
+    pub(crate) path: &'a FastPath,
     /// In order and disjoint.
-    pub(super) ranges: Vec<KeyRange>,
-    pub(super) is_reverse: bool,
+    pub(crate) ranges: Vec<KeyRange>,
+    pub(crate) is_reverse: bool,
 }
 
 impl Fetch<'_> {
     /// The rows as the transaction sees them, and whether these are all. Of a range, it reads the first `count`.
-    pub(super) async fn rows(&self, count: usize) -> Result<(Vec<v1::Row>, bool)> {
+    pub(crate) async fn rows(&self, count: usize) -> Result<(Vec<v1::Row>, bool)> {
         let (reading, table) = (&self.run.reading, &self.path.table);
         let are_keys = self.ranges.iter().all(|range| range.only_key().is_some());
         require((1..=if are_keys { FAST_KEYS_MAX } else { 1 }).contains(&self.ranges.len()))?;

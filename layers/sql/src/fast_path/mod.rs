@@ -5,7 +5,8 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `candidates.rs` | the statements that try this path |
-//! | `tables.rs` | cached tables |
+//! | `tables.rs`, `plans.rs` | cached tables; generic plans |
+//! | `lookup.rs` | reads of plain columns, which are not even bound |
 //! | `pipeline.rs`, `expressions.rs` | runs a bound plan on one batch; compiles its expressions |
 //! | `fetch.rs` | reads that batch |
 //!
@@ -14,8 +15,10 @@
 
 pub(crate) mod candidates;
 mod expressions;
-mod fetch;
+pub(crate) mod fetch;
+pub(crate) mod lookup;
 pub(crate) mod pipeline;
+pub(crate) mod plans;
 pub(crate) mod tables;
 
 use crate::error::{Failure, Result, sqlstate, unsupported};

@@ -16,10 +16,10 @@ pub(super) const IS_NOT_NULL: Operator = Operator::IsDistinctFrom;
 
 /// A column compared with a value of its type. `LikeMatch` stands for a prefix.
 #[derive(Clone, Debug)]
-pub(super) struct Comparison<'a> {
-    pub(super) column: &'a str,
-    pub(super) op: Operator,
-    pub(super) value: Value,
+pub(crate) struct Comparison<'a> {
+    pub(crate) column: &'a str,
+    pub(crate) op: Operator,
+    pub(crate) value: Value,
 }
 
 /// Every row that meets the conditions meets all comparisons of some alternative.

@@ -15,7 +15,7 @@
 //! | `read_set.rs` | the ranges that a serializable transaction has read |
 
 mod computed;
-mod conditions;
+pub(crate) mod conditions;
 mod indexed;
 mod joined;
 mod operands;

@@ -57,7 +57,8 @@ pub(super) fn disjoint(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     ranges
 }
 
-fn pattern_range(pattern: &KeyPattern, comparisons: &[Comparison<'_>]) -> Option<KeyRange> {
+/// None if no key meets all comparisons.
+pub(crate) fn pattern_range(pattern: &KeyPattern, comparisons: &[Comparison<'_>]) -> Option<KeyRange> {
     let (mut prefix, mut range) = (pattern.prefix.clone(), KeyRange::all());
     for (place, part) in pattern.columns.iter().enumerate() {
         let with = |text: &str| Bytes::from(format!("{prefix}{text}"));

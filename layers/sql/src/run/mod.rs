@@ -16,6 +16,7 @@ use crate::binder::{Planned, Purpose, bind};
 use crate::catalog;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, failure, too_complex};
+use crate::fast_path::plans;
 use crate::limits::{ESTIMATE_TIMEOUT, RELATIONS_MAX};
 use crate::locks::Locker;
 use crate::parameters::Parameters;
@@ -254,7 +255,7 @@ impl Run {
     ) -> BoxFuture<'a, Result<Planned>> {
         Box::pin(async move {
             self.resolve(query).await?;
-            let planned = bind(self, query, purpose)?;
+            let planned = plans::bind(self, query, purpose)?;
             self.parameters.types.clone_from(&planned.parameters);
             Ok(planned)
         })
@@ -276,7 +277,7 @@ impl Run {
                 if !defers_time {
                     Box::pin(self.choose_time()).await?;
                 }
-                let planned = bind(self, query, purpose)?;
+                let planned = plans::bind(self, query, purpose)?;
                 if defers_time && planned.volatility != Volatility::Immutable {
                     defers_time = false;
                     continue;

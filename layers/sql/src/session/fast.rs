@@ -3,6 +3,8 @@
 use super::Session;
 use crate::answer::Answer;
 use crate::error::Result;
+use crate::fast_path::fetch::Fetch;
+use crate::fast_path::lookup::{Arguments, Lookup};
 use crate::fast_path::{FastPath, candidates};
 use crate::governor::statement::Idle;
 use crate::limits::{
@@ -13,6 +15,7 @@ use crate::run::Run;
 use crate::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
 use crate::syntax::Statement;
 use datafusion::sql::sqlparser::ast;
+use ebla_client::Hlc;
 use ebla_pgtypes::Context;
 use ebla_schema::Type;
 use futures::FutureExt as _;
@@ -66,7 +69,9 @@ impl Session {
         if !self.allows_fast_path() {
             return Ok(None);
         }
-        if let Some(answer) = self.look_up(prepared, values).await? {
+        if let Some(lookup) = &prepared.lookup
+            && let Some(answer) = self.look_up(lookup, &prepared.parameters, values).await?
+        {
             return Ok(Some(answer));
         }
         if let (ast::Statement::Commit { .. }, Some(open)) =
@@ -83,6 +88,12 @@ impl Session {
         let Some(path) = self.fast_path_of(&prepared.statement).await else {
             return Ok(None);
         };
+        if prepared.style.is_none()
+            && let Some(lookup) = Lookup::of(&prepared.statement.tree, &path.table)
+            && let Some(answer) = self.look_up(&lookup, &prepared.parameters, values).await?
+        {
+            return Ok(Some(answer));
+        }
         self.fast_path = Some(Arc::clone(&path));
         match self.run_inline(prepared, values).await {
             Err(failure) if path.is_inconclusive(&failure) => {
@@ -111,24 +122,40 @@ impl Session {
         })
     }
 
-    /// Runs a prepared read by key as a get, if that gives the same answer.
-    async fn look_up(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Option<Answer>> {
-        let Some(lookup) = prepared.lookup.as_ref().filter(|_| self.state.snapshot().is_none()) else {
-            return Ok(None);
-        };
-        if self.state.transaction.as_ref().is_some_and(|open| open.changes.touch(&lookup.table.name)) {
+    /// None unless the newest stored rows are the whole answer.
+    async fn look_up(
+        &mut self,
+        lookup: &Lookup,
+        types: &[Type],
+        values: &[Option<String>],
+    ) -> Result<Option<Answer>> {
+        let has_written =
+            self.state.transaction.as_ref().is_some_and(|open| open.changes.touch(&lookup.table.name));
+        if has_written || self.reports_timestamp || self.state.snapshot().is_some() {
             return Ok(None);
         }
-        let context = Context { style: self.state.settings().style().clone(), ..Context::default() };
+        let context = &Context { style: self.state.settings().style().clone(), ..Context::default() };
+        let arguments = Arguments { types, values, context };
+        let Some((range, count)) = lookup.range(&arguments).zip(lookup.count(&arguments)) else {
+            return Ok(None);
+        };
         let path = FastPath::new(Arc::clone(&lookup.table), false);
-        let Some(key) = lookup.key(&prepared.parameters, values, &context) else { return Ok(None) };
-        let row = match self.terms(true).wait_for(path.get(&self.client, &key)).await {
+        let read = async {
+            if range.only_key().is_some() {
+                let row = path.get(&self.client, range.start()).await?;
+                self.state.caller.clock.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
+                return lookup.result(row.as_slice());
+            }
+            let run = &self.begin_on(Some(&path));
+            let fetch = Fetch { run, path: &path, ranges: vec![range], is_reverse: lookup.is_reverse };
+            lookup.result(&fetch.rows(count).boxed().await?.0)
+        };
+        let rows = match self.terms(true).wait_for(read).await {
             Err(failure) if path.is_inconclusive(&failure) => return Ok(None),
-            row => row?,
+            rows => rows?,
         };
         self.remember_key(&path);
-        let rows = row.iter().map(|row| lookup.result(row)).collect::<Result<_>>()?;
-        Ok(Some(Answer::of("SELECT", Arc::clone(&prepared.columns), rows)))
+        Ok(Some(Answer::of("SELECT", Arc::clone(&lookup.columns), rows)))
     }
 
     fn remember_key(&mut self, path: &FastPath) {

@@ -35,7 +35,9 @@ mod types;
 pub(crate) mod walk;
 
 pub(crate) use exclusions::Exclusion;
-pub(crate) use nodes::{bare, folded, is_default, own, parts, select, string_of, table_name, unqualified};
+pub(crate) use nodes::{
+    bare, folded, is_default, own, parts, select, string_of, table_factor, table_name, unqualified,
+};
 pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
 pub(crate) use types::{is_lacking_type, row_type, type_of};
 

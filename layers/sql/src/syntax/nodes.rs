@@ -2,11 +2,12 @@
 
 use crate::error::{Result, bad_query};
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableWithJoins, Value,
+    Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Value,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Tokenizer;
+use std::sync::LazyLock;
 
 /// Parses a piece of SQL that this crate has written.
 pub(crate) fn own<T>(sql: &str, piece: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>) -> T {
@@ -20,11 +21,22 @@ pub(crate) fn select(
     from: Vec<TableWithJoins>,
     condition: Option<Expr>,
 ) -> Box<Query> {
-    let mut query = own("SELECT 1", Parser::parse_query);
+    static EMPTY: LazyLock<Box<Query>> = LazyLock::new(|| own("SELECT 1", Parser::parse_query));
+    let mut query = EMPTY.clone();
     if let SetExpr::Select(select) = &mut *query.body {
         (select.projection, select.from, select.selection) = (items, from, condition);
     }
     query
+}
+
+/// `table AS alias` in `FROM`.
+pub(crate) fn table_factor(table: ObjectName, given: Option<TableAlias>) -> TableWithJoins {
+    static EMPTY: LazyLock<TableWithJoins> = LazyLock::new(|| own("t", Parser::parse_table_and_joins));
+    let mut factor = EMPTY.clone();
+    if let TableFactor::Table { name, alias, .. } = &mut factor.relation {
+        (*name, *alias) = (table, given);
+    }
+    factor
 }
 
 /// A name as PostgreSQL folds it.

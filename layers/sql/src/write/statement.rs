@@ -6,7 +6,7 @@ use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::run::{Relation, Run};
-use crate::syntax::{folded, own, references, select, table_name, unqualified};
+use crate::syntax::{folded, own, references, select, table_factor, table_name, unqualified};
 use crate::table::{Content, Table};
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{
@@ -383,11 +383,8 @@ impl Write {
             ..(*self.target.0).clone()
         };
         run.relations.insert(name.to_owned(), Ok(Relation::Table(Arc::new(table))));
-        let mut from = own(&format!("\"{name}\" AS t"), Parser::parse_table_and_joins);
-        if let TableFactor::Table { alias: Some(placed), .. } = &mut from.relation {
-            placed.name = alias;
-        }
-        from
+        let alias = ast::TableAlias { explicit: true, name: alias, columns: Vec::new(), at: None };
+        table_factor(vec![Ident::with_quote('"', name)].into(), Some(alias))
     }
 
     /// Binds its queries, which decides the types of parameters. Returns the columns of `RETURNING`.
