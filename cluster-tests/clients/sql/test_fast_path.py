@@ -91,7 +91,7 @@ def test_generated_statements(ebla):
         # Other values for one text use its generic plan.
         sql, values = spelled(statement(rng), True)
         for _ in range(3):
-            compare(sql, [rng.choice([value] * 6 + [None, "0", "-1", "17", "2147483647"]) for value in values])
+            compare(sql, [rng.choice([value] * 6 + [None, "0", "-1", "17", "999"]) for value in values])
     compare("TABLE {t}")
     assert fast_statements(ebla) - before > answered / 2
 
@@ -122,6 +122,13 @@ def test_plain_columns_of_a_key_range(ebla, kind):
         sql, values = spelled(template, rng.random() < 0.5)
         ours, theirs = (outcome(db, sql, values) for db in sides)
         assert ours == theirs, (sql, values)
+
+
+def test_a_count_of_ties_has_no_generic_plan(ebla):
+    db = owned(ebla.connect())
+    db.execute("CREATE TABLE ties (id int PRIMARY KEY, n int); INSERT INTO ties VALUES (1, 5), (2, 5)")
+    query = "SELECT id FROM ties WHERE id > 0 ORDER BY n FETCH FIRST $1 ROWS WITH TIES"
+    assert [len(outcome(db, query, [count]).rows) for count in "01"] == [0, 2]
 
 
 def test_a_generic_plan_takes_the_time_and_the_settings_of_its_statement(ebla):

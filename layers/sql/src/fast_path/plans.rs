@@ -103,7 +103,8 @@ pub(crate) fn bind(run: &mut Run, query: &Query, purpose: Purpose<'_>) -> Result
     Ok(custom)
 }
 
-/// The literals of a statement without parameters seldom repeat. The value of an array decides its dimensions.
+/// The literals of a statement without parameters seldom repeat. The value of an array decides its dimensions,
+/// and the binder computes the count of `WITH TIES`.
 fn is_reusable(run: &Run, query: &Query) -> bool {
     let (settings, given) = (&run.reading.settings, &run.parameters);
     let find_literal = |expr: &ast::Expr| match expr {
@@ -114,6 +115,7 @@ fn is_reusable(run: &Run, query: &Query) -> bool {
         && !given.types.iter().any(|kind| matches!(kind, Type::Array(_)))
         && given.literal_style.as_ref().is_none_or(|style| style == settings.style())
         && query.locks.is_empty()
+        && query.fetch.as_ref().is_none_or(|fetch| !fetch.with_ties)
         && run.catalog.relations.is_none()
         && !settings.is_on(LENIENT)
 }
