@@ -110,10 +110,13 @@ fn no_damage_to_the_list_of_files_deletes_chunks() -> Result<()> {
     let mut cluster = Cluster::start(1, 1)?;
     let (cli, content) = (cluster.cli(), vec![7; 1 << 20]);
     let _ = cli.run(&["table", "create", "media", "--shape", "files"]).expect(exit::OK);
-    let _ = cli.run_with_input(&["file", "put", "media", "f", "-"], &content).expect(exit::OK);
+    let put = |name| _ = cli.run_with_input(&["file", "put", "media", name, "-"], &content).expect(exit::OK);
+    // This creates the engine. A flush may follow at once, so the manifest is read before the next file.
+    put("e");
     let data = cluster.servers[0].data_dir.join("data");
     let (large, aside) = (data.join("large"), cluster.place.path().join("aside"));
     let (path, unflushed) = manifest(&large)?;
+    put("f");
     cluster.servers[0].process().stop()?;
     let whole = fs::read(&path)?;
 
