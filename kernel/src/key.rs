@@ -44,11 +44,22 @@ pub fn is_stored_large(stored: &[u8]) -> bool {
         && matches!(decode(stored), Ok(StoredKey::Row { key, .. }) if is_large(&key))
 }
 
+/// The key of each [entry](crate::constraint) begins with this, and the id of its constraint.
+pub const ENTRY_MARK: &[u8] = b"\xffebla.entry\xff\0";
+
+/// Whether a key is that of an entry.
+#[must_use]
+#[inline]
+pub fn is_entry(key: &[u8]) -> bool {
+    key.starts_with(ENTRY_MARK)
+}
+
 /// Whether a key is that of a hidden row, in a table that [has them](crate::definition::Definitions::hides_rows).
 #[must_use]
 #[inline]
 pub fn is_hidden(key: &[u8]) -> bool {
     key.split_last_chunk::<HIDDEN_ID_BYTES>().is_some_and(|(rest, _)| rest.ends_with(HIDDEN_MARK))
+        && !is_entry(key)
 }
 
 /// A stored key that no encoder wrote.
