@@ -26,6 +26,16 @@ pub const READ_ONLY: &str = "read_only";
 /// A [`Hold`] on the table's old versions.
 pub const HOLD: &str = "hold";
 
+/// The ids of the [constraints](crate::constraint) that writes must keep, in 8 bytes each. It stays when the last one
+/// goes, because the table may still have entries.
+pub const CONSTRAINTS: &str = "constraints";
+
+/// A transaction is changing the table, and no other write runs. Its content names the holder, and stands for its version.
+pub const LEASE: &str = "lease";
+
+/// The timestamp from which the table has all rows of one that it has replaced, in 8 bytes.
+pub const REWRITTEN: &str = "rewritten";
+
 /// The kind of the definitions of feeds. The core does not read them, but only readers of the table may set one.
 pub const FEED: &str = "feed";
 
@@ -117,16 +127,36 @@ impl Definitions {
         std::str::from_utf8(&self.get(TABLE, DIALECT)?.bytes).ok()
     }
 
-    /// Whether scans and watches leave out [hidden rows](crate::key::is_hidden).
+    /// Whether scans and watches leave out [hidden rows](crate::key::is_hidden) and entries of constraints.
     #[must_use]
     pub fn hides_rows(&self) -> bool {
-        self.groups().is_some() && self.dialect().is_none()
+        self.groups().is_some() && self.dialect().is_none() || self.get(TABLE, CONSTRAINTS).is_some()
     }
 
     /// Whether this table hides the row of `key`.
     #[must_use]
     pub fn hides(&self, key: &[u8]) -> bool {
-        crate::key::is_hidden(key) && self.hides_rows()
+        crate::key::is_entry(key) || crate::key::is_hidden(key) && self.hides_rows()
+    }
+
+    /// The ids of the constraints that writes must keep.
+    pub fn constraints(&self) -> impl Iterator<Item = u64> {
+        let ids =
+            self.get(TABLE, CONSTRAINTS).into_iter().flat_map(|definition| definition.bytes.as_chunks().0);
+        ids.copied().map(u64::from_be_bytes)
+    }
+
+    /// The lease of a transaction that is changing the table.
+    #[must_use]
+    pub fn lease(&self) -> Option<&Definition> {
+        self.get(TABLE, LEASE)
+    }
+
+    /// A read before this timestamp would miss rows.
+    #[must_use]
+    pub fn rewritten_at(&self) -> Hlc {
+        let ts = self.get(TABLE, REWRITTEN).and_then(|definition| definition.bytes.first_chunk());
+        ts.map_or(Hlc::MIN, |ts| Hlc(u64::from_be_bytes(*ts)))
     }
 
     /// Whether the table must not be dropped.

@@ -146,6 +146,12 @@ pub const MASTERS_MAX: usize = 5;
 /// Most tables of a cluster: each has a name in every client's route map.
 pub const TABLES_MAX: usize = 10_000;
 
+/// How long the lease of a table outlasts its last renewal. Writers wait so long after its holder has died.
+pub const TABLE_LEASE_MS: u64 = 12_000;
+
+/// How often its holder renews it. Each renewal is a command of the metadata.
+pub const TABLE_LEASE_RENEW_MS: u64 = 3_000;
+
 /// Most tablets of a cluster: with three copies about 1 KiB each in every master (measured by
 /// `make bench-meta`).
 pub const TABLETS_MAX: usize = 2_000_000;

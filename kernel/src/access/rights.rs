@@ -2,7 +2,7 @@
 //! table and one for the key.
 
 use super::grant::{Action, Grant};
-use crate::meta::is_system_name;
+use crate::meta::{draft_of, is_system_name};
 use crate::range::{KeyRange, RangeSet};
 use crate::room::ROOMS_TABLE;
 use std::collections::BTreeMap;
@@ -163,7 +163,7 @@ impl Rights {
 
     /// A right that holds everywhere is about the tables of users. Those of the system need their own.
     fn holds_in_every_table(&self, action: Action, name: &str) -> bool {
-        if !is_system_name(name) {
+        if !is_system_name(self.governing(name)) {
             return self.holds_everywhere(action);
         }
         let names_of_rooms = name == ROOMS_TABLE && action == Action::Read;
@@ -172,7 +172,15 @@ impl Rights {
             || (names_of_rooms && self.holds_everywhere(Action::Room))
     }
 
+    /// The name whose rights count. A draft has those of its table, for a caller that may operate that.
+    fn governing<'a>(&self, name: &'a str) -> &'a str {
+        draft_of(name)
+            .filter(|table| self.allow(Action::Operate, Object::Table(table, Keys::All)))
+            .unwrap_or(name)
+    }
+
     fn table(&self, name: &str) -> Option<&TableRights> {
+        let name = self.governing(name);
         let at = self.tables.binary_search_by(|table| table.name.as_str().cmp(name)).ok()?;
         self.tables.get(at)
     }

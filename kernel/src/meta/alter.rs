@@ -11,7 +11,7 @@ use super::revisions::{Alteration, Revision, Revisions};
 use super::spec::{TableSpec, is_system_name};
 use super::state::{State, Table};
 use super::tables::{change_keep, change_table, set_leader_zone};
-use crate::definition::{Definition, HOLD, TABLE};
+use crate::definition::{Definition, HOLD, LEASE, TABLE};
 use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::shape::Shape;
@@ -33,8 +33,10 @@ impl Alteration {
     pub fn revision(&self, table: &Table, time_ms: u64) -> Option<Revision> {
         let definition = match self {
             Self::Settings(_) | Self::Keep(_) | Self::LeaderZone(_) => None,
-            // Workers move the hold often, and it says nothing about the rows.
-            Self::Define { definition, .. } if definition.kind == TABLE && definition.name == HOLD => {
+            // Workers move holds and leases often, and those say nothing about the rows.
+            Self::Define { definition, .. }
+                if definition.kind == TABLE && [HOLD, LEASE].contains(&&*definition.name) =>
+            {
                 return None;
             }
             Self::Define { definition: Definition { kind, name, .. }, .. } => Some(

@@ -12,6 +12,7 @@ use super::command::Command;
 use super::dead_servers;
 use super::define;
 use super::duty::{forget_server, set_duty};
+use super::edit_tables::edit_tables;
 use super::history::begin_reign;
 use super::in_sync::alter;
 use super::job;
@@ -165,6 +166,7 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         Command::AlterTable { table, alteration, time_ms } => {
             alter_table(state, table, (alteration, time_ms), &mut changes)
         }
+        Command::EditTables { edits, time_ms } => edit_tables(state, edits, time_ms, &mut changes),
         Command::ChangeKeep { table, change } => change_keep(state, table, change, &mut changes),
         Command::SetLeaderZone { table, zone } => set_leader_zone(state, table, zone, &mut changes),
         Command::StartReconfiguration { table, change, time_ms } => {

@@ -413,6 +413,13 @@ pub enum Command {
         /// When, milliseconds since 1970.
         time_ms: u64,
     },
+    /// Renames, defines and drops tables, all or none. Since format 15.
+    EditTables {
+        /// One for each table.
+        edits: Vec<super::revisions::TableEdit>,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
 }
 
 /// How a server process presents itself.
@@ -504,7 +511,10 @@ impl Command {
             // A master that does not know the next version must stop at this command.
             Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
             Self::StartReconfiguration { .. } | Self::AdvanceReconfiguration { .. } => ClusterVersion::THIRD,
-            Self::AlterTable { .. } => ClusterVersion::FOURTH,
+            Self::CreateDefinedTable { name, .. } if super::spec::is_of_version_4(name) => {
+                ClusterVersion::FOURTH
+            }
+            Self::AlterTable { .. } | Self::EditTables { .. } => ClusterVersion::FOURTH,
             Self::DeclareDead { .. } | Self::ReportJournals(_) => ClusterVersion::THIRD,
             Self::CreateDefinedTable { .. }
             | Self::Define { .. }

@@ -2,8 +2,8 @@
 
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::state::State;
-use crate::definition::{DIALECT, Definition, Definitions, GROUPS, TABLE};
+use super::state::{State, Table};
+use crate::definition::{DIALECT, Definition, Definitions, GROUPS, LEASE, TABLE};
 use crate::ids::TableId;
 use crate::limits::{DEFINITION_BYTES_MAX, DEFINITION_NAME_BYTES_MAX, DEFINITIONS_BYTES_MAX};
 use crate::shape::Shape;
@@ -50,19 +50,9 @@ pub(super) fn define(
     (wanted, removes): (Definition, bool),
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
-    check(&wanted)?;
     let table = state.table(id).ok_or(Rejection::NoTable(id))?;
-    // A restore sets them before it opens the table.
-    if wanted.kind == TABLE && [GROUPS, DIALECT].contains(&wanted.name.as_str()) && table.restoring.is_none()
-    {
-        let why =
-            "the row groups and the dialect of a table are fixed: create another table, and load the rows";
-        return Err(Rejection::BadDefinition(why));
-    }
+    check_change(table, &wanted)?;
     let present = table.definitions.get(&wanted.kind, &wanted.name);
-    if present.map_or(0, |present| present.version) != wanted.version {
-        return Err(Rejection::StaleDefinition);
-    }
     check_room(state, if removes { 0 } else { wanted.size() }, present.map_or(0, Definition::size))?;
     let version = state.applied;
     let table = state.tables.get_mut(&id).ok_or(Rejection::NoTable(id))?;
@@ -75,6 +65,23 @@ pub(super) fn define(
     Ok(Reply::Changed(table.clone()))
 }
 
+pub(super) fn check_change(table: &Table, wanted: &Definition) -> Result<(), Rejection> {
+    check(wanted)?;
+    // A restore sets them before it opens the table.
+    if wanted.kind == TABLE && [GROUPS, DIALECT].contains(&wanted.name.as_str()) && table.restoring.is_none()
+    {
+        let why =
+            "the row groups and the dialect of a table are fixed: create another table, and load the rows";
+        return Err(Rejection::BadDefinition(why));
+    }
+    let is_current = match table.definitions.get(&wanted.kind, &wanted.name) {
+        // Its holder may not know the version of its last renewal.
+        Some(present) if wanted.kind == TABLE && wanted.name == LEASE => present.bytes == wanted.bytes,
+        present => present.map_or(0, |present| present.version) == wanted.version,
+    };
+    if is_current { Ok(()) } else { Err(Rejection::StaleDefinition) }
+}
+
 fn check(definition: &Definition) -> Result<(), Rejection> {
     let fits = |name: &str| (1..=DEFINITION_NAME_BYTES_MAX).contains(&name.len());
     if fits(&definition.kind) && fits(&definition.name) && definition.bytes.len() <= DEFINITION_BYTES_MAX {
@@ -85,7 +92,7 @@ fn check(definition: &Definition) -> Result<(), Rejection> {
     Err(Rejection::BadDefinition(why))
 }
 
-fn check_room(state: &State, added_bytes: usize, freed_bytes: usize) -> Result<(), Rejection> {
+pub(super) fn check_room(state: &State, added_bytes: usize, freed_bytes: usize) -> Result<(), Rejection> {
     let all: usize = state.tables().flat_map(|table| table.definitions.iter()).map(Definition::size).sum();
     if all + added_bytes <= DEFINITIONS_BYTES_MAX + freed_bytes {
         return Ok(());
@@ -192,6 +199,28 @@ mod tests {
         let definition = Definition { version, ..Definition::new(TABLE, PROTECTED, "") };
         run(&mut state, Command::Define { table: ID, definition, removes: true });
         assert!(matches!(run(&mut state, drop), Reply::Dropped(_)));
+    }
+
+    #[test]
+    fn an_edit_is_atomic_and_needs_its_lease() {
+        let mut state = cluster();
+        run(&mut state, Command::Finalize { version: ClusterVersion::FOURTH });
+        run(&mut state, set(TABLE, LEASE, 0));
+        let rename = |holder: &'static str| {
+            let lease = Definition { version: 1, ..Definition::new(TABLE, LEASE, holder) };
+            let definitions = vec![(Definition::new("f", "a", "x"), false), (lease, true)];
+            let edits = vec![crate::meta::TableEdit { table: ID, name: Some("u".to_owned()), definitions }];
+            Command::EditTables { edits, time_ms: 2 }
+        };
+        let before = state.table(ID).cloned();
+        assert_eq!(run(&mut state, rename("other")), Reply::Rejected(Rejection::StaleDefinition));
+        assert_eq!(state.table_named("t").cloned(), before);
+        assert_eq!(run(&mut state, rename("x")), Reply::Done);
+        assert!(
+            state.table_named("t").is_none() && state.table_named("u").unwrap().definitions.lease().is_none()
+        );
+        assert_eq!(run(&mut state, set(TABLE, LEASE, 1)), Reply::Rejected(Rejection::StaleDefinition));
+        assert_eq!(decode_snapshot(&encode_snapshot(&state)).unwrap(), state);
     }
 
     #[test]

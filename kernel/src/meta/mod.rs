@@ -31,6 +31,7 @@
 //! | `tables.rs`, `spec.rs` | tables that come and go; what a table may promise |
 //! | `define.rs` | the definitions of tables |
 //! | `alter.rs`, `revisions.rs` | changes of a table at a known time; what it had before them |
+//! | `edit_tables.rs` | renames, defines and drops several tables at once |
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
 //! | `dead_servers.rs`, `left_journals.rs` | servers that are declared dead; servers that may hold undelivered `crdt` writes |
 //! | `in_sync.rs`, `replicas.rs` | who joins and leaves an in-sync set; copies that come and go |
@@ -67,6 +68,7 @@ mod control;
 mod dead_servers;
 mod define;
 mod duty;
+mod edit_tables;
 mod guarantees;
 mod history;
 mod in_sync;
@@ -133,14 +135,15 @@ pub use refound::{NewMaster, best_kept};
 pub use registration::Runs;
 pub use rejection::Rejection;
 pub use reply::{Changes, Comparison, Registered, Reply};
-pub use revisions::{Alteration, Revision, Revisions};
+pub use revisions::{Alteration, Revision, Revisions, TableEdit};
 pub use schedule::{Schedule, SchedulePast};
 pub use snapshot::{
     SnapshotError, decode_snapshot, encode_snapshot, encode_snapshot_without_keys, state_hash,
 };
 pub use spec::{
-    AutoMerge, BadTable, Eviction, FEEDS_TABLE, Policy, SECRETS_TABLE, SYSTEM_TABLES, TableChange, TableKind,
-    TableSpec, check_table_name, cut_ranges, is_feed_table, is_kept_by_clients, is_system_name,
+    AutoMerge, BadTable, Eviction, FEEDS_TABLE, LOCKS_TABLE, Policy, SECRETS_TABLE, SYSTEM_TABLES,
+    TableChange, TableKind, TableSpec, check_table_name, cut_ranges, draft_name, draft_of, is_feed_table,
+    is_kept_by_clients, is_system_name,
 };
 pub use split::{BadSplitPoint, check_split_keys, split_keys};
 pub use state::{

@@ -27,6 +27,17 @@ pub enum Alteration {
     },
 }
 
+/// One table's part in a change of several.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct TableEdit {
+    /// Which.
+    pub table: TableId,
+    /// Its name afterwards; none to drop it.
+    pub name: Option<String>,
+    /// As in [`Alteration::Define`].
+    pub definitions: Vec<(Definition, bool)>,
+}
+
 /// What a table had before one change.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Revision {

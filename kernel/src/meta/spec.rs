@@ -39,10 +39,34 @@ pub fn is_feed_table(name: &str) -> bool {
 /// The system table with the secrets of tokens whose holders sign their requests.
 pub const SECRETS_TABLE: &str = "ebla.secrets";
 
-/// Whether clients with the right `admin` create, write and drop a system table of this name.
+/// The system table whose row locks are the advisory locks of SQL.
+pub const LOCKS_TABLE: &str = "ebla.locks";
+
+/// A *draft* is a table that a transaction fills before it gives it a user's name. It has the rights of that name.
+const DRAFT_PREFIX: &str = "ebla.draft.";
+
+/// The name of a draft for `table`.
+#[must_use]
+pub fn draft_name(table: &str, nonce: u64) -> String {
+    format!("{DRAFT_PREFIX}{nonce:016x}.{table}")
+}
+
+/// The table for which this is the name of a draft.
+#[must_use]
+pub fn draft_of(name: &str) -> Option<&str> {
+    let (nonce, table) = name.strip_prefix(DRAFT_PREFIX)?.split_once('.')?;
+    [nonce, table].into_iter().all(|part| check_table_name(part).is_ok()).then_some(table)
+}
+
+/// Whether masters of release 0.3.0 would refuse this system table.
+pub(super) fn is_of_version_4(name: &str) -> bool {
+    name == LOCKS_TABLE || draft_of(name).is_some()
+}
+
+/// Whether clients create, write and drop a system table of this name. All but drafts need the right `admin`.
 #[must_use]
 pub fn is_kept_by_clients(name: &str) -> bool {
-    is_feed_table(name) || name == SECRETS_TABLE
+    is_feed_table(name) || name == SECRETS_TABLE || is_of_version_4(name)
 }
 
 /// How a table keeps its rows.

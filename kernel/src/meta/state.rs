@@ -687,6 +687,13 @@ impl State {
         self.tables.insert(table.id, table);
     }
 
+    /// Another table may have taken its old name already.
+    pub(super) fn rename_table(&mut self, id: TableId, name: String) {
+        let Some(table) = self.tables.remove(&id) else { return };
+        self.index.table_names.retain(|_, named| *named != id);
+        self.insert_table(Table { name, ..table });
+    }
+
     pub(super) fn insert_tablet(&mut self, tablet: Tablet) {
         self.index.add_tablet(&tablet);
         self.tablets.insert(tablet.id, tablet);

@@ -7,8 +7,8 @@
 //! spans in key order, and tries again.
 
 use super::limits::{
-    ATTEMPT_BYTES_PER_MS, ATTEMPT_MS, CLEANUP_MS, PARTS_MAX, PIECES_MAX, PLAIN_WRITE_PATIENCE_MS,
-    RETRY_MS_MAX, RETRY_MS_MIN,
+    ATTEMPT_BYTES_PER_MS, ATTEMPT_MS, ATTEMPT_OPS_PER_MS, CLEANUP_MS, PARTS_MAX, PIECES_MAX,
+    PLAIN_WRITE_PATIENCE_MS, RETRY_MS_MAX, RETRY_MS_MIN,
 };
 use super::locks::{DeadlockDetector, Lock, Owner};
 use super::message::{Call, Decision, Method, Notice, Reply, Topic, Vote};
@@ -16,6 +16,7 @@ use super::part::{Part, TabletMap, Test};
 use super::record::{Address, AttemptId};
 use crate::hlc::Hlc;
 use crate::ids::{TableId, Tick};
+use crate::limits::BATCH_OPS_MAX;
 use crate::mutated;
 use crate::op::Token;
 use crate::sequence::Reject;
@@ -128,8 +129,9 @@ pub struct Coordinator<E> {
     transaction: Transaction,
     deadline: Tick,
     phase: Phase<E>,
-    /// One for each tablet, in key order.
+    /// In key order. Each lies in one tablet, and no two have a key in common.
     parts: Vec<(Address, Part)>,
+    part_ops_max: usize,
     /// Which of them is the home's.
     home: usize,
     attempt: Option<AttemptId>,
@@ -150,6 +152,7 @@ impl<E> Coordinator<E> {
             deadline,
             phase: Phase::Idle,
             parts: Vec::new(),
+            part_ops_max: BATCH_OPS_MAX,
             home: 0,
             attempt: None,
             votes: Vec::new(),
@@ -170,6 +173,12 @@ impl<E> Coordinator<E> {
     #[must_use]
     pub fn for_batch(self, now: Tick) -> Self {
         Self { seizes_at: Some(now.plus_ms(PLAIN_WRITE_PATIENCE_MS)), ..self }
+    }
+
+    /// For simulations: it divides the operations in one tablet above this number, as it does above a batch.
+    #[must_use]
+    pub fn with_parts_of(self, part_ops_max: usize) -> Self {
+        Self { part_ops_max, ..self }
     }
 
     /// Takes the answers to the last round.
@@ -226,11 +235,21 @@ impl<E> Coordinator<E> {
     }
 
     fn divide(&self, map: TabletMap<'_>) -> Option<Vec<(Address, Part)>> {
-        let (mut parts, mut budget) = (Vec::new(), PIECES_MAX);
+        let (mut parts, mut budget) = (Vec::new(), PIECES_MAX + self.ops().saturating_sub(BATCH_OPS_MAX));
         for (table, part) in &self.transaction.tables {
-            parts.extend(part.divide(*table, map, &mut budget)?);
+            let cuts = part.cuts(self.part_ops_max);
+            let finer = |table, key: &[u8]| {
+                let cut = cuts.get(cuts.partition_point(|cut| **cut <= *key)).copied().cloned();
+                map(table, key).into_iter().chain(cut).min()
+            };
+            parts.extend(part.divide(*table, &finer, &mut budget)?);
         }
-        (parts.len() <= PARTS_MAX).then_some(parts)
+        let fit = parts.iter().all(|(_, part)| part.ops.len() <= BATCH_OPS_MAX);
+        (fit && parts.len() <= PARTS_MAX).then_some(parts)
+    }
+
+    fn ops(&self) -> usize {
+        self.transaction.tables.values().map(|part| part.ops.len()).sum()
     }
 
     /// Without writes, each tablet validates at its own moment. So checks that can recur are observed first, and must
@@ -401,7 +420,8 @@ impl<E> Coordinator<E> {
 
     fn attempt_deadline(&self, now: Tick) -> Tick {
         let bytes: usize = self.transaction.tables.values().map(Part::bytes).sum();
-        now.plus_ms(ATTEMPT_MS + (bytes / ATTEMPT_BYTES_PER_MS) as u64).min(self.deadline)
+        now.plus_ms(ATTEMPT_MS + (bytes / ATTEMPT_BYTES_PER_MS + self.ops() / ATTEMPT_OPS_PER_MS) as u64)
+            .min(self.deadline)
     }
 
     fn call(&self, part: usize, method: Method) -> Call {

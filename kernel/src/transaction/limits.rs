@@ -2,16 +2,21 @@
 
 use crate::limits::BATCH_OPS_MAX;
 
-/// Tablets of one transaction. Its commit record lists them, and one round calls them all.
+/// Operations of one transaction. Its bytes are those of one batch, and a request has room for their framing too.
+pub const TRANSACTION_OPS_MAX: usize = 200_000;
+
+/// Parts of one transaction: its tablets, and one more for each full batch in a tablet.
+/// Its commit record lists them, and one round calls them all.
 pub const PARTS_MAX: usize = 1_000;
 
 /// Spans of a read set. Clients join neighbours above that.
 pub const READ_SPANS_MAX: usize = 10_000;
 
-/// Reads and checks of one transaction: a full read set, and a check for each operation.
+/// Reads and checks of one transaction: a full read set, and a check for each operation of a batch.
 pub const CHECKS_MAX: usize = READ_SPANS_MAX + BATCH_OPS_MAX;
 
 /// Operations and checks of one transaction once its ranges are cut where tablets end. Each piece takes memory.
+/// The operations beyond one batch do not count.
 pub const PIECES_MAX: usize = 2 * (BATCH_OPS_MAX + CHECKS_MAX);
 
 /// The bytes of reads and checks. A prepare logs their spans beside a full batch, and a commit record the key of each part.
@@ -25,6 +30,9 @@ pub const ATTEMPT_MS: u64 = 2_000;
 
 /// A large attempt gets one more millisecond for this many bytes: about a second for 8 MiB.
 pub const ATTEMPT_BYTES_PER_MS: usize = 8 * 1024;
+
+/// It gets one more for this many operations.
+pub const ATTEMPT_OPS_PER_MS: usize = 8;
 
 /// The first pause before another attempt, when a tablet had no leader. A split takes a few of them.
 pub const RETRY_MS_MIN: u64 = 2;

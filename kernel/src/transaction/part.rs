@@ -127,6 +127,26 @@ impl Part {
         reject
     }
 
+    /// Rising keys between which it has at most `ops_max` operations, unless more than that touch one key.
+    pub(super) fn cuts(&self, ops_max: usize) -> Vec<&Bytes> {
+        if self.ops.len() <= ops_max {
+            return Vec::new();
+        }
+        let mut keys: Vec<_> = self.ops.iter().filter_map(|op| op.action.key()).collect();
+        keys.sort_unstable();
+        // A range may have a piece everywhere.
+        let room = ops_max.saturating_sub(self.ops.len() - keys.len());
+        let (mut cuts, mut count) = (Vec::new(), 0);
+        for equal in keys.chunk_by(PartialEq::eq) {
+            if count > 0 && count + equal.len() > room {
+                cuts.push(equal[0]);
+                count = 0;
+            }
+            count += equal.len();
+        }
+        cuts
+    }
+
     /// One part for each tablet, in key order. Ranges are cut where tablets end. None if `budget` has too few pieces.
     pub(super) fn divide(
         &self,

@@ -91,6 +91,19 @@ fn a_range_is_divided_where_tablets_end() {
     assert_eq!(parts, ["c [1] [[c, g), [, g)]", "g [1] [[g, p), [g, p)]", r"x [0] [[x, x\x00), [p, +inf)]"]);
 }
 
+#[test]
+fn a_large_part_is_cut_between_keys() {
+    let mut part = Part::new(Part::SAFE);
+    for (index, key) in ["e", "b", "a", "b", "d", "c", "b"].into_iter().enumerate() {
+        part.push(index, Op { condition: None, action: Action::Add { key: key.into(), delta: 1 } });
+    }
+    assert!(part.cuts(7).is_empty());
+    assert_eq!(part.cuts(4), ["c"]);
+    assert_eq!(part.cuts(2), ["b", "c", "e"]);
+    part.push(7, Op { condition: None, action: Action::DeleteRange { from: "a".into(), to: None } });
+    assert_eq!(part.cuts(4), ["b", "c"]);
+}
+
 fn prepare(ts: Hlc) -> Prepare {
     let (address, epoch) = (Address { table: TableId(1), key: "k".into() }, Epoch(1));
     let put = |key: &'static str, body| Change::Put { key: key.into(), body, expires_ms: Some(100) };

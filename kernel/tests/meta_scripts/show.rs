@@ -137,6 +137,7 @@ pub fn command_text(command: &Command) -> String {
         | Command::CreateDefinedTable { .. }
         | Command::Define { .. }
         | Command::AlterTable { .. }
+        | Command::EditTables { .. }
         | Command::StartReconfiguration { .. }
         | Command::CreateTable { .. }
         | Command::ChangeTable { .. }

@@ -34,7 +34,9 @@ impl Coordinators {
 
     pub(super) fn begin(&mut self, env: &mut Env, client: Caller, transaction: Transaction) {
         let deadline = env.tick().plus_ms(env.rng.between(env.profile.transactions.deadline_ms));
-        let core = Coordinator::new(transaction, deadline);
+        // Some stand for large transactions, which have several parts in one tablet.
+        let part_ops = if transaction.token.seq % 4 == 3 { 1 } else { usize::MAX };
+        let core = Coordinator::new(transaction, deadline).with_parts_of(part_ops);
         self.step(env, Running { core, client, answers: Vec::new(), blocked: 0 });
     }
 
