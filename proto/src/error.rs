@@ -201,6 +201,10 @@ reasons! {
     Locked = "LOCKED", Aborted;
     /// The file was replaced, and its download has outlived the retention.
     FileChanged = "FILE_CHANGED", Aborted;
+    /// A row would violate a constraint of its table; nothing was written.
+    ConstraintViolated = "CONSTRAINT_VIOLATED", FailedPrecondition;
+    /// The table has constraints, so it takes commits and no plain writes; nothing was written.
+    NeedsTransaction = "NEEDS_TRANSACTION", FailedPrecondition;
 }
 
 /// An error of the API.

@@ -6,6 +6,7 @@ use crate::error::ApiError;
 use crate::page::PlainRow;
 use crate::v1;
 use bytes::Bytes;
+use ebla_kernel::constraint::Claim;
 use ebla_kernel::definition::{Definition, Definitions};
 use ebla_kernel::meta::ClusterVersion;
 use std::any::Any;
@@ -25,6 +26,9 @@ pub fn schema_of(definitions: &Definitions) -> Option<&Definition> {
 /// Prepares the check of a table from its definition.
 pub type OpenCheck = fn(&Definition) -> Result<Arc<dyn WriteCheck>, ApiError>;
 
+/// Prepares the constraints of a table.
+pub type OpenConstraints = fn(&v1::Table) -> Result<Arc<dyn Constraints>, ApiError>;
+
 /// Prepares a function from the bytes of a caller, for a table that has this check.
 pub type OpenFunction = fn(&[u8], Option<Arc<dyn WriteCheck>>) -> Result<Box<dyn ScanFunction>, ApiError>;
 
@@ -41,6 +45,8 @@ pub type OpenServices = fn(LocalEdits) -> tonic::service::Routes;
 pub struct Hooks {
     /// Without it, the server refuses writes to tables that have a schema.
     pub check: Option<OpenCheck>,
+    /// Without it, the server refuses writes to tables that have constraints.
+    pub constraints: Option<OpenConstraints>,
     /// Without it, callers fetch the rows and run their functions themselves.
     pub function: Option<OpenFunction>,
     /// Without them, only clients that send edits themselves can use a dialect.
@@ -62,6 +68,21 @@ pub trait WriteCheck: Any + Debug + Send + Sync {
     fn check_for(&self, _: ClusterVersion, key: Option<&[u8]>, value: &[u8]) -> Result<(), ApiError> {
         self.check(key, value)
     }
+}
+
+/// Says what the constraints of a table need for its rows.
+pub trait Constraints: Debug + Send + Sync {
+    /// The claims of each row.
+    ///
+    /// # Errors
+    /// `CONSTRAINT_VIOLATED` if the rows `are_new`, and one of them fails a check.
+    fn claims(&self, rows: &[v1::Row], are_new: bool) -> Result<Vec<Vec<Claim>>, ApiError>;
+
+    /// For each foreign key to the table, a claim that covers all of its references.
+    fn all_references(&self) -> Vec<Claim>;
+
+    /// The error for a claim that does not hold. It quotes no value.
+    fn violation(&self, claim: &Claim) -> ApiError;
 }
 
 /// What a function takes at once.

@@ -12,7 +12,10 @@ use ebla_proto::access::Caller;
 use ebla_proto::definition::from_wire;
 use ebla_proto::meta::table_to_wire;
 use ebla_proto::v1::definition_service_server::DefinitionService;
-use ebla_proto::v1::{CreateDefinedTableRequest, CreateDefinedTableResponse, DefineRequest, DefineResponse};
+use ebla_proto::v1::{
+    CreateDefinedTableRequest, CreateDefinedTableResponse, DefineRequest, DefineResponse, EditTablesRequest,
+    EditTablesResponse,
+};
 use tonic::{Request, Response, Status};
 
 /// The service.
@@ -45,6 +48,15 @@ impl DefinitionService for Definitions {
             Ok(CreateDefinedTableResponse { table: Some(table) })
         };
         within(create_limit(tablets), create).await
+    }
+
+    async fn edit_tables(
+        &self,
+        request: Request<EditTablesRequest>,
+    ) -> Result<Response<EditTablesResponse>, Status> {
+        let edit =
+            async { super::edit_tables::edit(&self.shared, admitted(&self.shared, request).await?).await };
+        within(create_limit(0), edit).await
     }
 
     async fn define(&self, request: Request<DefineRequest>) -> Result<Response<DefineResponse>, Status> {

@@ -7,6 +7,7 @@
 //! | `definitions.rs` | `DefinitionService`: the settings that features keep with a table |
 //! | `tables.rs`, `reconfigure.rs` | creates, changes and drops tables; gives them other copies, levels and retentions |
 //! | `drain_table.rs` | lets the transactions of a table end before it is dropped |
+//! | `edit_tables.rs` | changes several tables at once; ends abandoned leases |
 //! | `rights.rs` | what a caller must be allowed, where that depends on what it names |
 //! | `job.rs`, `check_job.rs` | starts, lists and ends jobs for operators; whether one would begin |
 //! | `split.rs`, `merge.rs`, `moves.rs`, `transfer.rs` | the jobs about tablets; duties of servers |
@@ -50,6 +51,7 @@ mod dead_servers;
 pub(crate) mod definitions;
 mod disk_warnings;
 mod drain_table;
+pub(crate) mod edit_tables;
 mod job;
 mod journal;
 pub(crate) mod keys;

@@ -7,7 +7,7 @@
 use super::Shared;
 use ebla_kernel::definition::FEED;
 use ebla_kernel::ids::{JobId, TabletId};
-use ebla_kernel::meta::{Job, State};
+use ebla_kernel::meta::{Job, State, draft_of};
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1;
@@ -162,6 +162,33 @@ impl Named for v1::DefineRequest {
         [Action::Operate, if is_feed { Action::Read } else { Action::Write }]
             .map(|action| (action, whole(&self.table)))
             .into()
+    }
+}
+
+impl Named for v1::EditTablesRequest {
+    fn object(&self) -> String {
+        let names: Vec<_> =
+            self.edits.iter().map(|edit| draft_of(&edit.name).unwrap_or(&edit.name)).collect();
+        format!("tables {}", names.join(", "))
+    }
+
+    /// Under another name, other tokens read the rows.
+    fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
+        let mut needs = Vec::from_iter(self.edits.is_empty().then_some((Action::Operate, Object::Cluster)));
+        for v1::TableEdit { name, new_name, set, remove, .. } in &self.edits {
+            let renames = !new_name.is_empty() && draft_of(name).unwrap_or(name) != new_name;
+            let reads = renames || set.iter().any(|it| it.kind == FEED);
+            let writes = name != new_name || set.iter().chain(remove).any(|it| it.kind != FEED);
+            let actions = [
+                Some(Action::Operate),
+                (reads || !writes).then_some(Action::Read),
+                writes.then_some(Action::Write),
+            ];
+            for name in [name].into_iter().chain(renames.then_some(new_name)) {
+                needs.extend(actions.into_iter().flatten().map(|action| (action, whole(name))));
+            }
+        }
+        needs
     }
 }
 

@@ -80,7 +80,7 @@ pub(super) async fn create_table(
     shared.settle().await;
     let mut spec = table_spec(request.spec.as_ref(), members(shared).len())?;
     let names_level = convert::ack(request.spec.and_then(|spec| spec.ack).as_ref())?.is_some();
-    if !names_level && shape == Shape::Rows && schema_of(&definitions).is_some() {
+    if !names_level && shape == Shape::Rows && schema_of(&definitions).or(definitions.lease()).is_some() {
         // SQL creates these tables, and its clients cannot choose a level.
         spec.ack = AckLevel::Copies(spec.min_in_sync);
     }
@@ -195,7 +195,8 @@ async fn wait_until_served(shared: &Shared, table: &Table, tablets: &[TabletId])
             );
             return Err(ApiError::new(Reason::TimedOut, hint));
         }
-        tokio::time::sleep(CREATE_POLL).await;
+        // Most tables serve within a few milliseconds, and a migration creates many.
+        tokio::time::sleep(CREATE_POLL.min(start.elapsed() / 4)).await;
     }
 }
 

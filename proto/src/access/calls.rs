@@ -191,6 +191,12 @@ pub static CALLS: &[Call] = &[
         "the table; `write`, too, or `read` for a feed",
     )
     .act(),
+    Call::new(
+        "/ebla.v1.DefinitionService/EditTables",
+        Named(Operate),
+        "as `Define`, for both names of each table; `read`, too, to rename it",
+    )
+    .act(),
     Call::between_servers("/ebla.v1.DigestService/CompareSoon"),
     Call::between_servers("/ebla.v1.DigestService/DigestRange"),
     Call::new(
@@ -298,6 +304,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.TransactionService/Pipe", EachNamed(Write), "as `Commit` and `Lock`")
         .streaming()
         .carrying_calls(),
+    Call::new("/ebla.v1.TransactionService/ReadEntries", Named(Read), "the range"),
     Call::new("/ebla.v1.TransactionService/Renew", Named(Write), "the key"),
     Call::new("/ebla.v1.TransactionService/Unlock", Named(Write), "the key"),
     Call::new("/ebla.v1.UpgradeService/FinalizeUpgrade", Cluster(Operate), CLUSTER).act(),

@@ -1,0 +1,90 @@
+//! `EditTables`, and the end of the leases whose holders have stopped renewing them.
+
+use super::Shared;
+use super::drain_table::drain_table;
+use super::tables::refuse_system_table;
+use crate::names::{Name, reserve};
+use ebla_kernel::ids::TableId;
+use ebla_kernel::limits::{TABLE_LEASE_MS, TABLE_LEASE_RENEW_MS};
+use ebla_kernel::meta::{Command, Rejection, State, Table, TableEdit, draft_of};
+use ebla_proto::definition::from_wire;
+use ebla_proto::error::ApiError;
+use ebla_proto::v1;
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+pub(super) async fn edit(
+    shared: &Shared,
+    request: v1::EditTablesRequest,
+) -> Result<v1::EditTablesResponse, ApiError> {
+    shared.confirm_leading().await?;
+    let (edits, names) = resolve(&shared.raft.view().state(), &request)?;
+    for dropped in
+        request.edits.iter().filter(|edit| edit.new_name.is_empty() && draft_of(&edit.name).is_none())
+    {
+        drain_table(shared, TableId(dropped.table_id)).await;
+    }
+    let _reserved =
+        reserve(shared, &names, |table, _| edits.iter().any(|edit| edit.table == table.id)).await?;
+    // The caller's rights are those to the names, which cannot change from here on.
+    resolve(&shared.raft.view().state(), &request)?;
+    shared.propose(Command::EditTables { edits, time_ms: shared.now_ms() }).await?;
+    Ok(v1::EditTablesResponse { version: shared.raft.view().state().version() })
+}
+
+/// The edits, and the names that their tables newly take.
+fn resolve(state: &State, request: &v1::EditTablesRequest) -> Result<(Vec<TableEdit>, Vec<Name>), ApiError> {
+    let (mut edits, mut names) = (Vec::new(), Vec::new());
+    for v1::TableEdit { name, table_id, new_name, set, remove } in &request.edits {
+        refuse_system_table(name)?;
+        let table = state
+            .table_named(name)
+            .filter(|table| table.id.0 == *table_id)
+            .ok_or(Rejection::StaleDefinition)?;
+        let (mut wanted, present) = (table.definitions.clone(), Name::all(name, &table.definitions));
+        remove.iter().for_each(|definition| wanted.remove(&definition.kind, &definition.name));
+        set.iter().for_each(|definition| wanted.set(from_wire(definition)));
+        let name = Some(new_name.clone()).filter(|name| !name.is_empty());
+        names.extend(
+            name.iter().flat_map(|name| Name::all(name, &wanted)).filter(|name| !present.contains(name)),
+        );
+        let definitions =
+            set.iter().map(|it| (from_wire(it), false)).chain(remove.iter().map(|it| (from_wire(it), true)));
+        edits.push(TableEdit { table: table.id, name, definitions: definitions.collect() });
+    }
+    Ok((edits, names))
+}
+
+/// Removes the leases that keep their version for too long, and drops their drafts.
+pub(crate) async fn expire_leases(shared: Shared) {
+    let mut first_seen = HashMap::new();
+    loop {
+        tokio::time::sleep(Duration::from_millis(TABLE_LEASE_RENEW_MS)).await;
+        let mut earlier = std::mem::take(&mut first_seen);
+        if !shared.role().leading {
+            continue;
+        }
+        let expiry = |table: &Table| {
+            let lease = table.definitions.lease()?;
+            let since = earlier.remove(&(table.id, lease.version)).unwrap_or_else(Instant::now);
+            first_seen.insert((table.id, lease.version), since);
+            (since.elapsed() >= Duration::from_millis(TABLE_LEASE_MS)).then(|| TableEdit {
+                table: table.id,
+                name: draft_of(&table.name).is_none().then(|| table.name.clone()),
+                definitions: vec![(lease.clone(), true)],
+            })
+        };
+        let _names_stay = shared.naming.lock().await;
+        let edits: Vec<_> = shared.raft.view().state().tables().filter_map(expiry).collect();
+        for edit in edits {
+            let table = edit.table;
+            if shared
+                .propose(Command::EditTables { edits: vec![edit], time_ms: shared.now_ms() })
+                .await
+                .is_ok()
+            {
+                tracing::info!(%table, "a change of a table was abandoned, and its lease has ended");
+            }
+        }
+    }
+}
