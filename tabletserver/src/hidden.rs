@@ -2,6 +2,7 @@
 
 use crate::limits::{RECEIPT_BYTES_MAX, RECEIPT_TEXT_BYTES_MAX, RECEIPT_TTL_MS_MAX};
 use ebla_kernel::definition::Definitions;
+use ebla_kernel::key::is_hidden;
 use ebla_kernel::op::{Action, Op};
 use ebla_proto::error::{ApiError, Reason};
 use serde_json::{Value, json};
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 /// Refuses a write of a hidden row, unless it deletes the row or conditionally sets a receipt that expires.
 pub fn check(definitions: &Definitions, ops: &[Op]) -> Result<(), ApiError> {
     let is_allowed = |op: &Op| match &op.action {
-        Action::Set { key, value, ttl_ms } if definitions.hides(key) => {
+        Action::Set { key, value, ttl_ms } if is_hidden(key) && definitions.hides_rows() => {
             op.condition.is_some() && ttl_ms.is_some_and(|ms| ms <= RECEIPT_TTL_MS_MAX) && is_receipt(value)
         }
         Action::Add { key, .. } => !definitions.hides(key),

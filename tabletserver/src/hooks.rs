@@ -6,7 +6,7 @@ use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::{Action, Op};
 use ebla_kernel::shape::log::Message;
 use ebla_proto::error::{ApiError, Reason};
-use ebla_proto::hooks::{Hooks, WriteCheck, schema_of};
+use ebla_proto::hooks::{Constraints, Hooks, WriteCheck, schema_of};
 use std::sync::{Arc, OnceLock};
 
 /// Takes the hooks over, at the start.
@@ -36,6 +36,25 @@ pub fn check_of<'a>(
     };
     let check = open(schema)?;
     Ok(Some(table.check.get_or_init(|| check)))
+}
+
+/// The constraints of a table that has some.
+pub fn constraints_of<'a>(
+    extensions: &Extensions,
+    table: &'a TableInfo,
+) -> Result<&'a Arc<dyn Constraints>, ApiError> {
+    if let Some(constraints) = table.constraints.get() {
+        return Ok(constraints);
+    }
+    let Some(open) = of(extensions).constraints else {
+        let hint = format!(
+            "an embedded database cannot check the constraints of table {:?}: use `ebla`",
+            table.table.name
+        );
+        return Err(ApiError::new(Reason::SchemaConflict, hint));
+    };
+    let constraints = open(&table.table)?;
+    Ok(table.constraints.get_or_init(|| constraints))
 }
 
 /// Refuses values that do not fit the schema of their table.

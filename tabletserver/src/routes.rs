@@ -17,7 +17,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
-use ebla_proto::hooks::WriteCheck;
+use ebla_proto::hooks::{Constraints, WriteCheck};
 use ebla_proto::v1;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,6 +63,8 @@ pub struct TableInfo {
     pub dialect: OnceLock<OpenDialect>,
     /// The check of its schema, once a call has needed it.
     pub check: OnceLock<Arc<dyn WriteCheck>>,
+    /// Its constraints, once a commit has needed them.
+    pub constraints: OnceLock<Arc<dyn Constraints>>,
 }
 
 /// The dialect of a table.
@@ -220,9 +222,7 @@ impl Routes {
             self.remove_tablet(*id);
         }
         for id in &change.removed_table_ids {
-            if let Some(info) = self.tables.remove(id) {
-                self.by_name.remove(&info.table.name);
-            }
+            self.remove_table(*id);
             self.by_start.remove(id);
         }
         let Some(routes) = &change.routes else { return };
@@ -236,6 +236,7 @@ impl Routes {
             self.masters.clone_from(&routes.masters);
         }
         for table in &routes.tables {
+            self.remove_table(table.id);
             self.by_name.insert(table.name.clone(), table.id);
             self.tables.insert(table.id, Arc::new(table_info(table)));
         }
@@ -246,6 +247,15 @@ impl Routes {
         }
         for server in &routes.servers {
             self.servers.insert(server.id, server.clone());
+        }
+    }
+
+    /// Another table may have taken its name.
+    fn remove_table(&mut self, id: u32) {
+        if let Some(info) =
+            self.tables.remove(&id).filter(|info| self.by_name.get(&info.table.name) == Some(&id))
+        {
+            self.by_name.remove(&info.table.name);
         }
     }
 
@@ -282,6 +292,7 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
         definitions,
         dialect: OnceLock::new(),
         check: OnceLock::new(),
+        constraints: OnceLock::new(),
         table: table.clone(),
     }
 }

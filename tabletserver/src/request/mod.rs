@@ -13,12 +13,14 @@
 //! | `write.rs` | the way of a write |
 //! | `points.rs` | points of series on their way in |
 //! | `admission.rs` | whether disk, memory and tablet take a write |
+//! | `constrained.rs` | which plain writes a table with constraints or a lease takes |
 //! | `successor.rs` | requests that wait for the successor of a tablet |
 //! | `refusal.rs` | refusals: what a client is told, and what it can do next |
 //! | `retry.rs` | a refused write that is the retry of a committed one |
 //! | `meters.rs`, `slow.rs` | what is counted of requests; what the slow log hears of them |
 
 mod admission;
+mod constrained;
 mod file_reads;
 mod history;
 mod meters;
@@ -36,6 +38,7 @@ mod successor;
 mod within;
 mod write;
 
+pub use constrained::{check_no_entries, check_not_leased};
 pub use file_reads::from_file;
 pub use meters::Meters;
 pub use node::{LogTable, Node, TokenMaker};

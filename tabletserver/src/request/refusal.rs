@@ -137,7 +137,8 @@ impl Node {
             Refusal::TooManyParts => ApiError::new(
                 Reason::LimitReached,
                 format!(
-                    "the transaction spans more than {PARTS_MAX} tablets, or has too many ranges in each; nothing was written: divide it"
+                    "the transaction spans more than {PARTS_MAX} tablets, or has too many operations on the same keys; \
+                     nothing was written: divide it"
                 ),
             ),
             Refusal::Rejected(reject) => rejected(reject),

@@ -50,8 +50,9 @@ impl Node {
     /// # Errors
     /// The refusal if no try has run, or the reason for which this server cannot tell.
     pub async fn answer_refused(&self, refused: Refused) -> Result<v1::WriteResponse, ApiError> {
-        let may_be_commit = refused.error.reason == Reason::BatchSpansTablets
-            && ClusterVersion(self.cluster_version.load(Ordering::Relaxed)) >= ClusterVersion::FOURTH;
+        let may_be_commit =
+            matches!(refused.error.reason, Reason::BatchSpansTablets | Reason::NeedsTransaction)
+                && ClusterVersion(self.cluster_version.load(Ordering::Relaxed)) >= ClusterVersion::FOURTH;
         let earlier = match &refused.retry {
             Some(write) if write.table.shape.is_crdt() => self.earlier_try_alone(write).await,
             Some(write) if may_be_commit => {

@@ -164,7 +164,14 @@ impl Node {
     /// # Errors
     /// `TIMESTAMP_OUT_OF_RANGE` when they may be gone already.
     pub fn pin(&self, table: &TableInfo, at: Hlc) -> Result<ReadPin, ApiError> {
-        let pin = self.pins.pin(at);
+        let (pin, Hlc(rewritten)) = (self.pins.pin(at), table.definitions.rewritten_at());
+        if at.0 < rewritten {
+            let hint = format!(
+                "table {:?} was rewritten after timestamp {}: read again, at {rewritten} or later",
+                table.table.name, at.0
+            );
+            return Err(ApiError::new(Reason::TimestampOutOfRange, hint).with("oldest", rewritten));
+        }
         if at < self.oldest_kept(table) {
             return Err(self.too_old(table, at));
         }

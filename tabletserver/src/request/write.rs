@@ -7,6 +7,7 @@
 //!    write of a stream needs neither, so `service/pipe.rs` submits it without a task of its own.
 //! 4. [`Node::answer_write`]: counts the write and puts the answer into words of the wire.
 
+use super::constrained::check_plain;
 use super::file_reads::or_from_file;
 use super::node::Node;
 use super::refusal::{self, store_error};
@@ -23,7 +24,7 @@ use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
-use ebla_kernel::meta::{ClusterVersion, is_system_name};
+use ebla_kernel::meta::{ClusterVersion, draft_of, is_system_name};
 use ebla_kernel::op::{self, AckLevel, Action, Op, Token};
 use ebla_kernel::sealing::Sealer;
 use ebla_kernel::sequence::{Evidence, Reject};
@@ -134,12 +135,13 @@ impl Node {
     /// # Errors
     /// As the API says of `Write`; nothing was written.
     pub fn check_write(&self, request: v1::WriteRequest) -> Result<CheckedWrite, Refused> {
-        if is_system_name(&request.table) {
+        if is_system_name(&request.table) && draft_of(&request.table).is_none() {
             let hint = format!("table {} belongs to the system: write to a table of yours", request.table);
             return Err(ApiError::new(Reason::BadRequest, hint).into());
         }
         let write = self.check_any_write(request)?;
-        if let Err(error) = check_writable(&write.table) {
+        if let Err(error) = check_writable(&write.table).and_then(|()| check_plain(&write.table, &write.ops))
+        {
             return Err(self.refuse(write, error));
         }
         crate::hidden::check(&write.table.definitions, &write.ops)?;
@@ -433,7 +435,10 @@ impl Node {
         let hint = "give the token that the write returned";
         let token =
             convert::token(request.token.as_ref())?.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?;
-        op::check_key(&request.key)?;
+        // The key of a range delete is empty if it begins with the table.
+        if !request.key.is_empty() {
+            op::check_key(&request.key)?;
+        }
         let table = self.table(&request.table)?;
         if table.shape.is_crdt() {
             return self.outcome_alone(&table, &request.key, token);

@@ -7,7 +7,8 @@ use ebla_proto::access::Caller;
 use ebla_proto::v1::transaction_service_server::TransactionService;
 use ebla_proto::v1::{
     CommitRequest, CommitResponse, ListTransactionsRequest, ListTransactionsResponse, LockRequest,
-    LockResponse, RenewRequest, RenewResponse, TransactionFrame, UnlockRequest, UnlockResponse,
+    LockResponse, ReadEntriesRequest, ReadEntriesResponse, RenewRequest, RenewResponse, TransactionFrame,
+    UnlockRequest, UnlockResponse,
 };
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -51,6 +52,14 @@ impl TransactionService for Transaction {
     async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
         let caller = Caller::of(&request)?;
         Ok(Response::new(self.node.unlock(&caller, request.into_inner()).await?))
+    }
+
+    async fn read_entries(
+        &self,
+        request: Request<ReadEntriesRequest>,
+    ) -> Result<Response<ReadEntriesResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        Ok(Response::new(self.node.read_entries(&caller, request.into_inner()).await?))
     }
 
     async fn list_transactions(

@@ -14,7 +14,7 @@ use super::{Cursor, Store, StoreError, after_row, malformed_key, split_stored, t
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::key::{is_hidden, plain_user_key, put_user_key};
+use ebla_kernel::key::{ENTRY_MARK, is_entry, is_hidden, plain_user_key, put_user_key, row_bounds};
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
@@ -66,7 +66,7 @@ pub struct ScanSpec {
     pub order: Order,
     /// What of each row to give.
     pub projection: Projection,
-    /// Whether to leave out [hidden rows](is_hidden).
+    /// Whether to leave out [hidden rows](is_hidden) and [entries](is_entry).
     pub skips_hidden: bool,
 }
 
@@ -131,6 +131,7 @@ pub struct Scanner<'a> {
     cursor: Box<dyn Cursor + 'a>,
     view: View<'a>,
     order: Order,
+    table: TableId,
 }
 
 impl<'a> Scanner<'a> {
@@ -156,7 +157,7 @@ impl<'a> Scanner<'a> {
             Order::Forward => cursor.seek_first(),
             Order::Reverse => cursor.seek_last(),
         }
-        Self { cursor, view: View::new(tombstones, spec), order: spec.order }
+        Self { cursor, view: View::new(tombstones, spec), order: spec.order, table: spec.table }
     }
 
     /// The next rows, up to `limits`.
@@ -206,12 +207,26 @@ impl<'a> Scanner<'a> {
                 put_user_key(&stored, &mut unescaped).map_err(|_| malformed_key(&stored))?;
                 &unescaped[..]
             };
+            if self.view.skips_hidden && is_entry(key) {
+                self.skip_entries();
+                continue;
+            }
             let row = At { prefix, key, ts };
             let found = match self.order {
                 Order::Forward => self.take_forward(&row, &mut page)?,
                 Order::Reverse => self.take_reverse(&row, &mut page)?,
             };
             page.count_row(found, key);
+        }
+    }
+
+    /// A table may have more entries than rows.
+    #[cold]
+    fn skip_entries(&mut self) {
+        let (first, end) = row_bounds(self.table, &KeyRange::prefix(Bytes::from_static(ENTRY_MARK)));
+        match self.order {
+            Order::Forward => self.cursor.seek(&end),
+            Order::Reverse => self.cursor.seek_back(&first),
         }
     }
 
@@ -315,7 +330,7 @@ impl<'a> View<'a> {
     ) -> Result<Found, StoreError> {
         let Stored { key, ts, value } = version;
         let head = Head::read(value)?;
-        if !head.is_live(self.at) || self.skips_hidden && is_hidden(key) {
+        if !head.is_live(self.at) || self.skips_hidden && (is_hidden(key) || is_entry(key)) {
             return Ok(Found::Nothing);
         }
         let body = (self.projection == Projection::Rows).then(|| &value[head.body_at..]);

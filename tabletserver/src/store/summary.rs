@@ -5,6 +5,7 @@ use super::value::Head;
 use super::{Cursor, Store, StoreError, after_row, split_stored, ts_of, user_key};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
+use ebla_kernel::key::is_entry;
 use ebla_kernel::key::is_hidden;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
@@ -36,6 +37,9 @@ pub fn summarize(
     let mut newest = tombstones.overlapping(spec.range).map(|deleted| deleted.ts).max().unwrap_or_default();
     let (mut is_empty, mut expires_ms, mut row) = (true, None, Vec::new());
     let needs_keys = spec.skips_hidden || !tombstones.is_empty();
+    // Only the check of a foreign key asks for entries, and its range lies among them.
+    let has_rows = !is_entry(spec.range.start()) || spec.snapshot.is_some();
+    let is_skipped = |key: &[u8]| spec.skips_hidden && (is_hidden(key) || has_rows && is_entry(key));
     let mut cursor = store.cursor(spec.table, spec.range)?;
     cursor.seek_first();
     while spec.snapshot.map_or(is_empty, |at| newest <= at)
@@ -43,9 +47,7 @@ pub fn summarize(
     {
         let ((prefix, ts), head) = (split_stored(stored)?, Head::read(cursor.stored_head().0)?);
         let key = needs_keys.then(|| user_key(stored)).transpose()?;
-        if !key
-            .is_some_and(|key| (spec.skips_hidden && is_hidden(&key)) || tombstones.hides(&key, ts, Hlc::MAX))
-        {
+        if !key.is_some_and(|key| is_skipped(&key) || tombstones.hides(&key, ts, Hlc::MAX)) {
             newest = newest.max(ts);
             if head.is_live(spec.snapshot.unwrap_or(spec.now)) {
                 (is_empty, expires_ms) = (false, head.expires_ms.into_iter().chain(expires_ms).min());

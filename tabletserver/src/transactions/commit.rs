@@ -3,10 +3,13 @@
 use super::Transactions;
 use super::message::Answered;
 use super::request::{self, FIRST_CHECK};
-use crate::request::{Node, check_token, stopping, undecided, widen_session};
+use super::rows::unread;
+use crate::request::{Node, check_not_leased, check_token, stopping, undecided, widen_session};
+use crate::routes::Routes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, TableId, TabletId, Tick};
-use ebla_kernel::op::{Committed, Token};
+use ebla_kernel::limits::BATCH_OPS_MAX;
+use ebla_kernel::op::{Committed, OpResult, Token};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::sequence::Reject;
 use ebla_kernel::tablet::{Answer, Refusal};
@@ -47,6 +50,7 @@ impl Transactions {
         request::check_available(node)?;
         let ids: Vec<_> =
             parts.iter().filter(|part| part.table_id != 0).map(|part| TableId(part.table_id)).collect();
+        let ops = parts.iter().map(|part| part.ops.len()).sum();
         let schemas = request::check_schemas(node, &parts);
         let (parts, level) = (request::parts(parts)?, convert::ack(ack.as_ref())?);
         let _buffered = self.state.usage.buffer(parts.values())?;
@@ -58,22 +62,29 @@ impl Transactions {
         };
         let (home, token, deadline) =
             (home_of(node, &parts)?, given.unwrap_or(made), node.deadline(timeout_ms));
-        let mut commit =
-            Commit { transactions: self, token, deadline, written: Vec::new(), refused_by: TabletId(0) };
+        let routes = node.routes.now();
+        let mut commit = Commit {
+            transactions: self,
+            routes: &routes,
+            token,
+            deadline,
+            written: Vec::new(),
+            refused_by: TabletId(0),
+        };
         let outcome = match schemas.and_then(|()| request::place(node, parts, &ids, level)) {
             Ok(tables) => {
                 // Only the right to write allows that.
                 let may_break_locks = is_batch && tables.values().all(|part| part.checks.is_empty());
-                let mut coordinator =
-                    Coordinator::new(Transaction { token, owner, tables }, deadline).with_nowait(nowait);
-                if may_break_locks {
-                    coordinator = coordinator.for_batch(node.clock.tick());
-                }
-                commit.run(&mut coordinator).await
+                let coordinator = |tables| {
+                    let coordinator =
+                        Coordinator::new(Transaction { token, owner, tables }, deadline).with_nowait(nowait);
+                    if may_break_locks { coordinator.for_batch(node.clock.tick()) } else { coordinator }
+                };
+                commit.run_constrained(tables, nowait, coordinator).await
             }
             Err(error) => Err(error),
         };
-        let answer = match (outcome, home) {
+        let mut answer = match (outcome, home) {
             // After these two, the caller sends the same token again.
             (Err(error), Some(home))
                 if given.is_some() && !matches!(error.reason, Reason::Overloaded | Reason::Draining) =>
@@ -82,6 +93,12 @@ impl Transactions {
             }
             (outcome, _) => outcome?,
         };
+        if let Answer::Committed(committed) = &mut answer
+            && committed.results.len() >= BATCH_OPS_MAX.min(ops)
+        {
+            // The home logs the results of one batch, which may include entries of constraints.
+            committed.results.resize(ops, OpResult::Done);
+        }
         commit.response(answer)
     }
 }
@@ -97,6 +114,8 @@ fn home_of(node: &Node, parts: &BTreeMap<String, Part>) -> Result<Option<Address
 /// A commit in progress.
 struct Commit<'a> {
     transactions: &'a Transactions,
+    /// The map whose constraints it keeps.
+    routes: &'a Routes,
     token: Token,
     deadline: Tick,
     /// The prepares of the present attempt that have changes, and then the home's write.
@@ -121,6 +140,38 @@ impl Written {
 }
 
 impl Commit<'_> {
+    /// Runs it with what the constraints of its tables need, and again if an old row has changed meanwhile.
+    async fn run_constrained(
+        &mut self,
+        parts: BTreeMap<TableId, Part>,
+        nowait: bool,
+        coordinator: impl Fn(BTreeMap<TableId, Part>) -> Coordinator<ApiError>,
+    ) -> Result<Answer, ApiError> {
+        let (transactions, mut tables) = (self.transactions, Vec::new());
+        for (id, _) in parts.iter().filter(|(_, part)| !part.ops.is_empty()) {
+            let table = self.routes.table_of(*id).ok_or_else(unread)?;
+            check_not_leased(table)
+                .map_err(|error| if nowait { ApiError { reason: Reason::Locked, ..error } } else { error })?;
+            tables.extend(table.definitions.constraints().next().map(|_| &**table));
+        }
+        if tables.is_empty() {
+            return self.run(&mut coordinator(parts)).await;
+        }
+        while transactions.node.clock.tick() < self.deadline {
+            let derived = Box::pin(transactions.constrain(parts.clone(), &tables, self.deadline)).await?;
+            let answer = Box::pin(self.run(&mut coordinator(derived.parts))).await?;
+            let Answer::Refused(Refusal::Rejected(Reject::ConditionFailed { op, .. })) = &answer else {
+                return Ok(answer);
+            };
+            match derived.sources.get(op) {
+                Some(Some((table, claim))) => return Err(transactions.violation((table, claim))),
+                Some(None) => {}
+                None => return Ok(answer),
+            }
+        }
+        Ok(Answer::Refused(Refusal::AttemptEnded))
+    }
+
     async fn run(&mut self, coordinator: &mut Coordinator<ApiError>) -> Result<Answer, ApiError> {
         let (transactions, mut answers) = (self.transactions, Vec::new());
         loop {
@@ -145,7 +196,7 @@ impl Commit<'_> {
     }
 
     async fn send(&mut self, Round { calls, deadline, notices }: Round) -> Vec<Result<Answer, ApiError>> {
-        let transactions = self.transactions;
+        let (transactions, map_version) = (self.transactions, self.routes.version);
         if !notices.is_empty() {
             // They abort the prepares.
             self.written.clear();
@@ -157,7 +208,7 @@ impl Commit<'_> {
                 let (table, span) = (call.to.table, written_span(&call));
                 return vec![
                     transactions
-                        .deliver(call, deadline)
+                        .deliver(call, map_version, deadline)
                         .await
                         .map(|answered| self.note(table, span, answered)),
                 ];
@@ -165,7 +216,8 @@ impl Commit<'_> {
             Err(calls) => calls,
         };
         let spans: Vec<_> = calls.iter().map(|call| (call.to.table, written_span(call))).collect();
-        let answers = join_all(calls.into_iter().map(|call| transactions.deliver(call, deadline))).await;
+        let answers =
+            join_all(calls.into_iter().map(|call| transactions.deliver(call, map_version, deadline))).await;
         spans
             .into_iter()
             .zip(answers)

@@ -1,11 +1,14 @@
 //! Finds the leader for a call or a notice. A tablet that serves here counts before the map, which may lag.
 
 use super::Transactions;
-use super::message::Answered;
+use super::limits::READ_KEYS_MAX;
+use super::message::{Answered, Message};
+use super::rows::{Rows, unread};
 use crate::pipeline::{Control, Outbox};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::ids::{Epoch, ServerId, TableId, Tick};
+use ebla_kernel::transaction::limits::ATTEMPT_MS;
 use ebla_kernel::transaction::{Address, Call, Notice};
 use ebla_proto::convert::non_empty;
 use ebla_proto::error::{ApiError, Reason};
@@ -55,12 +58,19 @@ impl Transactions {
     }
 
     /// Delivers a call of a coordinator here, at most once. An error says that it has not run.
-    pub(super) async fn deliver(&self, call: Call, deadline: Tick) -> Result<Answered, ApiError> {
+    pub(super) async fn deliver(
+        &self,
+        call: Call,
+        map_version: u64,
+        deadline: Tick,
+    ) -> Result<Answered, ApiError> {
         match self.leader(&call.to) {
-            Leader::Here(tablet) => self.lead(&tablet, &call, deadline).await,
+            Leader::Here(tablet) => self.lead(&tablet, &call, map_version, deadline).await,
             Leader::At(server) => {
                 let link = self.state.links.to(&self.node, server);
-                Box::pin(link.call(call, deadline.ms_since(self.node.clock.tick()))).await
+                let timeout_ms = deadline.ms_since(self.node.clock.tick());
+                let message = |id| Message::Call { id, timeout_ms, call, map_version };
+                Box::pin(link.ask(message, timeout_ms, [Answered::NO_LEADER, Answered::LOST])).await
             }
             Leader::Unknown => Ok(Answered::NO_LEADER),
             Leader::NoTable => {
@@ -69,6 +79,30 @@ impl Transactions {
                 Err(ApiError::new(Reason::TableNotFound, hint))
             }
         }
+    }
+
+    /// The newest rows of the first of these rising keys: at least one.
+    pub(super) async fn read(
+        &self,
+        table: TableId,
+        keys: &[Bytes],
+        deadline: Tick,
+    ) -> Result<Rows, ApiError> {
+        let (end, leader) =
+            (self.tablet_end(table, &keys[0]), self.leader(&Address { table, key: keys[0].clone() }));
+        let count =
+            end.map_or(keys.len(), |end| keys.partition_point(|key| *key < end)).clamp(1, READ_KEYS_MAX);
+        let (keys, timeout_ms) =
+            (keys[..count].to_vec(), deadline.ms_since(self.node.clock.tick()).min(ATTEMPT_MS));
+        let rows = match leader {
+            Leader::Here(_) => self.read_here(table, keys).await?,
+            Leader::At(server) => {
+                let link = self.state.links.to(&self.node, server);
+                link.ask(|id| Message::Read { id, table, keys }, timeout_ms, Default::default()).await?
+            }
+            Leader::Unknown | Leader::NoTable => Rows::new(),
+        };
+        Some(rows).filter(|rows| (1..=count).contains(&rows.len())).ok_or_else(unread)
     }
 
     /// Delivers the notices of the cores, for ever.

@@ -7,10 +7,11 @@ use super::request::check_shape;
 use crate::checked::Checked;
 use crate::hooks::check_values;
 use crate::pipeline::{Ask, CoreCall};
-use crate::request::{CheckedWrite, check_writable};
+use crate::request::{CheckedWrite, check_not_leased, check_writable};
 use crate::routes::TableInfo;
 use crate::store::memory_tables::Reserved;
 use crate::tablets::TabletHandle;
+use ebla_kernel::definition::{CONSTRAINTS, TABLE};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::meta::{ClusterVersion, TableKind};
@@ -28,6 +29,7 @@ impl Transactions {
         &self,
         tablet: &Arc<TabletHandle>,
         call: &Call,
+        map_version: u64,
         deadline: Tick,
     ) -> Result<Answered, ApiError> {
         let _checked = self.node.routes.checked.enter();
@@ -36,6 +38,10 @@ impl Transactions {
         };
         check_shape(&table)?;
         check_kind(&table, tablet, &call.method)?;
+        if call.method.part().is_some_and(|part| !part.ops.is_empty()) {
+            check_not_leased(&table)?;
+            check_derived(&table, map_version)?;
+        }
         if let Method::Prepare(_, part) = &call.method {
             self.state.usage.hold_for_commit(&self.node, part.bytes()).await?;
         } else if let Method::Lock(locks) | Method::Seize(locks) = &call.method {
@@ -131,6 +137,19 @@ fn snapshots(part: &Part) -> impl Iterator<Item = Hlc> {
     part.checks
         .iter()
         .filter_map(|check| if let Test::Unchanged { at, .. } = check.test { Some(at) } else { None })
+}
+
+/// The coordinator's map must have had the constraints of the table. A leader that is behind still has the lease (u4).
+fn check_derived(table: &TableInfo, map_version: u64) -> Result<(), ApiError> {
+    if table.definitions.get(TABLE, CONSTRAINTS).is_none_or(|constraints| constraints.version <= map_version)
+    {
+        return Ok(());
+    }
+    let hint = format!(
+        "the constraints of table {:?} have changed; nothing was written: try again",
+        table.table.name
+    );
+    Err(ApiError::new(Reason::Unavailable, hint))
 }
 
 /// A restart would lose the prepares and commit records of an in-memory table.

@@ -43,3 +43,6 @@ pub const LISTED_MAX: usize = 1_000;
 
 /// How often the gauges of transactions are set. It wakes the sequencers.
 pub const GAUGES_EVERY: Duration = Duration::from_secs(1);
+
+/// Old rows that a coordinator asks a leader for at once. They are read one after the other.
+pub const READ_KEYS_MAX: usize = 1_000;

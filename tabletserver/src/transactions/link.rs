@@ -3,14 +3,15 @@
 //! A call leaves only on a stream that its server has accepted. So a server that is down causes no unknown outcome.
 
 use super::limits::{ANSWER_GRACE_MS, FRAME, LINK_OPEN_TIMEOUT, LINK_RETRY_PAUSE, TRANSACTION_BYTES_MAX};
-use super::message::{Answered, Message, encode};
+use super::message::{Message, encode};
 use crate::id_map::IdMap;
 use crate::mailbox::{Frames, Mailbox};
 use crate::replication::connect_peer;
 use crate::request::Node;
+use borsh::BorshDeserialize;
 use bytes::Bytes;
 use ebla_kernel::ids::ServerId;
-use ebla_kernel::transaction::{Call, Notice};
+use ebla_kernel::transaction::Notice;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::transaction_peer_service_client::TransactionPeerServiceClient;
 use ebla_proto::v1::{RelayRequest, RelayResponse, RelayedAnswer};
@@ -59,24 +60,30 @@ impl Link {
         self.send(&Message::Notice(notice));
     }
 
-    pub async fn call(&self, call: Call, timeout_ms: u64) -> Result<Answered, ApiError> {
+    /// Sends the message that `make` builds with its id. Without an answer it gives `unsent` or `lost`.
+    pub async fn ask<T: BorshDeserialize>(
+        &self,
+        make: impl FnOnce(u64) -> Message,
+        timeout_ms: u64,
+        [unsent, lost]: [T; 2],
+    ) -> Result<T, ApiError> {
         let until = Instant::now() + Duration::from_millis(timeout_ms + ANSWER_GRACE_MS);
         if !matches!(
             timeout_at(until, self.is_accepted.clone().wait_for(|is_accepted| *is_accepted)).await,
             Ok(Ok(_))
         ) {
-            return Ok(Answered::NO_LEADER);
+            return Ok(unsent);
         }
         let (id, (reply, answer)) = (self.next_id.fetch_add(1, Ordering::Relaxed), oneshot::channel());
         self.waiting().insert(id, reply);
-        if !self.send(&Message::Call { id, timeout_ms, call }) {
+        if !self.send(&make(id)) {
             self.waiting().remove(&id);
-            return Ok(Answered::NO_LEADER);
+            return Ok(unsent);
         }
         match timeout_at(until, answer).await {
             Ok(Ok(RelayedAnswer { error: Some(error), .. })) => Err(error.into()),
-            Ok(Ok(RelayedAnswer { answer, .. })) => Ok(borsh::from_slice(&answer).unwrap_or(Answered::LOST)),
-            Ok(Err(_)) | Err(_) => Ok(Answered::LOST),
+            Ok(Ok(RelayedAnswer { answer, .. })) => Ok(borsh::from_slice(&answer).unwrap_or(lost)),
+            Ok(Err(_)) | Err(_) => Ok(lost),
         }
     }
 
@@ -129,7 +136,8 @@ impl Link {
             greeting: None,
             messages,
         });
-        let mut client = TransactionPeerServiceClient::new(connect_peer(&node, server).await?);
+        let mut client = TransactionPeerServiceClient::new(connect_peer(&node, server).await?)
+            .max_decoding_message_size(TRANSACTION_BYTES_MAX);
         Ok(client.relay(first.chain(frames.map_while(Result::ok))).await?.into_inner())
     }
 }

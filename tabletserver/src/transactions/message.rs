@@ -1,9 +1,9 @@
 //! What the stream between two servers carries. Decoding checks what the cores take for granted.
 
-use super::limits::{BOUND_BYTES_MAX, RESOLVE_AHEAD_MS_MAX};
+use super::limits::{BOUND_BYTES_MAX, READ_KEYS_MAX, RESOLVE_AHEAD_MS_MAX};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
-use ebla_kernel::ids::{Lineage, TabletId};
+use ebla_kernel::ids::{Lineage, TableId, TabletId};
 use ebla_kernel::op::{AckLevel, Action, check_batch};
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::limits::{CHECKS_MAX, PARTS_MAX};
@@ -12,8 +12,9 @@ use ebla_kernel::transaction::{Address, Call, Decision, Method, Notice, Part, To
 /// A message to a leader. A new case goes last.
 #[derive(BorshSerialize, BorshDeserialize)]
 pub(super) enum Message {
-    Call { id: u64, timeout_ms: u64, call: Call },
+    Call { id: u64, timeout_ms: u64, call: Call, map_version: u64 },
     Notice(Notice),
+    Read { id: u64, table: TableId, keys: Vec<Bytes> },
 }
 
 /// The answer to a call, and the tablet that gave it.
@@ -44,6 +45,7 @@ impl Message {
     pub fn decode(bytes: &[u8], now_ms: u64) -> Option<Self> {
         borsh::from_slice(bytes).ok().filter(|message| match message {
             Self::Call { call, .. } => is_sound_call(call),
+            Self::Read { keys, .. } => keys.len() <= READ_KEYS_MAX,
             Self::Notice(Notice { topic, .. }) => {
                 !matches!(topic, Topic::Resolve(Decision::Committed(ts)) if ts.ms() > now_ms + RESOLVE_AHEAD_MS_MAX)
             }

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `request.rs` | requests of clients: rights, limits, and their kernel types |
 //! | `commit.rs` | runs a coordinator, and puts its outcome into words of the wire |
+//! | `constraints.rs`, `rows.rs` | adds what constraints need to a commit; reads old rows and entries |
 //! | `locks.rs` | the row locks of clients |
 //! | `delivery.rs` | finds the leader for a call or a notice |
 //! | `link.rs`, `peer.rs`, `message.rs` | the stream to another server, its other end, and what it carries |
@@ -18,6 +19,7 @@
 //! | `limits.rs` | bounds |
 
 mod commit;
+mod constraints;
 mod delivery;
 mod evidence;
 mod leader;
@@ -28,6 +30,7 @@ mod locks;
 mod message;
 mod peer;
 mod request;
+mod rows;
 mod usage;
 
 use crate::budget::MemoryShares;

@@ -6,9 +6,11 @@ use super::message::{Answered, Message, encode};
 use super::request::bad_request;
 use crate::mailbox::{Frames, Mailbox};
 use crate::pipeline::{Control, RecordsQuery};
+use borsh::BorshSerialize;
 use ebla_kernel::ids::{TableId, Tick};
 use ebla_kernel::transaction::Call;
 use ebla_kernel::transaction::limits::DROP_CLOSED_MS;
+use ebla_proto::error::ApiError;
 use ebla_proto::v1::transaction_peer_service_server::{TransactionPeerService, TransactionPeerServiceServer};
 use ebla_proto::v1::{DrainTableRequest, DrainTableResponse, RelayRequest, RelayResponse, RelayedAnswer};
 use futures::stream::BoxStream;
@@ -67,10 +69,15 @@ impl Transactions {
             for bytes in frame.messages {
                 let hint = "a message about a transaction is malformed: compare the releases of the servers";
                 match Message::decode(&bytes, now_ms).ok_or_else(|| bad_request(hint))? {
-                    Message::Call { id, timeout_ms, call } => {
-                        calls.push((id, call, self.node.deadline(timeout_ms.max(1))))
+                    Message::Call { id, timeout_ms, call, map_version } => {
+                        calls.push((id, (call, map_version), self.node.deadline(timeout_ms.max(1))))
                     }
                     Message::Notice(notice) => notices.push(notice),
+                    Message::Read { id, table, keys } => {
+                        let (this, answers) = (self.clone(), Arc::clone(answers));
+                        self.node
+                            .spawn(async move { reply(&answers, id, this.read_here(table, keys).await) });
+                    }
                 }
             }
             // First, because they release rows that the calls may need.
@@ -82,16 +89,20 @@ impl Transactions {
         Ok(())
     }
 
-    async fn answer(self, id: u64, call: Call, deadline: Tick, answers: Answers) {
+    async fn answer(self, id: u64, (call, map_version): (Call, u64), deadline: Tick, answers: Answers) {
         let answered = match self.served(call.to.table, &call.to.key) {
-            Some(tablet) => self.lead(&tablet, &call, deadline).await,
+            Some(tablet) => self.lead(&tablet, &call, map_version, deadline).await,
             None => Ok(Answered::NO_LEADER),
         };
-        let answer = match answered {
-            Ok(answered) => RelayedAnswer { id, answer: encode(&answered), error: None },
-            Err(error) => RelayedAnswer { id, error: Some(error.into()), ..RelayedAnswer::default() },
-        };
-        let bytes = answer.encoded_len();
-        answers.put_or_end(answer, bytes);
+        reply(&answers, id, answered);
     }
+}
+
+fn reply(answers: &Answers, id: u64, answered: Result<impl BorshSerialize, ApiError>) {
+    let answer = match answered {
+        Ok(answered) => RelayedAnswer { id, answer: encode(&answered), error: None },
+        Err(error) => RelayedAnswer { id, error: Some(error.into()), ..RelayedAnswer::default() },
+    };
+    let bytes = answer.encoded_len();
+    answers.put_or_end(answer, bytes);
 }

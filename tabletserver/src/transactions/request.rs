@@ -1,16 +1,16 @@
 //! Requests of clients: their rights, their limits, and their kernel types.
 
 use super::limits::BOUND_BYTES_MAX;
-use crate::request::{Node, check_level, check_not_large, stopping};
+use crate::request::{Node, check_level, check_no_entries, check_not_large, stopping};
 use crate::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, TableId};
 use ebla_kernel::limits::BATCH_OPS_MAX;
-use ebla_kernel::meta::{ClusterVersion, is_system_name};
+use ebla_kernel::meta::{ClusterVersion, LOCKS_TABLE, draft_of, is_system_name};
 use ebla_kernel::op::{self, AckLevel, BadRequest, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
-use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, CHECKS_MAX};
+use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, CHECKS_MAX, TRANSACTION_OPS_MAX};
 use ebla_kernel::transaction::{Check, Owner, Part, Test};
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// The kernel numbers checks like operations, from here on.
-pub(super) const FIRST_CHECK: usize = BATCH_OPS_MAX;
+pub(super) const FIRST_CHECK: usize = TRANSACTION_OPS_MAX;
 
 pub(super) fn bad_request(hint: impl Into<String>) -> ApiError {
     ApiError::new(Reason::BadRequest, hint)
@@ -44,7 +44,7 @@ pub(super) fn check_available(node: &Node) -> Result<(), ApiError> {
 
 /// The table of this name, if it has transactions.
 pub(super) fn table(node: &Node, name: &str) -> Result<Arc<TableInfo>, ApiError> {
-    if is_system_name(name) {
+    if is_system_name(name) && name != LOCKS_TABLE && draft_of(name).is_none() {
         return Err(bad_request(format!("table {name} belongs to the system: use a table of yours")));
     }
     let table = node.table(name)?;
@@ -118,8 +118,19 @@ pub(super) fn parts(wire: Vec<v1::CommitPart>) -> Result<BTreeMap<String, Part>,
     if ops + spans == 0 {
         return Err(bad_request("the transaction is empty: give at least one operation or check"));
     }
-    if ops > BATCH_OPS_MAX {
-        return Err(BadRequest::TooManyOps { ops }.into());
+    if ops > TRANSACTION_OPS_MAX {
+        return Err(bad_request(format!(
+            "{ops} operations are above the limit of {TRANSACTION_OPS_MAX}: divide the transaction"
+        )));
+    }
+    // The home logs only the results of one batch.
+    if wire
+        .iter()
+        .flat_map(|part| &part.ops)
+        .skip(BATCH_OPS_MAX)
+        .any(|op| matches!(op.op, Some(WireOp::Add(_))))
+    {
+        return Err(bad_request(format!("an add follows {BATCH_OPS_MAX} operations: put the adds first")));
     }
     check_limit(spans, CHECKS_MAX, "reads and checks")?;
     let (mut parts, mut op_numbers, mut check_numbers) = (BTreeMap::new(), 0.., 0..);
@@ -137,7 +148,7 @@ pub(super) fn parts(wire: Vec<v1::CommitPart>) -> Result<BTreeMap<String, Part>,
         }
     }
     if ops > 1 {
-        op::check_batch(&parts.values().flat_map(|part| &part.ops).cloned().collect::<Vec<_>>())?;
+        op::check_bytes(parts.values().flat_map(|part| &part.ops))?;
     }
     let bytes = parts.values().flat_map(|part| &part.checks).map(Check::bytes).sum();
     check_limit(bytes, CHECKS_BYTES_MAX, "bytes of reads and checks")?;
@@ -195,6 +206,7 @@ fn operation(wire: v1::WriteOp) -> Result<Op, ApiError> {
     }
     let mut ops = convert::ops(vec![wire], Shape::Rows)?;
     check_not_large(&ops)?;
+    check_no_entries(&ops)?;
     Ok(ops.remove(0))
 }
 

@@ -15,6 +15,7 @@ use ebla_kernel::edit::InOrder;
 use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Seq;
+use ebla_kernel::key::is_entry;
 use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::{Event, LostWhy, Piece, Place};
@@ -141,7 +142,9 @@ impl Pages {
     }
 
     fn hides(&self, event: &Event) -> bool {
-        !self.shows_hidden && event.key().is_some_and(|key| self.table.definitions.hides(key))
+        event.key().is_some_and(|key| {
+            if self.shows_hidden { is_entry(key) } else { self.table.definitions.hides(key) }
+        })
     }
 
     pub(super) fn has_dialect(&self) -> bool {

@@ -1,0 +1,93 @@
+//! Reads for constraints: old rows for a coordinator, and entries for a client.
+
+use super::Transactions;
+use super::limits::ANSWERED_BYTES_MAX;
+use super::request::{self, bad_request, check_right};
+use crate::request::{Node, SCAN_PAGE, from_file, store_error};
+use crate::store::scan::{Order, Projection, ScanSpec, scan_page};
+use bytes::Bytes;
+use ebla_kernel::constraint::{entries_of, id_of};
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::TableId;
+use ebla_kernel::op::Body;
+use ebla_proto::access::{Action, Caller};
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1;
+use std::sync::Arc;
+
+/// The version and the value of each row that exists.
+pub(super) type Rows = Vec<Option<(Hlc, Bytes)>>;
+
+pub(super) fn unread() -> ApiError {
+    ApiError::new(
+        Reason::Unavailable,
+        "no leader has the rows of the transaction now; nothing was written: try again",
+    )
+}
+
+impl Transactions {
+    /// The newest rows of the first of these keys, which this server leads.
+    pub(super) async fn read_here(&self, table: TableId, keys: Vec<Bytes>) -> Result<Rows, ApiError> {
+        let name = self.node.routes.look().table_of(table).ok_or_else(unread)?.table.name.clone();
+        let (mut request, mut rows, mut bytes) =
+            (v1::GetRequest { table: name, ..Default::default() }, Rows::new(), 0);
+        for key in keys {
+            request.key = key;
+            // The route of another tablet would mislead the client.
+            let is_misrouted =
+                |error: &ApiError| matches!(error.reason, Reason::NotLeader | Reason::StaleRoute);
+            let row = self
+                .node
+                .get(&request)
+                .await
+                .map_err(|error| if is_misrouted(&error) { unread() } else { error })?;
+            bytes += row.value.len();
+            rows.push(row.found.then_some((Hlc(row.ts), row.value)));
+            if bytes > ANSWERED_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(rows)
+    }
+}
+
+impl Node {
+    /// Reads a page of entries.
+    ///
+    /// # Errors
+    /// As the API says of `ReadEntries`.
+    pub async fn read_entries(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: v1::ReadEntriesRequest,
+    ) -> Result<v1::ReadEntriesResponse, ApiError> {
+        let span = request::span(&v1::Span { key: request.from, to: Some(request.to) })?;
+        check_right(caller, Action::Read, &request.table, &span)?;
+        if id_of(span.start()).is_none_or(|id| !entries_of(id).covers(&span)) {
+            return Err(bad_request("these keys are no entries of one constraint: use Scan"));
+        }
+        let (table, at) = (request::table(self, &request.table)?, self.present()?);
+        let (tablet, _pin) = (self.locate(&table, span.start())?, self.pin(&table, at)?);
+        let range = span.intersect(&tablet.range).ok_or_else(unread)?;
+        self.reach(&tablet, &range, at).await?;
+        let spec = ScanSpec {
+            table: table.id,
+            range,
+            at,
+            order: Order::Forward,
+            projection: Projection::Rows,
+            skips_hidden: false,
+        };
+        let (reader, tombstones) = (self.reader.clone(), tablet.overlay.tombstones.load_full());
+        let page = from_file(move || scan_page(reader.small_rows(), &tombstones, &spec, &SCAN_PAGE))
+            .await?
+            .map_err(store_error)?;
+        self.check_serving(&table, &tablet, span.start())?;
+        let entries = page.rows.into_iter().filter_map(|row| {
+            let Body::Value(value) = row.body? else { return None };
+            Some(v1::Row { key: row.key, value, ..Default::default() })
+        });
+        let next = page.next.or_else(|| span.without(&tablet.range).next().map(|rest| rest.start().clone()));
+        Ok(v1::ReadEntriesResponse { entries: entries.collect(), next: next.unwrap_or_default() })
+    }
+}
