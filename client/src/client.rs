@@ -142,6 +142,14 @@ impl Builder {
         }
         Ok(Client { shared: Arc::new(shared), timeout: self.timeout })
     }
+
+    /// A client that reaches no cluster, for code that only plans.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unconnected(self) -> Client {
+        let shared = Shared::new(Endpoints::default(), Channels::new(Transport::default()), None);
+        Client { shared: Arc::new(shared), timeout: self.timeout }
+    }
 }
 
 /// A connection to a cluster. Clones are cheap and share everything.

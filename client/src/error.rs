@@ -146,6 +146,8 @@ impl Error {
             | Reason::Deadlock
             | Reason::Locked
             | Reason::FileChanged
+            | Reason::ConstraintViolated
+            | Reason::NeedsTransaction
             | Reason::FileNotFound
             | Reason::HashMismatch
             | Reason::PageTooOld

@@ -186,13 +186,16 @@ impl Asked {
         (self.part, self.ticket.token) = (None, token);
     }
 
-    /// Continues as a commit if only the ends of tablets were in its way. Where there are no transactions, that first
-    /// refusal stands.
+    /// Continues as a commit if only constraints or the ends of tablets were in its way. Where there are no
+    /// transactions, that first refusal stands.
     fn fall_back(&mut self, refusal: Error, shape: Shape) -> Result<(), Error> {
         if matches!(refusal.reason(), Reason::NotFinalized | Reason::WrongShape) {
             return Err(self.spans_tablets.take().map_or(refusal, |first| *first));
         }
-        if self.write.scope != Scope::Table || shape != Shape::Rows || !refusal.spans_tablets() {
+        let is_split = self.write.scope == Scope::Table && shape == Shape::Rows && refusal.spans_tablets();
+        if !is_split
+            && (refusal.reason() != Reason::NeedsTransaction || self.write.scope == Scope::Transaction)
+        {
             return Err(refusal);
         }
         (self.write, self.spans_tablets) = (Arc::new(self.write.to_commit()?), Some(Box::new(refusal)));
@@ -235,7 +238,7 @@ impl Client {
         self.write_named(table, batch, options, (self.shared.new_token(), Named::Here), Scope::Table).await
     }
 
-    /// As [`Self::write`], but never a transaction.
+    /// As [`Self::write`], but only constraints make it a transaction.
     pub(crate) async fn write_in_one_tablet(
         &self,
         table: &str,

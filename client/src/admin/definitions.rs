@@ -85,6 +85,27 @@ impl Admin {
         defined.table.ok_or_else(|| incomplete("table"))
     }
 
+    /// Renames, defines and drops tables, all or none. Returns when the tablet servers that answer know the change.
+    ///
+    /// # Errors
+    /// As [`Self::define`], or `TABLE_EXISTS`.
+    pub async fn edit_tables(&self, edits: Vec<v1::TableEdit>) -> Result<(), Error> {
+        let mut lost = false;
+        let call = |line| {
+            let request = v1::EditTablesRequest { edits: edits.clone() };
+            async move { DefinitionServiceClient::new(line).edit_tables(request).await }
+        };
+        let edited = self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await;
+        let edited = edited.map_err(|error| if lost { error.indefinite() } else { error })?;
+        let names =
+            || edits.iter().flat_map(|edit| [&edit.new_name, &edit.name]).filter(|name| !name.is_empty());
+        if let Some(name) = names().next() {
+            tokio::time::timeout(DEFINITION_SPREADS_WITHIN, self.spread(name, edited.version)).await.ok();
+        }
+        names().for_each(|name| self.client.shared.routes.forget(name));
+        Ok(())
+    }
+
     /// Says whether dropping the table is refused.
     ///
     /// # Errors

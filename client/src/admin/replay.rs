@@ -17,6 +17,7 @@ use crate::write::{Batch, WriteOptions};
 use bytes::Bytes;
 use ebla_kernel::definition::Definitions;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::key::is_hidden;
 use ebla_kernel::op::{Action, BadRequest, Cause, Condition};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -208,7 +209,9 @@ impl Plan {
     fn add(&mut self, entry: v1::LostEntry) -> Result<(), Error> {
         let ts = Hlc(entry.ts);
         let is_receipt = |row: &v1::LostRow| {
-            matches!(row.change, Some(Change::Value(_))) && self.definitions.hides(&row.key)
+            matches!(row.change, Some(Change::Value(_)))
+                && is_hidden(&row.key)
+                && self.definitions.hides_rows()
         };
         let is_push = entry.rows.iter().any(is_receipt);
         for row in entry.rows {

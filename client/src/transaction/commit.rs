@@ -1,6 +1,7 @@
 //! Sends a commit to the leader of its home key. Its tries are those of a write, so only a fence makes a refusal
 //! definite after a lost answer (x14).
 
+use crate::channel::Lane;
 use crate::client::Client;
 use crate::error::Error;
 use crate::outcome::{Outcome, Ticket};
@@ -8,6 +9,7 @@ use crate::pipe::EncodedWrite;
 use crate::write::Named;
 use bytes::Bytes;
 use ebla_proto::error::Reason;
+use ebla_proto::v1::transaction_service_client::TransactionServiceClient;
 use ebla_proto::v1::write_op::Op;
 use ebla_proto::{convert, v1};
 
@@ -41,6 +43,22 @@ impl Client {
         let commit =
             |token| self.commit(v1::CommitRequest { token: Some(convert::token_to_wire(token)), ..request });
         self.once_under(name, (&table, key), commit).await
+    }
+
+    /// A page of the newest entries of a constraint.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    #[doc(hidden)]
+    pub async fn read_entries(
+        &self,
+        request: &v1::ReadEntriesRequest,
+    ) -> Result<v1::ReadEntriesResponse, Error> {
+        let call = |address: String| async move {
+            let mut service = TransactionServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
+            Ok(service.read_entries(request.clone()).await?.into_inner())
+        };
+        self.at_leader(&request.table, &request.from, call).await
     }
 }
 

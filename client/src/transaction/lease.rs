@@ -78,6 +78,12 @@ impl Lease {
         self.cut_all(&std::mem::take(&mut self.held()))
     }
 
+    /// The same for those of one table.
+    pub(super) fn forget_table(&self, table: &str) -> Pieces {
+        let held = self.held().remove_entry(table);
+        self.cut_all(&held.into_iter().collect())
+    }
+
     /// The same for some locks.
     pub(super) fn forget(&self, table: &str, mut spans: Vec<KeyRange>, mode: LockMode) -> Pieces {
         let mut pieces = Pieces::new();

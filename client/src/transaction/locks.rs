@@ -22,6 +22,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -190,6 +191,18 @@ impl RowLocks {
         let pieces = lease.forget(table, spans, mode);
         self.in_background(async move { lease.tell(pieces, &Notice::Unlock(mode)).await });
         self.settle().await;
+    }
+
+    /// Releases all locks in a table.
+    pub async fn unlock_table(&mut self, table: &str) {
+        self.settle().await;
+        let lease = Arc::clone(self.lease());
+        lease.tell(lease.forget_table(table), &Notice::UnlockAll).await;
+    }
+
+    /// Gives its later calls another timeout. A large commit takes longer than other calls.
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        self.client = self.client.with_timeout(timeout);
     }
 
     /// Commits as the owner of the locks, and releases them whatever the result.
