@@ -19,10 +19,26 @@ pub const FOREVER: Duration = Duration::from_secs(365 * 86_400);
 /// # Errors
 /// `WRONG_SHAPE`, `LIMIT_REACHED`, `TABLE_EXISTS` if the name is taken, and what a master reports.
 pub async fn create(client: &Client, table: &Arc<v1::Table>, name: &str, spec: Spec) -> Result<Feed> {
+    let feed = describe_new(&client.admin().list_tables().await?, table, name, spec)?;
+    client.admin().define(feed.request(false)).await?;
+    tell_workers(client).await;
+    Ok(feed)
+}
+
+/// The feed that [`create`] would define, if a master has `listed` these tables.
+///
+/// # Errors
+/// As [`create`].
+pub fn describe_new(
+    listed: &[v1::TableSummary],
+    table: &Arc<v1::Table>,
+    name: &str,
+    spec: Spec,
+) -> Result<Feed> {
     check_table(table, spec.sink)?;
     let spec = Spec { table: table.name.clone(), ..spec };
     let mut feed = Feed { table: Arc::clone(table), spec, key: name.to_owned(), version: 0 };
-    let mut others = Feed::listed(&client.admin().list_tables().await?);
+    let mut others = Feed::listed(listed);
     if let Some(old) = others.iter().position(|other| other.name() == feed.name()).map(|at| others.remove(at))
     {
         if (old.spec.sink, feed.spec.sink) != (Kind::Search, Kind::Search) {
@@ -53,13 +69,11 @@ pub async fn create(client: &Client, table: &Arc<v1::Table>, name: &str, spec: S
     feed.version = Feed::all(table)
         .find(|old| old.key == name && old.spec.sink == Kind::Migration && !old.is_original())
         .map_or(feed.version, |old| old.version);
-    client.admin().define(feed.request(false)).await?;
-    tell_workers(client).await;
     Ok(feed)
 }
 
 /// Makes the workers read the definitions now. One that does not answer reads them at its next poll.
-async fn tell_workers(client: &Client) {
+pub async fn tell_workers(client: &Client) {
     let tell = |worker: v1::Worker| async move {
         FeedServiceClient::new(client.line_to(&worker.address).ok()?)
             .hurry(v1::HurryRequest::default())

@@ -172,10 +172,23 @@ impl Feed {
         self.table.spec.unwrap_or_default()
     }
 
-    pub(crate) fn request(&self, remove: bool) -> v1::DefineRequest {
+    /// What sets or removes its definition.
+    #[must_use]
+    pub fn request(&self, remove: bool) -> v1::DefineRequest {
         let content = serde_json::json!(self.spec).to_string().into();
         let definition =
             v1::Definition { kind: FEED.to_owned(), name: self.key.clone(), version: self.version, content };
         v1::DefineRequest { table: self.table.name.clone(), definition: Some(definition), remove }
+    }
+}
+
+/// Gives a table another name. Its feeds keep theirs, unless they begin with the table's.
+pub fn rename_table(table: &mut v1::Table, name: &str) {
+    let old = std::mem::replace(&mut table.name, name.to_owned());
+    for definition in table.definitions.iter_mut().filter(|definition| definition.kind == FEED) {
+        if let Some(spec) = Spec::decode(&definition.content).filter(|spec| spec.table == old) {
+            definition.content =
+                serde_json::json!(Spec { table: name.to_owned(), ..spec }).to_string().into();
+        }
     }
 }

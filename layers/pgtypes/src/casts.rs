@@ -44,7 +44,7 @@ fn direct(from: &Type, to: &Type) -> Option<(Coercion, Family)> {
         (Text | Varchar | Char, Text | Varchar | Char | Name) | (Name | Byte, Text) => {
             (Implicit, Family::Strings)
         }
-        (Name | Byte | Boolean, Text | Varchar | Char) | (Text | Varchar | Char, Byte) => {
+        (Name | Byte | Boolean | Inet, Text | Varchar | Char) | (Text | Varchar | Char, Byte) => {
             (Assignment, Family::Strings)
         }
         (Date, Timestamp | Timestamptz) | (Timestamp, Timestamptz) | (Time, Interval) => {

@@ -5,7 +5,7 @@ use ebla_schema::{Datum, Type};
 use std::cmp::Ordering;
 
 /// Each type compares with every type of its group.
-const GROUPS: [&[&str]; 16] = [
+const GROUPS: [&[&str]; 17] = [
     &["int2", "int4", "int8"],
     &["float4", "float8"],
     &["date", "timestamp", "timestamptz"],
@@ -16,6 +16,7 @@ const GROUPS: [&[&str]; 16] = [
     &["char"],
     &["bytea"],
     &["uuid"],
+    &["inet"],
     &["time"],
     &["interval"],
     &["jsonb"],

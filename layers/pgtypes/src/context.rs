@@ -59,6 +59,12 @@ impl Interrupt {
         self.flags.load(Ordering::Relaxed) & Self::RAISED != 0
     }
 
+    /// Whether checks call [`Supervisor::attend`].
+    #[must_use]
+    pub fn is_alert(&self) -> bool {
+        self.flags.load(Ordering::Relaxed) & Self::ALERT != 0
+    }
+
     /// Sets whether checks call [`Supervisor::attend`].
     pub fn set_alert(&self, is_alert: bool) {
         if is_alert {
@@ -99,6 +105,8 @@ pub struct Context {
     pub has_read_time: Arc<AtomicBool>,
     /// None where results must not depend on a session.
     pub session: Option<Arc<dyn Session>>,
+    /// None where a statement must have no effect.
+    pub effects: Option<Arc<dyn crate::effects::Effects>>,
     /// The objects that OIDs stand for.
     pub catalog: Arc<Catalog>,
     /// Stops long computations.

@@ -24,6 +24,7 @@
 //! | `comparisons.rs`, `aggregates/` | the comparison operators; aggregate and window functions |
 //! | `numbers/`, `time/`, `strings/`, `json/`, `containers/`, `objects/` | one family of types each, with its functions |
 //! | `session.rs` | the functions that read or change the session |
+//! | `effects.rs` | sequences, advisory locks and other functions that act outside of their statement |
 //! | `error.rs`, `limits.rs` | errors; every bound with its reason |
 
 pub mod aggregates;
@@ -32,6 +33,7 @@ mod casts;
 mod comparisons;
 pub mod containers;
 mod context;
+pub mod effects;
 mod error;
 pub mod json;
 pub mod limits;

@@ -15,6 +15,7 @@ static LIST: LazyLock<Vec<Function>> = LazyLock::new(|| {
         json::functions(),
         containers::functions(),
         session::functions(),
+        crate::effects::functions(),
         objects::functions(),
         aggregates::functions(),
     ];

@@ -11,10 +11,9 @@ use crate::types::{category, is_preferred, named};
 use ebla_schema::{Column, Type};
 
 /// PostgreSQL's types that Ebla lacks, with their categories. Their overloads can make a call ambiguous.
-const MISSING: [(&str, char); 11] = [
+const MISSING: [(&str, char); 10] = [
     ("timetz", 'D'),
     ("money", 'N'),
-    ("inet", 'I'),
     ("bit", 'V'),
     ("point", 'G'),
     ("tsvector", 'U'),

@@ -49,6 +49,7 @@ pub static TYPES: &[Entry] = &[
     entry([114, 199], "json", "json", 'U', Type::Json),
     entry([3802, 3807], "jsonb", "jsonb", 'U', Type::Jsonb),
     entry([2950, 2951], "uuid", "uuid", 'U', Type::Uuid),
+    entry([869, 1041], "inet", "inet", 'I', Type::Inet),
     entry([1043, 1015], "varchar", "character varying", 'S', Type::Varchar),
     entry([1042, 1014], "bpchar", "character", 'S', Type::Char),
     entry([19, 1003], "name", "name", 'S', Type::Name),
@@ -172,5 +173,14 @@ pub fn category(kind: &Type) -> char {
 /// Whether implicit casts prefer this type within its category.
 #[must_use]
 pub fn is_preferred(kind: &Type) -> bool {
-    matches!(kind, Type::Boolean | Type::Double | Type::Oid | Type::Text | Type::Timestamptz | Type::Interval)
+    matches!(
+        kind,
+        Type::Boolean
+            | Type::Double
+            | Type::Oid
+            | Type::Text
+            | Type::Timestamptz
+            | Type::Interval
+            | Type::Inet
+    )
 }

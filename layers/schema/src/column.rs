@@ -78,6 +78,8 @@ pub enum Type {
     Int2vector,
     /// OIDs in the same form.
     Oidvector,
+    /// An IP address with an optional prefix length.
+    Inet,
 }
 
 /// A column, or a field of a struct.
@@ -205,6 +207,7 @@ impl Type {
             Self::Varchar => "varchar",
             Self::Char => "char",
             Self::Uuid => "uuid",
+            Self::Inet => "inet",
             Self::Jsonb => "jsonb",
             Self::Unknown => "unknown",
             Self::Name => "name",
@@ -289,6 +292,7 @@ impl Type {
             Self::Name => "a string of at most 63 bytes",
             Self::Byte => "one character",
             Self::Int2vector | Self::Oidvector => "whole numbers with spaces between them",
+            Self::Inet => "an IP address such as 192.0.2.1",
             Self::Uuid => "a UUID such as 123e4567-e89b-12d3-a456-426614174000",
             Self::Smallint => "a whole number of 16 bits",
             Self::Oid | Self::Regclass | Self::Regtype | Self::Regproc | Self::Regnamespace => {

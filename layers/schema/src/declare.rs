@@ -99,6 +99,7 @@ impl<'a> Parser<'a> {
             "varchar" => Type::Varchar,
             "char" | "character" | "bpchar" => Type::Char,
             "uuid" => Type::Uuid,
+            "inet" => Type::Inet,
             "boolean" | "bool" => Type::Boolean,
             "smallint" | "int2" => Type::Smallint,
             "integer" | "int" | "int4" => Type::Integer,

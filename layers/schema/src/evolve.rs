@@ -41,6 +41,20 @@ pub(crate) fn evolve(old: &Schema, new: &mut Schema) -> Result<bool, String> {
     Ok(change.needs_check)
 }
 
+impl Schema {
+    /// Makes it the next version of `old`, for a caller that checks the rows itself. Unless those `are_rewritten`, they
+    /// keep the fields that it lacks.
+    #[doc(hidden)]
+    pub fn succeed(&mut self, old: &Self, are_rewritten: bool) {
+        (self.version, self.is_open, self.state, self.revision) =
+            (old.version, old.is_open, old.state, old.revision);
+        let gone =
+            old.fields.iter().map(|column| &column.name).filter(|name| self.fields.place(name).is_none());
+        self.fields.removed = gone.chain(&old.fields.removed).filter(|_| !are_rewritten).cloned().collect();
+        self.version += u64::from(self.definition() != old.definition());
+    }
+}
+
 struct Change {
     was_open: bool,
     needs_check: bool,

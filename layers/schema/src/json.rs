@@ -202,6 +202,7 @@ fn fitting<'a>(
         | Type::Interval
         | Type::Bytea
         | Type::Uuid
+        | Type::Inet
         | Type::Name
         | Type::Byte => {
             let text = string(json)?;

@@ -19,6 +19,7 @@
 //! | `column.rs`, `declare.rs` | columns and their types; the text that declares them |
 //! | `datum.rs`, `decimal.rs`, `numeric.rs` | one value and its text; exact numbers of a fixed scale, and of any |
 //! | `modifier.rs`, `upgrade.rs` | lengths and precisions of types; the types that need cluster version 4 |
+//! | `inet.rs` | network addresses |
 //! | `key.rs` | columns within the key |
 //! | `json.rs`, `misfit.rs` | JSON values; what does not fit |
 //! | `message.rs`, `protobuf.rs`, `record.rs` | the columns of a message type; protobuf values; their wire format |
@@ -39,6 +40,7 @@ mod datum;
 mod decimal;
 mod declare;
 mod evolve;
+mod inet;
 mod infer;
 mod json;
 mod key;
@@ -64,9 +66,11 @@ pub use columnar::ColumnSink;
 pub use copy::{Unread, copy_field};
 pub use datum::{Datum, object};
 pub use decimal::Decimal;
+pub use inet::Inet;
 pub use infer::infer;
 pub use json::members;
 pub use key::{KeyColumn, KeyPattern};
 pub use misfit::Misfit;
 pub use schema::{CHECK, Schema, State};
 pub use upgrade::has_exact_types;
+pub use used::RULES;

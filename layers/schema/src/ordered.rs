@@ -13,6 +13,7 @@
 use crate::column::Type;
 use crate::datum::{DAY_US, Datum};
 use crate::decimal::Decimal;
+use crate::inet::Inet;
 use crate::numeric;
 
 /// Intervals compare as if each month had 30 days.
@@ -35,6 +36,9 @@ impl Datum<'_> {
         match (self, kind) {
             (_, Type::Numeric) => {
                 numeric::ordered(&self.text(kind)).map_or(vec![0], |bytes| [vec![1], bytes].concat())
+            }
+            (Self::Text(text), Type::Inet) => {
+                Inet::parse(text).map_or(vec![0], |it| [vec![1], it.ordered()].concat())
             }
             (Self::Text(text), Type::Char) => escaped(text.trim_end_matches(' ').as_bytes()),
             (&Self::Interval(months, days, us), _) => wide(
@@ -89,6 +93,7 @@ fn decode(bytes: &[u8], kind: &Type) -> Option<Datum<'static>> {
         Type::Real | Type::Double => Datum::Double(f64::from_bits(flip(integer()?).cast_unsigned())),
         Type::Decimal(_, scale) => Datum::Decimal(Decimal(wide()?, *scale)),
         Type::Numeric => Datum::Text(numeric::from_ordered(bytes)?.into()),
+        Type::Inet => Datum::Text(Inet::from_ordered(bytes)?.to_string().into()),
         Type::Interval => {
             let (days, us) = (wide()? / i128::from(DAY_US), wide()? % i128::from(DAY_US));
             Datum::Interval((days / MONTH_DAYS).try_into().ok()?, (days % MONTH_DAYS) as i32, us as i64)

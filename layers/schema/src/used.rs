@@ -7,6 +7,10 @@ use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind};
 use serde::Deserialize;
 use std::collections::HashSet;
 
+/// Kind and name of the definition in which SQL keeps what it knows of a table beyond its schema.
+#[doc(hidden)]
+pub const RULES: &str = "sql";
+
 /// What this crate reads of the definition of a feed.
 #[derive(Default, Deserialize)]
 struct Uses {
@@ -86,6 +90,14 @@ pub(crate) fn check(table: &v1::Table, old: Option<&Schema>, new: Option<&Schema
     {
         return Err(migrated());
     }
+    let keeps = |name: &str| old.zip(new).is_some_and(|(old, new)| old.reads_same(new, name));
+    if table.definitions.iter().any(|definition| definition.kind == RULES)
+        && old.is_none_or(|old| !old.fields.iter().all(|column| keeps(&column.name)))
+    {
+        let hint =
+            "the table has defaults, constraints or comments of SQL: change its columns with ALTER TABLE";
+        return Err(Error::new(Reason::SchemaConflict, hint));
+    }
     for feed in table.definitions.iter().filter(|definition| definition.kind == FEED) {
         let Uses { sink, table: original, fields } =
             serde_json::from_slice(&feed.content).unwrap_or_default();
@@ -94,9 +106,7 @@ pub(crate) fn check(table: &v1::Table, old: Option<&Schema>, new: Option<&Schema
             "migration" => continue,
             _ => {}
         }
-        if let Some(field) =
-            fields.iter().find(|name| !old.zip(new).is_some_and(|(old, new)| old.reads_same(new, name)))
-        {
+        if let Some(field) = fields.iter().find(|name| !keeps(name)) {
             let name = format!("{}{}", if feed.name.starts_with('.') { &table.name } else { "" }, feed.name);
             let hint = format!("the feed {name:?} uses the column {field:?}: drop that index or view first");
             return Err(Error::new(Reason::SchemaConflict, hint));

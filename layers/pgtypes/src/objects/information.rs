@@ -1,4 +1,4 @@
-//! Functions about the role, the database, comments, and kinds of objects that Ebla lacks.
+//! Functions about the role, the database, and kinds of objects that Ebla lacks.
 
 use super::names::Namespace;
 use super::types::{C_COLLATION, DEFAULT_COLLATION};
@@ -11,10 +11,7 @@ use ebla_schema::Datum;
 const ENCODING_COUNT: i64 = 42;
 
 /// These give NULL for an object that does not exist, and Ebla has no such objects.
-const OF_MISSING_OBJECTS: [&str; 14] = [
-    "obj_description(oid) text",
-    "obj_description(oid, name) text",
-    "col_description(oid, int4) text",
+const OF_MISSING_OBJECTS: [&str; 11] = [
     "shobj_description(oid, name) text",
     "pg_get_function_sqlbody(oid) text",
     "pg_get_partkeydef(oid) text",
@@ -29,11 +26,19 @@ const OF_MISSING_OBJECTS: [&str; 14] = [
 ];
 
 pub(super) fn functions() -> Vec<Function> {
-    // Every stored expression of the catalog is NULL, so only other values reach this body.
-    let expression = |_: &Call<'_>| Err(Error::unsupported("a value of type pg_node_tree"));
+    // The catalog stores expressions as their text.
+    let expression = |call: &Call<'_>| Ok(text(call.text(0)?.to_owned()));
     let mut all = vec![
         Function::scalar("pg_get_expr(text, oid) text", expression),
         Function::scalar("pg_get_expr(text, oid, bool) text", expression),
+        Function::scalar("acldefault(char, oid) text[]", default_privileges),
+        Function::set(
+            "pg_options_to_table(options_array text[]) (option_name text, option_value text)",
+            |call| {
+                let options = call.list(0)?.iter().map(option).collect::<Result<Vec<_>>>()?;
+                Ok(Box::new(options.into_iter().map(Ok)))
+            },
+        ),
         Function::scalar("pg_is_in_recovery() bool", |_| Ok(Datum::Boolean(false))),
         Function::scalar("pg_collation_is_visible(oid) bool", |call| {
             Ok(visible_if([DEFAULT_COLLATION, C_COLLATION].contains(&call.oid(0)?)))
@@ -75,6 +80,36 @@ pub(super) fn functions() -> Vec<Function> {
         }));
     }
     all
+}
+
+/// The access list of a new object of some kind.
+fn default_privileges(call: &Call<'_>) -> Result<Value> {
+    let (of_public, of_owner) = match call.text(0)? {
+        "c" => ("", ""),
+        "r" => ("", "arwdDxt"),
+        "s" => ("", "rwU"),
+        "d" => ("Tc", "CTc"),
+        "f" => ("X", "X"),
+        "l" | "T" => ("U", "U"),
+        "L" => ("", "rw"),
+        "n" => ("", "UC"),
+        "p" => ("", "sA"),
+        "t" => ("", "C"),
+        "F" | "S" => ("", "U"),
+        _ => return Err(Error::unsupported("this kind of object")),
+    };
+    let owner = if call.oid(1)? == ROLE { NAME.to_owned() } else { call.oid(1)?.to_string() };
+    let granted = [("", of_public), (&owner, of_owner)].into_iter().filter(|(_, rights)| !rights.is_empty());
+    Ok(Datum::List(granted.map(|(role, rights)| text(format!("{role}={rights}/{owner}"))).collect()))
+}
+
+/// The name and the value of `name=value`.
+fn option(option: &Datum<'_>) -> Result<Value> {
+    let Datum::Text(option) = option else { return Err(Error::unsupported("an option that is no text")) };
+    let (name, value) = option
+        .split_once('=')
+        .map_or((&**option, Datum::Null), |(name, value)| (name, text(value.to_owned())));
+    Ok(Datum::List(vec![text(name.to_owned()), value]))
 }
 
 fn other_encoding() -> Error {

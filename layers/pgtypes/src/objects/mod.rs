@@ -44,7 +44,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    fn loaded(&self) -> Result<&Relations> {
+    pub(crate) fn loaded(&self) -> Result<&Relations> {
         self.relations.as_ref().ok_or_else(|| Error::unsupported("a lookup of a relation in this place"))
     }
 }
@@ -62,7 +62,7 @@ pub(crate) fn functions() -> Vec<Function> {
 }
 
 impl Call<'_> {
-    fn oid(&self, index: usize) -> Result<u32> {
+    pub(crate) fn oid(&self, index: usize) -> Result<u32> {
         self.integer(index)?.try_into().map_err(|_| Error::mistyped())
     }
 }

@@ -9,6 +9,9 @@ use ebla_schema::{Column, Datum};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::LazyLock;
 
+/// That of the schema `public`.
+pub const PUBLIC_COMMENT: &str = "standard public schema";
+
 /// A table, a view or an index.
 #[derive(Clone, Debug)]
 pub struct Relation {
@@ -42,25 +45,45 @@ pub enum Kind {
     View(String),
     /// A materialized view, and its query.
     Materialized(String),
+    /// A sequence.
+    Sequence,
     /// An index.
     Index(Index),
 }
 
 /// What an index covers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Index {
     /// The OID of its table.
     pub table: u32,
     /// The name of its table.
     pub table_name: String,
-    /// The numbers of its columns in the table, from 1.
+    /// The numbers of its columns in the table, from 1; 0 for an expression.
     pub key: Vec<usize>,
     /// Whether it stands for the primary key.
     pub is_primary: bool,
+    /// Whether it is unique.
+    pub is_unique: bool,
+    /// `NULLS NOT DISTINCT`.
+    pub nulls_are_equal: bool,
+    /// The text of each key, and what follows it.
+    pub items: Vec<(String, String)>,
+    /// That of a partial index.
+    pub predicate: Option<String>,
 }
 
-/// The OID of a primary key is this much above that of its index.
-pub const CONSTRAINT_OFFSET: u32 = 1;
+/// What a column has beside its name and type.
+#[derive(Clone, Debug, Default)]
+pub struct Attribute {
+    /// Its default, unless it is an identity column.
+    pub default: Option<String>,
+    /// Set for an identity column.
+    pub is_always: Option<bool>,
+    /// The OID of the sequence that it owns.
+    pub sequence: Option<u32>,
+    /// Its comment.
+    pub comment: Option<String>,
+}
 
 impl Relation {
     /// Its description as an index.
@@ -80,13 +103,16 @@ impl Relation {
     pub fn index_definition(&self, is_pretty: bool) -> Option<String> {
         let index = self.index()?;
         let (unique, schema) =
-            (if index.is_primary { "UNIQUE " } else { "" }, if is_pretty { "" } else { "public." });
+            (if index.is_unique { "UNIQUE " } else { "" }, if is_pretty { "" } else { "public." });
         let (name, table) = (quote_ident(&self.name), quote_ident(&index.table_name));
-        Some(format!("CREATE {unique}INDEX {name} ON {schema}{table} USING btree ({})", self.column_list()))
-    }
-
-    fn column_list(&self) -> String {
-        self.columns.iter().map(|column| quote_ident(&column.name)).collect::<Vec<_>>().join(", ")
+        let items =
+            index.items.iter().map(|(key, options)| format!("{key}{options}")).collect::<Vec<_>>().join(", ");
+        let nulls = if index.nulls_are_equal { " NULLS NOT DISTINCT" } else { "" };
+        let predicate =
+            index.predicate.as_ref().map(|predicate| format!(" WHERE {predicate}")).unwrap_or_default();
+        Some(format!(
+            "CREATE {unique}INDEX {name} ON {schema}{table} USING btree ({items}){nulls}{predicate}"
+        ))
     }
 
     /// Only tables report a size.
@@ -100,6 +126,12 @@ impl Relation {
 pub struct Relations {
     by_oid: BTreeMap<u32, Relation>,
     by_name: HashMap<(Namespace, String), u32>,
+    /// By OID: the table of each constraint, its name, and its plain and pretty text.
+    pub constraints: BTreeMap<u32, (u32, String, [String; 2])>,
+    /// The comments of those.
+    pub constraint_comments: BTreeMap<u32, String>,
+    /// By table and number. The table itself has the number 0.
+    pub attributes: BTreeMap<(u32, usize), Attribute>,
 }
 
 impl Relations {
@@ -120,8 +152,14 @@ impl Relations {
         self.by_oid.values()
     }
 
+    /// The relation that has this name.
+    #[must_use]
+    pub fn in_schema(&self, schema: Namespace, name: &str) -> Option<&Relation> {
+        self.get(*self.by_name.get(&(schema, name.to_owned()))?)
+    }
+
     fn named(&self, schema: Option<Namespace>, name: &str, context: &Context) -> Option<&Relation> {
-        let within = |schema| self.get(*self.by_name.get(&(schema, name.to_owned()))?);
+        let within = |schema| self.in_schema(schema, name);
         schema.map_or_else(|| Namespace::path(context).find_map(within), within)
     }
 
@@ -153,7 +191,8 @@ impl Relations {
 pub fn are_read_by(function: &str) -> bool {
     static NAMES: LazyLock<HashSet<String>> =
         LazyLock::new(|| functions().into_iter().map(|function| function.signature.name).collect());
-    matches!(function, "regclass" | "to_regclass") || NAMES.contains(function)
+    matches!(function, "regclass" | "to_regclass" | "nextval" | "currval" | "setval")
+        || NAMES.contains(function)
 }
 
 pub(super) fn functions() -> Vec<Function> {
@@ -175,6 +214,13 @@ pub(super) fn functions() -> Vec<Function> {
         Function::scalar("pg_get_viewdef(text) text", view_definition),
         Function::scalar("pg_get_viewdef(text, bool) text", view_definition),
         Function::scalar("pg_get_serial_sequence(text, text) text", serial_sequence),
+        Function::scalar("obj_description(oid) text", comment),
+        Function::scalar("obj_description(oid, name) text", comment),
+        Function::scalar("col_description(oid, int4) text", comment),
+        // No table is partitioned.
+        Function::set("pg_partition_ancestors(partitionid regclass) regclass", |_| {
+            Ok(Box::new(std::iter::empty()))
+        }),
         Function::scalar("pg_table_size(regclass) int8", size),
         Function::scalar("pg_relation_size(regclass) int8", size),
         Function::new("pg_relation_size(regclass, text) int8", Body::Refused),
@@ -200,35 +246,45 @@ fn describe(call: &Call<'_>, fact: impl FnOnce(&Relation) -> Option<Value>) -> R
 }
 
 fn view_definition(call: &Call<'_>) -> Result<Value> {
-    describe(call, |view| view.query().map(text))
+    describe(call, |view| view.query().map(|query| text(format!("{query};"))))
 }
 
 fn index_definition(call: &Call<'_>) -> Result<Value> {
     describe(call, |relation| match call.integer(1).unwrap_or(0) {
         0 => relation.index_definition(call.boolean(2) == Ok(true)).map(text),
         number => {
-            let column = usize::try_from(number - 1).ok().and_then(|place| relation.columns.get(place));
-            relation.index().map(|_| text(column.map(|column| quote_ident(&column.name)).unwrap_or_default()))
+            let item = relation.index()?.items.get(usize::try_from(number - 1).unwrap_or(usize::MAX));
+            Some(text(item.map(|(key, _)| key.clone()).unwrap_or_default()))
         }
     })
 }
 
 fn constraint_definition(call: &Call<'_>) -> Result<Value> {
-    let index = call.context.catalog.loaded()?.get(call.oid(0)?.saturating_sub(CONSTRAINT_OFFSET));
-    let key = index.filter(|relation| relation.index().is_some_and(|index| index.is_primary));
-    Ok(key.map_or(Datum::Null, |key| text(format!("PRIMARY KEY ({})", key.column_list()))))
+    let (found, is_pretty) =
+        (call.context.catalog.loaded()?.constraints.get(&call.oid(0)?), call.boolean(1) == Ok(true));
+    Ok(found.map_or(Datum::Null, |(.., texts)| text(texts[usize::from(is_pretty)].clone())))
 }
 
-/// No column has a sequence.
+fn comment(call: &Call<'_>) -> Result<Value> {
+    let key = (call.oid(0)?, call.integer(1).unwrap_or(0).try_into().unwrap_or(usize::MAX));
+    let all = call.context.catalog.loaded()?;
+    let comment = match call.text(1).unwrap_or("pg_class") {
+        "pg_class" => all.attributes.get(&key).and_then(|it| it.comment.as_ref()),
+        "pg_namespace" if key.0 == Namespace::PUBLIC.oid => return Ok(text(PUBLIC_COMMENT)),
+        "pg_constraint" => all.constraint_comments.get(&key.0),
+        _ => None,
+    };
+    Ok(comment.cloned().map_or(Datum::Null, text))
+}
+
 fn serial_sequence(call: &Call<'_>) -> Result<Value> {
-    let (table, name) = (call.context.catalog.loaded()?.find(call.text(0)?, call.context)?, call.text(1)?);
-    if table.columns.iter().all(|column| column.name != name) {
-        return Err(Error::new(
-            "42703",
-            format!("{:?} has no column {name:?}: see pg_attribute", table.name),
-        ));
-    }
-    Ok(Datum::Null)
+    let (all, name) = (call.context.catalog.loaded()?, call.text(1)?);
+    let table = all.find(call.text(0)?, call.context)?;
+    let missing =
+        || Error::new("42703", format!("{:?} has no column {name:?}: see pg_attribute", table.name));
+    let place = table.columns.iter().position(|column| column.name == name).ok_or_else(missing)?;
+    let sequence = all.attributes.get(&(table.oid, place + 1)).and_then(|it| all.get(it.sequence?));
+    Ok(sequence.map_or(Datum::Null, |it| text(format!("{}.{}", it.schema.name, quote_ident(&it.name)))))
 }
 
 fn size(call: &Call<'_>) -> Result<Value> {

@@ -60,6 +60,7 @@ const PHYSICAL: &[(u32, Physical)] = &[
     (700, physical(4, 'i', 'p', (200, "float4in"))),
     (701, physical(8, 'd', 'p', (214, "float8in"))),
     (705, physical(-2, 'c', 'p', (109, "unknownin"))),
+    (869, physical(-1, 'i', 'm', (910, "inet_in"))),
     (1042, physical(-1, 'i', 'x', (1044, "bpcharin"))),
     (1043, physical(-1, 'i', 'x', (1046, "varcharin"))),
     (1082, physical(4, 'i', 'p', (1084, "date_in"))),

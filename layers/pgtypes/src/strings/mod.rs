@@ -1,4 +1,4 @@
-//! Strings, `bytea`, `uuid` and `boolean`.
+//! Strings, `bytea`, `uuid`, `inet` and `boolean`.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -10,6 +10,7 @@
 //! | `unicode.rs`, `classes.rs` | case, normal forms and code points; character classes |
 //! | `binary.rs`, `codecs.rs` | bits, hashes and character sets; the text forms of bytes |
 //! | `like.rs` | `LIKE`, `ILIKE` and `SIMILAR TO` |
+//! | `network.rs` | functions of `inet` |
 //! | `regex/` | regular expressions and their functions |
 //! | `tests.rs` | properties of the functions |
 
@@ -20,6 +21,7 @@ mod edits;
 mod format;
 mod identifiers;
 mod like;
+mod network;
 mod regex;
 mod slices;
 #[cfg(test)]
@@ -51,6 +53,7 @@ pub(crate) fn functions() -> Vec<Function> {
         format::functions(),
         identifiers::functions(),
         like::functions(),
+        network::functions(),
         regex::functions(),
         slices::functions(),
         unicode::functions(),

@@ -1,6 +1,6 @@
 //! Input, output, casts, modifiers and sort keys. A `"char"` is held as it prints: `a`, `\303`, or nothing for zero.
 
-use super::{bytes, codecs, split_chars, text};
+use super::{bytes, codecs, network, split_chars, text};
 use crate::objects::names::truncated;
 use crate::objects::types::MODIFIER_HEADER;
 use crate::types::sql_name;
@@ -18,6 +18,7 @@ pub(crate) fn input(source: &str, kind: &Type, _: &Context) -> Result<Value> {
             Datum::Boolean(parse_boolean(word).ok_or_else(|| invalid("true or false"))?)
         }
         Type::Uuid => text(parse_uuid(source).ok_or_else(|| invalid("32 hexadecimal digits"))?.to_string()),
+        Type::Inet => text(network::parse(source)?.to_string()),
         Type::Bytea => bytes(match source.strip_prefix("\\x") {
             Some(digits) => codecs::from_hex(digits)?,
             None => codecs::from_escapes(source)?,
@@ -50,6 +51,9 @@ pub(crate) fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context)
         (Datum::Text(string), _, Type::Integer) => Datum::Integer(to_byte(string).cast_signed().into()),
         (Datum::Text(string), Type::Char, Type::Text | Type::Varchar) => text(unpadded(string)),
         (Datum::Text(string), Type::Char, Type::Name) => text(unpadded(truncated(string))),
+        (Datum::Text(string), Type::Inet, _) => {
+            network::parse(string).map(|it| text(format!("{}/{}", it.host(), it.prefix)))?
+        }
         (Datum::Text(string), ..) => input(string, to, context)?,
         _ => return Err(Error::mistyped()),
     })
@@ -73,6 +77,7 @@ pub(crate) fn modify(value: &Datum<'_>, kind: &Type, modifier: i32, is_explicit:
 pub(crate) fn sort_key(value: &Datum<'_>, kind: &Type, key: &mut Vec<u8>) -> Result<()> {
     match (value, kind) {
         (Datum::Boolean(value), _) => key.push((*value).into()),
+        (Datum::Text(string), Type::Inet) => key.extend(network::parse(string)?.ordered()),
         (Datum::Text(string), Type::Byte) => key.push(to_byte(string)),
         (Datum::Text(string), Type::Char) => terminated(unpadded(string).as_bytes(), key),
         (Datum::Text(string), _) => terminated(string.as_bytes(), key),
