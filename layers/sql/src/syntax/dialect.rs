@@ -36,6 +36,13 @@ pub(super) struct Grammar {
     next: Cell<Extent>,
 }
 
+impl Grammar {
+    /// Lets the next expression end before a word such as `NOT`.
+    pub(super) fn restrict_next(&self) {
+        self.next.set(Extent::RESTRICTED);
+    }
+}
+
 /// Reads one expression.
 pub(super) struct Reader<'r, 'p> {
     pub(super) parser: &'r mut Parser<'p>,

@@ -6,8 +6,11 @@
 //! | `escapes.rs` | escapes in strings |
 //! | `keywords.rs` | reserved words |
 //! | `spellings.rs` | clauses that sqlparser lacks |
+//! | `commands.rs`, `copy.rs` | cursors, `PREPARE` and other statements around a query; `COPY` |
+//! | `definitions/` | tables, sequences and comments |
 //! | `exclusions.rs` | `EXCLUDE` in a window frame |
 //! | `locking.rs` | `FOR UPDATE` and its weaker forms |
+//! | `conflicts.rs` | expressions as the target of `ON CONFLICT` |
 //! | `dialect.rs` | joins our expressions to sqlparser's statements |
 //! | `operators.rs` | operators and their precedence |
 //! | `operands.rs` | constants, names, calls and subqueries |
@@ -19,6 +22,10 @@
 //! | `walk.rs` | walks over expressions |
 
 mod arguments;
+pub(crate) mod commands;
+pub(crate) mod conflicts;
+pub(crate) mod copy;
+pub(crate) mod definitions;
 mod dialect;
 mod escapes;
 mod exclusions;
@@ -49,6 +56,7 @@ use crate::limits::{
     TOKEN_BYTES,
 };
 use crate::memory::Charge;
+use commands::Command;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -64,11 +72,27 @@ const RECURSION_MAX: usize = 4 * LEVELS_MAX;
 #[derive(Clone, Debug)]
 pub struct Statement {
     pub(crate) tree: Arc<ast::Statement>,
+    /// What is to be done with the tree, other than to run it.
+    pub(crate) command: Option<Arc<Command>>,
     pub(crate) start: Location,
     /// The length of the whole text that it is a part of.
     pub(crate) text_bytes: usize,
     /// That of all trees of its text.
     pub(crate) _memory: Option<Arc<Charge>>,
+}
+
+impl Statement {
+    /// What it does beyond running a query or a write.
+    #[must_use]
+    pub fn command(&self) -> Option<&Command> {
+        self.command.as_deref()
+    }
+
+    /// The query or the write within its command.
+    #[must_use]
+    pub fn inner(&self) -> Self {
+        Self { command: None, ..self.clone() }
+    }
 }
 
 /// Parses statements that are separated by semicolons.
@@ -89,11 +113,12 @@ fn parse_all(sql: &str) -> Result<Vec<Statement>, Error> {
     );
     let statement = |tokens: &[TokenWithSpan]| {
         check_depth(tokens)?;
+        spellings::check_offered(tokens)?;
         let (start, end) = (tokens[0].span.start, tokens[tokens.len() - 1].span.end);
-        let tree = parse_tree(tokens).map_err(|failure| {
+        let (tree, command) = parse_tree(tokens).map_err(|failure| {
             spellings::refusal(tokens).unwrap_or_else(|| failure.at(end.line, end.column))
         })?;
-        Ok(Statement { tree, start, text_bytes: sql.len(), _memory: Some(Arc::clone(&memory)) })
+        Ok(Statement { tree, command, start, text_bytes: sql.len(), _memory: Some(Arc::clone(&memory)) })
     };
     tokens
         .split(|token| token.token == Token::SemiColon)
@@ -110,14 +135,14 @@ fn tree_bytes(token: &TokenWithSpan) -> usize {
     }
 }
 
-fn parse_tree(tokens: &[TokenWithSpan]) -> Result<Arc<ast::Statement>> {
+fn parse_tree(tokens: &[TokenWithSpan]) -> Result<(Arc<ast::Statement>, Option<Arc<Command>>)> {
     let grammar = dialect::Grammar::default();
     let mut parser = Parser::new(&grammar)
         .with_recursion_limit(RECURSION_MAX)
         .with_tokens_with_locations(locking::respell(&spellings::respell(tokens)?));
-    let tree = parser.parse_statement()?;
+    let (tree, command) = commands::parse(&mut parser)?;
     parser.expect_token(&Token::EOF)?;
-    Ok(Arc::new(tree))
+    Ok((Arc::new(tree), command.map(Arc::new)))
 }
 
 /// Parses the text of a view. A view of release 0.3.0 may use syntax that only sqlparser accepts.
@@ -143,6 +168,7 @@ pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
     if needs_other_grammar && let Ok(trees) = blocking_if(true, || parse_released(sql)) {
         let statement = |tree| Statement {
             tree: Arc::new(tree),
+            command: None,
             start: Location::new(1, 1),
             text_bytes: sql.len(),
             _memory: None,
@@ -209,9 +235,11 @@ pub fn split(script: &str) -> (Vec<&str>, Option<&str>) {
 fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
     // For each open parenthesis: the tokens since the last comma, and the deepest chain that has ended within.
     let (mut outer, mut chain, mut deepest, mut inner, mut relations) = (Vec::new(), 0, 0, 0, 0);
-    for token in tokens {
+    let (mut cases, mut is_label) = (Vec::<(usize, usize, usize)>::new(), false);
+    for token in tokens.iter().filter(|token| !is_blank(token)) {
+        let follows_period = std::mem::replace(&mut is_label, token.token == Token::Period);
         match &token.token {
-            Token::Whitespace(_) => {}
+            Token::Word(_) if follows_period => chain += 1,
             Token::LParen | Token::LBracket => {
                 outer.push((chain + 1, deepest, inner));
                 (chain, deepest, inner) = (0, 0, 0);
@@ -222,6 +250,19 @@ fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
                 inner = closed.max(inner);
             }
             Token::Comma => (chain, inner) = (0, 0),
+            // The branches of a `CASE` are a list too.
+            token if keywords::is_among(token, "case") => cases.push((chain + 1, inner, 0)),
+            token
+                if keywords::is_among(token, "when|end")
+                    && let Some((before, sibling, longest)) = cases.last_mut() =>
+            {
+                *longest = (chain + inner).saturating_sub(*before).max(*longest);
+                (chain, inner) = (*before, *sibling);
+                if keywords::is_among(token, "end") {
+                    inner = inner.max(*longest);
+                    cases.pop();
+                }
+            }
             Token::Word(word)
                 if matches!(
                     word.keyword,

@@ -46,6 +46,13 @@ pub(crate) fn tables(query: &Query) -> Result<Vec<TableReference>> {
     Ok(named.into_iter().chain(found.others.into_iter().map(TableReference::bare)).collect())
 }
 
+/// Each name in a `FROM` that is no common table.
+pub(crate) fn table_names(query: &Query) -> Vec<ObjectName> {
+    let mut found = Factors::default();
+    let ControlFlow::Continue(()) = query.visit(&mut found);
+    found.named
+}
+
 /// The address of each query in its `WITH`, and its name.
 pub(super) fn common_tables(query: &Query) -> impl Iterator<Item = (*const Query, String)> {
     let tables = query.with.iter().flat_map(|with| &with.cte_tables);

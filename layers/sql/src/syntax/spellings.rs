@@ -22,10 +22,11 @@ const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("EDGE reset", "transaction isolation level", "", "transaction_isolation"),
     ("EDGE show", "session authorization", "", "session_authorization"),
     ("set|session|local", "schema", "STRING", "search_path TO"),
+    ("EDGE", "explain", "( (|select|with|values", "EXPLAIN VERBOSE"),
     ("explain|(|,", "analyse", "", "ANALYZE"),
-    ("EDGE|(|)|as|explain|union|intersect|except|all|distinct", "table", "NAME|only", "SELECT * FROM"),
+    ("EDGE|(|)|as|for|explain|union|intersect|except|all|distinct", "table", "NAME|only", "SELECT * FROM"),
     ("insert into NAME", "table", "NAME|only", "SELECT * FROM"),
-    ("from|join|update|using|table|on|(|,", "only", "NAME|(", ""),
+    ("from|join|update|using|lock|table|on|(|,", "only", "NAME|(", ""),
     (
         "EDGE|(|union|intersect|except|all",
         "select",
@@ -47,44 +48,56 @@ const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("with (", "reveal_equal", ")", "reveal_equal = TRUE"),
 ];
 
+/// Statements that are not offered, each with its alternative.
+const ALTERNATIVES: &[(&str, &str)] = &[
+    (
+        "trigger|rule|constraint|event",
+        "watches, feeds and materialized views react to changes, but a trigger",
+    ),
+    (
+        "function|procedure|routine|aggregate",
+        "views and transactions of the application hold logic, but a stored procedure",
+    ),
+    ("extension", "gen_random_uuid() and search() are built in, but an extension"),
+    ("role|user|group|policy|GRANT", "`ebla token create` grants rights, but a role"),
+    ("type|domain", "a CHECK restricts values, but a type of your own"),
+];
+
+/// Refuses those before they are parsed.
+pub(super) fn check_offered(tokens: &[TokenWithSpan]) -> Result<()> {
+    let object = match tokens {
+        _ if starts_with(tokens, "grant|revoke") => "GRANT",
+        [_, _, _, object, ..] if starts_with(tokens, "create or replace") => unquoted(&object.token),
+        [_, object, ..] if starts_with(tokens, "create|alter|drop") => unquoted(&object.token),
+        _ => return Ok(()),
+    };
+    let found =
+        ALTERNATIVES.iter().find(|(kinds, _)| kinds.split('|').any(|kind| kind.eq_ignore_ascii_case(object)));
+    found.map_or(Ok(()), |(_, alternative)| Err(unsupported(alternative)))
+}
+
 /// Patterns that mark a feature, and its name.
 const UNSUPPORTED: &[(&str, &str)] = &[
     ("EDGE refresh", "materialized views update continuously, so REFRESH"),
-    (
-        "EDGE analyse|analyze|call|checkpoint|cluster|comment|copy|declare|do|fetch|grant|import|load|lock|merge|move|\
-      reassign|reindex|revoke|security|truncate|vacuum",
-        "this statement",
-    ),
+    ("EDGE call|checkpoint|cluster|do|import|load|merge|reassign|reindex|security", "this statement"),
     (
         "EDGE create|alter|drop access|aggregate|cast|collation|constraint|conversion|database|default|domain|event|\
       extension|foreign|function|group|language|large|operator|owned|policy|procedure|publication|recursive|role|\
-      routine|rule|schema|sequence|server|statistics|subscription|system|tablespace|text|transform|trigger|type|\
-      unlogged|user",
+      routine|rule|schema|server|statistics|subscription|system|tablespace|text|transform|trigger|type|\
+      user",
         "this statement",
     ),
     ("EDGE create or replace aggregate|function|procedure|recursive|rule|trigger", "this statement"),
-    ("EDGE alter index|materialized|view", "this statement"),
-    (
-        "EDGE alter table ... NAME attach|cluster|collate|detach|inherit|no|of|reset|set",
-        "this form of ALTER TABLE",
-    ),
-    ("EDGE alter table ... alter|drop|not constraint|expression|identity|of", "this form of ALTER TABLE"),
     ("EDGE create global|local|temp|temporary", "a temporary object"),
-    ("EDGE create table ... ( NAMES ) as", "CREATE TABLE with AS"),
-    ("EDGE create table ... NAME|) compression|of|tablespace|using NAME", "this form of CREATE TABLE"),
     ("EDGE set ... xml|from option|current", "this form of SET"),
-    ("EDGE set constraints", "SET CONSTRAINTS"),
     ("EDGE prepare|commit|rollback transaction|prepared STRING", "two-phase commit"),
-    ("like NAME including|excluding", "CREATE TABLE with LIKE"),
     ("with|no data EDGE", "WITH [NO] DATA"),
     ("check option EDGE", "WITH CHECK OPTION"),
-    ("overriding system|user value", "OVERRIDING"),
+    ("overriding user value", "OVERRIDING USER VALUE"),
     ("where current of", "WHERE CURRENT OF"),
     ("update ... set|,|( NAME [", "an assignment to an element"),
     ("into NAME ( NAMES [", "an assignment to an element"),
-    ("on conflict ( NAMES (|NAME|collate", "an expression in a conflict target"),
-    ("on conflict ( (", "an expression in a conflict target"),
-    ("on conflict ( NAMES ) where", "a condition in a conflict target"),
+    ("on conflict ( NAMES NAME", "an operator class in a conflict target"),
     (") search depth|breadth first", "SEARCH"),
     (") cycle NAME set|,", "CYCLE"),
     ("join NAME cross|natural", "this nested join without parentheses"),
@@ -182,7 +195,7 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
         checkpoint()?;
         place += 1;
         match &first.token {
-            Token::SingleQuotedString(_) if follows("as") => {
+            Token::SingleQuotedString(_) if follows("as") && !starts_with(tokens, "copy") => {
                 return Err(malformed("a string is no name: use double quotes").near(Some(first.span)));
             }
             // At the start of a frame's offset, sqlparser takes a plain string for an interval.
@@ -213,6 +226,23 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
                     && let Some(function) = record_function(passed) =>
             {
                 result.extend([first.clone(), function.clone()]);
+            }
+            // The tree has no field for this clause, so it becomes another dialect's word.
+            Token::Word(Word { keyword: Keyword::OVERWRITE, .. }) if follows("insert") => {
+                return Err(unsupported("INSERT OVERWRITE"));
+            }
+            word if is_among(word, "overriding")
+                && starts_with(rest, "overriding system value")
+                && let Some(insert) =
+                    result.windows(2).rposition(|pair| starts_with(pair, "insert into")) =>
+            {
+                result.insert(insert + 1, placed(Token::make_keyword("OVERWRITE")));
+                place += 2;
+            }
+            Token::LParen if ends_with(passed, "on conflict") && !starts_with(rest, "( NAMES ) do") => {
+                let (count, target) = super::conflicts::respell(rest)?;
+                result.extend(target.into_iter().map(placed));
+                place += count - 1;
             }
             // A transaction that only reads never has a conflict, so this mode changes nothing.
             word if has_modes && is_among(word, "deferrable") => {

@@ -9,7 +9,7 @@ use ebla_pgtypes::types::{array_of, named, sql_name};
 use ebla_schema::Type;
 
 /// PostgreSQL's types that Ebla lacks.
-const LACKING: &str = "aclitem bigserial bit box cid cidr circle cstring datemultirange daterange inet \
+const LACKING: &str = "aclitem bigserial bit box cid cidr circle cstring datemultirange daterange \
     int4multirange int4range int8multirange int8range jsonpath line lseg macaddr macaddr8 money nummultirange numrange \
     path pg_lsn pg_node_tree pg_snapshot point polygon record refcursor regcollation regconfig regdictionary \
     regoper regoperator regprocedure regrole serial serial2 serial4 serial8 smallserial tid timetz tsmultirange tsquery \

@@ -1,0 +1,302 @@
+//! The statements that sqlparser reads differently from PostgreSQL. Most wrap a query or a write, which is their tree.
+
+use super::copy::{self, CopyOptions};
+use super::definitions::Definition;
+use super::keywords::{is_among, is_name};
+use super::{folded, own, select, type_of};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::write::is_write;
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName, Query, SelectItem, Statement, TableObject};
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use ebla_pgtypes::objects::names::truncated;
+use ebla_schema::Type;
+
+/// What a statement does beyond running a query or a write.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Command {
+    /// `DECLARE`.
+    Declare(Declaration),
+    /// `FETCH` or `MOVE`.
+    Fetch {
+        /// The cursor.
+        name: String,
+        /// Its rows.
+        motion: Motion,
+        /// False for `MOVE`.
+        returns_rows: bool,
+    },
+    /// `CLOSE` of one cursor.
+    Close(String),
+    /// `PREPARE`.
+    Prepare {
+        /// The name for its inner statement.
+        name: String,
+        /// Those of the first parameters.
+        types: Vec<Option<Type>>,
+    },
+    /// `EXECUTE`. Its tree selects the arguments.
+    Execute(String),
+    /// `COPY TO STDOUT`.
+    CopyTo(CopyOptions),
+    /// `COPY FROM STDIN`. Its tree is an `INSERT` that names the table and the columns.
+    CopyFrom(CopyOptions),
+    /// `CREATE TABLE AS`. Its tree is an `INSERT` of the query.
+    CreateAs {
+        /// Whether the table may exist.
+        if_not_exists: bool,
+        /// False for `WITH NO DATA`.
+        with_data: bool,
+    },
+    /// A statement about tables, sequences or comments.
+    Define(Definition),
+    /// `VACUUM`, `ANALYZE`, or a `LOCK` that only reads. They have no effect.
+    Maintain {
+        /// Its command tag.
+        tag: &'static str,
+        /// They must exist.
+        tables: Vec<ObjectName>,
+    },
+}
+
+/// The name and the options of a cursor.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Declaration {
+    /// Portals have the same namespace.
+    pub name: String,
+    /// Whether it outlasts the commit of its transaction.
+    pub is_holdable: bool,
+    /// Whether a simple query fetches its rows in binary format.
+    pub is_binary: bool,
+}
+
+/// How a cursor advances. Each number is at least 1.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Motion {
+    /// So many rows.
+    Forward(u64),
+    /// Only the last of them.
+    Relative(u64),
+    /// The row with this number.
+    Absolute(u64),
+}
+
+pub(crate) const BACKWARD: &str = "a cursor that does not move forward";
+
+/// The tree of a command that has none. It would be refused if it ran.
+const NO_TREE: Statement = Statement::UnlockTables;
+
+pub(super) fn parse(parser: &mut Parser<'_>) -> Result<(Statement, Option<Command>)> {
+    if let Some(definition) = Definition::take(parser)? {
+        return Ok((NO_TREE, Some(Command::Define(definition))));
+    }
+    if !is_next(parser, 0, "analyse|analyze|close|copy|create|declare|execute|fetch|lock|move|prepare|vacuum")
+    {
+        return Ok((parser.parse_statement()?, None));
+    }
+    let (tree, command) = match parser.next_token().to_string().to_ascii_lowercase().as_str() {
+        "analyse" | "analyze" => (NO_TREE, maintenance(parser, "ANALYZE", &["verbose"])?),
+        "vacuum" => {
+            (NO_TREE, maintenance(parser, "VACUUM", &["full", "freeze", "verbose", "analyse|analyze"])?)
+        }
+        "close" if !is_next(parser, 0, "all") => (NO_TREE, Command::Close(name(parser)?)),
+        "copy" => copy::parse(parser)?,
+        "create" if is_create_as(parser, 0) => create_as(parser)?,
+        "declare" => declare(parser)?,
+        "execute" => execute(parser)?,
+        word @ ("fetch" | "move") => (NO_TREE, fetch(parser, word == "fetch")?),
+        "lock" => (NO_TREE, lock(parser)?),
+        "prepare" => prepare(parser)?,
+        _ => {
+            parser.prev_token();
+            return Ok((parser.parse_statement()?, None));
+        }
+    };
+    Ok((tree, Some(command)))
+}
+
+pub(super) fn is_next(parser: &Parser<'_>, ahead: usize, words: &str) -> bool {
+    is_among(&parser.token_at(parser.index() + ahead).token, words)
+}
+
+/// Consumes all words of a phrase, or none. `|` separates alternatives.
+pub(super) fn eat(parser: &mut Parser<'_>, phrase: &str) -> bool {
+    let follows = phrase.split(' ').enumerate().all(|(ahead, words)| is_next(parser, ahead, words));
+    if follows {
+        phrase.split(' ').for_each(|_| parser.advance_token());
+    }
+    follows
+}
+
+pub(super) fn expected<T>(parser: &Parser<'_>, what: &str) -> Result<T> {
+    Ok(parser.expected_ref(what, parser.peek_token_ref())?)
+}
+
+pub(super) fn expect(parser: &mut Parser<'_>, phrase: &str) -> Result<()> {
+    if eat(parser, phrase) { Ok(()) } else { expected(parser, &phrase.to_ascii_uppercase()) }
+}
+
+pub(super) fn identifier(parser: &mut Parser<'_>) -> Result<Ident> {
+    if is_name(&parser.peek_token_ref().token) {
+        Ok(parser.parse_identifier()?)
+    } else {
+        expected(parser, "a name")
+    }
+}
+
+pub(super) fn name(parser: &mut Parser<'_>) -> Result<String> {
+    identifier(parser).map(|name| truncated(&folded(&name)).to_owned())
+}
+
+/// At least one item, with commas between them.
+pub(super) fn list<T>(
+    parser: &mut Parser<'_>,
+    item: impl Fn(&mut Parser<'_>) -> Result<T>,
+) -> Result<Vec<T>> {
+    let mut items = vec![item(parser)?];
+    while parser.consume_token(&Token::Comma) {
+        items.push(item(parser)?);
+    }
+    Ok(items)
+}
+
+/// A list in parentheses, if one follows.
+pub(super) fn enclosed<T>(
+    parser: &mut Parser<'_>,
+    item: impl Fn(&mut Parser<'_>) -> Result<T>,
+) -> Result<Vec<T>> {
+    if !parser.consume_token(&Token::LParen) {
+        return Ok(Vec::new());
+    }
+    let items = list(parser, item)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(items)
+}
+
+pub(super) fn query_or_write(parser: &mut Parser<'_>) -> Result<Statement> {
+    if is_next(parser, 0, "insert|update|delete|merge") {
+        Ok(parser.parse_statement()?)
+    } else {
+        Ok(Statement::Query(parser.parse_query()?))
+    }
+}
+
+pub(super) fn insert(table: ObjectName, columns: Vec<Ident>, source: Option<Box<Query>>) -> Statement {
+    let mut tree = own("INSERT INTO t DEFAULT VALUES", Parser::parse_statement);
+    if let Statement::Insert(insert) = &mut tree {
+        // As `OVERRIDING SYSTEM VALUE`.
+        insert.overwrite = true;
+        (insert.table, insert.source) = (TableObject::TableName(table), source);
+        insert.columns = columns.into_iter().map(|name| vec![name].into()).collect();
+    }
+    tree
+}
+
+fn declare(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
+    let mut cursor = Declaration { name: name(parser)?, ..Declaration::default() };
+    while !eat(parser, "cursor") {
+        refuse_if(eat(parser, "scroll"), BACKWARD)?;
+        if eat(parser, "binary") {
+            cursor.is_binary = true;
+        } else if !eat(parser, "no scroll") && !eat(parser, "asensitive|insensitive") {
+            return expected(parser, "CURSOR");
+        }
+    }
+    cursor.is_holdable = !eat(parser, "without hold") && eat(parser, "with hold");
+    expect(parser, "for")?;
+    let query = parser.parse_query()?;
+    refuse_if(cursor.is_holdable && !query.locks.is_empty(), "a FOR clause in a cursor WITH HOLD")?;
+    let tree = Statement::Query(query);
+    if is_write(&tree) {
+        return Err(bad_query("42601", "a cursor cannot write: give a query"));
+    }
+    Ok((tree, Command::Declare(cursor)))
+}
+
+/// A number of rows, if one follows.
+fn count(parser: &mut Parser<'_>) -> Result<Option<u64>> {
+    refuse_if(parser.consume_token(&Token::Minus), BACKWARD)?;
+    if !parser.consume_token(&Token::Plus) && !matches!(parser.peek_token_ref().token, Token::Number(..)) {
+        return Ok(None);
+    }
+    let count = parser.parse_literal_uint()?;
+    refuse_if(count == 0, BACKWARD).map(|()| Some(count))
+}
+
+fn fetch(parser: &mut Parser<'_>, returns_rows: bool) -> Result<Command> {
+    let required = |parser: &mut Parser<'_>| count(parser)?.map_or_else(|| expected(parser, "a number"), Ok);
+    let motion = if parser.peek_nth_token_ref(1).token == Token::EOF || eat(parser, "next") {
+        Motion::Forward(1)
+    } else if eat(parser, "prior|last|backward") {
+        return Err(unsupported(BACKWARD));
+    } else if eat(parser, "first") {
+        Motion::Absolute(1)
+    } else if eat(parser, "absolute") {
+        Motion::Absolute(required(parser)?)
+    } else if eat(parser, "relative") {
+        Motion::Relative(required(parser)?)
+    } else {
+        eat(parser, "forward");
+        Motion::Forward(if eat(parser, "all") { u64::MAX } else { count(parser)?.unwrap_or(1) })
+    };
+    eat(parser, "from|in");
+    Ok(Command::Fetch { name: name(parser)?, motion, returns_rows })
+}
+
+fn prepare(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
+    let name = name(parser)?;
+    let types = enclosed(parser, |parser| Ok(Some(type_of(&parser.parse_data_type()?)?.0)))?;
+    expect(parser, "as")?;
+    Ok((query_or_write(parser)?, Command::Prepare { name, types }))
+}
+
+fn execute(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
+    let name = name(parser)?;
+    let arguments = enclosed(parser, |parser| Ok(SelectItem::UnnamedExpr(parser.parse_expr()?)))?;
+    Ok((Statement::Query(select(arguments, Vec::new(), None)), Command::Execute(name)))
+}
+
+/// Whether `AS` follows `TABLE`, outside of parentheses and without options before it.
+pub(super) fn is_create_as(parser: &Parser<'_>, ahead: usize) -> bool {
+    let (mut tokens, mut depth) = ((parser.index()..).map(|place| &parser.token_at(place).token), 0);
+    let ends = |token: &&Token| {
+        depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
+        **token == Token::EOF || depth == 0 && is_among(token, "as|on|using|with")
+    };
+    is_next(parser, ahead + usize::from(is_next(parser, ahead, "unlogged")), "table")
+        && tokens.find(ends).is_some_and(|end| is_among(end, "as"))
+}
+
+fn create_as(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
+    eat(parser, "unlogged");
+    expect(parser, "table")?;
+    let (if_not_exists, table) = (eat(parser, "if not exists"), parser.parse_object_name(false)?);
+    let columns = enclosed(parser, identifier)?;
+    expect(parser, "as")?;
+    refuse_if(eat(parser, "execute"), "CREATE TABLE AS EXECUTE")?;
+    let tree = insert(table, columns, Some(parser.parse_query()?));
+    let with_data = eat(parser, "with data") || !eat(parser, "with no data");
+    Ok((tree, Command::CreateAs { if_not_exists, with_data }))
+}
+
+fn maintenance(parser: &mut Parser<'_>, tag: &'static str, flags: &[&str]) -> Result<Command> {
+    enclosed(parser, copy::option)?;
+    flags.iter().for_each(|flag| _ = eat(parser, flag));
+    let table = |parser: &mut Parser<'_>| {
+        let name = parser.parse_object_name(false)?;
+        enclosed(parser, identifier).map(|_| name)
+    };
+    let tables = if parser.peek_token_ref().token == Token::EOF { Vec::new() } else { list(parser, table)? };
+    Ok(Command::Maintain { tag, tables })
+}
+
+fn lock(parser: &mut Parser<'_>) -> Result<Command> {
+    eat(parser, "table");
+    let tables = list(parser, |parser| Ok(parser.parse_object_name(false)?))?;
+    refuse_if(!eat(parser, "in access share mode"), "SELECT FOR UPDATE locks rows, but this mode of LOCK")?;
+    eat(parser, "nowait");
+    Ok(Command::Maintain { tag: "LOCK TABLE", tables })
+}

@@ -1,0 +1,137 @@
+//! The definition of a column, and `ALTER COLUMN`.
+
+use super::{ColumnChange, NewColumn, Syntax, name};
+use crate::error::{Result, bad_query, refuse_if};
+use crate::syntax::commands::{eat, expect, expected, is_next};
+use crate::syntax::{type_of, unqualified};
+use datafusion::sql::sqlparser::ast::DataType;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+
+/// The type of the column, if this is a kind of `serial`.
+fn serial(data_type: &DataType) -> Option<DataType> {
+    let DataType::Custom(name, _) = data_type else { return None };
+    match &*unqualified(name) {
+        "smallserial" | "serial2" => Some(DataType::SmallInt(None)),
+        "serial" | "serial4" => Some(DataType::Integer(None)),
+        "bigserial" | "serial8" => Some(DataType::BigInt(None)),
+        _ => None,
+    }
+}
+
+/// Whether a `COLLATE` clause follows.
+fn collation(parser: &mut Parser<'_>, data_type: &DataType) -> Result<bool> {
+    if !eat(parser, "collate") {
+        return Ok(false);
+    }
+    let is_default = unqualified(&parser.parse_object_name(false)?) == "default";
+    refuse_if(!is_default || !type_of(data_type)?.0.element().is_string(), "this collation of a column")
+        .map(|()| true)
+}
+
+/// `ALWAYS` or `BY DEFAULT`.
+fn is_always(parser: &mut Parser<'_>) -> Result<bool> {
+    Ok(eat(parser, "always") || expect(parser, "by default").map(|()| false)?)
+}
+
+fn check_agreement(NewColumn { name, changes, .. }: &NewColumn) -> Result<()> {
+    let count = |is: fn(&&ColumnChange) -> bool| changes.iter().filter(is).count();
+    let why = if count(|it| matches!(it, ColumnChange::Default(_) | ColumnChange::Generate(..))) > 1 {
+        "has several defaults"
+    } else if count(|it| matches!(it, ColumnChange::NotNull(true)))
+        .min(count(|it| matches!(it, ColumnChange::NotNull(false))))
+        > 0
+    {
+        "is both NULL and NOT NULL"
+    } else {
+        return Ok(());
+    };
+    Err(bad_query("42601", format!("column {name:?} {why}: remove one")))
+}
+
+impl Syntax<'_> {
+    pub(super) fn column(self, parser: &mut Parser<'_>) -> Result<NewColumn> {
+        let mut column = NewColumn {
+            if_not_exists: eat(parser, "if not exists"),
+            name: name(parser)?,
+            data_type: parser.parse_data_type()?,
+            changes: Vec::new(),
+            constraints: Vec::new(),
+        };
+        if let Some(integer) = serial(&column.data_type) {
+            column.data_type = integer;
+            column.changes.extend([ColumnChange::NotNull(true), ColumnChange::Generate(None, Vec::new())]);
+        }
+        loop {
+            let label = eat(parser, "constraint").then(|| name(parser)).transpose()?;
+            if eat(parser, "null") {
+                column.changes.push(ColumnChange::NotNull(false));
+            } else if eat(parser, "not null") {
+                column.changes.push(ColumnChange::NotNull(true));
+            } else if eat(parser, "default") {
+                self.grammar.restrict_next();
+                column.changes.push(ColumnChange::Default(Some(Box::new(parser.parse_expr()?))));
+            } else if eat(parser, "generated") {
+                column.changes.extend([ColumnChange::NotNull(true), self.identity(parser)?]);
+            } else if let Some(constraint) = self.constraint(parser, label, Some(&column.name))? {
+                column.constraints.push(constraint);
+            } else if !collation(parser, &column.data_type)? {
+                refuse_if(is_next(parser, 0, "compression"), "a method of compression")?;
+                return check_agreement(&column).map(|()| column);
+            }
+        }
+    }
+
+    fn identity(self, parser: &mut Parser<'_>) -> Result<ColumnChange> {
+        let (is_always, (), mut options) = (is_always(parser)?, expect(parser, "as")?, Vec::new());
+        refuse_if(!eat(parser, "identity"), "a view computes columns, but a generated column")?;
+        if parser.consume_token(&Token::LParen) {
+            options = self.sequence_options(parser)?;
+            parser.expect_token(&Token::RParen)?;
+        }
+        Ok(ColumnChange::Generate(Some(is_always), options))
+    }
+
+    pub(super) fn column_change(self, parser: &mut Parser<'_>) -> Result<ColumnChange> {
+        Ok(if eat(parser, "set not null") {
+            ColumnChange::NotNull(true)
+        } else if eat(parser, "drop not null") {
+            ColumnChange::NotNull(false)
+        } else if eat(parser, "set default") {
+            ColumnChange::Default(Some(Box::new(parser.parse_expr()?)))
+        } else if eat(parser, "drop default") {
+            ColumnChange::Default(None)
+        } else if eat(parser, "type") || eat(parser, "set data type") {
+            let data_type = parser.parse_data_type()?;
+            collation(parser, &data_type)?;
+            ColumnChange::Type(
+                data_type,
+                eat(parser, "using").then(|| parser.parse_expr().map(Box::new)).transpose()?,
+            )
+        } else if eat(parser, "add generated") {
+            self.identity(parser)?
+        } else if eat(parser, "drop identity") {
+            ColumnChange::DropIdentity { if_exists: eat(parser, "if exists") }
+        } else {
+            self.identity_change(parser)?
+        })
+    }
+
+    fn identity_change(self, parser: &mut Parser<'_>) -> Result<ColumnChange> {
+        let (mut always, mut options) = (None, Vec::new());
+        while is_next(parser, 0, "restart") || eat(parser, "set") {
+            if eat(parser, "generated") {
+                always = Some(is_always(parser)?);
+            } else {
+                let more = self.sequence_options(parser)?;
+                refuse_if(more.is_empty(), "this form of ALTER COLUMN")?;
+                options.extend(more);
+            }
+        }
+        refuse_if(is_next(parser, 0, "drop|reset"), "this form of ALTER COLUMN")?;
+        if always.is_none() && options.is_empty() {
+            return expected(parser, "SET, DROP, ADD, TYPE or RESTART");
+        }
+        Ok(ColumnChange::AlterIdentity(always, options))
+    }
+}

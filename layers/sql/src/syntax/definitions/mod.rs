@@ -1,0 +1,248 @@
+//! The grammar of tables, sequences and comments. sqlparser lacks many of the clauses that migrations and dumps use.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `tree.rs` | the parsed statements |
+//! | `columns.rs`, `constraints.rs`, `sequences.rs` | the clauses of each |
+
+mod columns;
+mod constraints;
+mod sequences;
+mod tree;
+
+pub(crate) use tree::{ColumnChange, Ddl, NewColumn, NewConstraint, NewRule, SequenceOption, Step, Subject};
+
+use super::commands::{eat, enclosed, expect, expected, is_create_as, is_next, list};
+use super::dialect::Grammar;
+use super::{RECURSION_MAX, folded, table_name};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
+use datafusion::sql::sqlparser::ast::ObjectName;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+
+/// A statement of this grammar. It keeps its tokens, because the session decides what its names mean.
+#[derive(Clone, Debug)]
+pub struct Definition(pub(crate) Vec<TokenWithSpan>);
+
+impl Definition {
+    /// The statement of a parser that has read nothing yet, if it has this grammar.
+    pub(super) fn take(parser: &mut Parser<'_>) -> Result<Option<Self>> {
+        let begins = |first, second| is_next(parser, 0, first) && is_next(parser, 1, second);
+        let is_ours = begins("create", "table|unlogged|sequence") && !is_create_as(parser, 1)
+            || begins("alter", "table|index|sequence|view|materialized")
+            || begins("comment", "on")
+            || begins("set", "constraints");
+        if !is_ours {
+            return Ok(None);
+        }
+        let tokens =
+            std::iter::repeat_with(|| parser.next_token()).take_while(|token| token.token != Token::EOF);
+        let definition = Self(tokens.collect());
+        definition.parse(true).map(|_| Some(definition))
+    }
+
+    pub(crate) fn parse(&self, searches_public: bool) -> Result<Ddl> {
+        let grammar = &Grammar::default();
+        let parser = &mut Parser::new(grammar)
+            .with_recursion_limit(RECURSION_MAX)
+            .with_tokens_with_locations(self.0.clone());
+        let statement = Syntax { grammar, searches_public }.statement(parser)?;
+        parser.expect_token(&Token::EOF)?;
+        Ok(statement)
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Syntax<'a> {
+    grammar: &'a Grammar,
+    searches_public: bool,
+}
+
+/// Release 0.3.0 also took reserved words.
+fn name(parser: &mut Parser<'_>) -> Result<String> {
+    Ok(folded(&parser.parse_identifier()?))
+}
+
+fn cascades(parser: &mut Parser<'_>) -> bool {
+    !eat(parser, "restrict") && eat(parser, "cascade")
+}
+
+impl Syntax<'_> {
+    /// `state` is that of a name outside of `search_path`.
+    fn resolve(self, name: &ObjectName, state: &str) -> Result<String> {
+        if name.0.len() == 1 && !self.searches_public {
+            return Err(bad_query(state, format!("public is not in search_path: write public.{name}")));
+        }
+        table_name(name)
+    }
+
+    fn relation(self, parser: &mut Parser<'_>) -> Result<String> {
+        self.resolve(&parser.parse_object_name(false)?, "42P01")
+    }
+
+    /// `table.column`.
+    fn column_of_table(self, parser: &mut Parser<'_>) -> Result<(String, String)> {
+        let mut table = parser.parse_object_name(false)?;
+        match table.0.pop().as_ref().and_then(|part| part.as_ident()) {
+            Some(column) if !table.0.is_empty() => Ok((self.resolve(&table, "42P01")?, folded(column))),
+            _ => expected(parser, "a table and its column"),
+        }
+    }
+
+    fn statement(self, parser: &mut Parser<'_>) -> Result<Ddl> {
+        if eat(parser, "create") {
+            self.create(parser)
+        } else if eat(parser, "alter") {
+            self.alter(parser)
+        } else if eat(parser, "comment on") {
+            self.comment(parser)
+        } else {
+            expect(parser, "set constraints")?;
+            let names =
+                if eat(parser, "all") { Vec::new() } else { list(parser, |parser| self.relation(parser))? };
+            let is_deferred = eat(parser, "deferred") || expect(parser, "immediate").map(|()| false)?;
+            Ok(Ddl::SetConstraints { names, is_deferred })
+        }
+    }
+
+    /// `UNLOGGED` only permits a loss.
+    fn create(self, parser: &mut Parser<'_>) -> Result<Ddl> {
+        eat(parser, "unlogged");
+        let is_sequence = eat(parser, "sequence") || expect(parser, "table").map(|()| false)?;
+        let if_not_exists = eat(parser, "if not exists");
+        let name = self.resolve(&parser.parse_object_name(false)?, "3F000")?;
+        if is_sequence {
+            return Ok(Ddl::CreateSequence { name, if_not_exists, options: self.sequence_options(parser)? });
+        }
+        refuse_if(parser.consume_tokens(&[Token::LParen, Token::RParen]), "a table without columns")?;
+        let steps = enclosed(parser, |parser| self.element(parser))?;
+        let options = if eat(parser, "with") {
+            enclosed(parser, |parser| Ok(parser.parse_sql_option()?))?
+        } else {
+            Vec::new()
+        };
+        refuse_if(
+            is_next(parser, 0, "as|inherits|like|of|on|partition|tablespace|using"),
+            "this form of CREATE TABLE",
+        )?;
+        if steps.is_empty() {
+            return expected(parser, "a list of columns");
+        }
+        Ok(Ddl::CreateTable { name, if_not_exists, steps, options })
+    }
+
+    fn element(self, parser: &mut Parser<'_>) -> Result<Step> {
+        refuse_if(is_next(parser, 0, "like"), "CREATE TABLE with LIKE")?;
+        match self.table_constraint(parser)? {
+            Some(constraint) => Ok(Step::AddConstraint(constraint)),
+            None => self.column(parser).map(Step::AddColumn),
+        }
+    }
+
+    fn alter(self, parser: &mut Parser<'_>) -> Result<Ddl> {
+        let tags = ["ALTER TABLE", "ALTER INDEX", "ALTER SEQUENCE", "ALTER VIEW", "ALTER MATERIALIZED VIEW"];
+        let Some(tag) = tags.into_iter().find(|tag| eat(parser, &tag["ALTER ".len()..].to_ascii_lowercase()))
+        else {
+            return expected(parser, "VIEW");
+        };
+        let (if_exists, _) = (eat(parser, "if exists"), eat(parser, "only"));
+        let relation = self.relation(parser)?;
+        let steps = if eat(parser, "rename to") {
+            vec![Step::Rename(name(parser)?)]
+        } else if eat(parser, "owner to") {
+            // Rights come from tokens, so an owner changes no answer.
+            name(parser).map(|_| Vec::new())?
+        } else if tag == "ALTER SEQUENCE" {
+            vec![Step::Sequence(self.sequence_options(parser)?)]
+        } else if tag != "ALTER TABLE" {
+            return Err(unsupported(format!("this form of {tag}")));
+        } else if eat(parser, "rename") {
+            let is_constraint = !eat(parser, "column") && eat(parser, "constraint");
+            let (from, (), to) = (name(parser)?, expect(parser, "to")?, name(parser)?);
+            vec![if is_constraint {
+                Step::RenameConstraint(from, to)
+            } else {
+                Step::Column(from, ColumnChange::Rename(to))
+            }]
+        } else {
+            list(parser, |parser| self.step(parser))?
+        };
+        Ok(Ddl::Alter { tag, name: relation, if_exists, steps })
+    }
+
+    fn step(self, parser: &mut Parser<'_>) -> Result<Step> {
+        Ok(if eat(parser, "add column") {
+            Step::AddColumn(self.column(parser)?)
+        } else if eat(parser, "add") {
+            self.element(parser)?
+        } else if eat(parser, "drop") {
+            let is_constraint = !eat(parser, "column") && eat(parser, "constraint");
+            Step::Drop {
+                is_constraint,
+                if_exists: eat(parser, "if exists"),
+                name: name(parser)?,
+                cascades: cascades(parser),
+            }
+        } else if eat(parser, "validate constraint") {
+            Step::Validate(name(parser)?)
+        } else if eat(parser, "alter constraint") {
+            Step::Defer(name(parser)?, constraints::deferral(parser)?)
+        } else if eat(parser, "alter column") || eat(parser, "alter") {
+            Step::Column(name(parser)?, self.column_change(parser)?)
+        } else {
+            let others =
+                "attach|cluster|detach|disable|enable|force|inherit|no|not|of|owner|replica|reset|set";
+            refuse_if(is_next(parser, 0, others), "this form of ALTER TABLE")?;
+            return expected(parser, "ADD, ALTER, DROP, RENAME or VALIDATE");
+        })
+    }
+
+    fn comment(self, parser: &mut Parser<'_>) -> Result<Ddl> {
+        let (subject, table) = if eat(parser, "column") {
+            self.column_of_table(parser).map(|(table, column)| (Subject::Column(column), table))?
+        } else if eat(parser, "constraint") {
+            (Subject::Constraint(name(parser)?), expect(parser, "on").and_then(|()| self.relation(parser))?)
+        } else if eat(parser, "table|sequence") {
+            (Subject::Table, self.relation(parser)?)
+        } else {
+            return Err(unsupported(
+                "a comment on anything but a table, a sequence, a column or a constraint",
+            ));
+        };
+        expect(parser, "is")?;
+        let text =
+            if eat(parser, "null") { Some(String::new()) } else { super::string_of(&parser.parse_expr()?) };
+        text.map_or_else(|| expected(parser, "a string"), |text| Ok(Ddl::Comment { table, subject, text }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::select;
+    use proptest::test_runner::{Config, RngSeed};
+
+    const STARTS: [&str; 5] = [
+        "CREATE TABLE t (a int",
+        "ALTER TABLE t",
+        "ALTER SEQUENCE s",
+        "COMMENT ON COLUMN",
+        "SET CONSTRAINTS",
+    ];
+    const WORDS: &str = "ADD;ALTER a;DROP;RENAME;CONSTRAINT c;UNIQUE;CHECK;FOREIGN KEY;REFERENCES t;ON DELETE;SET;DEFAULT;NOT;NULL;\
+        GENERATED ALWAYS AS;IDENTITY;TYPE;RESTART;OWNED BY;INITIALLY;(;);(a);,;.;a;-;99999999999999999999;1.5;'x'";
+
+    proptest! {
+        #![proptest_config(Config { cases: 3_000, rng_seed: RngSeed::Fixed(1), ..Config::default() })]
+
+        #[test]
+        fn any_words_parse_or_have_an_sqlstate(
+            start in select(&STARTS[..]),
+            words in prop::collection::vec(select(WORDS.split(';').collect::<Vec<_>>()), 0..7),
+        ) {
+            if let Err(error) = crate::parse(&format!("{start} {}", words.join(" "))) {
+                prop_assert!(error.fact(crate::SQLSTATE).is_some());
+            }
+        }
+    }
+}

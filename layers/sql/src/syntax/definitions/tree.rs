@@ -1,0 +1,119 @@
+//! Parsed statements about tables, sequences and comments. Their names are folded.
+
+use crate::rules::{Actions, Deferral, Index};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, SqlOption};
+
+pub(crate) enum Ddl {
+    CreateTable {
+        name: String,
+        if_not_exists: bool,
+        steps: Vec<Step>,
+        options: Vec<SqlOption>,
+    },
+    CreateSequence {
+        name: String,
+        if_not_exists: bool,
+        options: Vec<SequenceOption>,
+    },
+    Alter {
+        tag: &'static str,
+        name: String,
+        if_exists: bool,
+        steps: Vec<Step>,
+    },
+    /// An empty text removes it.
+    Comment {
+        table: String,
+        subject: Subject,
+        text: String,
+    },
+    /// No names stand for all.
+    SetConstraints {
+        names: Vec<String>,
+        is_deferred: bool,
+    },
+}
+
+/// What a comment describes.
+pub(crate) enum Subject {
+    Table,
+    Column(String),
+    Constraint(String),
+}
+
+/// One change of a relation.
+pub(crate) enum Step {
+    AddColumn(NewColumn),
+    Column(String, ColumnChange),
+    AddConstraint(NewConstraint),
+    Drop {
+        is_constraint: bool,
+        if_exists: bool,
+        name: String,
+        cascades: bool,
+    },
+    Validate(String),
+    Defer(String, Deferral),
+    RenameConstraint(String, String),
+    /// This and the next one are the only step of their statement.
+    Rename(String),
+    Sequence(Vec<SequenceOption>),
+}
+
+pub(crate) struct NewColumn {
+    pub(crate) if_not_exists: bool,
+    pub(crate) name: String,
+    pub(crate) data_type: DataType,
+    pub(crate) changes: Vec<ColumnChange>,
+    pub(crate) constraints: Vec<NewConstraint>,
+}
+
+pub(crate) enum ColumnChange {
+    NotNull(bool),
+    Default(Option<Box<Expr>>),
+    /// With the expression of `USING`.
+    Type(DataType, Option<Box<Expr>>),
+    /// Makes it an identity column, with whether that is `ALWAYS`. Without that, it is `serial`.
+    Generate(Option<bool>, Vec<SequenceOption>),
+    AlterIdentity(Option<bool>, Vec<SequenceOption>),
+    DropIdentity {
+        if_exists: bool,
+    },
+    Rename(String),
+}
+
+pub(crate) struct NewConstraint {
+    pub(crate) name: Option<String>,
+    pub(crate) columns: Vec<String>,
+    pub(crate) rule: NewRule,
+    /// False for `NOT VALID`.
+    pub(crate) is_valid: bool,
+}
+
+pub(crate) enum NewRule {
+    PrimaryKey,
+    Index(Index),
+    Check(Box<Expr>),
+    /// No columns stand for the parent's primary key.
+    Foreign {
+        parent: String,
+        columns: Vec<String>,
+        is_full: bool,
+        actions: Actions,
+    },
+}
+
+/// A missing value stands for the default.
+pub(crate) enum SequenceOption {
+    As(DataType),
+    Increment(i64),
+    Min(Option<i64>),
+    Max(Option<i64>),
+    Start(i64),
+    Restart(Option<i64>),
+    Cache(i64),
+    Cycle(bool),
+    /// A table and its column.
+    Owner(Option<(String, String)>),
+    Name(String),
+}
