@@ -1,0 +1,147 @@
+//! The stored form of constraints. Expressions are text, so no plan is ever stored.
+
+use crate::settings::StoredStyle;
+use ebla_schema::Column;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Constraint {
+    /// Random. The keys of its entries begin with it, so those of an earlier build never count.
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    /// Its key, or else those that its expressions read.
+    pub(crate) columns: Vec<String>,
+    pub(crate) rule: Rule,
+    /// Whether the rows that are older than it were checked.
+    pub(crate) is_valid: bool,
+    /// The timestamp from which each row has its entry.
+    pub(crate) built_at: u64,
+    /// Decides what its literals mean.
+    pub(crate) style: StoredStyle,
+    pub(crate) comment: String,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Rule {
+    Check(String),
+    Index(Index),
+    Foreign(ForeignKey),
+}
+
+/// A unique index, or one that no feed can maintain. The latter has no effect.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Index {
+    pub(crate) is_unique: bool,
+    /// Whether `UNIQUE` has declared it, and not `CREATE INDEX`.
+    pub(crate) is_constraint: bool,
+    pub(crate) nulls_are_equal: bool,
+    /// Empty if it has only columns and no predicate.
+    pub(crate) expressions: Vec<String>,
+    pub(crate) predicate: Option<String>,
+    /// What follows each key, such as ` DESC`. Only the catalog reads it.
+    pub(crate) options: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct ForeignKey {
+    pub(crate) parent: String,
+    pub(crate) parent_columns: Vec<String>,
+    /// `MATCH FULL`.
+    pub(crate) is_full: bool,
+    pub(crate) actions: Actions,
+    /// None until it is linked with its parent.
+    pub(crate) target: Option<Target>,
+}
+
+/// How the values of a reference become a key of the parent.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Target {
+    /// By this pattern, in which the values are these columns.
+    PrimaryKey(String, Vec<Column>),
+    /// As an entry of this constraint, which has the values at these places.
+    Unique(u64, Vec<usize>),
+}
+
+/// A foreign key, as its parent knows it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Referrer {
+    pub(crate) child: String,
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    /// Those of the parent.
+    pub(crate) columns: Vec<String>,
+    /// The constraint that it refers to; none for the primary key.
+    pub(crate) unique: Option<u64>,
+    pub(crate) actions: Actions,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Actions {
+    pub(crate) on_update: Action,
+    pub(crate) on_delete: Action,
+    pub(crate) deferral: Deferral,
+}
+
+/// What happens to the children of a row.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Action {
+    #[default]
+    Nothing,
+    Restrict,
+    Cascade,
+    SetNull,
+    SetDefault,
+}
+
+/// When a foreign key is checked, unless `SET CONSTRAINTS` says otherwise.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Deferral {
+    #[default]
+    Never,
+    Immediate,
+    Deferred,
+}
+
+impl Actions {
+    /// For a parent that is deleted, or else changed.
+    pub(crate) fn of(self, deletes: bool) -> Action {
+        if deletes { self.on_delete } else { self.on_update }
+    }
+}
+
+impl Action {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Nothing, Self::Restrict, Self::Cascade, Self::SetNull, Self::SetDefault];
+
+    pub(crate) fn text(self) -> &'static str {
+        ["NO ACTION", "RESTRICT", "CASCADE", "SET NULL", "SET DEFAULT"][self as usize]
+    }
+
+    /// As in `pg_constraint`.
+    pub(crate) fn letter(self) -> char {
+        ['a', 'r', 'c', 'n', 'd'][self as usize]
+    }
+}
+
+impl Constraint {
+    pub(crate) fn index(&self) -> Option<&Index> {
+        if let Rule::Index(index) = &self.rule { Some(index) } else { None }
+    }
+
+    pub(crate) fn foreign_key(&self) -> Option<&ForeignKey> {
+        if let Rule::Foreign(key) = &self.rule { Some(key) } else { None }
+    }
+
+    /// False for what `CREATE INDEX` has made.
+    pub(crate) fn is_declared(&self) -> bool {
+        self.index().is_none_or(|index| index.is_constraint)
+    }
+
+    pub(crate) fn has_entries(&self) -> bool {
+        self.foreign_key().is_some() || self.index().is_some_and(|index| index.is_unique)
+    }
+}

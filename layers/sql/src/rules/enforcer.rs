@@ -1,0 +1,359 @@
+//! Computes the claims of rows. Workers use them to report a violation early, and tablet servers to enforce it.
+//!
+//! ```text
+//!   unique entry      mark · id · values · 00
+//!   reference entry   mark · id · values · row key · 00
+//! ```
+//!
+//! Values and keys have their ordered encoding. A long one is `02` and its SHA-256. Tables store this form, so it never changes.
+
+use super::{Constraint, Rule, Rules, Target};
+use crate::binder::Purpose;
+use crate::derived::evaluator::Evaluator;
+use crate::engine::Engine;
+use crate::error::{Failure, Result, bad_query, failure, panicked, refuse_if, too_complex, unsupported};
+use crate::governor::threads::blocking_if;
+use crate::limits::{BATCH_ROWS, CONSTRAINT_DEPTH_MAX, STACK_BYTES};
+use crate::optimizer::effects::lazy_value;
+use crate::run::Run;
+use crate::table::Table;
+use crate::view::View;
+use crate::write::definitions::{invalid, no_column};
+use bytes::Bytes;
+use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use ebla_client::{Client, Reason, v1};
+use ebla_kernel::constraint::{Claim, entries_of};
+use ebla_pgtypes::Context;
+use ebla_pgtypes::strings::quote_ident;
+use ebla_proto::error::ApiError;
+use ebla_proto::hooks::{Constraints, OpenConstraints};
+use ebla_schema::{Datum, Schema, Type};
+use sha2::{Digest as _, Sha256};
+use std::sync::{Arc, LazyLock};
+
+/// What a tablet server needs to enforce constraints.
+pub const CONSTRAINTS: OpenConstraints =
+    |table| Ok(Arc::new(Enforcer::new(&Table::of(Arc::new(table.clone()))?, |_| true)?));
+
+/// The fact of an error that names its constraint.
+pub const CONSTRAINT: &str = "constraint";
+
+/// Longer encodings are hashed.
+const PLAIN_BYTES_MAX: usize = 64;
+
+#[derive(Debug)]
+pub(crate) struct Enforcer {
+    table: String,
+    schema: Arc<Schema>,
+    rules: Arc<Rules>,
+    compiled: Vec<Compiled>,
+    /// The places of the columns of each referrer.
+    referred: Vec<Vec<usize>>,
+}
+
+#[derive(Debug)]
+struct Compiled {
+    constraint: Constraint,
+    /// Those of its columns.
+    places: Vec<usize>,
+    /// Without it, its values are its columns.
+    evaluator: Option<Evaluator>,
+    kinds: Vec<Type>,
+    /// Makes the keys of a parent's rows.
+    parent: Option<Schema>,
+}
+
+fn shortened(bytes: Vec<u8>) -> Vec<u8> {
+    if bytes.len() <= PLAIN_BYTES_MAX { bytes } else { [&[2], &Sha256::digest(bytes)[..]].concat() }
+}
+
+fn prefix(id: u64, values: &[Vec<u8>]) -> Vec<u8> {
+    [&entries_of(id).start()[..], &shortened(values.concat())].concat()
+}
+
+/// The key of the entry for these encoded values.
+pub(crate) fn unique_entry(id: u64, values: &[Vec<u8>]) -> Bytes {
+    [prefix(id, values), vec![0]].concat().into()
+}
+
+/// All NaNs are equal.
+fn encoded(value: &Datum<'_>, kind: &Type) -> Vec<u8> {
+    if matches!(value, Datum::Double(number) if number.is_nan()) {
+        Datum::Double(f64::NAN).ordered(kind)
+    } else {
+        value.ordered(kind)
+    }
+}
+
+/// A constraint does not hold. The messages begin as PostgreSQL's do, because programs look for those words.
+pub(crate) fn violated(state: &str, (table, name): (&str, &str), parent: Option<&str>) -> Failure {
+    let message = match (state, parent) {
+        ("23505", _) => format!(
+            "duplicate key value violates unique constraint \"{name}\": give another value, or use ON CONFLICT"
+        ),
+        ("23514", _) => format!(
+            "new row for relation \"{table}\" violates check constraint \"{name}\": correct its values"
+        ),
+        (_, None) => format!(
+            "insert or update on table \"{table}\" violates foreign key constraint \"{name}\": insert the parent first"
+        ),
+        (_, Some(parent)) => format!(
+            "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on table \"{table}\": \
+             delete the children first"
+        ),
+    };
+    Failure(
+        failure(Reason::ConstraintViolated, state, message)
+            .0
+            .with_fact(CONSTRAINT, name)
+            .with_fact("table", table),
+    )
+}
+
+impl Enforcer {
+    /// For the `wanted` constraints of a table.
+    pub(crate) fn new(table: &Table, wanted: impl Fn(&Constraint) -> bool) -> Result<Self> {
+        let schema = table.schema.clone().ok_or_else(|| unsupported("a constraint without a schema"))?;
+        let rules = Arc::clone(&table.rules);
+        let own = rules
+            .constraints
+            .iter()
+            .filter(|it| wanted(it) && it.index().is_none_or(|index| index.is_unique));
+        let referrers = rules.referrers.iter().filter(|_| rules.table == table.title());
+        Ok(Self {
+            table: table.title().to_owned(),
+            compiled: own
+                .map(|constraint| Compiled::new(table, &schema, constraint))
+                .collect::<Result<_>>()?,
+            referred: referrers.map(|referrer| places(&schema, &referrer.columns)).collect::<Result<_>>()?,
+            schema,
+            rules,
+        })
+    }
+
+    /// The claims of each row. Rows that `are_new` must pass the checks.
+    pub(crate) fn claims_of(&self, rows: &[&v1::Row], are_new: bool) -> Result<Vec<Vec<Claim>>> {
+        let mut all = Vec::with_capacity(rows.len());
+        for some in rows.chunks(BATCH_ROWS) {
+            all.extend(self.claims_of_batch(some, are_new)?);
+        }
+        Ok(all)
+    }
+
+    fn claims_of_batch(&self, rows: &[&v1::Row], are_new: bool) -> Result<Vec<Vec<Claim>>> {
+        if self.compiled.is_empty() && self.referred.is_empty() {
+            return Ok(vec![Vec::new(); rows.len()]);
+        }
+        let decoded: Vec<_> = rows.iter().map(|row| self.schema.row(Some(&row.key), &row.value).0).collect();
+        let mut all: Vec<_> = decoded.iter().map(|row| self.references_to(row)).collect();
+        for compiled in self.compiled.iter().filter(|it| are_new || it.constraint.has_entries()) {
+            let values = match &compiled.evaluator {
+                Some(evaluator) => evaluator.values(rows)?,
+                None => decoded
+                    .iter()
+                    .map(|row| Some(compiled.places.iter().map(|place| row[*place].clone()).collect()))
+                    .collect(),
+            };
+            for ((claims, row), values) in all.iter_mut().zip(rows).zip(values) {
+                claims.extend(
+                    values.map_or(Ok(None), |values| self.claim(compiled, &row.key, &values, are_new))?,
+                );
+            }
+        }
+        Ok(all)
+    }
+
+    fn references_to(&self, row: &[Datum<'_>]) -> Vec<Claim> {
+        let value = |place: &usize| {
+            (!row[*place].is_null()).then(|| encoded(&row[*place], &self.schema.fields()[*place].kind))
+        };
+        let claims = self.rules.referrers.iter().zip(&self.referred).filter_map(|(referrer, places)| {
+            let values: Vec<_> = places.iter().map(value).collect::<Option<_>>()?;
+            Some(Claim::Referred {
+                child: referrer.child.clone(),
+                prefix: prefix(referrer.id, &values).into(),
+            })
+        });
+        claims.collect()
+    }
+
+    fn claim(
+        &self,
+        compiled: &Compiled,
+        key: &[u8],
+        values: &[Datum<'_>],
+        is_new: bool,
+    ) -> Result<Option<Claim>> {
+        let (Constraint { id, name, rule, .. }, nulls) =
+            (&compiled.constraint, values.iter().filter(|it| it.is_null()).count());
+        let bytes: Vec<_> =
+            values.iter().zip(&compiled.kinds).map(|(value, kind)| encoded(value, kind)).collect();
+        Ok(match rule {
+            Rule::Check(_) if values == [Datum::Boolean(false)] => {
+                return Err(violated("23514", (&self.table, name), None));
+            }
+            Rule::Index(index) if nulls == 0 || index.nulls_are_equal => {
+                Some(Claim::Unique(unique_entry(*id, &bytes)))
+            }
+            Rule::Foreign(reference) if nulls == 0 => {
+                let parent_key = match &reference.target {
+                    Some(Target::Unique(id, order)) => unique_entry(
+                        *id,
+                        &order.iter().filter_map(|place| bytes.get(*place).cloned()).collect::<Vec<_>>(),
+                    ),
+                    // Keys of a pattern are UTF-8, so no row has the last one.
+                    Some(Target::PrimaryKey(..)) | None => (compiled.parent.as_ref().and_then(Schema::key))
+                        .and_then(|pattern| pattern.format(values).ok())
+                        .map_or(Bytes::from_static(b"\xff"), Bytes::from),
+                };
+                let entry =
+                    [prefix(*id, &bytes), shortened(Datum::Bytes(key.into()).ordered(&Type::Bytea)), vec![0]];
+                let parent = (self.rules.table == self.table).then(|| (reference.parent.clone(), parent_key));
+                Some(Claim::Refers { entry: entry.concat().into(), parent })
+            }
+            Rule::Foreign(reference) if reference.is_full && is_new && nulls < values.len() => {
+                return Err(violated("23503", (&self.table, name), None));
+            }
+            Rule::Check(_) | Rule::Index(_) | Rule::Foreign(_) => None,
+        })
+    }
+
+    /// The error for a claim that does not hold. With its row, it quotes the values.
+    pub(crate) fn failure(&self, claim: &Claim, row: Option<&v1::Row>) -> Failure {
+        let own = self.rules.constraint(claim.id());
+        let subject = (&*self.table, own.map_or("", |constraint| &constraint.name));
+        let columns = own
+            .filter(|it| it.index().is_none_or(|index| index.expressions.is_empty()))
+            .map(|it| &it.columns);
+        let (failure, columns, verdict) = match claim {
+            Claim::Unique(_) => (violated("23505", subject, None), columns, "already exists".to_owned()),
+            Claim::Refers { parent, .. } => {
+                let parent = parent.as_ref().map_or("", |(table, _)| table);
+                (violated("23503", subject, None), columns, format!("is not present in table \"{parent}\""))
+            }
+            Claim::Referred { child, .. } => {
+                let referrer = self.rules.referrers.iter().find(|referrer| referrer.id == claim.id());
+                let failure =
+                    violated("23503", (child, referrer.map_or("", |it| &it.name)), Some(&self.table));
+                (
+                    failure,
+                    referrer.map(|it| &it.columns),
+                    format!("is still referenced from table \"{child}\""),
+                )
+            }
+        };
+        let Some((columns, row)) = columns.zip(row) else { return failure };
+        let (fields, row) = (self.schema.fields(), self.schema.row(Some(&row.key), &row.value).0);
+        let text = |place: usize| {
+            crate::text::output(&row[place], &fields[place].kind).ok().filter(|_| !row[place].is_null())
+        };
+        let values: Vec<_> =
+            columns.iter().map(|name| fields.place(name).and_then(text).unwrap_or("null".into())).collect();
+        let names: Vec<_> = columns.iter().map(|name| quote_ident(name)).collect();
+        Failure(failure.0.with_fact(
+            "detail",
+            format!("Key ({})=({:.1000}) {verdict}.", names.join(", "), values.join(", ")),
+        ))
+    }
+}
+
+impl Constraints for Enforcer {
+    fn claims(&self, rows: &[v1::Row], are_new: bool) -> Result<Vec<Vec<Claim>>, ApiError> {
+        let is_long = rows.len() > BATCH_ROWS || self.compiled.iter().any(|it| it.evaluator.is_some());
+        Ok(blocking_if(is_long, || self.claims_of(&rows.iter().collect::<Vec<_>>(), are_new))?)
+    }
+
+    fn all_references(&self) -> Vec<Claim> {
+        let referrers = self.rules.referrers.iter().take(self.referred.len());
+        referrers
+            .map(|it| Claim::Referred { child: it.child.clone(), prefix: prefix(it.id, &[]).into() })
+            .collect()
+    }
+
+    fn violation(&self, claim: &Claim) -> ApiError {
+        self.failure(claim, None).into()
+    }
+}
+
+fn places(schema: &Schema, columns: &[String]) -> Result<Vec<usize>> {
+    columns.iter().map(|name| schema.fields().place(name).ok_or_else(|| no_column(name))).collect()
+}
+
+impl Compiled {
+    fn new(table: &Table, schema: &Schema, constraint: &Constraint) -> Result<Self> {
+        let (places, mut parent) = (places(schema, &constraint.columns)?, None);
+        let (evaluator, kinds) = plan(table, constraint)?.unzip();
+        let kinds = kinds
+            .unwrap_or_else(|| places.iter().map(|place| schema.fields()[*place].kind.clone()).collect());
+        if kinds.contains(&Type::Json) {
+            return Err(bad_query("42704", "json has no equality, so it cannot be in a key: use text"));
+        }
+        refuse_if(
+            kinds.iter().any(|kind| !kind.is_ordered() || kind.is_json()),
+            "a key of type jsonb, or of an array,",
+        )?;
+        if let Some(Target::PrimaryKey(pattern, columns)) =
+            constraint.foreign_key().and_then(|key| key.target.as_ref())
+        {
+            let keyed = Schema::json(columns.iter().cloned().collect()).with_key(pattern).map_err(invalid)?;
+            parent = Some(keyed).filter(|keyed| keyed.fields().len() == places.len());
+        }
+        Ok(Self { constraint: constraint.clone(), places, evaluator, kinds, parent })
+    }
+}
+
+/// Compiles the expressions of a constraint, if it has any. A tablet server's threads have no stack for the planner.
+pub(crate) fn plan(table: &Table, constraint: &Constraint) -> Result<Option<(Evaluator, Vec<Type>)>> {
+    let (condition, keys) = match &constraint.rule {
+        Rule::Check(condition) => (format!("true, ({condition}) IS NOT FALSE"), &[][..]),
+        Rule::Index(index) if !index.expressions.is_empty() => {
+            (format!("({}) IS TRUE", index.predicate.as_deref().unwrap_or("true")), &index.expressions[..])
+        }
+        Rule::Index(_) | Rule::Foreign(_) => return Ok(None),
+    };
+    let sql = format!(r#"SELECT {} FROM "its table""#, [&[condition], keys].concat().join(", "));
+    let context = Arc::new(Context { style: constraint.style.load()?, ..Context::default() });
+    let planned = std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+        thread.spawn_scoped(scope, || evaluator(table, sql, &context)).ok()?.join().ok()
+    });
+    match planned.ok_or_else(panicked)? {
+        Err(failure) if failure.is("42P17") && keys.is_empty() => {
+            Err(unsupported("a check that depends on more than its row"))
+        }
+        planned => planned.map(Some),
+    }
+}
+
+/// The first item of the query is the condition for the others.
+fn evaluator(table: &Table, sql: String, context: &Arc<Context>) -> Result<(Evaluator, Vec<Type>)> {
+    static PLANNER: LazyLock<(Arc<Engine>, Client)> =
+        LazyLock::new(|| (Engine::for_planning(), Client::builder().unconnected()));
+    let (run, query) = (
+        Run::new(&PLANNER.0, PLANNER.1.clone(), Default::default()),
+        View { sql, ..View::default() }.query()?,
+    );
+    let planned = run.plan_on(&Arc::new(table.clone()), *query, Purpose::Stored(context))?;
+    planned.check_immutable()?;
+    let (LogicalPlan::Projection(projection), [LogicalPlan::TableScan(_)]) =
+        (&planned.plan, &planned.plan.inputs()[..])
+    else {
+        return Err(unsupported("an aggregate, a window or a set in a constraint or an index"));
+    };
+    let mut exprs = projection.expr.iter().map(|expr| match lazy_value(expr.clone().unalias())? {
+        expr if depth(&expr) <= CONSTRAINT_DEPTH_MAX => Ok(expr),
+        _ => Err(too_complex(format!("{CONSTRAINT_DEPTH_MAX} levels in a constraint"))),
+    });
+    let evaluator = Evaluator::new(&run, table, exprs.next().transpose()?, exprs.collect::<Result<_>>()?)?;
+    Ok((evaluator, planned.columns.into_iter().skip(1).map(|column| column.kind).collect()))
+}
+
+fn depth(expr: &Expr) -> usize {
+    let mut deepest = 0;
+    _ = expr.apply_children(|child| {
+        deepest = deepest.max(depth(child));
+        Ok(TreeNodeRecursion::Continue)
+    });
+    deepest + 1
+}

@@ -1,0 +1,216 @@
+//! The stored text of defaults, checks and keys of indexes. It is close to what PostgreSQL prints.
+
+use crate::error::{Result, bad_query, refuse_if};
+use crate::fragment::layout::HIDDEN;
+use crate::syntax::{bare, folded, string_of, unqualified};
+use crate::write::definitions::no_column;
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    SelectItem, Statement, UnaryOperator, Value, visit_expressions_mut,
+};
+use ebla_pgtypes::strings::{quote_ident, quote_literal};
+use ebla_schema::Column;
+use ebla_schema::Type;
+use std::ops::ControlFlow;
+
+const NEXT_VALUE: &str = "nextval('";
+
+pub(crate) fn parse(text: &str) -> Result<Expr> {
+    if let [statement] = &crate::parse(&format!("SELECT {text}"))?[..]
+        && let Statement::Query(query) = &*statement.tree
+        && let Some([SelectItem::UnnamedExpr(expr)]) =
+            query.body.as_select().map(|select| &select.projection[..])
+    {
+        return Ok(expr.clone());
+    }
+    Err(bad_query("42P17", format!("{text} is no expression: drop its default or constraint")))
+}
+
+pub(crate) fn parse_default(text: &str) -> Result<Expr> {
+    parse(&qualified(text))
+}
+
+/// A condition without the parentheses around itself and around the operands of `AND` and `OR`.
+pub(crate) fn pretty(condition: &str) -> String {
+    fn strip(expr: &Expr, parent: &BinaryOperator) -> String {
+        match bare(expr) {
+            Expr::BinaryOp { left, op: op @ (BinaryOperator::And | BinaryOperator::Or), right } => {
+                let text = format!("{} {op} {}", strip(left, op), strip(right, op));
+                if (op, parent) == (&BinaryOperator::Or, &BinaryOperator::And) {
+                    format!("({text})")
+                } else {
+                    text
+                }
+            }
+            other => other.to_string(),
+        }
+    }
+    let spelled = |mut expr| {
+        _ = visit(&mut expr, &mut |node| {
+            lower_type(node);
+            Ok(())
+        });
+        strip(&expr, &BinaryOperator::Or)
+    };
+    parse(condition).map_or_else(|_| condition.to_owned(), spelled)
+}
+
+/// The default that draws from a sequence.
+pub(crate) fn next_value(sequence: &str) -> String {
+    format!("nextval({}::regclass)", quote_literal(&quote_ident(sequence)))
+}
+
+/// The sequence, if a default only draws from one.
+pub(crate) fn sequence_of(default: &str) -> Option<&str> {
+    let name = default.strip_prefix(NEXT_VALUE)?.strip_suffix("'::regclass)")?;
+    (!name.contains('\'')).then(|| name.trim_matches('"'))
+}
+
+/// A default that means the same with any `search_path`. Within a string, a quote is doubled.
+pub(crate) fn qualified(default: &str) -> String {
+    let mut parts = default.split(NEXT_VALUE);
+    let first = parts.next().unwrap_or_default().to_owned();
+    let is_name = |part: &str| {
+        part.split_once('\'').is_some_and(|(name, rest)| !name.is_empty() && rest.starts_with("::regclass)"))
+    };
+    parts.fold(first, |text, part| {
+        format!("{text}{NEXT_VALUE}{}{part}", if is_name(part) { "public." } else { "" })
+    })
+}
+
+/// Prints expressions over the columns of one table.
+pub(crate) struct Printer<'a> {
+    pub(crate) table: &'a str,
+    pub(crate) columns: &'a [Column],
+    /// One of them, and the name to print for it.
+    pub(crate) renamed: Option<(&'a str, &'a str)>,
+    /// Those that it has printed.
+    pub(crate) used: Vec<String>,
+}
+
+impl<'a> Printer<'a> {
+    pub(crate) fn new(table: &'a str, columns: &'a [Column]) -> Self {
+        Self { table, columns, renamed: None, used: Vec::new() }
+    }
+
+    pub(crate) fn print(&mut self, expr: &Expr) -> Result<String> {
+        let mut expr = bare(expr).clone();
+        visit(&mut expr, &mut |node| self.normalize(node)).map(|()| expr.to_string())
+    }
+
+    /// Without the casts of strings to `text` that a dump adds.
+    pub(crate) fn comparable(&mut self, text: &str) -> Result<String> {
+        let is_text = |name: String| {
+            self.columns.iter().any(|it| it.name == name && matches!(it.kind, Type::Text | Type::Varchar))
+        };
+        let mut expr = parse(text)?;
+        visit(&mut expr, &mut |node| {
+            if let Expr::Cast { expr, data_type: DataType::Text, .. } = node
+                && (string_of(expr).is_some()
+                    || matches!(bare(expr), Expr::Identifier(name) if is_text(folded(name))))
+            {
+                *node = bare(expr).clone();
+            }
+            Ok(())
+        })?;
+        self.print(&expr)
+    }
+
+    /// Its operands are normal already.
+    fn normalize(&mut self, node: &mut Expr) -> Result<()> {
+        let is_subquery = matches!(node, Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. })
+            || matches!(node, Expr::Function(Function { args: FunctionArguments::Subquery(_), .. }));
+        refuse_if(is_subquery, "a subquery in a default, a constraint or an index")?;
+        if let Expr::CompoundIdentifier(parts) = node
+            && let [table, column] = &parts[..]
+            && folded(table) == self.table
+        {
+            *node = Expr::Identifier(column.clone());
+        }
+        match node {
+            Expr::Identifier(name) => self.column(name)?,
+            Expr::CompoundIdentifier(parts) => self.column(&mut parts[0])?,
+            Expr::Nested(inner) if matches!(**inner, Expr::Nested(_)) => *node = (**inner).clone(),
+            Expr::Function(call) if let Some(sequence) = drawn(call) => {
+                *node = Expr::Identifier(Ident::new(next_value(&sequence)))
+            }
+            Expr::Function(call) if call.args == FunctionArguments::None => {
+                call.name = vec![Ident::new(unqualified(&call.name).to_ascii_uppercase())].into();
+            }
+            Expr::Function(call) if !call.name.to_string().contains('"') => {
+                call.name = vec![Ident::new(call.name.to_string().to_ascii_lowercase())].into();
+            }
+            Expr::Cast { .. } => lower_type(node),
+            // A chain has one pair of parentheses.
+            Expr::BinaryOp { left, op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } if matches!(bare(left), Expr::BinaryOp { op: inner, .. } if inner == op) => {
+                **left = bare(left).clone()
+            }
+            _ => {}
+        }
+        if is_operator(node) {
+            *node = Expr::Nested(Box::new(std::mem::replace(node, Expr::value(Value::Null))));
+        }
+        Ok(())
+    }
+
+    fn column(&mut self, ident: &mut Ident) -> Result<()> {
+        let name = folded(ident);
+        if self.columns.iter().any(|column| column.name == name) {
+            let name = self.renamed.filter(|(old, _)| *old == name).map_or(name, |(_, new)| new.to_owned());
+            *ident = Ident::new(quote_ident(&name));
+            self.used.extend(Some(name).filter(|name| !self.used.contains(name)));
+        } else if HIDDEN.contains(&&*name) {
+            return Err(no_column(&name));
+        }
+        Ok(())
+    }
+}
+
+/// Visits the operands of each node, and then the node.
+fn visit(expr: &mut Expr, each: &mut dyn FnMut(&mut Expr) -> Result<()>) -> Result<()> {
+    visit_expressions_mut(expr, |node| each(node).map_or_else(ControlFlow::Break, ControlFlow::Continue))
+        .break_value()
+        .map_or(Ok(()), Err)
+}
+
+fn lower_type(node: &mut Expr) {
+    if let Expr::Cast { data_type, .. } = node
+        && !data_type.to_string().contains('"')
+    {
+        *data_type =
+            DataType::Custom(vec![Ident::new(data_type.to_string().to_ascii_lowercase())].into(), Vec::new());
+    }
+}
+
+fn is_operator(node: &Expr) -> bool {
+    match node {
+        // Other operators stand for words of special syntax.
+        Expr::BinaryOp { op, .. } => {
+            !matches!(op, BinaryOperator::Custom(_) | BinaryOperator::PGCustomBinaryOperator(_))
+        }
+        Expr::UnaryOp { op, .. } => *op == UnaryOperator::Not,
+        Expr::IsNull(_) | Expr::IsNotNull(_) | Expr::InList { .. } | Expr::Between { .. } => true,
+        Expr::Like { .. }
+        | Expr::ILike { .. }
+        | Expr::AnyOp { .. }
+        | Expr::AllOp { .. }
+        | Expr::AtTimeZone { .. } => true,
+        _ => false,
+    }
+}
+
+/// The sequence of a call of `nextval` with a constant.
+fn drawn(call: &Function) -> Option<String> {
+    let FunctionArguments::List(list) = &call.args else { return None };
+    let ("nextval", [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))]) =
+        (&*unqualified(&call.name), &list.args[..])
+    else {
+        return None;
+    };
+    let literal = if let Expr::Cast { expr, .. } = argument { expr } else { argument };
+    match parse(&string_of(literal)?).ok()? {
+        Expr::Identifier(name) => Some(folded(&name)),
+        Expr::CompoundIdentifier(parts) => parts.last().map(folded),
+        _ => None,
+    }
+}

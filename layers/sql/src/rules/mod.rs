@@ -1,0 +1,156 @@
+//! What SQL knows of a table beyond its schema: constraints, defaults and comments. It is one definition, in JSON.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `constraint.rs` | the stored form of constraints |
+//! | `enforcer.rs` | what they need for a row; tablet servers run it too |
+//! | `expressions.rs` | the stored text of expressions |
+//! | `sequence.rs` | the settings of a sequence, which is a table of one row |
+
+mod constraint;
+pub(crate) mod enforcer;
+pub(crate) mod expressions;
+pub(crate) mod sequence;
+
+pub(crate) use constraint::{
+    Action, Actions, Constraint, Deferral, ForeignKey, Index, Referrer, Rule, Target,
+};
+
+use crate::draft::set_definition;
+use crate::error::{Result, failure};
+use ebla_client::{Reason, v1};
+use ebla_kernel::definition::{CONSTRAINTS, TABLE};
+use ebla_proto::definition::definitions;
+use ebla_schema::RULES;
+use sequence::Sequence;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A release refuses a table with a field that it does not know.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Rules {
+    /// The name of its table. In a copy that was restored under another name, no foreign key counts.
+    pub(crate) table: String,
+    /// That of the primary key, unless it is the usual one.
+    pub(crate) key_name: Option<String>,
+    pub(crate) key_comment: String,
+    /// Expressions, by column.
+    pub(crate) defaults: BTreeMap<String, String>,
+    /// The identity columns, each with whether it is `ALWAYS`. Their defaults name their sequences.
+    pub(crate) identities: BTreeMap<String, bool>,
+    /// By column. That of the table has the empty name.
+    pub(crate) comments: BTreeMap<String, String>,
+    pub(crate) constraints: Vec<Constraint>,
+    /// The foreign keys that refer to it.
+    pub(crate) referrers: Vec<Referrer>,
+    /// Set if it is one.
+    pub(crate) sequence: Option<Sequence>,
+}
+
+fn content(table: &v1::Table) -> Option<&str> {
+    str::from_utf8(&table.definitions.iter().find(|definition| definition.kind == RULES)?.content).ok()
+}
+
+impl Rules {
+    pub(crate) fn new(table: &str) -> Self {
+        Self { table: table.to_owned(), ..Self::default() }
+    }
+
+    pub(crate) fn of(table: &v1::Table) -> Result<Self> {
+        let Some(json) = content(table) else { return Ok(Self::new(&table.name)) };
+        let hint =
+            || format!("this release cannot read the constraints of table {:?}: upgrade it", table.name);
+        serde_json::from_str(json).map_err(|_| failure(Reason::SchemaConflict, "55000", hint()))
+    }
+
+    /// The tables whose rules contain a name, with those rules.
+    pub(crate) fn mentioning(tables: &[v1::TableSummary], name: &str) -> Vec<(v1::Table, Self)> {
+        let quoted = serde_json::json!(name).to_string();
+        let mentions = |table: &&v1::Table| {
+            content(table).is_some_and(|json| json.contains(&quoted[1..quoted.len() - 1]))
+        };
+        let tables = tables.iter().flat_map(|summary| &summary.table).filter(mentions);
+        tables.filter_map(|table| Some((table.clone(), Self::of(table).ok()?))).collect()
+    }
+
+    /// The tables whose foreign keys name a parent. `ebla table drop` leaves those.
+    pub(crate) fn children(tables: &[v1::TableSummary], parent: &str) -> impl Iterator<Item = String> {
+        let refers = move |(table, rules): &(v1::Table, Self)| {
+            table.name == rules.table && rules.foreign_keys().any(|(_, key)| key.parent == parent)
+        };
+        Self::mentioning(tables, parent).into_iter().filter(refers).map(|(table, _)| table.name)
+    }
+
+    /// Puts them among the definitions of a table.
+    pub(crate) fn store(&self, table: &mut v1::Table) {
+        set_definition(
+            table,
+            (RULES, RULES),
+            (!self.is_empty()).then(|| serde_json::json!(self).to_string().into()),
+        );
+        if self.are_enforced() || definitions(table).get(TABLE, CONSTRAINTS).is_some() {
+            set_definition(
+                table,
+                (TABLE, CONSTRAINTS),
+                Some(self.enforced().flat_map(u64::to_be_bytes).collect()),
+            );
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::new(&self.table)
+    }
+
+    fn enforced(&self) -> impl Iterator<Item = u64> {
+        let own = self.constraints.iter().filter(|it| it.index().is_none_or(|index| index.is_unique));
+        own.map(|constraint| constraint.id).chain(self.referrers.iter().map(|referrer| referrer.id))
+    }
+
+    /// Whether writes must keep a constraint.
+    pub(crate) fn are_enforced(&self) -> bool {
+        self.enforced().next().is_some()
+    }
+
+    /// Servers count entries as rows.
+    pub(crate) fn rows_among(&self, estimate: u64) -> u64 {
+        estimate.div_ceil(1 + self.constraints.iter().filter(|it| it.has_entries()).count() as u64)
+    }
+
+    pub(crate) fn constraint(&self, id: u64) -> Option<&Constraint> {
+        self.constraints.iter().find(|constraint| constraint.id == id)
+    }
+
+    pub(crate) fn uniques(&self) -> impl Iterator<Item = (&Constraint, &Index)> {
+        self.constraints.iter().filter_map(|it| Some((it, it.index().filter(|index| index.is_unique)?)))
+    }
+
+    pub(crate) fn foreign_keys(&self) -> impl Iterator<Item = (&Constraint, &ForeignKey)> {
+        self.constraints.iter().filter_map(|it| Some((it, it.foreign_key()?)))
+    }
+
+    /// Its foreign keys to one table.
+    pub(crate) fn references(&mut self, parent: &str) -> impl Iterator<Item = &mut ForeignKey> {
+        self.constraints.iter_mut().filter_map(move |it| match &mut it.rule {
+            Rule::Foreign(key) if key.parent == parent => Some(key),
+            Rule::Foreign(_) | Rule::Check(_) | Rule::Index(_) => None,
+        })
+    }
+
+    /// The child and the parent of each foreign key from it or to it.
+    pub(crate) fn links(&self) -> BTreeSet<(String, String)> {
+        let parents = self.foreign_keys().map(|(_, key)| (self.table.clone(), key.parent.clone()));
+        parents.chain(self.referrers.iter().map(|it| (it.child.clone(), self.table.clone()))).collect()
+    }
+
+    /// Those that count for a table of this name.
+    pub(crate) fn for_name(mut self, name: &str) -> Self {
+        if self.table != name {
+            self.constraints.retain(|constraint| constraint.foreign_key().is_none());
+            self.referrers.clear();
+            self.sequence.iter_mut().for_each(|sequence| sequence.owner = None);
+            (self.table, self.key_name) = (name.to_owned(), None);
+        }
+        self
+    }
+}
